@@ -43,8 +43,8 @@ pub(crate) struct View {
     pub(crate) flushes: u64,
     /// The manifest covers all writes up to this sequence.
     pub(crate) flushed_sequence: u64,
-    /// Grows whenever a flush or an ingest adds versions to the tables. An earlier read of the
-    /// tables is current as long as this number is the same.
+    /// Grows whenever a flush or an ingest adds versions to the tables, or a compaction drops a
+    /// range delete. An earlier read of the tables is current as long as this number is the same.
     pub(crate) table_epoch: u64,
     /// The sequence of the last ingest. Its tables are added to the view before the sequence is
     /// visible.

@@ -3,8 +3,7 @@
 //! A blind write goes straight to the log and the memtable. Some writes depend on what is stored:
 //! updates, and writes that report or count existence. They read the key under the write lock if a
 //! memtable has it. A version in the tables was read before, outside the lock; it is still current
-//! if no flush and no ingest has happened since. So writes to hot keys, which are in memtables,
-//! never retry.
+//! if [`View::table_epoch`] is the same. So writes to hot keys, which are in memtables, never retry.
 
 use std::cell::Cell;
 use std::collections::HashMap;

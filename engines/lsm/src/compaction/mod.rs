@@ -130,7 +130,11 @@ fn install(tree: &Tree, compaction: &Compaction, outputs: Vec<NewTable>) -> Resu
     let table_set = table_files::retire_range_deletes(tree, table_set, &mut edit);
     let new = added.iter().filter(|_| compaction.work == Work::Merge).map(|(_, table)| table);
     table_files::commit_edit(tree, &mut manifest, &edit, new)?;
-    let before = tree.change_view(&tree.lock_writer_only(), |view| view.table_set = table_set);
+    let before = tree.change_view(&tree.lock_writer_only(), |view| {
+        view.table_set = table_set;
+        // An earlier read of the tables may hold a version that only a dropped range delete hid.
+        view.table_epoch += u64::from(edit.range_deletes.is_some());
+    });
     drop((manifest, before));
     if compaction.work != Work::Move {
         compaction.tables().for_each(|table| table.make_obsolete());

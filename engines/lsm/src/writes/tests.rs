@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ferrokit_engine::{
     Bulk, Checkpoint, Direction, Env, KeyRange, KvEngine, KvEngineExt, KvRead, Ordered,
-    ReadOptions, ScanLimits,
+    ReadOptions, ScanLimits, block_on,
 };
 use ferrokit_storage::sim::SimMachine;
 
@@ -48,6 +48,35 @@ fn an_update_does_not_use_table_reads_from_before_an_ingest() {
     host.wait(engine.update(KS, b"k", &options, &mut append)).unwrap();
     host.wait(finished).unwrap();
     assert_eq!(seen, [Some(b"new".to_vec())]);
+}
+
+/// A compaction drops a range delete together with the versions that it hides. Nothing hides such a
+/// version in an earlier read of the tables then.
+#[test]
+fn an_update_does_not_use_table_reads_from_before_a_range_delete_was_dropped() {
+    let host = SimMachine::new(9).host();
+    let engine = LsmEngine::open(&host, LsmConfig::new("data")).unwrap();
+    let (tree, options) = (engine.tree(), WriteOptions::default());
+    let range_deletes = || tree.view.load().table_set.range_deletes.len();
+    host.wait(engine.set(KS, b"k", b"deleted")).unwrap();
+    tree.seal(&tree.lock_writer(), tree.clock.now());
+    host.settle();
+    let memory = WriteOptions::with_durability(Durability::Memory);
+    host.wait(engine.delete_range(KS, &KeyRange::ALL, &memory)).unwrap();
+    tree.seal(&tree.lock_writer(), tree.clock.now());
+    while range_deletes() == 0 {
+        assert!(host.background.step());
+    }
+    let table_read = block_on(read_tables(tree, KS, b"k", Needs::Value)).unwrap();
+    assert!(table_read.version.is_some());
+    host.settle();
+    assert_eq!(range_deletes(), 0);
+
+    let mut keep = |entry: Option<Entry<'_>>, _: &mut Vec<u8>| {
+        assert!(entry.is_none(), "a deleted entry has returned");
+        Update::Keep
+    };
+    assert!(try_modify(tree, KS, b"k", &options, Some(&table_read), &mut keep).is_none());
 }
 
 /// Writers, flushes and compactions hold no lock that a reader takes.
