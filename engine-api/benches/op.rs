@@ -1,5 +1,5 @@
-//! What the contract itself costs: a ready `Op` through `dyn KvEngine` beside the same body called
-//! directly. The difference is to stay under about 5 ns, with no allocation (asserted here).
+//! Benchmarks the contract's overhead: a ready `Op` through `dyn KvEngine` against a direct call of
+//! the same body. The difference should stay under about 5 ns, with no allocation (asserted here).
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::hint::black_box;
@@ -31,7 +31,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The least an engine can do: one comparison, one visit.
+/// A minimal engine: one comparison, one visit.
 struct OneKey {
     key: Vec<u8>,
     value: Vec<u8>,

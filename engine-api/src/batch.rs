@@ -28,7 +28,7 @@ pub enum BatchOp<'a> {
 }
 
 impl<'a> BatchOp<'a> {
-    /// The keyspace written to.
+    /// Returns the keyspace written to.
     #[inline]
     pub const fn keyspace(&self) -> KeyspaceId {
         match self {
@@ -36,7 +36,7 @@ impl<'a> BatchOp<'a> {
         }
     }
 
-    /// The key written.
+    /// Returns the key written.
     #[inline]
     pub const fn key(&self) -> &'a [u8] {
         match self {
@@ -65,7 +65,7 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
-    /// An empty batch.
+    /// Returns an empty batch.
     pub fn new() -> Self {
         Self::default()
     }
@@ -91,17 +91,17 @@ impl WriteBatch {
         self
     }
 
-    /// The number of writes.
+    /// Returns the number of writes.
     pub fn len(&self) -> usize {
         self.slots.len()
     }
 
-    /// Whether the batch has no writes.
+    /// Returns whether the batch has no writes.
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    /// Bytes of all keys and values.
+    /// Returns the total size of all keys and values in bytes.
     pub fn bytes(&self) -> usize {
         self.data.len()
     }
@@ -112,7 +112,7 @@ impl WriteBatch {
         self.slots.clear();
     }
 
-    /// The writes, in the order they were added.
+    /// Returns the writes, in the order they were added.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = BatchOp<'_>> + Clone {
         self.slots.iter().map(|slot| {
             let key = &self.data[slot.key.clone()];

@@ -23,8 +23,7 @@ pub trait Bulk: Send + Sync {
     ) -> Op<'a, Written>;
 
     /// Begins to ingest entries that arrive in key order, and that become visible together. Their
-    /// number is limited by the device only: engines with memory buffers and a log write them past
-    /// both.
+    /// number is limited by the device only: engines with memory buffers and a log bypass both.
     ///
     /// # Errors
     /// `InvalidArgument` for a keyspace beyond the limit, `Busy` when too many ingestions are

@@ -66,8 +66,8 @@ pub struct Capabilities {
 }
 
 impl Capabilities {
-    /// The capabilities of an engine that has only [`KvEngine`](crate::KvEngine) and keeps its data
-    /// in memory. An engine states what differs with `..Capabilities::minimal("name")`.
+    /// Returns the capabilities of an engine that has only [`KvEngine`](crate::KvEngine) and keeps
+    /// its data in memory. An engine states what differs with `..Capabilities::minimal("name")`.
     pub const fn minimal(engine: &'static str) -> Self {
         Self {
             engine,

@@ -71,7 +71,7 @@ pub struct ChangeBatch<'a> {
 
 /// Opens change feeds.
 pub trait Changes: Send + Sync {
-    /// The position after everything that has taken effect so far.
+    /// Returns the position after everything that has taken effect so far.
     fn position(&self) -> ChangePosition;
 
     /// Opens a feed of the changes from position `from` on, or from this moment if it is `None`.
@@ -100,6 +100,6 @@ pub trait ChangeFeed: Send {
         visit: &'a mut (dyn FnMut(&ChangeBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition>;
 
-    /// The position after the last batch that was visited.
+    /// Returns the position after the last batch that was visited.
     fn position(&self) -> ChangePosition;
 }

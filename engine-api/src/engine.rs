@@ -33,22 +33,22 @@ use crate::transaction::Transactions;
 pub struct SweepCursor(Box<[u8]>);
 
 impl SweepCursor {
-    /// The beginning of a sweep.
+    /// Returns the beginning of a sweep.
     pub fn start() -> Self {
         Self::default()
     }
 
-    /// A cursor with these bytes, as an engine made them or as they were stored.
+    /// Returns a cursor with these bytes, as an engine made them or as they were stored.
     pub fn from_bytes(bytes: &[u8]) -> Self {
         Self(bytes.into())
     }
 
-    /// The bytes of the cursor, to store it.
+    /// Returns the bytes of the cursor, to store it.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Whether this is the beginning of a sweep.
+    /// Returns whether this is the beginning of a sweep.
     pub fn is_start(&self) -> bool {
         self.0.is_empty()
     }
@@ -204,16 +204,17 @@ pub trait KvEngine: KvRead {
         options: &WriteOptions,
     ) -> Op<'_, Written>;
 
-    /// The number of entries in a keyspace. It is exact if [`Capabilities::exact_len`] says so.
+    /// Returns the number of entries in a keyspace. It is exact if [`Capabilities::exact_len`] says
+    /// so.
     ///
     /// # Errors
     /// `InvalidArgument`, `Io`, `Corruption`.
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen>;
 
-    /// What the engine can do, and its limits.
+    /// Returns what the engine can do, and its limits.
     fn capabilities(&self) -> &Capabilities;
 
-    /// The engine's counters and gauges at this moment.
+    /// Returns the engine's counters and gauges at this moment.
     fn stats(&self) -> Stats;
 
     /// Closes the engine. It finishes background work, makes all writes at [`Durability::Os`] and
@@ -226,18 +227,18 @@ pub trait KvEngine: KvRead {
     /// `Io`, `Poisoned`. Completed writes keep their durability.
     fn close(&self) -> Op<'_, ()>;
 
-    /// Writes of many keys at a time, if the engine has them.
+    /// Returns the interface for bulk writes, if the engine has it.
     fn as_bulk(&self) -> Option<&dyn Bulk>;
 
-    /// Consistent views, if the engine has them.
+    /// Returns consistent views, if the engine has them.
     fn as_snapshots(&self) -> Option<&dyn Snapshots>;
 
-    /// Online backup, if the engine has it.
+    /// Returns online backup, if the engine has it.
     fn as_checkpoint(&self) -> Option<&dyn Checkpoint>;
 
-    /// The change feed, if the engine has one.
+    /// Returns the change feed, if the engine has one.
     fn as_changes(&self) -> Option<&dyn Changes>;
 
-    /// Transactions, if the engine has them.
+    /// Returns transactions, if the engine has them.
     fn as_transactions(&self) -> Option<&dyn Transactions>;
 }

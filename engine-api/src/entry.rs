@@ -22,7 +22,7 @@ pub struct Sequence(pub u64);
 pub struct UnixMillis(pub u64);
 
 impl UnixMillis {
-    /// This time plus `millis`, saturating.
+    /// Returns this time plus `millis`, saturating.
     #[must_use]
     pub const fn plus(self, millis: u64) -> Self {
         Self(self.0.saturating_add(millis))
@@ -48,7 +48,7 @@ pub struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Whether an entry with this expiry is absent at `now`. It is absent from the expiry on.
+    /// Returns whether an entry with this expiry has expired: `now` is at or after the expiry.
     #[inline]
     pub fn is_expired_at(expire_at: Option<UnixMillis>, now: UnixMillis) -> bool {
         expire_at.is_some_and(|at| at <= now)

@@ -16,10 +16,10 @@ use crate::entry::UnixMillis;
 
 /// The clocks.
 pub trait Clock: Send + Sync {
-    /// The wall clock. It decides what is expired, even if it is set back.
+    /// Returns the wall clock. It decides what is expired, even if it is set back.
     fn now(&self) -> UnixMillis;
 
-    /// Time since some fixed moment; never steps backwards.
+    /// Returns the time since some fixed moment. It never steps backwards.
     fn monotonic(&self) -> Duration;
 }
 
@@ -31,7 +31,7 @@ pub trait Timer: Send + Sync {
 
 /// A source of random numbers. It is not suitable for secrets.
 pub trait Random: Send + Sync {
-    /// Uniform over all `u64`.
+    /// Returns a uniformly distributed `u64`.
     fn next_u64(&self) -> u64;
 }
 
@@ -58,7 +58,7 @@ pub struct Env {
 }
 
 impl Env {
-    /// The environment of the real system.
+    /// Returns the environment of the real system.
     pub fn system() -> Self {
         Self {
             clock: Arc::new(SystemClock::default()),
@@ -85,12 +85,12 @@ pub struct ExpiryClock {
 
 #[allow(deprecated, reason = "programs may still use it")]
 impl ExpiryClock {
-    /// A clock that starts at the later of the wall clock and `floor`.
+    /// Returns a clock that starts at the later of the wall clock and `floor`.
     pub fn new(clock: Arc<dyn Clock>, floor: UnixMillis) -> Self {
         Self { clock, floor: AtomicU64::new(floor.0) }
     }
 
-    /// The time. It is never earlier than a time returned before.
+    /// Returns the time. It is never earlier than a time returned before.
     pub fn now(&self) -> UnixMillis {
         let wall = self.clock.now().0;
         UnixMillis(self.floor.fetch_max(wall, Ordering::AcqRel).max(wall))

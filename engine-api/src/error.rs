@@ -17,7 +17,7 @@ pub enum ErrorKind {
     Unsupported,
     /// A transaction lost against a concurrent one.
     Conflict,
-    /// A bounded resource is full. It becomes free without the caller.
+    /// A bounded resource is full. It becomes free without any action by the caller.
     Busy,
     /// The directory is already open.
     Locked,
@@ -53,7 +53,7 @@ pub enum Advice {
 }
 
 impl ErrorKind {
-    /// What a caller can do about an error of this kind.
+    /// Returns what a caller can do about an error of this kind.
     pub const fn advice(self) -> Advice {
         match self {
             Self::Conflict | Self::Busy | Self::Locked => Advice::Retry,
@@ -106,8 +106,8 @@ struct Inner {
 pub struct Error(Arc<Inner>);
 
 impl Error {
-    /// An error of `kind` in `operation` (`"put"`, `"log.append"`, ...). `message` says what the
-    /// kind does not, such as what to do.
+    /// Returns an error of `kind` in `operation` (`"put"`, `"log.append"`, ...). `message` says
+    /// what the kind does not, such as what to do.
     #[cold]
     pub fn new(
         kind: ErrorKind,
@@ -148,7 +148,7 @@ impl Error {
         Self::new(ErrorKind::Corruption, operation, message).with_file(file).with_offset(offset)
     }
 
-    /// The failure of a system call, classified by its `std::io` kind.
+    /// Returns the failure of a system call, classified by its `std::io` kind.
     #[cold]
     pub fn io(operation: &'static str, source: std::io::Error) -> Self {
         let kind = match source.kind() {
@@ -193,8 +193,8 @@ impl Error {
         self
     }
 
-    /// The error that a poisoned engine returns after this failure: kind [`ErrorKind::Poisoned`],
-    /// with this failure as its source.
+    /// Returns the error that a poisoned engine returns after this failure: kind
+    /// [`ErrorKind::Poisoned`], with this failure as its source.
     #[must_use]
     pub fn into_poison(self) -> Self {
         if self.kind() == ErrorKind::Poisoned {
@@ -208,27 +208,27 @@ impl Error {
         .with_source(self)
     }
 
-    /// The kind.
+    /// Returns the kind.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
 
-    /// The operation that failed.
+    /// Returns the operation that failed.
     pub fn operation(&self) -> &'static str {
         self.0.operation
     }
 
-    /// The file, if the error concerns one.
+    /// Returns the file, if the error concerns one.
     pub fn file(&self) -> Option<&str> {
         self.0.file.as_deref()
     }
 
-    /// The byte offset in the file, if it is known.
+    /// Returns the byte offset in the file, if it is known.
     pub fn offset(&self) -> Option<u64> {
         self.0.offset
     }
 
-    /// The first bytes of the key, if the error concerns one.
+    /// Returns the first bytes of the key, if the error concerns one.
     pub fn key(&self) -> Option<&[u8]> {
         self.0.key.as_deref()
     }

@@ -19,7 +19,7 @@ pub struct OwnedEntry {
 
 /// Convenience methods for every [`KvEngine`].
 pub trait KvEngineExt: KvEngine {
-    /// The value of `key`.
+    /// Returns the value of `key`.
     fn get(
         &self,
         keyspace: KeyspaceId,
@@ -28,7 +28,7 @@ pub trait KvEngineExt: KvEngine {
         async move { Ok(self.get_entry(keyspace, key).await?.map(|entry| entry.value)) }
     }
 
-    /// The value and expiry of `key`.
+    /// Returns the value and expiry of `key`.
     fn get_entry(
         &self,
         keyspace: KeyspaceId,
@@ -45,7 +45,7 @@ pub trait KvEngineExt: KvEngine {
         }
     }
 
-    /// The values of `keys`, in their order.
+    /// Returns the values of `keys`, in their order.
     fn get_many(
         &self,
         keyspace: KeyspaceId,
@@ -63,7 +63,7 @@ pub trait KvEngineExt: KvEngine {
         }
     }
 
-    /// Whether `key` is present.
+    /// Returns whether `key` is present.
     fn contains(
         &self,
         keyspace: KeyspaceId,

@@ -33,24 +33,24 @@ pub enum Op<'a, T> {
 }
 
 impl<'a, T> Op<'a, T> {
-    /// A ready success.
+    /// Returns a ready success.
     #[inline]
     pub const fn ok(value: T) -> Self {
         Self::Ready(Ok(value))
     }
 
-    /// A ready failure.
+    /// Returns a ready failure.
     #[inline]
     pub const fn err(error: Error) -> Self {
         Self::Ready(Err(error))
     }
 
-    /// A pending result.
+    /// Returns a pending result.
     pub fn pending(future: impl Future<Output = Result<T>> + Send + 'a) -> Self {
         Self::Pending(Box::pin(future))
     }
 
-    /// Whether the result is ready.
+    /// Returns whether the result is ready.
     #[inline]
     pub const fn is_ready(&self) -> bool {
         matches!(self, Self::Ready(_))
@@ -127,9 +127,9 @@ impl Drop for WaitsAlone {
     }
 }
 
-/// Whether the calling thread [only waits](WaitsAlone) for the operation that calls this. Then the
-/// operation's future may block the thread, which saves a switch to another thread and back. It is
-/// `false` on an executor's threads.
+/// Returns whether the calling thread [only waits](WaitsAlone) for the operation that calls this.
+/// Then the operation's future may block the thread, which saves a switch to another thread and
+/// back. It is `false` on an executor's threads.
 pub fn may_block() -> bool {
     WAITS_ALONE.get()
 }

@@ -43,7 +43,7 @@ impl CommitTicket {
     /// Nothing to wait for.
     pub const NONE: Self = Self { os: 0, synced: 0 };
 
-    /// The ticket of a record that ends at log position `end`, written at `durability`.
+    /// Returns the ticket of a record that ends at log position `end`, written at `durability`.
     #[inline]
     pub const fn at(end: u64, durability: Durability) -> Self {
         match durability {
@@ -53,7 +53,7 @@ impl CommitTicket {
         }
     }
 
-    /// A ticket that covers both.
+    /// Returns a ticket that covers both.
     #[inline]
     #[must_use]
     pub fn join(self, other: Self) -> Self {
@@ -85,19 +85,19 @@ pub struct WriteOptions {
 }
 
 impl WriteOptions {
-    /// These defaults with durability `level`.
+    /// Returns the default options with durability `level`.
     pub const fn with_durability(level: Durability) -> Self {
         Self { durability: level, completion: Completion::Durable, report_existed: false }
     }
 
-    /// These options, with a report of whether the key was present.
+    /// Returns these options, with a report of whether the key was present.
     #[must_use]
     pub const fn reporting_existed(mut self) -> Self {
         self.report_existed = true;
         self
     }
 
-    /// These options, but the write completes as soon as it has taken effect.
+    /// Returns these options, but the write completes as soon as it has taken effect.
     #[must_use]
     pub const fn applied(mut self) -> Self {
         self.completion = Completion::Applied;

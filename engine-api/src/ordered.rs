@@ -20,17 +20,17 @@ impl KeyRange {
     /// Every key.
     pub const ALL: Self = Self { start: Bound::Unbounded, end: Bound::Unbounded };
 
-    /// The keys that begin with `prefix`.
+    /// Returns the keys that begin with `prefix`.
     pub fn prefix(prefix: &[u8]) -> Self {
         Self { start: Bound::Included(prefix.to_vec()), end: prefix_end(prefix) }
     }
 
-    /// The keys from `start` (included) to `end` (excluded).
+    /// Returns the keys from `start` (included) to `end` (excluded).
     pub fn half_open(start: &[u8], end: &[u8]) -> Self {
         Self { start: Bound::Included(start.to_vec()), end: Bound::Excluded(end.to_vec()) }
     }
 
-    /// Whether `key` lies in the range.
+    /// Returns whether `key` lies in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         let after_start = match &self.start {
             Bound::Included(start) => key >= start.as_slice(),
@@ -45,8 +45,8 @@ impl KeyRange {
         after_start && before_end
     }
 
-    /// The same range as its first key and the first key after it. `None` means that the range has
-    /// no end.
+    /// Returns the same range as its first key and the first key after it. `None` means that the
+    /// range has no end.
     pub fn to_half_open(&self) -> (Vec<u8>, Option<Vec<u8>>) {
         // The key that directly follows another is that key with a zero byte appended.
         let after = |key: &[u8]| [key, &[0]].concat();
@@ -63,7 +63,7 @@ impl KeyRange {
         (from, to)
     }
 
-    /// Whether the range can contain no key.
+    /// Returns whether the range can contain no key.
     pub fn is_empty(&self) -> bool {
         match (&self.start, &self.end) {
             (Bound::Included(start), Bound::Included(end)) => start > end,
@@ -74,7 +74,7 @@ impl KeyRange {
         }
     }
 
-    /// The rest of the range after a scan in `direction` has visited `key`.
+    /// Returns the rest of the range after a scan in `direction` has visited `key`.
     #[must_use]
     pub fn after(&self, key: &[u8], direction: Direction) -> Self {
         match direction {
@@ -88,7 +88,7 @@ impl KeyRange {
     }
 }
 
-/// The smallest key above every key that begins with `prefix`.
+/// Returns the smallest key above every key that begins with `prefix`.
 fn prefix_end(prefix: &[u8]) -> Bound<Vec<u8>> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -120,7 +120,7 @@ pub struct ScanLimits {
 }
 
 impl ScanLimits {
-    /// A chunk of up to `entries` entries and 1 MiB.
+    /// Returns a chunk of up to `entries` entries and 1 MiB.
     pub const fn entries(entries: usize) -> Self {
         Self { entries, bytes: 1 << 20 }
     }

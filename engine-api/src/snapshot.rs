@@ -20,9 +20,9 @@ pub trait Snapshots: Send + Sync {
 /// A consistent view. No later write, clear, swap or expiry changes what it reads. Dropping it
 /// allows the engine to remove the older versions that it needed.
 pub trait Snapshot: KvRead {
-    /// The last visible write, if the engine numbers writes.
+    /// Returns the last visible write, if the engine numbers writes.
     fn sequence(&self) -> Option<Sequence>;
 
-    /// The time when the snapshot was opened. It decides what is expired in it.
+    /// Returns the time when the snapshot was opened. It decides what is expired in it.
     fn opened_at(&self) -> UnixMillis;
 }

@@ -16,7 +16,7 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// No figures yet.
+    /// Creates an empty set of figures.
     pub fn new() -> Self {
         Self::default()
     }
@@ -27,12 +27,12 @@ impl Stats {
         self
     }
 
-    /// The figure of that name.
+    /// Returns the figure of that name.
     pub fn get(&self, name: &str) -> Option<u64> {
         self.entries.iter().find(|stat| stat.name == name).map(|stat| stat.value)
     }
 
-    /// All figures, in the engine's order.
+    /// Returns all figures, in the engine's order.
     pub fn iter(&self) -> impl Iterator<Item = Stat> + '_ {
         self.entries.iter().copied()
     }

@@ -58,7 +58,8 @@ impl EngineUrl {
         Ok(Self { wrapper, engine, path: unescape(path)?, options: RefCell::new(options) })
     }
 
-    /// This URL with another path, which is taken literally: `%` and `?` have no special meaning.
+    /// Returns this URL with another path, which is taken literally: `%` and `?` have no special
+    /// meaning.
     ///
     /// # Errors
     /// `InvalidArgument` for a path that is not UTF-8.
@@ -74,17 +75,17 @@ impl EngineUrl {
         Ok(self)
     }
 
-    /// The wrapper around the engine, such as `mvcc`, if any.
+    /// Returns the wrapper around the engine, such as `mvcc`, if any.
     pub fn wrapper(&self) -> Option<&str> {
         self.wrapper.as_deref()
     }
 
-    /// The engine's name.
+    /// Returns the engine's name.
     pub fn engine(&self) -> &str {
         &self.engine
     }
 
-    /// The path, possibly empty.
+    /// Returns the path, possibly empty.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -178,7 +179,7 @@ fn bad_value(option: &str, text: &str, expected: &str) -> Error {
     invalid(format!("option \"{option}\" is \"{}\", not {expected}", shown(text)))
 }
 
-/// Text for an error message: limited in length, and printable.
+/// Returns text for an error message: limited in length, and printable.
 fn shown(text: &str) -> String {
     text.chars().take(64).flat_map(char::escape_debug).collect()
 }

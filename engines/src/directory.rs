@@ -11,8 +11,8 @@ use ferrokit_storage::Host;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::identity::{Identity, other};
 
-/// Names of files that only one engine uses: the prefix, the least number of digits after it, and the
-/// engine.
+/// Names of files that only one engine uses: the prefix, the least number of digits after it, and
+/// the engine.
 const FILES: &[(&str, usize, &str)] = &[
     ("MANIFEST-", 6, "lsm"),
     ("segment-", 16, "hybridlog"),
@@ -65,7 +65,8 @@ impl<'a> StoreDirectory<'a> {
         }
     }
 
-    /// Whether the engine writes to its directory. `memory` only reads a checkpoint from it.
+    /// Returns whether the engine writes to its directory. `memory` only reads a checkpoint from
+    /// it.
     fn keeps_files(&self) -> bool {
         self.wanted.engine() != "memory"
     }
@@ -104,7 +105,7 @@ impl<'a> StoreDirectory<'a> {
     }
 }
 
-/// The engine whose files are in a directory.
+/// Returns the engine whose files are in a directory.
 fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
     let entries = match host.fs.list(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -126,7 +127,7 @@ fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
     Ok(log.iter().any(|entry| is_segment(&entry.name)).then_some("hybridlog"))
 }
 
-/// Whether a name is `prefix` followed by a number, decimal or hexadecimal.
+/// Returns whether a name is `prefix` followed by a number, decimal or hexadecimal.
 fn is_numbered(name: &str, prefix: &str, digits_min: usize) -> bool {
     let digits = name.strip_prefix(prefix).unwrap_or_default();
     digits.len() >= digits_min && digits.bytes().all(|digit| digit.is_ascii_hexdigit())

@@ -117,7 +117,7 @@ const ENGINES: &[EngineInfo] = &[
     },
 ];
 
-/// The engines and wrappers compiled in.
+/// Returns the engines and wrappers compiled in.
 pub fn engines() -> impl Iterator<Item = &'static EngineInfo> {
     ENGINES.iter()
 }
