@@ -1,5 +1,6 @@
-//! Random 4 KiB reads, one at a time and 32 at once: `cached` on the caller's thread, `hop` of
-//! cached bytes through the backend's threads or ring, `device` of bytes that are not cached.
+//! Benchmarks random 4 KiB reads, one at a time and 32 at once. `cached` reads on the caller's
+//! thread. `hop` reads cached bytes through the backend's threads or ring. `device` reads uncached
+//! bytes.
 //!
 //! `cargo bench -p ferrokit-storage --bench io`. The file lies in cargo's target directory; before
 //! each `device` iteration it is dropped from the page cache (`posix_fadvise`), unmeasured.
@@ -30,7 +31,7 @@ fn backends(reads_cached_inline: bool) -> Vec<Arc<dyn Fs>> {
     backends
 }
 
-/// Offsets of blocks, in an order no read-ahead guesses.
+/// Returns offsets of blocks, in an order no read-ahead guesses.
 fn offsets() -> impl Iterator<Item = u64> {
     let mut state = 1_u64;
     std::iter::repeat_with(move || {

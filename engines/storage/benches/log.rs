@@ -1,4 +1,4 @@
-//! What the log costs on a real file: an append alone, and a synced commit by 1, 8 and 32 writers.
+//! Benchmarks the log on a real file: a lone append, and synced commits by 1, 8 and 32 writers.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails is to stop")]
 

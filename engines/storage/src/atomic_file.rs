@@ -2,8 +2,8 @@
 //!
 //! The new content is written to a temporary file beside the old one, synced, renamed over it, and
 //! the directory is synced. A crash at any point leaves the whole old or the whole new content, and
-//! at most a temporary file, which [`remove_temporary_files`] takes away at the next open. After
-//! [`replace_file`] has answered, the new content survives every crash.
+//! at most a temporary file, which [`remove_temporary_files`] removes at the next open. After
+//! [`replace_file`] has returned, the new content survives every crash.
 //!
 //! One replacement of a name at a time: the caller holds the directory's lock.
 
@@ -13,10 +13,10 @@ use ferrokit_engine::{Error, Result};
 
 use crate::fs::{File, Fs, OpenMode};
 
-/// What the names of temporary files end with. No other file may be named so.
+/// The suffix of temporary files. No other file may use it.
 pub const TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// The path of `name` in `directory`.
+/// Returns the path of `name` in `directory`.
 pub fn join(directory: &str, name: &str) -> String {
     match directory {
         "" => name.to_owned(),
@@ -25,7 +25,7 @@ pub fn join(directory: &str, name: &str) -> String {
     }
 }
 
-/// The directory and the name of a path; the inverse of [`join`].
+/// Returns the directory and the name of a path; the inverse of [`join`].
 pub fn split(path: &str) -> (&str, &str) {
     match path.rsplit_once('/') {
         Some(("", name)) => ("/", name),
@@ -34,19 +34,20 @@ pub fn split(path: &str) -> (&str, &str) {
     }
 }
 
-/// Gives the file `name` in `directory` the content `bytes`, atomically and durably. Works on any
-/// file system; names are changed by blocking calls, so it is for opening and maintenance jobs.
+/// Replaces the content of the file `name` in `directory` with `bytes`, atomically and durably.
+/// Works on any file system. Renaming blocks, so call this only while opening or from a maintenance
+/// job.
 ///
 /// # Errors
-/// `OutOfSpace`: nothing was replaced, and it may be tried again. `Poisoned`: the file has its new content, which a
-/// crash may undo. `Io`: the file has its old content.
+/// `OutOfSpace`: nothing was replaced, and it may be tried again. `Poisoned`: the file has its new
+/// content, which a crash may undo. `Io`: the file has its old content.
 pub async fn replace_file(fs: &dyn Fs, directory: &str, name: &str, bytes: Vec<u8>) -> Result<()> {
     replace(fs, directory, name, bytes, |temporary, _| fs.open(temporary, OpenMode::CreateNew))
         .await
 }
 
-/// As [`replace_file`] for a file that is there. The new file has its owner, group and mode, as far as the process may
-/// give them, and at no time wider access.
+/// As [`replace_file`], for an existing file. The new file keeps the old owner, group and mode, as
+/// far as the process may set them. Its permissions are never wider than the old ones.
 ///
 /// # Errors
 /// `NotFound`; those of [`replace_file`].
@@ -85,14 +86,15 @@ async fn replace(
         file.sync_all().await
     };
     if let Err(error) = written.await.and_then(|()| fs.rename(&temporary, &path)) {
-        // It may hold the space that is lacking. If this fails, too, the next opening removes it.
+        // The temporary file may occupy the missing space. If the removal fails too, the next open
+        // removes the file.
         let _ = fs.remove_file(&temporary);
         return Err(error);
     }
     fs.sync_dir(directory).map_err(Error::into_poison)
 }
 
-/// Removes what unfinished replacements have left in a directory; answers how many files.
+/// Removes the temporary files of unfinished replacements from a directory. Returns their number.
 ///
 /// # Errors
 /// `NotFound` if there is no such directory, `Io`.

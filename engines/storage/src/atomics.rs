@@ -1,3 +1,3 @@
-//! The atomics that modules checked by loom are written on; their models put loom's in this place.
+//! Atomics for the modules that loom checks. The loom models substitute loom's own types.
 
 pub(crate) use std::sync::atomic::{AtomicU64, Ordering};

@@ -17,10 +17,10 @@ use ferrokit_engine::Result;
 
 pub use self::threads::ThreadBackground;
 
-/// What a job has left to do.
+/// Whether a job has work left after a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
-    /// There is more: run again.
+    /// More work is left: run the job again.
     More,
     /// Nothing to do until the next wake.
     Idle,
@@ -40,34 +40,34 @@ impl<F: FnMut() -> Progress + Send> Job for F {
     }
 }
 
-/// What the machine keeps of a registered job.
+/// The scheduler's interface to a registered job.
 pub trait JobControl: Send + Sync {
     /// Makes the job run (again). Cheap when it is already awake.
     fn wake(&self);
 
-    /// Makes the job run within some milliseconds, once for however many such calls: for what must
-    /// happen, but that nobody waits for.
+    /// Makes the job run within a few milliseconds; repeated calls cause a single run. Use it for
+    /// work that no caller waits for.
     fn wake_soon(&self) {
         self.wake();
     }
 
-    /// Waits until a step under way has finished, and never runs the job again. Called by the job
-    /// itself it does not wait: the step under way is the last.
+    /// Waits for the running step to finish, and never runs the job again. If the job itself calls
+    /// this, the call returns at once and the running step is the last.
     fn stop(&self);
 
-    /// Whether the job panicked, which has stopped it.
+    /// Returns whether the job panicked, which has stopped it.
     fn has_failed(&self) -> bool {
         false
     }
 }
 
-/// A registered job: wakes it; dropping the last handle stops it.
+/// A handle that wakes a registered job. Dropping the last handle stops the job.
 pub struct JobHandle {
     control: Arc<dyn JobControl>,
 }
 
 impl JobHandle {
-    /// A handle for a job kept by `control`.
+    /// Returns a handle for a job kept by `control`.
     pub fn new(control: Arc<dyn JobControl>) -> Self {
         Self { control }
     }
@@ -82,17 +82,18 @@ impl JobHandle {
         self.control.wake_soon();
     }
 
-    /// A waker for what the job polls in a step: it runs again once that is ready.
+    /// Returns a waker for futures that the job polls, so that the job runs again when they are
+    /// ready.
     pub fn waker(self: &Arc<Self>) -> Waker {
         Waker::from(Arc::new(WakeJob(Arc::clone(self))))
     }
 
-    /// Stops the job: a step under way finishes, none follows.
+    /// Stops the job: a step in progress finishes, none follows.
     pub fn stop(&self) {
         self.control.stop();
     }
 
-    /// Whether the job panicked, which has stopped it.
+    /// Returns whether the job panicked, which has stopped it.
     pub fn has_failed(&self) -> bool {
         self.control.has_failed()
     }
@@ -114,16 +115,16 @@ impl Drop for JobHandle {
 
 /// Runs jobs.
 pub trait Background: Send + Sync {
-    /// Registers a job, asleep. It has a thread, where jobs have threads, from its first wake.
+    /// Registers a sleeping job. If jobs run on threads, the first wake starts the job's thread.
     ///
     /// # Errors
-    /// `Io` if the machine cannot take it.
+    /// `Io` if the machine cannot run another job.
     fn register(&self, name: &str, job: Box<dyn Job>) -> Result<JobHandle>;
 
-    /// Whether jobs run only inside [`step`](Self::step).
+    /// Returns whether jobs run only inside [`step`](Self::step).
     fn is_stepped(&self) -> bool;
 
-    /// On a stepped machine, runs one step of one awake job on this thread; `false` if none is
-    /// awake, and always where jobs have threads.
+    /// On a stepped machine, runs one step of one awake job on this thread. Returns `false` if no
+    /// job is awake, or if jobs have their own threads.
     fn step(&self) -> bool;
 }

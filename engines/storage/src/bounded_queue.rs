@@ -1,7 +1,8 @@
-//! [`BoundedQueue`]: between callers and the threads of a backend.
+//! [`BoundedQueue`]: the submission queue between callers and the threads of an I/O backend.
 //!
-//! A caller that finds it full waits in a future of its own ([`Submit`]). Each item taken wakes the future that has
-//! waited longest. A future that is woken but dropped wakes the next one, so that no room goes unused.
+//! A caller that finds it full waits in a future of its own ([`Submit`]). Each item taken wakes the
+//! future that has waited longest. A future that is woken but dropped wakes the next one, so that
+//! no room goes unused.
 //!
 //! Locks: one, around items and waiters; nothing is called under it.
 
@@ -26,8 +27,8 @@ pub(crate) struct BoundedQueue<I> {
 
 struct State<I> {
     items: VecDeque<I>,
-    /// The futures that wait for room, longest first. Bounded by the number of live operations, which
-    /// belong to callers.
+    /// The futures that wait for room, longest first. Bounded by the number of live operations,
+    /// which belong to callers.
     waiters: VecDeque<(u64, Waker)>,
     next_waiter: u64,
     is_closed: bool,
@@ -44,9 +45,9 @@ impl<I: Send + 'static> BoundedQueue<I> {
         Self { state: Mutex::new(state), not_empty: Condvar::new(), len_max, notify }
     }
 
-    /// Queues the item that will answer `completion`. It is queued at once where there is room: the
-    /// operation does not need to be polled then, and dropping it does not undo it. `keep` lives as
-    /// long as an operation that waits for room.
+    /// Queues the item that will complete `completion`. If there is room, the item is queued at
+    /// once: the operation then needs no poll, and dropping it does not cancel it. Otherwise the
+    /// operation waits for room and keeps `keep` alive.
     pub(crate) fn submit<T: Send + 'static>(
         self: &Arc<Self>,
         item: I,
@@ -68,7 +69,7 @@ impl<I: Send + 'static> BoundedQueue<I> {
     fn try_push(&self, item: I) -> Result<(), I> {
         let mut state = self.lock();
         if state.is_closed {
-            // Nobody would take it. Dropped, it answers an error.
+            // A closed queue accepts no items. Dropping the item completes it with an error.
             drop(state);
             drop(item);
             return Ok(());
@@ -87,7 +88,7 @@ impl<I: Send + 'static> BoundedQueue<I> {
         (self.notify)();
     }
 
-    /// The next item, waited for; `None` once the queue is closed and empty.
+    /// Waits for the next item. Returns `None` once the queue is closed and empty.
     pub(crate) fn pop_wait(&self) -> Option<I> {
         let mut state = self.lock();
         loop {
@@ -104,7 +105,7 @@ impl<I: Send + 'static> BoundedQueue<I> {
         }
     }
 
-    /// The next item, if there is one.
+    /// Returns the next item, if there is one.
     pub(crate) fn try_pop(&self) -> Option<I> {
         let mut state = self.lock();
         let item = state.items.pop_front()?;
@@ -123,7 +124,7 @@ impl<I: Send + 'static> BoundedQueue<I> {
         (self.notify)();
     }
 
-    /// Whether it is closed and empty.
+    /// Returns whether the queue is closed and empty.
     pub(crate) fn is_finished(&self) -> bool {
         let state = self.lock();
         state.is_closed && state.items.is_empty()
@@ -155,17 +156,17 @@ struct Submit<I: Send + 'static, T, K> {
     queue: Arc<BoundedQueue<I>>,
     /// `None` once queued.
     item: Option<I>,
-    /// Where it stands in line: set from the first poll until it is queued.
+    /// The id in the list of waiters, from the first poll until the item is queued.
     waiter: Option<u64>,
     completion: Completion<T>,
     _keep: K,
 }
 
-// Nothing in it is ever pinned.
+// No field is ever pinned.
 impl<I: Send + 'static, T, K> Unpin for Submit<I, T, K> {}
 
 impl<I: Send + 'static, T, K> Submit<I, T, K> {
-    /// Queues the item, or gets in line. `true` once it is queued.
+    /// Queues the item, or registers as a waiter. Returns `true` once the item is queued.
     fn submit(&mut self, waker: &Waker) -> bool {
         let Some(item) = self.item.take() else { return true };
         let mut state = self.queue.lock();
@@ -197,7 +198,7 @@ impl<I: Send + 'static, T, K> Submit<I, T, K> {
         state.next_waiter += 1;
         self.waiter = Some(id);
         if was_called {
-            // Somebody else took the room: back to the head of the line.
+            // Another caller took the free slot. This waiter keeps its place at the front.
             state.waiters.push_front((id, waker.clone()));
         } else {
             state.waiters.push_back((id, waker.clone()));
@@ -223,13 +224,13 @@ impl<I: Send + 'static, T, K> Drop for Submit<I, T, K> {
         let mut state = self.queue.lock();
         match state.waiters.iter().position(|(waiting, _)| *waiting == id) {
             Some(place) => {
-                // The last of a task may go with its waker, and with it other operations that wait
-                // here: not under the lock.
+                // Dropping a waker may drop its task, and with it other operations that wait on
+                // this queue. So release the lock first.
                 let waiter = state.waiters.remove(place);
                 drop(state);
                 drop(waiter);
             }
-            // It was called, and does not come: the next one may.
+            // This waiter was woken but will not use the free slot. Wake the next waiter.
             None => BoundedQueue::call_next(state),
         }
     }

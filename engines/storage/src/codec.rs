@@ -8,9 +8,9 @@
 //! 5 + n   4      crc32c of file id (8) | offset (8) | everything above, little-endian
 //! ```
 //!
-//! The checksum covers where the block belongs, so that a block read from the wrong place, or from
-//! another file, fails it. It is checked before anything else is believed; the plain length is then
-//! held against the codec's limit before anything is allocated for it.
+//! The checksum covers the block's location, so a block read from the wrong offset or file fails
+//! it. The checksum is verified first. Then the plain length is checked against the codec's limit,
+//! before any allocation.
 //!
 //! Encryption is AES-256-GCM under a key of the file's own ([`FileKey`]). The nonce is the block's
 //! offset: **no two different blocks may be encoded at one offset of one file**, which holds for
@@ -35,12 +35,12 @@ use self::keys::AUTHENTICATION_TAG_BYTES;
 
 /// Bytes before the payload.
 const HEADER_BYTES: usize = 5;
-/// Bytes after it.
+/// Bytes after the payload.
 const CHECKSUM_BYTES: usize = 4;
 /// Set in the tag of an encrypted block.
 const ENCRYPTED: u8 = 0x80;
 
-/// Where a block belongs.
+/// The location of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BlockContext<'a> {
     /// The file's name, for messages.
@@ -66,8 +66,8 @@ impl BlockContext<'_> {
     }
 }
 
-/// Encodes and decodes the blocks of one file, or, without a key, of any. Clones share what
-/// compresses.
+/// Encodes and decodes blocks. A codec with a key serves one file; a codec without serves any file.
+/// Clones share the compressor.
 #[derive(Clone)]
 pub struct BlockCodec {
     compressor: Arc<Compressor>,
@@ -76,8 +76,8 @@ pub struct BlockCodec {
 }
 
 impl BlockCodec {
-    /// A codec that compresses new blocks so, and takes blocks of up to `plain_bytes_max` bytes
-    /// (at most 1 GiB). It decodes blocks of every compression.
+    /// Creates a codec that applies `compression` to new blocks, and accepts blocks of up to
+    /// `plain_bytes_max` bytes (at most 1 GiB). It decodes blocks of every compression.
     ///
     /// # Errors
     /// `InvalidArgument` for a limit or a zstd level out of range.
@@ -98,7 +98,7 @@ impl BlockCodec {
         self
     }
 
-    /// The most bytes that storing a block adds to it.
+    /// Returns the most bytes that storing a block adds to it.
     pub fn overhead_bytes(&self) -> usize {
         let authentication = if self.key.is_some() { AUTHENTICATION_TAG_BYTES } else { 0 };
         HEADER_BYTES + authentication + CHECKSUM_BYTES
@@ -135,7 +135,7 @@ impl BlockCodec {
         Ok(())
     }
 
-    /// The block whose stored form is `stored`.
+    /// Decodes `stored` and returns the plain block.
     ///
     /// # Errors
     /// `Corruption`, naming file and offset, if `stored` is not exactly what was encoded for this

@@ -1,8 +1,8 @@
-//! A one-shot answer: the backend completes it, a future waits for it.
+//! A one-shot channel for the result of an I/O operation: the backend sends, a future receives.
 //!
-//! Either side may be dropped at any point. A dropped [`Completer`] answers an error, so that no
-//! future waits for an answer that cannot come; a dropped [`Completion`] lets the answer go
-//! unheard, and the operation takes its course.
+//! Either side may be dropped at any point. A dropped [`Completer`] sends an error, so that no
+//! future waits forever. A dropped [`Completion`] discards the result, and the operation still
+//! runs.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,13 +12,13 @@ use std::task::{Context, Poll, Waker};
 use ferrokit_engine::{Error, ErrorKind, Result};
 
 enum State<T> {
-    /// No answer, and nobody waits.
+    /// No result yet, and no task is waiting.
     Open,
-    /// No answer; this one waits.
+    /// No result yet; this waker's task is waiting.
     Waiting(Waker),
-    /// The answer.
+    /// The result is ready.
     Done(Result<T>),
-    /// The answer was taken.
+    /// The result was taken.
     Taken,
 }
 
@@ -31,19 +31,19 @@ impl<T> Slot<T> {
     }
 }
 
-/// A connected pair.
+/// Returns a connected pair.
 pub(crate) fn completion<T>() -> (Completer<T>, Completion<T>) {
     let slot = Arc::new(Slot(Mutex::new(State::Open)));
     (Completer { slot: Some(Arc::clone(&slot)) }, Completion { slot })
 }
 
-/// The side that answers.
+/// The sending side.
 pub(crate) struct Completer<T> {
     slot: Option<Arc<Slot<T>>>,
 }
 
 impl<T> Completer<T> {
-    /// Answers, and wakes the waiting thread.
+    /// Stores the result and wakes the waiting task.
     pub(crate) fn complete(mut self, result: Result<T>) {
         self.answer(result);
     }
@@ -70,7 +70,7 @@ impl<T> Drop for Completer<T> {
     }
 }
 
-/// The side that waits.
+/// The receiving side.
 pub(crate) struct Completion<T> {
     slot: Arc<Slot<T>>,
 }

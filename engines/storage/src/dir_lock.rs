@@ -49,7 +49,7 @@ impl FlockDirLock {
     }
 }
 
-/// The process id in a lock file, if it is one.
+/// Returns the process id in a lock file, if the file contains a valid id.
 fn holder(file: &File) -> Option<u32> {
     let mut text = String::new();
     file.take(16).read_to_string(&mut text).ok()?;

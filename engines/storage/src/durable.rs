@@ -1,7 +1,8 @@
-//! [`DurableCore`]: what every durable engine has besides its own data structures.
+//! [`DurableCore`]: the log, directory lock and lifecycle state that all durable engines need.
 //!
-//! An engine locks its directory, opens its [`Log`] and replays it into its own structures. Then it makes a
-//! core of both. From there on the core has what all durable engines do alike:
+//! An engine locks its directory, opens its [`Log`] and replays it into its own structures. Then it
+//! builds a core from the lock and the log. The core handles the tasks common to all durable
+//! engines:
 //!
 //! | question | answered by |
 //! |---|---|
@@ -9,8 +10,8 @@
 //! | What must a reader of a key wait for? | [`pending`](DurableCore::pending) |
 //! | May an operation complete? | [`when_durable`](DurableCore::when_durable), [`answer`](DurableCore::answer) |
 //! | Does the engine take operations? | [`check_open`](DurableCore::check_open), [`check_healthy`](DurableCore::check_healthy) |
-//! | Has what an operation waits for come? | [`progress`](DurableCore::progress) |
-//! | How does it end? | [`begin_close`](DurableCore::begin_close), [`finish_close`](DurableCore::finish_close) |
+//! | Can a waiting operation continue? | [`progress`](DurableCore::progress) |
+//! | How does the engine close? | [`begin_close`](DurableCore::begin_close), [`finish_close`](DurableCore::finish_close) |
 //!
 //! Records, data structures and maintenance jobs are the engine's own.
 
@@ -24,12 +25,13 @@ use crate::log::{Appended, Log};
 use crate::notify::Notify;
 use crate::pending_commits::PendingCommits;
 
-/// What a write does to the space that the data takes.
+/// The effect of a write on disk usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SpaceEffect {
-    /// It may take more: a full device refuses it.
+    /// The write may use more space, so a full device refuses it.
     Takes,
-    /// It frees some in the end, as a delete does: a full device has [space set aside](Log::reserve) for it.
+    /// The write eventually frees space, as a delete does. On a full device it may use the
+    /// [reserve](Log::reserve).
     Frees,
 }
 
@@ -37,7 +39,7 @@ const OPEN: u8 = 0;
 const CLOSING: u8 = 1;
 const CLOSED: u8 = 2;
 
-/// The state that a durable engine shares with every other one. See the [module](self).
+/// The state common to all durable engines. See the [module](self).
 pub struct DurableCore {
     log: Arc<Log>,
     pending: PendingCommits,
@@ -45,20 +47,20 @@ pub struct DurableCore {
     progress: Notify,
     /// `OPEN`, `CLOSING` or `CLOSED`.
     phase: AtomicU8,
-    /// The failure of the engine's own after which nothing may become durable any more.
+    /// The first failure of the engine's own files. No write may become durable after it.
     poison: OnceLock<Error>,
-    /// Given up after the log: it is at rest when others may open the directory.
+    /// Released after the log, so that the log is idle when another process opens the directory.
     directory_lock: Mutex<Option<Box<dyn DirLock>>>,
 }
 
-/// Those that want to find every write in the log.
+/// Counts the readers that need every write to be logged.
 #[derive(Default)]
 struct LogReaders {
     all: AtomicU64,
     feeds: AtomicU64,
 }
 
-/// While it lives every write enters the log, whatever its durability.
+/// A guard that makes every write enter the log, whatever its durability.
 pub struct EveryWriteLogged(Arc<LogReaders>);
 
 impl Drop for EveryWriteLogged {
@@ -67,7 +69,7 @@ impl Drop for EveryWriteLogged {
     }
 }
 
-/// While it lives every write enters the log, and so does the removal of what expired.
+/// A guard that makes every write enter the log, including the removal of expired entries.
 pub struct OpenFeed(EveryWriteLogged);
 
 impl Drop for OpenFeed {
@@ -77,7 +79,7 @@ impl Drop for OpenFeed {
 }
 
 impl DurableCore {
-    /// The core of an engine that has replayed `log` and has locked its directory.
+    /// Returns the core of an engine that has replayed `log` and has locked its directory.
     pub fn new(log: Arc<Log>, directory_lock: Box<dyn DirLock>) -> Self {
         Self {
             log,
@@ -90,25 +92,27 @@ impl DurableCore {
         }
     }
 
-    /// The log.
+    /// Returns the log.
     #[inline]
     pub fn log(&self) -> &Arc<Log> {
         &self.log
     }
 
-    /// The tickets of recent writes, by key. A writer notes its own before the write is visible.
+    /// Returns the tickets of recent writes, by key. A writer notes its ticket before the write is
+    /// visible.
     #[inline]
     pub fn pending(&self) -> &PendingCommits {
         &self.pending
     }
 
-    /// Notified whenever something has changed that an operation may wait for.
+    /// Returns the notifier for all state changes that an operation may wait for.
     #[inline]
     pub fn progress(&self) -> &Notify {
         &self.progress
     }
 
-    /// Waits until `look` finds something. It looks again whenever there was [progress](Self::progress).
+    /// Waits until `look` returns a value. Calls it again after each [progress](Self::progress)
+    /// notification.
     ///
     /// # Errors
     /// Those of `look`; `Poisoned`, `Closed`.
@@ -118,7 +122,7 @@ impl DurableCore {
         mut look: impl FnMut() -> Result<Option<T>>,
     ) -> Result<T> {
         loop {
-            // Before the look: progress after it is not missed.
+            // Take the ticket before the check, so that no later progress is missed.
             let ticket = self.progress.ticket();
             if let Some(found) = look()? {
                 return Ok(found);
@@ -128,32 +132,34 @@ impl DurableCore {
         }
     }
 
-    /// Whether a write of that durability enters the log. It holds until the caller lets go of what keeps a
-    /// feed from being opened: the engine's write lock, or its epoch.
+    /// Returns whether a write of this durability enters the log. The result stays valid while the
+    /// caller prevents feeds from opening, by holding the engine's write lock or its epoch.
     #[inline]
     pub fn logs(&self, durability: Durability) -> bool {
         durability > Durability::Memory || self.readers.all.load(Ordering::Acquire) != 0
     }
 
-    /// Has every write enter the log from now on. The caller sees to it that none is under way.
+    /// Makes every write enter the log from now on. The caller must ensure that no write is in
+    /// progress.
     pub fn log_every_write(&self) -> EveryWriteLogged {
         self.readers.all.fetch_add(1, Ordering::SeqCst);
         EveryWriteLogged(Arc::clone(&self.readers))
     }
 
-    /// As [`log_every_write`](Self::log_every_write), for a change feed, which is told of what expires, too.
+    /// As [`log_every_write`](Self::log_every_write), for a change feed, which also reports expired
+    /// entries.
     pub fn open_feed(&self) -> OpenFeed {
         self.readers.feeds.fetch_add(1, Ordering::SeqCst);
         OpenFeed(self.log_every_write())
     }
 
-    /// Whether a change feed is open.
+    /// Returns whether a change feed is open.
     #[inline]
     pub fn has_feeds(&self) -> bool {
         self.readers.feeds.load(Ordering::Acquire) != 0
     }
 
-    /// Appends a record, gathered from parts. Nothing is kept of one that was refused.
+    /// Appends a record, gathered from parts. A refused record leaves no trace.
     ///
     /// # Errors
     /// Those of [`Log::append`].
@@ -170,7 +176,7 @@ impl DurableCore {
         }
     }
 
-    /// Ready while the log takes records; otherwise it completes once the log has caught up.
+    /// Waits until the log has room for records. The result is ready at once if it already has.
     ///
     /// # Errors
     /// `OutOfSpace` on a full device unless the write frees some, `Poisoned`, `Closed`.
@@ -182,7 +188,7 @@ impl DurableCore {
         }
     }
 
-    /// `value`, once the log is durable through `ticket`.
+    /// Returns `value` once the log is durable through `ticket`.
     ///
     /// # Errors
     /// Those of [`Log::committed`].
@@ -198,8 +204,8 @@ impl DurableCore {
         }
     }
 
-    /// The answer of an operation that saw or wrote what `ticket` covers. `make` gets the ticket that the
-    /// caller still has to wait for.
+    /// Completes an operation whose reads and writes `ticket` covers. `make` builds the result from
+    /// the ticket that the caller still has to wait for.
     ///
     /// # Errors
     /// Those of [`Log::committed`].
@@ -216,7 +222,7 @@ impl DurableCore {
         }
     }
 
-    /// Whether the engine takes operations.
+    /// Checks that the engine accepts operations.
     ///
     /// # Errors
     /// `Closed`.
@@ -228,7 +234,7 @@ impl DurableCore {
         Ok(())
     }
 
-    /// Whether what is written now can become durable.
+    /// Checks that new writes can still become durable.
     ///
     /// # Errors
     /// `Poisoned`.
@@ -240,7 +246,7 @@ impl DurableCore {
         }
     }
 
-    /// Whether what an operation waits for may still come: while the engine closes, it may.
+    /// Checks that a waiting operation can still make progress. It can while the engine is closing.
     ///
     /// # Errors
     /// `Poisoned`, `Closed`.
@@ -252,14 +258,14 @@ impl DurableCore {
         Ok(())
     }
 
-    /// The failure after which nothing may become durable any more, if there was one.
+    /// Returns the failure after which nothing may become durable any more, if there was one.
     #[inline]
     pub fn poison(&self) -> Option<Error> {
         self.poison.get().cloned().or_else(|| self.log.poison())
     }
 
-    /// Ends all writing after a failure of the engine's own files: what they hold on the device is unknown.
-    /// Answers the first such failure.
+    /// Stops all writing after a failure of the engine's own files, whose content on the device is
+    /// now unknown. Returns the first such failure.
     pub fn set_poison(&self, error: Error) -> Error {
         let poison = self.poison.get_or_init(|| error.into_poison()).clone();
         self.progress.notify();
@@ -268,24 +274,24 @@ impl DurableCore {
 
     /// Refuses operations from now on.
     pub fn begin_close(&self) {
-        // A close that was given up goes on where it stood.
+        // If an earlier close was cancelled, resume from its phase.
         let _ = self.phase.compare_exchange(OPEN, CLOSING, Ordering::AcqRel, Ordering::Acquire);
         self.progress.notify();
     }
 
-    /// Whether operations are refused.
+    /// Returns whether operations are refused.
     #[inline]
     pub fn is_closing(&self) -> bool {
         self.phase.load(Ordering::Acquire) != OPEN
     }
 
-    /// Whether the engine's jobs have ended, so that nothing changes any more.
+    /// Returns whether the engine's jobs have ended, so that nothing changes any more.
     pub fn is_closed(&self) -> bool {
         self.phase.load(Ordering::Acquire) == CLOSED
     }
 
-    /// Brings the rest of the log to the device and lets others open the directory. The engine's jobs have
-    /// ended. May be called again, by a caller that does not know whether another one came to the end.
+    /// Syncs the rest of the log and unlocks the directory. The engine's jobs must have ended.
+    /// Calling it again is safe, for example if it is unknown whether an earlier call finished.
     ///
     /// # Errors
     /// Those of [`Log::close`]. The directory is free in any case.
@@ -300,7 +306,7 @@ impl DurableCore {
         closed
     }
 
-    /// Lets others open the directory, as when the engine is dropped: the log stays as it is.
+    /// Unlocks the directory without closing the log, as when the engine is dropped.
     pub fn release_directory(&self) {
         *self.lock() = None;
     }

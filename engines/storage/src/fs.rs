@@ -1,12 +1,12 @@
-//! [`Fs`] and [`File`]: what a file system gives an engine.
+//! [`Fs`] and [`File`]: the file system interface of the engines.
 //!
-//! Data operations ([`File::read_at`], [`File::write_at`], [`File::sync_data`], ...) answer an
-//! [`Op`]: they never block the caller, their buffers belong to the backend while they are under
-//! way, and dropping the operation is sound at any point (it still happens, or not). Namespace
-//! operations (open, rename, list, ...) block and are for opening, closing and maintenance jobs.
+//! Data operations ([`File::read_at`], [`File::write_at`], [`File::sync_data`], ...) return an
+//! [`Op`] and never block the caller. The backend owns their buffers while they are in flight. An
+//! operation can be dropped at any point; it then may or may not take effect. Namespace operations
+//! (open, rename, list, ...) block and are for opening, closing and maintenance jobs.
 //!
-//! Paths are UTF-8 with `/` between components. A relative one is relative to the working directory of the moment:
-//! what outlives a call is made [absolute](Fs::absolute) first.
+//! Paths are UTF-8 with `/` between components. A relative path depends on the current working
+//! directory, so make a path [absolute](Fs::absolute) before storing it.
 
 use std::ops::Deref;
 use std::os::fd::AsRawFd;
@@ -43,33 +43,33 @@ pub trait DirLock: Send + Sync {}
 
 /// Read-only mapped bytes of a file.
 pub trait Mapping: Deref<Target = [u8]> + Send + Sync {
-    /// Says that few bytes will be read at a time, here and there: what lies around them is not
-    /// worth reading with them.
+    /// Advises the kernel that reads will be small and random, so that it does not read ahead.
     fn expect_random_reads(&self) {}
 }
 
-/// Some bytes of a file, mapped for writing. What is written has reached the operating system.
+/// A range of a file, mapped for writing. Bytes written to it have reached the operating system.
 pub trait WriteMapping: Send {
-    /// Where in the file it ends.
+    /// Returns the file offset at which the mapping ends.
     fn end(&self) -> u64;
 
-    /// Writes what of `data` belongs into it at `offset` of the file; how much that was.
+    /// Writes `data` at file offset `offset`, as far as it fits the mapping. Returns the number of
+    /// bytes written.
     ///
     /// # Errors
-    /// Those of [`File::write_at`], on a simulated machine. On a real one, a device that fails here ends
-    /// the process.
+    /// Those of [`File::write_at`], on a simulated machine. On a real one, a device that fails here
+    /// ends the process.
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<usize>;
 }
 
-/// One run of the system, from its start to its end; all zeros where it is not known.
+/// Identifies one boot of the operating system. All zeros if unknown.
 ///
-/// What a process wrote is there for the next one as long as the system runs. So a gap in what was written within
-/// the present run is damage, and not what a crash left.
+/// Log recovery uses it to report the likely cause of a torn tail. It does not prove corruption: a
+/// write that the device refused can leave a gap without a reboot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BootId(pub [u8; 16]);
 
 impl BootId {
-    /// Whether the system told.
+    /// Returns whether the system reported a boot id.
     pub fn is_known(&self) -> bool {
         self.0 != [0; 16]
     }
@@ -77,20 +77,21 @@ impl BootId {
 
 /// A file system.
 pub trait Fs: Send + Sync {
-    /// The backend's name: `uring`, `threads` or `sim`.
+    /// Returns the backend's name: `uring`, `threads` or `sim`.
     fn backend(&self) -> &'static str;
 
-    /// The present run of the system.
+    /// Returns the id of the current boot.
     fn boot_id(&self) -> BootId {
         BootId::default()
     }
 
-    /// The path that means the same when the process has another working directory. For whatever is named by a
-    /// caller and used later: an engine's directory, the place of a checkpoint. Where there is no working
-    /// directory it is the path itself.
+    /// Returns `path` in a form that does not depend on the working directory. Use it for paths
+    /// that are stored for later, such as the directory of an engine or a checkpoint. A backend
+    /// without a working directory returns `path` unchanged.
     ///
     /// # Errors
-    /// `InvalidArgument` if the working directory's name is not UTF-8, `Io` if there is none any more.
+    /// `InvalidArgument` if the working directory's name is not UTF-8, `Io` if there is none any
+    /// more.
     fn absolute(&self, path: &str) -> Result<String> {
         Ok(path.to_owned())
     }
@@ -101,26 +102,27 @@ pub trait Fs: Send + Sync {
     /// `NotFound`, `Io`, `OutOfSpace`.
     fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>>;
 
-    /// Creates a file, as [`OpenMode::CreateNew`] does, with the owner, group and mode of the file `like`, as far as
-    /// the process may give them; at no time has it wider access.
+    /// Creates a file, as [`OpenMode::CreateNew`] does, with the owner, group and mode of the file
+    /// `like`, as far as the process may set them. Its permissions are never wider than those of
+    /// `like`.
     ///
     /// # Errors
-    /// `NotFound` if `like` is not there; those of [`open`](Self::open).
+    /// `NotFound` if `like` does not exist; those of [`open`](Self::open).
     fn create_like(&self, path: &str, like: &str) -> Result<Arc<dyn File>>;
 
-    /// Creates a directory and its parents, durably; existing ones are no error.
+    /// Creates a directory and its parents, durably; existing ones are not an error.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
     fn create_dir_all(&self, path: &str) -> Result<()>;
 
-    /// The names in a directory, sorted.
+    /// Returns the names in a directory, sorted.
     ///
     /// # Errors
     /// `NotFound`, `Io`.
     fn list(&self, path: &str) -> Result<Vec<DirEntry>>;
 
-    /// Whether a file or directory of that name exists.
+    /// Returns whether a file or directory of that name exists.
     ///
     /// # Errors
     /// `Io`.
@@ -145,7 +147,7 @@ pub trait Fs: Send + Sync {
     /// `NotFound`, `Io`.
     fn remove_file(&self, path: &str) -> Result<()>;
 
-    /// Removes a directory and everything in it; an absent one is no error.
+    /// Removes a directory and everything in it; an absent one is not an error.
     ///
     /// # Errors
     /// `Io`.
@@ -163,42 +165,42 @@ pub trait Fs: Send + Sync {
     /// `Locked` if it is locked elsewhere, `Io`.
     fn lock_dir(&self, path: &str) -> Result<Box<dyn DirLock>>;
 
-    /// Gives the calling thread a way of its own to the device, where the backend has such a thing:
-    /// what the thread begins is then completed by the thread itself (see [`ThreadIo`]). For the
-    /// threads of a server; others have no need of it.
+    /// Gives the calling thread its own I/O queue, if the backend supports that. The thread then
+    /// completes its operations itself (see [`ThreadIo`]). Only a server's worker threads need
+    /// this.
     ///
     /// # Errors
-    /// `InvalidArgument` if the thread has one already, `Io`, `Unsupported` where a resource for it
-    /// is refused.
+    /// `InvalidArgument` if the thread is already registered, `Io`, `Unsupported` if the system
+    /// refuses a resource for the queue.
     fn register_thread(&self) -> Result<Option<Box<dyn ThreadIo>>> {
         Ok(None)
     }
 }
 
-/// A thread's own way to the device. It stays on its thread.
+/// A per-thread I/O queue. It cannot move to another thread.
 ///
-/// Its descriptor is readable when there are completions: the thread's runtime polls it, and calls
-/// [`drive`](Self::drive) when it is, and whenever it has begun operations that nobody polls yet.
-/// Dropping it waits for the operations that are under way.
+/// Its descriptor is readable when there are completions. The thread's runtime must then call
+/// [`drive`](Self::drive), and also after starting operations that no task polls yet. Dropping the
+/// queue waits for the operations in flight.
 pub trait ThreadIo: AsRawFd {
-    /// Submits what was begun, completes what is done, wakes the futures concerned; answers how
-    /// many. Never waits.
+    /// Submits queued operations, reaps completions and wakes their futures. Returns the number of
+    /// completed operations. Never waits.
     fn drive(&self) -> usize;
 }
 
 /// An open file.
 pub trait File: Send + Sync {
-    /// The path it was opened by, for messages.
+    /// Returns the path that the file was opened with, for messages.
     fn path(&self) -> &str;
 
-    /// Exactly `len` bytes from `offset`.
+    /// Reads exactly `len` bytes from `offset`.
     ///
     /// # Errors
     /// `Io` (source `UnexpectedEof` if the file ends before that).
     fn read_at(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>>;
 
-    /// Exactly `len` bytes from `offset`, on the calling thread, which is held up until they are
-    /// here: where nothing else waits on it ([`may_block`](ferrokit_engine::may_block)).
+    /// Reads exactly `len` bytes from `offset`, blocking the calling thread. Use it only if the
+    /// thread has no other work ([`may_block`](ferrokit_engine::may_block)).
     ///
     /// # Errors
     /// As [`read_at`](Self::read_at).
@@ -213,8 +215,8 @@ pub trait File: Send + Sync {
     /// `Io`, `OutOfSpace`. Any prefix, or any part in pieces, may have been written.
     fn write_at(&self, offset: u64, data: Vec<u8>) -> Op<'static, Vec<u8>>;
 
-    /// Writes all of `data` at `offset` on the calling thread, which is held up for no longer than a
-    /// copy into the system's cache takes: for short writes that a thread would else be woken for.
+    /// Writes all of `data` at `offset` on the calling thread, which blocks only for the copy into
+    /// the page cache. Use it for short writes that are not worth waking another thread.
     ///
     /// # Errors
     /// As [`write_at`](Self::write_at).
@@ -222,7 +224,7 @@ pub trait File: Send + Sync {
         self.write_at(offset, data).wait()
     }
 
-    /// As [`write_now`](Self::write_now), of bytes that the caller keeps.
+    /// As [`write_now`](Self::write_now), from a borrowed buffer.
     ///
     /// # Errors
     /// As [`write_at`](Self::write_at).
@@ -230,10 +232,10 @@ pub trait File: Send + Sync {
         self.write_now(offset, data.to_vec()).map(drop)
     }
 
-    /// Maps some bytes from `offset` on, for short writes that are mere copies then. The file has space for
-    /// them, and keeps its length and space while they are mapped. Takes as long as some page faults, or as
-    /// the device if their old content is to be read. `None` where the system cannot promise that such a
-    /// write finds its page.
+    /// Maps a range starting at `offset`, so that short writes become memory copies. The range must
+    /// be allocated, and the file must keep its length and allocation while it is mapped. The call
+    /// costs some page faults, or a device read if the range has old content. Returns `None` if the
+    /// system cannot guarantee a page for every such write.
     ///
     /// # Errors
     /// `Io`, also if the file ends at or before `offset`.
@@ -242,19 +244,18 @@ pub trait File: Send + Sync {
         Ok(None)
     }
 
-    /// Has the system begin to bring a range to the device, which it may else put off for half a minute.
-    /// Proves nothing; may wait where the device is busy.
+    /// Starts the writeback of a range, which the kernel may otherwise delay for half a minute.
+    /// Gives no durability guarantee. May block if the device is busy.
     fn begin_writeback(&self, offset: u64, len: u64) {
         let _unused = (offset, len);
     }
 
-    /// Has the system begin to fetch a range that is to be read soon. May wait where the device is busy.
+    /// Starts prefetching a range that will be read soon. May block if the device is busy.
     fn begin_read(&self, offset: u64, len: u64) {
         let _unused = (offset, len);
     }
 
-    /// Says that reads come in no order, or ask for as much as they want at a time: the system is not to read
-    /// ahead of them.
+    /// Turns read-ahead off, for callers that read at random or choose their own read sizes.
     fn expect_random_reads(&self) {}
 
     /// Makes the bytes written durable, and the metadata needed to read them back.
@@ -263,7 +264,7 @@ pub trait File: Send + Sync {
     /// `Io`. The bytes may be lost; a second call proves nothing about them.
     fn sync_data(&self) -> Op<'static, ()>;
 
-    /// [`sync_data`](Self::sync_data) on the calling thread, which is held up by the device.
+    /// As [`sync_data`](Self::sync_data), but blocks the calling thread.
     ///
     /// # Errors
     /// As [`sync_data`](Self::sync_data).
@@ -277,13 +278,13 @@ pub trait File: Send + Sync {
     /// As [`sync_data`](Self::sync_data).
     fn sync_all(&self) -> Op<'static, ()>;
 
-    /// The length in bytes.
+    /// Returns the length in bytes.
     ///
     /// # Errors
     /// `Io`.
     fn len(&self) -> Result<u64>;
 
-    /// Whether the file has no bytes.
+    /// Returns whether the file has no bytes.
     ///
     /// # Errors
     /// `Io`.
@@ -291,7 +292,7 @@ pub trait File: Send + Sync {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts or extends (with zeros) the file.
+    /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
@@ -309,9 +310,10 @@ pub trait File: Send + Sync {
     /// `Unsupported`, `Io`.
     fn punch_hole(&self, offset: u64, len: u64) -> Op<'static, ()>;
 
-    /// Maps a range that lies within the file, read-only. The file must not be cut short while it is
-    /// mapped; what is written to it meanwhile may show or not. A device that fails under a mapping
-    /// ends the process: a caller that must survive that reads with [`read_at`](Self::read_at).
+    /// Maps a range that lies within the file, read-only. The file must not be truncated while it
+    /// is mapped. Later writes to the file may or may not be visible in the mapping. A device that
+    /// fails under a mapping ends the process: a caller that must survive that reads with
+    /// [`read_at`](Self::read_at).
     ///
     /// # Errors
     /// `InvalidArgument` beyond the end, `Io`.

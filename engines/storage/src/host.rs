@@ -26,7 +26,7 @@ pub struct Host {
 /// Overrides [`IoBackend::Auto`].
 const IO_VARIABLE: &str = "FERROKIT_IO";
 
-/// How files are reached on a real machine.
+/// The I/O backend of a real machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum IoBackend {
     /// io_uring, or threads where it is refused. The environment variable `FERROKIT_IO`, set to
@@ -40,7 +40,7 @@ pub enum IoBackend {
 }
 
 impl IoBackend {
-    /// What the environment says in the place of [`Auto`](Self::Auto).
+    /// Returns the backend that the environment variable selects in place of [`Auto`](Self::Auto).
     fn from_environment() -> Result<Self> {
         match std::env::var(IO_VARIABLE).as_deref() {
             Err(std::env::VarError::NotPresent) | Ok("" | "auto") => Ok(Self::Auto),
@@ -80,11 +80,12 @@ fn uring(_: &Env) -> Result<Arc<dyn Fs>> {
 }
 
 impl Host {
-    /// This machine: its clock and threads, its files through `io`, a thread for each job.
+    /// Returns the real machine: the system's clock and threads, files through `io`, and a thread
+    /// for each job.
     ///
     /// # Errors
     /// `Unsupported` if [`IoBackend::Uring`] is asked for and refused, `InvalidArgument` for a bad
-    /// `FERROKIT_IO`, `Io` if no threads are to be had.
+    /// `FERROKIT_IO`, `Io` if no thread can be started.
     pub fn system(io: IoBackend) -> Result<Self> {
         let env = Env::system();
         let io = if io == IoBackend::Auto { IoBackend::from_environment()? } else { io };

@@ -1,7 +1,7 @@
 //! [`Identity`]: which engine a directory belongs to, and with which wrapper around it.
 //!
-//! The file `IDENTITY` says it in one line, `ferrokit 1 mvcc+lsm`. It is replaced atomically. Directories of earlier
-//! versions have none: an opening recognises them by their content.
+//! The file `IDENTITY` stores it in one line, such as `ferrokit 1 mvcc+lsm`, and is replaced
+//! atomically. Directories of earlier versions lack the file and are recognised by their content.
 
 use ferrokit_engine::{Error, ErrorKind, Result, block_on};
 
@@ -11,13 +11,13 @@ use crate::fs::Fs;
 /// The name of the file in a directory.
 pub const IDENTITY_FILE_NAME: &str = "IDENTITY";
 
-/// Before the name of what wrote the directory: a word that nobody else writes, and the format's version.
+/// The start of the line: a magic word and the format version.
 const PREFIX: &str = "ferrokit 1 ";
 
-/// More than any identity has.
+/// An upper bound on the file's length.
 const BYTES_MAX: usize = 256;
 
-/// What writes a directory: an engine, perhaps in a wrapper.
+/// The owner of a directory: an engine and its optional wrapper.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     wrapper: Option<String>,
@@ -25,25 +25,25 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// `engine`, in `wrapper` if there is one.
+    /// Returns the identity of `engine` inside an optional `wrapper`.
     pub fn new(wrapper: Option<&str>, engine: &str) -> Self {
         Self { wrapper: wrapper.map(str::to_owned), engine: engine.to_owned() }
     }
 
-    /// The engine.
+    /// Returns the engine.
     pub fn engine(&self) -> &str {
         &self.engine
     }
 
-    /// The wrapper.
+    /// Returns the wrapper.
     pub fn wrapper(&self) -> Option<&str> {
         self.wrapper.as_deref()
     }
 
-    /// What is written in a directory; `None` without the file. Blocks.
+    /// Reads the identity of a directory. Returns `None` if the file is absent. Blocks.
     ///
     /// # Errors
-    /// `Corruption` of what is no identity, `VersionTooNew`, `Io`.
+    /// `Corruption` if the file is malformed, `VersionTooNew`, `Io`.
     pub fn read(fs: &dyn Fs, directory: &str) -> Result<Option<Self>> {
         let path = join(directory, IDENTITY_FILE_NAME);
         let bytes = match block_on(read_file(fs, &path, BYTES_MAX)) {
@@ -84,7 +84,7 @@ impl Identity {
         Ok(Self::new(wrapper, engine))
     }
 
-    /// Writes it into a directory, which exists, durably. Blocks.
+    /// Writes the identity durably into an existing directory. Blocks.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
@@ -104,7 +104,8 @@ impl std::fmt::Display for Identity {
     }
 }
 
-/// Refuses a directory that says it belongs to another engine. Blocks: for the opening of an engine.
+/// Refuses a directory that says it belongs to another engine. Blocks: for the opening of an
+/// engine.
 ///
 /// # Errors
 /// `InvalidArgument`, naming the engine; those of [`Identity::read`].
@@ -115,13 +116,14 @@ pub fn check_engine(fs: &dyn Fs, directory: &str, engine: &str) -> Result<()> {
     }
 }
 
-/// The refusal of a directory that belongs to `identity`.
+/// Returns the error for opening a directory that belongs to `identity`.
 pub fn other(identity: &Identity, directory: &str) -> Error {
     let message = format!("this is a store of {identity}: open it as {identity}:{directory}");
     Error::invalid("open", message).with_file(directory)
 }
 
-/// Gives the directory `to` the identity of `from`, if that has one. Blocks: for checkpoints and restores.
+/// Gives the directory `to` the identity of `from`, if that has one. Blocks: for checkpoints and
+/// restores.
 ///
 /// # Errors
 /// Those of [`Identity::read`] and [`Identity::write`].

@@ -1,10 +1,10 @@
-//! What ferrokit engines stand on: files, the log, block codecs, persistent memory, background
-//! jobs. Everything is reached through traits that a [`Host`] bundles, so that a test can put a
-//! simulated machine under an engine.
+//! The storage layer of ferrokit's engines: files, the log, block codecs, persistent memory,
+//! background jobs. Everything is reached through traits that a [`Host`] bundles, so that a test
+//! can put a simulated machine under an engine.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`fs`] | the traits [`Fs`] and [`File`]: what a file system gives |
+//! | [`fs`] | the traits [`Fs`] and [`File`]: the file system interface |
 //! | [`threads`] | [`ThreadsFs`]: files on a pool of I/O threads |
 //! | `uring` | `UringFs`: files through io_uring (Linux) |
 //! | [`atomic_file`] | replacing a file atomically |
@@ -13,12 +13,12 @@
 //! | [`sim`] | the simulated machine: files, time, jobs, faults and crashes in memory |
 //! | [`pmem`] | [`Pmem`]: persistent memory |
 //! | [`log`] | the one logical [`Log`] of an engine, with group commit |
-//! | [`durable`] | [`DurableCore`]: what every durable engine has besides its own data structures |
-//! | [`pending_commits`] | what a reader must wait for before it shows what it saw |
+//! | [`durable`] | [`DurableCore`]: the state common to all durable engines |
+//! | [`pending_commits`] | the commits that a read must await before it completes |
 //! | [`object`] | [`ObjectTier`]: whole objects in a directory or a cloud's store |
 //! | [`reserve`] | space set aside, so that a full device can be emptied |
 //! | [`identity`] | which engine a directory belongs to |
-//! | [`Notify`] | waiting for something to have changed |
+//! | [`Notify`] | waiting for a state change |
 //! | [`host`] | [`Host`]: environment, files and jobs together |
 //! | [`testing`] | the behaviour every [`Fs`] shares, as cases to run |
 

@@ -1,11 +1,12 @@
-//! [`Notify`]: waiting for something to have changed.
+//! [`Notify`]: an async notification of state changes.
 
 use std::future::poll_fn;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Poll, Waker};
 
-/// Wakes all waiting tasks. Take a [`ticket`](Self::ticket), look, and if what is wanted is not there,
-/// await [`changed`](Self::changed) with that ticket: a change in between is not missed.
+/// Wakes all waiting tasks. A task takes a [`ticket`](Self::ticket) and checks its condition. If
+/// the condition is false, it awaits [`changed`](Self::changed) with that ticket. No change in
+/// between is missed.
 #[derive(Debug, Default)]
 pub struct Notify {
     state: Mutex<State>,
@@ -18,7 +19,7 @@ struct State {
 }
 
 impl Notify {
-    /// How things stand: for [`changed`](Self::changed).
+    /// Returns the current generation, to pass to [`changed`](Self::changed).
     pub fn ticket(&self) -> u64 {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).generation
     }

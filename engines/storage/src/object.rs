@@ -1,16 +1,17 @@
-//! [`ObjectTier`]: where whole, immutable objects go that are too cold for the local disk: a
-//! directory ([`DirectoryTier`]), or the store of a cloud (`RemoteTier`, with the feature
+//! [`ObjectTier`]: object storage for immutable data that is too cold for the local disk. A tier is
+//! a directory ([`DirectoryTier`]), or a cloud store (`RemoteTier`, with the feature
 //! `object-store`).
 //!
-//! An object is written once, from front to back, and is there as a whole or not at all; it is read
-//! in ranges and deleted. Names are flat: letters, digits, `-` and `.`.
+//! An object is written once, from front to back, and appears atomically. It is read in ranges and
+//! deleted. Names are flat: letters, digits, `-` and `.`.
 //!
-//! Reads never block the caller. The rest is for opening and maintenance jobs, as the namespace of
-//! an [`Fs`](crate::Fs) is: in a directory it changes names by blocking calls.
+//! Reads never block the caller. The other operations may block in a directory tier, like the
+//! namespace operations of an [`Fs`](crate::Fs). Use them only while opening or from maintenance
+//! jobs.
 //!
-//! Crash-safety: an object whose upload has answered survives every crash; one that was not finished
-//! is not listed, and what it took is given back by [`ObjectTier::remove_unfinished`] or, in a
-//! cloud, by the bucket's rule for unfinished uploads.
+//! Crash-safety: an object survives every crash once its upload has completed. An unfinished upload
+//! is not listed. Its space is freed by [`ObjectTier::remove_unfinished`] or, in a cloud, by the
+//! bucket's lifecycle rule.
 
 mod directory;
 #[cfg(feature = "object-store")]
@@ -37,64 +38,68 @@ pub struct ObjectEntry {
     pub bytes: u64,
 }
 
-/// An object that is whole.
+/// A completely uploaded object.
 pub trait Object: Send + Sync {
-    /// Tier and name, for messages.
+    /// Returns the tier's location and the object's name, for messages.
     fn path(&self) -> &str;
 
-    /// Exactly `len` bytes from `offset`.
+    /// Reads exactly `len` bytes from `offset`.
     ///
     /// # Errors
     /// `NotFound`, `Io` (source `UnexpectedEof` if the object ends before that).
     fn read_at(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>>;
 }
 
-/// An object on its way. Dropped before it is finished, it leaves no object, but maybe something to
-/// be [removed](ObjectTier::remove_unfinished).
+/// An upload in progress. Dropping it creates no object, but may leave partial data to be
+/// [removed](ObjectTier::remove_unfinished).
 pub trait Upload: Send {
-    /// Appends bytes. One append at a time: the caller has seen the answer of the one before.
+    /// Appends bytes. The previous append must have completed.
     ///
     /// # Errors
-    /// `Io`, `OutOfSpace`; the upload is of no use after it.
+    /// `Io`, `OutOfSpace`. The upload cannot continue after an error.
     fn append(&mut self, bytes: Vec<u8>) -> Op<'static, ()>;
 
-    /// Gives the object its name, durably. After an error it may be there or not.
+    /// Publishes the object under its name, durably. After an error the object may or may not
+    /// exist.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
     fn finish(self: Box<Self>) -> Op<'static, ()>;
 }
 
-/// Where objects are.
+/// A store of immutable objects.
 pub trait ObjectTier: Send + Sync {
-    /// Where that is, for messages.
+    /// Returns the tier's directory or URL, for messages.
     fn location(&self) -> &str;
 
-    /// Begins an object. No other one had, has or gets its name.
+    /// Begins an upload. `name` must never be used for another object.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
     fn upload(&self, name: &str) -> Result<Box<dyn Upload>>;
 
-    /// An object of `bytes` bytes. Where asking is dear, a missing one shows when it is read.
+    /// Opens an object of `bytes` bytes. If requests are expensive, a missing object is only
+    /// reported when it is read.
     ///
     /// # Errors
     /// `NotFound`, `Io`, `Corruption` if it has another length.
     fn open(&self, name: &str, bytes: u64) -> Result<Arc<dyn Object>>;
 
-    /// Deletes an object; an absent one is no error. Readers that have it open may go on or fail.
+    /// Deletes an object; an absent one is not an error. Readers that have it open may go on or
+    /// fail.
     ///
     /// # Errors
     /// `Io`.
     fn delete(&self, name: &str) -> Op<'static, ()>;
 
-    /// The objects whose names begin with `prefix`, sorted.
+    /// Returns the objects whose names begin with `prefix`, sorted.
     ///
     /// # Errors
     /// `Io`.
     fn list(&self, prefix: &str) -> Op<'static, Vec<ObjectEntry>>;
 
-    /// Gives back what unfinished uploads of names with that prefix took, where that is known.
+    /// Frees the space of unfinished uploads whose names begin with `prefix`, if the tier can find
+    /// them.
     ///
     /// # Errors
     /// `Io`.
@@ -122,7 +127,7 @@ pub fn open_tier(host: &Host, location: &str) -> Result<Arc<dyn ObjectTier>> {
     ))
 }
 
-/// Refuses names that are not the same in every tier.
+/// Refuses names that are not portable across tiers.
 fn check_name(name: &str) -> Result<()> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     let is_name = !name.is_empty() && !name.starts_with('.') && name.bytes().all(is_plain);

@@ -1,15 +1,15 @@
-//! [`PendingCommits`]: what a reader must wait for before it shows what it saw.
+//! [`PendingCommits`]: tracks the commits that a read must await before it completes.
 //!
 //! Engines make a write visible before it is durable, so that updates of one hot key share a sync
-//! instead of waiting for each other's. No operation may complete before what it saw is durable;
-//! this type remembers, for stripes of keys, how far the log must be durable for that. Stripes and
-//! maxima only ever make a reader wait for more than it must, never for less.
+//! instead of waiting for each other's. No operation may complete before the data it read is
+//! durable. This type remembers, for stripes of keys, how far the log must be durable for that.
+//! Stripes and maxima only ever make a reader wait for more than it must, never for less.
 //!
 //! # Memory ordering
-//! A writer *notes* its ticket, then makes the value visible with a release store (or under
-//! a lock); a reader reads the value with an acquire load (or under the lock), then asks for the
+//! A writer *notes* its ticket, then makes the value visible with a release store (or under a
+//! lock); a reader reads the value with an acquire load (or under the lock), then asks for the
 //! *ticket*. If the reader saw the value, the release/acquire pair of the engine orders the note
-//! before the question, so by coherence the question finds the noted maximum or a later one. The
+//! before the lookup, so by coherence the lookup finds the noted maximum or a later one. The
 //! accesses here can therefore be relaxed. A reader that asks *before* it reads gets no such
 //! promise.
 
@@ -33,18 +33,19 @@ struct Stripe {
 }
 
 impl PendingCommits {
-    /// With 1024 stripes.
+    /// Creates a table of 1024 stripes.
     pub fn new() -> Self {
         Self::with_stripes(1024)
     }
 
-    /// With about this many stripes: the next power of two, at most 65536.
+    /// Creates a table of `count` stripes, rounded up to a power of two and at most 65536.
     pub fn with_stripes(count: usize) -> Self {
         let count = count.clamp(1, STRIPES_MAX).next_power_of_two();
         Self { stripes: (0..count).map(|_| Stripe::new()).collect(), all: Stripe::new() }
     }
 
-    /// Remembers what readers of a key must wait for. To be called before the write is visible.
+    /// Records the ticket that readers of a key must await. Call it before the write becomes
+    /// visible.
     #[inline]
     pub fn note(&self, key_hash: u64, ticket: CommitTicket) {
         if ticket == CommitTicket::NONE {
@@ -54,13 +55,13 @@ impl PendingCommits {
         self.all.raise(ticket);
     }
 
-    /// What a reader of a key must wait for. To be asked after the value was read.
+    /// Returns the ticket that a reader of a key must await. Call it after reading the value.
     #[inline]
     pub fn ticket(&self, key_hash: u64) -> CommitTicket {
         self.stripe(key_hash).ticket()
     }
 
-    /// What a reader of any keys must wait for: scans, snapshots. To be asked after the read.
+    /// Returns the ticket that covers all keys, for scans and snapshots. Call it after the read.
     #[inline]
     pub fn ticket_all(&self) -> CommitTicket {
         self.all.ticket()

@@ -1,5 +1,4 @@
-//! The behaviour that every file system, and every object tier, shares, as cases that each
-//! backend's tests run.
+//! Conformance suites for file systems and object tiers. Each backend's tests run them.
 
 pub mod fs_suite;
 pub mod object_suite;

@@ -1,11 +1,11 @@
 //! [`ThreadsFs`]: files on a bounded pool of I/O threads.
 //!
-//! Works wherever there are files, and is chosen by itself where io_uring is refused. A read of
+//! This backend is portable, and is the automatic fallback where io_uring is refused. A read of
 //! bytes that are in the page cache is answered on the caller's thread (`preadv2` with
 //! `RWF_NOWAIT`); everything else becomes a task of the pool.
 //!
-//! Invariants: tasks own their buffers and keep their file open; the queue is bounded, and where it
-//! is full an operation waits for room in its own future, holding up nobody.
+//! Invariants: tasks own their buffers and keep their file open. The queue is bounded. If it is
+//! full, an operation waits for room in its own future and blocks no thread.
 //!
 //! Thread-safety: any thread may use any file. Operations on one file run in any order unless one
 //! is awaited before the next is begun.
@@ -23,10 +23,10 @@ use crate::dir_lock::FlockDirLock;
 use crate::fs::{BootId, DirEntry, DirLock, File, Fs, OpenMode};
 use crate::posix::namespace;
 
-/// The size of a [`ThreadsFs`].
+/// Options of a [`ThreadsFs`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ThreadsOptions {
-    /// I/O threads: operations that are at the device at once.
+    /// The number of I/O threads, and so of concurrent device operations.
     pub threads: usize,
     /// Operations queued for a thread. Further ones wait in their futures.
     pub queue_len: usize,
@@ -48,11 +48,11 @@ pub struct ThreadsFs {
 }
 
 impl ThreadsFs {
-    /// A file system with a pool of its own. Dropping the last of it and its files waits for the
-    /// operations that were begun.
+    /// Creates a file system with its own pool. Dropping the last handle to it or its files waits
+    /// for the operations in flight.
     ///
     /// # Errors
-    /// `InvalidArgument` for a pool of no threads or no queue, `Io` if no threads are to be had.
+    /// `InvalidArgument` for a pool of no threads or no queue, `Io` if no thread can be started.
     pub fn new(env: &Env, options: ThreadsOptions) -> Result<Self> {
         let pool = Pool::start(env, "ferrokit-io", options.threads, options.queue_len)?;
         Ok(Self { pool, reads_cached_inline: options.reads_cached_inline })

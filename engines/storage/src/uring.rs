@@ -1,16 +1,16 @@
 //! [`UringFs`]: files through io_uring.
 //!
-//! Two ways to a ring:
-//! - a thread that has [registered](crate::Fs::register_thread) has a ring of its own: what it
-//!   begins is pushed there without a system call, goes to the kernel in batches, and is completed
-//!   by the thread itself, between its other work ([`ThreadRing`]);
-//! - everything else goes through a bounded queue to one shared ring and its thread, which takes
-//!   what has queued up in one batch.
+//! An operation reaches a ring in one of two ways:
+//! - A [registered](crate::Fs::register_thread) thread has its own ring ([`ThreadRing`]). The
+//!   thread pushes operations without a system call, submits them in batches, and reaps their
+//!   completions between its other work.
+//! - All other operations go through a bounded queue to one shared ring. That ring's thread submits
+//!   all queued operations in one batch.
 //!
 //! A read of bytes that are in the page cache needs neither: it is answered on the caller's thread.
 //!
 //! Invariants: buffers and descriptors belong to the ring from the push to the completion, whatever
-//! becomes of the future; a ring never has more operations under way than its completion queue
+//! becomes of the future; a ring never has more operations in flight than its completion queue
 //! holds, so that none overflows. Short reads and writes go on where they stopped.
 //!
 //! Thread-safety: any thread may use any file. Operations on one file run in any order unless one
@@ -35,12 +35,12 @@ use crate::dir_lock::FlockDirLock;
 use crate::fs::{BootId, DirEntry, DirLock, File, Fs, OpenMode, ThreadIo};
 use crate::posix::namespace;
 
-/// The size of a [`UringFs`].
+/// Options of a [`UringFs`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UringOptions {
-    /// Operations under way on the shared ring. A power of two, 2 to 4096.
+    /// Operations in flight on the shared ring. A power of two, 2 to 4096.
     pub shared_entries: u32,
-    /// Operations under way on the ring of a registered thread. A power of two, 2 to 4096.
+    /// Operations in flight on the ring of a registered thread. A power of two, 2 to 4096.
     pub thread_entries: u32,
     /// Operations queued for the shared ring. Further ones wait in their futures.
     pub queue_len: usize,
@@ -61,12 +61,12 @@ pub struct UringFs {
 }
 
 impl UringFs {
-    /// A file system with a shared ring of its own. Dropping the last of it and its files waits for
-    /// the operations that were begun.
+    /// Creates a file system with its own shared ring. Dropping the last handle to it or its files
+    /// waits for the operations in flight.
     ///
     /// # Errors
     /// `Unsupported` where the kernel or a security policy refuses io_uring, or it lacks an
-    /// operation; `InvalidArgument` for sizes out of range; `Io` if no thread is to be had.
+    /// operation; `InvalidArgument` for sizes out of range; `Io` if no thread can be started.
     pub fn new(env: &Env, options: UringOptions) -> Result<Self> {
         for entries in [options.shared_entries, options.thread_entries] {
             if !entries.is_power_of_two() || !(2..=4096).contains(&entries) {
@@ -83,7 +83,7 @@ impl UringFs {
     }
 }
 
-/// A refused ring.
+/// Returns the error for a system that refuses io_uring.
 #[cold]
 fn refused(error: std::io::Error) -> Error {
     Error::new(

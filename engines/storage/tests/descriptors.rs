@@ -1,4 +1,4 @@
-//! More open files than a process may have at first.
+//! Tests opening more files than the process's soft limit allows.
 
 #![cfg(target_os = "linux")]
 
@@ -8,7 +8,7 @@ use common::TempDir;
 use ferrokit_storage::{Host, IoBackend, OpenMode};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Alone in its process, of which it lowers the limit.
+/// This must be the only test in its binary, because it lowers the process's limit.
 #[test]
 fn files_are_opened_up_to_what_the_system_allows() {
     let directory = TempDir::new("descriptors");

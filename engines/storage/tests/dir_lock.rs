@@ -11,8 +11,7 @@ use ferrokit_storage::{Host, IoBackend};
 
 const DIRECTORY: &str = "FERROKIT_TEST_LOCK_DIRECTORY";
 
-/// Not a case of its own: the second process of the one below. It holds the lock until its input
-/// ends.
+/// The child process of the test below, not a test itself. It holds the lock until its input ends.
 #[test]
 fn holder() {
     let Ok(directory) = std::env::var(DIRECTORY) else { return };

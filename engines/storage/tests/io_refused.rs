@@ -14,7 +14,7 @@ fn refuse_io_uring() {
         libc::sock_filter { code: code as u16, jt: 0, jf: 0, k }
     }
     let mut program = [
-        // The number of the call.
+        // Load the system call number.
         statement(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0),
         libc::sock_filter {
             code: (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16,

@@ -1,4 +1,4 @@
-//! What a reader of a key, or of all keys, must wait for.
+//! Tests of the tickets that `PendingCommits` gives to readers.
 
 use ferrokit_engine::CommitTicket;
 use ferrokit_storage::PendingCommits;

@@ -1,11 +1,11 @@
 //! The wake signal of background jobs under loom: every interleaving of wakes and sleeps.
 
-/// What the signal is made of here.
+/// Loom's replacements for the signal's primitives.
 mod primitive {
     pub(crate) use loom::sync::atomic::{AtomicU8, Ordering};
     pub(crate) use loom::thread::{Thread, park};
 
-    /// Here a little is no time at all.
+    /// Yields instead of sleeping, because loom does not model time.
     pub(crate) fn park_a_little() {
         loom::thread::yield_now();
     }
@@ -22,11 +22,11 @@ use wake_signal::{Call, WakeSignal};
 
 struct Shared {
     signal: WakeSignal,
-    /// What the wakers announce. Relaxed on purpose: the signal must order it.
+    /// The number of posts. Relaxed on purpose: the signal must provide the ordering.
     posted: AtomicUsize,
 }
 
-/// A sleeper that steps until it has seen `total` posts.
+/// Returns a sleeper that steps until it has seen `total` posts.
 fn sleeper(shared: &Arc<Shared>, total: usize) -> thread::JoinHandle<()> {
     let shared = Arc::clone(shared);
     thread::spawn(move || {
@@ -42,7 +42,7 @@ fn sleeper(shared: &Arc<Shared>, total: usize) -> thread::JoinHandle<()> {
 /// How a waker calls the sleeper.
 type Wake = fn(&WakeSignal, &thread::Thread);
 
-/// Two threads post and call: the sleeper steps after each, and sees what was posted before it.
+/// Two threads post and wake. After each wake the sleeper runs a step that sees the earlier post.
 fn both_are_answered(first: Wake, second: Wake) {
     loom::model(move || {
         let shared = Arc::new(Shared { signal: WakeSignal::new(), posted: AtomicUsize::new(0) });

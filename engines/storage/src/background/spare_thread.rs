@@ -1,4 +1,4 @@
-//! [`SpareThread`]: runs the steps of jobs that the system refuses a thread of their own.
+//! [`SpareThread`]: the fallback thread for jobs whose own thread could not be spawned.
 
 use std::io;
 use std::sync::Weak;
@@ -9,9 +9,10 @@ use ferrokit_engine::Spawner;
 
 use super::threads::ThreadControl;
 
-/// One thread for all jobs without one. It takes them in turn, one step each, and sleeps as long as there are none.
+/// The thread shared by all jobs that have none of their own. It runs them round-robin, one step
+/// each, and sleeps while its queue is empty.
 pub(super) struct SpareThread {
-    /// Gone once the thread is to end. A job is queued once at most.
+    /// Dropped to end the thread. Each job is in the queue at most once.
     queue: Option<Sender<Weak<ThreadControl>>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -32,13 +33,13 @@ impl SpareThread {
         Ok(Self { queue: Some(queue), thread: Some(thread) })
     }
 
-    /// Has a job's next step run.
+    /// Queues the next step of a job.
     pub(super) fn run(&self, job: Weak<ThreadControl>) {
-        // The thread takes jobs as long as this lives.
+        // The send cannot fail: the thread receives jobs as long as `self` lives.
         let _ = self.queue.as_ref().map(|queue| queue.send(job));
     }
 
-    /// Whether the caller runs on this thread.
+    /// Returns whether the caller runs on this thread.
     pub(super) fn is_current(&self) -> bool {
         let current = std::thread::current().id();
         self.thread.as_ref().is_some_and(|thread| thread.thread().id() == current)
@@ -48,7 +49,7 @@ impl SpareThread {
 impl Drop for SpareThread {
     fn drop(&mut self) {
         drop(self.queue.take());
-        // The last job may let go of this on the thread itself.
+        // The last job may drop `self` on the spare thread, which cannot join itself.
         if !self.is_current()
             && let Some(thread) = self.thread.take()
         {

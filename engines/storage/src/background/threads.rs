@@ -16,15 +16,15 @@ use super::{Background, Job, JobControl, JobHandle, Progress};
 /// A job that panics is logged, dropped (so that a caller waiting for what it owned gets an error)
 /// and never run again; [`JobHandle::has_failed`] says so.
 ///
-/// The first registration also starts a spare thread. Where the system refuses a job its thread, the spare thread runs
-/// the job's steps until there is one.
+/// The first registration also starts a spare thread. If a job's own thread cannot be spawned, the
+/// spare thread runs the job's steps until spawning succeeds.
 pub struct ThreadBackground {
     spawner: Arc<dyn Spawner>,
     spare: Mutex<Option<Arc<SpareThread>>>,
 }
 
 impl ThreadBackground {
-    /// Jobs on threads of `env`.
+    /// Creates a scheduler that spawns its threads through `env`.
     pub fn new(env: &Env) -> Self {
         Self { spawner: Arc::clone(&env.spawner), spare: Mutex::default() }
     }
@@ -72,7 +72,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// The life of a job's thread.
+    /// Runs the main loop of a job's thread.
     fn run(&self, name: &str, mut job: Box<dyn Job>) {
         self.catch(name, || {
             while self.signal.wait() == Call::Run {
@@ -94,7 +94,8 @@ impl Shared {
         self.catch(name, || drop(job));
     }
 
-    /// The answer of what the job does, unless it panics: that must not go unheard.
+    /// Runs `act` and returns its result. After a panic, logs it, marks the job as failed and
+    /// returns `None`.
     fn catch<T>(&self, name: &str, act: impl FnOnce() -> T) -> Option<T> {
         let panic = match catch_unwind(AssertUnwindSafe(act)) {
             Ok(answer) => return Some(answer),
@@ -111,17 +112,19 @@ impl Shared {
     }
 }
 
-/// `body` is locked while a thread is started, never while the job runs or its thread is joined: a job may wake itself.
+/// `body` is locked while a thread is started, never while the job runs or its thread is joined: a
+/// job may wake itself.
 pub(super) struct ThreadControl {
     this: Weak<Self>,
     shared: Arc<Shared>,
     spawner: Arc<dyn Spawner>,
     spare: Arc<SpareThread>,
     name: String,
-    /// Set once the thread is there.
+    /// Set once the thread has been spawned.
     thread: OnceLock<Thread>,
     body: Mutex<Body>,
-    /// The spare thread has given the job back, or the job's thread has ended.
+    /// Signalled when the spare thread has finished a step of the job, or the job's thread has
+    /// ended.
     returned: Condvar,
     /// Whether the system refused the job a thread, which is logged once.
     is_refused: AtomicBool,
@@ -130,7 +133,7 @@ pub(super) struct ThreadControl {
 enum Body {
     /// Asleep, and without a thread.
     Unstarted(Box<dyn Job>),
-    /// Awake, and without a thread: in the queue of the spare one.
+    /// Awake, and waiting in the spare thread's queue.
     Queued(Box<dyn Job>),
     /// The spare thread runs a step.
     Lent {
@@ -161,7 +164,7 @@ impl ThreadControl {
             },
             Body::Lent { .. } => Body::Lent { is_woken: true },
             Body::Started(join) => {
-                // Another thread was first.
+                // Another caller has already started the thread.
                 self.shared.signal.wake(join.thread());
                 Body::Started(join)
             }
@@ -169,10 +172,10 @@ impl ThreadControl {
         };
     }
 
-    /// Starts the job's thread; `Unstarted` if there is none to be had.
+    /// Starts the job's thread. Returns `Unstarted` if spawning fails.
     fn spawn(&self, job: Box<dyn Job>) -> Body {
         self.shared.signal.wake_first();
-        // The job stays here if the spawner fails and drops what it was to run.
+        // A failing spawner drops the closure, so the job is kept outside it.
         let job = Arc::new(Mutex::new(Some(job)));
         let (shared, of_thread) = (Arc::clone(&self.shared), Arc::clone(&job));
         let name = self.name.clone();
@@ -252,7 +255,7 @@ impl JobControl for ThreadControl {
     fn stop(&self) {
         if let Some(thread) = self.thread.get() {
             if std::thread::current().id() == thread.id() {
-                // A thread cannot wait for its own end: the step under way is the last one.
+                // A thread cannot wait for its own end: the step in progress is the last one.
                 self.shared.signal.stop_self();
                 return;
             }
@@ -263,7 +266,7 @@ impl JobControl for ThreadControl {
         loop {
             let is_own = match &*body {
                 Body::Lent { .. } => self.spare.is_current(),
-                // It was started since the look above, and this is its first step.
+                // The thread was started after the check above, and this is its first step.
                 Body::Started(join) if join.thread().id() == current => true,
                 Body::Ending(thread) => *thread == current,
                 _ => break,
@@ -331,7 +334,7 @@ mod tests {
         assert!(seen.recv().is_err());
     }
 
-    /// Has threads for the first names only.
+    /// A spawner that can be made to refuse threads.
     struct FewThreads {
         names: Vec<&'static str>,
         is_full: AtomicBool,
@@ -406,7 +409,7 @@ mod tests {
             run(0, SpareThread::NAME);
             run(1, SpareThread::NAME);
         }
-        // Each goes to a thread of its own once there is one.
+        // Each job moves to its own thread once spawning succeeds.
         spawner.is_full.store(false, Ordering::SeqCst);
         run(1, "job");
         spawner.is_full.store(true, Ordering::SeqCst);
@@ -520,7 +523,8 @@ mod tests {
         own.wait().stop();
     }
 
-    /// The job's thread may find that its own start is not over, and the caller that stops it may come in between.
+    /// The job may wake itself before its thread's start is complete, and a stop may race with
+    /// both.
     #[test]
     fn a_job_that_wakes_itself_at_once_can_be_stopped_at_once() {
         let background = background();

@@ -1,11 +1,11 @@
-//! [`WakeSignal`]: how a thread that sleeps between steps is woken, with no wake lost.
+//! [`WakeSignal`]: wakes a job's thread between steps, without lost wake-ups.
 //!
-//! `AWAKE` is cleared before a step, never after: a wake that comes during the step sets it again
-//! and causes another step. The waker's read-modify-write, even where the flag is set already,
-//! orders what it wrote before the step that answers it; a mere load would not.
+//! `AWAKE` is cleared before a step, never after. So a wake during the step sets it again and
+//! causes another step. The waker uses a read-modify-write even if the flag is already set. This
+//! orders the waker's earlier writes before the next step, which a plain load would not.
 //!
-//! A call that can wait a little (`SOON`) costs the sleeper one short sleep instead of a step for
-//! every call: however often it is called meanwhile, it steps once.
+//! Deferred wakes (`SOON`) are coalesced: the thread sleeps briefly, then runs one step for all of
+//! them.
 
 use super::primitive::{AtomicU8, Ordering, Thread, park, park_a_little};
 
@@ -13,12 +13,12 @@ const AWAKE: u8 = 1;
 const STOPPED: u8 = 2;
 const SOON: u8 = 4;
 
-/// What the sleeper is called for.
+/// Why the sleeping thread was woken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Call {
-    /// Something may be there to do.
+    /// There may be work to do.
     Run,
-    /// Nothing more is to be done, ever.
+    /// The thread must end.
     Stop,
 }
 
@@ -30,42 +30,42 @@ impl WakeSignal {
         Self(AtomicU8::new(0))
     }
 
-    /// Calls the sleeper, which is `thread`.
+    /// Wakes the sleeping `thread`.
     pub(crate) fn wake(&self, thread: &Thread) {
         if self.0.fetch_or(AWAKE, Ordering::AcqRel) & AWAKE == 0 {
             thread.unpark();
         }
     }
 
-    /// Calls the sleeper, which is `thread`, to step within a few milliseconds.
+    /// Makes the sleeping `thread` run a step within a few milliseconds.
     pub(crate) fn wake_soon(&self, thread: &Thread) {
         if self.0.fetch_or(SOON, Ordering::AcqRel) & (AWAKE | SOON) == 0 {
             thread.unpark();
         }
     }
 
-    /// Calls a sleeper that is about to start: its first wait answers at once.
+    /// Wakes a thread that is about to start: its first wait returns at once.
     pub(crate) fn wake_first(&self) {
         self.0.fetch_or(AWAKE, Ordering::AcqRel);
     }
 
-    /// Calls the sleeper for the last time.
+    /// Tells the sleeping `thread` to end.
     pub(crate) fn stop(&self, thread: &Thread) {
         self.0.fetch_or(STOPPED, Ordering::AcqRel);
         thread.unpark();
     }
 
-    /// Marks the end; for the sleeper itself.
+    /// Sets the stop flag without an unpark, as the job's own thread needs none.
     pub(crate) fn stop_self(&self) {
         self.0.fetch_or(STOPPED, Ordering::AcqRel);
     }
 
-    /// Whether the end was called.
+    /// Returns whether a stop was requested.
     pub(crate) fn is_stopped(&self) -> bool {
         self.0.load(Ordering::Acquire) & STOPPED != 0
     }
 
-    /// Sleeps until there is a call. Only the sleeper may wait.
+    /// Sleeps until a wake or a stop. Only the job's thread may call this.
     pub(crate) fn wait(&self) -> Call {
         let mut has_slept_a_little = false;
         loop {
@@ -74,7 +74,7 @@ impl WakeSignal {
                 return Call::Stop;
             }
             if flags & AWAKE != 0 || flags & SOON != 0 && has_slept_a_little {
-                // Both are answered by the step that follows.
+                // The next step serves both kinds of wake.
                 self.0.fetch_and(!(AWAKE | SOON), Ordering::AcqRel);
                 return Call::Run;
             }

@@ -20,12 +20,13 @@ const NONE: u8 = 0;
 const LZ4: u8 = 1;
 const ZSTD: u8 = 2;
 
-/// What a compressed byte can stand for at most, so that a claimed length allocates no more: in
-/// LZ4 a byte of a match's length; in Zstandard a quarter of a block of 128 KiB of one byte.
+/// The highest possible compression ratios. They bound the allocation for a claimed length. In LZ4,
+/// one length byte extends a match by 255 bytes. In Zstandard, four bytes encode a 128 KiB run of
+/// one byte.
 const LZ4_RATIO_MAX: usize = 255;
 const ZSTD_RATIO_MAX: usize = 32 << 10;
 
-/// Contexts kept for later use: making one costs more than a block does.
+/// The most zstd contexts kept for reuse. Creating a context costs more than processing a block.
 const CONTEXTS_MAX: usize = 16;
 
 struct Contexts<T>(Mutex<Vec<T>>);
@@ -51,7 +52,7 @@ impl<T> Contexts<T> {
     }
 }
 
-/// Compresses one way, decompresses all.
+/// Compresses with one algorithm, and decompresses all of them.
 pub(super) struct Compressor {
     compression: Compression,
     zstd_compressors: Contexts<zstd::bulk::Compressor<'static>>,
@@ -76,10 +77,10 @@ impl Compressor {
     }
 
     /// Appends the compressed form of `plain`, or `plain` itself where compression would not save
-    /// an eighth; answers which.
+    /// an eighth. Returns the tag of the chosen form.
     pub(super) fn compress(&self, plain: &[u8], out: &mut Vec<u8>) -> u8 {
         let start = out.len();
-        // No room for a form that saves too little: the compressors give up by themselves.
+        // Output longer than this saves too little, and the block is stored uncompressed.
         let room = plain.len() - plain.len() / 8;
         let compressed = match self.compression {
             Compression::None => None,
@@ -113,7 +114,7 @@ impl Compressor {
         }
     }
 
-    /// The `plain_bytes` bytes whose compressed form is `payload`; `None` for an unknown tag.
+    /// Decompresses `payload` into `plain_bytes` bytes. Returns `None` for an unknown tag.
     pub(super) fn decompress(
         &self,
         tag: u8,

@@ -55,7 +55,7 @@ impl fmt::Debug for FileKey {
 }
 
 impl FileKey {
-    /// Encrypts `bytes` in place; answers the tag.
+    /// Encrypts `bytes` in place. Returns the authentication tag.
     pub(super) fn seal(
         &self,
         offset: u64,
@@ -84,7 +84,7 @@ impl FileKey {
     }
 }
 
-/// Unique under a file's key, as each offset is written once.
+/// Returns a block's nonce. It is unique under the file's key, because each offset is written once.
 fn nonce_of(offset: u64) -> Nonce<aes_gcm::aes::cipher::consts::U12> {
     let mut nonce = [0; NONCE_BYTES];
     nonce[..8].copy_from_slice(&offset.to_le_bytes());
@@ -105,7 +105,7 @@ impl fmt::Debug for KeyRing {
 }
 
 impl KeyRing {
-    /// A ring of one key, active.
+    /// Returns a ring of one key, active.
     pub fn new(id: KeyId, key: &[u8; KEY_BYTES]) -> Self {
         Self { keys: BTreeMap::from([(id, Aes256Gcm::new(key.into()))]), active: id }
     }
@@ -134,12 +134,12 @@ impl KeyRing {
         self.keys.remove(&id).map(drop).ok_or_else(|| missing("keys.remove", id))
     }
 
-    /// The key that new files are wrapped by.
+    /// Returns the key that new files are wrapped by.
     pub fn active(&self) -> KeyId {
         self.active
     }
 
-    /// A new random key for the file `file_id`, and its form to store.
+    /// Returns a new random key for the file `file_id`, and its form to store.
     ///
     /// # Errors
     /// `Io` if the system has no randomness.
@@ -150,7 +150,7 @@ impl KeyRing {
         Ok((FileKey(Aes256Gcm::new(&key.into())), wrapped))
     }
 
-    /// The key stored in the file `file_id`.
+    /// Returns the key stored in the file `file_id`.
     ///
     /// # Errors
     /// `NotFound` if its key-encryption key is not in the ring, `Corruption` if it is not
@@ -159,7 +159,7 @@ impl KeyRing {
         Ok(FileKey(Aes256Gcm::new(&self.unwrap_bytes(file_id, wrapped)?.into())))
     }
 
-    /// The same key of the file, wrapped by the active key.
+    /// Returns the same key of the file, wrapped by the active key.
     ///
     /// # Errors
     /// As [`unwrap_key`](Self::unwrap_key).
@@ -167,7 +167,7 @@ impl KeyRing {
         self.wrap(file_id, &self.unwrap_bytes(file_id, wrapped)?)
     }
 
-    /// The id of the key that `wrapped` was wrapped by.
+    /// Returns the id of the key that `wrapped` was wrapped by.
     pub fn id_of(wrapped: &WrappedKey) -> KeyId {
         let [_, _, _, _, a, b, c, d, ..] = *wrapped;
         KeyId(u32::from_le_bytes([a, b, c, d]))

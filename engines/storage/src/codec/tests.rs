@@ -28,7 +28,7 @@ fn stored(codec: &BlockCodec, plain: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The stored block with its checksum made right again, as an attacker would.
+/// Returns the stored block with its checksum made right again, as an attacker would.
 fn with_checksum(mut block: Vec<u8>, context: BlockContext<'_>) -> Vec<u8> {
     block.truncate(block.len() - CHECKSUM_BYTES);
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&context.bytes()), &block);
@@ -69,7 +69,7 @@ proptest! {
     ) {
         for codec in codecs() {
             prop_assert!(codec.decode(place(7, 4096), &bytes).is_err());
-            // With a right checksum the parsers behind it are reached.
+            // A valid checksum lets the input reach the parsers.
             let mut block = vec![tag, 50, 0, 0, 0];
             block.extend_from_slice(&bytes);
             block.extend_from_slice(&[0; CHECKSUM_BYTES]);
@@ -112,7 +112,7 @@ fn a_block_from_elsewhere_is_found() {
         for wrong in [place(8, 4096), place(7, 8192)] {
             assert!(is_corruption(codec.decode(wrong, &block)), "{wrong:?}");
             if codec.key.is_some() {
-                // Even by an attacker that makes the checksum right.
+                // The wrong location is detected even if an attacker recomputes the checksum.
                 assert!(is_corruption(codec.decode(wrong, &with_checksum(block.clone(), wrong))));
             }
         }
@@ -128,7 +128,7 @@ fn encryption_hides_and_authenticates() {
     let secret = b"the quick brown fox jumps over the lazy dog";
     let block = stored(&sealed, secret);
     assert!(!block.windows(8).any(|window| secret.windows(8).any(|part| part == window)));
-    // Changed, with the checksum made right: the tag finds it, at every bit.
+    // With a recomputed checksum, the authentication tag still detects every flipped bit.
     for bit in 0..(block.len() - CHECKSUM_BYTES) * 8 {
         let mut damaged = block.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
@@ -215,7 +215,7 @@ fn two_files_never_share_a_key() {
     assert_ne!(block(7), block(7));
 }
 
-/// Found by fuzzing: a few compressed bytes that claim the largest block took its memory first.
+/// A few compressed bytes that claim the largest block size must not cause that allocation.
 #[test]
 fn a_claimed_length_that_the_payload_cannot_hold_is_refused() {
     for compression in [Compression::Lz4, Compression::Zstd(1)] {
@@ -227,7 +227,7 @@ fn a_claimed_length_that_the_payload_cannot_hold_is_refused() {
         let error = codec.decode(place(7, 4096), &block).unwrap_err().to_string();
         assert!(error.contains("compressed bytes can hold"), "{error}");
     }
-    // What compresses best is within the bounds.
+    // The most compressible input stays within the ratio limits.
     for codec in codecs() {
         let plain = vec![7; LIMIT];
         let block = stored(&codec, &plain);

@@ -1,4 +1,4 @@
-//! Reading a log back without opening it: for tools that verify and repair.
+//! Offline, read-only check of a log, for verification and repair tools.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,18 +13,18 @@ use super::store::{Store, bad_header};
 use crate::fs::{File, OpenMode};
 use crate::host::Host;
 
-/// What a reading of a whole log found.
+/// The result of checking a whole log.
 #[derive(Debug, Clone, Default)]
 pub struct LogCheck {
-    /// Files of records.
+    /// The number of segment files.
     pub segments: usize,
-    /// Records that are intact.
+    /// The number of intact records.
     pub records: u64,
     /// Where the log begins.
     pub first: LogPosition,
-    /// Where it ends.
+    /// Where the log ends.
     pub end: LogPosition,
-    /// What is damaged or missing: corruptions, with file and offset.
+    /// One corruption error, with file and offset, for each damaged or missing part.
     pub damage: Vec<Error>,
 }
 
@@ -45,11 +45,11 @@ pub(super) fn check(
     let first = LogPosition(segments.first().copied().unwrap_or(0));
     let count = segments.len();
     let mut check = LogCheck { segments: count, first, end: first, ..LogCheck::default() };
-    // How far the segments with a name were on the device, by those that went on behind them.
+    // How far the `log-` segments were synced, according to their `next-` successors.
     let mut synced_through = 0;
     for start in &found.successors {
         let file = store.fs.open(&store.successor_path(*start), OpenMode::Read)?;
-        // One whose header never reached the device proves nothing.
+        // A successor whose header never reached the device proves nothing.
         if let Ok(next) = read_header(&store, file, *start)? {
             synced_through = synced_through.max(Proof::of(&next)?.synced_through.min(*start));
         }
@@ -62,8 +62,8 @@ pub(super) fn check(
         let file = store.fs.open(&store.segment_path(*start), OpenMode::Read)?;
         check.segment(&store, file, *start, successor, synced_through, visit)?;
     }
-    // One that went on before all before it was on the device counts if nothing between was lost in a crash.
-    // It may be all there is, where the rest was trimmed.
+    // A `next-` segment belongs to the log unless a crash lost records before it. It may be the
+    // only segment if the others were trimmed.
     let joins_on = |start: &u64| match count {
         0 => *start <= from.0,
         _ => *start == check.end.0 || (*start > check.end.0 && synced_through > check.end.0),
@@ -113,7 +113,8 @@ impl LogCheck {
                 position = position.saturating_add(total);
                 continue;
             }
-            // The end, or damage: then something proves that more was on the device.
+            // This is the end of the log, unless there is proof that later records were synced. In
+            // that case it is damage.
             let is_proof = |proven: u64| successor.is_some() || proven > position;
             let is_damaged =
                 synced_through > position || scan.next_behind(position, is_proof)?.is_some();
@@ -129,7 +130,7 @@ impl LogCheck {
     }
 }
 
-/// The segment in a file, or what is wrong with its header.
+/// Returns the segment in a file, or what is wrong with its header.
 fn read_header(
     store: &Store,
     file: Arc<dyn File>,

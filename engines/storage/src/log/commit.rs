@@ -11,14 +11,14 @@ use super::shared::{Batch, SHORT_WRITE_BYTES_MAX, Shared};
 use super::store::Store;
 use crate::background::{Job, JobHandle, Progress};
 
-/// How many batches a waiting thread writes before it calls the job to write those of others.
+/// The most batches that a waiting thread writes before it leaves the rest to the commit job.
 const WRITES_HERE_MAX: usize = 4;
-/// How often a waiting thread looks whether another's short write is done, some microseconds in all: as long as
-/// such a write takes, and a fraction of what it costs to sleep and be woken.
+/// How often a thread spins while another thread does a short write. The spin lasts a few
+/// microseconds: about as long as the write, and much less than sleeping and being woken.
 const LOOKS_MAX: usize = 200;
 
-/// Does for the log what is more than a copy into mapped pages. One step takes what is in the buffer,
-/// writes it, and syncs if anybody asked for the device.
+/// Does all log writes other than copies into mapped pages. One step takes the buffer, writes it,
+/// and syncs if a caller requested a sync.
 pub(super) struct Committer {
     shared: Arc<Shared>,
     store: Arc<Store>,
@@ -26,13 +26,13 @@ pub(super) struct Committer {
     current: Segment,
     /// Everything before this is on the device.
     synced: u64,
-    /// What the file system had no space for.
+    /// The batch that could not be written for lack of space.
     stalled: Option<Batch>,
     preparer: Arc<JobHandle>,
 }
 
 enum Outcome {
-    /// With an empty buffer.
+    /// The batch was written; its buffer can be reused.
     Done(Vec<u8>),
     Stalled,
 }
@@ -50,13 +50,14 @@ impl Committer {
         }
     }
 
-    /// How far the log is written. While nothing is taken from the buffer, appending threads carry it on.
+    /// Returns how far the log is written. Appending threads advance this position while the
+    /// committer holds no batch.
     fn written(&self) -> u64 {
         self.shared.durable(Durability::Os)
     }
 
-    /// Writes what is in the buffer if that is all it takes: no sync, no new segment, no long copy.
-    /// Whether it did.
+    /// Writes the buffer, unless that needs a sync, a new segment or a long copy. Returns whether
+    /// the buffer was written.
     fn write_here(&mut self) -> Result<bool> {
         if self.stalled.is_some() || self.shared.failure().is_some() {
             return Ok(false);
@@ -90,8 +91,8 @@ impl Committer {
         self.shared.sync_asked() > self.synced
     }
 
-    /// Writes a batch. What the file system has no space for, in spite of what was allocated, stays for the next
-    /// step.
+    /// Writes a batch. If the file system runs out of space despite preallocation, the batch is
+    /// kept for the next step.
     fn write(&mut self, batch: Batch) -> Result<Outcome> {
         match self.write_all(&batch) {
             Ok(()) => {
@@ -107,7 +108,7 @@ impl Committer {
         }
     }
 
-    /// Writes what is not written of a batch, each record where it has its place.
+    /// Writes the unwritten part of a batch, each record into its planned segment.
     fn write_all(&mut self, batch: &Batch) -> Result<()> {
         let end = batch.start + batch.bytes.len() as u64;
         loop {
@@ -117,7 +118,7 @@ impl Committer {
             }
             let mut until = end;
             match batch.closing {
-                // The closing record says that what lies before it is on the device.
+                // The closing record asserts that all earlier records are synced.
                 Some(closing) if closing == written => self.sync()?,
                 Some(closing) if closing > written => until = closing,
                 _ => {}
@@ -149,7 +150,7 @@ impl Committer {
         Ok(())
     }
 
-    /// Brings what is written to the device. Appending threads write on meanwhile.
+    /// Syncs the written records. Appending threads keep writing meanwhile.
     fn sync(&mut self) -> Result<()> {
         let written = self.written();
         if self.synced < written {
@@ -165,10 +166,10 @@ impl Committer {
         Ok(())
     }
 
-    /// Goes on in the segment that is planned next.
+    /// Switches to the next planned segment.
     fn next_segment(&mut self) -> Result<()> {
         let long = TakesLong::new(&self.shared);
-        // Only one may go on before the one before it is on the device.
+        // At most one segment may have an unsynced predecessor.
         self.shared.finish_handover()?;
         let Some(spare) = self.shared.planned() else { return Ok(()) };
         let written = self.written();
@@ -184,7 +185,7 @@ impl Committer {
     }
 }
 
-/// While it lives, nobody waits for the committer without going to sleep.
+/// A guard that marks a slow commit, so that waiting threads sleep instead of spinning.
 struct TakesLong(Arc<Shared>);
 
 impl TakesLong {
@@ -202,12 +203,12 @@ impl Drop for TakesLong {
 
 /// The committer, shared by its job and by threads that wait for a short write.
 ///
-/// It comes first in the lock order of the log. No record is forgotten: a thread that finds the committer taken looks
-/// on for a moment, and wakes the job when it gives up.
+/// It comes first in the log's lock order. A thread that finds the committer locked spins briefly,
+/// and wakes the job if it gives up. So no record stays unwritten.
 #[derive(Clone)]
 pub(super) struct SharedCommitter {
     committer: Arc<Mutex<Committer>>,
-    /// How many look on while another writes, to go on with it.
+    /// The number of threads that spin for the committer's lock.
     lookers: Arc<AtomicUsize>,
     shared: Arc<Shared>,
 }
@@ -221,9 +222,9 @@ impl SharedCommitter {
         }
     }
 
-    /// Writes what is in the buffer on this thread until `ticket` is committed, where that is a matter
-    /// of a short copy and the committer is at rest: to have its job do it costs two changes of
-    /// threads. Whether the job must be woken for what is left.
+    /// Writes the buffer on this thread until `ticket` is committed, if a short copy suffices and
+    /// the committer is idle. This saves the two thread switches to the job and back. Returns
+    /// whether the job must be woken for the remaining records.
     pub(super) fn write_here(&self, ticket: CommitTicket) -> bool {
         for _ in 0..WRITES_HERE_MAX {
             let Some(mut committer) = self.try_lock().or_else(|| self.look_on(ticket)) else {
@@ -242,15 +243,15 @@ impl SharedCommitter {
                 break;
             }
             if self.lookers.load(Ordering::SeqCst) > 0 {
-                // They see to what is left.
+                // The spinning threads will write the remaining records.
                 return false;
             }
         }
         true
     }
 
-    /// Brings what is in the buffer to the device on this thread, if the committer is at rest. Whether the
-    /// job must be woken for what is left.
+    /// Writes and syncs the buffer on this thread, if the committer is idle. Returns whether the
+    /// job must be woken for the remaining work.
     pub(super) fn sync_here(&self) -> bool {
         match self.try_lock() {
             Some(committer) if self.shared.failure().is_none() => {
@@ -279,7 +280,8 @@ impl SharedCommitter {
         }
     }
 
-    /// Waits a moment for the committer; `None` if the thread that has it takes longer, or took `ticket` along.
+    /// Spins briefly for the committer's lock. Returns `None` if the holder takes longer, or has
+    /// committed `ticket` too.
     #[cold]
     fn look_on(&self, ticket: CommitTicket) -> Option<MutexGuard<'_, Committer>> {
         self.lookers.fetch_add(1, Ordering::SeqCst);
@@ -312,10 +314,10 @@ impl Job for SharedCommitter {
     }
 }
 
-/// A committer that unwinds writes no more: waiting threads must learn of it.
+/// A guard that fails the log if the committer panics, so that waiting threads do not hang.
 struct FailOnUnwind<'s> {
     shared: &'s Shared,
-    /// A thread may commit while it unwinds: that is no panic of the committer.
+    /// A thread may commit while it is already unwinding. That does not count as a committer panic.
     was_panicking: bool,
 }
 
@@ -423,7 +425,7 @@ mod tests {
         host.wait(log.committed(ticket)).unwrap();
     }
 
-    /// A log whose end is mapped, as it is once enough was written.
+    /// Opens a log and writes enough for its tail to be mapped.
     fn open_mapped(machine: &SimMachine) -> Arc<Log> {
         let log = open(machine);
         for bytes in [2100, 20] {
@@ -438,7 +440,7 @@ mod tests {
         let machine = SimMachine::new(1);
         let log = open_mapped(&machine);
         let before = commits(&log);
-        // Nobody waits for the device, and the committer is taken.
+        // No caller waits for the sync, and the committer is locked.
         let synced = append(&log, 20, Durability::Synced);
         let committer = log.committer.try_lock().unwrap();
         let ticket = append(&log, 20, Durability::Os);
@@ -469,7 +471,7 @@ mod tests {
         drop(committer);
     }
 
-    /// A log that went on in a new segment while nothing was synced.
+    /// Returns a log that has switched to a new segment without any sync.
     fn went_on() -> (SimMachine, Arc<Log>) {
         let machine = SimMachine::new(1);
         let log = open(&machine);
@@ -529,7 +531,7 @@ mod tests {
         assert_eq!(machine.io_count(), writes, "neither here nor by the job");
     }
 
-    /// Appends when it is woken, which is under the lock of the committer.
+    /// A waker that appends. It runs under the committer's lock.
     struct AppendsWhenWoken(Arc<Log>, Mutex<Option<CommitTicket>>);
 
     impl Wake for AppendsWhenWoken {
@@ -603,7 +605,7 @@ mod tests {
         while !log.is_committed(ticket).unwrap() {
             std::thread::yield_now();
         }
-        // The calls of a busy writer come to a step every few milliseconds, not one each.
+        // The wakes of a busy writer are coalesced into one step every few milliseconds.
         let before = commits(&log);
         for _ in 0..1000 {
             append(&log, 100, Durability::Os);

@@ -4,20 +4,21 @@ use ferrokit_engine::{Change, ChangeBatch, ChangeFeed, ChangePosition, Op, Resul
 
 use super::{Appended, LogPosition, LogReader};
 
-/// The changes of a record, and its place among all writes where the engine counts them.
+/// Decodes a record into its sequence number, if the engine numbers writes, and its changes.
 pub type Decode = for<'b> fn(Appended, &'b [u8]) -> Result<(Option<Sequence>, Vec<Change<'b>>)>;
 
-/// Reads an engine's log back, record by record. It keeps the log readable, and what `hold` keeps.
+/// A change feed that decodes an engine's log record by record. It prevents trimming of unread
+/// records, and keeps the guard `hold` alive.
 pub struct LogFeed<H> {
     reader: LogReader,
-    /// Behind the last batch visited.
+    /// The position after the last visited batch.
     position: LogPosition,
     decode: Decode,
     _hold: H,
 }
 
 impl<H> LogFeed<H> {
-    /// The records from where `reader` stands.
+    /// Creates a feed that starts at the position of `reader`.
     pub fn new(reader: LogReader, decode: Decode, hold: H) -> Self {
         Self { position: reader.position(), reader, decode, _hold: hold }
     }
@@ -31,7 +32,7 @@ impl<H: Send> ChangeFeed for LogFeed<H> {
     ) -> Op<'a, ChangePosition> {
         Op::pending(async move {
             let before = self.position;
-            // The log may pass records of its own without a visit.
+            // The reader skips the log's internal records, so a call may visit nothing.
             loop {
                 let (position, decode) = (&mut self.position, self.decode);
                 let mut visit_record = |at: Appended, bytes: &[u8]| {

@@ -1,8 +1,8 @@
-//! The bytes of segments and records. All integers are little-endian.
+//! The on-disk format of log segments and records. All integers are little-endian.
 
 use crate::fs::BootId;
 
-/// What a segment file begins with.
+/// The first bytes of a segment file.
 pub(super) const MAGIC: [u8; 8] = *b"FKLOGSEG";
 /// The newest format this code reads, and the one it writes.
 pub(super) const FORMAT_VERSION: u32 = 1;
@@ -11,10 +11,10 @@ pub(super) const RECORD_HEADER_BYTES: usize = 32;
 /// Records start at multiples of this, so that a search for them is short.
 pub(super) const ALIGNMENT: usize = 8;
 
-/// What is believed of a stored length, whatever the configuration says now.
+/// The largest stored length that is accepted, regardless of the current configuration.
 pub(super) const STORED_RECORD_BYTES_MAX: usize = 1 << 30;
 
-/// No log comes so far: with positions below this, no sum of position and size overflows.
+/// A position that no log reaches. Below it, adding a size to a position cannot overflow.
 const POSITION_MAX: u64 = 1 << 62;
 
 const RECORD_VERSION: u8 = 1;
@@ -22,19 +22,22 @@ const RECORD_VERSION: u8 = 1;
 const _: () = assert!(SEGMENT_HEADER_BYTES.is_multiple_of(ALIGNMENT));
 const _: () = assert!(RECORD_HEADER_BYTES.is_multiple_of(ALIGNMENT));
 
-/// `magic(8) version(4) 0(4) start(8) epoch(4) crc32c(4) synced_through(8) boot(16) 0(4) crc32c(4)`.
+/// `magic(8) version(4) 0(4) start(8) epoch(4) crc32c(4) synced_through(8) boot(16) 0(4)
+/// crc32c(4)`.
 ///
-/// What follows the first checksum is written again while the segment is in use. If that was not written whole, the
-/// second checksum fails: what comes before the first is still good, and the rest is taken for unknown.
+/// The fields after the first checksum are rewritten while the segment is in use. If that write is
+/// torn, only the second checksum fails. The earlier fields stay valid, and the later ones count as
+/// unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct SegmentHeader {
     /// The position of the first record.
     pub(super) start: u64,
-    /// The opening that wrote the segment; it never decreases along the log.
+    /// Incremented when the log starts over after losing its tail. It never decreases along the
+    /// log.
     pub(super) epoch: u32,
     /// How far the log was on the device when the header was written; earlier versions left it 0.
     pub(super) synced_through: u64,
-    /// The run of the system in which the segment was last written; unknown to earlier versions.
+    /// The boot during which the segment was last written. Earlier versions did not record it.
     pub(super) boot: BootId,
 }
 
@@ -90,13 +93,13 @@ impl SegmentHeader {
     }
 }
 
-/// What a record is for.
+/// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum RecordKind {
-    /// Bytes of the engine.
+    /// A payload of the engine.
     Data = 0,
-    /// The end of an orderly closed log: proof that what lies before it was synced.
+    /// The end of a cleanly closed log. It proves that all earlier records were synced.
     Closing = 1,
 }
 
@@ -128,19 +131,19 @@ impl RecordHeader {
     }
 }
 
-/// What to expect of a record.
+/// The position and epoch that a valid record must have.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Expected {
     pub(super) position: u64,
     pub(super) epoch: u32,
 }
 
-/// The start of some bytes, taken as a record.
+/// The result of parsing a record at the start of a buffer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Parsed<'a> {
     /// An intact record of `total` bytes, padding included.
     Record { header: RecordHeader, payload: &'a [u8], total: usize },
-    /// It takes this many bytes to tell.
+    /// The parser needs this many bytes to decide.
     Incomplete(usize),
     /// No record.
     Invalid(&'static str),
@@ -187,18 +190,18 @@ pub(super) fn parse<'a>(bytes: &'a [u8], expected: &Expected) -> Parsed<'a> {
     Parsed::Record { header, payload, total }
 }
 
-/// The bytes a record of this payload takes.
+/// Returns the stored size of a record with a payload of `length` bytes.
 pub(super) const fn record_bytes(length: usize) -> usize {
     (RECORD_HEADER_BYTES + length).next_multiple_of(ALIGNMENT)
 }
 
-/// The position that the bytes at `at`, taken as a record, would claim.
+/// Returns the position that the bytes at `at`, taken as a record, would claim.
 pub(super) fn position_of_candidate(bytes: &[u8], at: usize) -> Option<u64> {
     let field = bytes.get(at..)?.get(8..)?.first_chunk::<8>()?;
     Some(u64::from_le_bytes(*field))
 }
 
-/// The first of some records that this log itself encoded, and the others.
+/// Splits the first record from the rest. This log must have encoded the records itself.
 pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8])> {
     let head = records.first_chunk::<RECORD_HEADER_BYTES>()?;
     records.split_at_checked(record_bytes(u32_at(head, 4) as usize))

@@ -1,8 +1,9 @@
-//! [`Handover`]: a segment goes on where another ends before that one is on the device.
+//! [`Handover`]: switches to a new log segment before the previous segment is synced.
 //!
-//! A segment's name is the proof that everything before it is on the device. Until that is so the
-//! successor has a name that proves nothing, and writers at [`Os`](ferrokit_engine::Durability)
-//! do not wait for it. There is one such segment at most, the last one.
+//! A segment's final name, `log-<start>`, proves that everything before it is synced. Until then
+//! the successor is named `next-<start>`, which proves nothing. Writers at
+//! [`Os`](ferrokit_engine::Durability) do not wait for the rename. Only the last segment can be in
+//! this state.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,20 +13,20 @@ use ferrokit_engine::{Error, Result};
 use super::store::Store;
 use crate::fs::File;
 
-/// What is to be done for a successor to get its name.
+/// The work that remains before a successor gets its final name.
 struct Due {
-    /// The segment before it, unless that is on the device.
+    /// The previous segment, unless it is already synced.
     unsynced: Option<Arc<dyn File>>,
     successor: Arc<dyn File>,
     start: u64,
-    /// A sync that failed is never tried again: the next one might succeed without writing anything.
+    /// A failed sync is never retried, because a retry might succeed without writing anything.
     failure: Option<Error>,
 }
 
 pub(super) struct Handover {
     store: Arc<Store>,
     due: Mutex<Option<Due>>,
-    /// Whether a successor has no name yet.
+    /// Whether a successor still lacks its final name.
     is_due: AtomicBool,
 }
 
@@ -38,7 +39,7 @@ impl Handover {
         self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes note of a successor. The one before it was finished.
+    /// Begins the handover to a successor. The previous handover must be finished.
     pub(super) fn begin(
         &self,
         unsynced: Option<Arc<dyn File>>,
@@ -49,13 +50,15 @@ impl Handover {
         self.is_due.store(true, Ordering::Release);
     }
 
-    /// Whether the last segment has no name of its own: then the one before it must stay.
+    /// Returns whether the last segment lacks its final name. If so, its predecessor must not be
+    /// trimmed.
     pub(super) fn is_due(&self) -> bool {
         self.is_due.load(Ordering::Acquire)
     }
 
-    /// Gives the successor its name, if it has none: everything before it is on the device then. Waits
-    /// for a thread that does so already. The start of the successor, if there was one.
+    /// Syncs everything before a pending successor, and gives the successor its final name. Waits
+    /// if another thread is already doing so. Returns the successor's start, or `None` if no
+    /// handover was pending.
     ///
     /// # Errors
     /// `Io`, for this caller and all later ones.

@@ -1,29 +1,33 @@
 //! The one logical [`Log`] of an engine: a segmented, checksummed record log with group commit.
 //!
-//! Writers append to a buffer and never wait for a device. Where a job, the *mapper*, has the end of the
-//! segment mapped, an append for the operating system has written its record when it returns: by a copy, under
-//! the lock that gave the record its place. The rest is the *committer's* work. It takes the buffer, writes it
-//! with one write, syncs once for all waiting writers, and wakes those it covered, while others go on (group
-//! commit: DeWitt et al., SIGMOD 1984; pipelined: Johnson et al., Aether, VLDB 2010). The committer is run by
-//! its job, or by a waiting thread: a short write costs less than two changes of threads, and a thread that may
-//! block can as well sync. Dropping an [`Op`] changes nothing.
+//! Writers append to a buffer and never wait for a device. A job, the *mapper*, keeps the end of
+//! the segment mapped where possible. An append at durability `Os` then copies its record into the
+//! mapping, under the lock that assigned its position.
+//!
+//! The *committer* does the rest. It takes the buffer, writes it with one call, syncs once for all
+//! waiting writers, and wakes those that the commit covers. Other writers keep appending meanwhile
+//! (group commit: DeWitt et al., SIGMOD 1984; pipelined: Johnson et al., Aether, VLDB 2010).
+//!
+//! The committer runs in its job or on a waiting thread. A short write costs less than two thread
+//! switches, and a thread that may block can do the sync itself. Dropping an [`Op`] does not affect
+//! a commit.
 //!
 //! # Invariants
 //! - Positions are handed out in the order of [`Log::append`] and are never used twice, except
 //!   those of a tail that a crash cut off.
-//! - What is recovered is a prefix of what was appended. It holds everything acknowledged as
-//!   `Synced`, and after the mere death of the process everything acknowledged as `Os`.
-//! - A segment's name appears only after everything before it is on the device. So only the last
-//!   segment can have a torn tail, and a hole before the last segment is corruption.
-//! - An opening goes on where the log ends, in the same file. If intact records lie behind that place, the
-//!   file is cut there, durably, before anything is appended: they can never come back.
-//! - Every record has its place in an allocated file from the moment when it is appended: none that was
-//!   accepted lacks space later.
+//! - Recovery yields a prefix of the appended records. It holds every record acknowledged as
+//!   `Synced`. If only the process crashed, it also holds every record acknowledged as `Os`.
+//! - A segment's final name appears only after everything before it is on the device. So only the
+//!   last segment can have a torn tail, and a hole before the last segment is corruption.
+//! - A reopened log continues at its end, in the same file. If intact records follow that end, the
+//!   file is durably truncated before the first append, so that they can never reappear.
+//! - An append assigns its record space in an allocated file, so an accepted record never lacks
+//!   space later.
 //! - After a failed write or sync no position advances any more.
 //!
 //! The bytes are described in `docs/design.md`. Lock order: the committer, then trimming, then the
-//! handover, then buffer, then segments, then waiters. The first three are held across I/O, the buffer
-//! during a copy into mapped pages.
+//! handover, then buffer, then segments, then waiters. The first three are held across I/O, the
+//! buffer during a copy into mapped pages.
 
 mod check;
 mod commit;
@@ -60,12 +64,12 @@ use shared::{Effect, Shared};
 /// How a [`Log`] is laid out and bounded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogConfig {
-    /// The size of a segment file in bytes; the first ones are shorter. A record that needs more gets a
-    /// segment of its own.
+    /// The size of a segment file in bytes; the first ones are shorter. A record that needs more
+    /// gets a segment of its own.
     pub segment_bytes: u64,
     /// How many bytes may wait for the committer before [`Log::room`] holds writers back.
     pub buffer_bytes: usize,
-    /// The longest record in bytes; also the most that is believed of a stored length.
+    /// The longest record that can be appended, in bytes.
     pub max_record_bytes: usize,
     /// How many trimmed segment files are kept for reuse.
     pub recycle_segments: usize,
@@ -118,7 +122,7 @@ pub struct Appended {
 }
 
 impl Appended {
-    /// What to wait for so that the record has the durability it was appended with.
+    /// Returns the ticket to await for the durability that the record was appended with.
     pub const fn ticket(&self, durability: Durability) -> CommitTicket {
         CommitTicket::at(self.end.0, durability)
     }
@@ -137,13 +141,13 @@ impl Log {
     /// after `from`, in order, then is ready to append. Blocks.
     ///
     /// A log without segments begins at `from`. If the log ends before `from` (its unsynced tail
-    /// was lost, but the engine had made its effects durable otherwise), it goes on at `from`, and
-    /// what lies before is dropped.
+    /// was lost, but the engine had made its effects durable otherwise), it continues at `from`,
+    /// and the earlier records are dropped.
     ///
     /// # Errors
     /// `Corruption` (with file and offset) for anything but a torn tail, `VersionTooNew`,
-    /// `NotFound` if `from` was trimmed, `InvalidArgument` for a bad configuration or a `from`
-    /// that no record starts at, `Io`, and those of `replay`. `OutOfSpace` only for a log that is new.
+    /// `NotFound` if `from` was trimmed, `InvalidArgument` for a bad configuration or a `from` that
+    /// no record starts at, `Io`, and those of `replay`. `OutOfSpace` only for a log that is new.
     pub fn open(
         host: &Host,
         directory: &str,
@@ -156,8 +160,8 @@ impl Log {
         Self::open_with(host, directory, config, reserve, from, replay)
     }
 
-    /// As [`open`](Self::open), where the caller has opened the [`Reserve`] in `directory` before: for an
-    /// opening that may need it for its own files.
+    /// As [`open`](Self::open), with a [`Reserve`] that the caller has already opened in
+    /// `directory`. Use it if the engine may need the reserve for its own files while it opens.
     ///
     /// # Errors
     /// Those of [`open`](Self::open).
@@ -183,13 +187,13 @@ impl Log {
         Ok(Arc::new(Self { shared, committer, commits: Arc::new(commits), mapper }))
     }
 
-    /// Reads all of the log in `directory`, which nobody may have open, and changes nothing; except
-    /// segments that end before `from`, which an opening from there has no use for. Visits every intact
-    /// record in order, also those behind damage; not what a crash left behind a torn end. Blocks.
+    /// Checks the log in `directory` without changing it. The log must not be open. Skips segments
+    /// that end before `from`, as recovery does. Visits every intact record in order, including
+    /// records after damage, but not records after a torn tail. Blocks.
     ///
     /// # Errors
-    /// `NotFound` without such a directory, `VersionTooNew`, `Io`, and those of `visit`. Damage is no
-    /// error: the answer tells of it.
+    /// `NotFound` without such a directory, `VersionTooNew`, `Io`, and those of `visit`. Damage is
+    /// reported in the result, not as an error.
     pub fn check(
         host: &Host,
         directory: &str,
@@ -199,24 +203,25 @@ impl Log {
         check::check(host, directory, from, visit)
     }
 
-    /// Appends a record, gathered from parts. Waits for no device, except where a file system holds up
-    /// a thread that touches a page under writeback. May wake threads that wait for earlier records: their
-    /// wakers run here, whatever the caller has locked.
+    /// Appends a record, gathered from parts. Never waits for a device, unless the file system
+    /// blocks stores to a page under writeback. May run the wakers of threads that wait for earlier
+    /// records, under any locks that the caller holds.
     ///
-    /// The record is committed with the durability asked for whether or not anybody waits for it:
-    /// at once if somebody does or there are [readers](Self::retain), else within milliseconds; one
-    /// at [`Durability::Memory`] that nobody reads when the next commit comes.
+    /// The record is committed with the requested durability even if no caller waits for it. The
+    /// commit starts at once if there are waiters or [readers](Self::retain), otherwise within
+    /// milliseconds. Without readers, a record at [`Durability::Memory`] is written with the next
+    /// commit.
     ///
     /// # Errors
     /// `InvalidArgument` for a record longer than the configuration allows, `Busy` far beyond the
-    /// bound of [`room`](Self::room), `OutOfSpace` on a full device, `Poisoned`, `Closed`. Nothing is kept of a
-    /// record that was refused.
+    /// bound of [`room`](Self::room), `OutOfSpace` on a full device, `Poisoned`, `Closed`. Nothing
+    /// is kept of a record that was refused.
     pub fn append(&self, parts: &[&[u8]], durability: Durability) -> Result<Appended> {
         self.append_with(parts, durability, Effect::Ordinary)
     }
 
-    /// As [`append`](Self::append), for a record that lets space be freed in the end, such as a delete: a full
-    /// device has [space set aside](Self::reserve) for it.
+    /// As [`append`](Self::append), for a record that eventually frees space, such as a delete. On
+    /// a full device the record may use the [reserve](Self::reserve).
     ///
     /// # Errors
     /// Those of [`append`](Self::append).
@@ -245,7 +250,7 @@ impl Log {
         self.trying_again(appended)
     }
 
-    /// The answer; a log that lacks space looks for some whenever somebody wants anything of it.
+    /// Returns `answer` unchanged. On `OutOfSpace`, wakes the commit job to look for space again.
     fn trying_again<T>(&self, answer: Result<T>) -> Result<T> {
         if answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::OutOfSpace) {
             self.commits.wake();
@@ -262,7 +267,8 @@ impl Log {
         self.room_for(Effect::Ordinary)
     }
 
-    /// As [`room`](Self::room), before [`append_freeing`](Self::append_freeing): a full device is no obstacle.
+    /// As [`room`](Self::room), before [`append_freeing`](Self::append_freeing). Succeeds on a full
+    /// device too.
     ///
     /// # Errors
     /// `Poisoned`, `Closed`; `OutOfSpace` if what was appended cannot be written.
@@ -278,7 +284,7 @@ impl Log {
         self.shared.wait_for_room(effect)
     }
 
-    /// The space set aside on the log's device for work that frees some.
+    /// Returns the space reserved on the log's device for work that frees space.
     pub fn reserve(&self) -> &Arc<Reserve> {
         self.shared.reserve()
     }
@@ -287,9 +293,9 @@ impl Log {
     /// already is.
     ///
     /// # Errors
-    /// `Poisoned`, `Closed`, `InvalidArgument` for a ticket this log never gave. `OutOfSpace` where a full file
-    /// system refuses a write into space that it had allocated; what was appended stays then, and is
-    /// committed once there is space.
+    /// `Poisoned`, `Closed`, `InvalidArgument` for a ticket this log never gave. `OutOfSpace` where
+    /// a full file system refuses a write into space that it had allocated; the appended records
+    /// are then kept, and committed once there is space.
     pub fn committed(&self, ticket: CommitTicket) -> Op<'static, ()> {
         match self.trying_again(self.is_committed(ticket)) {
             Ok(true) => return Op::ok(()),
@@ -321,10 +327,10 @@ impl Log {
         })
     }
 
-    /// Whether the log is durable through `ticket`. Two atomic loads.
+    /// Returns whether the log is durable through `ticket`. Two atomic loads.
     ///
     /// # Errors
-    /// If it is not and cannot become so: `Poisoned`, `Closed`, `OutOfSpace`.
+    /// `Poisoned`, `Closed` or `OutOfSpace` if the ticket is not durable and cannot become durable.
     pub fn is_committed(&self, ticket: CommitTicket) -> Result<bool> {
         self.shared.is_committed(ticket)
     }
@@ -337,23 +343,23 @@ impl Log {
         self.committed(CommitTicket::at(self.end().0, level))
     }
 
-    /// The position after the last record appended.
+    /// Returns the position after the last record appended.
     pub fn end(&self) -> LogPosition {
         LogPosition(self.shared.end())
     }
 
-    /// How far the log is durable at `level`. At `Memory` that is all of it.
+    /// Returns how far the log is durable at `level`. At `Memory` that is all of it.
     pub fn durable(&self, level: Durability) -> LogPosition {
         LogPosition(self.shared.durable(level))
     }
 
-    /// The oldest position that can still be read.
+    /// Returns the oldest position that can still be read.
     pub fn first(&self) -> LogPosition {
         LogPosition(self.shared.segments().first())
     }
 
-    /// Gives up the records before a position, in whole segments, as far as no reader
-    /// [holds them back](Self::retain). Blocks: for maintenance jobs.
+    /// Discards the records before a position, in whole segments, as far as no reader [holds them
+    /// back](Self::retain). Blocks: for maintenance jobs.
     ///
     /// # Errors
     /// `Io`. The log itself is not harmed.
@@ -363,24 +369,24 @@ impl Log {
         Ok(())
     }
 
-    /// A reader from a position (`None`: from the end of what was appended so far). While it
-    /// lives nothing at or behind its position is trimmed.
+    /// Returns a reader that starts at `from`, or at the end of the log for `None`. While the
+    /// reader lives, no record at or after its position is trimmed.
     ///
     /// # Errors
     /// `NotFound` if the position was trimmed, `InvalidArgument` beyond the end.
     pub fn retain(self: &Arc<Self>, from: Option<LogPosition>) -> Result<LogReader> {
         let reader = LogReader::new(Arc::clone(&self.shared), from)?;
-        // What was appended at `Memory` before there was a reader has waited for no commit.
+        // Records appended at `Memory` while there was no reader have not triggered a commit.
         self.commits.wake();
         Ok(reader)
     }
 
-    /// The failure that ended commits, if there was one.
+    /// Returns the failure that ended commits, if there was one.
     pub fn poison(&self) -> Option<Error> {
         self.shared.poison()
     }
 
-    /// Adds the figures of the log.
+    /// Adds the log's statistics to `stats`.
     pub fn stats_into(&self, stats: &mut Stats) {
         self.shared.stats_into(stats);
     }
@@ -401,7 +407,8 @@ impl Log {
 impl Drop for Log {
     fn drop(&mut self) {
         self.commits.stop();
-        // While the committer still has the preparer, which may be the thread that drops this.
+        // Stop the mapper while the committer still holds the preparer's handle: this drop may be
+        // running on the preparer's thread.
         self.mapper.stop();
         self.shared.abandon();
     }

@@ -1,4 +1,4 @@
-//! [`LogReader`]: reads what is committed, as it is committed.
+//! [`LogReader`]: follows the log and reads records as they are committed.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::format::{Expected, Parsed, RECORD_HEADER_BYTES, RecordKind, parse};
 use super::shared::Shared;
 use super::{Appended, LogPosition};
 
-/// The least and the most that is read at once, unless a record needs more.
+/// The minimum and maximum size of a read, unless a record needs more.
 const READ_BYTES_MIN: u64 = 4 << 10;
 const READ_BYTES_MAX: u64 = 1 << 20;
 
@@ -45,7 +45,7 @@ impl LogReader {
         Ok(Self { shared, hold, position })
     }
 
-    /// Where the next record starts.
+    /// Returns where the next record starts.
     pub fn position(&self) -> LogPosition {
         LogPosition(self.position)
     }
@@ -54,8 +54,8 @@ impl LogReader {
     /// least one. A record is committed when it and all before it have the durability they were
     /// appended with.
     ///
-    /// Dropping the operation loses nothing: what was not visited comes again. So does a record
-    /// whose visit failed.
+    /// Dropping the operation loses nothing: the next call delivers the unvisited records. It also
+    /// repeats a record whose visit failed.
     ///
     /// # Errors
     /// `Corruption`, `Io`, `Poisoned`; `Closed` after the last record of a closed log; those of
@@ -103,7 +103,8 @@ impl LogReader {
         })
     }
 
-    /// Visits the records of a chunk: whether there was one, and how many bytes the next needs.
+    /// Visits the records of a chunk. Returns whether any was visited, and how many bytes the next
+    /// record needs.
     fn visit_chunk(
         &mut self,
         chunk: &Chunk,

@@ -1,4 +1,4 @@
-//! Opening a log: finding its end, replaying it, and cutting a torn tail for good.
+//! Log recovery: finds the end of the log, replays its records, and truncates a torn tail.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -29,7 +29,7 @@ pub(super) struct Recovered {
     pub(super) spares: Vec<Spare>,
     pub(super) end: u64,
     pub(super) epoch: u32,
-    /// Whether the last record is the closing one of an earlier opening.
+    /// Whether the log ends in a closing record.
     pub(super) is_closed: bool,
     pub(super) reserve: Arc<Reserve>,
 }
@@ -74,7 +74,7 @@ pub(super) fn recover(
         let store = Arc::new(store);
         return Ok(Recovered { store, segments, current, spares, end, epoch, is_closed, reserve });
     }
-    // Nothing that is left may be wanted: it would not join on to what is to come.
+    // Start a new epoch at `from`. The remaining segments would not be contiguous with new records.
     let epoch = segments.back().map_or(Some(1), |last: &Segment| last.epoch.checked_add(1));
     let epoch = epoch.ok_or_else(|| {
         Error::new(ErrorKind::Unsupported, "log.open", "the log was begun anew too often")
@@ -84,7 +84,7 @@ pub(super) fn recover(
         None => reserve.with_room(|| store.create_spare(store.first_segment_bytes()))?,
     };
     let current = store.become_segment(&spare, from, epoch)?;
-    // Only now: a log without any segment cannot be told from one that is lost.
+    // Remove the old segments last: a log without segments looks the same as a lost log.
     for old in segments {
         store.fs.remove_file(&store.segment_path(old.start))?;
     }
@@ -94,13 +94,13 @@ pub(super) fn recover(
     Ok(Recovered { store, segments, current, spares, end, epoch, is_closed, reserve })
 }
 
-/// The last segment, ready to be written from where the log ends.
+/// Prepares the last segment for appends at the end of the log, and returns it.
 fn go_on(store: &Store, segments: &mut VecDeque<Segment>, end: &End) -> Result<Segment> {
     let missing = || Error::new(ErrorKind::Corruption, "log.open", "the log has no segment");
     let last = segments.back_mut().ok_or_else(missing)?;
     if end.has_lost_records {
-        // They would join on to a new record that ends where one of them starts. The file gets its space
-        // back, if there is any.
+        // Truncate the lost records: they would reappear if a new record ended exactly where one of
+        // them starts. Then allocate the file's space again, if possible.
         let (offset, file_bytes) = (last.offset_of(end.position), last.file_bytes);
         last.file.set_len(offset).wait()?;
         let allocated = last.file.allocate(offset, file_bytes - offset).wait();
@@ -111,12 +111,13 @@ fn go_on(store: &Store, segments: &mut VecDeque<Segment>, end: &End) -> Result<S
         last.file.sync_all().wait()?;
         last.file_bytes = if allocated.is_ok() { file_bytes } else { offset };
     }
-    // What was read is on the device by now: later damage to it is told apart from a torn end.
+    // The replayed records are synced by now. Record that, so that later damage to them is not
+    // mistaken for a torn tail.
     if last.synced_noted < end.position || !last.is_of_this_boot {
         store.note_synced(last, end.position)?;
         last.synced_noted = end.position;
     }
-    // A process that ended may have named the file, and not made the name durable.
+    // The previous process may have renamed the file without syncing the directory.
     store.fs.sync_dir(&store.directory)?;
     Ok(last.clone())
 }
@@ -131,7 +132,7 @@ fn check_epochs(segments: &VecDeque<Segment>) -> Result<()> {
     Ok(())
 }
 
-/// The spare files that fit; others are removed.
+/// Returns up to `most` spare files of a usable size, and removes the others.
 fn usable_spares(store: &Store, numbers: &[u64], most: usize) -> Result<Vec<Spare>> {
     let mut spares = Vec::new();
     for number in numbers {
@@ -151,12 +152,12 @@ fn usable_spares(store: &Store, numbers: &[u64], most: usize) -> Result<Vec<Spar
 struct End {
     position: u64,
     is_closed: bool,
-    /// Whether intact records lie behind it, which a crash cut off.
+    /// Whether a crash left intact records after the end.
     has_lost_records: bool,
 }
 
-/// Replays the segments from the one that `from` lies in; where the log ends, `None` if there are
-/// no segments. What was replayed is on the device afterwards.
+/// Replays the segments, starting with the segment that contains `from`, and syncs the replayed
+/// records. Returns the end of the log, or `None` if there are no segments.
 fn replay_from(
     store: &Store,
     segments: &mut VecDeque<Segment>,
@@ -197,7 +198,8 @@ fn replay_from(
             write_again(segment, proven.min(end), end)?;
             let joined = successors.take().map(|all| join_successor(store, all, segment, end));
             if let Some(next) = joined.transpose()?.flatten() {
-                // A record too long for an empty segment went to one that takes its place.
+                // A record was too long for an empty segment, so a larger segment with the same
+                // start replaces it.
                 if segments.back().is_some_and(|last| last.start == next.start) {
                     segments.pop_back();
                     index -= 1;
@@ -209,8 +211,8 @@ fn replay_from(
     Ok(Some(end))
 }
 
-/// The successor that is all there is of a log: what lay before it was trimmed before it got its name. Others are
-/// removed.
+/// Adopts a `next-` segment as the log's only segment. This happens if its predecessors were
+/// trimmed before it got its final name. Removes all other successors.
 fn adopt_successor(store: &Store, successors: &[u64], from: u64) -> Result<Option<Segment>> {
     let mut adopted = None;
     let mut discarded = Discarded::default();
@@ -233,8 +235,8 @@ fn adopt_successor(store: &Store, successors: &[u64], from: u64) -> Result<Optio
     Ok(adopted)
 }
 
-/// The segment that went on where the last one with a name ends, now that this is on the device; others
-/// are removed: what lay before them is lost.
+/// Returns the `next-` segment that starts where the last `log-` segment, now synced, ends. Removes
+/// all other successors, because records before them are lost.
 fn join_successor(
     store: &Store,
     successors: &[u64],
@@ -277,8 +279,8 @@ fn join_successor(
     Ok(joined)
 }
 
-/// Removes segments that join on to nothing. A crash must not bring them back once the log may have grown to
-/// where they start.
+/// Removes segments that are not contiguous with the log. The removal is durable: otherwise a crash
+/// could bring a segment back after the log has grown to its start.
 #[derive(Default)]
 struct Discarded(bool);
 
@@ -295,14 +297,14 @@ impl Discarded {
 
 /// Writes the end of the log once more and syncs it.
 ///
-/// What was read may have come from a page cache that an earlier, failed sync left clean: a sync
+/// The records may have been read from pages that an earlier, failed sync marked clean. A sync
 /// alone would then succeed without writing anything (Rebello et al., USENIX ATC 2020).
 fn write_again(segment: &Segment, mut from: u64, end: u64) -> Result<()> {
     while from < end {
         let count = usize::try_from(end - from).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
         let bytes = segment.file.read_at(segment.offset_of(from), count).wait()?;
-        // What goes back into the file must be what the scan found sound there: a bit that flips on
-        // the way from the device would else be made to stay.
+        // Read twice and compare. Otherwise a bit that flipped during the read would be written
+        // back permanently.
         if segment.file.read_at(segment.offset_of(from), count).wait()? != bytes {
             let what = "two reads of the same bytes differ";
             let path = segment.file.path();
@@ -315,7 +317,7 @@ fn write_again(segment: &Segment, mut from: u64, end: u64) -> Result<()> {
 }
 
 /// Parses the image of a segment file, as recovery does with the last segment; nothing is read or
-/// written. For fuzzing: any bytes give an answer.
+/// written. For fuzzing: no input may cause a panic.
 ///
 /// # Errors
 /// `Corruption`, `VersionTooNew`.
@@ -341,12 +343,12 @@ pub fn fuzz_segment(bytes: &[u8]) -> Result<LogPosition> {
     scan.records(None, &mut |_, _| Ok(())).map(|end| LogPosition(end.position))
 }
 
-/// What the intact records of a segment tell of the log before it.
+/// The evidence in a segment of how far the log was synced.
 #[derive(Default)]
 pub(super) struct Proof {
-    /// How far the log was on the device, by the record or header that knew most of it.
+    /// The highest synced position in the header or any intact record.
     pub(super) synced_through: u64,
-    /// How many intact records there are, also behind damage.
+    /// The number of intact records, including those after damage.
     pub(super) records: u64,
 }
 
@@ -377,10 +379,10 @@ pub(super) struct Scan<'a> {
     epoch: u32,
     path: &'a str,
     cursor: Cursor<'a>,
-    /// The furthest that a record seen proves to be on the device.
+    /// The highest position that the records seen so far prove to be synced.
     synced_through: u64,
-    /// Whether the system has run all the time since the segment was written. It proves nothing of what is missing:
-    /// a device that refused a write leaves the same as a loss of power.
+    /// Whether the segment was written during the current boot. This does not prove that a gap is
+    /// corruption: a write that the device refused looks the same as a power failure.
     is_of_this_boot: bool,
     /// Whether the last record seen is a closing one.
     is_closed: bool,
@@ -415,7 +417,7 @@ impl<'a> Scan<'a> {
                 if read_again == Some(position) {
                     break;
                 }
-                // A bit may have flipped on the way from the device: that must not end the log.
+                // Read again: a bit that flipped during the read must not end the log.
                 read_again = Some(position);
                 self.cursor.forget();
                 continue;
@@ -445,7 +447,8 @@ impl<'a> Scan<'a> {
         Ok(End { position, is_closed, has_lost_records: lost > 0 })
     }
 
-    /// Visits the record at a position; its size, or `None` if there is none.
+    /// Visits the record at a position. Returns its size, or `None` if no intact record starts
+    /// there.
     pub(super) fn record(&mut self, position: u64, visit: &mut Visit<'_>) -> Result<Option<u64>> {
         let offset = self.offset_of(position);
         let expected = Expected { position, epoch: self.epoch };
@@ -480,15 +483,16 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Whether there is a record at a position, damaged or not.
+    /// Returns whether there is a record at a position, damaged or not.
     fn begins_record(&mut self, position: u64) -> Result<bool> {
         let bytes = self.cursor.bytes(self.offset_of(position), RECORD_HEADER_BYTES)?;
         Ok(position > 0 && position_of_candidate(bytes, 0) == Some(position))
     }
 
-    /// The log seems to end at `end`. It is damaged there if it is known to have been on the device beyond: by the
-    /// segment's header, or by a later record. Records behind `end` prove nothing else, on any run of the system: a
-    /// sync that failed may have lost those before them. Answers how many intact records prove nothing.
+    /// Decides whether the apparent end of the log at `end` is corruption. It is if the segment
+    /// header or a later record shows that the log was synced beyond `end`. The mere presence of
+    /// later records proves nothing, even without a reboot: a failed sync may have lost the earlier
+    /// ones. Returns the number of intact records after a torn tail.
     fn search_for_proof(&mut self, end: u64) -> Result<u64> {
         let lost = Cell::new(0);
         let is_proof = |proven| {
@@ -504,8 +508,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// The first intact record behind `end` that proves what `is_wanted` asks of it: it gets the position up
-    /// to which the log was on the device then.
+    /// Returns the position of the first intact record after `end` that `is_wanted` accepts.
+    /// `is_wanted` gets the synced position that the record proves.
     pub(super) fn next_behind(
         &mut self,
         end: u64,
@@ -560,12 +564,12 @@ impl<'a> Cursor<'a> {
         Self { read, file_bytes, buffer: Vec::new(), buffer_offset: 0 }
     }
 
-    /// Has the next bytes come from the file, not from what was read before.
+    /// Discards the buffer, so that the next bytes are read from the file again.
     fn forget(&mut self) {
         self.buffer.clear();
     }
 
-    /// The bytes at `offset`: at least `wanted`, or fewer if the file ends.
+    /// Returns the bytes at `offset`: at least `wanted`, or fewer if the file ends.
     fn bytes(&mut self, offset: u64, wanted: usize) -> Result<&[u8]> {
         let left = usize::try_from(self.file_bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
         if left == 0 {

@@ -14,24 +14,24 @@ pub(super) struct Segment {
     /// The file's length.
     pub(super) file_bytes: u64,
     pub(super) file: Arc<dyn File>,
-    /// What its header says of how far the log was on the device.
+    /// The synced position stored in the segment's header.
     pub(super) synced_noted: u64,
-    /// Whether the system has run all the time since it was written.
+    /// Whether the segment was written during the current boot.
     pub(super) is_of_this_boot: bool,
 }
 
 impl Segment {
-    /// Where in the file a position lies; the position is at or after the start.
+    /// Returns the file offset of `position`, which must not be before the segment's start.
     pub(super) fn offset_of(&self, position: u64) -> u64 {
         SEGMENT_HEADER_BYTES as u64 + (position - self.start)
     }
 
-    /// The position from which on the file is more than half full.
+    /// Returns the position at which the file becomes more than half full.
     pub(super) fn half(&self) -> u64 {
         self.start + self.file_bytes / 2
     }
 
-    /// The first position that the file has no bytes for.
+    /// Returns the first position beyond the file's capacity.
     pub(super) fn capacity_end(&self) -> u64 {
         self.start + self.file_bytes.saturating_sub(SEGMENT_HEADER_BYTES as u64)
     }
@@ -46,7 +46,7 @@ pub(super) struct Spare {
 }
 
 impl Spare {
-    /// How many bytes of records it has space for.
+    /// Returns the file's capacity for records, in bytes.
     pub(super) fn capacity(&self) -> u64 {
         self.file_bytes.saturating_sub(SEGMENT_HEADER_BYTES as u64)
     }
@@ -57,7 +57,7 @@ pub(super) struct Segments {
     /// Oldest first; never empty. The last is being written.
     pub(super) list: VecDeque<Segment>,
     pub(super) spares: Vec<Spare>,
-    /// Oldest first: no longer of the log, their files still to be given up.
+    /// Trimmed segments whose files still have to be removed or recycled, oldest first.
     pub(super) trimmed: VecDeque<Segment>,
     /// Positions that readers still need.
     pub(super) holds: BTreeMap<u64, u64>,
@@ -69,20 +69,21 @@ impl Segments {
         self.list.front().map_or(0, |segment| segment.start)
     }
 
-    /// A spare file of at least so many bytes.
+    /// Takes a spare file of at least `bytes` bytes.
     pub(super) fn take_spare(&mut self, bytes: u64) -> Option<Spare> {
         let index = self.spares.iter().position(|spare| spare.file_bytes >= bytes)?;
         Some(self.spares.swap_remove(index))
     }
 
-    /// The segment that a position lies in, and the position where it ends if that is fixed.
+    /// Returns the segment that a position lies in, and the position where it ends if that is
+    /// fixed.
     pub(super) fn find(&self, position: u64) -> Option<(Segment, Option<u64>)> {
         let after = self.list.partition_point(|segment| segment.start <= position);
         let segment = self.list.get(after.checked_sub(1)?)?.clone();
         Some((segment, self.list.get(after).map(|next| next.start)))
     }
 
-    /// How many of the oldest segments lie wholly before a position and every hold.
+    /// Returns how many of the oldest segments lie wholly before a position and every hold.
     pub(super) fn trimmable(&self, before: u64) -> usize {
         let before = self.holds.values().fold(before, |least, held| least.min(*held));
         let starts = self.list.iter().skip(1).map(|next| next.start);

@@ -1,4 +1,5 @@
-//! [`Store`]: the log's directory. Blocking; for opening and for jobs.
+//! [`Store`]: file operations in the log's directory. They block, so they are for recovery and
+//! jobs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +10,7 @@ use super::format::{BadHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::segment::{Segment, Spare};
 use crate::fs::{File, Fs, OpenMode};
 
-/// The most of a new file that is filled by one write.
+/// The size of each write that fills a new file with zeros.
 const FILL_BYTES: u64 = 1 << 20;
 
 pub(super) struct Store {
@@ -22,13 +23,13 @@ pub(super) struct Store {
 /// The size of a log's first segment, unless segments are smaller.
 const FIRST_SEGMENT_BYTES: u64 = 16 << 10;
 
-/// What lies in the directory.
+/// The log files found in the directory.
 #[derive(Default)]
 pub(super) struct Found {
-    /// Start positions, by name, in order.
+    /// The start positions from the file names, sorted.
     pub(super) segments: Vec<u64>,
     pub(super) spares: Vec<u64>,
-    /// Segments that went on before the one before them was on the device: one, as a rule.
+    /// The `next-` segments, begun before their predecessor was synced. Normally at most one.
     pub(super) successors: Vec<u64>,
 }
 
@@ -41,12 +42,12 @@ impl Store {
         format!("{}/next-{start:016x}.log", self.directory)
     }
 
-    /// The size of the first segment of a log, and of one on a full device.
+    /// Returns the size of the first segment of a log, and of one on a full device.
     pub(super) fn first_segment_bytes(&self) -> u64 {
         FIRST_SEGMENT_BYTES.min(self.segment_bytes)
     }
 
-    /// A path that no spare file has.
+    /// Returns a path that no spare file has.
     pub(super) fn new_spare_path(&self) -> String {
         self.spare_path(self.next_spare.fetch_add(1, Ordering::Relaxed))
     }
@@ -81,7 +82,7 @@ impl Store {
         self.open_segment_at(self.segment_path(start), start)
     }
 
-    /// Opens a successor that has not got its name.
+    /// Opens a successor that lacks its final name.
     pub(super) fn open_successor(&self, start: u64) -> Result<Segment> {
         self.open_segment_at(self.successor_path(start), start)
     }
@@ -109,7 +110,7 @@ impl Store {
         match made {
             Ok(file) => Ok(Spare { path, file, file_bytes }),
             Err(error) => {
-                // It holds nothing: whether it can be removed changes nothing either.
+                // The file holds no records, so a failed removal is harmless.
                 let _unneeded = self.fs.remove_file(&path);
                 Err(error)
             }
@@ -123,8 +124,8 @@ impl Store {
         }
     }
 
-    /// Writes zeros into `[from, ..)` of a spare, one piece; the next place to fill, or `None`
-    /// when the file is whole and synced.
+    /// Writes one chunk of zeros into a spare file at `from`. Returns the next offset to fill, or
+    /// `None` once the file is filled and synced.
     pub(super) fn fill_spare(&self, spare: &Spare, from: u64) -> Result<Option<u64>> {
         let len = FILL_BYTES.min(spare.file_bytes - from);
         if len == 0 {
@@ -149,8 +150,9 @@ impl Store {
         Ok(self.segment(&header, spare.file_bytes, file))
     }
 
-    /// Turns a spare file into the segment that starts at `start`, before what lies before it is on the
-    /// device: [`name_successor`](Self::name_successor) is to follow. It outlives the process at once.
+    /// Turns a spare file into the segment that starts at `start`, before the earlier records are
+    /// synced. The segment survives a process crash at once.
+    /// [`name_successor`](Self::name_successor) must follow.
     pub(super) fn begin_successor(&self, spare: &Spare, start: u64, epoch: u32) -> Result<Segment> {
         // Nothing is known to be on the device.
         let header = self.header(start, epoch, 0);
@@ -161,24 +163,25 @@ impl Store {
         Ok(self.segment(&header, spare.file_bytes, file))
     }
 
-    /// Gives a successor the name that proves that everything before it is on the device, which it is.
+    /// Gives a successor its final name. The caller must have synced all earlier records, because
+    /// recovery takes the name as proof of that.
     pub(super) fn name_successor(&self, successor: &Arc<dyn File>, start: u64) -> Result<()> {
         // The name must never appear before the header that belongs to it.
         successor.sync_all().wait()?;
-        // Nor may the file's name as a spare come back beside it.
+        // A crash must not restore the file's spare name beside the final name either.
         self.fs.sync_dir(&self.directory)?;
         self.fs.rename(&self.successor_path(start), &self.segment_path(start))?;
         self.fs.sync_dir(&self.directory)
     }
 
-    /// Writes a header once more: a sync that failed may have left it in the page cache, as if it were on
-    /// the device.
+    /// Rewrites a header. A failed sync may have left it clean in the page cache, but not on the
+    /// device.
     pub(super) fn write_header_again(&self, segment: &Segment) -> Result<()> {
         self.note_synced(segment, segment.synced_noted)
     }
 
-    /// Writes into a segment's header how far the log is on the device, and that this run of the system writes
-    /// the segment. The header lies in one sector: a crash leaves the old one or the new one.
+    /// Stores the synced position and the current boot id in a segment's header. The header fits
+    /// one sector, so a crash leaves either the old or the new header.
     pub(super) fn note_synced(&self, segment: &Segment, synced_through: u64) -> Result<()> {
         let header = self.header(segment.start, segment.epoch, synced_through);
         segment.file.write_from(0, &header.encode())
@@ -199,7 +202,7 @@ impl Store {
         Segment { start, epoch, file_bytes, file, synced_noted, is_of_this_boot }
     }
 
-    /// Removes a successor that joins on to nothing.
+    /// Removes a successor that is not contiguous with the log.
     pub(super) fn discard_successor(&self, start: u64) -> Result<()> {
         self.fs.remove_file(&self.successor_path(start))
     }

@@ -12,21 +12,23 @@ use super::shared::Shared;
 use crate::background::{Job, JobHandle, Progress};
 use crate::fs::WriteMapping;
 
-/// How far ahead of the writers the segment is mapped: what they write while the job waits for a processor.
+/// How far ahead of the writers the segment is mapped. It must last while the mapper waits to be
+/// scheduled.
 const AHEAD_BYTES: u64 = 1 << 20;
 
-/// Windows of the file, one behind the other without gaps.
+/// Contiguous mapped windows of the segment file.
 #[derive(Default)]
 pub(super) struct Tail {
     windows: VecDeque<Box<dyn WriteMapping>>,
-    /// Where in the file the last one ends.
+    /// The file offset at which the last window ends.
     end: u64,
     passed: Vec<Box<dyn WriteMapping>>,
 }
 
 impl Tail {
-    /// Writes all of `data` at `offset`, or nothing if not all of it is mapped; whether it did. The offset
-    /// is at or behind that of the write before, and of the first window when it was added.
+    /// Writes `data` at `offset` if the whole range is mapped, and returns whether it was written.
+    /// `offset` must not be before the previous write, nor before the offset that the first window
+    /// was added for.
     pub(super) fn write(&mut self, mut offset: u64, mut data: &[u8]) -> Result<bool> {
         if offset + data.len() as u64 > self.end {
             return Ok(false);
@@ -46,7 +48,7 @@ impl Tail {
         Ok(false)
     }
 
-    /// Where the next window is to begin, for a writer at `offset`.
+    /// Returns where the next window is to begin, for a writer at `offset`.
     pub(super) fn next(&self, offset: u64) -> u64 {
         self.end.max(offset)
     }
@@ -54,25 +56,26 @@ impl Tail {
     /// Adds a window that begins at or before [`next`](Self::next).
     pub(super) fn push(&mut self, window: Box<dyn WriteMapping>, next: u64) {
         if self.end < next {
-            // The writers were faster, and what is mapped lies behind them.
+            // The writers have overtaken all mapped windows.
             self.passed.extend(self.windows.drain(..));
         }
         self.end = window.end();
         self.windows.push_back(window);
     }
 
-    /// What is of no more use. To drop it takes a while: not under a lock.
+    /// Takes the windows that the writers have passed. Unmapping is slow, so drop them outside any
+    /// lock.
     pub(super) fn take_passed(&mut self) -> Vec<Box<dyn WriteMapping>> {
         std::mem::take(&mut self.passed)
     }
 }
 
-/// Maps, and calls the [`Preparer`](super::prepare::Preparer) when there is something for it. It waits for
-/// no device itself, unless it has to read the old content of a recycled file.
+/// The job that maps windows, and wakes the [`Preparer`](super::prepare::Preparer) when that has
+/// work. The mapper waits for the device only to read the old content of a recycled file.
 pub(super) struct Mapper {
     shared: Arc<Shared>,
     preparer: Arc<JobHandle>,
-    /// What it was last called for: a group of pages of the log.
+    /// The group of log pages for which the preparer was last woken.
     group: u64,
 }
 

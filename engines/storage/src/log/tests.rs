@@ -109,7 +109,7 @@ fn read(reader: &mut LogReader, host: &Host, budget: usize) -> Result<Vec<Vec<u8
     Ok(seen)
 }
 
-/// Cuts what `act` does at every place, in many ways; what is left always opens from `first`.
+/// Crashes `act` at every I/O, in several crash modes. The log must always reopen from `first`.
 fn cut_everywhere(build: impl Fn() -> (SimMachine, Arc<Log>), act: impl Fn(&SimMachine, &Log)) {
     let (machine, log) = build();
     let before = machine.io_count();

@@ -1,5 +1,5 @@
-//! [`Waiters`]: the wakers of threads that wait for the committer, ordered by position, so that a commit wakes
-//! those it covers and no others.
+//! [`Waiters`]: the wakers of threads that wait for the committer, ordered by position, so that a
+//! commit wakes those it covers and no others.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// What can be waited for.
+/// The event that a waiter waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Event {
     /// The log has reached the operating system.
     Os,
     /// The log has reached the device.
     Synced,
-    /// Readers may read up to there.
+    /// Readers may read up to the position.
     Readable,
     /// The buffer has room; the position means nothing.
     Room,
@@ -28,12 +28,13 @@ pub(super) struct WaitKey {
     number: u64,
 }
 
-/// A waiter registers, then looks once more whether what it waits for has come. The committer publishes a position,
-/// then looks for registered waiters. Each has a fence in between, so that one of them sees the other.
+/// A waiter registers, then checks its condition again. The committer publishes a position, then
+/// checks for waiters. Both have a fence between the two steps, so at least one side sees the
+/// other.
 #[derive(Default)]
 pub(super) struct Waiters {
     waiting: Mutex<Waiting>,
-    /// How many there are, for a look without the lock: as a rule, nobody waits.
+    /// The number of waiters. It is usually zero, which can be checked without the lock.
     count: AtomicUsize,
 }
 
@@ -65,7 +66,7 @@ impl Waiters {
         };
     }
 
-    /// Whether there are waiters; asked after a position was published.
+    /// Returns whether there are waiters. Call it after publishing a position.
     pub(super) fn has_any(&self) -> bool {
         fence(Ordering::SeqCst);
         self.len() > 0
@@ -106,7 +107,7 @@ impl Waiters {
     }
 }
 
-/// Wakes; a waker that panics ends neither the committer nor the waiting of others.
+/// Calls a waker and catches its panic, to protect the committer and the other waiters.
 fn wake(waker: Waker) {
     if catch_unwind(AssertUnwindSafe(|| waker.wake())).is_err() {
         tracing::error!("a waker panicked while the log committed");

@@ -1,7 +1,7 @@
 //! [`DirectoryTier`]: objects as files of a directory.
 //!
-//! An upload writes `<name>.tmp`, syncs it, renames it and syncs the directory: an object of a name
-//! without that ending is whole.
+//! An upload writes `<name>.tmp`, syncs it, renames it and syncs the directory. So every file
+//! without that suffix is a complete object.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub struct DirectoryTier {
 }
 
 impl DirectoryTier {
-    /// The tier in `directory`, which is created if it is absent. Blocks.
+    /// Returns the tier in `directory`, which is created if it is absent. Blocks.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
@@ -134,7 +134,7 @@ impl Upload for DirectoryUpload {
 impl Drop for DirectoryUpload {
     fn drop(&mut self) {
         if !self.is_finished {
-            // What is left here goes with `remove_unfinished`.
+            // If this fails, `remove_unfinished` removes the file later.
             let _ = self.fs.remove_file(&self.temporary);
         }
     }

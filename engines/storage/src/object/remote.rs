@@ -1,9 +1,9 @@
 //! [`RemoteTier`]: objects in S3, Google Cloud Storage or Azure, through the `object_store` crate.
 //!
-//! A thread of its own runs all requests: a caller gets a completion, and needs no runtime.
-//! A request that fails is tried again for some seconds, then the failure is the answer. Uploads go
-//! in parts, a few at a time. Parts of uploads that a crash ended are not listed: a bucket wants a
-//! rule that ends unfinished uploads after some days.
+//! A dedicated thread runs all requests, so callers need no runtime. A failed request is retried
+//! for some seconds before its error is returned. Uploads are sent in parts, a few at a time. Parts
+//! left by a crash are not listed, so the bucket needs a lifecycle rule that aborts unfinished
+//! uploads after some days.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -28,10 +28,10 @@ use super::throttling::PatientConnector;
 use super::{Object, ObjectEntry, ObjectTier, Upload, check_name};
 use crate::completion::completion;
 
-/// Bytes of a part of an upload, and how many are on their way at once.
+/// The size of an upload part, and the number of parts in flight.
 const PART_BYTES: usize = 8 << 20;
 const PARTS_AT_ONCE: usize = 2;
-/// How long and how often a request is tried. One that is [throttled](super::throttling) does not count.
+/// The retry limits of a request. [Throttled](super::throttling) attempts do not count.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRIES: usize = 4;
 
@@ -44,7 +44,7 @@ pub struct RemoteTier {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What runs requests.
+/// The store, and the runtime that executes its requests.
 #[derive(Clone)]
 struct Requests {
     store: Arc<dyn ObjectStore>,
@@ -53,20 +53,19 @@ struct Requests {
 }
 
 impl RemoteTier {
-    /// The tier at a URL (`s3://bucket/prefix`, `gs://`, `az://`, `file:///`, and the forms that crate
-    /// knows); credentials and the rest come from the environment variables that it reads. Nothing is
-    /// asked of the store yet.
+    /// Opens the tier at a URL: `s3://bucket/prefix`, `gs://`, `az://`, `file:///`, or another form
+    /// that `object_store` accepts. Credentials and settings come from that crate's environment
+    /// variables. No request is sent yet.
     ///
     /// # Errors
-    /// `InvalidArgument` for a URL or an environment that it does not take, `Io` if no thread is to
-    /// be had.
+    /// `InvalidArgument` for an invalid URL or environment, `Io` if no thread can be started.
     pub fn open(env: &Env, location: &str) -> Result<Self> {
         let refuse = |error: &dyn std::fmt::Display| {
             Error::invalid("object.open", format!("no object store: {error}")).with_file(location)
         };
         let url = Url::parse(location).map_err(|error| refuse(&error))?;
         let (scheme, path) = ObjectStoreScheme::parse(&url).map_err(|error| refuse(&error))?;
-        // Another one may be in place already: then that is used.
+        // If a crypto provider is already installed, it stays in use.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let retry = RetryConfig {
             max_retries: RETRIES,
@@ -104,10 +103,10 @@ impl RemoteTier {
         Self::over(env, store.map_err(|error| refuse(&error))?, path, location)
     }
 
-    /// The tier in a store, below a prefix.
+    /// Returns the tier in a store, below a prefix.
     ///
     /// # Errors
-    /// `Io` if no thread is to be had.
+    /// `Io` if no thread can be started.
     pub fn over(
         env: &Env,
         store: Arc<dyn ObjectStore>,
@@ -120,9 +119,9 @@ impl RemoteTier {
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
         let run = move || {
-            // An error means that nobody is left to stop it.
+            // An error means that the sender was dropped, which also ends the thread.
             let _ = runtime.block_on(stopped);
-            // What a request is blocked in (the resolver) is not waited for.
+            // Do not wait for blocking calls such as DNS lookups.
             runtime.shutdown_background();
         };
         let thread = env.spawner.spawn("object-store", Box::new(run)).map_err(failed)?;
@@ -143,7 +142,7 @@ impl Drop for RemoteTier {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // It panics no more than its requests do, each of which is a task of its own.
+            // Each request is a separate task, so its panic does not reach the thread.
             let _ = thread.join();
         }
     }
@@ -154,7 +153,7 @@ impl Requests {
         self.prefix.clone().join(name)
     }
 
-    /// Runs a request on the tier's thread. It takes its course if nobody waits.
+    /// Runs a request on the tier's thread. The request continues if the operation is dropped.
     fn run<T: Send + 'static>(
         &self,
         operation: &'static str,
@@ -237,7 +236,7 @@ impl ObjectTier for RemoteTier {
     }
 
     fn remove_unfinished(&self, _prefix: &str) -> Op<'static, ()> {
-        // The store's own rule does.
+        // The bucket's lifecycle rule removes unfinished uploads.
         Op::ok(())
     }
 }
@@ -277,7 +276,7 @@ impl Object for RemoteObject {
 struct RemoteUpload {
     requests: Requests,
     path: String,
-    /// Absent while something is done with it.
+    /// `None` while a request uses the writer.
     writer: Arc<Mutex<Option<BufWriter>>>,
 }
 
@@ -318,7 +317,7 @@ impl Drop for RemoteUpload {
     fn drop(&mut self) {
         if let Some(mut writer) = self.take() {
             self.requests.runtime.spawn(async move {
-                // What stays is for the store's own rule.
+                // If the abort fails, the bucket's lifecycle rule removes the parts.
                 let _ = writer.abort().await;
             });
         }
@@ -406,7 +405,7 @@ mod tests {
 
     #[test]
     fn a_store_that_is_not_there_is_an_error_and_no_hang() {
-        // Nobody listens at this port.
+        // No server listens on this port.
         let builder = AmazonS3Builder::new()
             .with_endpoint("http://127.0.0.1:9")
             .with_allow_http(true)

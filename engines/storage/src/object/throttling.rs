@@ -1,8 +1,9 @@
-//! [`PatientConnector`]: HTTP clients that wait where a service says that requests come too fast.
+//! [`PatientConnector`]: HTTP clients that back off when an object store throttles requests.
 //!
-//! S3 answers 503 (`SlowDown`) while it makes room for a new rate of requests, which takes minutes; Google and Azure
-//! answer 429 or 503. All of them ask for the request to be sent again after growing waits. A service that is not
-//! there, or fails otherwise, is tried for some seconds only, by the client above.
+//! S3 returns 503 (`SlowDown`) while it scales to a higher request rate, which takes minutes.
+//! Google and Azure return 429 or 503. All of them expect retries with exponential backoff. Other
+//! failures, such as an unreachable service, are retried by the calling client, and only for some
+//! seconds.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,10 +21,11 @@ const THROTTLED: [u16; 2] = [429, 503];
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(32);
-/// After so much waiting the answer is given on. A signed request is taken for a quarter of an hour.
+/// The total wait after which the throttling response is returned. A signed request is valid for 15
+/// minutes.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Makes clients that wait.
+/// Creates HTTP clients that back off.
 pub(super) struct PatientConnector {
     pub(super) random: Arc<dyn Random>,
 }
@@ -61,7 +63,8 @@ impl Patient {
             if !THROTTLED.contains(&status) || waited >= PATIENCE {
                 return Ok(response);
             }
-            // What the service asks for, or between half and all of the wait: clients are not to come back together.
+            // Honour `Retry-After`, but wait at least a random 50 to 100 % of the backoff. The
+            // jitter keeps clients from retrying together.
             let asked = response.headers().get("retry-after").and_then(|value| value.to_str().ok());
             let asked = asked.and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
             let drawn = wait / 2 + wait.mul_f64((self.random.next_u64() % 1000) as f64 / 2000.0);

@@ -16,7 +16,7 @@ pub struct EmulatedPmem {
 }
 
 impl EmulatedPmem {
-    /// A zeroed region of `bytes`, rounded up to pages. It takes memory as it is touched.
+    /// Returns a zeroed region of `bytes`, rounded up to pages. It takes memory as it is touched.
     ///
     /// # Errors
     /// `InvalidArgument` for 0 bytes or more than the address space; `Io`.
@@ -27,7 +27,7 @@ impl EmulatedPmem {
         Ok(Self { mapping, write_back: WriteBack::detect() })
     }
 
-    /// The instruction used.
+    /// Returns the instruction used.
     pub fn write_back(&self) -> WriteBack {
         self.write_back
     }
@@ -67,7 +67,7 @@ impl Pmem for EmulatedPmem {
     }
 }
 
-/// A length rounded up to pages.
+/// Returns a length rounded up to pages.
 pub(super) fn whole_pages(operation: &'static str, bytes: u64) -> Result<usize> {
     bytes
         .checked_next_multiple_of(page_bytes())

@@ -18,8 +18,8 @@ use super::{Pmem, PmemKind, StoreObserver, WORD_BYTES};
 ///
 /// Exclusive: the file is locked for as long as it is open.
 ///
-/// Lock order: `syncing`, then `flushed`. A fence holds `syncing` while it writes, so that no
-/// other fence answers before pages that it left to this one are on the device.
+/// Lock order: `syncing`, then `flushed`. A fence holds `syncing` while it writes, so that no other
+/// fence returns while its pages are still being written.
 pub struct FilePmem {
     mapping: MappedWords,
     file: File,
@@ -65,10 +65,9 @@ impl FilePmem {
         if present < bytes as u64 {
             file.set_len(bytes as u64).map_err(failed)?;
         }
-        // The length; and what a process before this one has stored and never fenced, which reads
-        // show from now on.
+        // Sync the length, and any unfenced stores of an earlier process, which reads will now see.
         file.sync_all().map_err(failed)?;
-        // The name: fences that succeed are worth nothing if the file can vanish.
+        // Sync the name too: a fence guarantees nothing if the file can vanish.
         crate::posix::namespace::sync_parent(path)?;
         let mapping = MappedWords::shared(&file, bytes).map_err(failed)?;
         Ok(Self {
@@ -106,7 +105,8 @@ impl Pmem for FilePmem {
 
     fn grow(&self, bytes: u64) -> Result<()> {
         check_growth(self.words(), bytes)?;
-        // Space taken now is an error here; taken by a store it would be a SIGBUS there.
+        // Allocate now, so that a full device causes an error here instead of a SIGBUS on a later
+        // store.
         fallocate(&self.file, FallocateFlags::KEEP_SIZE, 0, bytes)
             .map_err(|error| Error::io("pmem.grow", error.into()).with_file(&self.path))
     }
@@ -156,7 +156,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The runs of consecutive pages, as first page and count.
+/// Returns the runs of consecutive pages, as first page and count.
 fn runs(pages: &BTreeSet<u64>) -> Vec<(u64, u64)> {
     let mut runs: Vec<(u64, u64)> = Vec::new();
     for &page in pages {
@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(error.kind(), ErrorKind::Locked);
         let len_bytes = region.len_bytes();
         drop(region);
-        // A shorter wish does not cut the file.
+        // Requesting a shorter length does not truncate the file.
         let region = PmemRegion::new(Arc::new(FilePmem::open(&path, 1).unwrap()));
         assert_eq!(region.len_bytes(), len_bytes);
         let mut out = [0; 16];

@@ -16,7 +16,7 @@ pub enum WriteBack {
 }
 
 impl WriteBack {
-    /// The best of this CPU.
+    /// Returns the best write-back instruction of this CPU.
     #[cfg(target_arch = "x86_64")]
     pub fn detect() -> Self {
         use std::arch::x86_64::{__cpuid, __cpuid_count};
@@ -31,7 +31,7 @@ impl WriteBack {
         }
     }
 
-    /// The best of this CPU.
+    /// Returns the best write-back instruction of this CPU.
     #[cfg(not(target_arch = "x86_64"))]
     pub fn detect() -> Self {
         Self::OrderOnly
@@ -87,8 +87,8 @@ pub(super) fn stream(words: &[AtomicU64], values: &[u64]) {
     #[cfg(target_arch = "x86_64")]
     {
         for (word, value) in words.iter().zip(values) {
-            // SAFETY: `word` is a mapped, aligned word of the region, and the caller lets nobody
-            // else access it before the fence that follows; a racing access would be undefined.
+            // SAFETY: `word` is a mapped, aligned word of the region, and the caller lets no other
+            // thread access it before the fence that follows; a racing access would be undefined.
             unsafe {
                 std::arch::x86_64::_mm_stream_si64(word.as_ptr().cast(), value.cast_signed());
             }
@@ -101,7 +101,7 @@ pub(super) fn stream(words: &[AtomicU64], values: &[u64]) {
     }
 }
 
-/// Asks for the line of `word` ahead of its use.
+/// Prefetches the cache line of `word`.
 #[inline]
 pub(super) fn prefetch(word: &AtomicU64) {
     #[cfg(target_arch = "x86_64")]

@@ -11,7 +11,7 @@ use super::WORD_BYTES;
 
 /// A readable and writable mapping, unmapped when dropped.
 ///
-/// Invariant: `base` is the start of a live mapping of `words` words that nobody else unmaps.
+/// Invariant: `base` is the start of a live mapping of `words` words that only this value unmaps.
 pub(super) struct MappedWords {
     base: NonNull<AtomicU64>,
     words: usize,
@@ -24,7 +24,7 @@ unsafe impl Send for MappedWords {}
 unsafe impl Sync for MappedWords {}
 
 impl MappedWords {
-    /// Zeroed memory that takes space page by page, as it is touched.
+    /// Maps zeroed memory, whose pages are allocated when first touched.
     pub(super) fn anonymous(bytes: usize) -> io::Result<Self> {
         // SAFETY: a new mapping at an address of the kernel's choice overlaps nothing; with a
         // fixed address it could replace memory in use.
@@ -39,7 +39,7 @@ impl MappedWords {
         Self::from_address(base, bytes)
     }
 
-    /// The first `bytes` of a file, shared with it.
+    /// Creates a shared mapping of the first `bytes` of a file.
     pub(super) fn shared(file: &File, bytes: usize) -> io::Result<Self> {
         // SAFETY: as above: a new mapping. That the file may change under it is no concern, since
         // all access is by atomic words.
@@ -83,12 +83,12 @@ impl MappedWords {
 impl Drop for MappedWords {
     fn drop(&mut self) {
         // SAFETY: `self` owns the mapping, and no reference into it outlives `self`. A failure
-        // leaves it mapped, which harms nobody.
+        // leaves it mapped, which is harmless.
         let _ = unsafe { munmap(self.base.as_ptr().cast(), self.words * WORD_BYTES as usize) };
     }
 }
 
-/// The size of a page in bytes.
+/// Returns the size of a page in bytes.
 pub(super) fn page_bytes() -> u64 {
     // SAFETY: sysconf reads a constant of the system and touches no memory of ours.
     let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };

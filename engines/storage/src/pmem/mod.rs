@@ -1,10 +1,10 @@
 //! Persistent memory: mapped bytes, and the steps that make stores to them survive.
 //!
 //! A store to persistent memory reaches the medium when its cache line is written back: by
-//! [`Pmem::flush`] and a [`Pmem::fence`] after it, or at any moment before, by itself. What may be
-//! assumed after a crash, on every backend:
+//! [`Pmem::flush`] and a [`Pmem::fence`] after it, or at any moment before, by itself. Every
+//! backend guarantees the following after a crash:
 //!
-//! - a line that was flushed, and fenced by the thread that flushed it, is there;
+//! - a line that was flushed, and fenced by the thread that flushed it, is persistent;
 //! - every other line holds one of the states it went through since, as a whole: stores to one
 //!   line become persistent in program order, stores to different lines in any order;
 //! - an aligned 8-byte store is never torn.
@@ -63,19 +63,18 @@ pub enum PmemKind {
 /// A region of persistent memory. Offsets are in bytes from its start.
 ///
 /// The region has its full length from the beginning, as address space; [`grow`](Self::grow)
-/// gives it the space behind. A new region reads as zeros.
+/// allocates its backing storage. A new region reads as zeros.
 pub trait Pmem: Send + Sync {
-    /// Which backend this is.
+    /// Returns which backend this is.
     fn kind(&self) -> PmemKind;
 
-    /// The region as atomic words, at one address for as long as the backend lives.
+    /// Returns the region as atomic words, at one address for as long as the backend lives.
     fn words(&self) -> &[AtomicU64];
 
-    /// The backend as an observer, where it must see every store.
+    /// Returns the backend as an observer, where it must see every store.
     fn observer(&self) -> Option<&dyn StoreObserver>;
 
-    /// Makes sure that there is space behind the first `bytes`. To be called before anything is
-    /// stored there.
+    /// Allocates backing storage for the first `bytes`. Call it before storing to that range.
     ///
     /// # Errors
     /// `OutOfSpace` beyond the region's length or the device's space; `Io`.
@@ -94,7 +93,8 @@ pub trait Pmem: Send + Sync {
     fn fence(&self) -> Result<()>;
 
     /// Stores words past the cache (non-temporal stores where the CPU has them) and flushes them;
-    /// persistent after the next [`fence`](Self::fence). Nobody else may access them until then.
+    /// persistent after the next [`fence`](Self::fence). No other thread may access them until
+    /// then.
     ///
     /// # Panics
     /// If the range leaves the region.
@@ -106,14 +106,14 @@ pub trait StoreObserver: Send + Sync {
     /// Stores a word.
     fn store(&self, word: usize, value: u64);
 
-    /// Stores `new` if the word is `current`; answers the word before, as `Err` if it differed.
+    /// Stores `new` if the word is `current`. Returns the previous word, as `Err` if it differed.
     ///
     /// # Errors
     /// The word found, if it is not `current`.
     fn compare_exchange(&self, word: usize, current: u64, new: u64) -> Result<u64, u64>;
 }
 
-/// The lines that a range of bytes touches, as line numbers.
+/// Returns the lines that a range of bytes touches, as line numbers.
 fn lines(offset: u64, len: u64) -> std::ops::Range<u64> {
     if len == 0 {
         return 0..0;

@@ -1,4 +1,4 @@
-//! [`PmemProvider`]: where an engine's regions come from.
+//! [`PmemProvider`]: opens an engine's persistent memory regions by name.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,8 +7,8 @@ use ferrokit_engine::{Error, Result};
 
 use super::{EmulatedPmem, FilePmem, Pmem, ShadowPmem, Survival};
 
-/// Opens regions by name. What a region holds outlives it exactly as far as the provider's memory
-/// does.
+/// Opens regions by name. The content of a closed region lasts as long as the provider's medium
+/// keeps it.
 pub trait PmemProvider: Send + Sync {
     /// Opens the region `name` (letters, digits, `-`, `_`, `.`), created with `bytes` of zeros if
     /// it is new. An existing one keeps its content and is at least as long as it was.
@@ -18,7 +18,7 @@ pub trait PmemProvider: Send + Sync {
     fn open(&self, name: &str, bytes: u64) -> Result<Arc<dyn Pmem>>;
 }
 
-/// New memory at each open.
+/// Provides fresh anonymous memory at each open.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct EmulatedProvider;
 
@@ -29,14 +29,14 @@ impl PmemProvider for EmulatedProvider {
     }
 }
 
-/// Files of a directory that exists.
+/// Provides regions as files in an existing directory.
 #[derive(Debug, Clone)]
 pub struct FileProvider {
     directory: String,
 }
 
 impl FileProvider {
-    /// Regions as files in `directory`.
+    /// Creates a provider of files in `directory`.
     pub fn new(directory: &str) -> Self {
         Self { directory: directory.to_owned() }
     }
@@ -62,18 +62,18 @@ struct ShadowSlot {
 }
 
 impl ShadowProvider {
-    /// No regions yet.
+    /// Creates a provider without regions.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The open region of that name.
+    /// Returns the open region of that name.
     pub fn live(&self, name: &str) -> Option<Arc<ShadowPmem>> {
         self.regions().get(name).and_then(|slot| slot.live.clone())
     }
 
-    /// The machine crashes: every open region is cut off, and what `survival` leaves of it is
-    /// what the next open finds. A holder of the old region writes into the void.
+    /// Simulates a crash. Every open region is detached, and the next open finds the image that
+    /// `survival` selects. Later stores to a detached region are lost.
     pub fn crash(&self, survival: Survival) {
         for slot in self.regions().values_mut() {
             if let Some(live) = slot.live.take() {
@@ -104,7 +104,7 @@ impl PmemProvider for ShadowProvider {
                 )
                 .with_file(name));
             }
-            // Dropped without a crash: the machine goes on, the caches reach the medium.
+            // The region was dropped without a crash, so all cached stores reach the medium.
             slot.image = live.crash_state().image(Survival::Everything);
         }
         let mut image = std::mem::take(&mut slot.image);

@@ -39,7 +39,7 @@ impl RawWords {
         self.len
     }
 
-    /// The words of the region.
+    /// Returns the words of the region.
     #[inline]
     pub(super) fn as_slice(&self) -> &[AtomicU64] {
         // SAFETY: the invariant of this type: `owner` promises one address for as long as it
@@ -47,10 +47,10 @@ impl RawWords {
         unsafe { std::slice::from_raw_parts(self.base.as_ptr(), self.len) }
     }
 
-    /// The bytes `offset .. offset + len` as a plain slice.
+    /// Returns the bytes `offset .. offset + len` as a plain slice.
     ///
     /// # Safety
-    /// Nobody may store to the words that the range touches while the slice is lent.
+    /// No thread may store to the words that the range touches while the slice is borrowed.
     ///
     /// # Panics
     /// If the range leaves the region.
@@ -73,7 +73,7 @@ impl PmemRegion {
     /// Lends bytes in place; `offset` needs no alignment.
     ///
     /// # Safety
-    /// Nobody may store to the words that the range touches while the slice is lent.
+    /// No thread may store to the words that the range touches while the slice is borrowed.
     ///
     /// # Panics
     /// If the range leaves the region.

@@ -23,18 +23,18 @@ pub struct PmemRegion {
 }
 
 impl PmemRegion {
-    /// Access to a backend.
+    /// Wraps a backend.
     pub fn new(pmem: Arc<dyn Pmem>) -> Self {
         let observed = pmem.observer().is_some();
         Self { words: RawWords::new(pmem), observed }
     }
 
-    /// Which backend this is.
+    /// Returns which backend this is.
     pub fn kind(&self) -> PmemKind {
         self.pmem().kind()
     }
 
-    /// The length of the region in bytes.
+    /// Returns the length of the region in bytes.
     #[inline]
     pub fn len_bytes(&self) -> u64 {
         self.words.len() as u64 * WORD_BYTES
@@ -43,7 +43,7 @@ impl PmemRegion {
     /// See [`Pmem::grow`].
     ///
     /// # Errors
-    /// As there.
+    /// Those of [`Pmem::grow`].
     pub fn grow(&self, bytes: u64) -> Result<()> {
         self.pmem().grow(bytes)
     }
@@ -86,8 +86,8 @@ impl PmemRegion {
         }
     }
 
-    /// A word that means nothing after a crash, such as a lock: stores to it are no events of the
-    /// shadow backend, yet may persist with their line. Recovery must reset it.
+    /// Returns a word that means nothing after a crash, such as a lock. The shadow backend does not
+    /// record stores to it, but they may persist with their line. Recovery must reset it.
     #[inline]
     pub fn transient_word(&self, offset: u64) -> &AtomicU64 {
         self.word(offset)
@@ -119,8 +119,9 @@ impl PmemRegion {
         }
     }
 
-    /// As [`write`](Self::write) and [`flush`](Self::flush), past the cache: for data that nobody
-    /// reads soon. Nobody else may access these bytes until the next fence.
+    /// As [`write`](Self::write) and [`flush`](Self::flush), but bypasses the cache. Use it for
+    /// data that will not be read soon. No other thread may access these bytes until the next
+    /// fence.
     pub fn write_streaming(&self, offset: u64, data: &[u8]) {
         let mut first = self.index(offset);
         let mut values = [0; 64];
@@ -134,7 +135,7 @@ impl PmemRegion {
         }
     }
 
-    /// Asks for the cache line at `offset` ahead of its use.
+    /// Prefetches the cache line at `offset`.
     #[inline]
     pub fn prefetch(&self, offset: u64) {
         super::intrinsics::prefetch(self.word(offset));
@@ -149,7 +150,7 @@ impl PmemRegion {
     /// Waits for this thread's write-backs; see [`Pmem::fence`].
     ///
     /// # Errors
-    /// As there.
+    /// Those of [`Pmem::fence`].
     #[inline]
     pub fn fence(&self) -> Result<()> {
         self.pmem().fence()
@@ -203,7 +204,7 @@ impl std::fmt::Debug for PmemRegion {
     }
 }
 
-/// Up to eight bytes as a little-endian word, zeros above them.
+/// Returns up to eight bytes as a little-endian word, zeros above them.
 #[inline]
 fn partial_word(bytes: &[u8]) -> u64 {
     let mut word = [0; WORD_BYTES as usize];

@@ -1,12 +1,12 @@
-//! [`ShadowPmem`]: persistent memory whose crash is a computation.
+//! [`ShadowPmem`]: simulated persistent memory for crash tests.
 //!
-//! The volatile image is what loads see. Beside it, for every line that is not persistent, stands
-//! the sequence of states it went through. A crash ([`CrashState::image`]) leaves in each line one
-//! of those states, the last fenced one at least: a line may have been evicted at any moment.
-//! Flushes count for the thread that made them, as `sfence` does.
+//! Loads read the volatile image. For every line that is not yet persistent, the simulation also
+//! keeps the history of its states. A crash ([`CrashState::image`]) leaves in each line one of
+//! those states, the last fenced one at least: a line may have been evicted at any moment. Flushes
+//! count for the thread that made them, as `sfence` does.
 //!
 //! A recording region ([`ShadowPmem::recording`]) also keeps the trace of all events, so that a
-//! test can cut at each of them after one run.
+//! test can simulate a crash at each of them after one run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,29 +34,29 @@ type Line = [u64; LINE_WORDS];
 pub enum ShadowEvent {
     /// A word was stored.
     Store {
-        /// Which word.
+        /// The index of the word.
         word: usize,
-        /// What.
+        /// The stored value.
         value: u64,
     },
     /// The write-back of a line was started.
     Flush {
-        /// Which line.
+        /// The number of the cache line.
         line: u64,
-        /// By whom.
+        /// The flushing thread.
         thread: ThreadId,
     },
     /// A thread waited for its write-backs.
     Fence {
-        /// Which thread.
+        /// The fencing thread.
         thread: ThreadId,
     },
 }
 
-/// Which of the states that a line may have persists.
+/// Selects which state of each cache line survives a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Survival {
-    /// Only what was fenced.
+    /// Only fenced states.
     Fenced,
     /// The last state of every line, fenced or not.
     Everything,
@@ -78,12 +78,11 @@ struct Shadow {
     trace: Option<ShadowTrace>,
 }
 
-/// What is persistent at one moment, and what might be.
+/// The persistent image at one moment, and the unfenced states that a crash might also keep.
 #[derive(Clone)]
 pub struct CrashState {
     persisted: Vec<u64>,
-    /// For each line that is not persistent as it is: its states since, oldest first. The state
-    /// in `persisted` stands before them.
+    /// For each line with unfenced stores, its states after the state in `persisted`, oldest first.
     unfenced: BTreeMap<u64, LineHistory>,
 }
 
@@ -102,13 +101,13 @@ pub struct ShadowTrace {
 }
 
 impl ShadowPmem {
-    /// A zeroed region of `bytes`, rounded up to lines.
+    /// Returns a zeroed region of `bytes`, rounded up to lines.
     pub fn new(bytes: u64) -> Self {
         let lines = bytes.div_ceil(CACHE_LINE_BYTES) as usize;
         Self::from_image(vec![0; lines * LINE_WORDS])
     }
 
-    /// A region that starts from an image: the machine after a crash.
+    /// Returns a region that starts from an image: the machine after a crash.
     pub fn from_image(mut image: Vec<u64>) -> Self {
         image.resize(image.len().next_multiple_of(LINE_WORDS), 0);
         let words = image.iter().copied().map(AtomicU64::new).collect();
@@ -116,7 +115,7 @@ impl ShadowPmem {
         Self { words, shadow: Mutex::new(Shadow { state, events: 0, trace: None }) }
     }
 
-    /// The same region, keeping a trace of its events (of about the first four million).
+    /// Returns the same region, keeping a trace of its events (of about the first four million).
     #[must_use]
     pub fn recording(self) -> Self {
         {
@@ -127,17 +126,17 @@ impl ShadowPmem {
         self
     }
 
-    /// How many stores, flushes and fences there were.
+    /// Returns how many stores, flushes and fences there were.
     pub fn event_count(&self) -> u64 {
         self.shadow().events
     }
 
-    /// What a crash at this moment may leave.
+    /// Returns the states that a crash at this moment may leave.
     pub fn crash_state(&self) -> CrashState {
         self.shadow().state.clone()
     }
 
-    /// The trace so far; `None` unless [`recording`](Self::recording).
+    /// Returns the trace so far; `None` unless [`recording`](Self::recording).
     pub fn trace(&self) -> Option<ShadowTrace> {
         self.shadow().trace.clone()
     }
@@ -228,7 +227,7 @@ impl Pmem for ShadowPmem {
 }
 
 impl CrashState {
-    /// How many different choices of line states there are; `u64::MAX` if more.
+    /// Returns how many different choices of line states there are; `u64::MAX` if more.
     pub fn image_count(&self) -> u64 {
         self.unfenced
             .values()
@@ -236,7 +235,7 @@ impl CrashState {
             .unwrap_or(u64::MAX)
     }
 
-    /// The words that a crash leaves.
+    /// Returns the words that a crash leaves.
     pub fn image(&self, survival: Survival) -> Vec<u64> {
         let mut image = self.persisted.clone();
         let mut draw = survival;
@@ -297,7 +296,8 @@ impl CrashState {
 }
 
 impl Survival {
-    /// The choice for the next line, of `states` after the fenced one: 0 is the fenced one.
+    /// Chooses the surviving state of the next line: 0 for the fenced state, 1 to `states` for a
+    /// later state.
     fn next(&mut self, states: usize) -> usize {
         match self {
             Self::Fenced => 0,
@@ -321,13 +321,13 @@ impl Survival {
 }
 
 impl ShadowTrace {
-    /// The events, in order.
+    /// Returns the events, in order.
     pub fn events(&self) -> &[ShadowEvent] {
         &self.events
     }
 
-    /// What a crash may leave after the first `count` events, for each count from 0 to all, to
-    /// `visit` in that order.
+    /// Calls `visit` with the length and the crash state of each prefix of the events, from the
+    /// empty prefix to the whole trace.
     pub fn for_each_cut(&self, mut visit: impl FnMut(usize, &CrashState)) {
         let mut volatile = self.base.clone();
         let mut state = CrashState { persisted: self.base.clone(), unfenced: BTreeMap::new() };

@@ -19,15 +19,15 @@ const CACHED_READ_BYTES_MAX: usize = 256 << 10;
 /// Reads above this length are checked against the file's length before a buffer is allocated.
 const UNCHECKED_READ_BYTES_MAX: usize = 64 << 10;
 
-/// What a read of the page cache gave.
+/// The result of a non-blocking read from the page cache.
 pub(crate) enum Cached {
-    /// All of it.
+    /// The whole range was cached.
     Hit(Vec<u8>),
-    /// The first bytes of it; the rest needs the device.
+    /// At most a prefix was cached; the rest needs the device.
     Miss {
-        /// As long as the read.
+        /// A buffer of the full requested length.
         buffer: Vec<u8>,
-        /// So many bytes of it are there.
+        /// The number of bytes already read.
         filled: usize,
     },
 }
@@ -36,7 +36,8 @@ pub(crate) enum Cached {
 pub(crate) struct Descriptor {
     file: File,
     path: Box<str>,
-    /// Off by choice, or since the file system has refused reads that must not wait.
+    /// Whether to try non-blocking reads. Off if configured so, or once the file system has refused
+    /// them.
     reads_without_wait: AtomicBool,
 }
 
@@ -53,13 +54,13 @@ impl Descriptor {
         &self.file
     }
 
-    /// The failure of `operation` at `offset`.
+    /// Returns the failure of `operation` at `offset`.
     #[cold]
     pub(crate) fn error(&self, operation: &'static str, offset: u64, source: io::Error) -> Error {
         Error::io(operation, source).with_file(&self.path).with_offset(offset)
     }
 
-    /// The answer to a read that the file is too short for.
+    /// Returns the error for a read beyond the end of the file.
     #[cold]
     pub(crate) fn end_of_file(&self, offset: u64, len: usize) -> Error {
         let message = format!("the file ends before {len} bytes from {offset}");
@@ -85,8 +86,8 @@ impl Descriptor {
         }
         while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty()) {
             match read_without_wait(&self.file, rest, offset + filled as u64) {
-                // The end of the file, if the kernel is to be believed: some (5.9, 5.10) said so of
-                // pages that were merely not there. A read that may wait decides.
+                // This should mean end of file, but Linux 5.9 and 5.10 also return 0 for uncached
+                // pages. A blocking read decides.
                 Ok(0) => return Ok(Cached::Miss { buffer, filled }),
                 Ok(count) => filled += count,
                 Err(Errno::INTR) => {}
@@ -126,7 +127,7 @@ impl Descriptor {
             .map_err(|error| self.error("file.write", offset, error))
     }
 
-    /// Maps what lies around `offset` for writing, where that is sound.
+    /// Maps the window around `offset` for writing, if that is safe for this file.
     pub(crate) fn map_for_writing(&self, offset: u64) -> Result<Option<Box<dyn WriteMapping>>> {
         if !Window::suits(&self.file) {
             return Ok(None);
@@ -136,14 +137,14 @@ impl Descriptor {
         Ok(Some(Box::new(window)))
     }
 
-    /// Has the system begin to write a range to the device.
+    /// Starts the writeback of a range.
     pub(crate) fn begin_writeback(&self, offset: u64, len: u64) {
         if let Err(error) = begin_writeback(&self.file, offset, len) {
             tracing::debug!(%error, path = %self.path, "the system writes it when it likes");
         }
     }
 
-    /// Has the system begin to fetch a range.
+    /// Starts prefetching a range.
     pub(crate) fn begin_read(&self, offset: u64, len: u64) {
         // A length of 0 would stand for the rest of the file.
         if len > 0 {
@@ -151,7 +152,7 @@ impl Descriptor {
         }
     }
 
-    /// Has the system read no more than it is asked for.
+    /// Turns read-ahead off.
     pub(crate) fn expect_random_reads(&self) {
         self.advised(advise(&self.file, 0, 0, Reads::Random));
     }
@@ -162,7 +163,7 @@ impl Descriptor {
         }
     }
 
-    /// `fdatasync`; blocks. Not repeated when interrupted or failed: a second call could answer
+    /// `fdatasync`; blocks. Not repeated when interrupted or failed: a second call could report
     /// success for pages whose writing has failed.
     pub(crate) fn sync_data(&self) -> Result<()> {
         self.synced(sync_data(&self.file))
@@ -177,7 +178,7 @@ impl Descriptor {
         result.map_err(|error| Error::io("file.sync", error).with_file(&self.path))
     }
 
-    /// The length in bytes.
+    /// Returns the length in bytes.
     pub(crate) fn len(&self) -> Result<u64> {
         let metadata = self.file.metadata();
         Ok(metadata.map_err(|error| Error::io("file.len", error).with_file(&self.path))?.len())
@@ -188,7 +189,7 @@ impl Descriptor {
         self.file.set_len(len).map_err(|error| self.error("file.set_len", len, error))
     }
 
-    /// `fallocate`; blocks. Where the file system has no such thing the file is extended only.
+    /// `fallocate`; blocks. If the file system lacks it, the file is only extended.
     pub(crate) fn allocate(&self, offset: u64, len: u64) -> Result<()> {
         match self.fallocate(FallocateFlags::empty(), offset, len) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
@@ -222,14 +223,13 @@ impl Descriptor {
     }
 }
 
-/// One read of what is in memory: `EAGAIN` where the device would have to be waited for.
-/// What is said of the reads to come.
+/// The access pattern to announce to the kernel.
 enum Reads {
     Soon,
     Random,
 }
 
-/// Of `len` bytes; 0 stands for all.
+/// Calls `posix_fadvise` for `len` bytes. A length of 0 means the rest of the file.
 #[cfg(target_os = "linux")]
 fn advise(file: &File, offset: u64, len: u64, reads: Reads) -> io::Result<()> {
     let advice = match reads {
@@ -244,6 +244,7 @@ fn advise(_: &File, _: u64, _: u64, _: Reads) -> io::Result<()> {
     Ok(())
 }
 
+/// Reads cached bytes with one call. Returns `EAGAIN` if the read would wait for the device.
 #[cfg(target_os = "linux")]
 fn read_without_wait(file: &File, buffer: &mut [u8], offset: u64) -> Result<usize, Errno> {
     let mut slices = [io::IoSliceMut::new(buffer)];
@@ -255,7 +256,7 @@ fn read_without_wait(_: &File, _: &mut [u8], _: u64) -> Result<usize, Errno> {
     Err(Errno::OPNOTSUPP)
 }
 
-// Not those of `std`, which begin again when interrupted.
+// Avoids the sync functions of `std`, which retry when interrupted.
 #[cfg(not(target_vendor = "apple"))]
 fn sync_data(file: &File) -> io::Result<()> {
     Ok(rustix::fs::fdatasync(file)?)
@@ -266,7 +267,7 @@ fn sync_all(file: &File) -> io::Result<()> {
     Ok(rustix::fs::fsync(file)?)
 }
 
-// There `fsync` leaves the bytes in the device's cache; `std` asks for more.
+// On Apple systems `fsync` leaves the bytes in the device's cache; `std` requests a full flush.
 #[cfg(target_vendor = "apple")]
 fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()
@@ -294,7 +295,7 @@ pub(crate) fn check_range(
     }
 }
 
-/// A zeroed buffer, or an error where there is no memory for it.
+/// Returns a zeroed buffer, or an error where there is no memory for it.
 pub(crate) fn new_buffer(operation: &'static str, len: usize) -> Result<Vec<u8>> {
     let mut buffer = Vec::new();
     buffer.try_reserve_exact(len).map_err(|source| {

@@ -2,7 +2,7 @@
 //!
 //! Unsafe code: `mmap`, `munmap`, and a slice over what was mapped.
 //!
-//! A file must not be cut short while it is mapped: touching a page beyond the new end raises
+//! A file must not be truncated while it is mapped: touching a page beyond the new end raises
 //! SIGBUS. Backends and engines never shorten a file that may be mapped (tables and flushed
 //! segments are immutable until they are removed, and a removed file lives on under its mapping);
 //! other processes are kept out by the directory lock. A device error under a mapping raises SIGBUS
@@ -25,7 +25,7 @@ pub(crate) struct Mapped {
     base: NonNull<u8>,
     /// Bytes mapped from `base`: `skip + len`.
     mapped_bytes: usize,
-    /// The range begins so many bytes into the first page.
+    /// The offset of the range in the first page.
     skip: usize,
 }
 
@@ -112,8 +112,8 @@ impl Mapping for Mapped {
         if self.mapped_bytes == 0 {
             return;
         }
-        // SAFETY: advice on the range that `new` mapped, which it neither unmaps nor changes. Another
-        // advice (to drop pages of an anonymous mapping, say) could change what is read.
+        // SAFETY: advice on the range that `new` mapped, which it neither unmaps nor changes.
+        // Another advice (to drop pages of an anonymous mapping, say) could change what is read.
         let advised = unsafe {
             rustix::mm::madvise(
                 self.base.as_ptr().cast(),
@@ -121,7 +121,7 @@ impl Mapping for Mapped {
                 rustix::mm::Advice::Random,
             )
         };
-        // Only advice: without it reads are as right, and slower.
+        // A failure only makes reads slower.
         let _ = advised;
     }
 }

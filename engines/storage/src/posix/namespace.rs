@@ -1,4 +1,4 @@
-//! Names: opening, listing, renaming, removing. These calls block.
+//! File system namespace operations: open, list, rename, remove. These calls block.
 #![expect(clippy::disallowed_methods, reason = "the real backends stand on std::fs")]
 
 use std::fs;
@@ -31,15 +31,15 @@ pub(crate) fn open(path: &str, mode: OpenMode, reads_cached_inline: bool) -> Res
     Ok(Descriptor::new(open_file(&options, path)?, path, reads_cached_inline))
 }
 
-/// Creates a file with the owner, the group and the permissions of another. Until it has them only the process's user
-/// may open it.
+/// Creates a file with the owner, the group and the permissions of another. Until it has them only
+/// the process's user may open it.
 pub(crate) fn create_like(path: &str, like: &str, reads_cached_inline: bool) -> Result<Descriptor> {
     let wanted = fs::metadata(like).map_err(failed("fs.open", like))?;
     let mut options = fs::OpenOptions::new();
     options.read(true).write(true).create_new(true).mode(0o600);
     let file = open_file(&options, path)?;
     give_access(&file, &wanted).map_err(failed("fs.open", path)).inspect_err(|_| {
-        // It is empty. If this fails, too, the next replacement removes it.
+        // The file is empty. If the removal fails too, the next replacement removes it.
         let _ = fs::remove_file(path);
     })?;
     Ok(Descriptor::new(file, path, reads_cached_inline))
@@ -48,7 +48,7 @@ pub(crate) fn create_like(path: &str, like: &str, reads_cached_inline: bool) -> 
 /// Gives a file the owner, the group and the permissions of another one, as far as the process may.
 fn give_access(file: &fs::File, wanted: &fs::Metadata) -> io::Result<()> {
     let present = file.metadata()?;
-    // Only root may give a file away, and others only to a group of theirs.
+    // Only root may change a file's owner. Other users may only choose one of their own groups.
     let is_group_kept =
         present.gid() == wanted.gid() || fchown(file, None, Some(wanted.gid())).is_ok();
     if present.uid() != wanted.uid() {
@@ -56,7 +56,7 @@ fn give_access(file: &fs::File, wanted: &fs::Metadata) -> io::Result<()> {
     }
     let mut mode = wanted.mode() & 0o777;
     if !is_group_kept {
-        // To the old file this group had the access of everybody else.
+        // The new group had only the permissions of "others" on the old file.
         mode = mode & 0o707 | (mode & 0o007) << 3;
     }
     file.set_permissions(fs::Permissions::from_mode(mode))
@@ -78,16 +78,16 @@ fn open_file(options: &fs::OpenOptions, path: &str) -> Result<fs::File> {
     Ok(file)
 }
 
-/// Lets the process have as many open files as the system allows it, which is far more than it begins with:
-/// a store keeps one open for each of its tables.
+/// Raises the soft limit on open files to the hard limit, which is usually far higher. A store
+/// keeps a file open for each of its tables.
 fn raise_descriptors() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // If it may not, the next attempt fails as the last one did.
+    // If this fails, the retried open reports the error.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
-/// Linux gives each of its runs a number.
+/// Returns the id that Linux assigns to each boot.
 pub(crate) fn boot_id() -> BootId {
     static BOOT: OnceLock<BootId> = OnceLock::new();
     *BOOT.get_or_init(|| {
@@ -97,7 +97,7 @@ pub(crate) fn boot_id() -> BootId {
     })
 }
 
-/// The path from the root, symbolic links and all.
+/// Returns the absolute path, without resolving symbolic links.
 pub(crate) fn absolute(path: &str) -> Result<String> {
     let absolute = std::path::absolute(path).map_err(failed("fs.absolute", path))?;
     absolute.into_os_string().into_string().map_err(|_| {
@@ -106,7 +106,7 @@ pub(crate) fn absolute(path: &str) -> Result<String> {
     })
 }
 
-/// The directory that holds the name `path`.
+/// Returns the directory that holds the name `path`.
 fn parent(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
@@ -124,7 +124,7 @@ pub(crate) fn create_dir_all(path: &str) -> Result<()> {
         .take_while(|ancestor| !ancestor.as_os_str().is_empty() && !ancestor.is_dir())
         .collect();
     if missing.is_empty() {
-        // The process that made it may have ended before the name was durable.
+        // The process that created the directory may have ended before its name was durable.
         return match sync_parent(path) {
             Err(error) if is_denied(&error) => Ok(()),
             other => other,
@@ -141,7 +141,7 @@ pub(crate) fn create_dir_all(path: &str) -> Result<()> {
     Ok(())
 }
 
-/// Whether the system does not let the process look: then another user made what lies there.
+/// Returns whether the error is a denied permission. Another user has then created the directory.
 fn is_denied(error: &Error) -> bool {
     let source = std::error::Error::source(error).and_then(|source| source.downcast_ref());
     source.is_some_and(|source: &io::Error| source.kind() == io::ErrorKind::PermissionDenied)
@@ -163,8 +163,8 @@ fn sync(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether a file system has no such thing as syncing a directory: shared folders of virtual machines, some network
-/// file systems.
+/// Returns whether the error means that the file system cannot sync directories. Examples are
+/// shared folders of virtual machines and some network file systems.
 fn has_no_sync(error: &io::Error) -> bool {
     [Errno::INVAL, Errno::OPNOTSUPP, Errno::NOSYS]
         .iter()

@@ -1,14 +1,16 @@
-//! [`Window`]: a part of a file that is written through memory: a short write is a copy then, not a
-//! system call, and has reached the operating system all the same.
+//! [`Window`]: a writable memory mapping of part of a file. A short write reaches the operating
+//! system by a copy, without a system call.
 //!
-//! Unsafe code: `mmap`, `munmap`, copies into what was mapped, and a call that `rustix` has not.
+//! Unsafe code: `mmap`, `munmap`, copies into the mapping, and a system call that `rustix` lacks.
 //!
-//! A page that cannot be had when it is touched raises SIGBUS. So the pages are asked for before anything
-//! is written (`MADV_POPULATE_WRITE`, which answers an error instead), and only on file systems where a
-//! page with space of its own needs none later: not where files may share blocks (XFS, Btrfs), since a copy made
-//! meanwhile turns a store into an allocation. What is left is a file system that fails between then and
-//! the write: a page that it has written back must be made writable again, one that it gave up must be
-//! read. The process ends then, as at a mapping for reading.
+//! Touching a page that the kernel cannot provide raises SIGBUS. So the pages are populated before
+//! the first write, with `MADV_POPULATE_WRITE`, which returns an error instead. Windows are used
+//! only on file systems where an allocated page never needs more space. That excludes XFS and
+//! Btrfs, where files may share blocks: after a file is cloned, a store needs an allocation.
+//!
+//! One risk remains: the file system may fail between populating and writing. A page that was
+//! written back must be made writable again, and an evicted page must be read. If that fails, the
+//! process ends, as with a read-only mapping.
 
 #![allow(unsafe_code)]
 
@@ -24,20 +26,20 @@ use crate::fs::WriteMapping;
 /// Bytes of a window; a multiple of every page size.
 const WINDOW_BYTES: u64 = 256 << 10;
 
-/// Pages of a file that this process writes. Its owner writes by one thread at a time.
+/// Mapped, writable pages of a file. Only one thread writes at a time.
 pub(crate) struct Window {
     base: NonNull<u8>,
-    /// Where in the file it begins.
+    /// The file offset of the window.
     offset: u64,
     len: usize,
 }
 
-// SAFETY: the pages belong to the window alone and no thread has a part in them; bytes are written through
-// `&mut self` only. With a shared way to write, two threads could race on them.
+// SAFETY: the pages belong to the window alone and are not tied to a thread; bytes are written
+// through `&mut self` only. With a shared way to write, two threads could race on them.
 unsafe impl Send for Window {}
 
 impl Window {
-    /// Whether a file can be written through memory, and never lacks space for it.
+    /// Returns whether a file can be written through memory, and never lacks space for it.
     #[cfg(target_os = "linux")]
     pub(crate) fn suits(file: &File) -> bool {
         use std::os::unix::fs::MetadataExt;
@@ -57,15 +59,16 @@ impl Window {
         false
     }
 
-    /// The window around an offset that lies before the file's end.
+    /// Returns the window around an offset that lies before the file's end.
     pub(crate) fn around(file: &File, file_bytes: u64, offset: u64) -> io::Result<Self> {
         let start = offset - offset % WINDOW_BYTES;
         let len = WINDOW_BYTES.min(file_bytes.saturating_sub(start)) as usize;
         if offset >= file_bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        // SAFETY: a new mapping at an address the kernel chooses touches no memory of this process; the
-        // result is owned by the `Window` alone. With a fixed address it could replace memory in use.
+        // SAFETY: a new mapping at an address the kernel chooses touches no memory of this process;
+        // the result is owned by the `Window` alone. With a fixed address it could replace memory
+        // in use.
         let base = unsafe {
             rustix::mm::mmap(
                 std::ptr::null_mut(),
@@ -85,11 +88,11 @@ impl Window {
 
     #[cfg(target_os = "linux")]
     fn populate(&self) -> io::Result<()> {
-        // Small pages: whenever a part of a larger folio is made writable, ext4 looks at all its blocks.
-        // And one read for all of them, where the file has an old content.
+        // `Random` keeps folios small: ext4 visits all blocks of a large folio whenever a part
+        // becomes writable. `WillNeed` fetches any old content with a single read.
         for advice in [Advice::Random, Advice::WillNeed, Advice::LinuxPopulateWrite] {
-            // SAFETY: the range that `around` mapped. The advice makes its pages present and writable, and
-            // changes no byte; another could drop what was written.
+            // SAFETY: the range that `around` mapped. The advice makes its pages present and
+            // writable, and changes no byte; another could drop what was written.
             unsafe { rustix::mm::madvise(self.base.as_ptr().cast(), self.len, advice) }?;
         }
         Ok(())
@@ -104,9 +107,9 @@ impl Window {
         let at = offset.checked_sub(self.offset).and_then(|at| usize::try_from(at).ok());
         let Some(at) = at.filter(|at| *at < self.len) else { return 0 };
         let count = data.len().min(self.len - at);
-        // SAFETY: `at + count <= len`, the bytes that `around` mapped writable; `data` is borrowed memory
-        // of this process, of which the window is no part. One byte more would hit another mapping.
-        // Readers of the file go through the kernel meanwhile.
+        // SAFETY: `at + count <= len`, the bytes that `around` mapped writable; `data` is borrowed
+        // memory of this process, of which the window is no part. One byte more would hit another
+        // mapping. Readers of the file go through the kernel meanwhile.
         unsafe { self.base.as_ptr().add(at).copy_from_nonoverlapping(data.as_ptr(), count) };
         count
     }
@@ -124,22 +127,23 @@ impl WriteMapping for Window {
 
 impl Drop for Window {
     fn drop(&mut self) {
-        // SAFETY: exactly the range that `around` mapped, once; nothing refers to it any more. A second
-        // unmap could take away memory that was mapped there since. The pages stay the file's.
+        // SAFETY: exactly the range that `around` mapped, once; nothing refers to it any more. A
+        // second unmap could take away memory that was mapped there since. The pages stay the
+        // file's.
         let unmapped = unsafe { rustix::mm::munmap(self.base.as_ptr().cast(), self.len) };
         debug_assert!(unmapped.is_ok(), "munmap of a live mapping failed: {unmapped:?}");
     }
 }
 
-/// Has the system begin to write a range of a file to the device, and waits for none of it. What fails
-/// shows when the file is synced.
+/// Starts the writeback of a range without waiting for it. The next sync reports any I/O failure.
 #[cfg(target_os = "linux")]
 pub(crate) fn begin_writeback(file: &File, offset: u64, len: u64) -> io::Result<()> {
     use std::os::fd::AsRawFd;
     let too_far = |_| io::Error::from(io::ErrorKind::InvalidInput);
     let (offset, len) = (offset.try_into().map_err(too_far)?, len.try_into().map_err(too_far)?);
-    // SAFETY: the descriptor is open as long as `file` is borrowed, and the call touches no memory of this
-    // process. After the file's end the number could belong to another one, which would only be written sooner.
+    // SAFETY: the descriptor is open as long as `file` is borrowed, and the call touches no memory
+    // of this process. If the file were closed, the number could belong to another file, which
+    // would only be written sooner.
     let answer = unsafe {
         libc::sync_file_range(file.as_raw_fd(), offset, len, libc::SYNC_FILE_RANGE_WRITE)
     };

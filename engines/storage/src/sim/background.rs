@@ -21,8 +21,8 @@ pub enum StepOrder {
     Seeded(u64),
 }
 
-/// The stepping double of a [`Background`]: each [`step`](Background::step) runs one step of one
-/// awake job on the calling thread. A handle: clones share the jobs.
+/// The test double of a [`Background`]: each [`step`](Background::step) runs one step of one awake
+/// job on the calling thread. A handle: clones share the jobs.
 ///
 /// A job may itself wait through [`Host::wait`](crate::Host::wait), which steps the *other* jobs;
 /// a job is never entered twice.
@@ -30,10 +30,10 @@ pub enum StepOrder {
 pub struct SteppedBackground(Arc<Mutex<State>>);
 
 struct State {
-    /// The next in turn is in front.
+    /// The next job to run is at the front.
     slots: VecDeque<Arc<Slot>>,
     rng: Option<Rng>,
-    /// Steps under way, nested ones included.
+    /// Steps in progress, nested ones included.
     depth: usize,
 }
 
@@ -41,12 +41,12 @@ struct Slot {
     name: String,
     is_awake: AtomicBool,
     is_stopped: AtomicBool,
-    /// Absent while it runs, and after it finished.
+    /// `None` while the job runs, and after it has finished.
     job: Mutex<Option<Box<dyn Job>>>,
 }
 
 impl SteppedBackground {
-    /// No jobs yet.
+    /// Creates a scheduler without jobs.
     pub fn new(order: StepOrder) -> Self {
         let rng = match order {
             StepOrder::RoundRobin => None,
@@ -55,14 +55,14 @@ impl SteppedBackground {
         Self(Arc::new(Mutex::new(State { slots: VecDeque::new(), rng, depth: 0 })))
     }
 
-    /// The names of the awake jobs, for messages.
+    /// Returns the names of the awake jobs, for messages.
     pub fn awake(&self) -> Vec<String> {
         let state = self.state();
         let awake = state.slots.iter().filter(|slot| slot.is_awake.load(Ordering::Acquire));
         awake.map(|slot| slot.name.clone()).collect()
     }
 
-    /// Whether a step would run something that is not already waiting for the caller.
+    /// Returns whether a job is ready to run and no step is in progress.
     pub(super) fn could_step(&self) -> bool {
         let state = self.state();
         state.depth == 0 && state.slots.iter().any(|slot| slot.can_run())
@@ -130,7 +130,7 @@ impl Background for SteppedBackground {
     }
 }
 
-/// Counts a step out again, if it panics too.
+/// A guard that decrements the step depth, even if the step panics.
 struct Running<'a>(&'a SteppedBackground);
 
 impl Drop for Running<'_> {

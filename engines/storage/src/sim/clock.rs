@@ -26,7 +26,7 @@ struct Time {
 }
 
 impl SimClock {
-    /// A clock whose wall time is `wall` and whose monotonic time is zero.
+    /// Returns a clock whose wall time is `wall` and whose monotonic time is zero.
     pub fn new(wall: UnixMillis) -> Self {
         let offset = i64::try_from(wall.0).unwrap_or(i64::MAX);
         Self(Arc::new(Time {
@@ -75,10 +75,9 @@ const YIELDS_MAX: u32 = 1000;
 
 /// Sleeps of simulated time.
 ///
-/// A sleep is over once the clock has reached its deadline. A thread that polls it before lets awake
-/// jobs run first; once none is awake (or inside a job's step, where none could run, or after
-/// a thousand polls) nothing but time can go on, so time jumps to the deadline. A sleep therefore
-/// never hangs, whatever drives it, and costs no real time.
+/// A sleep ends when the clock reaches its deadline. An earlier poll yields to awake jobs. The
+/// clock jumps to the deadline if no job is awake, if the poll is inside a job's step, or after a
+/// thousand polls. So a sleep never hangs on any executor, and costs no real time.
 #[derive(Clone)]
 pub struct SimTimer {
     clock: SimClock,
@@ -86,7 +85,7 @@ pub struct SimTimer {
 }
 
 impl SimTimer {
-    /// A timer on `clock` that yields to the jobs of `background`.
+    /// Returns a timer on `clock` that yields to the jobs of `background`.
     pub fn new(clock: SimClock, background: SteppedBackground) -> Self {
         Self { clock, background }
     }
@@ -126,7 +125,7 @@ impl Future for SimSleep {
 pub struct SimRandom(AtomicU64);
 
 impl SimRandom {
-    /// The sequence of this seed.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self(AtomicU64::new(seed))
     }

@@ -1,4 +1,4 @@
-//! [`CrashMode`]: what of a disk a crash leaves.
+//! [`CrashMode`]: simulated crashes, and the disk images that they leave.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,10 @@ use super::disk::{DataOp, Disk, Inode};
 use super::namespace::NameOp;
 use super::rng::Rng;
 
-/// A sector: what a device writes whole or not at all.
+/// The size of a sector, the unit that a device writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
-/// What a crash leaves of what was not synced.
+/// Selects which unsynced changes survive a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CrashMode {
     /// The machine loses power; nothing unsynced survives.
@@ -26,7 +26,7 @@ pub enum CrashMode {
 }
 
 impl Disk {
-    /// The disk of the machine that boots after a crash.
+    /// Returns the disk of the machine that boots after a crash.
     pub(super) fn image(&self, mode: CrashMode, rng: Rng) -> Disk {
         let mut image = Disk::new(rng, self.capacity_bytes);
         image.next_inode = self.next_inode;
@@ -48,7 +48,7 @@ impl Disk {
         image.written = image.synced.clone();
         let named: BTreeSet<_> = image.written.inodes().collect();
         for (id, inode) in &self.inodes {
-            // Files without a name draw too, so that a choice does not depend on another.
+            // Unlinked files draw random numbers too, so that the choices stay independent.
             let bytes = choices.bytes(inode);
             if named.contains(id) {
                 let survived = Inode { written: bytes.clone(), synced: bytes, ..Inode::default() };

@@ -1,4 +1,4 @@
-//! [`Disk`]: what a simulated machine stores, written and synced apart.
+//! [`Disk`]: the simulated disk, which keeps written and synced state separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,7 +35,7 @@ impl DataOp {
 pub(super) struct Inode {
     pub(super) written: SparseBytes,
     pub(super) synced: SparseBytes,
-    /// What leads from `synced` to `written`, with the moment of each.
+    /// The changes from `synced` to `written`, each with its moment.
     pub(super) unsynced: Vec<(Moment, DataOp)>,
     pub(super) handles: usize,
 }
@@ -44,7 +44,7 @@ pub(super) struct Inode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Moment(pub(super) u64);
 
-/// What the start of an operation found.
+/// The fault and the moment assigned to an operation when it starts.
 pub(super) struct Started {
     pub(super) fault: Option<FaultKind>,
     pub(super) moment: Moment,
@@ -56,11 +56,11 @@ pub(super) struct Disk {
     pub(super) inodes: BTreeMap<InodeId, Inode>,
     pub(super) written: Namespace,
     pub(super) synced: Namespace,
-    /// What leads from `synced` to `written`.
+    /// The changes from `synced` to `written`.
     pub(super) unsynced: Vec<NameOp>,
     pub(super) locked_dirs: BTreeSet<String>,
     pub(super) capacity_bytes: u64,
-    /// Counts the runs of the machine.
+    /// The number of reboots.
     pub(super) boot: u64,
     pub(super) faults: FaultPlan,
     pub(super) rng: Rng,
@@ -101,8 +101,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Numbers an operation and asks the fault plan. Faults that are plain errors come back as
-    /// such; the others are the caller's to act out.
+    /// Numbers an operation and consults the fault plan. Returns plain error faults as errors. The
+    /// caller must simulate the other faults.
     pub(super) fn start(&mut self, kind: OpKind, path: &str) -> Result<Started> {
         let operation = kind.name();
         self.check_alive(operation, path)?;
@@ -135,7 +135,7 @@ impl Disk {
     }
 
     pub(super) fn inode(&self, id: InodeId) -> &Inode {
-        // Inodes with handles or names are never collected; both lead here.
+        // The id comes from a handle or a name, and such inodes are never collected.
         self.inodes.get(&id).expect("an inode in use")
     }
 
@@ -150,7 +150,7 @@ impl Disk {
         id
     }
 
-    /// Bytes of the files that have a name or an open handle.
+    /// Returns the bytes of the files that have a name or an open handle.
     pub(super) fn used_bytes(&self) -> u64 {
         let named: BTreeSet<InodeId> = self.written.inodes().collect();
         self.inodes
@@ -160,7 +160,7 @@ impl Disk {
             .sum()
     }
 
-    /// Does a change of a file's bytes.
+    /// Applies a change to a file's bytes.
     pub(super) fn change(
         &mut self,
         kind: OpKind,
@@ -198,12 +198,12 @@ impl Disk {
         }
     }
 
-    /// The shortest prefix that holds every write older than `moment`.
+    /// Returns the shortest prefix that holds every write older than `moment`.
     fn sync_extent(&self, id: InodeId, moment: Moment) -> usize {
         self.inode(id).unsynced.iter().rposition(|(at, _)| *at < moment).map_or(0, |last| last + 1)
     }
 
-    /// Does a change of the namespace.
+    /// Applies a change to the namespace.
     pub(super) fn change_names(&mut self, op: NameOp) {
         self.written.apply(&op);
         self.unsynced.push(op);

@@ -1,8 +1,8 @@
-//! [`FaultPlan`]: which I/O fails, and how.
+//! [`FaultPlan`]: I/O fault injection for the simulated disk.
 
 use super::rng::Rng;
 
-/// What an operation on the simulated disk is.
+/// The kind of an operation on the simulated disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum OpKind {
     /// `File::read_at`.
@@ -40,7 +40,7 @@ pub enum OpKind {
 }
 
 impl OpKind {
-    /// Whether it changes nothing. Such operations have numbers of their own.
+    /// Returns whether the operation is read-only. Such operations are numbered separately.
     pub const fn is_read(self) -> bool {
         matches!(self, Self::Read | Self::Map | Self::Open | Self::List)
     }
@@ -92,7 +92,7 @@ pub enum FaultKind {
     /// The operation takes effect only after being polled this many times. Dropped before, it
     /// happens or not, as the seed decides.
     Slow {
-        /// How often it is pending.
+        /// The number of polls that return `Pending`.
         polls: u32,
     },
 }
@@ -119,12 +119,12 @@ pub struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// No faults.
+    /// Creates a plan without faults.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Fails the changing operation with this number (see
+    /// Fails the mutating operation with this number (see
     /// [`SimMachine::io_count`](super::SimMachine::io_count)).
     #[must_use]
     pub fn at_io(self, number: u64, what: FaultKind) -> Self {

@@ -80,7 +80,7 @@ impl Fs for SimFs {
         Ok(self.handle(&mut disk, path, inode, mode))
     }
 
-    /// Nobody but the machine is there to read: permissions are not simulated.
+    /// Permissions are not simulated, because the machine has no other users.
     fn create_like(&self, path: &str, like: &str) -> Result<Arc<dyn File>> {
         let at = place("fs.open", like)?;
         if self.disk.lock().written.get(&at).is_none() {
@@ -254,7 +254,7 @@ struct SimFile {
     is_writable: bool,
 }
 
-/// Keeps a file that has lost its names; operations under way hold it too.
+/// Keeps an unlinked file alive. Operations in flight hold it too.
 struct Handle {
     disk: Arc<SharedDisk>,
     inode: InodeId,
@@ -426,7 +426,7 @@ fn flip(data: &mut [u8], fault: Option<FaultKind>, disk: &mut Disk) {
     }
 }
 
-/// Writes to it are writes to the file, with their faults.
+/// A simulated writable mapping. Its writes are ordinary file writes, subject to the same faults.
 struct SimWindow {
     file: SimFile,
     end: u64,
@@ -445,7 +445,7 @@ impl WriteMapping for SimWindow {
     }
 }
 
-/// A copy: what is written to the file afterwards does not show in it.
+/// A simulated read-only mapping. It is a copy, so it does not show later writes to the file.
 struct CopiedMapping(Vec<u8>);
 
 impl Deref for CopiedMapping {
@@ -488,7 +488,7 @@ impl<T> Drop for Slow<T> {
         if let Some(act) = self.act.take()
             && self.happens_if_dropped
         {
-            // Nobody is left to hear of a failure.
+            // The operation was dropped, so no caller can receive an error.
             let _unheard = act(&mut self.handle.disk.lock());
         }
     }

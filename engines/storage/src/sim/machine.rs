@@ -39,7 +39,7 @@ pub struct SimMachine {
 }
 
 impl SimMachine {
-    /// A new machine with an empty disk; everything it does follows from `seed`.
+    /// Returns a new machine with an empty disk; everything it does follows from `seed`.
     pub fn new(seed: u64) -> Self {
         let disk = Disk::new(Rng::new(mix(seed ^ 1)), CAPACITY_BYTES);
         Self::with_disk(seed, disk, SimClock::new(WALL_START))
@@ -56,7 +56,7 @@ impl SimMachine {
         Self { seed, disk: Arc::new(SharedDisk(Mutex::new(disk))), clock, background, env }
     }
 
-    /// The machine for an engine: jobs are stepped, no threads.
+    /// Returns the machine for an engine: jobs are stepped, no threads.
     pub fn host(&self) -> Host {
         Host {
             env: self.env.clone(),
@@ -65,40 +65,40 @@ impl SimMachine {
         }
     }
 
-    /// The machine for concurrent tests: the same files and clock, but jobs and spawned threads
-    /// are real ones, and it is they that decide the order.
+    /// Returns the machine for concurrent tests: the same files and clock, but jobs and spawned
+    /// threads are real ones, and it is they that decide the order.
     pub fn threaded_host(&self) -> Host {
         let env = Env { spawner: Env::system().spawner, ..self.env.clone() };
         let background = Arc::new(ThreadBackground::new(&env));
         Host { env, fs: Arc::new(self.fs()), background }
     }
 
-    /// The file system.
+    /// Returns the file system.
     pub fn fs(&self) -> SimFs {
         SimFs::new(Arc::clone(&self.disk))
     }
 
-    /// The clock, to move it.
+    /// Returns the clock, to move it.
     pub fn clock(&self) -> &SimClock {
         &self.clock
     }
 
-    /// The jobs, to step them.
+    /// Returns the jobs, to step them.
     pub fn background(&self) -> &SteppedBackground {
         &self.background
     }
 
-    /// How many changing operations were started; also the number of the next one.
+    /// Returns how many mutating operations were started; also the number of the next one.
     pub fn io_count(&self) -> u64 {
         self.disk.lock().io_count
     }
 
-    /// How many reading operations were started; also the number of the next one.
+    /// Returns how many reading operations were started; also the number of the next one.
     pub fn read_count(&self) -> u64 {
         self.disk.lock().read_count
     }
 
-    /// Freezes the disk just before the changing operation of this number.
+    /// Freezes the disk just before the mutating operation of this number.
     pub fn crash_at(&self, number: u64) {
         self.disk.lock().crash_at = Some(number);
     }
@@ -108,7 +108,7 @@ impl SimMachine {
         self.disk.lock().is_frozen = true;
     }
 
-    /// Whether the disk is frozen.
+    /// Returns whether the disk is frozen.
     pub fn is_frozen(&self) -> bool {
         self.disk.lock().is_frozen
     }
@@ -125,7 +125,7 @@ impl SimMachine {
         Self::with_disk(seed, image, SimClock::new(wall))
     }
 
-    /// Replaces the faults to come.
+    /// Replaces the fault plan.
     pub fn set_faults(&self, plan: FaultPlan) {
         self.disk.lock().faults = plan;
     }
@@ -135,7 +135,7 @@ impl SimMachine {
         self.disk.lock().capacity_bytes = bytes;
     }
 
-    /// Bytes that files take, in whole pages.
+    /// Returns the bytes that files take, in whole pages.
     pub fn used_bytes(&self) -> u64 {
         self.disk.lock().used_bytes()
     }

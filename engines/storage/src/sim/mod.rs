@@ -17,8 +17,8 @@
 //! ```
 //!
 //! # What is kept apart
-//! Each file has its **written** bytes (what reads answer) and its **synced** bytes, with the
-//! list of writes between them; the directories likewise. A name is durable only after
+//! Each file has its **written** bytes (which reads return) and its **synced** bytes, with the list
+//! of writes between them; the directories likewise. A name is durable only after
 //! [`Fs::sync_dir`](crate::Fs::sync_dir), bytes only after
 //! [`File::sync_data`](crate::File::sync_data); neither implies the other. Directories created by
 //! [`Fs::create_dir_all`](crate::Fs::create_dir_all) are durable at once, as that method promises.

@@ -1,4 +1,4 @@
-//! [`Namespace`]: directories and names. One value is what was written, another what was synced.
+//! [`Namespace`]: the simulated directory tree. A disk has a written tree and a synced tree.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) enum NameOp {
 }
 
 impl NameOp {
-    /// Whether syncing directory `dir` makes this durable.
+    /// Returns whether syncing directory `dir` makes this durable.
     pub(super) fn belongs_to(&self, dir: &str) -> bool {
         match self {
             Self::Link { place, .. } | Self::Unlink { place } => place.dir == dir,
@@ -69,7 +69,8 @@ impl Namespace {
         }
     }
 
-    // A directory that is gone takes no names: its removal was synced, the name in it was not.
+    // Adds a name, unless its directory is gone. That happens if the directory's removal was synced
+    // and the name was not.
     fn link(&mut self, place: &Place, inode: InodeId) {
         if let Some(names) = self.dirs.get_mut(&place.dir) {
             names.insert(place.name.clone(), inode);
@@ -90,7 +91,7 @@ impl Namespace {
         }
     }
 
-    /// Whether a component of `path` is the name of a file.
+    /// Returns whether a component of `path` is the name of a file.
     pub(super) fn has_file_on_the_way(&self, path: &str) -> bool {
         let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
         ends.map(|end| path.get(..end).unwrap_or(path)).any(|prefix| {
@@ -111,7 +112,7 @@ impl Namespace {
         self.dirs.get(dir)
     }
 
-    /// The names of the directories directly in `dir`.
+    /// Returns the names of the directories directly in `dir`.
     pub(super) fn subdirs<'a>(&'a self, dir: &'a str) -> impl Iterator<Item = &'a str> {
         self.dirs
             .keys()
@@ -119,7 +120,7 @@ impl Namespace {
             .map(|path| path.rsplit_once('/').map_or(path.as_str(), |(_, name)| name))
     }
 
-    /// Every name at or below `path`.
+    /// Returns every name at or below `path`.
     pub(super) fn places_within(&self, path: &str) -> Vec<Place> {
         let within = self.dirs.iter().filter(|(dir, _)| is_within(dir, path));
         within
@@ -134,7 +135,7 @@ impl Namespace {
     }
 }
 
-/// Whether `dir` is `path` or lies below it.
+/// Returns whether `dir` is `path` or lies below it.
 pub(super) fn is_within(dir: &str, path: &str) -> bool {
     dir.strip_prefix(path)
         .is_some_and(|rest| rest.is_empty() || path.is_empty() || rest.starts_with('/'))

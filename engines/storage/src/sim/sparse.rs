@@ -19,12 +19,13 @@ impl SparseBytes {
         self.len
     }
 
-    /// Bytes of the pages that exist.
+    /// Returns the bytes of the pages that exist.
     pub(super) fn stored_bytes(&self) -> u64 {
         self.pages.len() as u64 * PAGE_BYTES
     }
 
-    /// Bytes that touching this range would add to [`stored_bytes`](Self::stored_bytes).
+    /// Returns the bytes that touching this range would add to
+    /// [`stored_bytes`](Self::stored_bytes).
     pub(super) fn missing_bytes(&self, offset: u64, len: u64) -> u64 {
         if len == 0 {
             return 0;

@@ -1,4 +1,4 @@
-//! What the simulated disk keeps and loses.
+//! Tests of the simulated machine: durability, faults and time.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -28,7 +28,7 @@ fn content(machine: &SimMachine, path: &str) -> Option<Vec<u8>> {
     Some(file.read_at(0, file.len().unwrap() as usize).wait().unwrap())
 }
 
-/// A synced file of ones, overwritten with twos that are not synced.
+/// Returns a synced file of ones, overwritten with twos that are not synced.
 fn ones_then_twos(bytes: usize) -> SimMachine {
     let machine = SimMachine::new(1);
     let file = file_with(&machine, "f", &vec![1; bytes]);

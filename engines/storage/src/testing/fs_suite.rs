@@ -1,4 +1,4 @@
-//! What every [`Fs`] must do, whatever lies under it.
+//! The conformance suite for [`Fs`] backends.
 //!
 //! [`run`] runs every case; each works in a directory of its own below the one given, which must
 //! exist and be empty. `wait` runs an operation to its end: [`Op::wait`] on a real machine,
@@ -84,7 +84,7 @@ fn assert_kind<T>(result: Result<T>, kind: ErrorKind) {
     }
 }
 
-/// Bytes that differ from block to block.
+/// Returns bytes that differ from block to block.
 pub fn pattern(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     (0..len)
@@ -134,7 +134,7 @@ pub fn reads_and_writes(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
     assert_eq!(read(waiter, &*again, 100, 3), b"far");
 }
 
-/// A read that the file is too short for names the file, and is no allocation.
+/// A read beyond the end returns an error that names the file, without allocating a huge buffer.
 pub fn reads_beyond_the_end(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
     let path = join(directory, "file");
     let file = open(fs, &path, OpenMode::CreateNew);
@@ -288,7 +288,7 @@ pub fn directories(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
     assert_eq!(fs.list(directory).expect("a list"), []);
 }
 
-/// A directory is locked once at a time.
+/// A directory lock has one holder at a time.
 pub fn locks(fs: &dyn Fs, directory: &str) {
     let lock = fs.lock_dir(directory).expect("a lock");
     let error = match fs.lock_dir(directory) {
@@ -307,7 +307,7 @@ pub fn dropped_operations(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
     write(waiter, &*file, 0, &[1; 4096]);
     for round in 0..200_u64 {
         drop(file.read_at(0, 4096));
-        // Each to a place of its own: those dropped happen, or not.
+        // Each write has its own range, because a dropped write may or may not take effect.
         drop(file.write_at(4096 + round * 64, vec![2; 64]));
         drop(file.sync_data());
     }
@@ -330,7 +330,7 @@ pub fn many_in_flight(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
         assert_eq!(waiter.wait(op).expect("a write"), pattern(block, 512), "block {block}");
     }
     let reads: Vec<_> = (0..BLOCKS).map(|block| file.read_at(block * 512, 512)).collect();
-    // The last first: no answer waits for another to be taken.
+    // Await in reverse order: no result may depend on another being taken first.
     for (block, op) in (0..BLOCKS).zip(reads).collect::<Vec<_>>().into_iter().rev() {
         assert_eq!(waiter.wait(op).expect("a read"), pattern(block, 512), "block {block}");
     }

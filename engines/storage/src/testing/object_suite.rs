@@ -1,4 +1,4 @@
-//! What every [`ObjectTier`] must do, whatever lies under it. [`run`] panics when it misbehaves.
+//! The conformance suite for [`ObjectTier`] backends. [`run`] panics if a tier misbehaves.
 
 use ferrokit_engine::{ErrorKind, Result};
 
@@ -21,7 +21,7 @@ fn put(tier: &dyn ObjectTier, waiter: &impl Waiter, name: &str, parts: &[&[u8]])
     waiter.wait(upload.finish())
 }
 
-/// Any range of an object of many parts, more than one request takes.
+/// Any range can be read from an object that is too large for a single upload request.
 fn what_was_put_is_read(tier: &dyn ObjectTier, waiter: &impl Waiter) {
     let data = pattern(1, (9 << 20) + 7);
     let parts: Vec<&[u8]> = data.chunks(3 << 20).collect();

@@ -1,5 +1,5 @@
-//! [`Pool`]: threads that run blocking tasks from a bounded queue. They are started as tasks need them, up to a fixed
-//! number.
+//! [`Pool`]: threads that run blocking tasks from a bounded queue. They are started as tasks need
+//! them, up to a fixed number.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,7 +26,7 @@ pub(crate) struct Pool {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// A task that is queued or runs.
+/// A guard that counts a task while it is queued or running.
 struct Counted(Arc<AtomicUsize>);
 
 impl Drop for Counted {
@@ -36,7 +36,7 @@ impl Drop for Counted {
 }
 
 impl Pool {
-    /// A pool without threads.
+    /// Creates a pool. Its threads are started on demand.
     pub(crate) fn start(
         env: &Env,
         name: &str,
@@ -61,8 +61,9 @@ impl Pool {
         }))
     }
 
-    /// Starts threads until there is one for each of `tasks`, or as many as there may be. A caller that counted fewer
-    /// tasks may come first or last: the one that counted most sees to all of them.
+    /// Starts threads until there is one for each of `tasks`, up to the limit. The order of
+    /// concurrent callers does not matter: the caller with the highest count starts all missing
+    /// threads.
     fn start_threads(&self, tasks: usize) -> Result<()> {
         let wanted = tasks.min(self.threads_max);
         if self.started.load(Ordering::Relaxed) >= wanted {
@@ -117,10 +118,10 @@ impl Drop for Pool {
     }
 }
 
-/// What each thread does.
+/// Runs the main loop of a pool thread.
 fn work(queue: &BoundedQueue<Task>) {
     while let Some(task) = queue.pop_wait() {
-        // A task's own error travels through its completion; what unwinds is a waker.
+        // A task returns errors through its completion, so a panic comes from a waker.
         if catch_unwind(AssertUnwindSafe(task)).is_err() {
             tracing::error!("a waker panicked on an I/O thread");
         }
@@ -183,7 +184,7 @@ mod tests {
         release.send(()).unwrap();
         blocked.wait().unwrap();
         queued.wait().unwrap();
-        // One task was taken from the queue while two waited: only the first was called.
+        // One slot became free while two operations waited, so only the first was woken.
         assert_eq!(counts[0].0.load(Ordering::SeqCst), 1);
         assert_eq!(counts[1].0.load(Ordering::SeqCst), 0);
         drop(waiting.remove(0));

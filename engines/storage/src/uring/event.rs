@@ -13,15 +13,15 @@ impl Event {
         Ok(Self(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
     }
 
-    /// Makes it readable.
+    /// Makes the eventfd readable.
     pub(super) fn set(&self) {
-        // It fails only when the counter is full: then it is readable.
+        // The write fails only if the counter is full, and the eventfd is then already readable.
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }
 
-    /// Makes it unreadable.
+    /// Resets the eventfd.
     pub(super) fn clear(&self) {
-        // It fails only when it is unreadable already.
+        // The read fails only if the counter is already zero.
         let _ = rustix::io::read(&self.0, &mut [0; 8]);
     }
 }

@@ -22,7 +22,7 @@ impl UringFile {
         Self { descriptor: Arc::new(descriptor), shared }
     }
 
-    /// Rare operations, which a ring would give to a kernel thread just the same.
+    /// Runs a rare operation on the pool. A ring would also hand it to a kernel thread.
     fn run(
         &self,
         work: impl FnOnce(&Descriptor) -> Result<()> + Send + 'static,
@@ -55,7 +55,7 @@ impl File for UringFile {
         match cached {
             Err(error) => Op::err(error),
             Ok(Cached::Hit(buffer)) => Op::ok(buffer),
-            // The kernel answers 0 for the end of the file: not to be asked for nothing.
+            // Do not submit an empty read: its result of 0 would look like the end of the file.
             Ok(Cached::Miss { buffer, .. }) if buffer.is_empty() => Op::ok(buffer),
             Ok(Cached::Miss { buffer, filled: done }) => {
                 let (completer, completion) = completion();

@@ -1,4 +1,4 @@
-//! [`Request`]: an operation on its way through a ring, with all that it needs to stay alive.
+//! [`Request`]: an io_uring operation in flight, which owns its buffer and keeps its file open.
 
 use std::io;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use rustix::io::Errno;
 use crate::completion::Completer;
 use crate::posix::Descriptor;
 
-/// How often an operation that the kernel gave up without a reason of the file's is begun again.
+/// The most retries of an operation after transient errors.
 const ATTEMPTS_MAX: u32 = 64;
 
-/// What is to be done.
+/// The I/O that a request performs.
 pub(super) enum Action {
     /// Fill the buffer from byte `done` on.
     Read { offset: u64, buffer: Vec<u8>, done: usize, completer: Completer<Vec<u8>> },
@@ -22,21 +22,21 @@ pub(super) enum Action {
     Sync { data_only: bool, completer: Completer<()> },
 }
 
-/// An action, its file, kept open, and how often it was begun again.
+/// An action with its open file and its retry count.
 pub(super) struct Request {
     pub(super) descriptor: Arc<Descriptor>,
     pub(super) action: Action,
     attempts: u32,
 }
 
-/// An answer on its way to a future.
+/// A result that still has to be delivered to its future.
 pub(super) enum Finished {
     Bytes(Completer<Vec<u8>>, Result<Vec<u8>>),
     Unit(Completer<()>, Result<()>),
 }
 
 impl Finished {
-    /// Hands the answer over. Wakes the future: not to be called under a lock.
+    /// Delivers the result. This wakes the future, so do not call it under a lock.
     pub(super) fn complete(self) {
         match self {
             Self::Bytes(completer, result) => completer.complete(result),
@@ -45,11 +45,11 @@ impl Finished {
     }
 }
 
-/// What a completion means.
+/// The state of a request after a completion.
 pub(super) enum Outcome {
-    /// There is more to do: push it again.
+    /// The request is unfinished and must be pushed again.
     Again(Request),
-    /// The answer.
+    /// The request has its result.
     Finished(Finished),
 }
 
@@ -58,17 +58,19 @@ impl Request {
         Self { descriptor: Arc::clone(descriptor), action, attempts: 0 }
     }
 
-    /// Whether an error says nothing about the file. `ECANCELED`: the kernel cancels what a thread
-    /// has begun when that thread ends; nothing here ever asks for it, so the operation is begun
-    /// again by the thread that finds it. A sync that was interrupted under way is not repeated: it
-    /// may have been told of a failure that a second one would not be told of.
+    /// Returns whether an error is transient, so that the request can be retried.
+    ///
+    /// The kernel cancels a thread's operations with `ECANCELED` when that thread ends. This
+    /// backend never cancels on purpose, so the reaping thread retries the operation. An
+    /// interrupted sync is not retried: it may have consumed an error that a second sync would not
+    /// report.
     fn is_passing(&self, error: &io::Error) -> bool {
         let is = |errno: Errno| error.raw_os_error() == Some(errno.raw_os_error());
         let is_sync = matches!(self.action, Action::Sync { .. });
         is(Errno::AGAIN) || is(Errno::CANCELED) || (is(Errno::INTR) && !is_sync)
     }
 
-    /// The request after the kernel answered `result`: a count, or a negative error number.
+    /// Advances the request by the kernel's `result`: a byte count, or a negative error number.
     pub(super) fn completed(mut self, result: i32) -> Outcome {
         let result = usize::try_from(result)
             .map_err(|_| io::Error::from_raw_os_error(result.saturating_neg()));

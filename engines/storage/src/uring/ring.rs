@@ -1,9 +1,10 @@
-//! [`Ring`]: one io_uring and the operations under way on it.
+//! [`Ring`]: one io_uring and the operations in flight on it.
 //!
 //! Unsafe code: submission entries carry raw pointers into buffers.
 //!
 //! Invariant: from the push of an entry until its completion is reaped, the buffer that the entry
-//! points to is in `slots` (or, after a failure at the end, leaked), and nobody touches it.
+//! points to is in `slots` (or, after a failure at the end, leaked), and only the kernel touches
+//! it.
 
 #![allow(unsafe_code)]
 
@@ -23,14 +24,14 @@ const EVENT: u64 = u64::MAX;
 /// The most bytes in one read or write; the kernel's limit is a little above.
 const TRANSFER_BYTES_MAX: usize = 1 << 30;
 
-/// The operations this backend stands on.
+/// The opcodes that this backend requires.
 const OPCODES: [u8; 4] =
     [opcode::Read::CODE, opcode::Write::CODE, opcode::Fsync::CODE, opcode::PollAdd::CODE];
 
 /// A ring. Used by one thread at a time.
 pub(super) struct Ring {
     uring: IoUring,
-    /// What is under way, by the entry's user data.
+    /// The requests in flight, indexed by the entry's user data.
     slots: Vec<Option<Request>>,
     free: Vec<usize>,
     completions: Vec<(u64, i32)>,
@@ -38,13 +39,14 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// A ring for `entries` operations at once, one of which is the poll of an event.
+    /// Returns a ring for `entries` operations at once, one of which is the poll of an event.
     pub(super) fn new(entries: u32) -> io::Result<Self> {
         Self::over(IoUring::new(entries)?)
     }
 
-    /// A ring that only the thread which calls [`enable`](Self::enable) ever submits to and waits
-    /// on: completions are then worked off where it waits, without interrupting it.
+    /// Returns a ring that only the thread which calls [`enable`](Self::enable) ever submits to and
+    /// waits on. The kernel then processes completions while that thread waits, instead of
+    /// interrupting it.
     pub(super) fn for_one_thread(entries: u32) -> io::Result<Self> {
         let uring = IoUring::builder()
             .setup_r_disabled()
@@ -63,7 +65,7 @@ impl Ring {
 
     fn over(uring: IoUring) -> io::Result<Self> {
         if !uring.params().is_feature_ext_arg() {
-            // Before Linux 5.11. A wait with a time would fail.
+            // Before Linux 5.11, a wait with a timeout would fail.
             return Err(io::Error::new(
                 io::ErrorKind::Unsupported,
                 "this kernel's io_uring cannot wait for a limited time",
@@ -77,8 +79,8 @@ impl Ring {
                 "this kernel's io_uring lacks an operation",
             ));
         }
-        // The completion queue is twice as long as the submission queue. With fewer operations
-        // under way than either holds, neither is ever full.
+        // The completion queue is twice as long as the submission queue. With fewer operations in
+        // flight than either holds, neither is ever full.
         let params = uring.params();
         let capacity = params.sq_entries().min(params.cq_entries()).saturating_sub(1) as usize;
         Ok(Self {
@@ -95,28 +97,27 @@ impl Ring {
         self.uring.submitter().register_eventfd(event.as_raw_fd())
     }
 
-    /// Whether another request can be pushed.
+    /// Returns whether another request can be pushed.
     pub(super) fn has_room(&self) -> bool {
         !self.free.is_empty()
     }
 
-    /// Whether nothing is under way.
+    /// Returns whether nothing is in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.free.len() == self.slots.len()
     }
 
-    /// Requests pushed and not yet submitted.
+    /// Returns the number of requests that are pushed but not yet submitted.
     pub(super) fn unsubmitted(&mut self) -> usize {
         self.uring.submission().len()
     }
 
-    /// Whether a completion waits to be reaped.
+    /// Returns whether a completion waits to be reaped.
     pub(super) fn has_completions(&mut self) -> bool {
         !self.uring.completion().is_empty()
     }
 
-    /// Takes a request over; it reaches the kernel with the next submit. Gives it back if there is
-    /// no room.
+    /// Queues a request for the next submit. Returns the request as an error if the ring is full.
     pub(super) fn push(&mut self, mut request: Request) -> Result<(), Request> {
         let Some(index) = self.free.pop() else { return Err(request) };
         let entry = entry_of(&mut request).user_data(index as u64);
@@ -125,7 +126,7 @@ impl Ring {
         Ok(())
     }
 
-    /// Completes a wait when `event` is readable; once.
+    /// Arms a one-shot poll that ends a wait when `event` becomes readable.
     pub(super) fn poll_event(&mut self, event: RawFd) {
         if !self.event_is_polled {
             self.event_is_polled = true;
@@ -135,21 +136,21 @@ impl Ring {
     }
 
     fn push_entry(&mut self, entry: &squeue::Entry) {
-        // SAFETY: what the entry points to is in `slots`, on the heap at a fixed address, and its
-        // file is kept open there; neither is touched, moved or freed until `reap` has seen the
-        // completion (`Drop` waits for it). Otherwise the kernel would write into memory that is
-        // somebody else's by then.
+        // SAFETY: the buffer that the entry points to is in `slots`, on the heap at a fixed
+        // address, and its file is kept open there; neither is touched, moved or freed until `reap`
+        // has seen the completion (`Drop` waits for it). Otherwise the kernel would write into
+        // memory that has been reused.
         let pushed = unsafe { self.uring.submission().push(entry) };
-        // Fewer entries are under way than the queue holds.
+        // Fewer entries are in flight than the queue holds.
         assert!(pushed.is_ok(), "the submission queue of a ring with room is full");
     }
 
-    /// Gives what was pushed to the kernel.
+    /// Submits the pushed entries to the kernel.
     pub(super) fn submit(&mut self) -> io::Result<()> {
         passing_is_ok(self.uring.submit())
     }
 
-    /// Submits, and waits for a completion, or the time.
+    /// Submits, and waits for a completion or the timeout.
     pub(super) fn submit_and_wait(&mut self, time_max: Option<Duration>) -> io::Result<()> {
         match time_max {
             None => passing_is_ok(self.uring.submit_and_wait(1)),
@@ -161,8 +162,8 @@ impl Ring {
         }
     }
 
-    /// Takes the completions there are. Adds the answers to `finished`, begins again what is not
-    /// finished; `true` if the event was readable.
+    /// Reaps the available completions. Adds results to `finished`, and pushes unfinished requests
+    /// again. Returns `true` if the event was readable.
     pub(super) fn reap(&mut self, finished: &mut Vec<Finished>) -> bool {
         let mut completions = std::mem::take(&mut self.completions);
         completions
@@ -192,7 +193,7 @@ impl Ring {
         event_was_readable
     }
 
-    /// Waits until nothing is under way; the answers are handed over.
+    /// Waits for all requests in flight and delivers their results.
     pub(super) fn finish(&mut self) {
         let mut finished = Vec::new();
         while !self.is_idle() {
@@ -209,15 +210,15 @@ impl Drop for Ring {
     fn drop(&mut self) {
         self.finish();
         if !self.is_idle() {
-            // The ring cannot be waited for any more, and the kernel may still write: buffers and
-            // descriptors stay where they are for good. Their futures get no answer from here.
+            // Waiting on the ring has failed, and the kernel may still write. So the buffers and
+            // descriptors are leaked. Their futures get no result from here.
             tracing::error!("an io_uring failed with operations under way; their buffers leak");
             std::mem::take(&mut self.slots).into_iter().for_each(std::mem::forget);
         }
     }
 }
 
-/// Failures after which the same call is to be made again, or that mean the time was up.
+/// Maps transient errors and timeouts to success. The caller repeats the call.
 fn passing_is_ok(result: io::Result<usize>) -> io::Result<()> {
     const PASSING: [Errno; 4] = [Errno::INTR, Errno::AGAIN, Errno::BUSY, Errno::TIME];
     match result {
@@ -229,7 +230,7 @@ fn passing_is_ok(result: io::Result<usize>) -> io::Result<()> {
     }
 }
 
-/// The entry for what is left of a request. It points into the request's buffer.
+/// Returns the entry for what is left of a request. It points into the request's buffer.
 fn entry_of(request: &mut Request) -> squeue::Entry {
     let fd = Fd(request.descriptor.file().as_raw_fd());
     match &mut request.action {

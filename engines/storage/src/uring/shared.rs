@@ -1,4 +1,5 @@
-//! [`Shared`]: the ring of all threads that have none of their own, and its thread.
+//! [`Shared`]: the shared io_uring and its thread. It serves all threads that have no ring of their
+//! own.
 //!
 //! The thread owns the ring alone. Callers reach it through the queue; while it waits in the
 //! kernel, an event in the ring's own poll wakes it.
@@ -22,20 +23,20 @@ use crate::bounded_queue::BoundedQueue;
 use crate::completion::Completion;
 use crate::threads::pool::Pool;
 
-/// How often the rings of threads are looked after. One that its thread has not driven for that
-/// long, though it has completions, is driven from here.
+/// The interval at which per-thread rings are checked. The shared thread drives a ring that has
+/// completions and was not driven for that long.
 const WATCH_PERIOD: Duration = Duration::from_millis(10);
 
 /// The shared ring. Dropping it lets the queue run empty and joins the thread.
 pub(super) struct Shared {
     queue: Arc<BoundedQueue<Request>>,
     bell: Arc<Bell>,
-    /// For what goes through no ring.
+    /// Runs the operations that do not use a ring.
     pub(super) pool: Arc<Pool>,
     pub(super) options: UringOptions,
     watched: Arc<Mutex<Vec<Weak<Core>>>>,
     spawner: Arc<dyn Spawner>,
-    /// Set once the thread is there, or cannot be.
+    /// Set once the thread has started, or has failed to start.
     is_started: AtomicBool,
     thread: Mutex<RingThread>,
 }
@@ -44,7 +45,7 @@ pub(super) struct Shared {
 enum RingThread {
     Unstarted(Box<Worker>),
     Started(JoinHandle<()>),
-    /// It could not be started.
+    /// The thread could not be started.
     Missing,
 }
 
@@ -90,7 +91,7 @@ impl Shared {
         Ok(Arc::new(Self { queue, bell, pool, options, watched, spawner, is_started, thread }))
     }
 
-    /// Starts the ring's thread, unless it is there.
+    /// Starts the ring's thread, unless it is already running.
     fn start_thread(&self) -> Result<()> {
         if self.is_started.load(Ordering::Acquire) {
             return Ok(());
@@ -100,7 +101,8 @@ impl Shared {
             RingThread::Unstarted(worker) => {
                 let started = self.spawner.spawn("ferrokit-uring", Box::new(move || worker.run()));
                 *thread = RingThread::Started(started.map_err(|error| {
-                    // The ring is gone with the thread's body: later requests answer that nobody takes them.
+                    // The ring was dropped with the thread's closure. Close the queue so that later
+                    // requests fail.
                     self.queue.close();
                     Error::io("uring.start", error)
                 })?);
@@ -123,7 +125,7 @@ impl Shared {
         self.queue.submit(request, completion, Arc::clone(self))
     }
 
-    /// Looks after a thread's ring from now on.
+    /// Adds a per-thread ring to the rings that the shared thread watches.
     pub(super) fn watch(&self, core: &Arc<Core>) -> Result<()> {
         self.start_thread()?;
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
@@ -155,7 +157,7 @@ struct Worker {
     watched: Arc<Mutex<Vec<Weak<Core>>>>,
     watches: Vec<Watch>,
     clock: Arc<dyn Clock>,
-    /// When the watched rings were looked at last.
+    /// The time of the last check of the watched rings.
     looked_at: Duration,
     finished: Vec<Finished>,
 }
@@ -170,7 +172,7 @@ impl Worker {
             self.take_queued();
             self.ring.poll_event(self.bell.event.as_raw_fd());
             self.bell.is_asleep.store(true, Ordering::SeqCst);
-            // What came before the flag was set rang no bell.
+            // Requests queued before the flag was set did not signal the event.
             self.take_queued();
             if self.queue.is_finished() && self.ring.is_idle() {
                 break;
@@ -188,15 +190,15 @@ impl Worker {
         }
     }
 
-    /// After a failure that does not pass the ring is of no more use: what is under way ends as it
-    /// may, what is queued or comes later answers an error.
+    /// Abandons the ring after a permanent failure. Requests in flight may or may not finish.
+    /// Queued and later requests return an error.
     fn fail(&self, error: &io::Error) {
         tracing::error!(%error, "the shared io_uring failed");
         self.queue.close();
         while self.queue.try_pop().is_some() {}
     }
 
-    /// Moves requests from the queue to the ring, as many as it takes.
+    /// Moves requests from the queue to the ring while the ring has room.
     fn take_queued(&mut self) {
         while self.ring.has_room()
             && let Some(request) = self.queue.try_pop()
@@ -206,7 +208,8 @@ impl Worker {
         }
     }
 
-    /// Drives the rings whose threads do not; whether there are any rings to look after.
+    /// Drives the rings that their own threads neglect. Returns whether any rings are being
+    /// watched.
     fn watch_thread_rings(&mut self) -> bool {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         self.watches.extend(watched.drain(..).map(Watch::new));
@@ -223,7 +226,7 @@ impl Worker {
     }
 }
 
-/// Hands an answer over; a waker that panics harms nobody else.
+/// Delivers a result. Catches a panic of the waker, to protect the other requests.
 pub(super) fn complete(answer: Finished) {
     if catch_unwind(AssertUnwindSafe(|| answer.complete())).is_err() {
         tracing::error!("a waker panicked on an I/O thread");

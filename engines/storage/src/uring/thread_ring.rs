@@ -1,13 +1,11 @@
 //! [`ThreadRing`]: a ring that belongs to one thread.
 //!
-//! What the thread begins is pushed to its ring; it reaches the kernel together with what else was
-//! pushed: when a future of it is first polled or is dropped, when [`SUBMIT_AT`] have gathered, or
-//! when the thread drives the ring. Completions are reaped by the thread, in
-//! [`drive`](ThreadIo::drive).
+//! The thread pushes its requests to its ring, and submits them in batches. A batch is submitted
+//! when one of its futures is first polled or dropped, when it reaches [`SUBMIT_AT`] requests, or
+//! when the thread drives the ring. The thread reaps completions in [`drive`](ThreadIo::drive).
 //!
-//! A thread that blocks on an answer does not drive its ring; the shared ring's thread looks after
-//! such rings and drives them in its place, some 20 ms late. A full ring passes what is begun on to
-//! the shared one.
+//! A thread that blocks on a result does not drive its ring. The shared ring's thread then drives
+//! it, about 20 ms late. If the ring is full, new requests go to the shared ring.
 //!
 //! Locks: one around the ring, uncontended as a rule; nothing is completed under it.
 
@@ -30,7 +28,7 @@ use super::shared::{Shared, complete};
 use crate::completion::Completion;
 use crate::fs::ThreadIo;
 
-/// So many requests are submitted without waiting for a poll.
+/// The batch size at which requests are submitted without waiting for a poll.
 const SUBMIT_AT: usize = 32;
 
 thread_local! {
@@ -43,11 +41,11 @@ struct Current {
     core: Arc<Core>,
 }
 
-/// A thread's ring, as others know it.
+/// The part of a thread's ring that other threads can access.
 pub(super) struct Core {
     ring: Mutex<Ring>,
     event: Event,
-    /// How often the thread has driven it.
+    /// How often the owning thread has driven the ring.
     drives: AtomicU64,
 }
 
@@ -72,7 +70,7 @@ impl Core {
         }
     }
 
-    /// Submits, reaps, completes; how many.
+    /// Submits requests, reaps completions and delivers results. Returns the number of results.
     fn drive(&self) -> usize {
         let mut finished = Vec::new();
         let mut ring = self.ring();
@@ -81,14 +79,14 @@ impl Core {
         }
         ring.reap(&mut finished);
         if ring.unsubmitted() > 0 {
-            // What was begun again.
+            // Submit the requests that `reap` pushed again.
             submit(&mut ring);
         }
         drop(ring);
         complete_all(finished)
     }
 
-    /// Waits for all that is under way.
+    /// Waits for all requests in flight.
     fn finish(&self) {
         loop {
             let mut finished = Vec::new();
@@ -109,7 +107,7 @@ impl Core {
 
 fn submit(ring: &mut Ring) {
     if let Err(error) = ring.submit() {
-        // What was pushed stays, and is submitted with the next.
+        // The entries stay queued for the next submit.
         tracing::error!(%error, "the io_uring of a thread refused a submission");
     }
 }
@@ -120,7 +118,7 @@ fn complete_all(finished: Vec<Finished>) -> usize {
     count
 }
 
-/// How the shared ring's thread looks after a thread's ring.
+/// The watchdog state that the shared ring's thread keeps for a per-thread ring.
 pub(super) struct Watch {
     core: Weak<Core>,
     drives_seen: u64,
@@ -132,8 +130,8 @@ impl Watch {
         Self { core, drives_seen: 0, was_due: false }
     }
 
-    /// Drives the ring if it was due at the last look and nobody has driven it since; `false` when
-    /// the ring is gone.
+    /// Drives the ring if it had work at the last check and its thread has not driven it since.
+    /// Returns `false` if the ring was dropped.
     pub(super) fn look(&mut self) -> bool {
         let Some(core) = self.core.upgrade() else { return false };
         let drives = core.drives.load(Ordering::Relaxed);
@@ -150,13 +148,13 @@ impl Watch {
     }
 }
 
-/// The ring of the thread that registered it. Dropping it waits for what is under way on it; what
-/// the thread begins after that goes to the shared ring.
+/// The ring of a registered thread. Dropping it waits for its requests in flight. The thread's
+/// later requests go to the shared ring.
 ///
 /// Its descriptor is readable when there are completions.
 pub struct ThreadRing {
     core: Arc<Core>,
-    /// It is the ring of *this* thread.
+    /// The ring must stay on its thread.
     _not_send: PhantomData<*const ()>,
 }
 
@@ -197,7 +195,7 @@ impl Drop for ThreadRing {
         // Absent only if the thread's locals are gone already.
         let current = CURRENT.try_with(|current| current.borrow_mut().take());
         self.core.finish();
-        // After its ring: it may be the last of the file system.
+        // Drop this after the ring has finished: it may be the last handle to the file system.
         drop(current);
     }
 }
@@ -220,9 +218,9 @@ pub(super) fn begin<T: Send + 'static>(
     }
 }
 
-/// The answer of an operation on a thread's ring.
+/// The future of an operation on a thread's ring.
 struct ThreadOp<T> {
-    /// Where it was pushed, until it has been seen to that it is submitted.
+    /// The ring that holds the request, until this future has triggered a submit.
     unsubmitted: Option<Arc<Core>>,
     completion: Completion<T>,
 }

@@ -1,4 +1,4 @@
-//! What the tests share.
+//! Helpers shared by the integration tests.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

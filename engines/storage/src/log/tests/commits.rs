@@ -37,7 +37,7 @@ fn many_records_share_one_sync() {
     log.stats_into(&mut stats);
     assert_eq!((stats.get("log_syncs"), stats.get("log_commits")), (Some(1), Some(1)));
     assert!(tickets.iter().all(|ticket| log.is_committed(*ticket).unwrap()));
-    // Nobody asked for the device, so nobody pays for it.
+    // No write requested a sync, so none is done.
     machine.host().wait(log.committed(append(&log, b"b", Durability::Os))).unwrap();
     let mut stats = Stats::new();
     log.stats_into(&mut stats);
@@ -132,7 +132,7 @@ fn the_next_segment_is_written_ahead_only_while_commits_sync() {
         while log.end().0 < 20 << 10 {
             host.wait(log.committed(append(&log, &[7; 300], durability))).unwrap();
         }
-        // A write to the file that is made ahead fails, and the file is removed.
+        // A write to the preallocated file fails, and the file is removed.
         machine.set_faults(FaultPlan::new().on(OpKind::Write, "spare", FaultKind::Error, 99));
         while log.end().0 < 60 << 10 {
             host.wait(log.committed(append(&log, &[7; 300], durability))).unwrap();

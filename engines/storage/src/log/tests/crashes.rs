@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// The first segment of a log is short. A record that is too long for it begins another file of the same start.
+/// The first segment of a log is short. A record that is too long for it begins another file of the
+/// same start.
 #[test]
 fn a_process_killed_before_the_first_long_record_has_its_file_named_loses_nothing() {
     let machine = SimMachine::new(1);
@@ -121,7 +122,7 @@ fn every_fault_is_an_error_or_nothing() {
                 ));
                 let killed = machine.crash(CrashMode::ProcessKill);
                 let log = check_recovery(&killed, &records, durable.0, &what);
-                // What recovery showed is on the device, whatever a failed sync dropped before.
+                // The recovered records are durable, even if an earlier failed sync dropped them.
                 let end = log.end().0;
                 drop(log);
                 let lost = killed.crash(CrashMode::DropUnsynced);

@@ -1,4 +1,4 @@
-//! Torn ends and damaged bytes: which is cut, and which is corruption.
+//! Tests that recovery truncates torn tails and reports damaged bytes as corruption.
 
 use super::*;
 
@@ -76,7 +76,7 @@ fn a_cut_tail_never_comes_back() {
     damage(&machine, "log/log-0000000000000000.log", 64 + torn.0 + 33);
     let (log, recovered) = open(&machine).unwrap();
     assert_eq!((recovered.len(), log.end()), (1, torn));
-    // A record of the same size: behind it, the old one has the right position.
+    // The new record has the same size, so the stale record after it has a matching position.
     machine.host().wait(log.committed(append(&log, b"dddd", Durability::Synced))).unwrap();
     drop(log);
     let (_, recovered) = open(&machine.crash(CrashMode::KeepAll)).unwrap();
@@ -98,7 +98,7 @@ fn a_synced_record_before_a_later_one_is_corruption_when_damaged() {
     assert_eq!((error.kind(), error.offset()), (ErrorKind::Corruption, Some(64)));
 }
 
-/// Twenty records with one sync behind them, so that none tells of it.
+/// Appends twenty records and syncs once, so that no record proves the sync.
 fn synced_at_once(machine: &SimMachine) -> (Arc<Log>, Records) {
     let (log, _) = open(machine).unwrap();
     let records: Records = (0..20_u8)
@@ -126,8 +126,7 @@ fn damage_to_what_was_synced_is_found_once_a_later_record_tells_of_the_sync() {
     }
 }
 
-/// Writes zeros over a record: what the device held before, once the cache has let go of a page that it could not
-/// write.
+/// Zeroes a record, as if the page cache had evicted a page that it failed to write.
 fn lose(machine: &SimMachine, segment: u64, record: &Appended) {
     let path = format!("{DIRECTORY}/log-{segment:016x}.log");
     let file = machine.fs().open(&path, OpenMode::ReadWrite).unwrap();
@@ -168,8 +167,9 @@ fn a_tail_that_was_never_synced_may_be_torn_on_every_run_of_the_system() {
     }
 }
 
-/// As [`a_tail_that_was_never_synced_may_be_torn_on_every_run_of_the_system`], where the log had gone on in a segment
-/// that has no name yet.
+/// As
+/// [`a_tail_that_was_never_synced_may_be_torn_on_every_run_of_the_system`], where the log had switched to a `next-`
+/// segment.
 #[test]
 fn a_segment_behind_a_lost_tail_is_dropped_unless_it_proves_a_sync() {
     for is_proven in [false, true] {
@@ -179,7 +179,7 @@ fn a_segment_behind_a_lost_tail_is_dropped_unless_it_proves_a_sync() {
         let first = log.append(&[&[1; 1500]], Durability::Os).unwrap();
         let second = log.append(&[&[2; 1500]], Durability::Os).unwrap();
         if is_proven {
-            // Only the records of the next segment tell of it.
+            // Only the records of the next segment prove this sync.
             host.wait(log.sync(Durability::Synced)).unwrap();
         }
         let ticket = append(&log, &[3; 1500], Durability::Os);
@@ -301,7 +301,7 @@ proptest::proptest! {
     }
 }
 
-/// Found by fuzzing: positions near the end of their type overflowed while recovery searched on.
+/// Positions near `u64::MAX` must not overflow while recovery searches for records.
 #[test]
 fn a_segment_beyond_all_positions_is_refused() {
     for start in [u64::MAX - 7, (1 << 62) + 8] {
@@ -316,7 +316,7 @@ fn a_segment_beyond_all_positions_is_refused() {
     assert_eq!(fuzz_segment(&bytes).unwrap(), LogPosition(1 << 62));
 }
 
-/// An opening writes the end of the log once more: what it reads for that must be what it checked.
+/// Recovery rewrites the end of the log. It must write back the same bytes that it verified.
 #[test]
 fn a_bit_that_flips_on_the_way_to_the_second_writing_does_not_stay() {
     let mut refused = 0;

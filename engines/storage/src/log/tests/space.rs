@@ -1,8 +1,8 @@
-//! Full devices.
+//! Tests of the log on a full device.
 
 use super::*;
 
-/// Appends until the device is full; the refusal.
+/// Appends until the device is full. Returns the error.
 fn fill(machine: &SimMachine, log: &Log, records: &mut Records) -> Error {
     machine.set_capacity_bytes(machine.used_bytes() + 3 * 4096);
     for index in 0.. {
@@ -16,7 +16,7 @@ fn fill(machine: &SimMachine, log: &Log, records: &mut Records) -> Error {
                     .wait(log.committed(ticket))
                     .expect("what was accepted has its space");
             }
-            // Another one may still fit.
+            // Another record may still fit.
             Err(_) if log.room().wait().is_ok() => {}
             Err(error) => return error,
         }
@@ -73,7 +73,7 @@ fn a_full_disk_takes_what_frees_space_and_opens_and_closes() {
         let end = records.last().unwrap().0.end.0;
         log = check_recovery(&machine, &records, end, &format!("round {round}"));
     }
-    // What is trimmed gives its space back, and the reserve takes it first.
+    // Trimming frees space, which refills the reserve first.
     log.trim(log.end()).unwrap();
     machine.host().settle();
     assert!(log.reserve().is_whole());
@@ -93,7 +93,7 @@ fn files_kept_for_reuse_give_way_to_the_reserve() {
     log.trim(log.end()).unwrap();
     host.settle();
     machine.set_capacity_bytes(machine.used_bytes());
-    // More than there was: an engine sets aside what it needs as it grows.
+    // Raise the goal, as an engine does when it grows.
     log.reserve().set_goal(log.reserve().goal_bytes() + 1024);
     for _ in 0..10 {
         let appended = log.append(&[&[1; 100]], Durability::Synced).unwrap();
@@ -116,7 +116,7 @@ fn space_revives_a_log_whose_writers_only_ask_for_room() {
     host.wait(log.room()).unwrap();
 }
 
-/// Some file systems need space for a write into what was allocated.
+/// Some file systems need free space even to write into an allocated range.
 #[test]
 fn what_has_no_space_in_spite_of_its_allocation_is_written_later() {
     let stalled = || {

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// A segment that has no name yet may begin where all is synced: then nothing holds back trimming but this.
+/// A `next-` segment may start at the synced position. Then only the pending handover prevents
+/// trimming of its predecessor.
 #[test]
 fn what_was_written_behind_a_trimmed_segment_outlives_the_process() {
     for (len, count) in (100..1500).step_by(156).flat_map(|len| (1..30).map(move |n| (len, n))) {
@@ -14,7 +15,7 @@ fn what_was_written_behind_a_trimmed_segment_outlives_the_process() {
         }
         let from = log.end();
         let ticket = append(&log, &[2; 200], Durability::Os);
-        // Only as far as the write needs it: the job that gives segments their names comes later.
+        // Step only until the write is committed, so that the segment is not renamed yet.
         while !log.is_committed(ticket).unwrap() {
             assert!(machine.background().step());
         }
@@ -105,7 +106,7 @@ fn every_cut_of_a_recycled_files_reuse_leaves_a_log() {
         (machine, log)
     };
     cut_everywhere(build, |machine, log| {
-        // A cut fails these; what matters is what is left.
+        // The crash makes these calls fail. Only the state on disk matters.
         let _ = log.trim(log.end());
         for index in 0..14u8 {
             let _ = log.append(&[&[index; 600]], Durability::Synced);
