@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_waits_for_one_operation_may_block() {
+    fn only_a_thread_waiting_for_one_operation_may_block() {
         let asked = || Op::<'static, bool>::pending(async { Ok(may_block()) });
         assert!(asked().wait().unwrap());
         assert!(!may_block());

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_excludes_the_visited_key() {
+    fn the_remaining_range_excludes_the_visited_key() {
         let rest = KeyRange::ALL.after(b"m", Direction::Backward);
         assert!(rest.contains(b"l") && !rest.contains(b"m"));
         assert!(KeyRange::half_open(b"b", b"b").is_empty());

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_given_apart_is_taken_as_it_is() {
+    fn a_separate_path_is_taken_literally() {
         let url = EngineUrl::parse("lsm:?cache=1GiB").unwrap();
         let url = url.with_path(Path::new("/tmp/100%/why?a=b&c")).unwrap();
         assert_eq!(url.path(), "/tmp/100%/why?a=b&c");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn parse_errors_name_the_problem() {
         for (url, part) in [
             ("data", "names no engine"),
             (":x", "is no name"),

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_opens_only_as_what_wrote_it() {
+    fn a_directory_opens_only_with_its_own_engine() {
         for store in STORES {
             let machine = SimMachine::new(1);
             let host = machine.host();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_without_a_store_takes_any() {
+    fn a_directory_without_a_store_accepts_any_engine() {
         let host = SimMachine::new(1).host();
         host.fs.create_dir_all("data/log/old").unwrap();
         Identity::new(None, "hybridlog").write(&*host.fs, "data").unwrap();

@@ -267,7 +267,7 @@ mod tests {
 
     #[cfg(feature = "memory")]
     #[test]
-    fn an_engine_opens_and_an_option_nobody_took_is_refused() {
+    fn an_engine_opens_and_an_unknown_option_is_refused() {
         let host = host();
         let engine = open(&host, "memory:").unwrap();
         assert_eq!(engine.capabilities().engine, "memory");
@@ -287,7 +287,7 @@ mod tests {
 
     #[cfg(feature = "lsm")]
     #[test]
-    fn an_engine_of_files_is_there_again_after_closing() {
+    fn a_durable_engine_keeps_its_data_after_closing() {
         use ferrokit_engine::KvEngineExt;
 
         let host = host();
@@ -308,7 +308,7 @@ mod tests {
 
     #[cfg(feature = "lsm")]
     #[test]
-    fn a_path_is_not_read_as_a_url_in_silence() {
+    fn a_path_is_not_silently_read_as_a_url() {
         let host = host();
         let base = std::env::temp_dir().join(format!("ferrokit-paths-{}", std::process::id()));
         for name in ["100%", "50%20off", "why?", "a?memory=64MiB", "x&y"] {

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_identity_is_named() {
+    fn a_malformed_identity_is_reported() {
         let kind = |text: &[u8]| Identity::decode(text, "IDENTITY").unwrap_err().kind();
         for text in ["", "ferrokit", "ferrokit 1 lsm", "ferrokit 1 \n", "ferrokit 1 +lsm\n", "x\n"]
         {

@@ -53,7 +53,11 @@ fn threads_take_over_where_io_uring_is_refused() {
             assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
             assert!(error.to_string().contains("use the threads backend"), "{error}");
             let asked_for = Host::system(IoBackend::Uring).err().map(|error| error.kind());
-            assert_eq!(asked_for, Some(ErrorKind::Unsupported), "never replaced in silence");
+            assert_eq!(
+                asked_for,
+                Some(ErrorKind::Unsupported),
+                "an explicit backend has no fallback"
+            );
             let host = Host::system(IoBackend::Auto).expect("the fallback");
             assert_eq!(host.fs.backend(), "threads");
             fs_suite::run(&*host.fs, &Blocking, directory.path());

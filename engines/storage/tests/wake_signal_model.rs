@@ -35,7 +35,7 @@ fn sleeper(shared: &Arc<Shared>, total: usize) -> thread::JoinHandle<()> {
                 return;
             }
         }
-        panic!("nobody called stop");
+        panic!("stop was never requested");
     })
 }
 
@@ -69,12 +69,12 @@ fn every_wake_is_answered_by_a_step_that_sees_what_came_before_it() {
 }
 
 #[test]
-fn a_call_that_can_wait_is_answered_like_any_other() {
+fn a_deferred_wake_causes_a_step() {
     both_are_answered(WakeSignal::wake_soon, WakeSignal::wake_soon);
 }
 
 #[test]
-fn calls_of_both_kinds_are_answered() {
+fn immediate_and_deferred_wakes_both_cause_a_step() {
     both_are_answered(WakeSignal::wake, WakeSignal::wake_soon);
 }
 

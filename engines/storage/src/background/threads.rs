@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_nobody_wakes_has_no_thread() {
+    fn a_job_has_no_thread_until_it_is_woken() {
         let (background, spawner) = few_threads(&[SpareThread::NAME]);
         let (owned, dropped) = mpsc::channel::<()>();
         let job = move || {
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_ends_the_job_and_is_told() {
+    fn a_panic_ends_the_job_and_is_reported() {
         let (owned, dropped) = mpsc::channel::<()>();
         let job = move || -> Progress {
             let _owned = &owned;

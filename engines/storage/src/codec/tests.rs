@@ -46,7 +46,7 @@ fn is_corruption(result: Result<Vec<u8>>) -> bool {
 
 proptest! {
     #[test]
-    fn what_is_encoded_is_decoded(
+    fn blocks_round_trip(
         words in prop::collection::vec(0_u8..4, 0..3000),
         noise in prop::collection::vec(any::<u8>(), 0..300),
         prefix in prop::collection::vec(any::<u8>(), 0..10),
@@ -140,7 +140,7 @@ fn encryption_hides_and_authenticates() {
 }
 
 #[test]
-fn lengths_are_held_against_the_limit_before_anything_is_allocated() {
+fn lengths_are_checked_before_allocation() {
     let codec = BlockCodec::new(Compression::Lz4, 100).unwrap();
     assert!(codec.encode(place(7, 0), &[0; 101], &mut Vec::new()).is_err());
     for tag in 0..3 {

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_behind_damage_is_read_too() {
+    fn records_after_damage_are_read_too() {
         let machine = SimMachine::new(7);
         let config = LogConfig { segment_bytes: 4096, ..LogConfig::default() };
         let host = machine.host();

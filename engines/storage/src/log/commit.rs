@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_the_system_writes_what_is_there_himself() {
+    fn a_thread_waiting_for_os_durability_writes_the_buffer_itself() {
         let machine = SimMachine::new(1);
         let log = open(&machine);
         append(&log, 100, Durability::Memory);
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_nothing_but_wait_for_the_device_syncs_himself() {
+    fn a_thread_that_may_block_does_the_sync_itself() {
         let machine = SimMachine::new(1);
         let log = open(&machine);
         append(&log, 100, Durability::Os);
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn who_writes_for_the_system_waits_for_no_sync() {
+    fn an_os_write_waits_for_no_sync() {
         let machine = SimMachine::new(1);
         let log = open(&machine);
         let synced = append(&log, 100, Durability::Synced);
@@ -421,7 +421,7 @@ mod tests {
         assert!(!log.committed(ticket).is_ready());
         host.wait(log.committed(ticket)).unwrap();
         let ticket = append(&log, SHORT_WRITE_BYTES_MAX, Durability::Os);
-        assert!(!log.committed(ticket).is_ready(), "a long copy holds nobody up");
+        assert!(!log.committed(ticket).is_ready(), "a long copy is left to the job");
         host.wait(log.committed(ticket)).unwrap();
     }
 
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_written_by_the_next_append_and_its_waiter_woken() {
+    fn the_next_append_writes_buffered_records_and_wakes_their_waiter() {
         let machine = SimMachine::new(1);
         let log = open_mapped(&machine);
         append(&log, 20, Durability::Memory);
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_segment_is_synced_without_holding_up_who_writes_for_the_system() {
+    fn syncing_a_full_segment_does_not_block_os_writes() {
         let (machine, log) = went_on();
         machine.host().settle();
         assert!(is_handed_over(&machine));
@@ -511,13 +511,13 @@ mod tests {
         let ticket = append(&log, 3000, Durability::Os);
         machine.set_faults(FaultPlan::new().on(OpKind::Sync, "log", FaultKind::Error, 1));
         machine.host().settle();
-        assert!(log.is_committed(ticket).unwrap(), "the system has it");
+        assert!(log.is_committed(ticket).unwrap(), "the record was written");
         let synced = log.sync(Durability::Synced);
         assert_eq!(machine.host().wait(synced).unwrap_err().kind(), ErrorKind::Poisoned);
     }
 
     #[test]
-    fn after_a_write_that_failed_nobody_writes_any_more() {
+    fn a_failed_write_stops_all_later_writes() {
         let machine = SimMachine::new(1);
         let host = machine.host();
         let log = open(&machine);
@@ -543,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_the_committer_taken_is_not_forgotten() {
+    fn a_record_appended_while_the_committer_is_locked_is_committed() {
         let machine = SimMachine::new(1);
         let log = open(&machine);
         let mut reader = log.retain(None).unwrap();
@@ -597,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_waits_for_is_committed_soon() {
+    fn a_record_without_waiters_is_committed_soon() {
         let machine = SimMachine::new(1);
         let (host, config) = (machine.threaded_host(), LogConfig::default());
         let log = Log::open(&host, "log", config, LogPosition(0), &mut |_, _| Ok(())).unwrap();

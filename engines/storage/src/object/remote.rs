@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_is_not_there_is_an_error_and_no_hang() {
+    fn an_unreachable_store_fails_without_hanging() {
         // No server listens on this port.
         let builder = AmazonS3Builder::new()
             .with_endpoint("http://127.0.0.1:9")

@@ -176,7 +176,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn what_was_persisted_is_there_after_reopening() {
+    fn persisted_stores_survive_reopening() {
         let dir = ScratchDir::new("file-reopen");
         let path = dir.path("region");
         let region = PmemRegion::new(Arc::new(FilePmem::open(&path, 100_000).unwrap()));

@@ -148,7 +148,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_vector_of_bytes(steps in proptest::collection::vec(step(), 0..20)) {
+        fn sparse_bytes_behave_like_a_vector(steps in proptest::collection::vec(step(), 0..20)) {
             let mut model: Vec<u8> = Vec::new();
             let mut bytes = SparseBytes::default();
             for step in steps {

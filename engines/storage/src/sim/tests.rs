@@ -39,7 +39,7 @@ fn ones_then_twos(bytes: usize) -> SimMachine {
 }
 
 #[test]
-fn bytes_and_names_are_durable_apart() {
+fn bytes_and_names_become_durable_independently() {
     let machine = SimMachine::new(1);
     let fs = machine.fs();
     fs.create_dir_all("d").unwrap();

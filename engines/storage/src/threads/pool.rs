@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_was_called_and_dropped_calls_the_next() {
+    fn a_waiter_dropped_after_its_wake_wakes_the_next() {
         struct Count(AtomicUsize);
         impl std::task::Wake for Count {
             fn wake(self: Arc<Self>) {
@@ -203,7 +203,7 @@ mod tests {
                 std::thread::yield_now();
             }
         }
-        assert_eq!(started(), 1, "one after the other needs no second one");
+        assert_eq!(started(), 1, "sequential tasks need only one thread");
         let meeting = Arc::new(std::sync::Barrier::new(3));
         let tasks: Vec<_> = (0..3)
             .map(|_| {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_that_are_counted_in_one_order_and_looked_after_in_another_have_their_threads() {
+    fn racing_submissions_start_enough_threads() {
         for order in [[1, 2, 3], [2, 1, 3], [3, 2, 1], [3, 1, 2]] {
             let pool = Pool::start(&Env::system(), "test-io", 3, 64).unwrap();
             order.into_iter().for_each(|tasks| pool.start_threads(tasks).unwrap());

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn short_reads_go_on_and_interruptions_are_begun_again() {
+    fn short_reads_continue_and_interruptions_are_retried() {
         let (request, completion) = read(10);
         let request = again(request.completed(4));
         assert!(matches!(request.action, Action::Read { done: 4, .. }));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn commits_need_nobody_who_waits() {
+fn commits_proceed_without_waiters() {
     let machine = SimMachine::new(2);
     let host = machine.host();
     let (log, _) = open(&machine).unwrap();
@@ -112,7 +112,7 @@ fn a_full_buffer_holds_writers_back() {
 }
 
 #[test]
-fn a_dropped_log_answers_those_who_wait() {
+fn a_dropped_log_completes_its_waiters() {
     let machine = SimMachine::new(2);
     let (log, _) = open(&machine).unwrap();
     let waiting = log.committed(append(&log, b"a", Durability::Synced));
@@ -145,7 +145,7 @@ fn the_next_segment_is_written_ahead_only_while_commits_sync() {
 }
 
 #[test]
-fn a_waker_that_panics_harms_nobody_else() {
+fn a_panicking_waker_does_not_affect_other_waiters() {
     struct Panics;
     impl std::task::Wake for Panics {
         fn wake(self: Arc<Self>) {

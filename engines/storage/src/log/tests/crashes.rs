@@ -133,7 +133,7 @@ fn every_fault_is_an_error_or_nothing() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_engine_goes_on_where_it_is_told() {
+fn a_log_that_ends_before_the_requested_position_continues_there() {
     let machine = SimMachine::new(2);
     let (log, _) = open(&machine).unwrap();
     append(&log, b"lost", Durability::Memory);
@@ -175,7 +175,7 @@ fn a_log_that_begins_anew_is_never_without_a_segment() {
 }
 
 #[test]
-fn an_opening_takes_no_file_of_its_own() {
+fn reopening_creates_no_new_segment() {
     let machine = SimMachine::new(2);
     let host = machine.host();
     let mut records = Records::new();
@@ -187,14 +187,14 @@ fn an_opening_takes_no_file_of_its_own() {
         }
         let before = log.end();
         host.wait(log.close()).unwrap();
-        assert_eq!(log.end() == before, round % 3 != 0, "a log that was closed already is");
+        assert_eq!(log.end() == before, round % 3 != 0, "closing a closed log appends nothing");
     }
     let files = host.fs.list(DIRECTORY).unwrap();
     assert_eq!(files.iter().filter(|file| file.name.ends_with(".log")).count(), 1, "{files:?}");
 }
 
 #[test]
-fn a_failed_sync_is_everybodys_failure() {
+fn a_failed_sync_fails_every_writer() {
     let machine = SimMachine::new(2);
     let host = machine.host();
     let (log, _) = open(&machine).unwrap();

@@ -109,7 +109,7 @@ fn synced_at_once(machine: &SimMachine) -> (Arc<Log>, Records) {
 }
 
 #[test]
-fn damage_to_what_was_synced_is_found_once_a_later_record_tells_of_the_sync() {
+fn damage_is_detected_once_a_later_record_proves_the_sync() {
     let machine = SimMachine::new(1);
     let (log, records) = synced_at_once(&machine);
     append(&log, b"later", Durability::Os);
@@ -135,7 +135,7 @@ fn lose(machine: &SimMachine, segment: u64, record: &Appended) {
 }
 
 #[test]
-fn a_tail_that_was_never_synced_may_be_torn_on_every_run_of_the_system() {
+fn an_unsynced_tail_may_be_torn_with_or_without_a_reboot() {
     let machine = SimMachine::new(1);
     let (log, mut records) = synced_at_once(&machine);
     let synced = records.len();
@@ -168,7 +168,7 @@ fn a_tail_that_was_never_synced_may_be_torn_on_every_run_of_the_system() {
 }
 
 /// As
-/// [`a_tail_that_was_never_synced_may_be_torn_on_every_run_of_the_system`], where the log had switched to a `next-`
+/// [`an_unsynced_tail_may_be_torn_with_or_without_a_reboot`], where the log had switched to a `next-`
 /// segment.
 #[test]
 fn a_segment_behind_a_lost_tail_is_dropped_unless_it_proves_a_sync() {
@@ -215,7 +215,7 @@ fn a_segment_behind_a_lost_tail_is_dropped_unless_it_proves_a_sync() {
 }
 
 #[test]
-fn what_an_opening_found_is_known_to_be_on_the_device() {
+fn recovered_records_are_marked_as_synced() {
     let machine = SimMachine::new(1);
     let (log, records) = synced_at_once(&machine);
     drop(log);
@@ -229,7 +229,7 @@ fn what_an_opening_found_is_known_to_be_on_the_device() {
 }
 
 #[test]
-fn all_that_was_synced_is_known_once_the_log_is_idle() {
+fn an_idle_log_records_its_synced_position() {
     let machine = SimMachine::new(1);
     let (_log, records) = synced_at_once(&machine);
     machine.host().settle();
@@ -318,7 +318,7 @@ fn a_segment_beyond_all_positions_is_refused() {
 
 /// Recovery rewrites the end of the log. It must write back the same bytes that it verified.
 #[test]
-fn a_bit_that_flips_on_the_way_to_the_second_writing_does_not_stay() {
+fn recovery_does_not_write_back_a_bit_flipped_by_a_read() {
     let mut refused = 0;
     for number in 0.. {
         let machine = SimMachine::new(3);

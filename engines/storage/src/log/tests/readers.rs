@@ -46,7 +46,7 @@ fn a_reader_waits_for_the_sync_a_record_asked_for() {
 }
 
 #[test]
-fn a_reader_waits_for_no_other_write_to_see_one_of_memory() {
+fn a_reader_sees_a_memory_write_without_a_later_write() {
     let machine = SimMachine::new(2);
     let host = machine.host();
     let (log, _) = open(&machine).unwrap();
@@ -58,5 +58,5 @@ fn a_reader_waits_for_no_other_write_to_see_one_of_memory() {
     drop(reader);
     append(&log, b"unread", Durability::Memory);
     host.settle();
-    assert!(log.durable(Durability::Os) < log.end(), "nobody asked for it");
+    assert!(log.durable(Durability::Os) < log.end(), "no caller requested a commit");
 }

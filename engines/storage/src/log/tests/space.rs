@@ -36,7 +36,7 @@ fn a_full_disk_refuses_records_for_good_and_takes_others_again_once_it_has_space
     assert!(log.room().wait().is_err());
     let end = log.end();
     assert!(log.append(&[&[1; 3000]], Durability::Os).is_err());
-    assert_eq!(log.end(), end, "nothing is kept of it");
+    assert_eq!(log.end(), end, "a refused record leaves no trace");
     host.wait(log.sync(Durability::Synced)).unwrap();
     machine.set_capacity_bytes(1 << 30);
     assert!(log.append(&[b"x"], Durability::Os).is_err(), "still full, but it looks for space");
@@ -118,7 +118,7 @@ fn space_revives_a_log_whose_writers_only_ask_for_room() {
 
 /// Some file systems need free space even to write into an allocated range.
 #[test]
-fn what_has_no_space_in_spite_of_its_allocation_is_written_later() {
+fn a_write_refused_despite_preallocation_is_retried() {
     let stalled = || {
         let machine = SimMachine::new(2);
         let (log, _) = open(&machine).unwrap();

@@ -5,7 +5,7 @@ use super::*;
 /// A `next-` segment may start at the synced position. Then only the pending handover prevents
 /// trimming of its predecessor.
 #[test]
-fn what_was_written_behind_a_trimmed_segment_outlives_the_process() {
+fn records_after_a_trimmed_segment_survive_a_process_crash() {
     for (len, count) in (100..1500).step_by(156).flat_map(|len| (1..30).map(move |n| (len, n))) {
         let machine = SimMachine::new(4);
         let (log, _) = open(&machine).unwrap();
@@ -133,7 +133,7 @@ fn a_trim_that_failed_goes_on_with_the_next_one() {
         log.trim(log.end()).unwrap();
         let names = machine.host().fs.list(DIRECTORY).unwrap();
         let segments = names.iter().filter(|entry| entry.name.starts_with("log-")).count();
-        assert_eq!(segments, 1, "{kind:?}: files that nobody needs and nobody removes");
+        assert_eq!(segments, 1, "{kind:?}: trimmed files were leaked");
         let from = log.first();
         drop(log);
         let (log, _) = open_from(&machine.crash(CrashMode::DropUnsynced), from).unwrap();
