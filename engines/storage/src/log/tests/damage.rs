@@ -167,9 +167,8 @@ fn an_unsynced_tail_may_be_torn_with_or_without_a_reboot() {
     }
 }
 
-/// As
-/// [`an_unsynced_tail_may_be_torn_with_or_without_a_reboot`], where the log had switched to a `next-`
-/// segment.
+/// Repeats the torn-tail case after the log has switched to a `next-` segment. See
+/// [`an_unsynced_tail_may_be_torn_with_or_without_a_reboot`].
 #[test]
 fn a_segment_behind_a_lost_tail_is_dropped_unless_it_proves_a_sync() {
     for is_proven in [false, true] {
