@@ -1,5 +1,5 @@
-//! [`Pool`]: threads that run blocking tasks from a bounded queue. They are started as tasks need them, up to a fixed
-//! number.
+//! [`Pool`]: threads that run blocking tasks from a bounded queue. They are started as tasks need
+//! them, up to a fixed number.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,7 +26,7 @@ pub(crate) struct Pool {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// A task that is queued or runs.
+/// A guard that counts a task while it is queued or running.
 struct Counted(Arc<AtomicUsize>);
 
 impl Drop for Counted {
@@ -36,7 +36,7 @@ impl Drop for Counted {
 }
 
 impl Pool {
-    /// A pool without threads.
+    /// Creates a pool. Its threads are started on demand.
     pub(crate) fn start(
         env: &Env,
         name: &str,
@@ -61,8 +61,9 @@ impl Pool {
         }))
     }
 
-    /// Starts threads until there is one for each of `tasks`, or as many as there may be. A caller that counted fewer
-    /// tasks may come first or last: the one that counted most sees to all of them.
+    /// Starts threads until there is one for each of `tasks`, up to the limit. The order of
+    /// concurrent callers does not matter: the caller with the highest count starts all missing
+    /// threads.
     fn start_threads(&self, tasks: usize) -> Result<()> {
         let wanted = tasks.min(self.threads_max);
         if self.started.load(Ordering::Relaxed) >= wanted {
@@ -117,10 +118,10 @@ impl Drop for Pool {
     }
 }
 
-/// What each thread does.
+/// Runs the main loop of a pool thread.
 fn work(queue: &BoundedQueue<Task>) {
     while let Some(task) = queue.pop_wait() {
-        // A task's own error travels through its completion; what unwinds is a waker.
+        // A task returns errors through its completion, so a panic comes from a waker.
         if catch_unwind(AssertUnwindSafe(task)).is_err() {
             tracing::error!("a waker panicked on an I/O thread");
         }
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_was_called_and_dropped_calls_the_next() {
+    fn a_waiter_dropped_after_its_wake_wakes_the_next() {
         struct Count(AtomicUsize);
         impl std::task::Wake for Count {
             fn wake(self: Arc<Self>) {
@@ -183,7 +184,7 @@ mod tests {
         release.send(()).unwrap();
         blocked.wait().unwrap();
         queued.wait().unwrap();
-        // One task was taken from the queue while two waited: only the first was called.
+        // One slot became free while two operations waited, so only the first was woken.
         assert_eq!(counts[0].0.load(Ordering::SeqCst), 1);
         assert_eq!(counts[1].0.load(Ordering::SeqCst), 0);
         drop(waiting.remove(0));
@@ -202,7 +203,7 @@ mod tests {
                 std::thread::yield_now();
             }
         }
-        assert_eq!(started(), 1, "one after the other needs no second one");
+        assert_eq!(started(), 1, "sequential tasks need only one thread");
         let meeting = Arc::new(std::sync::Barrier::new(3));
         let tasks: Vec<_> = (0..3)
             .map(|_| {
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_that_are_counted_in_one_order_and_looked_after_in_another_have_their_threads() {
+    fn racing_submissions_start_enough_threads() {
         for order in [[1, 2, 3], [2, 1, 3], [3, 2, 1], [3, 1, 2]] {
             let pool = Pool::start(&Env::system(), "test-io", 3, 64).unwrap();
             order.into_iter().for_each(|tasks| pool.start_threads(tasks).unwrap());

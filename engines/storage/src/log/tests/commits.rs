@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn commits_need_nobody_who_waits() {
+fn commits_proceed_without_waiters() {
     let machine = SimMachine::new(2);
     let host = machine.host();
     let (log, _) = open(&machine).unwrap();
@@ -37,7 +37,7 @@ fn many_records_share_one_sync() {
     log.stats_into(&mut stats);
     assert_eq!((stats.get("log_syncs"), stats.get("log_commits")), (Some(1), Some(1)));
     assert!(tickets.iter().all(|ticket| log.is_committed(*ticket).unwrap()));
-    // Nobody asked for the device, so nobody pays for it.
+    // No write requested a sync, so none is done.
     machine.host().wait(log.committed(append(&log, b"b", Durability::Os))).unwrap();
     let mut stats = Stats::new();
     log.stats_into(&mut stats);
@@ -112,7 +112,7 @@ fn a_full_buffer_holds_writers_back() {
 }
 
 #[test]
-fn a_dropped_log_answers_those_who_wait() {
+fn a_dropped_log_completes_its_waiters() {
     let machine = SimMachine::new(2);
     let (log, _) = open(&machine).unwrap();
     let waiting = log.committed(append(&log, b"a", Durability::Synced));
@@ -132,7 +132,7 @@ fn the_next_segment_is_written_ahead_only_while_commits_sync() {
         while log.end().0 < 20 << 10 {
             host.wait(log.committed(append(&log, &[7; 300], durability))).unwrap();
         }
-        // A write to the file that is made ahead fails, and the file is removed.
+        // A write to the preallocated file fails, and the file is removed.
         machine.set_faults(FaultPlan::new().on(OpKind::Write, "spare", FaultKind::Error, 99));
         while log.end().0 < 60 << 10 {
             host.wait(log.committed(append(&log, &[7; 300], durability))).unwrap();
@@ -145,7 +145,7 @@ fn the_next_segment_is_written_ahead_only_while_commits_sync() {
 }
 
 #[test]
-fn a_waker_that_panics_harms_nobody_else() {
+fn a_panicking_waker_does_not_affect_other_waiters() {
     struct Panics;
     impl std::task::Wake for Panics {
         fn wake(self: Arc<Self>) {
