@@ -1,4 +1,5 @@
-//! Writes the seeds of the corpora: small valid images, by the code that writes them in operation.
+//! Writes the seeds of the fuzz corpora: small valid inputs, made by the code that writes real
+//! ones.
 
 use std::path::Path;
 
@@ -16,7 +17,7 @@ use ferrokit_storage::{Compression, Host, OpenMode, log};
 const DIRECTORY: &str = "db";
 const SEGMENT_HEADER_BYTES: usize = 64;
 const RECORD_HEADER_BYTES: usize = 32;
-/// Of a table.
+/// The size of a table's footer.
 const FOOTER_BYTES: usize = 60;
 
 fn main() -> Result<()> {
@@ -202,7 +203,7 @@ fn keep_sketches() {
     keep("hyperloglog", "dense", sketch.as_bytes());
 }
 
-/// Arguments, and behind a line's end the string they work on.
+/// Each seed has a line of arguments, then the string that they work on.
 const BIT_FIELDS: [(&str, &[u8]); 4] = [
     ("reads", b"GET u8 0 GET i64 #1 GET u63 70000\nsome string"),
     ("writes", b"SET i5 100 -7 GET u4 #3 INCRBY u2 9 1\nabc"),
@@ -213,7 +214,7 @@ const BIT_FIELDS: [(&str, &[u8]); 4] = [
     ("wrong", b"GET u64 -1"),
 ];
 
-/// The first byte says in pieces of how many bytes the rest arrives.
+/// The first byte of a seed gives the size of the pieces in which the rest arrives.
 const RESP: [(&str, &[u8]); 5] = [
     (
         "pipeline",

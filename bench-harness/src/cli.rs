@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn commits_have_a_number_of_their_own() {
+    fn synced_workloads_take_their_count_from_the_commits_option() {
         let line = "b run --engine lsm --workloads commit,ycsb-a --operations 5000 --commits 200";
         let Command::Run { options, .. } = Cli::parse_from(line.split_whitespace()).command else {
             panic!("not a run");

@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_tells_its_item() {
+    fn a_key_decodes_to_its_item_number() {
         for order in [KeyOrder::Hashed, KeyOrder::Sequential] {
             let data = Dataset::new(7, order, 100);
             for item in (0..10_000).chain([u64::MAX, u64::from(u32::MAX), 1 << 40]) {

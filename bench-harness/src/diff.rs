@@ -88,7 +88,7 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// Of the rounds of one row.
+    /// Compares the old and the new rounds of one row.
     pub fn of(name: &RowName, old: &Rounds, new: &Rounds, threshold: f64) -> Self {
         let ops_per_s = Shift::of(&old.ops_per_s, &new.ops_per_s);
         let cpu = Shift::of(&old.cpu_ns, &new.cpu_ns);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_done_any_more_is_slower() {
+    fn a_workload_that_no_longer_runs_counts_as_slower() {
         let lost = Rounds { unsupported: Some("no".to_owned()), ..Rounds::default() };
         assert_eq!(verdict(&rounds(&[1.0; 5], &[1.0; 5]), &lost), Verdict::Lost);
     }

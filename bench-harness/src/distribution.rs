@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn few_ranks_are_no_trouble() {
+    fn zipfian_works_with_few_ranks() {
         for records in 1..5 {
             let drawn = ranks(records);
             for rank in 0..records {

@@ -120,7 +120,7 @@ impl Measurement {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
 pub enum Outcome {
-    /// It was measured.
+    /// The run was measured.
     Measured(Box<Measurement>),
     /// The engine cannot do this.
     Unsupported {

@@ -7,7 +7,8 @@ use crate::dataset::VALUE_BYTES_MIN;
 use crate::distribution::Distribution;
 use crate::workload::{Shape, Workload};
 
-/// Items are 32-bit numbers, inserts among them.
+/// Loaded and inserted records are numbered with 32 bits, so half of the numbers are left for
+/// inserts.
 const RECORDS_MAX: u64 = 1 << 31;
 const OPERATIONS_MAX: u64 = 1 << 31;
 const VALUE_BYTES_MAX: usize = 16 << 20;

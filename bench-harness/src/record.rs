@@ -76,7 +76,7 @@ pub struct Parameters {
     pub memory_bytes: u64,
     /// The rate of an open loop.
     pub rate_per_s: Option<f64>,
-    /// Who called.
+    /// Whether threads or tasks called the engine.
     pub caller: Caller,
     /// Tasks of a thread, where tasks called.
     pub tasks: usize,
@@ -131,7 +131,7 @@ pub struct RunRecord {
     pub workload: Workload,
     /// The same in words.
     pub summary: String,
-    /// With what.
+    /// The parameters of the run.
     pub parameters: Parameters,
     /// The round, from 0.
     pub round: usize,
@@ -190,7 +190,7 @@ impl<'de> Deserialize<'de> for RunRecord {
 }
 
 impl RunRecord {
-    /// Of a run that is done.
+    /// The record of a finished run.
     pub fn new(
         engine: &str,
         skipped_cases: &str,
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_come_back() {
+    fn a_run_record_round_trips() {
         let measurement = Box::new(crate::measurement::tests::measurement());
         for outcome in [
             Outcome::Unsupported { reason: "no".to_owned() },

@@ -38,7 +38,7 @@ struct Counter(AtomicU64);
 pub struct Progress(Arc<[Counter]>);
 
 impl Progress {
-    /// Of `threads` threads.
+    /// The progress counters of `threads` threads.
     pub fn new(threads: usize) -> Self {
         Self((0..threads).map(|_| Counter::default()).collect())
     }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sampler_that_nobody_waits_for_ends() {
+    fn a_dropped_sampler_ends() {
         let env = Env::system();
         let sampler = Sampler::start(&env, &Progress::new(1)).unwrap();
         let thread = Arc::downgrade(&sampler.stop.0);

@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_trace_is_refused() {
+    fn an_invalid_trace_is_refused() {
         for (text, part) in [
             ("", "no operations"),
             ("get", "line 1: a key"),

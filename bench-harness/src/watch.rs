@@ -12,7 +12,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Of `runs` runs, on standard error.
+    /// Shows the progress of `runs` runs on standard error.
     pub fn new(runs: usize) -> Self {
         let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
         let target = match is_terminal {
@@ -40,7 +40,7 @@ impl Watch {
         }
     }
 
-    /// It ended.
+    /// Shows that the work has ended, and how.
     pub fn end(&self, how: &str) {
         self.bar.inc(1);
         if !self.is_terminal {

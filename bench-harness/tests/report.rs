@@ -160,7 +160,7 @@ fn a_page_has_every_part_and_needs_nothing_else() {
 }
 
 #[test]
-fn text_of_files_is_text() {
+fn text_from_result_files_is_escaped() {
     let place = Place::new("text");
     let file = place.write("results.jsonl", &everything());
     let (html, markdown) = report(&place.0, &[&file]);
@@ -188,7 +188,7 @@ fn equal_results_make_equal_pages() {
 }
 
 #[test]
-fn an_engine_that_takes_part_twice_is_two() {
+fn an_engine_that_takes_part_twice_is_shown_twice() {
     let place = Place::new("twice");
     let rounds = (0..2).flat_map(|round| {
         [run("one", "ycsb-c", 10, round, 100.0), run("one", "ycsb-c", 10, round, 102.0)]
@@ -203,7 +203,7 @@ fn an_engine_that_takes_part_twice_is_two() {
 }
 
 #[test]
-fn figures_out_of_reason_make_a_page_all_the_same() {
+fn extreme_figures_still_make_a_page() {
     let place = Place::new("odd");
     let odd = [0.0, -5.0, 1e300, 1e-300].map(|speed| {
         let mut line = run("odd", "ycsb-c", 10, 0, speed);
@@ -295,7 +295,7 @@ fn many_engines_have_the_room_they_need() {
 }
 
 #[test]
-fn a_round_that_failed_is_told_beside_those_that_did_not() {
+fn a_round_that_failed_is_reported_beside_those_that_did_not() {
     let place = Place::new("failed");
     let mut failed = cannot("lsm", "ycsb-a", "it failed: no space");
     failed["round"] = 1.into();

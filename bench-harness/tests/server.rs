@@ -130,7 +130,7 @@ fn a_server_that_refuses_or_hangs_up_ends_the_run() {
 }
 
 #[test]
-fn an_open_loop_counts_those_who_waited_behind_a_stall() {
+fn an_open_loop_counts_requests_delayed_by_a_stall() {
     // 400 operations, of which one takes 300 ms. At 1000/s another 300 are due meanwhile.
     let closed = ServerPlan {
         operations: 400,
@@ -338,7 +338,7 @@ fn valkey_is_driven_as_redis_where_it_is_and_left_out_where_it_is_not() {
     assert!(text.contains("valkey: absent (valkey-server is not installed)"), "{text}");
     assert!(of(&lines, "server").iter().all(|run| run["server"] == "ferrokit:memory"));
 
-    // Redis under its name takes the same command line and speaks the same protocol.
+    // Redis stands in for Valkey: it takes the same command line and speaks the same protocol.
     let path = std::env::var_os("PATH").unwrap_or_default();
     let redis = std::env::split_paths(&path).map(|directory| directory.join("redis-server"));
     if let Some(redis) = redis.into_iter().find(|program| program.is_file()) {
@@ -357,7 +357,7 @@ fn valkey_is_driven_as_redis_where_it_is_and_left_out_where_it_is_not() {
 }
 
 #[test]
-fn an_interrupted_run_puts_everything_away() {
+fn an_interrupted_run_cleans_up() {
     let server = ferrokit_server();
     let arguments = "--servers ferrokit:lsm --commands get --connections 2 --pipeline 1 --rate 1";
     let mut bench = Bench::new("interrupted", arguments);
@@ -450,7 +450,7 @@ fn mistakes_end_with_an_error() {
 }
 
 #[test]
-fn a_server_that_does_not_start_is_told_with_its_log() {
+fn a_server_that_does_not_start_is_reported_with_its_log() {
     use std::os::unix::fs::PermissionsExt;
     let script = std::env::temp_dir().join(format!("ferrokit-bench-broken-{}", std::process::id()));
     std::fs::write(&script, "#!/bin/sh\necho the disk is on fire >&2\nexit 3\n").unwrap();

@@ -1,14 +1,15 @@
-//! An engine whose reads take longer is found by `diff`, and one that is the same is not: by a
-//! quarter, or by 5 % with `FERROKIT_SOAK=1`, which takes minutes. The test is run by its name, on a machine with
-//! little else to do:
+//! Tests that `diff` detects an engine with slower reads, and does not report an unchanged one.
+//!
+//! Reads are slowed by a quarter, or by 5 % with `FERROKIT_SOAK=1`, which takes minutes. Run the
+//! test by its name, on a quiet machine:
 //!
 //! ```text
 //! cargo test -p ferrokit-bench --test slowdown -- --ignored
 //! ```
 //!
-//! The engines take turns in this process, so that both see the same machine. Rounds are added until
-//! the intervals are narrow enough to tell, whatever they then say: how long it goes on depends on
-//! the noise alone, not on the verdict.
+//! The engines take turns in this process, so that both see the same machine. Rounds are added
+//! until the confidence intervals are narrow enough. So the number of rounds depends on the noise
+//! alone, not on the verdict.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 #![expect(clippy::disallowed_methods, reason = "real files are what the program reads")]
@@ -31,13 +32,13 @@ use ferrokit_engine::{
     BatchOp, Clock, Direction, Durability, Env, KeyRange, Result, Update, WriteBatch,
 };
 
-/// How much longer reads take, and what it takes to be found.
+/// A slowdown of reads, and the settings with which it must be detected.
 struct Trial {
     slower_by: f64,
     threshold: f64,
     /// Rounds at least and at most.
     rounds: Range<usize>,
-    /// How narrow the interval of the engine against itself is to be.
+    /// How narrow the confidence interval of the engine against itself must become.
     narrow: f64,
 }
 
@@ -59,7 +60,7 @@ struct Tree {
 }
 
 impl Tree {
-    /// By the clock, since the processor does short loops beside other work.
+    /// Spins by the clock. The processor would overlap a short counted loop with other work.
     fn spin(&self) {
         if !self.spin.is_zero() {
             let end = self.clock.monotonic() + self.spin;
@@ -128,7 +129,7 @@ impl Peer for Tree {
     }
 }
 
-/// Of data that the processor's caches hold: then it matters least what else the machine does.
+/// A plan whose data fit into the processor's caches, so that other processes disturb it least.
 fn plan() -> Plan {
     Plan {
         engine: "tree:".to_owned(),
@@ -161,8 +162,10 @@ fn run(spin: Duration) -> Measurement {
     measured.unwrap().remove(0).unwrap()
 }
 
-/// Such a part of a read, by the median of a few runs, less what it takes longer than it is told: the
-/// look at the clock before, and half a look that the last one comes late.
+/// The time to spin so that a read becomes slower by the fraction `slower_by`.
+///
+/// The time of a read is the median of a few runs. The spin's overhead is subtracted: one clock
+/// read before the loop, and half a clock read by which the loop overshoots.
 fn spin(slower_by: f64) -> Duration {
     let reads: Vec<f64> = (0..5).map(|_| run(Duration::ZERO).cpu_us_per_operation()).collect();
     let read = Duration::from_secs_f64(median(&reads).unwrap() / 1e6);
@@ -242,12 +245,12 @@ fn difference(old: &str, new: &str, threshold: f64) -> Difference {
 
 #[test]
 #[ignore = "it takes a machine with little else to do"]
-fn a_slowdown_is_found_and_nothing_is_not() {
+fn a_slowdown_is_detected_and_an_unchanged_engine_is_not_reported() {
     let Trial { slower_by, threshold, rounds: bounds, narrow } = trial();
     let spin = spin(slower_by);
     let [mut old, mut same, mut slow] = ["old", "same", "slow"].map(Rounds::new);
     for round in 0..bounds.end {
-        // Who is first changes: it may matter to the caches of the machine.
+        // The order of the engines changes, because it may affect the processor's caches.
         let mut turn = [(&mut old, Duration::ZERO), (&mut same, Duration::ZERO), (&mut slow, spin)];
         turn.rotate_left(round % 3);
         for (rounds, spin) in turn {

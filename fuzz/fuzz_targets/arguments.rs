@@ -1,4 +1,5 @@
-//! Any arguments of any command are answered, in whole replies, and by those that follow it, too.
+//! Fuzzes the server's commands: a sequence of commands with any arguments must produce complete,
+//! well-formed replies.
 #![no_main]
 
 use ferrokit_server::fuzzing::Commands;
@@ -55,7 +56,7 @@ fn request(words: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-/// What is behind the first reply.
+/// The bytes after the first reply.
 fn skip_reply(bytes: &[u8]) -> &[u8] {
     let end = bytes.windows(2).position(|it| it == b"\r\n").expect("a line");
     let (line, mut rest) = (&bytes[1..end], &bytes[end + 2..]);

@@ -1,11 +1,11 @@
-//! The arguments of BITFIELD are a program or refused; a program runs on any string and answers each
-//! of its operations.
+//! Fuzzes BITFIELD: arguments that parse must run on any string, with one answer for each
+//! operation.
 #![no_main]
 
 use ferrokit_redis::bits::FieldProgram;
 use libfuzzer_sys::fuzz_target;
 
-/// Offsets lie within so much.
+/// The longest string that an offset may address.
 const LIMIT_BYTES: u64 = 1 << 16;
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,4 +1,5 @@
-//! A configuration file is read, in both syntaxes, or refused; rewritten, it says the same.
+//! Fuzzes the server's configuration files, in redis.conf's syntax and in TOML. A file that parses
+//! must give the same settings after a rewrite.
 #![no_main]
 
 use ferrokit_server::Settings;

@@ -1,5 +1,5 @@
-//! A payload of DUMP is read or refused, whatever it says of its lengths; what is read is written
-//! and read again.
+//! Fuzzes the readers of DUMP payloads and LZF data, whose length fields may lie. A value that is
+//! read must survive a round trip.
 #![no_main]
 
 use ferrokit_redis::dump::{VERSION, crc64, lzf, read_string, write_string};
@@ -7,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 
 const BYTES_MAX: usize = 16 << 20;
 
-/// The bytes with a footer that vouches for them: no mutation gets behind a checksum.
+/// Appends a valid footer. Otherwise the checksum would reject every mutated input.
 fn sealed(body: &[u8]) -> Vec<u8> {
     let mut payload = body.to_vec();
     payload.extend_from_slice(&VERSION.to_le_bytes());

@@ -1,4 +1,4 @@
-//! A URL is parsed and its options taken, generally and by the LSM engine, or refused.
+//! Fuzzes the parser of engine URLs and their options, including those of the LSM engine.
 #![no_main]
 
 use ferrokit_engine::EngineUrl;

@@ -1,4 +1,4 @@
-//! A FerroSST image is opened and read in both directions, or refused.
+//! Fuzzes the LSM engine's table reader: a FerroSST file is read in both directions, or refused.
 #![no_main]
 
 use ferrokit_lsm::fuzzing::read_table;

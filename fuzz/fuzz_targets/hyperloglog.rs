@@ -1,4 +1,4 @@
-//! A string in the place of a HyperLogLog is used or refused, and stays of a bounded size.
+//! Fuzzes HyperLogLog operations: any stored string is used or refused, and its size stays bounded.
 #![no_main]
 
 use ferrokit_redis::hyperloglog::{HyperLogLog, REGISTERS, Union, View};

@@ -1,4 +1,4 @@
-//! A segment of the log is read to its end, or refused.
+//! Fuzzes the reader of the write-ahead log: a segment is read to its end, or refused.
 #![no_main]
 
 use ferrokit_storage::log::fuzz_segment;

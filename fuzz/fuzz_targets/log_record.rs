@@ -1,4 +1,4 @@
-//! A record that the LSM engine finds in its log is decoded, or refused.
+//! Fuzzes the decoder of the LSM engine's log records.
 #![no_main]
 
 use ferrokit_lsm::fuzzing::read_log_record;

@@ -1,4 +1,4 @@
-//! A manifest image is replayed, or refused.
+//! Fuzzes the replay of the LSM engine's manifest.
 #![no_main]
 
 use ferrokit_lsm::fuzzing::read_manifest;

@@ -1,4 +1,4 @@
-//! Requests are parsed or refused, and come to the same in whatever pieces they arrive.
+//! Fuzzes the RESP parser: the result must be the same however the input is split into pieces.
 #![no_main]
 
 use ferrokit_server::resp::{Arguments, Parsed, ProtocolError, parse};

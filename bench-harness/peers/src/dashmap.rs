@@ -1,4 +1,5 @@
-//! DashMap: a hash map in memory, with owned keys and values. Reads copy the value.
+//! The benchmark's adapter for DashMap, a hash map in memory, with owned keys and values. Reads
+//! copy the value.
 //!
 //! Durability: `memory` alone. An update is atomic: it holds the lock of the key's shard.
 

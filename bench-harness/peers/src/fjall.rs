@@ -1,4 +1,4 @@
-//! fjall.
+//! The benchmark's adapter for fjall, an LSM tree.
 //!
 //! Durability: `memory` leaves the journal in the program's buffer (a run at `memory` opens the
 //! database so); `os` writes it to the operating system, `synced` syncs its data before a write

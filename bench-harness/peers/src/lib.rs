@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_versions_told_are_those_built() {
+    fn reported_versions_match_the_built_crates() {
         let lock = include_str!("../Cargo.lock");
         for (name, version) in VERSIONS {
             let package = format!("name = \"{name}\"\nversion = \"{version}\"\n");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_descriptions_tell() {
+    fn adapters_have_unique_names_and_descriptions() {
         for (index, adapter) in PEERS.iter().enumerate() {
             assert!(PEERS[..index].iter().all(|other| other.name != adapter.name));
             assert!(!adapter.description.is_empty() && !adapter.skips.is_empty());

@@ -1,15 +1,15 @@
-//! LMDB, by heed.
+//! The benchmark's adapter for LMDB, a memory-mapped B-tree, through the crate heed.
 //!
 //! Durability: opened for `memory` or `os`, LMDB writes its pages through a writable map
 //! (`MDB_WRITEMAP`) and syncs nothing (`MDB_NOSYNC`): what is committed is in the operating
-//! system's page cache, so that `memory` is as strong as `os`. The power's failure could then
-//! damage the whole file, so such a run offers no more than `os`. Opened for `synced`, LMDB writes
-//! its pages with `pwrite`, and from the first write or sync at `synced` on (the load comes before)
+//! system's page cache, so that `memory` is as strong as `os`. A power failure could then damage
+//! the whole file, so such a run offers no more than `os`. Opened for `synced`, LMDB writes its
+//! pages with `pwrite`, and from the first write or sync at `synced` on (the load comes before)
 //! every commit syncs the data, then writes and syncs the meta page.
 //!
-//! Each write is a transaction of its own, and writers wait for each other, as LMDB has it. An
-//! update is one write transaction: atomic. LMDB has no cache: it reads the page cache of the
-//! operating system, which only the memory cgroup of a confined run limits.
+//! Each write is a transaction of its own, and LMDB admits one writer at a time. An update is one
+//! write transaction: atomic. LMDB has no cache: it reads the page cache of the operating system,
+//! which only the memory cgroup of a confined run limits.
 
 use std::sync::Once;
 
@@ -36,7 +36,7 @@ pub(crate) const ADAPTER: Adapter = Adapter {
     open,
 };
 
-/// The largest file unless the URL says otherwise: addresses, of which only what is used costs.
+/// The default limit of the file's size. It reserves address space; only used pages take memory.
 const MAP_BYTES: u64 = 64 << 30;
 
 struct Lmdb {
@@ -101,7 +101,7 @@ impl Lmdb {
     fn begin_to_sync(&self) -> Result<()> {
         let mut begun = Ok(());
         self.syncs.call_once(|| {
-            // What was committed without a sync goes first.
+            // Earlier commits were not synced, so they are synced first.
             begun = self.env.force_sync().and_then(|()| sync_from_now_on(&self.env));
         });
         begun.map_err(|error| failed("lmdb.sync", error))

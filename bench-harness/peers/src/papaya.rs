@@ -1,5 +1,5 @@
-//! papaya: a lock-free hash map in memory. Its values never change in place: a put allocates a new
-//! one, and the old one is freed when no reader can hold it.
+//! The benchmark's adapter for papaya, a lock-free hash map in memory. Its values never change in
+//! place: a put allocates a new one, and the old one is freed when no reader can hold it.
 //!
 //! Durability: `memory` alone. An update is atomic: it runs again if the value changed meanwhile.
 

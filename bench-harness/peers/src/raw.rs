@@ -1,4 +1,4 @@
-//! Opening an LMDB environment, and switching its syncs on: what heed leaves to its caller.
+//! The `unsafe` calls of the LMDB adapter: opening an environment, and switching its syncs on.
 //!
 //! LMDB maps its file into memory. What another program writes to that file changes memory that
 //! Rust assumes to be constant. So every run has a directory of its own, which no other program

@@ -1,15 +1,15 @@
-//! redb.
+//! The benchmark's adapter for redb, a copy-on-write B-tree.
 //!
 //! Durability: `memory` commits with `Durability::None`, which writes nothing: a later durable
 //! commit takes it along. `os` and `synced` commit with `Durability::Immediate`, which writes the
 //! changed pages and syncs the file. redb offers nothing between the two; the adapter's storage
 //! backend does: opened for `memory` or `os`, it leaves the syncs out, so that a commit is in the
-//! operating system's page cache. The power's failure could then damage the whole file, so such a
-//! run offers no more than `os`. Opened for `synced` every sync is carried out, those of writes at
-//! `os` as well.
+//! operating system's page cache. A power failure could then damage the whole file, so such a run
+//! offers no more than `os`. Opened for `synced` every sync is carried out, those of writes at `os`
+//! as well.
 //!
-//! Each write is a transaction of its own, and writers wait for each other, as redb has it. An
-//! update is one write transaction: atomic.
+//! Each write is a transaction of its own, and redb admits one writer at a time. An update is one
+//! write transaction: atomic.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -57,7 +57,7 @@ fn open(url: &EngineUrl, settings: &SubjectSettings) -> Result<Subject> {
         .map_err(|error| failed("redb.open", error))?;
     let strongest_durability = if is_synced { Durability::Synced } else { Durability::Os };
     let redb = Redb { database, syncs, strongest_durability };
-    // Reads want the table to be there.
+    // Creates the table, because reads fail without it.
     redb.transact("redb.open", Durability::Os, |_| Ok(()))?;
     let text = format!(
         "redb {VERSION}: cache {} MiB for reads and writes; memory: Durability::None, os: \

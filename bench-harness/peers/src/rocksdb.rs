@@ -1,12 +1,12 @@
-//! RocksDB.
+//! The benchmark's adapter for RocksDB, an LSM tree.
 //!
 //! Durability: `memory` writes no log; `os` writes the log to the operating system; `synced` syncs
 //! its data before a write completes. An update is a read and a write, as in YCSB: not atomic.
 //!
 //! Settings follow RocksDB's own advice for a new database (index and filter blocks in the cache,
 //! those of level 0 pinned, `bytes_per_sync`), with a filter in the memtables for reads of keys
-//! that are not in them. A run at `synced` recycles log files, so that a sync of the log is one of
-//! data alone; RocksDB then refuses writes without a log, and `memory` is as `os`.
+//! that are not in them. A run at `synced` recycles log files, so that a sync of the log writes no
+//! metadata. RocksDB then refuses writes without a log, so `memory` equals `os`.
 
 use ::rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, Options, ReadOptions,
@@ -37,7 +37,8 @@ const BLOOM_BITS_PER_KEY: f64 = 10.0;
 const MEMTABLE_FILTER_RATIO: f64 = 0.02;
 const BACKGROUND_JOBS: i32 = 2;
 const RECYCLED_LOGS: usize = 4;
-/// Whether it was built to use the processor's instructions for them: see `.cargo/config.toml`.
+/// Whether RocksDB was built to use the processor's checksum instructions: see
+/// `.cargo/config.toml`.
 const HAS_FAST_CHECKSUMS: bool = cfg!(any(not(target_arch = "x86_64"), target_feature = "sse4.2"));
 const BYTES_PER_SYNC: u64 = 1 << 20;
 

@@ -1,4 +1,4 @@
-//! scc's `HashMap`: a hash map in memory, locked by bucket.
+//! The benchmark's adapter for scc's `HashMap`: a hash map in memory, locked by bucket.
 //!
 //! Durability: `memory` alone. An update is atomic: it holds the lock of the key's bucket.
 

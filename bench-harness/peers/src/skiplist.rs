@@ -1,4 +1,4 @@
-//! crossbeam's `SkipMap`: an ordered map in memory.
+//! The benchmark's adapter for crossbeam's `SkipMap`: an ordered map in memory.
 //!
 //! An insert of a present key first removes the old entry and then adds the new one, so that a
 //! reader between the two would find neither. So the map's nodes hold a cell, which puts change in

@@ -1,5 +1,6 @@
-//! SlateDB, over object_store's local file system: every object is a file. It is asynchronous: the
-//! adapter has a tokio runtime of two threads and waits for each call on the caller's thread.
+//! The benchmark's adapter for SlateDB, over object_store's local file system: every object is a
+//! file. It is asynchronous: the adapter has a tokio runtime of two threads and waits for each call
+//! on the caller's thread.
 //!
 //! Durability: in a run at `memory` SlateDB writes no log; a write is in its memtable. In a run at
 //! `os` or `synced` a write at that level flushes the log at once and waits for it instead of for

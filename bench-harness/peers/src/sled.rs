@@ -1,4 +1,4 @@
-//! sled 0.34.
+//! The benchmark's adapter for sled 0.34.
 //!
 //! Durability: `memory` leaves a write in the buffers of sled's log, which are written when they
 //! are full; the flush that sled makes twice a second unless told otherwise is off. `os` calls

@@ -1,12 +1,12 @@
-//! SurrealKV. Its commits are asynchronous: the adapter has a tokio runtime of two threads and
-//! waits for each commit on the caller's thread. Reads are synchronous.
+//! The benchmark's adapter for SurrealKV. Its commits are asynchronous: the adapter has a tokio
+//! runtime of two threads and waits for each commit on the caller's thread. Reads are synchronous.
 //!
 //! Durability: `memory` and `os` commit with `Durability::Eventual`, `os` then has the log's buffer
 //! written to the operating system; `synced` commits with `Durability::Immediate`, which syncs the
-//! log, into a segment with zeros written ahead so that a sync is one of data alone.
+//! log, into a segment with zeros written ahead so that a sync writes no metadata.
 //!
-//! Every write is a transaction with optimistic concurrency control; one that loses a conflict
-//! runs again. An update is one: atomic.
+//! Every write is a transaction with optimistic concurrency control; one that loses a conflict runs
+//! again. An update is one transaction, so it is atomic.
 
 use ::surrealkv::{
     CompressionType, Durability as CommitDurability, Error as SurrealKvError, LSMIterator, Mode,

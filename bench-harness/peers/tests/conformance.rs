@@ -8,7 +8,7 @@ use ferrokit_conformance::{EngineFactory, Options};
 use ferrokit_engine::{Durability, EngineUrl, ErrorKind, KvEngine, Result};
 use ferrokit_storage::Host;
 
-/// For caches and buffers together: enough for the least parts of every engine.
+/// The memory for caches and buffers together. It covers every engine's minimum sizes.
 const MEMORY_BYTES: u64 = 64 << 20;
 
 type Exclusion = (&'static str, &'static str);

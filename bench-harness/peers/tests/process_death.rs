@@ -1,6 +1,7 @@
-//! What a write survives, on every adapter with files: it writes in a process that ends in the
-//! midst, by `abort`, and the writes are there when the directory is opened again. A test without
-//! the harness, since it runs itself as that process.
+//! Tests that writes survive the death of the process, on every adapter with files.
+//!
+//! A child process writes and calls `abort`. The writes must be there when the directory is opened
+//! again. The test runs itself as that child, so it does not use the test harness.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -50,7 +51,7 @@ fn open(
     (adapter.open)(&url, &settings).unwrap().engine
 }
 
-/// Writes each way there is, after a load at `memory`, and ends the process.
+/// Loads records at `memory`, makes every kind of write, and aborts the process.
 fn write_and_die(adapter: &Adapter, durability: Durability, directory: &str) {
     let engine = open(adapter, durability, directory);
     let memory = WriteOptions::with_durability(Durability::Memory);
@@ -136,7 +137,7 @@ fn check(adapter: &Adapter) {
     let _ = std::fs::remove_dir_all(&root);
 }
 
-/// What the engine gives when it is opened for `durability`.
+/// The strongest durability that the engine offers when it is opened for `durability`.
 fn strongest(adapter: &Adapter, durability: Durability, directory: &Path) -> Durability {
     let engine = open(adapter, durability, directory.to_str().unwrap());
     let strongest = engine.capabilities().strongest_durability;

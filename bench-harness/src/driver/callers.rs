@@ -42,7 +42,7 @@ impl Wake for Unpark {
 }
 
 impl Waiting {
-    /// Of the calling thread.
+    /// Makes a waker that unparks the calling thread.
     fn new() -> Self {
         Self(Waker::from(Arc::new(Unpark(std::thread::current()))))
     }

@@ -36,7 +36,7 @@ pub(super) struct Bars {
     pub(super) note: &'static str,
     /// A figure with its unit.
     pub(super) show: fn(f64) -> String,
-    /// From the top.
+    /// The bars, from the top.
     pub(super) bars: Vec<Bar>,
 }
 

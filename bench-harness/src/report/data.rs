@@ -64,7 +64,7 @@ pub(super) struct Series {
     pub(super) engine: usize,
     /// The runs.
     pub(super) runs: Vec<(Moment, Measurement)>,
-    /// Why there is none.
+    /// Why there are no runs.
     pub(super) unsupported: Option<String>,
 }
 
@@ -80,7 +80,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// Of figures; `None` of nothing.
+    /// Summarises the figures; `None` if there are none.
     pub(super) fn of(figures: &[f64]) -> Option<Self> {
         Some(Self {
             median: median(figures)?,
@@ -166,7 +166,8 @@ impl Group {
 }
 
 impl Report {
-    /// Of what was read. The baseline is the one named, else that of the input, else the first.
+    /// Builds the report from the input. The baseline is the one named, else that of the input,
+    /// else the first.
     ///
     /// # Errors
     /// `InvalidArgument` if there are no measurements, or none of the baseline named.

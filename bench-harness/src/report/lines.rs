@@ -25,7 +25,7 @@ pub(super) struct Line {
     pub(super) name: String,
     /// Its colour, a class of the style sheet.
     pub(super) colour: String,
-    /// From the left.
+    /// The points, from the left.
     pub(super) points: Vec<(f64, f64)>,
 }
 

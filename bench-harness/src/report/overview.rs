@@ -29,11 +29,11 @@ pub(super) struct Overview<'a> {
 pub(super) struct OverviewRow {
     /// Its name.
     pub(super) name: String,
-    /// What tells it from others of its name.
+    /// The parameters that distinguish this row from others of the same name.
     pub(super) variant: String,
     /// The identifier of its section.
     pub(super) target: String,
-    /// In words.
+    /// A description of the workload.
     pub(super) summary: String,
     /// A cell for each engine; `None` if it was not asked for.
     pub(super) cells: Vec<Option<Cell>>,
@@ -48,7 +48,7 @@ pub(super) enum Cell {
 }
 
 impl<'a> Overview<'a> {
-    /// Of the workloads' throughput.
+    /// The overview of the workloads' throughput.
     pub(super) fn of_workloads(report: &'a Report) -> Self {
         let rows = report.groups.iter().enumerate().map(|(number, group)| {
             let mut cells: Vec<Option<Cell>> = report.engines.iter().map(|_| None).collect();

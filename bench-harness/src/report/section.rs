@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rarest_is_one_of_all() {
+    fn rarity_is_capped_at_the_number_of_operations() {
         assert_eq!(rarity(0.0, 1e3), 1.0);
         assert!((rarity(0.99, 1e3) - 100.0).abs() < 1e-6);
         assert_eq!(rarity(1.0, 1e3), 1e3);

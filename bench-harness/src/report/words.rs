@@ -4,7 +4,7 @@ use crate::dataset::KEY_BYTES;
 use crate::plan::Caller;
 use crate::record::Parameters;
 
-/// With three significant digits.
+/// Formats a number with three significant digits.
 fn digits(value: f64) -> String {
     match value.abs() {
         size if size >= 99.95 => format!("{value:.0}"),

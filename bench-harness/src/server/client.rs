@@ -263,7 +263,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// The longest latency told apart, an hour.
+/// The longest latency that is recorded: an hour.
 pub(super) const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 /// Two significant digits: within 1 %.
 pub(super) const LATENCY_DIGITS: u8 = 2;

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_engine_cannot_keep_is_not_promised() {
+    fn an_unsupported_durability_is_not_promised() {
         let kind = |url, durability| find(url, durability).unwrap_err().kind();
         assert_eq!(kind("memory", Durability::Os), ErrorKind::Unsupported);
         assert_eq!(kind("memory:/tmp/x", Durability::Memory), ErrorKind::InvalidArgument);

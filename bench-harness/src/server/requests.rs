@@ -134,9 +134,9 @@ impl Requests {
 
 /// What [`Requests::drawn`] draws.
 pub(super) struct Draw<'a> {
-    /// From where items come.
+    /// Chooses the record of each request.
     pub(super) chooser: &'a Chooser,
-    /// Of the choice.
+    /// The seed of that choice.
     pub(super) seed: u64,
     /// The client thread that sends them.
     pub(super) thread: usize,
@@ -234,14 +234,14 @@ mod tests {
     }
 
     #[test]
-    fn memory_bounds_their_number() {
+    fn memory_limits_the_number_of_requests() {
         let one = drawn(ServerCommand::Set, 0, 1, 1 << 20).request_bytes();
         assert_eq!(drawn(ServerCommand::Set, 0, 1 << 40, 10 * one).len(), 10);
         assert_eq!(drawn(ServerCommand::Set, 0, 100, 0).len(), 1);
     }
 
     #[test]
-    fn a_protocol_without_the_command_is_said() {
+    fn a_protocol_without_the_command_is_reported() {
         let dataset = Dataset::new(1, KeyOrder::Hashed, 64);
         let purpose = Purpose::Measure(ServerCommand::Mset);
         let error =

@@ -19,7 +19,7 @@ pub struct ServerUsage {
 }
 
 impl ServerUsage {
-    /// Of the process `pid`.
+    /// Reads the costs of the process `pid`.
     ///
     /// # Errors
     /// Those of the operating system, `NotFound` if there is no such process.

@@ -49,7 +49,8 @@ enum Request {
 }
 
 impl FakeServer {
-    /// Starts one that shows its quirk on request number `occasion`; it ends with the test program.
+    /// Starts a server that shows its quirk on request number `occasion`; it ends with the test
+    /// program.
     pub(crate) fn start(wire: Wire, quirk: Quirk, occasion: u64) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();

@@ -76,7 +76,7 @@ impl DashEngine {
                 ));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            // A damaged table, or one of a newer version, still holds data: do not format over it.
+            // A damaged table, or one of a newer format, still holds data: do not format over it.
             Err(error) => return Err(error),
         }
         let core = Arc::new(Core {

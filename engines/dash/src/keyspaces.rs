@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clear_makes_stale_and_swap_moves() {
+    fn a_clear_makes_records_stale_and_a_swap_moves_them() {
         let keyspaces = Keyspaces::new();
         let (a, b) = (KeyspaceId(0), KeyspaceId(1));
         let writer = keyspaces.begin_write();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_waits_for_those_inside() {
+    fn a_keyspace_change_waits_for_running_writers() {
         let keyspaces = Keyspaces::new();
         let changed = std::sync::atomic::AtomicBool::new(false);
         let writer = keyspaces.begin_write();

@@ -163,7 +163,7 @@ impl PmemProvider for FailingProvider {
 }
 
 #[test]
-fn a_batch_that_a_region_failed_never_shares_its_space_with_others() {
+fn the_space_of_a_failed_batch_is_never_shared_with_other_records() {
     for fences in 0..6 {
         let memory = EmulatedPmem::new(4 << 20).unwrap();
         let region = Arc::new(Failing { memory, fences_left: AtomicU32::new(u32::MAX) });

@@ -14,11 +14,11 @@ use crate::write_throttle::Load;
 enum Admission {
     /// The write may begin, or it has failed.
     Now(Result<()>),
-    /// It may begin after this delay: memtables or level 0 are nearly full.
+    /// The write may begin after this delay: memtables or level 0 are nearly full.
     After(Duration),
-    /// It may begin once the log has caught up.
+    /// The write may begin once the log has caught up.
     WhenLogged,
-    /// It may begin once a flush or a compaction has made room.
+    /// The write may begin once a flush or a compaction has made room.
     WhenRelieved,
 }
 

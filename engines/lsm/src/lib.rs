@@ -5,7 +5,8 @@
 //! flushed into a table on level 0. Compactions merge the tables of a level into the next one.
 //!
 //! **A read** searches the memtables, then the tables, from newer to older data. Every version of a
-//! key has a sequence, and a reader sees the versions up to its own. A snapshot is a sequence, too.
+//! key has a sequence, and a reader sees the versions up to its own. A snapshot keeps the sequence
+//! at which it was taken.
 //!
 //! `docs/design.md` describes the mechanisms, the file formats and recovery.
 //!

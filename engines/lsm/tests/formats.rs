@@ -1,4 +1,4 @@
-//! Directories that earlier versions wrote can be opened.
+//! Tests that directories in earlier file formats can be opened.
 //!
 //! `FERROKIT_FIXTURE=DIR cargo test -p ferrokit-lsm --test formats` writes the fixtures of the
 //! current version into `DIR/tables` and `DIR/log`.

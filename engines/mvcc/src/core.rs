@@ -1,8 +1,8 @@
 //! [`Core`]: the state that the engine, its views and its transactions share.
 //!
-//! It also runs commits to their end whose callers have dropped them ([`RunToEnd`]). Such a commit
-//! still holds locks, and no other task polls it. So every task that has to wait for a lock polls
-//! the detached commits first.
+//! The core also finishes *detached* commits, whose callers have dropped them ([`RunToEnd`]). Such
+//! a commit still holds locks, and no other task polls it. So every task that has to wait for a
+//! lock polls the detached commits first.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -424,7 +424,7 @@ mod tests {
     use ferrokit_storage::sim::SimMachine;
 
     #[test]
-    fn the_last_timestamp_is_an_end() {
+    fn running_out_of_timestamps_is_an_error() {
         let host = SimMachine::new(1).host();
         let inner = MemoryEngine::open(&host, MemoryConfig::default()).unwrap();
         let options = WriteOptions::with_durability(Durability::Memory);

@@ -32,7 +32,7 @@ impl Mvcc {
     ///   keyspaces or fewer than the store uses, and for one that holds data written without the
     ///   wrapper.
     /// - `Corruption` of the wrapper's own entries.
-    /// - `VersionTooNew` for a store that a newer version wrote.
+    /// - `VersionTooNew` for a store in a newer format.
     /// - The errors of the inner engine.
     pub fn new(engine: Arc<dyn KvEngine>, options: MvccOptions) -> Result<Arc<Self>> {
         Ok(Arc::new(Self { core: Core::open(engine, options)? }))
@@ -171,8 +171,8 @@ impl Mvcc {
 
 impl Drop for Mvcc {
     fn drop(&mut self) {
-        // Detached commits hold the core. Without an engine no task polls them, so they would never
-        // end.
+        // Detached commits, whose callers have dropped them, hold the core. Without an engine no
+        // task polls them, so they would never end.
         self.core.drop_detached();
     }
 }

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_found_again_is_queued_once() {
+    fn a_dead_key_found_again_is_queued_once() {
         let garbage = Garbage::default();
         let dead = DeadKey {
             from: Timestamp(4),

@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_directory_is_refused() {
+    fn a_damaged_keyspace_map_is_refused() {
         let geometry = Geometry { keyspaces: 3, physical_keyspaces: 5 };
         let refused = |mappings: &[(u32, u64)], retired: &[u32]| {
             Keyspaces::new(geometry, mappings, retired.to_vec()).is_err()

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_waits_for_those_inside_and_holds_off_later_ones() {
+    fn an_exclusive_lock_waits_for_running_operations_and_blocks_later_ones() {
         let lock = Arc::new(OperationLock::default());
         let Poll::Ready(inside) = poll(pin!(lock.lock_shared(|| {}))) else {
             panic!("the lock is free")
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_gives_up_waiting_lets_others_in() {
+    fn a_cancelled_exclusive_lock_lets_operations_in() {
         let lock = Arc::new(OperationLock::default());
         let Poll::Ready(_inside) = poll(pin!(lock.lock_shared(|| {}))) else {
             panic!("the lock is free")

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_told_from_damage() {
+    fn a_newer_format_is_distinguished_from_damage() {
         let mut bytes = encode_meta(5);
         assert_eq!(decode_meta(&bytes).unwrap(), 5);
         bytes[0] = FORMAT + 1;

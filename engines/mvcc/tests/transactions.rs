@@ -199,7 +199,7 @@ fn clear_and_swap_conflict_with_what_was_touched() {
 }
 
 #[test]
-fn who_only_reads_never_loses() {
+fn a_read_only_transaction_never_conflicts() {
     for Bench { engine, .. } in both() {
         put(&engine, b"a", b"old");
         let transaction = begin(&engine, Isolation::Serializable);
@@ -311,7 +311,7 @@ fn chains_do_not_grow_and_nothing_is_left_behind() {
 }
 
 #[test]
-fn what_views_hold_back_is_bounded() {
+fn versions_kept_for_views_are_limited() {
     let limits = MvccOptions { max_versions: 10, max_views: 2, ..MvccOptions::default() };
     let Bench { engine, .. } = over_memory(limits);
     for n in 0..20 {
@@ -368,8 +368,8 @@ fn a_foreign_store_is_refused() {
     assert_eq!(error.kind(), ErrorKind::InvalidArgument);
 }
 
-/// Earlier versions allowed an engine to be opened without its wrapper. Foreign keys in the meta keyspace must not make
-/// the store unreadable.
+/// A store may have been written to without its wrapper. Foreign keys in the meta keyspace must not
+/// make it unreadable.
 #[test]
 fn a_key_written_beside_the_wrapper_locks_nothing_out() {
     let machine = SimMachine::new(1);

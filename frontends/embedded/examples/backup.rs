@@ -1,4 +1,4 @@
-//! A backup of a running store, and a store made of it, without futures.
+//! Backs up a running store and restores it, with the blocking API.
 //!
 //!     cargo run --example backup -- ./shop
 

@@ -1,4 +1,4 @@
-//! Counters that many tasks count at once, on tokio.
+//! Many tasks increment the same counters concurrently, on tokio.
 //!
 //!     cargo run --example counters
 

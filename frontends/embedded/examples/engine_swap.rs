@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ferrokit::{Ferrokit, Result};
 
-/// The application. What not every engine has, it asks for before it is used.
+/// The application. It checks the engine's capabilities before it uses an optional feature.
 async fn application(kv: &Ferrokit) -> Result<()> {
     kv.mset([("user:1", "ada"), ("user:2", "bob")]).await?;
     kv.set_ex("session:1", "ada", Duration::from_secs(60)).await?;

@@ -1,4 +1,4 @@
-//! A cache of logins: sessions that end by themselves, are prolonged by use, and end at a log-out.
+//! A cache of logins: a session expires unless it is used, and a logout removes it.
 //!
 //!     cargo run --example login_cache
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ferrokit::{Env, Ferrokit, Result, SetOptions, Ttl};
 
-/// Who is logged in, by token.
+/// The logged-in users, by token.
 struct Logins {
     kv: Ferrokit,
     lifetime: Duration,
@@ -17,13 +17,13 @@ impl Logins {
         format!("login:{token}")
     }
 
-    /// Logs a user in; whether the token was free.
+    /// Logs a user in. Returns whether the token was free.
     async fn log_in(&self, token: &str, user: &str) -> Result<bool> {
         let options = SetOptions::new().if_absent().expire_in(self.lifetime);
         Ok(self.kv.set_with(Self::key(token), user, options).await?.is_set)
     }
 
-    /// The user of a token, whose login lives on.
+    /// Returns the user of a token, and extends the session.
     async fn user(&self, token: &str) -> Result<Option<String>> {
         let key = Self::key(token);
         let Some(user) = self.kv.get(&key).await? else { return Ok(None) };

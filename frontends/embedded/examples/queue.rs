@@ -1,4 +1,4 @@
-//! A queue of jobs in the order of their keys, worked off by several workers, on smol.
+//! A queue of jobs in the order of their keys, processed by several workers, on smol.
 //!
 //! Each job is a key of its own, so that no value is rewritten. The worker that removes the key has the job.
 //!
@@ -9,7 +9,7 @@ use ferrokit::{Bytes, Ferrokit, Result};
 /// Puts a job at the end of the queue.
 async fn push(kv: &Ferrokit, job: &str) -> Result<()> {
     let number = kv.incr("queue:last").await?;
-    // As many digits as any number has: keys are in the order of their bytes.
+    // Keys sort by their bytes, so the number is padded to a fixed width.
     kv.set(format!("job:{number:020}"), job).await
 }
 

@@ -58,7 +58,7 @@ macro_rules! blocking {
             #[doc = concat!("See [`", stringify!($inner), "::", stringify!($name), "`](", stringify!($inner), "::", stringify!($name), ").")]
             ///
             /// # Errors
-            /// As there.
+            /// Those of the linked method.
             pub fn $name(&self, $($argument: $type),*) -> Result<$answer> {
                 block_on(self.0.$name($($argument),*))
             }
@@ -75,7 +75,7 @@ impl Ferrokit {
     /// A handle of database `number`; see [`db`](crate::Ferrokit::db).
     ///
     /// # Errors
-    /// As there.
+    /// Those of the linked method.
     pub fn db(&self, number: u32) -> Result<Self> {
         Ok(Self(self.0.db(number)?))
     }
@@ -84,7 +84,7 @@ impl Ferrokit {
     /// [`with_durability`](crate::Ferrokit::with_durability).
     ///
     /// # Errors
-    /// As there.
+    /// Those of the linked method.
     pub fn with_durability(&self, level: Durability) -> Result<Self> {
         Ok(Self(self.0.with_durability(level)?))
     }
@@ -174,7 +174,7 @@ impl Ferrokit {
     ///
     /// # Errors
     /// As [`scan_prefix`](crate::Ferrokit::scan_prefix).
-    /// As there.
+    /// Those of the linked method.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Iter<crate::Scan>> {
         Ok(Iter(self.0.scan_prefix(prefix)?))
     }
@@ -187,7 +187,7 @@ impl Ferrokit {
     /// A consistent view of the store at this moment; see [`snapshot`](crate::Ferrokit::snapshot).
     ///
     /// # Errors
-    /// As there.
+    /// Those of the linked method.
     pub fn snapshot(&self) -> Result<Snapshot> {
         Ok(Snapshot(block_on(self.0.snapshot())?))
     }
@@ -195,7 +195,7 @@ impl Ferrokit {
     /// Watches a key; see [`watch`](crate::Ferrokit::watch).
     ///
     /// # Errors
-    /// As there.
+    /// Those of the linked method.
     pub fn watch(&self, key: impl AsRef<[u8]> + Send) -> Result<Iter<crate::Watch>> {
         Ok(Iter(block_on(self.0.watch(key))?))
     }
@@ -215,7 +215,7 @@ impl Snapshot {
     /// The entries of a range of keys; see [`scan`](crate::Snapshot::scan).
     ///
     /// # Errors
-    /// As there.
+    /// Those of the linked method.
     pub fn scan(&self, range: impl IntoKeyRange) -> Result<Iter<crate::Scan>> {
         Ok(Iter(self.0.scan(range)?))
     }

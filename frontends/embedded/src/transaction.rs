@@ -105,7 +105,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::get`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn get(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
         inside!(self, key, |db, key| operations::get(&mut db, key))
     }
@@ -113,7 +113,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::set`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn set(
         &mut self,
         key: impl AsRef<[u8]> + Send,
@@ -125,7 +125,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::set_ex`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn set_ex(
         &mut self,
         key: impl AsRef<[u8]> + Send,
@@ -139,7 +139,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::set_with`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn set_with(
         &mut self,
         key: impl AsRef<[u8]> + Send,
@@ -152,7 +152,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::del`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn del(&mut self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
         inside!(self, key, |db, key| db.delete(&[key])).map(|deleted| deleted > 0)
     }
@@ -160,7 +160,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::exists`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn exists(&mut self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
         inside!(self, key, |db, key| db.exist(&[key], false)).map(|found| found > 0)
     }
@@ -168,7 +168,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::incr_by`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn incr_by(&mut self, key: impl AsRef<[u8]> + Send, delta: i64) -> Result<i64> {
         inside!(self, key, |db, key| db.incr_by(key, delta))
     }
@@ -176,7 +176,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::append`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn append(
         &mut self,
         key: impl AsRef<[u8]> + Send,
@@ -188,7 +188,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::update`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn update(
         &mut self,
         key: impl AsRef<[u8]> + Send,
@@ -200,7 +200,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::expire`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn expire(&mut self, key: impl AsRef<[u8]> + Send, ttl: Duration) -> Result<bool> {
         let at = after(self.kv.now(), ttl);
         inside!(self, key, |db, key| db.expire(key, at, ExpireConditions::default()))
@@ -209,7 +209,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::ttl`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn ttl(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Ttl> {
         inside!(self, key, |db, key| operations::ttl(&mut db, key))
     }
@@ -217,7 +217,7 @@ impl Transaction<'_> {
     /// See [`Ferrokit::persist`].
     ///
     /// # Errors
-    /// `NotInTransaction`; as there.
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn persist(&mut self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
         inside!(self, key, |db, key| db.persist(key))
     }

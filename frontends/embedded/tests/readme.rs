@@ -1,4 +1,4 @@
-//! What the README shows, run.
+//! Runs the example of the README, and checks that the README shows the same code.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 

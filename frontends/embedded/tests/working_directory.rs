@@ -1,5 +1,5 @@
-//! Paths mean what they meant when a store was opened, and are taken as they are. In a process of its own, which
-//! changes its working directory.
+//! Tests that a store's path is taken literally, and resolved when the store is opened. The test
+//! changes the working directory, so it has a process of its own.
 
 #![expect(clippy::disallowed_methods, reason = "a test of the real file system")]
 
@@ -40,7 +40,7 @@ fn a_change_of_directory_moves_no_store() {
         }
         let two = ferrokit::open_at("lsm:./a", "b").await.unwrap_err();
         assert!(two.to_string().contains("the URL names"), "{two}");
-        // What has a meaning in a URL has none in a path.
+        // Characters that are special in a URL are ordinary in a path.
         for name in ["100%", "50%20off", "why?", "a?memory=1MiB"] {
             let restored = Builder::new("lsm:").directory(base.join("odd").join(name));
             let kv = restored.restore_from(base.join("b/backup")).open().await.unwrap();

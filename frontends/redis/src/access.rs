@@ -8,7 +8,6 @@
 //! A slot has the second of the last access in its upper 24 bits. The lower 8 bits are the
 //! logarithmic frequency counter of Redis' LFU (Morris, "Counting large numbers of events in small
 //! registers", 1978), which decays with the minutes that pass.
-//! registers", 1978), which decays with the minutes that pass.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

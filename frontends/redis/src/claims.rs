@@ -183,7 +183,7 @@ mod tests {
     /// dropped midway. No claim may overlap another claim or a write on one of its keys, and all
     /// must finish.
     #[test]
-    fn a_claim_is_alone_with_its_keys() {
+    fn a_claim_holds_its_keys_exclusively() {
         const WRITERS: i64 = 1;
         const CLAIM: i64 = 1 << 32;
         let keys = neighbours(8);

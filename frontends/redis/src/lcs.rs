@@ -1,4 +1,4 @@
-//! LCS: [`longest_common_subsequence()`].
+//! The algorithm of the LCS command: [`longest_common_subsequence()`] of two strings.
 
 use ferrokit_engine::Entry;
 
@@ -212,7 +212,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_sequence_is_common_as_long_as_counted_and_lies_where_said(
+        fn the_subsequence_is_common_and_matches_its_length_and_positions(
             a in "[abc]{0,40}", b in "[abc]{0,40}"
         ) {
             let (a, b) = (a.as_bytes(), b.as_bytes());

@@ -35,7 +35,7 @@ impl Refusal {
     pub const TOO_LONG: Self =
         Self::text("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 
-    /// INCRBY and its like beyond 64 bits.
+    /// The result of INCRBY or a similar command does not fit into 64 bits.
     pub const OVERFLOW: Self = Self::text("ERR increment or decrement would overflow");
     /// The result of INCRBYFLOAT is not a finite number.
     pub const NOT_FINITE: Self = Self::text("ERR increment would produce NaN or Infinity");
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_device_is_no_lack_of_memory_and_its_paths_are_the_servers_own() {
+    fn a_full_device_is_not_reported_as_oom_and_reveals_no_paths() {
         let full = || std::io::Error::from(std::io::ErrorKind::StorageFull);
         let error = Error::io("file.write", full()).with_file("/srv/data/log");
         let text = engine_error_text(&error);

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_gives_up_places_that_are_not_needed_first() {
+    fn a_full_table_drops_closed_cursors_first() {
         let mut table = Table::default();
         let (zero, ms) = (Duration::ZERO, Duration::from_millis);
         let saved = || SweepCursor::from_bytes(b"a long cursor");

@@ -296,7 +296,7 @@ impl Store {
         self.interest.store(interest.bits(), Ordering::Release);
     }
 
-    /// What the observer is told.
+    /// The kinds of notification that the observer receives.
     #[inline]
     pub fn interest(&self) -> Interest {
         Interest::from_bits(self.interest.load(Ordering::Relaxed))

@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_that_sees_the_last_write_end_tells_the_others() {
+    fn a_claim_that_sees_the_last_write_end_wakes_other_claims() {
         let stripe = Stripe::default();
         let (first, second) = ([name(b"first")], [name(b"second")]);
         let (first, second) = (Part::Keys(&first), Part::Keys(&second));

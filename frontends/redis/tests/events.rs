@@ -27,7 +27,7 @@ impl Observer for Told {
 
 /// The notifications of each operation, also inside a transaction.
 #[test]
-fn new_and_missed_keys_are_told_of() {
+fn new_and_missed_keys_are_notified() {
     for is_inside in [false, true] {
         let host = SimMachine::new(1).threaded_host();
         let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);

@@ -77,7 +77,7 @@ fn a_task_that_holds_a_transaction_writes_all_other_keys_at_once() {
 /// A waiting claim holds nothing. Otherwise a task that holds one key could wait for itself through
 /// another task, which waits for that key and already holds the next.
 #[test]
-fn what_waits_for_a_transaction_keeps_its_task_from_nothing_else() {
+fn a_waiting_claim_holds_no_keys() {
     let store = store();
     let [a, b] = ["a", "b"].map(String::from);
     let held = block_on(Transaction::begin(&store, keys(std::slice::from_ref(&a))));

@@ -288,7 +288,7 @@ fn store_on(machine: &SimMachine, engine: &str) -> (Store, Arc<Notes>) {
 }
 
 #[test]
-fn an_expiry_is_told_once_and_only_if_it_happened() {
+fn an_expiry_is_notified_once_and_only_if_it_happened() {
     for engine in ["memory:", "hybridlog:?memory=64MiB", "lsm:/data"] {
         let machine = SimMachine::new(5);
         let (store, notes) = store_on(&machine, engine);
@@ -357,7 +357,7 @@ fn the_least_recently_used_key_goes_first_and_those_without_expiry_are_spared() 
 
 /// After a clock that was wrong is corrected, everything works as before.
 #[test]
-fn time_is_the_systems_wherever_that_is_set_to() {
+fn expiry_follows_the_system_clock_when_it_is_set() {
     let machine = SimMachine::new(8);
     let (store, _) = store_on(&machine, "memory:");
     let right = store.now();

@@ -87,7 +87,7 @@ fn program(text: &str) -> FieldProgram {
 }
 
 #[test]
-fn only_what_changes_a_bitmap_is_told() {
+fn only_changes_of_a_bitmap_are_notified() {
     let it = Fixture::new();
     let set = |offset, bit| it.run(async |db| db.set_bit(b"b", offset, bit).await);
     assert_eq!(set(9, false), Ok(false));

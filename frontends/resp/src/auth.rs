@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_need_a_password_or_an_open_door() {
+    fn other_machines_need_a_password_or_protected_mode_off() {
         let settings = Settings::default();
         let [local, mapped, other] =
             ["127.0.0.9", "::ffff:127.0.0.1", "192.0.2.1"].map(|it| it.parse().unwrap());

@@ -30,7 +30,7 @@ use crate::settings::Settings;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum Ending {
-    /// It is not asked to.
+    /// The connection stays open.
     Open = 0,
     /// End once the current replies are sent.
     Finish = 1,
@@ -50,7 +50,7 @@ pub(crate) mod flag {
     /// The client that should receive its invalidations has disconnected.
     pub(crate) const BROKEN_REDIRECT: u32 = 1 << 5;
     pub(crate) const BROADCAST: u32 = 1 << 6;
-    /// It gets no invalidations for its own changes.
+    /// The client gets no invalidations for its own changes.
     pub(crate) const NO_LOOP: u32 = 1 << 7;
     pub(crate) const CLOSING: u32 = 1 << 8;
     pub(crate) const NO_EVICT: u32 = 1 << 9;

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn little_counts_as_nothing_and_more_to_the_page() {
+    fn small_sizes_count_as_zero_and_others_round_up_to_pages() {
         assert_eq!(counted_bytes(HEAVY_BYTES - 1), 0);
         assert_eq!(counted_bytes(HEAVY_BYTES), HEAVY_BYTES);
         assert_eq!(counted_bytes(HEAVY_BYTES + 1), HEAVY_BYTES + PAGE_BYTES);

@@ -112,7 +112,7 @@ impl Config {
     /// Sets a parameter, written as for CONFIG SET.
     ///
     /// # Errors
-    /// `InvalidArgument` for a name that is none, or a value the parameter cannot have.
+    /// `InvalidArgument` for an unknown name, or a value the parameter cannot have.
     pub fn set(&mut self, name: &str, value: &str) -> Result<&mut Self> {
         self.settings.set(name, value)?;
         Ok(self)

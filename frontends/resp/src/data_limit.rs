@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engines_figure_is_the_most_there_is() {
+    fn the_estimate_never_exceeds_the_size_that_the_engine_reports() {
         let one_large = DataSize::default().next(1_000_000, Some(2)).next(10, Some(1));
         assert_eq!(one_large.bytes, 10);
         let uncounted = one_large.next(500, None);

@@ -39,7 +39,7 @@ const PERIOD_LOG2: u32 = 27;
 pub(crate) struct Turn {
     ends_at: Option<Duration>,
     is_over: bool,
-    /// It was admitted from the queue, and may run whatever its debt.
+    /// The connection was admitted from the queue, and may run whatever its debt.
     is_admitted: bool,
     /// Time before this is already counted.
     counted_until: Duration,
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_line_a_turn_is_given_in_each_round() {
+    fn the_queue_gets_the_time_of_one_turn_in_each_round() {
         let long = rounds(TURN_TIME);
         assert!((499..=600).contains(&long), "{long} rounds for 500 long turns");
         let short = rounds(TURN_COST_MIN);

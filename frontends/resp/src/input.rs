@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_out_is_put_back() {
+    fn unread_bytes_can_be_taken_and_put_back() {
         for len in [10, STANDARD_BYTES + 10] {
             let mut input = Input::default();
             input.end().extend((0..len).map(|i| i as u8));

@@ -16,7 +16,7 @@
 //! | `client`, `clients`, `client_line` | connections as other threads see them, and CLIENT LIST |
 //! | `client_memory`, `output_limits` | `maxmemory-clients`, `client-output-buffer-limit` |
 //! | `pubsub`, `monitor`, `key_events`, `tracking` | channels, MONITOR, keyspace events, invalidation of client caches |
-//! | `saves`, `checkpoints`, `shutdown` | SAVE and its like, the directories they write, the end of the server |
+//! | `saves`, `checkpoints`, `shutdown` | saves, their directories, the end of the server |
 //! | `data_limit`, `allocator`, `lazy_free` | `maxmemory`, counting allocated bytes, freeing large values |
 //! | `device_space` | whether the device of the data is full |
 //! | `stats`, `measurements`, `metrics` | counters, times of commands, `/metrics` and `/health` |

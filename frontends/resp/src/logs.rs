@@ -100,7 +100,7 @@ impl Output {
             Error::invalid("--logfile", format!("\"{path}\": {error}; choose another file"))
         })?;
         let file = Mutex::new(Arc::new(file));
-        // It may be opened again from another working directory.
+        // The path is made absolute: the file may be reopened from another working directory.
         Ok(Self(Some(Arc::new(LogFile { path: absolute(path), file }))))
     }
 

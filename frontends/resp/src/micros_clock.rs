@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_is_told_to_the_microsecond_once_both_clocks_were_compared_for_a_while() {
+    fn the_time_has_microsecond_precision_after_calibration() {
         let (clock, start) = (MicrosClock::default(), 1_700_000_000_123_456);
         let mut last = 0;
         for passed in (0..100_000).step_by(37) {
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn it_follows_the_systems_clock_wherever_that_is_set() {
+    fn the_time_follows_the_system_clock_when_it_is_set() {
         let clock = MicrosClock::default();
         assert_eq!(at(&clock, 9_000_000, 1000), 9_000_000);
         assert_eq!(at(&clock, 3_000_000, 2000), 3_000_000);

@@ -1,10 +1,9 @@
-//! [`Saves`]: SAVE, BGSAVE and the points of time of `save`, which Redis serves with RDB files.
+//! [`Saves`]: SAVE, BGSAVE and the save points (`save`), which Redis serves with RDB files.
 //!
 //! Writes are in the engine's log, even with `appendonly no`, so syncing the log saves them. At the
-//! default points of time that is all. Other saves also write a checkpoint, which is a directory
-//! that the engine can open. A new checkpoint is written beside the last one and takes its name
-//! when it is complete. Then the last one is removed. One save runs at a time, on a thread of its
-//! own.
+//! default save points that is all. Other saves also write a checkpoint, which is a directory that
+//! the engine can open. A new checkpoint is written beside the last one and takes its name when it
+//! is complete. Then the last one is removed. One save runs at a time, on a thread of its own.
 //!
 //! With `appendonly no` and `save ""` writes are not logged. A save that is asked for later saves
 //! them with its checkpoint, for which the engine also writes all its data to its own tables.
@@ -160,8 +159,8 @@ impl Saves {
         self.keeps_data() && !self.has_unlogged.load(Ordering::Relaxed)
     }
 
-    /// How the engine is saved at a point of time and when the server ends. `None` if it keeps
-    /// nothing and takes no checkpoints.
+    /// How the engine is saved at a save point and when the server ends. `None` if it keeps nothing
+    /// and takes no checkpoints.
     pub(crate) fn automatic_purpose(&self, settings: &Settings) -> Option<Purpose> {
         if settings.save.get().is_given && self.engine.as_checkpoint().is_some() {
             Some(Purpose::Save)

@@ -218,7 +218,7 @@ impl Shared {
         *self.replication_id.lock().unwrap_or_else(PoisonError::into_inner) = id;
     }
 
-    /// The time by which keys expire. It never goes back.
+    /// The time by which keys expire: the system's clock, even if it is set back.
     pub(crate) fn now(&self) -> UnixMillis {
         self.store.now()
     }
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn switched_on_the_log_is_brought_to_the_device_with_what_was_written_before() {
+    fn enabling_appendonly_syncs_earlier_writes() {
         let machine = SimMachine::new(4);
         let shared = unlogged(&machine);
         assert!(!has_survived(&machine, shared), "without a sync it is lost");
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn at_a_point_of_time_data_is_saved_though_the_log_is_not_waited_for() {
+    fn at_a_save_point_data_is_saved_though_the_log_is_not_waited_for() {
         let machine = SimMachine::new(6);
         let shared = unlogged(&machine);
         let tick = || shared.saves.tick(&shared.settings, 1);
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failing_sync_is_told_and_other_settings_do_not_sync() {
+    fn a_failing_sync_is_reported_and_other_settings_do_not_sync() {
         let machine = SimMachine::new(3);
         let shared = on(&machine);
         set(&shared, "no").unwrap();

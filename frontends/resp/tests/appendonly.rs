@@ -14,7 +14,7 @@ const KEEPING: &[&str] = &[
     "mvcc+hybridlog:{}?memory=16MiB&page=1MiB",
 ];
 
-/// Redis' default points of time, as CONFIG GET shows them.
+/// Redis' default save points, as CONFIG GET shows them.
 const SAVE: &str = "*2\r\n$4\r\nsave\r\n$23\r\n3600 1 300 100 60 10000\r\n";
 
 const KEYS: usize = 2000;
@@ -71,7 +71,7 @@ fn without_the_log_data_is_there_after_an_orderly_end() {
 }
 
 #[test]
-fn switched_on_the_log_holds_what_was_there_before() {
+fn enabling_appendonly_keeps_existing_data() {
     for engine in KEEPING {
         let directory = Directory::new();
         let engine = engine.replace("{}", &directory.path());
@@ -91,7 +91,7 @@ fn switched_on_the_log_holds_what_was_there_before() {
 
 /// The settings of a cache: nothing is kept until the settings change.
 #[test]
-fn without_the_log_and_points_of_time_nothing_is_logged_until_that_changes() {
+fn without_the_log_and_save_points_nothing_is_logged_until_that_changes() {
     for engine in KEEPING {
         let directory = Directory::new();
         let engine = engine.replace("{}", &directory.path());
@@ -119,9 +119,9 @@ fn without_the_log_and_points_of_time_nothing_is_logged_until_that_changes() {
     }
 }
 
-/// Configured points of time stay, whatever `appendonly` is.
+/// Configured save points stay, whatever `appendonly` is.
 #[test]
-fn points_of_time_follow_the_log_until_they_are_given() {
+fn save_points_follow_appendonly_until_they_are_set() {
     let directory = Directory::new();
     let engine = format!("lsm:{}", directory.path());
     let server = ChildServer::start(&["--engine", &engine]);

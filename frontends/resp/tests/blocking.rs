@@ -73,7 +73,7 @@ fn another_client_ends_a_wait() {
 }
 
 #[test]
-fn a_client_that_waits_is_told_what_others_publish_and_can_be_killed() {
+fn a_blocked_client_gets_messages_and_can_be_killed() {
     let server = TestServer::on("memory:");
     let (mut client, mut other) = (server.client(), server.client());
     client.ask("HELLO 3");

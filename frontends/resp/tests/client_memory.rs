@@ -32,7 +32,7 @@ fn send_half(client: &mut Client, kilobytes: usize) {
 }
 
 #[test]
-fn the_heaviest_goes_first_and_the_others_stay() {
+fn the_client_with_the_most_memory_is_evicted_first() {
     let server = TestServer::on("memory:");
     let mut other = server.client();
     let mut light = queueing(&server, 100);

@@ -114,7 +114,7 @@ fn clients_are_killed_by_address_and_by_what_they_are() {
     other.expect_end();
     let mut subscriber = server.client();
     subscriber.ask("SUBSCRIBE c");
-    // It gets no more messages, even if its own task has not ended yet.
+    // A killed client gets no more messages, even if its own task has not ended yet.
     one.send(b"CLIENT KILL TYPE pubsub SKIPME yes\r\nPUBLISH c m\r\nPUBSUB NUMSUB c\r\n");
     one.expect(b":1\r\n:0\r\n*2\r\n$1\r\nc\r\n:0\r\n");
     one.check("PUBSUB CHANNELS", "*0\r\n");

@@ -76,7 +76,7 @@ fn a_transaction_that_needs_memory_is_discarded_where_there_is_none() {
 }
 
 #[test]
-fn what_is_evicted_is_told_before_the_reply_of_the_command_it_makes_room_for() {
+fn evictions_are_notified_before_the_reply_of_the_command_that_caused_them() {
     let _alone = alone();
     let server = TestServer::on("memory:");
     let mut client = server.client();

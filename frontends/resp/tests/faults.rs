@@ -100,7 +100,7 @@ fn slow_files_change_no_answer() {
 
 /// A full device is not reported as a lack of memory. It is reported while it lasts, without paths.
 #[test]
-fn a_full_device_is_told_as_one_until_there_is_space() {
+fn a_full_device_is_reported_until_there_is_space() {
     let machine = SimMachine::new(10);
     let server = start(&machine, AppendFsync::Always);
     let mut client = Client::connect(server.port());

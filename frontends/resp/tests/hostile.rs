@@ -10,7 +10,7 @@ use ferrokit_server::Limits;
 use support::{ChildServer, Client, TestServer, info_field, request, sleep, until};
 
 #[test]
-fn what_is_no_request_gets_an_error_and_the_end() {
+fn a_malformed_request_gets_an_error_and_closes_the_connection() {
     let server = TestServer::on("memory:");
     let garbage = [b"\xff\xfe".as_slice(), &vec![b'z'; 100_000]].concat();
     for (input, error) in [
@@ -182,7 +182,7 @@ fn a_reply_beyond_the_hard_limit_ends_the_connection() {
 }
 
 #[test]
-fn one_client_too_many_is_told_so() {
+fn a_client_beyond_maxclients_gets_an_error() {
     let server = TestServer::with("memory:", |config| {
         config.set("maxclients", "2").unwrap();
     });

@@ -173,7 +173,7 @@ fn there_are_no_modules() {
 }
 
 #[test]
-fn the_time_is_told_in_microseconds() {
+fn the_time_is_reported_in_microseconds() {
     let server = TestServer::on("memory:");
     let mut client = server.client();
     let mut micros = || {
@@ -254,7 +254,7 @@ fn a_slow_command_at_the_end_of_a_batch_is_logged_whole() {
 }
 
 #[test]
-fn events_that_take_long_are_told_by_latency() {
+fn events_that_take_long_are_reported_by_latency() {
     let server = debuggable();
     let mut client = server.client();
     client.check("LATENCY LATEST", "*0\r\n");
@@ -334,7 +334,7 @@ fn debug_reload_makes_durable_what_the_engine_keeps() {
 }
 
 #[test]
-fn a_server_alone_says_so() {
+fn the_server_reports_that_it_is_standalone() {
     let server = TestServer::on("memory:");
     let mut client = server.client();
     let off = "-ERR This instance has cluster support disabled\r\n";

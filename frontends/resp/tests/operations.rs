@@ -115,7 +115,7 @@ fn metrics_are_off_by_default_and_their_address_is_checked() {
 }
 
 #[test]
-fn systemd_is_told_and_the_number_is_written() {
+fn systemd_is_notified_and_the_pid_file_is_written() {
     let directory = Directory::new();
     #[expect(clippy::disallowed_methods, reason = "an operator's directory")]
     std::fs::create_dir_all(directory.path()).unwrap();

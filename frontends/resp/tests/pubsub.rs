@@ -304,7 +304,7 @@ fn subscribers_may_leave_at_any_moment() {
 }
 
 #[test]
-fn an_idle_subscriber_is_not_silent_and_costs_little() {
+fn an_idle_subscriber_does_not_time_out_and_costs_little() {
     let server = ChildServer::start(&["--engine", "memory:", "--timeout", "1"]);
     let mut active = server.client();
     let before: u64 = info_field(&mut active, "used_memory_rss").parse().unwrap();

@@ -1,4 +1,4 @@
-//! Checkpoints by SAVE, BGSAVE, points of time, SHUTDOWN and signals.
+//! Checkpoints by SAVE, BGSAVE, save points, SHUTDOWN and signals.
 
 mod support;
 
@@ -150,7 +150,7 @@ fn an_engine_without_checkpoints_says_so() {
 }
 
 #[test]
-fn a_point_of_time_saves_by_itself() {
+fn a_save_point_triggers_a_save() {
     let saving = Saving::start(&["--save", "3600", "1", "--save", "1", "2"]);
     let mut client = saving.server.client();
     assert_eq!(client.ask("CONFIG GET save").array()[1].text(), "3600 1 1 2");
@@ -171,7 +171,7 @@ fn a_point_of_time_saves_by_itself() {
 }
 
 #[test]
-fn the_end_saves_where_that_is_asked_for() {
+fn a_shutdown_saves_if_asked_to() {
     for (options, end, saves) in [
         (&[][..], "SHUTDOWN", false),
         (&[], "SHUTDOWN SAVE", true),
@@ -199,7 +199,7 @@ fn the_end_saves_where_that_is_asked_for() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "an operator's directory")]
-fn a_checkpoint_that_fails_stops_writes_if_there_is_a_time_for_them() {
+fn a_failed_checkpoint_stops_writes_if_save_points_are_set() {
     let saving = Saving::start(&["--save", "3600", "1000000"]);
     let mut client = saving.server.client();
     client.check("SET k v", OK);

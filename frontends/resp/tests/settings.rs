@@ -180,7 +180,7 @@ fn write(directory: &Directory, name: &str, text: &str) -> String {
 }
 
 #[test]
-fn later_sources_count_for_more() {
+fn later_sources_take_precedence() {
     let directory = Directory::new();
     let included = write(&directory, "more.conf", "slowlog-max-len 3\n");
     let file = write(
@@ -365,7 +365,7 @@ fn an_include_may_be_a_pattern() {
 /// A redis.conf may name directories that do not exist here. The server runs without a PID file
 /// then.
 #[test]
-fn the_number_of_the_process_is_written_where_that_is_possible() {
+fn the_pid_file_is_written_if_possible() {
     let directory = Directory::new();
     let path = directory.path();
     write(&directory, "x", "");

@@ -361,7 +361,7 @@ fn a_payload_is_restored_with_its_time_to_live() {
 }
 
 #[test]
-fn matches_are_a_map_and_nothing_is_nothing_in_resp3() {
+fn matches_are_a_map_and_absent_values_are_null_in_resp3() {
     on_each_engine(|server| {
         let mut client = server.client();
         client.ask("HELLO 3");

@@ -22,7 +22,7 @@ fn in_resp3(server: &TestServer) -> Client {
 }
 
 #[test]
-fn what_a_transaction_read_as_it_wrote_it_is_told_of_the_next_change_only() {
+fn a_key_written_then_read_in_a_transaction_is_invalidated_by_the_next_change_only() {
     support::on_each_engine(|server| {
         let (mut one, mut other) = (in_resp3(server), server.client());
         one.check("CLIENT TRACKING ON", "+OK\r\n");
@@ -125,7 +125,7 @@ fn a_client_that_read_a_key_gets_one_invalidation() {
 }
 
 #[test]
-fn keys_are_tracked_on_demand_or_but_for_exceptions() {
+fn optin_and_optout_select_the_tracked_keys() {
     let server = TestServer::on("memory:");
     let (mut one, mut other) = (in_resp3(&server), server.client());
     for (request, reply) in [
@@ -203,7 +203,7 @@ fn keys_are_tracked_on_demand_or_but_for_exceptions() {
 }
 
 #[test]
-fn in_broadcast_mode_all_keys_under_a_prefix_are_told() {
+fn in_broadcast_mode_all_keys_under_a_prefix_are_invalidated() {
     let server = TestServer::on("memory:");
     let (mut one, mut other) = (in_resp3(&server), server.client());
     let overlap = "Prefixes for a single client must not overlap.\r\n";
@@ -284,7 +284,7 @@ fn invalidations_are_redirected_until_the_receiver_disconnects() {
 /// While other clients write, a cache that applies all invalidations ends up with the stored
 /// values.
 #[test]
-fn a_cache_that_follows_never_stays_behind() {
+fn a_cache_that_applies_invalidations_never_stays_stale() {
     const KEYS: usize = 20;
     let server = TestServer::on("memory:");
     let mut one = in_resp3(&server);

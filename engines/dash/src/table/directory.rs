@@ -1,10 +1,12 @@
 //! [`Directory`]: finds the segment of a hash by its most significant bits.
 //!
-//! It is an array of `2^depth` segment addresses, and one root word with the array's address and
-//! depth. Readers load the root, then the entry. Doubling builds another array, makes it
-//! persistent, and replaces the root; the old array is retired, and readers are pinned. A reader of
-//! an outdated entry reaches a segment that no longer holds its hash, which it sees from the
-//! segment's identity.
+//! The directory is an array of `2^depth` segment addresses. One root word has the array's address
+//! and depth. Readers load the root, then the entry.
+//!
+//! Doubling builds another array, makes it persistent, and replaces the root. The old array is
+//! freed once no reader can hold it (epoch-based reclamation). A reader of an outdated entry
+//! reaches a segment that no longer holds its hash. It detects that by the segment's [`Identity`],
+//! the prefix that its hashes share.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -17,7 +19,8 @@ use super::segment::{Identity, Segment};
 use crate::alloc::Allocator;
 use crate::hash::KeyHash;
 
-/// More than any table needs: 64-byte records would fill 47 bits of address space before.
+/// The greatest depth. No table needs more: its 64-byte records would first fill 47 bits of address
+/// space.
 pub(crate) const DEPTH_MAX: u32 = 36;
 
 /// The root word.

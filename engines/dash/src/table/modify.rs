@@ -1,8 +1,9 @@
-//! Changes one key, under the latch of its home bucket.
+//! Inserts, replaces or removes one key, under the latch of its home bucket: the bucket that its
+//! hash selects.
 //!
 //! The order of the steps makes a crash harmless. The record is persistent before a slot publishes
 //! it. The slot is one 8-byte store, persistent before the latch is released. The replaced record
-//! is retired after that.
+//! is retired after that: its space is freed once no reader can hold it.
 
 use crossbeam_epoch::Guard;
 use ferrokit_engine::{Result, UnixMillis};
@@ -25,7 +26,7 @@ pub(crate) enum Action {
 
 /// A change of one key. It may be asked for a decision several times; the last one counts.
 pub(crate) trait Change {
-    /// Decides by the current record, which may be dead.
+    /// Decides by the current record, which may be expired.
     fn decide(&mut self, current: Option<&RecordView<'_>>) -> Action;
 
     /// The value to store, after a `Put`.

@@ -1,8 +1,10 @@
-//! [`Segment`]: 64 normal buckets and 4 stash buckets.
+//! [`Segment`]: the part of the table that holds the hashes with one prefix, and is split when it
+//! is full. It has 64 normal buckets, and 4 stash buckets for their overflow.
 //!
-//! An entry with home bucket *b* is in bucket *b*, in *b + 1* as a guest, or in the stash. Every
-//! change of the entry happens while *b* is latched, so a reader validates the version of *b* only.
-//! Changing which slots of a bucket are in use also needs that bucket's latch.
+//! A key's hash selects its *home bucket*. An entry with home bucket *b* is in *b* as a *resident*,
+//! in *b + 1* as a *guest*, or in the stash. Every change of the entry happens while *b* is
+//! latched, so a reader validates the version lock of *b* only. Changing which slots of a bucket
+//! are in use also needs that bucket's latch.
 
 use crossbeam_epoch::Guard;
 use ferrokit_engine::Result;
@@ -308,7 +310,7 @@ impl<'a> Segment<'a> {
         }
     }
 
-    /// Rebuilds the first lines of all buckets from their slots. Locks do not change.
+    /// Rebuilds the first cache lines of all buckets from their slots. Locks do not change.
     pub(crate) fn rebuild(&self, identity: Identity) {
         for bucket in self.buckets() {
             bucket.set_bitmaps(Default::default());

@@ -1,3 +1,5 @@
+//! Tests of the block cache: eviction, its budget, and concurrent readers.
+
 use std::sync::atomic::AtomicBool;
 
 use crossbeam_epoch as epoch;

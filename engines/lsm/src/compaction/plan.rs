@@ -12,9 +12,9 @@ use crate::table_set::{LEVELS, TableSet};
 pub(super) enum Work {
     /// Their visible versions are written into new tables.
     Merge,
-    /// They move to another level without being rewritten.
+    /// The tables move to another level without being rewritten.
     Move,
-    /// They are removed: no reader can see anything in them.
+    /// The tables are removed: no reader can see anything in them.
     Drop,
 }
 

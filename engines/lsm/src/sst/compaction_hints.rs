@@ -1,5 +1,5 @@
 //! [`CompactionHints`]: the properties of a table that compactions use to choose their inputs.
-//! Tables have them since version 3.
+//! Tables have them since format version 3.
 //!
 //! ```text
 //! hints    = compression keys deletes_since range_deletes_done digest expiries sample

@@ -173,7 +173,7 @@ pub(crate) struct Properties {
     pub(crate) smallest: Vec<u8>,
     pub(crate) largest: Vec<u8>,
     pub(crate) keyspaces: BTreeMap<PhysicalKeyspace, KeyspaceCounts>,
-    /// `None` in versions 1 and 2.
+    /// `None` in format versions 1 and 2.
     pub(crate) hints: Option<CompactionHints>,
     /// The value files that the table points to.
     pub(crate) values: BTreeMap<u64, ValueUse>,

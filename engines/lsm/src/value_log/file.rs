@@ -1,4 +1,6 @@
 //! [`ValueFile`]: an open value file. [`ValueFiles`]: the value files that a table points to.
+//!
+//! A value file holds long values outside the tables, so that compactions need not rewrite them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

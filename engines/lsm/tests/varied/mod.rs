@@ -1,4 +1,4 @@
-//! Random options.
+//! Generates random valid options of the engine, for tests.
 
 #![allow(
     unreachable_pub,

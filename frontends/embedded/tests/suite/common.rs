@@ -1,4 +1,4 @@
-//! The engines, and a simulated machine for each case.
+//! Helpers that run a test case on every engine, each time on a new simulated machine.
 
 use ferrokit::{Builder, Ferrokit};
 use ferrokit_storage::Host;
@@ -18,7 +18,7 @@ pub(crate) fn url(name: &str) -> &'static str {
     URLS.iter().find(|(known, _)| *known == name).unwrap().1
 }
 
-/// A store on a machine, and what moves both on.
+/// An open store, its simulated machine, and the host that runs its futures and jobs.
 pub(crate) struct Case {
     pub(crate) kv: Ferrokit,
     pub(crate) machine: SimMachine,

@@ -1,4 +1,4 @@
-//! What an operation that has completed survives, on a machine that loses power.
+//! Tests that completed operations survive a simulated power failure.
 
 use std::collections::HashMap;
 
@@ -39,7 +39,7 @@ fn a_write_that_has_completed_survives_the_loss_of_power() {
     });
 }
 
-/// At a weaker level less survives: the level acts, per handle, batch and transaction.
+/// At a weaker durability less survives, whether a handle, a batch or a transaction sets it.
 #[test]
 fn a_weaker_level_is_what_is_asked_for() {
     for (level, mode, survives) in [
@@ -66,7 +66,7 @@ fn a_weaker_level_is_what_is_asked_for() {
     }
 }
 
-/// A read of what is not durable yet completes when that is: here it never will be.
+/// A read of a value that is not durable yet completes only once the value is durable.
 #[test]
 fn nothing_is_read_that_a_crash_could_undo() {
     let case = Case::on("lsm");
@@ -88,8 +88,8 @@ fn nothing_is_read_that_a_crash_could_undo() {
     assert_eq!(text(case.wait(case.kv.get("k")).unwrap()).unwrap(), "new");
 }
 
-/// Counters are moved by transactions while the machine is cut at each of its writes: what was
-/// acknowledged is there, and no transaction is there by half.
+/// Transactions move amounts between counters, and the machine crashes at each of its writes.
+/// Acknowledged transactions must survive, and none may survive in part.
 #[test]
 fn a_crash_at_any_write_loses_nothing_acknowledged_and_halves_no_transaction() {
     let mut is_over = false;

@@ -1,4 +1,4 @@
-//! The examples, run.
+//! Runs the crate's examples as tests.
 
 use std::path::PathBuf;
 
@@ -35,7 +35,7 @@ fn backups_are_made_and_restored() {
 }
 
 #[test]
-fn counters_count() {
+fn the_counters_example_runs() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().unwrap();
     runtime.block_on(counters::run("memory:")).unwrap();
     with_directory("counters", |directory| {
@@ -54,12 +54,12 @@ fn one_application_runs_on_every_engine() {
 }
 
 #[test]
-fn logins_end() {
+fn the_login_cache_example_runs() {
     block_on(login_cache::run("memory:")).unwrap();
 }
 
 #[test]
-fn a_queue_is_worked_off() {
+fn the_queue_example_runs() {
     with_directory("queue", |directory| {
         smol::block_on(queue::run(&format!("lsm:{directory}"))).unwrap();
     });

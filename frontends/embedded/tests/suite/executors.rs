@@ -1,4 +1,4 @@
-//! Any executor, or none.
+//! Tests that the API works on tokio, on smol, and with a bare `block_on`.
 
 use std::future::Future;
 
@@ -64,7 +64,7 @@ fn a_bare_block_on_runs_it() {
     std::fs::remove_dir_all(directory).unwrap();
 }
 
-/// A store is opened by any of them, too.
+/// A store can be opened from within a runtime, too.
 #[test]
 fn a_store_opens_inside_a_runtime() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

@@ -1,4 +1,4 @@
-//! Work whose answers are in memory lets the other tasks of its thread run.
+//! Tests that long work on data in memory yields to the other tasks of its thread.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -12,7 +12,7 @@ fn open() -> Ferrokit {
     block_on(ferrokit::open("memory:")).unwrap()
 }
 
-/// How often others would have had a turn while `work` ran.
+/// How often `work` yields to other tasks.
 async fn turns(work: impl Future) -> usize {
     let turns = Cell::new(0);
     let mut work = pin!(work);
@@ -26,7 +26,7 @@ async fn turns(work: impl Future) -> usize {
 }
 
 #[test]
-fn long_work_takes_many_turns() {
+fn long_work_yields_often() {
     const ENTRIES: u32 = 50_000;
     let kv = open();
     let keys = || (0..ENTRIES).map(|number| number.to_be_bytes());
@@ -79,7 +79,7 @@ fn long_work_takes_many_turns() {
     });
 }
 
-/// Without turns given to others, this would never end.
+/// If the work did not yield, the timeout could never fire.
 #[test]
 fn a_timeout_ends_endless_work() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();

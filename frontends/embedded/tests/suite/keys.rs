@@ -1,4 +1,4 @@
-//! Keys whatever they hold, and databases, on every engine.
+//! Tests of operations on keys of any type and on databases, on every engine.
 
 use std::time::Duration;
 

@@ -35,7 +35,7 @@ enum Step {
     Expire(Key, u64),
     Persist(Key),
     Batch(Vec<(Key, Option<Vec<u8>>)>),
-    /// What it does in order, and whether it commits.
+    /// The transaction's changes in order, and whether it commits.
     Transaction(Vec<(Key, i64)>, bool),
     Pass(u64),
     Flush,
@@ -69,7 +69,7 @@ impl Model {
         self.drop_expired();
     }
 
-    /// A new value under the expiry the key has.
+    /// Replaces the value and keeps the key's expiry.
     fn edit(&mut self, key: Key, value: Vec<u8>) {
         let expire_at = self.get(key).and_then(|entry| entry.expire_at);
         self.put(key, value, expire_at);
@@ -349,7 +349,7 @@ fn run(url: &str, steps: &[Step]) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// proptest prints the steps of a find, as few of them as it can do with.
+    /// On a failure, proptest prints the shortest failing sequence that it finds.
     #[test]
     fn every_engine_does_what_a_map_does(steps in steps()) {
         for (_, url) in URLS {

@@ -1,4 +1,4 @@
-//! What a builder is told is honoured or refused.
+//! Tests of opening a store: each option of the builder takes effect or is refused.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn refusal(builder: Builder) -> (EngineErrorKind, String) {
 }
 
 #[test]
-fn a_url_that_is_none_is_refused() {
+fn an_invalid_url_is_refused() {
     for (url, expected) in [
         ("nothing", "names no engine"),
         ("rocks:./data", "no engine \"rocks\""),
@@ -54,7 +54,7 @@ fn a_store_is_as_durable_as_its_engine_unless_told_otherwise() {
 }
 
 #[test]
-fn an_engine_that_is_open_is_taken_and_what_does_not_go_with_it_refused() {
+fn an_open_engine_is_accepted_and_conflicting_options_are_refused() {
     let machine = SimMachine::new(1);
     let host = machine.host();
     let engine = ferrokit_engines::open(&host, url("memory")).unwrap();
@@ -73,7 +73,7 @@ fn an_engine_that_is_open_is_taken_and_what_does_not_go_with_it_refused() {
     }
 }
 
-/// The clock of expiry is the one given, for the engine and for what is above it.
+/// The engine and the layers above it use the given clock for expiry.
 #[test]
 fn time_is_that_of_the_environment_given() {
     let (machine, another) = (SimMachine::new(1), SimMachine::new(2));
@@ -87,7 +87,7 @@ fn time_is_that_of_the_environment_given() {
 }
 
 #[test]
-fn the_longest_string_is_as_told() {
+fn the_configured_string_limit_applies() {
     let kv = block_on(Builder::new("memory:").string_bytes_max(4).open()).unwrap();
     assert_eq!(block_on(kv.append("k", "1234")).unwrap(), 4);
     let refused = block_on(kv.append("k", "5")).unwrap_err();
@@ -95,9 +95,9 @@ fn the_longest_string_is_as_told() {
     assert_eq!(block_on(kv.set_range("k", 4, "5")).unwrap_err().kind(), ErrorKind::TooLong);
 }
 
-/// Files of this machine, by either backend; a directory is open once at a time.
+/// Real files, with either I/O backend. Only one store at a time can open a directory.
 #[test]
-fn a_store_of_files_is_there_again() {
+fn a_store_on_real_files_can_be_reopened() {
     let directory = std::env::temp_dir().join(format!("ferrokit-opening-{}", std::process::id()));
     let url = format!("lsm:{}", directory.display());
     for (round, io) in [IoBackend::Auto, IoBackend::Threads].into_iter().enumerate() {

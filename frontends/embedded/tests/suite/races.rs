@@ -1,4 +1,4 @@
-//! Threads of this machine, against each other.
+//! Tests of atomicity, with real threads that race on one store.
 
 use std::thread::JoinHandle;
 
@@ -127,7 +127,7 @@ fn a_read_of_several_keys_is_of_one_moment() {
     );
 }
 
-/// A thing that is moved from key to key is always at one of them, and never at two.
+/// A value that is moved from key to key is always at one of them, and never at two.
 #[test]
 fn a_key_that_is_renamed_is_seen_once() {
     race(

@@ -1,4 +1,4 @@
-//! Scans, sweeps and snapshots: where the engine has them, and the clean refusal where not.
+//! Tests of scans, sweeps and snapshots. An engine that lacks one of them must refuse it.
 
 use ferrokit::{Ferrokit, KeyRange, Scan};
 

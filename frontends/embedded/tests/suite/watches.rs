@@ -8,7 +8,7 @@ use crate::common::{Case, on_every_engine, text};
 
 on_every_engine!(
     a_watch_tells_of_every_kind_of_change,
-    changes_come_as_one_when_nobody_looks,
+    changes_are_coalesced_between_polls,
     a_watch_tells_when_its_key_expires,
     a_watch_ends_with_its_store,
 );
@@ -58,7 +58,7 @@ fn a_watch_tells_of_every_kind_of_change(case: &Case) {
     });
 }
 
-fn changes_come_as_one_when_nobody_looks(case: &Case) {
+fn changes_are_coalesced_between_polls(case: &Case) {
     let kv = &case.kv;
     case.wait(async {
         let mut watch = kv.watch("k").await.unwrap();
@@ -83,7 +83,7 @@ fn a_watch_tells_when_its_key_expires(case: &Case) {
         let mut watch = kv.watch("k").await.unwrap();
         assert_eq!(next(&mut watch).await, None);
         assert_eq!(kv.now(), before.plus(5000));
-        // An expiry that was put off is not told before its time.
+        // A postponed expiry is not reported before its new time.
         kv.set_ex("k", "w", Duration::from_secs(5)).await.unwrap();
         assert_eq!(next(&mut watch).await.unwrap(), "w");
         kv.expire("k", Duration::from_secs(9)).await.unwrap();

@@ -1,4 +1,4 @@
-//! BITOP: [`Combination`].
+//! BITOP: [`Combination`] combines strings bit by bit.
 
 use super::BitsError;
 
@@ -33,8 +33,8 @@ impl BitOperation {
 
 /// The result of an operation over the sources added so far, whose order does not matter.
 ///
-/// It is as long as the longest source. Shorter sources count as padded with zeros, and absent ones
-/// as empty.
+/// The result is as long as the longest source. Shorter sources count as padded with zeros, and
+/// absent ones as empty.
 #[derive(Debug)]
 pub struct Combination {
     operation: BitOperation,

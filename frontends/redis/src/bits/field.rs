@@ -39,7 +39,7 @@ impl FieldType {
         let shifted = number << unused;
         let wrapped =
             if self.is_signed { shifted >> unused } else { (shifted as u128 >> unused) as i128 };
-        // It fits: signed fields have at most 64 bits, unsigned ones 63.
+        // The value fits: signed fields have at most 64 bits, unsigned ones 63.
         wrapped as i64
     }
 

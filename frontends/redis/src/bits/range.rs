@@ -206,7 +206,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_are_what_looking_at_each_bit_finds(value in any_value(), range in any_range()) {
+        fn count_and_position_match_a_naive_search(value in any_value(), range in any_range()) {
             let bits = bits_in(&value, range);
             let is_backwards = range.start < 0 && range.end.is_some_and(|end| end < 0 && range.start > end);
             if !is_backwards {
@@ -223,7 +223,7 @@ mod tests {
         }
 
         #[test]
-        fn extreme_ends_are_no_trouble(value in any_value(), start: i64, end: Option<i64>) {
+        fn extreme_range_bounds_work(value in any_value(), start: i64, end: Option<i64>) {
             for unit in [RangeUnit::Byte, RangeUnit::Bit] {
                 let _ = count(&value, range(start, end, unit));
                 let _ = position(&value, true, range(start, end, unit));

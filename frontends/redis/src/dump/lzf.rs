@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_found_and_lengths_are_not_believed() {
+    fn damage_is_found_and_lengths_are_not_trusted() {
         let valid = [1, 97, 97, 0xe0, 10, 0];
         for len in [0, 1, 20, 22, usize::MAX] {
             assert_eq!(decompress(&valid, len), None, "{len}");

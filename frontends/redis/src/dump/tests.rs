@@ -1,4 +1,4 @@
-//! Payloads that redis-server 7.0.15 made, and properties.
+//! Tests of the DUMP format: payloads recorded from redis-server 7.0.15, and property tests.
 
 use proptest::prelude::*;
 
@@ -41,7 +41,7 @@ const FROM_REDIS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn payloads_of_redis_are_read_and_their_like_written() {
+fn payloads_are_read_and_written_as_by_redis() {
     for (value, payload) in FROM_REDIS {
         let payload = bytes(payload);
         assert_eq!(read_string(&payload, BYTES_MAX).as_deref(), Ok(value.as_bytes()), "{value}");
@@ -53,7 +53,7 @@ fn payloads_of_redis_are_read_and_their_like_written() {
 }
 
 #[test]
-fn a_wrong_footer_is_told_from_wrong_content() {
+fn a_wrong_footer_is_distinguished_from_wrong_content() {
     let valid = write_string(b"abc", true);
     assert_eq!(&valid[valid.len() - 10..valid.len() - 8], [11, 0]);
     for at in 0..valid.len() {
@@ -74,7 +74,7 @@ fn a_wrong_footer_is_told_from_wrong_content() {
 }
 
 #[test]
-fn lengths_are_not_believed() {
+fn lengths_are_not_trusted() {
     let huge = [0xff; 8];
     let mut bodies = vec![
         [&[0, 0x81][..], &huge].concat(),
@@ -101,7 +101,7 @@ fn lengths_are_not_believed() {
 
 proptest! {
     #[test]
-    fn any_string_comes_back(
+    fn any_string_round_trips(
         value in prop_oneof![
             any::<Vec<u8>>(),
             "[ab]{0,40000}".prop_map(String::into_bytes),

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_split_around_a_register_and_joined_with_its_like() {
+    fn a_run_is_split_around_a_register_and_joined_with_equal_neighbours() {
         for (before, index, number, after) in [
             // A register in a long run of zeros: in the middle and at both ends.
             (vec![0x7f, 0xff], 8000, 1, vec![0x5f, 0x3f, 0x80, 0x60, 0xbe]),

@@ -1,4 +1,4 @@
-//! Strings and counts that redis-server 7.0.15 made, and properties.
+//! Tests of HyperLogLog: strings and counts recorded from redis-server 7.0.15, and property tests.
 
 use proptest::prelude::*;
 
@@ -86,7 +86,7 @@ fn merged_strings_are_those_of_redis() {
 }
 
 #[test]
-fn foreign_strings_are_told_from_corrupted_ones() {
+fn foreign_strings_are_distinguished_from_corrupted_ones() {
     let valid = with_elements("ele", 0..10);
     for (at, byte) in [(0, b'h'), (3, 0), (4, 2), (4, 0)] {
         let mut value = valid.as_bytes().to_vec();

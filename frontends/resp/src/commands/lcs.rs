@@ -1,4 +1,4 @@
-//! LCS.
+//! LCS: the longest common subsequence of two strings.
 
 use ferrokit_redis::lcs::{Common, common_length, longest_common_subsequence};
 

@@ -1,4 +1,4 @@
-//! MONITOR.
+//! MONITOR: makes a client receive the commands that the server runs.
 
 use std::sync::atomic::Ordering;
 

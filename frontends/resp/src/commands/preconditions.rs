@@ -1,7 +1,8 @@
 //! What must hold before any command runs: the client is authenticated, the engine is open, the
 //! last checkpoint did not fail.
 //!
-//! The usual case takes one check: no bit of [`special`] is set, and all of the above holds.
+//! The usual case takes one check: all of the above holds, and the session is in no [`special`]
+//! state, such as being subscribed.
 
 use super::table::{self, flag};
 use super::{Context, Handler, Refusal, transactions};

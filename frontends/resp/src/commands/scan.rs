@@ -1,4 +1,4 @@
-//! SCAN.
+//! SCAN: parses its options, and lists one step's keys within the size limit of a reply.
 
 use ferrokit_engine::Entry;
 use ferrokit_redis::{Type, Value, glob};

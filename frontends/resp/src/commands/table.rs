@@ -75,12 +75,13 @@ pub(super) mod flag {
     pub(crate) const NO_MULTI: u32 = 1 << 10;
     pub(crate) const SKIP_SLOWLOG: u32 = 1 << 11;
     pub(crate) const PUBSUB: u32 = 1 << 12;
-    /// It has effects beyond its client though it writes no key. COMMAND does not show this.
+    /// The command has effects beyond its client though it writes no key. COMMAND does not show
+    /// this.
     pub(crate) const MAY_REPLICATE: u32 = 1 << 13;
     pub(crate) const MOVABLE_KEYS: u32 = 1 << 14;
 
     pub(crate) const NO_ASYNC_LOADING: u32 = 1 << 24;
-    /// It can do harm and must be allowed by a parameter. COMMAND does not show this.
+    /// The command can do harm and must be allowed by a parameter. COMMAND does not show this.
     pub(crate) const PROTECTED: u32 = 1 << 25;
 
     /// The names, in the order of COMMAND INFO.

@@ -1,3 +1,5 @@
+//! Tests of subscriptions and of the delivery of messages, without connections.
+
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::*;

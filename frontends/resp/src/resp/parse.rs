@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_is_refused_in_redis_words() {
+    fn malformed_requests_get_the_errors_of_redis() {
         let long = vec![b'a'; 70_000];
         let long_count = [b"*".as_slice(), &vec![b'1'; 70_000]].concat();
         let long_bulk = [b"*1\r\n$".as_slice(), &vec![b'1'; 70_000]].concat();
@@ -398,7 +398,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pieces_give_the_requests_of_the_whole(
+        fn a_split_input_parses_like_the_whole(
             requests in prop::collection::vec(request(), 0..6),
             places in prop::collection::vec(any::<prop::sample::Index>(), 0..8),
         ) {

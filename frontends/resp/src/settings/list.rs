@@ -16,7 +16,7 @@ pub(crate) trait ListValue: Sized + Send + Sync {
     fn show(&self) -> String;
 }
 
-/// Holds such a value.
+/// A parameter that holds a [`ListValue`].
 pub(crate) struct List<T>(ArcSwap<T>);
 
 impl<T: ListValue> List<T> {
@@ -76,7 +76,7 @@ impl Bind {
     }
 }
 
-/// The most addresses.
+/// The greatest number of addresses in `bind`.
 const ADDRESSES_MAX: usize = 16;
 
 impl ListValue for Bind {

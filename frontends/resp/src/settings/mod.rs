@@ -120,7 +120,7 @@ impl Settings {
     /// Sets a parameter before the server starts. The value is written as for CONFIG SET.
     ///
     /// # Errors
-    /// `InvalidArgument` for a name that is none, or a value the parameter cannot have.
+    /// `InvalidArgument` for an unknown name, or a value the parameter cannot have.
     pub fn set(&self, name: &str, value: &str) -> Result<()> {
         let row = row(name.as_bytes())
             .ok_or_else(|| Error::invalid("settings", format!("no parameter \"{name}\"")))?;

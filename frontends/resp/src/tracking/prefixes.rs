@@ -1,4 +1,5 @@
-//! [`Prefixes`]: clients that get all changes under a prefix (broadcast mode).
+//! [`Prefixes`]: the broadcast mode of CLIENT TRACKING. A client gets an invalidation for every
+//! changed key that begins with one of its prefixes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,3 +1,5 @@
+//! Tests of the tracking table and of broadcast mode, without connections.
+
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::*;
@@ -100,7 +102,7 @@ fn changes_under_a_prefix_are_sent_together_but_not_to_their_own_client() {
 
 /// No change is lost, however many there are at once.
 #[test]
-fn many_changes_at_once_are_all_told() {
+fn many_changes_at_once_are_all_sent() {
     let fixture = fixture("0");
     let client = fixture.tracker();
     client.set_flag(flag::BROADCAST, true);

@@ -6,8 +6,8 @@
 //!   build; the honest ones' 99.9th percentile must stay within twice what it was.
 //! - `FERROKIT_CROWD_SECONDS`: how long each phase takes.
 //!
-//! Without it a few hundred connections for a moment: latencies mean little beside other tests, so
-//! only a standstill fails.
+//! Without `FERROKIT_SOAK` the test runs a few hundred connections briefly. Latencies mean little
+//! beside other tests, so only a standstill fails it.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -92,7 +92,8 @@ fn hostile_clients_hardly_slow_the_others() {
             let (port, is_over) = (server.port, &is_over);
             scope.spawn(move || harass(kind, share, port, is_over));
         }
-        // They are stopped even after a failure, which would otherwise wait for them forever.
+        // The hostile clients are stopped even after a failure, or the test would wait for them
+        // forever.
         let stop = Stop(&is_over);
         honest.ask_for(crowd.phase / 4);
         let during = honest.ask_for(crowd.phase);

@@ -1,3 +1,5 @@
+//! Tests of table blocks: encoding, searches, and malformed bytes.
+
 use super::*;
 use crate::key::StoredKey;
 

@@ -1,3 +1,5 @@
+//! Tests of the table builder: the size and alignment of blocks, and filters.
+
 use ferrokit_engine::{Direction, KeyRange, KeyspaceId, KvEngine, KvEngineExt};
 use ferrokit_storage::sim::SimMachine;
 

@@ -1,4 +1,4 @@
-//! Documentation of bitmaps.
+//! COMMAND DOCS of bitmap commands, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

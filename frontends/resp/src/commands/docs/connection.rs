@@ -1,4 +1,4 @@
-//! Documentation of connection commands.
+//! COMMAND DOCS of connection commands, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

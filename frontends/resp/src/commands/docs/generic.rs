@@ -1,4 +1,4 @@
-//! Documentation of commands on keys of any type.
+//! COMMAND DOCS of commands on keys of any type, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

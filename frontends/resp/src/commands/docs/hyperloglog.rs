@@ -1,4 +1,4 @@
-//! Documentation of HyperLogLog.
+//! COMMAND DOCS of HyperLogLog commands, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

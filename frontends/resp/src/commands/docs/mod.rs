@@ -28,7 +28,7 @@ struct Docs {
     history: &'static [(&'static str, &'static str)],
     /// The version that deprecated it, and its replacement.
     replaced: Option<(&'static str, &'static str)>,
-    /// It is not meant for users.
+    /// The command is not meant for users.
     is_internal: bool,
 }
 

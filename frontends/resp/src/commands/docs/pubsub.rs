@@ -1,4 +1,4 @@
-//! Documentation of pub/sub.
+//! COMMAND DOCS of pub/sub commands, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

@@ -1,4 +1,4 @@
-//! Documentation of server commands.
+//! COMMAND DOCS of server commands, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

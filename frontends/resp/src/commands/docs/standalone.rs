@@ -1,5 +1,5 @@
-//! Documentation of what a standalone server answers in a fixed way: access lists, cluster,
-//! functions, modules.
+//! COMMAND DOCS of the commands that a standalone server answers in a fixed way (access lists,
+//! cluster, functions, modules), in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

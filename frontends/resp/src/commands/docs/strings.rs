@@ -1,4 +1,4 @@
-//! Documentation of strings.
+//! COMMAND DOCS of string commands, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

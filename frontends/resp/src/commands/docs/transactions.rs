@@ -1,4 +1,4 @@
-//! Documentation of transactions.
+//! COMMAND DOCS of transaction commands, in the notation of `arguments.rs`.
 
 use super::{Docs, takes};
 

@@ -1,4 +1,5 @@
-//! INFO. Fields have Redis' names if they mean the same. Unknown figures are left out.
+//! INFO: selects the sections and writes them. Fields have Redis' names if they mean the same.
+//! Unknown figures are left out.
 
 mod engine;
 mod process;
