@@ -35,7 +35,7 @@ impl Store {
         };
         // No write is under way that began before there was a feed: all behind its position are
         // in the log.
-        let (hold, reader) = self.in_a_still_moment("subscribe", || {
+        let (hold, reader) = self.while_paused("subscribe", || {
             let hold = journal.core().open_feed();
             journal.log().retain(from).map(|reader| (hold, reader))
         })??;

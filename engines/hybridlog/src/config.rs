@@ -3,7 +3,7 @@
 use ferrokit_engine::{EngineUrl, Error, Result, Tier};
 use ferrokit_storage::{Compression, Fs};
 
-use crate::store::migrate::TierLimits;
+use crate::store::upkeep::migration::TierLimits;
 
 use crate::log::RESERVED_FRAMES;
 

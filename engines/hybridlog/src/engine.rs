@@ -12,8 +12,8 @@ use ferrokit_engine::{
 use ferrokit_storage::{Host, JobHandle, Progress};
 
 use crate::config::HybridLogConfig;
-use crate::journal::{effect_of, frees_space};
-use crate::store::migrate::TierLimits;
+use crate::store::upkeep::Upkeep;
+use crate::store::upkeep::migration::TierLimits;
 use crate::store::{Intent, Outcome, Reading, Store, SweptBuckets};
 
 /// A FASTER-style engine: a latch-free hash index over a record log that is updated in place.
@@ -27,8 +27,8 @@ pub struct HybridLogEngine {
     store: Arc<Store>,
     capabilities: Capabilities,
     closed: AtomicBool,
-    /// The maintenance job; none once the engine is closed.
-    maintenance: Mutex<Option<Arc<JobHandle>>>,
+    /// The upkeep job; none once the engine is closed.
+    upkeep: Mutex<Option<Arc<JobHandle>>>,
 }
 
 impl HybridLogEngine {
@@ -42,33 +42,25 @@ impl HybridLogEngine {
     pub fn open(host: &Host, config: HybridLogConfig) -> Result<Arc<Self>> {
         config.check()?;
         let config = config.with_absolute_paths(&*host.fs)?;
-        let (store, config) = match config.directory.is_empty() {
+        let (store, mut upkeep, config) = match config.directory.is_empty() {
             true => {
                 let config = config.with_pages(None);
-                (Store::new(&host.env, &config)?, config)
+                (Store::new(&host.env, &config)?, Upkeep::default(), config)
             }
             false => Store::open(host, &config)?,
         };
         let store = Arc::new(store);
-        let maintained: Weak<Store> = Arc::downgrade(&store);
-        let job = move || {
-            let Some(store) = maintained.upgrade() else { return Progress::Finished };
-            let maintained = if store.maintain() { Progress::More } else { Progress::Idle };
-            match store.tend() {
-                Progress::Idle => maintained,
-                more => more,
-            }
-        };
-        let maintenance =
-            Arc::new(host.background.register("hybridlog-maintenance", Box::new(job))?);
+        let weak: Weak<Store> = Arc::downgrade(&store);
+        let job = move || weak.upgrade().map_or(Progress::Finished, |store| upkeep.step(&store));
+        let handle = Arc::new(host.background.register("hybridlog-maintenance", Box::new(job))?);
         if let Some(tiers) = &store.tiers {
-            tiers.set_job(Arc::downgrade(&maintenance));
+            tiers.job.connect(Arc::downgrade(&handle));
         }
         Ok(Arc::new(Self {
             store,
             capabilities: capabilities(&config),
             closed: AtomicBool::new(false),
-            maintenance: Mutex::new(Some(maintenance)),
+            upkeep: Mutex::new(Some(handle)),
         }))
     }
 
@@ -78,7 +70,7 @@ impl HybridLogEngine {
 
     /// How much may be in the tiers below memory; none without a directory.
     pub fn tier_limits(&self) -> Option<TierLimits> {
-        self.store.tiers.as_ref().map(|tiers| tiers.migration.limits())
+        self.store.tiers.as_ref().map(|tiers| *tiers.limits())
     }
 
     /// Changes how much may be in the tiers below memory. The engine begins at once to map, unmap and
@@ -97,8 +89,8 @@ impl HybridLogEngine {
         if limits.disk_bytes != u64::MAX && !tiers.has_objects() {
             return Err(Error::invalid(OPERATION, "disk_bytes: there is no object tier"));
         }
-        tiers.migration.set_limits(limits);
-        tiers.wake();
+        *tiers.limits() = limits;
+        tiers.job.wake();
         Ok(())
     }
 
@@ -132,21 +124,21 @@ impl HybridLogEngine {
         self.store.tiers.as_ref().map_or(Ok(()), |tiers| tiers.check_poison())
     }
 
-    /// Wakes the maintenance job if a write asked for it.
+    /// Wakes the upkeep job if a write asked for it.
     #[inline]
-    fn wake_maintenance(&self) {
-        if self.store.take_maintenance_wanted()
-            && let Some(job) = &*self.lock_maintenance()
+    fn wake_upkeep(&self) {
+        if self.store.take_upkeep_wanted()
+            && let Some(job) = &*self.lock_upkeep()
         {
             job.wake();
         }
     }
 
-    fn lock_maintenance(&self) -> MutexGuard<'_, Option<Arc<JobHandle>>> {
-        self.maintenance.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_upkeep(&self) -> MutexGuard<'_, Option<Arc<JobHandle>>> {
+        self.upkeep.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The report of a write, of which maintenance is told.
+    /// The report of a write, of which upkeep is told.
     #[inline]
     fn written<'a>(&'a self, outcome: Op<'a, Outcome>, options: &WriteOptions) -> Op<'a, Written> {
         match outcome {
@@ -163,7 +155,7 @@ impl HybridLogEngine {
 
     #[inline]
     fn report(&self, outcome: Result<Outcome>, options: &WriteOptions) -> Op<'_, Written> {
-        self.wake_maintenance();
+        self.wake_upkeep();
         let Outcome { existed, ticket } = match outcome {
             Ok(outcome) => outcome,
             Err(error) => return Op::err(error),
@@ -175,7 +167,7 @@ impl HybridLogEngine {
         if journal.makes_checkpoint_due(ticket)
             && let Some(tiers) = &self.store.tiers
         {
-            tiers.wake();
+            tiers.job.wake();
         }
         self.completed(options.completion, ticket, move |ticket| Written {
             existed,
@@ -198,39 +190,40 @@ impl HybridLogEngine {
         }
     }
 
-    /// Runs a write once the log has room for it; one that frees space, on a full device, too.
+    /// Runs a write once the log's buffer has room. The write itself checks the space on the device.
     #[inline]
     fn with_room<'a>(
         &'a self,
         durability: Durability,
-        frees_space: bool,
         write: impl FnOnce() -> Op<'a, Outcome> + Send + 'a,
     ) -> Op<'a, Outcome> {
         let room = match self.store.journal() {
             Some(journal) if !journal.core().logs(durability) => return write(),
-            Some(journal) => journal.core().room(effect_of(frees_space)),
+            Some(journal) => journal.log().room_to_free(),
             None => return write(),
         };
         match room {
             Op::Ready(Ok(())) => write(),
-            Op::Ready(Err(error)) => match self.store.log_room_after(error) {
-                Ok(room) => Op::pending(async move {
-                    self.store.wait_for_log_room(room).await?;
-                    write().await
-                }),
-                Err(error) => {
-                    if let Some(tiers) = &self.store.tiers {
-                        // There may be something to be freed by now.
-                        tiers.wake();
-                    }
-                    Op::err(error)
-                }
-            },
+            Op::Ready(Err(error)) => Op::err(error),
             pending => Op::pending(async move {
                 pending.await?;
                 write().await
             }),
         }
+    }
+
+    /// Runs a clear or a swap of keyspaces.
+    fn change_keyspaces<'a>(
+        &'a self,
+        operation: &'static str,
+        options: &WriteOptions,
+        change: impl Fn() -> Result<CommitTicket> + Send + 'a,
+    ) -> Op<'a, Written> {
+        let run = move || {
+            self.store.retry(operation, move |_| Ok(Outcome { existed: false, ticket: change()? }))
+        };
+        self.written(self.with_room(options.durability, run), options)
+            .map(|written| Written { existed: None, ..written })
     }
 
     /// The answer of a read.
@@ -252,7 +245,7 @@ impl HybridLogEngine {
 impl Drop for HybridLogEngine {
     fn drop(&mut self) {
         // Stops the job: after a step that is under way it touches nothing any more.
-        if let Some(job) = self.lock_maintenance().take() {
+        if let Some(job) = self.lock_upkeep().take() {
             job.stop();
         }
     }
@@ -364,7 +357,7 @@ impl KvEngine for HybridLogEngine {
         }
         let intent = intent("put", keyspace, key, options);
         let put = move || self.store.put(intent, value, expire_at);
-        self.written(self.with_room(options.durability, false, put), options)
+        self.written(self.with_room(options.durability, put), options)
     }
 
     fn delete<'a>(
@@ -378,7 +371,7 @@ impl KvEngine for HybridLogEngine {
         }
         let intent = intent("delete", keyspace, key, options);
         let delete = move || self.store.delete(intent);
-        self.written(self.with_room(options.durability, true, delete), options)
+        self.written(self.with_room(options.durability, delete), options)
     }
 
     fn update<'a>(
@@ -394,10 +387,8 @@ impl KvEngine for HybridLogEngine {
         let options = &options.reporting_existed();
         let limit = self.capabilities.max_value_bytes;
         let intent = intent("update", keyspace, key, options);
-        // It may remove the key. On a full device the log refuses a put.
         let durability = options.durability;
-        let update =
-            self.with_room(durability, true, move || self.store.update(intent, limit, change));
+        let update = self.with_room(durability, move || self.store.update(intent, limit, change));
         self.written(update, options)
     }
 
@@ -412,7 +403,7 @@ impl KvEngine for HybridLogEngine {
         }
         let (durability, reports_existed) = (options.durability, options.report_existed);
         let write = move || self.store.write(batch, durability, reports_existed);
-        self.written(self.with_room(durability, frees_space(batch), write), options)
+        self.written(self.with_room(durability, write), options)
     }
 
     fn committed(&self, ticket: CommitTicket) -> Op<'_, ()> {
@@ -446,9 +437,9 @@ impl KvEngine for HybridLogEngine {
             return Op::err(error);
         }
         let durability = options.durability;
-        let clear = move || exchanged(self.store.clear_keyspace(keyspace, durability));
-        self.written(self.with_room(durability, true, clear), options)
-            .map(|written| Written { existed: None, ..written })
+        self.change_keyspaces("clear_keyspace", options, move || {
+            self.store.clear_keyspace(keyspace, durability)
+        })
     }
 
     fn swap_keyspaces(
@@ -464,9 +455,9 @@ impl KvEngine for HybridLogEngine {
             return Op::err(error);
         }
         let durability = options.durability;
-        let swap = move || exchanged(self.store.swap_keyspaces(a, b, durability));
-        self.written(self.with_room(durability, true, swap), options)
-            .map(|written| Written { existed: None, ..written })
+        self.change_keyspaces("swap_keyspaces", options, move || {
+            self.store.swap_keyspaces(a, b, durability)
+        })
     }
 
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
@@ -499,7 +490,7 @@ impl KvEngine for HybridLogEngine {
         self.closed.store(true, Ordering::Release);
         let Some(tiers) = &self.store.tiers else {
             // Dropping the handle stops the job.
-            drop(self.lock_maintenance().take());
+            drop(self.lock_upkeep().take());
             return Op::ok(());
         };
         let Some(core) = tiers.core() else { return Op::ok(()) };
@@ -508,9 +499,9 @@ impl KvEngine for HybridLogEngine {
             let checkpointed = match core.is_closed() {
                 true => Ok(()),
                 // So that the next opening has nothing to replay; without it, it has.
-                false => self.store.checkpointed().await,
+                false => self.store.take_last_checkpoint().await,
             };
-            let job = self.lock_maintenance().take();
+            let job = self.lock_upkeep().take();
             if let Some(job) = job {
                 job.stop();
             }
@@ -553,11 +544,6 @@ fn intent<'a>(
 ) -> Intent<'a> {
     let (durability, reports_existed) = (options.durability, options.report_existed);
     Intent { operation, keyspace, key, durability, reports_existed }
-}
-
-/// What an exchange of keyspaces did.
-fn exchanged<'a>(ticket: Result<CommitTicket>) -> Op<'a, Outcome> {
-    Op::Ready(ticket.map(|ticket| Outcome { existed: false, ticket }))
 }
 
 /// The first byte of a cursor: its format.

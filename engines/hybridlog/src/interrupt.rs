@@ -1,37 +1,57 @@
 //! [`Interrupt`]: why an attempt at an operation has to leave its epoch and start again.
+//!
+//! Index, record log and operations all report it in the same way. `store::retry` waits for what an
+//! interrupt names, and makes the next attempt.
 
-use ferrokit_engine::Error;
+use ferrokit_engine::{Error, ErrorKind};
 
-use crate::store::known::Asked;
+use crate::store::cold::answers::ColdRequest;
 
-/// Why an attempt stopped. No attempt ever waits for another thread while it is in an epoch and
-/// needs that thread to see a later one: it stops, and whoever runs it waits outside.
+/// Keys, each with its physical keyspace.
+pub(crate) type OwnedKeys = Vec<(u64, Box<[u8]>)>;
+
+/// Why an attempt stopped. A thread in an epoch must not wait for anything that needs the epoch to
+/// advance. So the attempt stops, and its caller waits outside the epoch.
 #[derive(Debug)]
 pub(crate) enum Interrupt {
-    /// Somebody holds a latch on the way, or moved what was found.
+    /// Another thread holds a latch, or has changed the chain that the attempt followed.
     Again,
-    /// The log has no room for so many words.
-    NoSpace {
-        /// Words asked for.
+    /// The record log has no free frames.
+    NoFrames {
+        /// The words that the attempt needs.
         words: u64,
     },
-    /// The index has no room for another entry.
+    /// The index has to grow before it takes another entry.
     IndexFull,
-    /// It has to know what lies in a part of a chain that is not in memory, or has to do with a value
-    /// that is longer than a record.
-    Cold(Vec<Asked>),
-    /// Keys it is to write, each with its space, have expired, and a feed is to hear of that first.
-    Expired(Vec<(u64, Box<[u8]>)>),
-    /// Keys it read, each with its space, have expired, and there was no room at once to remove them: they must be
-    /// gone before the answer misses them, since the clock may step back.
-    ReadExpired(Vec<(u64, Box<[u8]>)>),
-    /// It failed for good.
+    /// The attempt needs records from disk, or the pieces of a long value.
+    Cold(Vec<ColdRequest>),
+    /// These keys have expired. Their removal must be logged before they are written.
+    Expired(OwnedKeys),
+    /// A read found these keys expired, and could not remove them at once. They must be removed
+    /// before it answers, because the clock may step back.
+    ReadExpired(OwnedKeys),
+    /// Space ran out. The operation fails with this error unless the upkeep job frees some.
+    OutOfSpace(Error),
+    /// The operation has failed.
     Failed(Error),
+}
+
+impl Interrupt {
+    /// The error for a caller that cannot wait.
+    pub(crate) fn into_error(self, operation: &'static str) -> Error {
+        match self {
+            Self::OutOfSpace(error) | Self::Failed(error) => error,
+            _ => Error::new(ErrorKind::Busy, operation, "the operation would have to wait"),
+        }
+    }
 }
 
 impl From<Error> for Interrupt {
     fn from(error: Error) -> Self {
-        Self::Failed(error)
+        match error.kind() {
+            ErrorKind::OutOfSpace => Self::OutOfSpace(error),
+            _ => Self::Failed(error),
+        }
     }
 }
 

@@ -165,12 +165,12 @@ impl<'a> Change<'a> {
 }
 
 /// Whether a batch only removes.
-pub(crate) fn frees_space(batch: &WriteBatch) -> bool {
+fn frees_space(batch: &WriteBatch) -> bool {
     batch.iter().all(|op| matches!(op, BatchOp::Delete { .. }))
 }
 
 /// What a write does to the space that the data take.
-pub(crate) fn effect_of(frees_space: bool) -> SpaceEffect {
+fn effect_of(frees_space: bool) -> SpaceEffect {
     if frees_space { SpaceEffect::Frees } else { SpaceEffect::Takes }
 }
 
@@ -222,6 +222,14 @@ impl Journal {
     /// A checkpoint that covers the log up to there is in force.
     pub(crate) fn note_covered(&self, before: LogPosition) {
         self.covered.store(before.0, Ordering::Relaxed);
+    }
+
+    /// Removes the files of the log that the current checkpoint covers. Blocks.
+    ///
+    /// # Errors
+    /// Those of [`Log::trim`].
+    pub(crate) fn trim(&self) -> Result<()> {
+        self.log().trim(LogPosition(self.covered.load(Ordering::Relaxed)))
     }
 
     /// Bytes of the log that no checkpoint covers yet.

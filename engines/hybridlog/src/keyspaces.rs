@@ -19,21 +19,25 @@ use crate::primitive::{AtomicU64, Ordering, OwnLine};
 
 /// Space numbers are below this: a record has 48 bits for them, of which the highest is that of the
 /// [pieces](pieces_of) of a space's long values.
-const MAX_SPACES: u64 = 1 << 47;
+const PHYSICAL_KEYSPACES_MAX: u64 = 1 << 47;
 
 /// The space of the pieces of the long values of a space; no keyspace shows it.
-pub(crate) const fn pieces_of(space: u64) -> u64 {
-    space | MAX_SPACES
+pub(crate) const fn pieces_of(physical: u64) -> u64 {
+    physical | PHYSICAL_KEYSPACES_MAX
 }
 
 /// The space whose long values' pieces are in a space, if it is such a one.
-pub(crate) const fn owner_of(space: u64) -> Option<u64> {
-    if space & MAX_SPACES == 0 { None } else { Some(space & !MAX_SPACES) }
+pub(crate) const fn owner_of(physical: u64) -> Option<u64> {
+    if physical & PHYSICAL_KEYSPACES_MAX == 0 {
+        None
+    } else {
+        Some(physical & !PHYSICAL_KEYSPACES_MAX)
+    }
 }
 
 /// What is known of a space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SpaceFacts {
+pub(crate) struct KeyspaceFacts {
     /// The number its records carry.
     pub(crate) id: u64,
     /// The number of its keys.
@@ -43,7 +47,7 @@ pub(crate) struct SpaceFacts {
     pub(crate) first_page: u64,
 }
 
-impl SpaceFacts {
+impl KeyspaceFacts {
     /// Behind all pages.
     pub(crate) const NO_PAGE: u64 = u64::MAX;
 
@@ -54,28 +58,28 @@ impl SpaceFacts {
 }
 
 /// The records a keyspace shows.
-pub(crate) struct Space {
+pub(crate) struct PhysicalKeyspace {
     id: u64,
     first_page: AtomicU64,
     entries: OwnLine<AtomicU64>,
 }
 
-impl Space {
-    fn new(facts: SpaceFacts) -> Arc<Self> {
-        let SpaceFacts { id, entries, first_page } = facts;
+impl PhysicalKeyspace {
+    fn new(facts: KeyspaceFacts) -> Arc<Self> {
+        let KeyspaceFacts { id, entries, first_page } = facts;
         let (first_page, entries) = (AtomicU64::new(first_page), OwnLine(AtomicU64::new(entries)));
         Arc::new(Self { id, first_page, entries })
     }
 
-    fn facts(&self) -> SpaceFacts {
+    fn facts(&self) -> KeyspaceFacts {
         let first_page = self.first_page.load(Ordering::Acquire);
-        SpaceFacts { id: self.id, entries: self.entries(), first_page }
+        KeyspaceFacts { id: self.id, entries: self.entries(), first_page }
     }
 
     /// Takes note that a record of it is about to be written, to that page or a later one.
     #[inline]
     pub(crate) fn note_written(&self, page: impl FnOnce() -> u64) {
-        if self.first_page.load(Ordering::Relaxed) == SpaceFacts::NO_PAGE {
+        if self.first_page.load(Ordering::Relaxed) == KeyspaceFacts::NO_PAGE {
             self.first_page.fetch_min(page(), Ordering::AcqRel);
         }
     }
@@ -106,23 +110,24 @@ impl Space {
 }
 
 /// The spaces of all keyspaces at one moment.
-pub(crate) struct Spaces {
-    by_keyspace: Vec<Arc<Space>>,
-    by_id: HashMap<u64, Arc<Space>>,
+pub(crate) struct KeyspaceMap {
+    by_keyspace: Vec<Arc<PhysicalKeyspace>>,
+    by_id: HashMap<u64, Arc<PhysicalKeyspace>>,
     ticket: CommitTicket,
 }
 
-impl Spaces {
-    fn new(by_keyspace: Vec<Arc<Space>>, ticket: CommitTicket) -> Self {
-        let by_id = by_keyspace.iter().map(|space| (space.id, Arc::clone(space))).collect();
+impl KeyspaceMap {
+    fn new(by_keyspace: Vec<Arc<PhysicalKeyspace>>, ticket: CommitTicket) -> Self {
+        let by_id =
+            by_keyspace.iter().map(|physical| (physical.id, Arc::clone(physical))).collect();
         Self { by_keyspace, by_id, ticket }
     }
 
     /// The keyspace that shows a space, if one does, and the space.
-    pub(crate) fn named(&self, id: u64) -> Option<(KeyspaceId, &Space)> {
-        let space = self.by_id.get(&id)?;
-        let place = self.by_keyspace.iter().position(|space| space.id == id)?;
-        Some((KeyspaceId(u32::try_from(place).ok()?), space))
+    pub(crate) fn named(&self, id: u64) -> Option<(KeyspaceId, &PhysicalKeyspace)> {
+        let physical = self.by_id.get(&id)?;
+        let place = self.by_keyspace.iter().position(|physical| physical.id == id)?;
+        Some((KeyspaceId(u32::try_from(place).ok()?), physical))
     }
 
     /// What a reader must wait for, since it sees the exchanges that led here.
@@ -136,9 +141,9 @@ impl Spaces {
     /// # Errors
     /// `InvalidArgument` beyond the number of keyspaces.
     #[inline]
-    pub(crate) fn of(&self, keyspace: KeyspaceId) -> Result<&Space> {
+    pub(crate) fn of(&self, keyspace: KeyspaceId) -> Result<&PhysicalKeyspace> {
         match self.by_keyspace.get(keyspace.0 as usize) {
-            Some(space) => Ok(space),
+            Some(physical) => Ok(physical),
             None => Err(Error::invalid("keyspace", "the keyspace id is beyond the limit")),
         }
     }
@@ -149,14 +154,14 @@ impl Spaces {
     }
 
     /// The space of that number, if a keyspace shows it.
-    pub(crate) fn by_id(&self, id: u64) -> Option<&Space> {
-        self.by_id.get(&id).map(|space| &**space)
+    pub(crate) fn by_id(&self, id: u64) -> Option<&PhysicalKeyspace> {
+        self.by_id.get(&id).map(|physical| &**physical)
     }
 }
 
 /// The keyspaces.
 pub(crate) struct Keyspaces {
-    spaces: Protected<Spaces>,
+    keyspaces: Protected<KeyspaceMap>,
     /// 1 while an exchange waits for everybody to leave.
     gate: OwnLine<AtomicU64>,
     /// The next space number. Held during an exchange, never by somebody inside an epoch.
@@ -167,16 +172,16 @@ pub(crate) struct Keyspaces {
 impl Keyspaces {
     /// `count` empty keyspaces.
     pub(crate) fn new(count: u32, epochs: Arc<Epochs>) -> Self {
-        let spaces: Vec<_> = (0..u64::from(count)).map(SpaceFacts::empty).collect();
-        Self::of(&spaces, u64::from(count), epochs)
+        let keyspaces: Vec<_> = (0..u64::from(count)).map(KeyspaceFacts::empty).collect();
+        Self::of(&keyspaces, u64::from(count), epochs)
     }
 
     /// Keyspaces that show these spaces; `next_id` is the number of the next new one.
-    pub(crate) fn of(spaces: &[SpaceFacts], next_id: u64, epochs: Arc<Epochs>) -> Self {
-        let by_keyspace = spaces.iter().map(|facts| Space::new(*facts)).collect();
-        let spaces = Spaces::new(by_keyspace, CommitTicket::NONE);
+    pub(crate) fn of(keyspaces: &[KeyspaceFacts], next_id: u64, epochs: Arc<Epochs>) -> Self {
+        let by_keyspace = keyspaces.iter().map(|facts| PhysicalKeyspace::new(*facts)).collect();
+        let keyspaces = KeyspaceMap::new(by_keyspace, CommitTicket::NONE);
         Self {
-            spaces: Protected::new(spaces, Arc::clone(&epochs)),
+            keyspaces: Protected::new(keyspaces, Arc::clone(&epochs)),
             gate: OwnLine(AtomicU64::new(0)),
             exchange: Mutex::new(next_id),
             epochs,
@@ -188,11 +193,11 @@ impl Keyspaces {
     /// # Errors
     /// `Again` while an exchange is under way.
     #[inline]
-    pub(crate) fn load<'g>(&'g self, guard: &'g Guard<'_>) -> Attempt<&'g Spaces> {
+    pub(crate) fn load<'g>(&'g self, guard: &'g Guard<'_>) -> Attempt<&'g KeyspaceMap> {
         if self.gate.0.load(Ordering::SeqCst) != 0 {
             return Err(Interrupt::Again);
         }
-        Ok(self.spaces.load(guard))
+        Ok(self.keyspaces.load(guard))
     }
 
     /// Whether an exchange is under way.
@@ -215,8 +220,8 @@ impl Keyspaces {
         emptied: impl FnOnce(),
     ) -> Result<(bool, CommitTicket)> {
         let mut was_used = false;
-        let change = |by_keyspace: &mut Vec<Arc<Space>>, next_id: &mut u64| {
-            if *next_id >= MAX_SPACES {
+        let change = |by_keyspace: &mut Vec<Arc<PhysicalKeyspace>>, next_id: &mut u64| {
+            if *next_id >= PHYSICAL_KEYSPACES_MAX {
                 return Err(Error::new(
                     ErrorKind::OutOfSpace,
                     "clear_keyspace",
@@ -224,7 +229,7 @@ impl Keyspaces {
                 ));
             }
             let place = by_keyspace.get_mut(keyspace.0 as usize).ok_or_else(no_such_keyspace)?;
-            let new = Space::new(SpaceFacts::empty(*next_id));
+            let new = PhysicalKeyspace::new(KeyspaceFacts::empty(*next_id));
             was_used = is_used(&std::mem::replace(place, new));
             *next_id += 1;
             Ok(())
@@ -247,7 +252,7 @@ impl Keyspaces {
         b: KeyspaceId,
         append: impl FnOnce() -> Result<CommitTicket>,
     ) -> Result<CommitTicket> {
-        let change = |by_keyspace: &mut Vec<Arc<Space>>, _: &mut u64| {
+        let change = |by_keyspace: &mut Vec<Arc<PhysicalKeyspace>>, _: &mut u64| {
             let (a, b) = (a.0 as usize, b.0 as usize);
             if a.max(b) >= by_keyspace.len() {
                 return Err(no_such_keyspace());
@@ -258,13 +263,13 @@ impl Keyspaces {
         self.exchange("swap_keyspaces", append, change, |_| {})
     }
 
-    /// The first page that may have a record which a keyspace shows; [`NO_PAGE`](SpaceFacts::NO_PAGE) if
+    /// The first page that may have a record which a keyspace shows; [`NO_PAGE`](KeyspaceFacts::NO_PAGE) if
     /// nothing was written to any.
     pub(crate) fn first_page(&self) -> u64 {
         let guard = self.epochs.enter();
         let first_pages =
-            self.spaces.load(&guard).by_keyspace.iter().map(|it| it.facts().first_page);
-        first_pages.min().unwrap_or(SpaceFacts::NO_PAGE)
+            self.keyspaces.load(&guard).by_keyspace.iter().map(|it| it.facts().first_page);
+        first_pages.min().unwrap_or(KeyspaceFacts::NO_PAGE)
     }
 
     /// Runs `look` in a moment in which nobody is inside, with the facts of each keyspace's space, and the
@@ -272,23 +277,23 @@ impl Keyspaces {
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
-    pub(crate) fn in_a_still_moment<T>(
+    pub(crate) fn while_paused<T>(
         &self,
         operation: &'static str,
-        look: impl FnOnce(Vec<SpaceFacts>, u64) -> T,
+        look: impl FnOnce(Vec<KeyspaceFacts>, u64) -> T,
     ) -> Result<T> {
         let next_id = self.exchange.lock().unwrap_or_else(PoisonError::into_inner);
         let _gate = self.close(operation)?;
-        let spaces = {
+        let keyspaces = {
             let guard = self.epochs.enter();
-            let spaces = &self.spaces.load(&guard).by_keyspace;
-            spaces.iter().map(|space| space.facts()).collect()
+            let keyspaces = &self.keyspaces.load(&guard).by_keyspace;
+            keyspaces.iter().map(|physical| physical.facts()).collect()
         };
-        Ok(look(spaces, *next_id))
+        Ok(look(keyspaces, *next_id))
     }
 
     /// A number beyond those of all spaces there have been.
-    pub(crate) fn next_space(&self) -> u64 {
+    pub(crate) fn next_physical(&self) -> u64 {
         *self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -305,30 +310,30 @@ impl Keyspaces {
         &self,
         operation: &'static str,
         append: impl FnOnce() -> Result<CommitTicket>,
-        change: impl FnOnce(&mut Vec<Arc<Space>>, &mut u64) -> Result<()>,
-        changed: impl FnOnce(&[Arc<Space>]),
+        change: impl FnOnce(&mut Vec<Arc<PhysicalKeyspace>>, &mut u64) -> Result<()>,
+        changed: impl FnOnce(&[Arc<PhysicalKeyspace>]),
     ) -> Result<CommitTicket> {
         let mut next_id = self.exchange.lock().unwrap_or_else(PoisonError::into_inner);
         let gate = self.close(operation)?;
         let (mut by_keyspace, before) = {
             let guard = self.epochs.enter();
-            let spaces = self.spaces.load(&guard);
-            (spaces.by_keyspace.clone(), spaces.ticket)
+            let keyspaces = self.keyspaces.load(&guard);
+            (keyspaces.by_keyspace.clone(), keyspaces.ticket)
         };
         let mut changed_next_id = *next_id;
         change(&mut by_keyspace, &mut changed_next_id)?;
         let ticket = append()?;
         *next_id = changed_next_id;
         changed(&by_keyspace);
-        self.spaces.replace(Spaces::new(by_keyspace, before.join(ticket)));
+        self.keyspaces.replace(KeyspaceMap::new(by_keyspace, before.join(ticket)));
         drop(gate);
         Ok(ticket)
     }
 }
 
 /// Whether anything was ever written to a space.
-fn is_used(space: &Arc<Space>) -> bool {
-    space.facts().first_page != SpaceFacts::NO_PAGE
+fn is_used(physical: &Arc<PhysicalKeyspace>) -> bool {
+    physical.facts().first_page != KeyspaceFacts::NO_PAGE
 }
 
 /// Opens the gate again however the exchange ends.
@@ -393,11 +398,11 @@ mod tests {
         let keyspaces = Keyspaces::new(2, Arc::clone(&epochs));
         {
             let guard = epochs.enter();
-            let spaces = keyspaces.load(&guard).unwrap();
-            spaces.of(KeyspaceId(0)).unwrap().note_written(|| 9);
-            let space = spaces.of(KeyspaceId(1)).unwrap();
-            space.note_written(|| 7);
-            space.note_written(|| 8);
+            let keyspaces = keyspaces.load(&guard).unwrap();
+            keyspaces.of(KeyspaceId(0)).unwrap().note_written(|| 9);
+            let physical = keyspaces.of(KeyspaceId(1)).unwrap();
+            physical.note_written(|| 7);
+            physical.note_written(|| 8);
         }
         assert_eq!(keyspaces.first_page(), 7);
         let mut is_emptied = false;
@@ -405,17 +410,17 @@ mod tests {
         assert_eq!(keyspaces.first_page(), 9);
         assert!(!is_emptied, "another one has records");
         let guard = epochs.enter();
-        let spaces = keyspaces.load(&guard).unwrap();
-        let space = spaces.of(KeyspaceId(1)).unwrap();
-        assert_eq!((space.id(), space.entries()), (2, 0));
-        assert!(spaces.by_id(1).is_none() && spaces.by_id(2).is_some());
+        let map = keyspaces.load(&guard).unwrap();
+        let physical = map.of(KeyspaceId(1)).unwrap();
+        assert_eq!((physical.id(), physical.entries()), (2, 0));
+        assert!(map.by_id(1).is_none() && map.by_id(2).is_some());
         // A key may go before the one who brought it has counted it.
-        space.count_removed();
-        assert_eq!(space.entries(), 0);
-        space.count_added();
-        space.count_added();
-        assert_eq!(space.entries(), 1);
-        assert!(spaces.of(KeyspaceId(2)).is_err());
+        physical.count_removed();
+        assert_eq!(physical.entries(), 0);
+        physical.count_added();
+        physical.count_added();
+        assert_eq!(physical.entries(), 1);
+        assert!(map.of(KeyspaceId(2)).is_err());
         drop(guard);
         assert!(keyspaces.clear(KeyspaceId(0), nothing, || is_emptied = true).unwrap().0);
         assert!(is_emptied && !keyspaces.clear(KeyspaceId(0), nothing, || {}).unwrap().0);

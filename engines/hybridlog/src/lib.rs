@@ -46,7 +46,7 @@ pub mod tools;
 
 pub use config::HybridLogConfig;
 pub use engine::HybridLogEngine;
-pub use store::migrate::TierLimits;
+pub use store::upkeep::migration::TierLimits;
 
 #[cfg(test)]
 #[cfg(loom)]

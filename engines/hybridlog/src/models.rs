@@ -120,7 +120,7 @@ fn a_reader_never_sees_half_of_an_overwrite() {
     explore(4, || {
         let words: Arc<Vec<AtomicU64>> = Arc::new((0..8).map(|_| AtomicU64::new(0)).collect());
         let plan = Blueprint {
-            space: 1,
+            physical: 1,
             key: b"k",
             value: &[1; 8],
             expire_at: 1,
@@ -280,7 +280,7 @@ fn log_with_a_record(frames: usize) -> (std::sync::Arc<Epochs>, std::sync::Arc<R
 fn write_record(log: &RecordLog, byte: u8) -> LogicalAddress {
     let value = [byte; 8];
     let plan = Blueprint {
-        space: 1,
+        physical: 1,
         key: b"k",
         value: &value,
         expire_at: 0,
@@ -377,7 +377,7 @@ fn a_checkpoint_has_a_write_as_a_whole_or_the_log_has_it() {
             })
         };
         let (_, keyspaces, [logged, logs_all, first, second]) = &*shared;
-        keyspaces.in_a_still_moment("model", |_, _| logs_all.store(1, Ordering::SeqCst)).unwrap();
+        keyspaces.while_paused("model", |_, _| logs_all.store(1, Ordering::SeqCst)).unwrap();
         let copied = [second.load(Ordering::Acquire), first.load(Ordering::Acquire)];
         writer.join().unwrap();
         let is_whole = copied[0] == copied[1];

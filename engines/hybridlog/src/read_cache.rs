@@ -200,7 +200,7 @@ mod tests {
     fn record_bytes(address: LogicalAddress, key: &[u8], value: &[u8]) -> Vec<u8> {
         let words: Vec<AtomicU64> = (0..64).map(|_| AtomicU64::new(0)).collect();
         let plan = Blueprint {
-            space: 1,
+            physical: 1,
             key,
             value,
             expire_at: 0,
@@ -240,7 +240,7 @@ mod tests {
         for number in 1..100_000 {
             add(&cache, number);
             assert_eq!(value_of(&cache, number), Some(value(number)));
-            // Asked for again and again, and so kept.
+            // ColdRequest for again and again, and so kept.
             let hot = number % 50;
             hits += usize::from(value_of(&cache, hot).is_some());
             if number <= 50 || number % 5000 < 50 {

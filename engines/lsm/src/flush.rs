@@ -43,7 +43,7 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
         }
         Err(error) => {
             table_files::remove_obsolete_files(tree);
-            tree.core.log().reserve().refill();
+            tree.core.log().refill_reserve();
             tracing::warn!(%error, "a flush failed; writers stop when no memtable is left");
             tree.flush_failure.set(tree, Some(error));
             // Compactions may wait for this flush.

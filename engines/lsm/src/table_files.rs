@@ -233,6 +233,6 @@ pub(crate) fn remove_obsolete_files(tree: &Tree) {
     }
     if are_removed && !tree.core.log().reserve().is_whole() {
         // The removed files may have made room for the reserve.
-        tree.core.log().reserve().refill();
+        tree.core.log().refill_reserve();
     }
 }

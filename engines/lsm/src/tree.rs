@@ -286,9 +286,8 @@ impl Tree {
         let growth = next.min(self.config.memtable_bytes).saturating_sub(view.active.bytes());
         let needed = (unflushed + growth) as u64 + merged;
         let least = self.config.log_segment_bytes.min(stored + needed) / RESERVED_SEGMENT_SHARE;
-        let reserve = self.core.log().reserve();
-        reserve.set_goal(needed.max(least));
-        reserve.refill();
+        self.core.log().reserve().set_goal(needed.max(least));
+        self.core.log().refill_reserve();
     }
 
     /// Replaces the view, and returns the old one. The caller drops it after it has released the

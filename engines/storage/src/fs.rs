@@ -85,6 +85,12 @@ pub trait Fs: Send + Sync {
         BootId::default()
     }
 
+    /// The bytes that this process may still write on the device of `path`; `None` if that is not
+    /// known. It is a hint: a quota or another process may leave fewer.
+    fn free_bytes(&self, _path: &str) -> Option<u64> {
+        None
+    }
+
     /// Returns `path` in a form that does not depend on the working directory. Use it for paths
     /// that are stored for later, such as the directory of an engine or a checkpoint. A backend
     /// without a working directory returns `path` unchanged.

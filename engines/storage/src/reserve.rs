@@ -7,6 +7,7 @@
 //! A crash at any point is harmless: the file has one length or another, and no content. Its name is durable once the
 //! directory is synced, which the opening of a log does.
 
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -27,13 +28,25 @@ const PARTS: u64 = 4;
 /// Space set aside. See the [module](self).
 pub struct Reserve {
     fs: Arc<dyn Fs>,
-    path: String,
+    directory: String,
     goal_bytes: AtomicU64,
     /// What the log leaves to other work that frees space.
     kept_bytes: AtomicU64,
     /// Not known to lack anything.
     is_whole: AtomicBool,
+    /// The number of [`ReserveLoan`]s.
+    loans: AtomicU64,
     held: Mutex<Held>,
+}
+
+/// Keeps the reserve from growing until it is dropped. See [`Reserve::lend`].
+#[derive(Debug)]
+pub struct ReserveLoan(Arc<Reserve>);
+
+impl Drop for ReserveLoan {
+    fn drop(&mut self) {
+        self.0.loans.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 struct Held {
@@ -51,10 +64,11 @@ impl Reserve {
     pub fn open(fs: &Arc<dyn Fs>, directory: &str) -> Result<Arc<Self>> {
         let reserve = Self {
             fs: Arc::clone(fs),
-            path: join(directory, FILE_NAME),
+            directory: directory.to_owned(),
             goal_bytes: AtomicU64::new(RESERVE_BYTES_MIN),
             kept_bytes: AtomicU64::new(0),
             is_whole: AtomicBool::new(true),
+            loans: AtomicU64::new(0),
             held: Mutex::new(Held { file: None, bytes: 0 }),
         };
         if let Some(file) = reserve.open_file()? {
@@ -67,7 +81,7 @@ impl Reserve {
     }
 
     fn open_file(&self) -> Result<Option<Arc<dyn File>>> {
-        match self.fs.open(&self.path, OpenMode::OpenOrCreate) {
+        match self.fs.open(&join(&self.directory, FILE_NAME), OpenMode::OpenOrCreate) {
             Err(error) if error.kind() == ErrorKind::OutOfSpace => Ok(None),
             opened => opened.map(Some),
         }
@@ -99,6 +113,34 @@ impl Reserve {
         self.goal_bytes.load(Ordering::Relaxed)
     }
 
+    /// The free bytes of the device, if they are known. Blocks.
+    pub fn free_bytes(&self) -> Option<u64> {
+        self.fs.free_bytes(&self.directory)
+    }
+
+    /// Whether the reserve and the free space of the device together have so many bytes. `true` if
+    /// the free space is not known. Blocks.
+    pub fn has_with_free(&self, bytes: u64) -> bool {
+        let held = self.lock();
+        let missing = bytes.saturating_sub(held.bytes);
+        missing == 0 || self.free_bytes().is_none_or(|free| free >= missing)
+    }
+
+    /// Whether the log may take `bytes` on a full device, and still leaves the engine
+    /// [its part](Self::keep_for_engine). Blocks.
+    pub(crate) fn has_for_records(&self, bytes: u64) -> bool {
+        self.has_with_free(self.kept_bytes.load(Ordering::Relaxed).saturating_add(bytes))
+    }
+
+    /// Gives back what the reserve has beyond its goal. Blocks.
+    pub(crate) fn shrink(&self) {
+        let mut held = self.lock();
+        let bytes = held.bytes.min(self.goal_bytes());
+        if let Err(error) = self.resize(&mut held, bytes) {
+            tracing::debug!(%error, "the reserve of space could not shrink");
+        }
+    }
+
     /// Whether nothing is known to be missing. Otherwise the device is full: writes that free no space are to
     /// be refused.
     #[inline]
@@ -121,6 +163,9 @@ impl Reserve {
     /// it answers whether it did.
     pub(crate) fn refill_after(&self, mut make_room: impl FnMut() -> bool) -> bool {
         let mut held = self.lock();
+        if self.loans.load(Ordering::SeqCst) > 0 && held.bytes < self.goal_bytes() {
+            return false;
+        }
         let filled = loop {
             match self.resize(&mut held, self.goal_bytes()) {
                 Err(error) if error.kind() == ErrorKind::OutOfSpace && make_room() => {}
@@ -143,12 +188,14 @@ impl Reserve {
         if held.file.is_none() {
             held.file = self.open_file()?;
         }
-        let Some(file) = &held.file else {
-            return Err(Error::new(ErrorKind::OutOfSpace, "reserve", "the device is full"));
-        };
+        let Some(file) = &held.file else { return Err(device_is_full("reserve")) };
         if goal < held.bytes {
             file.set_len(goal).wait()?;
         } else {
+            // An allocation that fails takes all free space for a moment. Deletes would find none.
+            if !self.is_whole() && self.free_bytes().is_some_and(|free| free < goal - held.bytes) {
+                return Err(device_is_full("reserve"));
+            }
             if let Err(error) = file.allocate(held.bytes, goal - held.bytes).wait() {
                 // What was found before the space ended is not to be missing elsewhere.
                 file.set_len(held.bytes).wait()?;
@@ -165,6 +212,15 @@ impl Reserve {
     /// there was anything to give. Blocks.
     pub fn release(&self, bytes: u64) -> bool {
         self.release_down_to(0, bytes)
+    }
+
+    /// Gives a part of the reserve back to the device, for work of several steps. No
+    /// [`refill`](Self::refill) takes that space while the loan exists. `None` if the reserve is
+    /// empty. Blocks.
+    pub fn lend(self: &Arc<Self>) -> Option<ReserveLoan> {
+        self.loans.fetch_add(1, Ordering::SeqCst);
+        let loan = ReserveLoan(Arc::clone(self));
+        self.release(0).then_some(loan)
     }
 
     fn release_down_to(&self, kept: u64, bytes: u64) -> bool {
@@ -213,9 +269,15 @@ impl Reserve {
     }
 }
 
+/// The error for a write that a full device does not take.
+pub(crate) fn device_is_full(operation: &'static str) -> Error {
+    let message = "the device is full; what frees space is still possible";
+    Error::io(operation, io::Error::new(io::ErrorKind::StorageFull, message))
+}
+
 impl std::fmt::Debug for Reserve {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Reserve").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("Reserve").field("directory", &self.directory).finish_non_exhaustive()
     }
 }
 
@@ -259,6 +321,15 @@ mod tests {
         let reserve = open(&machine);
         assert!(!reserve.is_whole() && !reserve.release(1));
         machine.set_capacity_bytes(1 << 20);
+        assert!(reserve.refill() && reserve.is_whole());
+    }
+
+    #[test]
+    fn lent_space_is_not_taken_back_early() {
+        let reserve = open(&SimMachine::new(1));
+        let loan = reserve.lend().unwrap();
+        assert!(!reserve.refill() && !reserve.is_whole());
+        drop(loan);
         assert!(reserve.refill() && reserve.is_whole());
     }
 

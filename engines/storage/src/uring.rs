@@ -102,6 +102,9 @@ impl Fs for UringFs {
     fn boot_id(&self) -> BootId {
         namespace::boot_id()
     }
+    fn free_bytes(&self, path: &str) -> Option<u64> {
+        namespace::free_bytes(path)
+    }
     fn absolute(&self, path: &str) -> Result<String> {
         namespace::absolute(path)
     }

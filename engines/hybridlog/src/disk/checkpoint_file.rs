@@ -18,8 +18,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::chunks::{Reader, Writer};
 use super::image::PageFacts;
+use super::segment::Layout;
 use crate::index::entry::TagBits;
-use crate::keyspaces::SpaceFacts;
+use crate::keyspaces::KeyspaceFacts;
+use crate::log::Span;
 
 const CHECKPOINT_MAGIC: &[u8; 8] = b"FKHLCKPT";
 const INDEX_MAGIC: &[u8; 8] = b"FKHLINDX";
@@ -83,9 +85,9 @@ pub(crate) struct Facts {
     /// When it was taken.
     pub(crate) time: UnixMillis,
     /// The next number of a space.
-    pub(crate) next_space: u64,
+    pub(crate) next_physical: u64,
     /// Of each keyspace its space.
-    pub(crate) spaces: Vec<SpaceFacts>,
+    pub(crate) keyspaces: Vec<KeyspaceFacts>,
     /// The pages, from `begin_page` on.
     pub(crate) pages: BTreeMap<u64, PageFacts>,
     /// Of the keys with long values the space, the hash, and how often they were counted.
@@ -107,6 +109,33 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
+    /// The facts of a store without pages and keyspaces.
+    pub(crate) fn empty(layout: Layout, hash_seed: u64, tag_bits: TagBits) -> Self {
+        Self {
+            engine: layout.engine,
+            hash_seed,
+            tag_bits,
+            page_bytes: layout.page_bytes,
+            pages_per_segment: layout.pages_per_segment,
+            begin_page: Span::EMPTY.begin,
+            end_page: Span::EMPTY.tail,
+            replay_from: LogPosition(0),
+            log_end: LogPosition(0),
+            time: UnixMillis(0),
+            next_physical: 0,
+            keyspaces: Vec::new(),
+            pages: BTreeMap::new(),
+            long_keys: Vec::new(),
+            expiring: Vec::new(),
+            dead_words: 0,
+            collect_before_page: 0,
+            index: 0,
+            scan_from: 0,
+            has_expiries: false,
+            has_records: false,
+        }
+    }
+
     /// Begins the file of checkpoint `number` with these facts.
     ///
     /// # Errors
@@ -118,8 +147,8 @@ impl Facts {
         for number in self.numbers() {
             writer.number(number)?;
         }
-        writer.number(self.spaces.len() as u64)?;
-        for SpaceFacts { id, entries, first_page } in &self.spaces {
+        writer.number(self.keyspaces.len() as u64)?;
+        for KeyspaceFacts { id, entries, first_page } in &self.keyspaces {
             for number in [id, entries, first_page] {
                 writer.number(*number)?;
             }
@@ -165,7 +194,7 @@ impl Facts {
             self.replay_from.0,
             self.log_end.0,
             self.time.0,
-            self.next_space,
+            self.next_physical,
             self.dead_words,
             self.collect_before_page,
             self.index,
@@ -197,7 +226,7 @@ impl Facts {
             replay_from,
             log_end,
             time,
-            next_space,
+            next_physical,
             dead_words,
             collect_before_page,
             index,
@@ -205,14 +234,14 @@ impl Facts {
             has_expiries,
             has_records,
         ] = numbers;
-        let mut spaces = Vec::new();
+        let mut keyspaces = Vec::new();
         for _ in 0..reader.number()? {
             let (id, entries) = (reader.number()?, reader.number()?);
             let first_page = match reader.format() {
                 ..SPACES_HAVE_PAGES => begin_page,
                 _ => reader.number()?,
             };
-            spaces.push(SpaceFacts { id, entries, first_page });
+            keyspaces.push(KeyspaceFacts { id, entries, first_page });
         }
         let mut long_keys = Vec::new();
         for _ in 0..reader.number()? {
@@ -242,8 +271,8 @@ impl Facts {
             replay_from,
             log_end,
             time: UnixMillis(time),
-            next_space,
-            spaces,
+            next_physical,
+            keyspaces,
             long_keys,
             expiring,
             pages,
@@ -417,10 +446,10 @@ mod tests {
             replay_from: LogPosition(6),
             log_end: LogPosition(7),
             time: UnixMillis(8),
-            next_space: 9,
-            spaces: vec![
-                SpaceFacts { id: 1, entries: 2, first_page: 3 },
-                SpaceFacts { id: 3, entries: 4, first_page: SpaceFacts::NO_PAGE },
+            next_physical: 9,
+            keyspaces: vec![
+                KeyspaceFacts { id: 1, entries: 2, first_page: 3 },
+                KeyspaceFacts { id: 3, entries: 4, first_page: KeyspaceFacts::NO_PAGE },
             ],
             long_keys: vec![[1, u64::MAX, 1], [3, 7, 2]],
             expiring: vec![(70, 80), (90, 100)],

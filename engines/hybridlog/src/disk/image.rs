@@ -35,7 +35,7 @@ impl PageFacts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StoredRecord<'b> {
     pub(crate) header: Header,
-    pub(crate) space: u64,
+    pub(crate) physical: u64,
     pub(crate) key: &'b [u8],
     pub(crate) value: &'b [u8],
     /// 0 = never.
@@ -129,7 +129,7 @@ pub(crate) fn read_record(bytes: &[u8], address: LogicalAddress) -> Option<Store
     let any_word = |index| word(checked, index).unwrap_or(0);
     Some(StoredRecord {
         header,
-        space: header.space(any_word),
+        physical: header.physical(any_word),
         key: checked.get(layout.key_at..layout.key_at + layout.key_len)?,
         value: checked.get(layout.value_at..layout.value_at + value_len)?,
         expire_at: header.expiry_word().map_or(0, any_word),
@@ -188,7 +188,7 @@ mod tests {
 
     fn plan<'a>(key: &'a [u8], value: &'a [u8], expire_at: u64) -> Blueprint<'a> {
         Blueprint {
-            space: 7,
+            physical: 7,
             key,
             value,
             expire_at,
@@ -213,7 +213,7 @@ mod tests {
             (b"of a wide one", b"value", 6),
         ] {
             let plan = plan(key, value, expire_at);
-            let plan = Blueprint { space: space_of(key), ..plan };
+            let plan = Blueprint { physical: space_of(key), ..plan };
             Record::at(&words[at..]).write_new(&plan, LogicalAddress::NULL, Born::Free);
             starts.push(at);
             at += plan.words();
@@ -240,7 +240,7 @@ mod tests {
             (starts[3], b"of a wide one", b"value"),
         ] {
             let record = read_record(&bytes[at * 8..], start().plus_words(at as u64)).unwrap();
-            assert_eq!((record.key, record.value, record.space), (key, value, space_of(key)));
+            assert_eq!((record.key, record.value, record.physical), (key, value, space_of(key)));
             assert!(!record.header.is_removed(), "what was replaced is read as it was");
             let mut out = Vec::new();
             Record::at(&again[at..]).read(&mut out).unwrap();

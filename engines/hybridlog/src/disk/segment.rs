@@ -12,6 +12,7 @@
 //! lives on until its last reader is done.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
@@ -62,6 +63,8 @@ pub(super) struct State {
     pub(super) pages: BTreeMap<u64, PageFacts>,
     /// Segments with writes that are not known to be on the device, each with the last of them.
     pub(super) unsynced: BTreeMap<u64, u64>,
+    /// The sum over `pages`.
+    used_bytes: u64,
     /// Counts writes.
     writes: u64,
 }
@@ -204,6 +207,7 @@ impl Segments {
             }
         }
         let mut state = self.write_state();
+        state.used_bytes = sum_of_used_bytes(&pages);
         (state.files, state.packed, state.pages) = (files, packed, pages);
         Ok(())
     }
@@ -260,6 +264,16 @@ impl Segments {
         page / self.layout.pages_per_segment
     }
 
+    /// The pages that belong into the same segment as this one.
+    pub(crate) fn pages_around(&self, page: u64) -> Range<u64> {
+        let first = page - page % self.layout.pages_per_segment;
+        first..first + self.layout.pages_per_segment
+    }
+
+    pub(crate) fn layout(&self) -> Layout {
+        self.layout
+    }
+
     pub(super) fn offset_of(&self, page: u64) -> u64 {
         HEADER_BYTES + page % self.layout.pages_per_segment * self.layout.page_bytes
     }
@@ -276,6 +290,10 @@ impl Segments {
         let facts = PageFacts::of(&bytes);
         let number = self.segment_of(page);
         let file = self.open_or_create(number)?;
+        if !bytes.is_empty() {
+            // A write that fails halfway would keep its space on a full device.
+            file.allocate(self.offset_of(page), bytes.len() as u64).wait()?;
+        }
         {
             let mut state = self.write_state();
             state.writes += 1;
@@ -283,27 +301,10 @@ impl Segments {
             state.unsynced.insert(number, write);
         }
         file.write_at(self.offset_of(page), bytes).wait()?;
-        self.write_state().pages.insert(page, facts);
+        let mut state = self.write_state();
+        state.used_bytes += u64::from(facts.used_bytes);
+        state.pages.insert(page, facts);
         Ok(())
-    }
-
-    /// Sets aside the space for `bytes` of a page, so that writing them needs none of a full device. Blocks.
-    ///
-    /// # Errors
-    /// `Io`, `OutOfSpace`.
-    pub(crate) fn allocate_page(&self, page: u64, bytes: u64) -> Result<()> {
-        let file = self.open_or_create(self.segment_of(page))?;
-        file.allocate(self.offset_of(page), bytes).wait()
-    }
-
-    /// Gives back the space of a page behind its first `used_bytes`, which it does not need. Blocks.
-    ///
-    /// # Errors
-    /// `Io`.
-    pub(crate) fn release_rest(&self, page: u64, used_bytes: u64) -> Result<()> {
-        let rest = self.layout.page_bytes.saturating_sub(used_bytes);
-        let file = self.open_or_create(self.segment_of(page))?;
-        file.punch_hole(self.offset_of(page) + used_bytes, rest).wait()
     }
 
     fn open_or_create(&self, number: u64) -> Result<Arc<dyn File>> {
@@ -456,7 +457,7 @@ impl Segments {
 
     /// Bytes of all pages.
     pub(crate) fn used_bytes(&self) -> u64 {
-        self.read_state().pages.values().map(|facts| u64::from(facts.used_bytes)).sum()
+        self.read_state().used_bytes
     }
 
     /// The files there are, by segment.
@@ -474,6 +475,7 @@ impl Segments {
         let removed: Vec<u64> = {
             let mut state = self.write_state();
             state.pages = state.pages.split_off(&page);
+            state.used_bytes = sum_of_used_bytes(&state.pages);
             state.mappings = state.mappings.split_off(&first_kept);
             let kept = state.packed.split_off(&first_kept);
             for (number, packed) in std::mem::replace(&mut state.packed, kept) {
@@ -523,6 +525,10 @@ impl Segments {
     pub(super) fn write_state(&self) -> RwLockWriteGuard<'_, State> {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn sum_of_used_bytes(pages: &BTreeMap<u64, PageFacts>) -> u64 {
+    pages.values().map(|facts| u64::from(facts.used_bytes)).sum()
 }
 
 #[cfg(test)]

@@ -317,13 +317,13 @@ impl RecordLog {
     /// it leaves its epoch.
     ///
     /// # Errors
-    /// `NoSpace` if a page would have to be opened and no frame is free for `purpose`.
+    /// `NoFrames` if a page would have to be opened and no frame is free for `purpose`.
     #[inline]
     pub(crate) fn allocate(&self, words: usize, purpose: Purpose) -> Attempt<LogicalAddress> {
         loop {
             let tail = self.tail.0.load(Ordering::Acquire);
             if purpose == Purpose::Write && self.is_short() {
-                return Err(Interrupt::NoSpace { words: words as u64 });
+                return Err(Interrupt::NoFrames { words: words as u64 });
             }
             if offset_of(tail) <= self.page_words() {
                 let tail = self.tail.0.fetch_add(words as u64, Ordering::AcqRel);
@@ -351,7 +351,7 @@ impl RecordLog {
     /// Opens the page after `full`, unless somebody did.
     #[cold]
     fn open_page(&self, full: u64, words: usize, purpose: Purpose) -> Attempt<()> {
-        let no_space = || Err(Interrupt::NoSpace { words: words as u64 });
+        let no_space = || Err(Interrupt::NoFrames { words: words as u64 });
         let mut free = self.lock_free();
         if self.tail_page() != full {
             return Ok(());
@@ -425,7 +425,7 @@ impl RecordLog {
     /// new page: every record allocated before lies in an older one.
     ///
     /// # Errors
-    /// `NoSpace` if no frame is free.
+    /// `NoFrames` if no frame is free.
     pub(crate) fn close_tail(&self) -> Attempt<u64> {
         loop {
             let tail = self.tail.0.load(Ordering::Acquire);
@@ -522,7 +522,7 @@ mod tests {
 
     fn write(log: &RecordLog, address: LogicalAddress, value: &[u8]) {
         let plan = Blueprint {
-            space: 1,
+            physical: 1,
             key: b"k",
             value,
             expire_at: 0,

@@ -178,13 +178,13 @@ impl Header {
 
     /// The space of the key; `word` gives any word.
     #[inline]
-    pub(crate) fn space(self, word: impl FnOnce(usize) -> u64) -> u64 {
+    pub(crate) fn physical(self, word: impl FnOnce(usize) -> u64) -> u64 {
         if !self.is_short() {
             return word(NAME) >> 16;
         }
         let with_expiry = self.0 & Self::WITH_EXPIRY != 0;
-        let [space, _] = halves(word(SHORT_WORDS + usize::from(with_expiry)));
-        u64::from(u32::from_ne_bytes(space))
+        let [physical, _] = halves(word(SHORT_WORDS + usize::from(with_expiry)));
+        u64::from(u32::from_ne_bytes(physical))
     }
 }
 
@@ -235,7 +235,7 @@ pub(crate) enum End {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Blueprint<'a> {
     /// The space the key is in.
-    pub(crate) space: u64,
+    pub(crate) physical: u64,
     /// The key.
     pub(crate) key: &'a [u8],
     /// The value.
@@ -271,7 +271,7 @@ impl Blueprint<'_> {
     fn short_words(&self) -> Option<usize> {
         let words = self.words_behind(Layout::short);
         let is_short = self.key.len() <= usize::from(u8::MAX)
-            && self.space <= u64::from(u32::MAX)
+            && self.physical <= u64::from(u32::MAX)
             && words <= SHORT_RECORD_WORDS_MAX;
         is_short.then_some(words)
     }
@@ -369,12 +369,12 @@ impl<'a> Record<'a> {
             flags |= Header::SHORT | (key.len() as u64) << Header::KEY_LEN_SHIFT;
             set(STATE, (words as u64) << 16 | value.len() as u64);
             let layout = Layout::short(with_expiry, key.len());
-            let space = (blueprint.space as u32).to_ne_bytes();
-            set(layout.key_at / 8, word_of(space, [0; SPACE_BYTES]));
+            let physical = (blueprint.physical as u32).to_ne_bytes();
+            set(layout.key_at / 8, word_of(physical, [0; SPACE_BYTES]));
             layout
         } else {
             set(STATE, value.len() as u64);
-            set(NAME, blueprint.space << 16 | key.len() as u64);
+            set(NAME, blueprint.physical << 16 | key.len() as u64);
             set(SIZE, blueprint.words() as u64);
             Layout::wide(with_expiry, key.len())
         };
@@ -412,8 +412,8 @@ impl<'a> Record<'a> {
 
     /// The space the key is in.
     #[inline]
-    pub(crate) fn space(&self) -> u64 {
-        self.header().space(|index| self.word(index))
+    pub(crate) fn physical(&self) -> u64 {
+        self.header().physical(|index| self.word(index))
     }
 
     #[inline(always)]
@@ -421,9 +421,9 @@ impl<'a> Record<'a> {
         header.layout(|index| self.word(index))
     }
 
-    /// Whether this is a record of `key` in `space`.
+    /// Whether this is a record of `key` in `physical`.
     #[inline(always)]
-    pub(crate) fn is_of(&self, space: u64, key: &[u8]) -> bool {
+    pub(crate) fn is_of(&self, physical: u64, key: &[u8]) -> bool {
         // What names it never changes once it is linked.
         let header = Header(self.words[HEADER].load(Ordering::Relaxed));
         let layout = self.layout(header);
@@ -432,23 +432,23 @@ impl<'a> Record<'a> {
         }
         let words = &self.words[layout.key_at / 8..words_of(layout.key_at + key.len())];
         let Some((front, rest)) = key.split_first_chunk() else {
-            return self.is_of_by_bytes(layout, space, key);
+            return self.is_of_by_bytes(layout, physical, key);
         };
         if !header.is_short() {
-            return self.space() == space && are_bytes(words, key);
+            return self.physical() == physical && are_bytes(words, key);
         }
         let [first, words @ ..] = words else { return false };
-        u64::from(space as u32) == space
-            && first.load(Ordering::Relaxed) == word_of((space as u32).to_ne_bytes(), *front)
+        u64::from(physical as u32) == physical
+            && first.load(Ordering::Relaxed) == word_of((physical as u32).to_ne_bytes(), *front)
             && are_bytes(words, rest)
     }
 
     /// As [`is_of`](Self::is_of), of a key that is shorter than what shares a word with the space.
     #[cold]
-    fn is_of_by_bytes(&self, layout: Layout, space: u64, key: &[u8]) -> bool {
+    fn is_of_by_bytes(&self, layout: Layout, physical: u64, key: &[u8]) -> bool {
         let mut bytes = Vec::with_capacity(8);
         append_bytes(&self.words[layout.key_at / 8..], layout.key_at % 8, key.len(), &mut bytes);
-        self.space() == space && bytes == key
+        self.physical() == physical && bytes == key
     }
 
     /// Copies the key to the end of `out`.
@@ -718,7 +718,7 @@ mod tests {
 
     fn blueprint<'a>(key: &'a [u8], value: &'a [u8], expire_at: u64) -> Blueprint<'a> {
         Blueprint {
-            space: 7,
+            physical: 7,
             key,
             value,
             expire_at,
@@ -737,14 +737,18 @@ mod tests {
         let record = Record::at(&words);
         record.write_new(plan, LogicalAddress::NULL, Born::Free);
         assert_eq!(record.header().is_short(), is_short, "{what}");
-        assert_eq!((record.size_words(), record.space()), (plan.words(), plan.space), "{what}");
-        assert!(record.is_of(plan.space, plan.key), "{what}");
+        assert_eq!(
+            (record.size_words(), record.physical()),
+            (plan.words(), plan.physical),
+            "{what}"
+        );
+        assert!(record.is_of(plan.physical, plan.key), "{what}");
         assert!(
-            !record.is_of(plan.space + 1, plan.key)
-                && !record.is_of(plan.space ^ 1 << 33, plan.key)
+            !record.is_of(plan.physical + 1, plan.key)
+                && !record.is_of(plan.physical ^ 1 << 33, plan.key)
         );
         let longer = [plan.key, &[0]].concat();
-        assert!(!record.is_of(plan.space, &longer), "padding is no part of a key: {what}");
+        assert!(!record.is_of(plan.physical, &longer), "padding is no part of a key: {what}");
         let (mut key_out, mut out) = (Vec::new(), b"x".to_vec());
         record.copy_key(&mut key_out);
         assert_eq!(key_out, plan.key);
@@ -760,7 +764,7 @@ mod tests {
         out.clear();
         assert_eq!(record.read(&mut out), Ok(copied), "{what}");
         assert_eq!(out, other);
-        assert!(record.is_of(plan.space, plan.key), "an update leaves the key alone: {what}");
+        assert!(record.is_of(plan.physical, plan.key), "an update leaves the key alone: {what}");
         assert_eq!(record.size_words(), plan.words());
     }
 
@@ -774,7 +778,7 @@ mod tests {
                     let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
                     let plan = blueprint(&key, &value, expire_at);
                     check(&plan, true);
-                    check(&Blueprint { space: WIDE_SPACE, ..plan }, false);
+                    check(&Blueprint { physical: WIDE_SPACE, ..plan }, false);
                 }
             }
         }
@@ -802,16 +806,16 @@ mod tests {
 
     #[test]
     fn a_key_differing_in_any_byte_is_another() {
-        for (len, space) in (0..20).flat_map(|len| [(len, 7), (len, WIDE_SPACE)]) {
+        for (len, physical) in (0..20).flat_map(|len| [(len, 7), (len, WIDE_SPACE)]) {
             let words = words(16);
             let record = Record::at(&words);
             let key: Vec<u8> = (0..len).collect();
-            let plan = Blueprint { space, ..blueprint(&key, b"value", 0) };
+            let plan = Blueprint { physical, ..blueprint(&key, b"value", 0) };
             record.write_new(&plan, LogicalAddress::NULL, Born::Free);
             for at in 0..key.len() {
                 let mut other = key.clone();
                 other[at] ^= 1;
-                assert!(!record.is_of(space, &other));
+                assert!(!record.is_of(physical, &other));
             }
         }
     }

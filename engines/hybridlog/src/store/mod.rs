@@ -1,71 +1,27 @@
-//! [`Store`]: the operations, over the index and the log.
+//! [`Store`]: the hash index and the record log, and all that is done with them.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`drive`] | attempts, and what is waited for between them |
-//! | [`chain`] | finding a key's record, linking, unlinking |
-//! | [`read`], [`read_many`] | one key; many keys |
-//! | [`prefetch`] | fetching ahead of operations |
-//! | [`write`], [`update`] | put and delete of one key; its update |
-//! | [`scratch`] | buffers that threads keep |
-//! | [`erase`] | what a removal leaves |
-//! | [`batch`] | writes that become visible together |
-//! | [`long`] | values that are longer than a record |
-//! | [`sweep`] | visiting all keys |
-//! | [`expiring`] | how much of what is on disk expires when |
-//! | [`expiry`] | removing expired keys that are met |
-//! | [`purge`] | removing those that are not asked for |
-//! | [`space`] | compaction in memory, and what happens when memory is short |
-//! | [`tiers`] | pages on their way to disk and out of memory |
-//! | [`cold`], [`known`] | reading what is not in memory |
-//! | [`compaction`] | compaction of what is on disk |
-//! | [`clearing`] | what becomes of cleared keyspaces |
-//! | [`migrate`] | segments on their way to the object tier |
-//! | [`log_room`] | room for the log on a full device |
-//! | [`checkpoint`], [`recovery`] | taking a checkpoint, and beginning from one |
-//! | [`backup`] | a checkpoint in a directory of its own |
-//!
-//! # Attempts
-//! An operation is a loop of attempts, each inside an epoch ([`Store::run`]). An attempt never
-//! waits for anything that needs others to see a later epoch (space, a keyspace exchange, a
-//! batch, a record on disk): it is interrupted, leaves the epoch, and only then waits.
-//!
-//! # Inlining
-//! What finds, reads and writes a record in memory is `inline(always)`. Called, it answers with structs of
-//! several words, written in pieces and read as a whole, and such loads wait for the store buffer.
+//! | [`operations`] | reads and writes, on the caller's thread |
+//! | [`cold`] | reading records that are not in memory |
+//! | [`upkeep`] | the background job: paging, compaction, expiry, the object tier, a full device |
+//! | [`durability`] | checkpoints, backups, recovery |
+//! | [`retry`] | the loop of attempts that every operation runs in |
+//! | [`tiers`] | the state that exists only with a directory |
 //!
 //! # Lock order
-//! bucket latches (ascending) → record latch. `maintenance` and the keyspaces' `exchange` are
-//! taken outside any epoch and latch; the log's `free` and the index's `growth` are innermost.
+//! Bucket latches (ascending), then the record latch. `memory_compaction` and the keyspaces'
+//! `exchange` are taken outside any epoch and latch. The record log's `free` and the index's
+//! `growth` are innermost.
 
-mod backup;
-mod batch;
-mod chain;
-mod checkpoint;
-mod clearing;
-mod cold;
-mod compaction;
-mod drive;
-mod erase;
-mod expiring;
-mod expiry;
-pub(crate) mod known;
-mod log_room;
-pub(crate) mod long;
-pub(crate) mod migrate;
-mod prefetch;
-mod purge;
+pub(crate) mod cold;
+pub(crate) mod durability;
+pub(crate) mod operations;
 #[cfg(all(test, not(loom)))]
 mod races;
-mod read;
-mod read_many;
-pub(crate) mod recovery;
-mod scratch;
-mod space;
-mod sweep;
-pub(crate) mod tiers;
-mod update;
-mod write;
+mod retry;
+mod tiers;
+pub(crate) mod upkeep;
 
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -75,9 +31,9 @@ use ferrokit_engine::{
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::long::LongValues;
-use self::space::Maintenance;
+use self::operations::long::LongValues;
 use self::tiers::Tiers;
+use self::upkeep::memory_compaction::MemoryCompaction;
 use crate::config::{BUCKET_BYTES, HybridLogConfig};
 use crate::epoch::{Epochs, SLOTS};
 use crate::index::HashIndex;
@@ -87,15 +43,15 @@ use crate::keyspaces::Keyspaces;
 use crate::log::{RecordLog, Span};
 use crate::primitive::{AtomicU64, Ordering, OwnLine};
 
-pub(crate) use self::read::Reading;
-pub(crate) use self::sweep::SweptBuckets;
-pub(crate) use self::write::{Intent, Outcome};
+pub(crate) use self::operations::read::Reading;
+pub(crate) use self::operations::sweep::SweptBuckets;
+pub(crate) use self::operations::write::{Intent, Outcome};
 
 /// A key, its space and its hash.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Name<'k> {
     pub(crate) hash: KeyHash,
-    pub(crate) space: u64,
+    pub(crate) physical: u64,
     pub(crate) key: &'k [u8],
 }
 
@@ -107,6 +63,22 @@ pub(crate) struct Store {
     keyspaces: Keyspaces,
     clock: Arc<dyn Clock>,
     hash_seed: u64,
+    sizes: Sizes,
+    long_values: Arc<LongValues>,
+    /// Held by the thread that compacts the memory: the job, or a writer.
+    memory_compaction: Mutex<MemoryCompaction>,
+    /// Pages before this one are to be compacted: a keyspace was cleared since they were written.
+    collect_before_page: AtomicU64,
+    /// 1 while upkeep has something to do that nobody has been told of.
+    upkeep_wanted: OwnLine<AtomicU64>,
+    pages_compacted: AtomicU64,
+    records_moved: AtomicU64,
+    /// What is not in memory; none for an engine that has nothing else.
+    pub(crate) tiers: Option<Tiers>,
+}
+
+/// Sizes that follow from the configuration.
+struct Sizes {
     slack_percent: usize,
     garbage_percent: u64,
     max_key_bytes: usize,
@@ -115,19 +87,19 @@ pub(crate) struct Store {
     piece_bytes: usize,
     /// Bytes of keys and values of a batch beyond which most of its values are cut.
     batch_record_bytes: usize,
-    long_values: Arc<LongValues>,
-    /// Held by whoever compacts.
-    maintenance: Mutex<Maintenance>,
-    /// Pages before this one are to be compacted: a keyspace was cleared since they were written.
-    collect_before_page: AtomicU64,
-    /// 1 while maintenance has something to do that nobody has been told of.
-    maintenance_wanted: OwnLine<AtomicU64>,
-    /// 1 once it was told that the index is nearly full.
-    is_index_full_told: AtomicU64,
-    pages_compacted: AtomicU64,
-    records_moved: AtomicU64,
-    /// What is not in memory; none for an engine that has nothing else.
-    pub(crate) tiers: Option<Tiers>,
+}
+
+impl Sizes {
+    fn of(config: &HybridLogConfig) -> Self {
+        Self {
+            slack_percent: config.slack_percent as usize,
+            garbage_percent: u64::from(config.garbage_percent),
+            max_key_bytes: config.max_key_bytes(),
+            record_value_bytes: config.record_value_bytes(),
+            piece_bytes: config.piece_bytes(),
+            batch_record_bytes: config.batch_record_bytes(),
+        }
+    }
 }
 
 impl Store {
@@ -164,17 +136,11 @@ impl Store {
             keyspaces,
             clock: Arc::clone(&env.clock),
             hash_seed,
-            slack_percent: config.slack_percent as usize,
-            garbage_percent: u64::from(config.garbage_percent),
-            max_key_bytes: config.max_key_bytes(),
-            record_value_bytes: config.record_value_bytes(),
-            piece_bytes: config.piece_bytes(),
-            batch_record_bytes: config.batch_record_bytes(),
+            sizes: Sizes::of(config),
             long_values: Arc::new(LongValues::new(env.random.next_u64())),
-            maintenance: Mutex::new(Maintenance::default()),
+            memory_compaction: Mutex::default(),
             collect_before_page: AtomicU64::new(0),
-            maintenance_wanted: OwnLine(AtomicU64::new(0)),
-            is_index_full_told: AtomicU64::new(0),
+            upkeep_wanted: OwnLine(AtomicU64::new(0)),
             pages_compacted: AtomicU64::new(0),
             records_moved: AtomicU64::new(0),
             tiers,
@@ -189,27 +155,27 @@ impl Store {
     }
 
     /// Whether the log is being replayed: what a write of it says holds whatever the time is by now.
-    pub(super) fn is_replaying(&self) -> bool {
+    pub(crate) fn is_replaying(&self) -> bool {
         self.tiers.as_ref().is_some_and(|tiers| tiers.journal.get().is_none())
     }
 
     /// The journal, if a write at that level is logged; if not, that is noted where it matters.
     #[inline]
     fn logging(&self, durability: Durability) -> Option<&Journal> {
-        let tiers = self.tiers.as_ref()?;
-        let journal = tiers.journal.get().filter(|journal| journal.core().logs(durability));
-        if journal.is_none() {
-            tiers.note_unlogged();
+        let disk = self.on_disk()?;
+        if disk.journal.core().logs(durability) {
+            return Some(disk.journal);
         }
-        journal
+        disk.tiers.unlogged.note();
+        None
     }
 
     #[inline]
-    fn name<'k>(&self, space: u64, key: &'k [u8]) -> Name<'k> {
+    fn name<'k>(&self, physical: u64, key: &'k [u8]) -> Name<'k> {
         // The space is part of the hash: one key of many keyspaces is not one chain.
-        let seed = self.hash_seed ^ space.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let seed = self.hash_seed ^ physical.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let hash = self.index.tag_bits().hash(xxh3_64_with_seed(key, seed));
-        Name { hash, space, key }
+        Name { hash, physical, key }
     }
 
     /// Whether an entry of that expiry is absent. Asks the clock only if there is an expiry.
@@ -235,12 +201,12 @@ impl Store {
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
-    pub(crate) fn in_a_still_moment<T>(
+    pub(crate) fn while_paused<T>(
         &self,
         operation: &'static str,
         look: impl FnOnce() -> T,
     ) -> Result<T> {
-        self.keyspaces.in_a_still_moment(operation, |_, _| look())
+        self.keyspaces.while_paused(operation, |_, _| look())
     }
 
     fn append_exchange(&self, change: Change<'_>, durability: Durability) -> Result<CommitTicket> {
@@ -256,9 +222,9 @@ impl Store {
     /// # Errors
     /// `InvalidArgument` beyond the number of keyspaces.
     pub(crate) fn keyspace_entries(&self, keyspace: KeyspaceId) -> Op<'_, (u64, CommitTicket)> {
-        self.drive("keyspace_len", move |guard, _| {
-            let spaces = self.keyspaces.load(guard)?;
-            Ok((spaces.of(keyspace)?.entries(), spaces.ticket()))
+        self.run("keyspace_len", move |guard, _| {
+            let keyspaces = self.keyspaces.load(guard)?;
+            Ok((keyspaces.of(keyspace)?.entries(), keyspaces.ticket()))
         })
     }
 
@@ -291,15 +257,15 @@ impl Store {
         stats
     }
 
-    /// Whether maintenance has been asked for since this was called last.
+    /// Whether upkeep has been asked for since this was called last.
     #[inline]
-    pub(crate) fn take_maintenance_wanted(&self) -> bool {
-        self.maintenance_wanted.0.load(Ordering::Relaxed) != 0
-            && self.maintenance_wanted.0.swap(0, Ordering::AcqRel) != 0
+    pub(crate) fn take_upkeep_wanted(&self) -> bool {
+        self.upkeep_wanted.0.load(Ordering::Relaxed) != 0
+            && self.upkeep_wanted.0.swap(0, Ordering::AcqRel) != 0
     }
 
-    pub(crate) fn want_maintenance(&self) {
-        self.maintenance_wanted.0.store(1, Ordering::Release);
+    pub(crate) fn want_upkeep(&self) {
+        self.upkeep_wanted.0.store(1, Ordering::Release);
     }
 }
 

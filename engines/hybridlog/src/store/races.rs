@@ -9,10 +9,11 @@ use std::time::Duration;
 use ferrokit_engine::{
     CommitTicket, Durability, Entry as Lent, Env, Error, ErrorKind, KeyspaceId, Result, block_on,
 };
+use ferrokit_storage::Progress;
 use ferrokit_storage::sim::SimMachine;
 
-use super::chain::Lookup;
-use super::write::blueprint;
+use super::operations::chain::Lookup;
+use super::operations::write::blueprint;
 use super::{Intent, Store};
 use crate::config::HybridLogConfig;
 use crate::index::table::Access;
@@ -27,7 +28,7 @@ thread_local! {
 }
 
 /// The place of the pause.
-pub(super) fn pause() {
+pub(crate) fn pause() {
     if let Some(pause) = PAUSE.with(|it| it.borrow_mut().take()) {
         pause();
     }
@@ -47,10 +48,10 @@ fn config() -> HybridLogConfig {
 
 /// A store in whose oldest page, on disk, "the key" lies; that page is to be compacted.
 fn with_a_cold_key(machine: &SimMachine) -> Store {
-    let store = Store::open(&machine.host(), &config()).unwrap().0;
+    let (store, mut upkeep, _) = Store::open(&machine.host(), &config()).unwrap();
     store.put(Intent::plain(KS, b"the key"), b"value", None).wait().unwrap();
     for n in 0..4000_u32 {
-        let _ = store.tend();
+        upkeep.step(&store);
         let name = n.to_le_bytes();
         machine.host().wait(store.put(Intent::plain(KS, &name), &[0; 100], None)).unwrap();
     }
@@ -67,7 +68,7 @@ fn read(machine: &SimMachine, store: &Store) -> Option<Vec<u8>> {
 }
 
 fn compact(store: &Store) -> Result<bool> {
-    store.compact_disk(store.tiers.as_ref().unwrap())
+    Ok(super::upkeep::compact_once(store.on_disk().unwrap())? == Progress::More)
 }
 
 #[test]
@@ -92,8 +93,8 @@ fn a_write_that_fails_does_not_let_compaction_drop_what_lives() {
     let store = with_a_cold_key(&machine);
     std::thread::scope(|scope| {
         let guard = store.epochs.enter();
-        let space = store.keyspaces.load(&guard).unwrap().of(KS).unwrap().id();
-        let name = store.name(space, b"the key");
+        let physical = store.keyspaces.load(&guard).unwrap().of(KS).unwrap().id();
+        let name = store.name(physical, b"the key");
         let table = store.table_for(&name, &guard).unwrap();
         let Lookup::Cold(cold) = store.find(table, &name, Access::Shared).unwrap() else {
             panic!("it is not on disk")

@@ -8,7 +8,7 @@ use ferrokit_engine::{Error, Result, block_on};
 use ferrokit_storage::atomic_file::{join, read_file};
 use ferrokit_storage::{Fs, replace_file};
 
-use crate::store::recovery::LOG_DIRECTORY;
+use crate::store::durability::recovery::LOG_DIRECTORY;
 
 const MENDING: &str = "MENDING";
 /// Where the mended store is made.

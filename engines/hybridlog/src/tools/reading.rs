@@ -14,7 +14,7 @@ use crate::disk::checkpoint_file::{self, Current, Facts, Records};
 use crate::disk::image::{PageFacts, Part, parts};
 use crate::disk::place::PLACES;
 use crate::disk::segment::{self, Layout, Segments};
-use crate::store::recovery::open_objects;
+use crate::store::durability::recovery::open_objects;
 
 use super::as_damage;
 

@@ -22,8 +22,8 @@ use crate::disk::image::{Part, StoredRecord, parts, read_record};
 use crate::engine::HybridLogEngine;
 use crate::journal::{self, Change};
 use crate::keyspaces::owner_of;
-use crate::store::long;
-use crate::store::recovery::{LOG_DIRECTORY, max_log_record_bytes};
+use crate::store::durability::recovery::{LOG_DIRECTORY, max_log_record_bytes};
+use crate::store::operations::long;
 
 const WRITE: WriteOptions = WriteOptions::with_durability(Durability::Memory);
 
@@ -113,7 +113,7 @@ impl Salvage<'_> {
         }
         let (pages, names, from) = match &found.beginning {
             Some(Beginning { facts, .. }) => {
-                let ids = facts.spaces.iter().map(|space| space.id);
+                let ids = facts.keyspaces.iter().map(|physical| physical.id);
                 let names = ids.zip((0..).map(KeyspaceId)).collect();
                 let pages = Pages::of(self.host, self.config, facts, damage)?;
                 (Some(pages), names, facts.replay_from)
@@ -167,13 +167,13 @@ impl Salvage<'_> {
                 if record.header.is_removed() {
                     continue;
                 }
-                if owner_of(record.space).is_some() {
+                if owner_of(record.physical).is_some() {
                     if let Some(piece) = long::piece_of(record.key) {
                         pieces.insert(piece, (page, at));
                     }
                     continue;
                 }
-                let Some(&keyspace) = names.get(&record.space) else { continue };
+                let Some(&keyspace) = names.get(&record.physical) else { continue };
                 let mut value = record.value.to_vec();
                 if record.header.is_long() {
                     let read = |id, number| match pieces.get(&(id, number)) {
@@ -222,31 +222,31 @@ impl Salvage<'_> {
     /// Gives each space with records a keyspace, where nothing tells which it had. At first they have the
     /// same numbers; those that are cleared together get the next ones in their order.
     fn guess_names(&mut self, pages: &mut Pages) -> Result<Names> {
-        let mut spaces = BTreeSet::new();
+        let mut found = BTreeSet::new();
         for page in pages.numbers() {
             let Some(bytes) = pages.read(page, &mut Vec::new())? else { continue };
-            spaces.extend(parts(&bytes, pages.start_of(page)).iter().filter_map(
+            found.extend(parts(&bytes, pages.start_of(page)).iter().filter_map(
                 |part| match part {
-                    Part::Record(_, record) if owner_of(record.space).is_none() => {
-                        Some(record.space)
+                    Part::Record(_, record) if owner_of(record.physical).is_none() => {
+                        Some(record.physical)
                     }
                     _ => None,
                 },
             ));
         }
         let keyspaces = u64::from(self.config.keyspaces);
-        let first_later = spaces.range(keyspaces..).next().copied();
-        let name = |space: u64| match first_later {
-            Some(first) if space >= first => KeyspaceId(((space - first) % keyspaces) as u32),
-            _ => KeyspaceId(space as u32),
+        let first_later = found.range(keyspaces..).next().copied();
+        let name = |physical: u64| match first_later {
+            Some(first) if physical >= first => KeyspaceId(((physical - first) % keyspaces) as u32),
+            _ => KeyspaceId(physical as u32),
         };
-        for space in spaces.range(keyspaces..) {
+        for physical in found.range(keyspaces..) {
             self.repaired.notes.push(format!(
                 "the entries of a keyspace that had been cleared or swapped are in keyspace {} now",
-                name(*space).0
+                name(*physical).0
             ));
         }
-        Ok(spaces.into_iter().map(|space| (space, name(space))).collect())
+        Ok(found.into_iter().map(|physical| (physical, name(physical))).collect())
     }
 
     fn log_record(&mut self, at: LogPosition, bytes: &[u8]) -> Result<()> {

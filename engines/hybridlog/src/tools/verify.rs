@@ -14,7 +14,7 @@ use crate::disk::checkpoint_file::{IndexShape, index_name};
 use crate::disk::image::{Part, parts};
 use crate::index::table::Table;
 use crate::journal;
-use crate::store::recovery::{LOG_DIRECTORY, max_log_record_bytes};
+use crate::store::durability::recovery::{LOG_DIRECTORY, max_log_record_bytes};
 
 /// What [`verify`] found.
 #[derive(Debug, Clone, Default)]

@@ -73,7 +73,7 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
     tree.schedule.end(&running, ended.is_err());
     if let Err(error) = ended {
         table_files::remove_obsolete_files(tree);
-        tree.core.log().reserve().refill();
+        tree.core.log().refill_reserve();
         if !tree.core.is_closing() {
             tracing::warn!(%error, "a compaction failed; the next flush starts it again");
             tree.compaction_failure.set(tree, Some(error));

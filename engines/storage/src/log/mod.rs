@@ -39,6 +39,7 @@ mod reader;
 mod recovery;
 mod segment;
 mod shared;
+mod space;
 mod store;
 mod tail;
 #[cfg(test)]
@@ -287,6 +288,12 @@ impl Log {
     /// Returns the space reserved on the log's device for work that frees space.
     pub fn reserve(&self) -> &Arc<Reserve> {
         self.shared.reserve()
+    }
+
+    /// Brings the [reserve](Self::reserve) to its goal. Files that the log keeps for later segments
+    /// give way to it. Blocks.
+    pub fn refill_reserve(&self) {
+        self.shared.refill_reserve();
     }
 
     /// Completes when the log is durable through `ticket`; at once, without an allocation, if it

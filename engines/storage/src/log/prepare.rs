@@ -62,10 +62,12 @@ impl Preparer {
 
     fn make_spare(&mut self, is_half_full: bool) -> Result<Progress> {
         let Some((spare, filled)) = self.filling.take() else {
-            if !is_half_full || !self.shared.segments().spares.is_empty() {
+            let is_needed = is_half_full && self.shared.reserve().is_whole();
+            if !is_needed || !self.shared.segments().spares.is_empty() {
                 return Ok(Progress::Idle);
             }
-            let spare = self.store.create_spare(self.shared.next_file_bytes())?;
+            let bytes = self.shared.affordable_bytes(self.shared.next_file_bytes());
+            let spare = self.store.create_spare(bytes)?;
             if self.syncs() - self.syncs_before < FILLED_FROM_SYNCS {
                 self.keep(spare);
                 return Ok(Progress::Idle);

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
-use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, compiler_fence};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -10,9 +9,7 @@ use std::task::{Context, Poll};
 
 use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Op, Result, Stats};
 
-use super::format::{
-    RECORD_HEADER_BYTES, RecordHeader, RecordKind, SEGMENT_HEADER_BYTES, record_bytes, split_record,
-};
+use super::format::{RECORD_HEADER_BYTES, RecordHeader, RecordKind, record_bytes, split_record};
 use super::handover::Handover;
 use super::recovery::Recovered;
 use super::segment::{Segment, Segments, Spare};
@@ -35,8 +32,6 @@ const STRETCH_BYTES: u64 = 128 << 10;
 /// store is small.
 const SEGMENT_GROWTH: u64 = 4;
 
-/// On a device that is nearly full segments get shorter, down to about this.
-const SHORT_SEGMENT_BYTES: u64 = 1 << 20;
 /// The part of a segment's size that is set aside for emptying a full device.
 const RESERVED_PART: u64 = 8;
 
@@ -131,7 +126,7 @@ impl Buffer {
 pub(super) struct Shared {
     config: LogConfig,
     epoch: u32,
-    store: Arc<Store>,
+    pub(super) store: Arc<Store>,
     buffer: Mutex<Buffer>,
     segments: Mutex<Segments>,
     pub(super) handover: Handover,
@@ -404,78 +399,6 @@ impl Shared {
                 }
             }
         }
-    }
-
-    /// A file for a segment that begins with a record of `total` bytes.
-    fn find_spare(&self, total: u64, usual: u64, effect: Effect) -> Result<Spare> {
-        let least = total + SEGMENT_HEADER_BYTES as u64;
-        if let Some(spare) = self.segments().take_spare(least) {
-            return Ok(spare);
-        }
-        let mut bytes = usual;
-        let mut created = self.store.create_spare(least.max(bytes));
-        // A device that is nearly full has room for a shorter file, until a trim gives some back.
-        while bytes > SHORT_SEGMENT_BYTES.max(least)
-            && created.as_ref().is_err_and(|error| error.kind() == ErrorKind::OutOfSpace)
-        {
-            bytes /= 4;
-            created = self.store.create_spare(least.max(bytes));
-        }
-        match created {
-            Err(error) if error.kind() == ErrorKind::OutOfSpace => {
-                if effect == Effect::Freeing {
-                    let bytes = least.max(self.store.first_segment_bytes());
-                    return self.reserve.with_room_for_records(|| self.store.create_spare(bytes));
-                }
-                // One that is longer than usual may be too long for this device, and others not.
-                if least <= usual {
-                    self.reserve.note_full();
-                }
-                Err(error)
-            }
-            made => made,
-        }
-    }
-
-    /// Why the device takes no more than what frees space, if so.
-    fn fullness(&self) -> Option<Error> {
-        (!self.reserve.is_whole()).then(|| {
-            let message = "the device is full; what frees space is still possible";
-            Error::io("log.append", io::Error::new(io::ErrorKind::StorageFull, message))
-        })
-    }
-
-    /// Looks for space, if there was none. Blocks: for jobs.
-    pub(super) fn look_for_space(&self) {
-        if self.reserve.is_whole() {
-            return;
-        }
-        if self.segments().spares.is_empty() {
-            match self.store.create_spare(self.store.first_segment_bytes()) {
-                Ok(spare) => self.segments().spares.push(spare),
-                Err(error) => return tracing::debug!(%error, "the device is still full"),
-            }
-        }
-        self.refill_reserve();
-    }
-
-    /// Refills the reserve. What it lacks comes from trimmed files that were kept for reuse: one is enough to go on
-    /// with, and not even that if it is long, since a nearly full device has room for a shorter one. Blocks: for jobs.
-    pub(super) fn refill_reserve(&self) {
-        self.reserve.refill_after(|| {
-            let unneeded = {
-                let mut segments = self.segments();
-                let is_long = |spare: &Spare| spare.file_bytes > SHORT_SEGMENT_BYTES;
-                match segments.spares.iter().position(is_long) {
-                    Some(index) => Some(segments.spares.swap_remove(index)),
-                    None if segments.spares.len() > 1 => segments.spares.pop(),
-                    None => None,
-                }
-            };
-            let is_found = unneeded.is_some();
-            unneeded.iter().for_each(|spare| self.store.discard_spare(spare));
-            is_found
-        });
     }
 
     /// The usual size of the next segment.

@@ -19,6 +19,14 @@ fn failed(operation: &'static str, path: &str) -> impl FnOnce(io::Error) -> Erro
     move |error| Error::io(operation, error).with_file(path)
 }
 
+pub(crate) fn free_bytes(path: &str) -> Option<u64> {
+    // File systems without a size, such as ramfs, report zeros.
+    let device = rustix::fs::statvfs(path).ok().filter(|device| device.f_blocks > 0)?;
+    let is_root = rustix::process::geteuid().is_root();
+    let blocks = if is_root { device.f_bfree } else { device.f_bavail };
+    Some(blocks.saturating_mul(device.f_frsize))
+}
+
 pub(crate) fn open(path: &str, mode: OpenMode, reads_cached_inline: bool) -> Result<Descriptor> {
     let mut options = fs::OpenOptions::new();
     options.read(true);

@@ -49,6 +49,11 @@ impl Fs for SimFs {
         BootId(u128::from(self.disk.lock().boot).to_le_bytes())
     }
 
+    fn free_bytes(&self, _path: &str) -> Option<u64> {
+        let disk = self.disk.lock();
+        Some(disk.capacity_bytes.saturating_sub(disk.used_bytes()))
+    }
+
     fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>> {
         let at = place("fs.open", path)?;
         let mut disk = self.disk.lock();

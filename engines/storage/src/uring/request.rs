@@ -58,6 +58,16 @@ impl Request {
         Self { descriptor: Arc::clone(descriptor), action, attempts: 0 }
     }
 
+    /// Leaks the buffer and the descriptor, which the kernel may still use. The completer is
+    /// dropped, so that the future ends with an error.
+    pub(super) fn leak(self) {
+        std::mem::forget(self.descriptor);
+        match self.action {
+            Action::Read { buffer, .. } | Action::Write { buffer, .. } => std::mem::forget(buffer),
+            Action::Sync { .. } => {}
+        }
+    }
+
     /// Returns whether an error is transient, so that the request can be retried.
     ///
     /// The kernel cancels a thread's operations with `ECANCELED` when that thread ends. This

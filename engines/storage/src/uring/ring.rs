@@ -213,7 +213,7 @@ impl Drop for Ring {
             // Waiting on the ring has failed, and the kernel may still write. So the buffers and
             // descriptors are leaked. Their futures get no result from here.
             tracing::error!("an io_uring failed with operations under way; their buffers leak");
-            std::mem::take(&mut self.slots).into_iter().for_each(std::mem::forget);
+            std::mem::take(&mut self.slots).into_iter().flatten().for_each(Request::leak);
         }
     }
 }

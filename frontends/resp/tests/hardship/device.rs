@@ -5,8 +5,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// About twice what a store of these clients takes with its log: the test fills it up, not the store.
-const SIZE: &str = "size=640m";
+/// Less than the log alone would take with default sizes: the store has to make do with it.
+const SIZE: &str = "size=320m";
 const BLOCK: usize = 64 << 10;
 
 /// A file system in memory, mounted on a directory of its own; without the right to mount, a plain

@@ -35,8 +35,9 @@ const CLIENTS: u64 = 3;
 /// How long a server may take to accept writes again once its device has room.
 const RECOVERY: Duration = Duration::from_secs(20);
 const HOUR_MS: i64 = 3_600_000;
-/// Their logs are short beside the device.
-const ENGINES: &str = "hybridlog:{}?memory=16MiB&page=256KiB&segment=4MiB&log_segment=4MiB&checkpoint=16MiB \
+/// The default sizes, and sizes with which the data outgrow the memory.
+const ENGINES: &str = "hybridlog:{} \
+     hybridlog:{}?memory=16MiB&page=256KiB&segment=4MiB&log_segment=4MiB&checkpoint=16MiB \
      lsm:{}?memory=32MiB";
 
 /// What the clients and the disturbances share.

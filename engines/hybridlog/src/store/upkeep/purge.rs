@@ -5,16 +5,17 @@
 //! any has: so the number of keys follows, and compaction finds the pages dead.
 
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
 use std::task::Context;
 use std::time::Duration;
 
 use ferrokit_engine::Result;
+use ferrokit_storage::Progress;
 
-use super::Store;
-use super::tiers::Tiers;
+use super::more_if;
 use crate::address::LogicalAddress;
-use crate::primitive::{AtomicU64, Ordering};
+use crate::primitive::Ordering;
+use crate::store::Store;
+use crate::store::tiers::{Tiers, stalled};
 
 /// How long any expired record may stay in memory.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -25,16 +26,9 @@ const TICK: Duration = Duration::from_secs(5);
 /// Records looked at in a step.
 const RECORDS_PER_STEP: usize = 4096;
 
-/// The state of the job's part in it.
+/// The task that removes expired records from memory.
 #[derive(Default)]
-pub(crate) struct Purge {
-    state: Mutex<State>,
-    /// Words of expired records on disk, or in memory not long ago, that compaction has not met.
-    pub(super) expired_words: AtomicU64,
-}
-
-#[derive(Default)]
-struct State {
+pub(super) struct Purge {
     /// Words that have expired since the memory was gone through last.
     new_words: u64,
     last: Duration,
@@ -43,7 +37,35 @@ struct State {
     tick: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-impl State {
+impl Purge {
+    /// Takes note of what has expired, and removes a part of it that is in memory.
+    ///
+    /// # Errors
+    /// Those of the log, and of flushing pages.
+    pub(super) fn step(&mut self, store: &Store, tiers: &Tiers) -> Result<Progress> {
+        let words = tiers.expiring.take_past(store.clock.now().0);
+        store.count_cold_dead_words(words as usize);
+        tiers.garbage.expired_words.fetch_add(words, Ordering::Relaxed);
+        self.new_words += words;
+        self.keep_ticking(tiers);
+        let now = store.clock.monotonic();
+        if self.left.is_none() {
+            let is_much = self.new_words > (store.log.used_words() / PARTS).max(store.min_purged());
+            if self.new_words == 0 || (!is_much && now.saturating_sub(self.last) < PATIENCE) {
+                return Ok(Progress::Idle);
+            }
+            // What was allocated before this is written once everybody inside has left.
+            let end = store.log.tail();
+            store.epochs.wait_safe(store.epochs.bump()).map_err(|_| stalled())?;
+            (self.new_words, self.last) = (0, now);
+            self.left = Some((store.log.head(), end));
+        }
+        if let Some((from, end)) = self.left {
+            self.left = store.purge_records(tiers, from, end)?.map(|next| (next, end));
+        }
+        Ok(more_if(self.left.is_some()))
+    }
+
     /// Has the job woken when it is time to look again.
     fn keep_ticking(&mut self, tiers: &Tiers) {
         if tiers.host.background.is_stepped() {
@@ -51,7 +73,7 @@ impl State {
             return;
         }
         if let Some(tick) = &mut self.tick {
-            let waker = tiers.job_waker();
+            let waker = tiers.job.waker();
             if tick.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
                 return;
             }
@@ -61,7 +83,7 @@ impl State {
             return;
         }
         let mut tick = tiers.host.env.timer.sleep(TICK);
-        let waker = tiers.job_waker();
+        let waker = tiers.job.waker();
         if tick.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
             self.tick = Some(tick);
         }
@@ -69,35 +91,6 @@ impl State {
 }
 
 impl Store {
-    /// Takes note of what has expired, and removes a part of it that is in memory; whether there is more.
-    ///
-    /// # Errors
-    /// Those of the log, and of flushing pages.
-    pub(super) fn purge_expired(&self, tiers: &Tiers) -> Result<bool> {
-        let mut state = tiers.purge.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let words = tiers.expiring.take_past(self.clock.now().0);
-        self.count_cold_dead_words(words as usize);
-        tiers.purge.expired_words.fetch_add(words, Ordering::Relaxed);
-        state.new_words += words;
-        state.keep_ticking(tiers);
-        let now = self.clock.monotonic();
-        if state.left.is_none() {
-            let is_much = state.new_words > (self.log.used_words() / PARTS).max(self.min_purged());
-            if state.new_words == 0 || (!is_much && now.saturating_sub(state.last) < PATIENCE) {
-                return Ok(false);
-            }
-            // What was allocated before this is written once everybody inside has left.
-            let end = self.log.tail();
-            self.epochs.wait_safe(self.epochs.bump()).map_err(|_| super::tiers::stalled())?;
-            (state.new_words, state.last) = (0, now);
-            state.left = Some((self.log.head(), end));
-        }
-        if let Some((from, end)) = state.left {
-            state.left = self.purge_records(tiers, from, end)?.map(|next| (next, end));
-        }
-        Ok(state.left.is_some())
-    }
-
     /// Words that are not worth looking for at once.
     fn min_purged(&self) -> u64 {
         self.log.page_words() as u64 / 4
@@ -127,7 +120,7 @@ impl Store {
                 if words != 0 && self.is_expired(record.expiry()) && !record.header().is_dead() {
                     expired_words += words;
                     let name = self.name_of(record, &mut key);
-                    expired.push((name.space, Box::<[u8]>::from(name.key)));
+                    expired.push((name.physical, Box::<[u8]>::from(name.key)));
                 }
                 at = match is_last {
                     true => LogicalAddress::new(at.page(log2) + 1, 0, log2),
@@ -136,9 +129,10 @@ impl Store {
             }
         }
         let less = |words: u64| Some(words.saturating_sub(expired_words));
-        let _ = tiers.purge.expired_words.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
-        for (space, key) in expired {
-            self.expire_in_job(tiers, space, &key)?;
+        let _ =
+            tiers.garbage.expired_words.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        for (physical, key) in expired {
+            self.expire_in_job(tiers, physical, &key)?;
         }
         Ok((at < end).then_some(at))
     }

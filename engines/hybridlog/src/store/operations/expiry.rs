@@ -13,21 +13,22 @@ use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, PoisonError};
 
-use ferrokit_engine::{CommitTicket, Durability, ErrorKind, KeyspaceId, Result, block_on};
+use ferrokit_engine::{CommitTicket, Durability, ErrorKind, KeyspaceId, Result};
+use ferrokit_storage::Progress;
 
 use super::chain::{Append, Cold, Found, Lookup};
-use super::drive::{Step, Wait};
 use super::erase::Before;
-use super::known::{Asked, ColdKey, Known};
-use super::tiers::Tiers;
-use super::{Name, Store};
 use crate::epoch::Guard;
 use crate::index::table::Access;
-use crate::interrupt::{Attempt, Interrupt};
+use crate::interrupt::{Attempt, Interrupt, OwnedKeys};
 use crate::journal::Change;
-use crate::keyspaces::Space;
+use crate::keyspaces::PhysicalKeyspace;
 use crate::log::record::{Latched, Record};
 use crate::primitive::Ordering;
+use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
+use crate::store::tiers::Tiers;
+use crate::store::upkeep::more_if;
+use crate::store::{Name, Store};
 
 /// Keys noted for the job at a time.
 const NOTED_MAX: usize = 4096;
@@ -44,10 +45,10 @@ pub(crate) struct ExpiredKeys {
 
 impl ExpiredKeys {
     /// Notes a key that was met.
-    fn note(&self, space: u64, key: &[u8]) {
+    fn note(&self, physical: u64, key: &[u8]) {
         let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
         if noted.len() < NOTED_MAX {
-            noted.push_back((space, key.into()));
+            noted.push_back((physical, key.into()));
         }
     }
 
@@ -60,42 +61,42 @@ impl ExpiredKeys {
     }
 
     /// Notes that there may be records with an expiry.
-    pub(super) fn note_expiries(&self) {
+    pub(crate) fn note_expiries(&self) {
         if !self.has_expiries.load(Ordering::Relaxed) {
             self.has_expiries.store(true, Ordering::SeqCst);
         }
     }
 
     /// Whether there may be records with an expiry.
-    pub(super) fn has_expiries(&self) -> bool {
+    pub(crate) fn has_expiries(&self) -> bool {
         self.has_expiries.load(Ordering::SeqCst)
     }
 }
 
 /// An expired key, to be removed.
-pub(super) struct Expired<'a> {
+pub(crate) struct Expired<'a> {
     keyspace: KeyspaceId,
-    space: &'a Space,
+    physical: &'a PhysicalKeyspace,
     name: &'a Name<'a>,
 }
 
 impl Store {
     /// Whether somebody listens to changes.
     #[inline]
-    pub(super) fn has_feeds(&self) -> bool {
+    pub(crate) fn has_feeds(&self) -> bool {
         self.journal().is_some_and(|journal| journal.core().has_feeds())
     }
 
     /// Whether a write that tells nothing of the key must know all the same if what it replaces on disk
     /// has expired.
     #[inline]
-    pub(super) fn tells_expiries(&self) -> bool {
+    pub(crate) fn reports_expiries(&self) -> bool {
         self.has_feeds() && self.tiers.as_ref().is_some_and(|tiers| tiers.expired.has_expiries())
     }
 
     /// Takes note of a record's expiry, if it has one.
     #[inline]
-    pub(super) fn note_expiry(&self, expire_at: u64) {
+    pub(crate) fn note_expiry(&self, expire_at: u64) {
         if expire_at != 0
             && let Some(tiers) = &self.tiers
         {
@@ -104,10 +105,10 @@ impl Store {
     }
 
     /// Leaves an expired key that was met to the job.
-    fn note_expired(&self, space: u64, key: &[u8]) {
+    fn note_expired(&self, physical: u64, key: &[u8]) {
         if let Some(tiers) = &self.tiers {
-            tiers.expired.note(space, key);
-            tiers.wake();
+            tiers.expired.note(physical, key);
+            tiers.job.wake();
         }
     }
 
@@ -116,46 +117,46 @@ impl Store {
     /// # Errors
     /// `Again` if it is another by now.
     #[cold]
-    pub(super) fn remove_met(
+    pub(crate) fn remove_met(
         &self,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         name: &Name<'_>,
         remove: impl FnOnce(&Expired<'_>) -> Attempt<Option<CommitTicket>>,
     ) -> Attempt<()> {
         // While keyspaces are exchanged, the read begins again: the key must be gone before an answer misses it.
-        let spaces = self.keyspaces.load(guard)?;
-        let Some((keyspace, space)) = spaces.named(name.space) else { return Ok(()) };
-        match remove(&Expired { keyspace, space, name }) {
+        let keyspaces = self.keyspaces.load(guard)?;
+        let Some((keyspace, physical)) = keyspaces.named(name.physical) else { return Ok(()) };
+        match remove(&Expired { keyspace, physical, name }) {
             Ok(Some(_)) => Ok(()),
             Ok(None) | Err(Interrupt::Again) => Err(Interrupt::Again),
             Err(interrupt) => {
                 // For pages to be written, or the log to catch up.
                 let has_to_wait = match interrupt {
-                    Interrupt::NoSpace { .. } => self.tiers.is_some(),
+                    Interrupt::NoFrames { .. } => self.tiers.is_some(),
                     Interrupt::Failed(error) => error.kind() == ErrorKind::Busy,
                     _ => false,
                 };
-                if has_to_wait && !known.is_expiry_tried(name) {
-                    return Err(Interrupt::ReadExpired(vec![(name.space, name.key.into())]));
+                if has_to_wait && !answers.is_expiry_tried(name) {
+                    return Err(Interrupt::ReadExpired(vec![(name.physical, name.key.into())]));
                 }
-                self.note_expired(name.space, name.key);
+                self.note_expired(name.physical, name.key);
                 Ok(())
             }
         }
     }
 
     /// Removes a key whose record is in memory, if that has expired; `None` if it is another by now.
-    pub(super) fn expire_found(
+    pub(crate) fn expire_found(
         &self,
         expired: &Expired<'_>,
         found: &Found<'_>,
     ) -> Attempt<Option<CommitTicket>> {
-        let Expired { keyspace, space, name } = *expired;
+        let Expired { keyspace, physical, name } = *expired;
         match found.record.latch() {
             Some(latched) if self.is_expired_key(&latched) => {
                 self.with_append_of_expiry(keyspace, name, |append| {
-                    self.erase_logged(name, space, found, latched, append)
+                    self.erase_logged(name, physical, found, latched, append)
                 })
             }
             _ => Ok(None),
@@ -163,16 +164,16 @@ impl Store {
     }
 
     /// Removes a key whose record is on disk and has expired; `None` if its chain is another by now.
-    pub(super) fn expire_cold(
+    pub(crate) fn expire_cold(
         &self,
         expired: &Expired<'_>,
         cold: &Cold<'_>,
         record: &ColdKey,
     ) -> Attempt<Option<CommitTicket>> {
-        let Expired { keyspace, space, name } = *expired;
+        let Expired { keyspace, physical, name } = *expired;
         let before = Before { cold, link: Some(record.link), old: Some(record) };
         self.with_append_of_expiry(keyspace, name, |append| {
-            self.erase_over_logged(name, space, &before, append)
+            self.erase_over_logged(name, physical, &before, append)
         })
     }
 
@@ -183,24 +184,24 @@ impl Store {
 
     /// Whether a record's key has expired.
     #[inline]
-    pub(super) fn is_expired_key(&self, latched: &Latched<'_>) -> bool {
+    pub(crate) fn is_expired_key(&self, latched: &Latched<'_>) -> bool {
         !latched.is_tombstone() && self.is_expired(latched.expire_at())
     }
 
     /// Whether a record is to be removed before its key is written.
     #[inline]
-    pub(super) fn is_to_tell(&self, latched: &Latched<'_>) -> bool {
+    pub(crate) fn must_log_expiry(&self, latched: &Latched<'_>) -> bool {
         self.is_expired_key(latched) && self.journal().is_some()
     }
 
-    /// As [`is_to_tell`](Self::is_to_tell), of a record on disk.
-    pub(super) fn is_cold_to_tell(&self, known: &ColdKey) -> bool {
-        known.value.as_ref().is_some_and(|value| self.is_expired(value.expire_at))
+    /// As [`must_log_expiry`](Self::must_log_expiry), of a record on disk.
+    pub(crate) fn must_log_cold_expiry(&self, answer: &ColdKey) -> bool {
+        answer.value.as_ref().is_some_and(|value| self.is_expired(value.expire_at))
             && self.journal().is_some()
     }
 
     /// Runs `remove` with what appends a key's expiry to the log.
-    pub(super) fn with_append_of_expiry<T>(
+    pub(crate) fn with_append_of_expiry<T>(
         &self,
         keyspace: KeyspaceId,
         name: &Name<'_>,
@@ -222,10 +223,16 @@ impl Store {
     }
 
     /// Removes a key if it has expired.
-    fn try_expire(&self, guard: &Guard<'_>, known: &Known, space: u64, key: &[u8]) -> Attempt<()> {
-        let spaces = self.keyspaces.load(guard)?;
-        let Some((keyspace, space)) = spaces.named(space) else { return Ok(()) };
-        let name = self.name(space.id(), key);
+    fn try_expire(
+        &self,
+        guard: &Guard<'_>,
+        answers: &ColdAnswers,
+        physical: u64,
+        key: &[u8],
+    ) -> Attempt<()> {
+        let keyspaces = self.keyspaces.load(guard)?;
+        let Some((keyspace, physical)) = keyspaces.named(physical) else { return Ok(()) };
+        let name = self.name(physical.id(), key);
         let table = self.table_for(&name, guard)?;
         let removed: Option<CommitTicket> = match self.find(table, &name, Access::Shared)? {
             Lookup::Absent(_) => return Ok(()),
@@ -233,114 +240,99 @@ impl Store {
                 if !self.has_expired(found.record) {
                     return Ok(());
                 }
-                self.expire_found(&Expired { keyspace, space, name: &name }, &found)?
+                self.expire_found(&Expired { keyspace, physical, name: &name }, &found)?
             }
             Lookup::Cold(cold) => {
-                let Some(record) = known.key(cold.address, &name) else {
-                    return Err(Interrupt::Cold(vec![Asked::key(&cold, &name)]));
+                let Some(record) = answers.key(cold.address, &name) else {
+                    return Err(Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]));
                 };
                 if !record.value.as_ref().is_some_and(|it| self.is_expired(it.expire_at)) {
                     return Ok(());
                 }
-                self.expire_cold(&Expired { keyspace, space, name: &name }, &cold, record)?
+                self.expire_cold(&Expired { keyspace, physical, name: &name }, &cold, record)?
             }
         };
         removed.map(drop).ok_or(Interrupt::Again)
     }
 
-    /// Removes keys of an engine in memory that have expired.
+    /// Removes those of the expired keys whose records are in memory, and leaves the others in
+    /// `keys`.
     ///
     /// # Errors
-    /// `Busy` if an operation does not end.
-    pub(super) fn expire_in_memory(&self, keys: &[(u64, Box<[u8]>)]) -> Result<()> {
-        let known = Known::default();
-        for (space, key) in keys {
-            self.run_now("expiry", |guard| self.try_expire(guard, &known, *space, key))?;
-        }
-        Ok(())
-    }
-
-    /// Removes those keys that a sweep met expired whose records are in memory; the others are left.
-    ///
-    /// # Errors
-    /// `Busy` if an operation does not end.
-    pub(super) fn expire_met(&self, keys: &mut Vec<(u64, Box<[u8]>)>) -> Result<()> {
-        let known = Known::default();
-        for (space, key) in std::mem::take(keys) {
-            let step =
-                self.run_now("expiry", |guard| self.try_expire(guard, &known, space, &key))?;
-            if !matches!(step, Step::Done(())) {
-                keys.push((space, key));
+    /// `Busy` if an operation does not end; those of the log.
+    pub(crate) fn expire_at_once(&self, keys: &mut OwnedKeys) -> Result<()> {
+        let answers = ColdAnswers::default();
+        for (physical, key) in std::mem::take(keys) {
+            match self.attempt("expiry", |guard| self.try_expire(guard, &answers, physical, &key)) {
+                Ok(()) => {}
+                Err(Interrupt::Failed(error)) => return Err(error),
+                Err(_) => keys.push((physical, key)),
             }
         }
         Ok(())
     }
 
-    /// Removes expired keys for a write that waits for it, or for an answer that misses them: where there is
-    /// no room for that, the answer is given all the same.
+    /// Removes expired keys that a batch is about to write.
     ///
     /// # Errors
-    /// Those of the log and of cold reads; `OutOfSpace`.
-    pub(super) async fn expire_all(
-        &self,
-        keys: Vec<(u64, Box<[u8]>)>,
-        answers: bool,
-    ) -> Result<()> {
-        for (space, key) in keys {
-            let mut known = Known::default();
+    /// Those of a delete.
+    pub(crate) async fn expire_for_write(&self, keys: OwnedKeys) -> Result<()> {
+        for (physical, key) in keys {
             if let Some(journal) = self.journal() {
-                match journal.log().room_to_free().await {
-                    Err(_) if answers => {}
-                    room => room?,
-                }
+                journal.log().room_to_free().await?;
             }
-            loop {
-                let step =
-                    self.run_now("expiry", |guard| self.try_expire(guard, &known, space, &key))?;
-                match step {
-                    Step::Done(()) => break,
-                    Step::Wait(Wait::Cold(asked)) => self.read_records(asked, &mut known).await?,
-                    Step::Wait(Wait::Space { words }) => match self.wait_for_space(words).await {
-                        // On a full device, too, there is an answer.
-                        Err(_) if answers => {
-                            self.note_expired(space, &key);
-                            break;
-                        }
-                        waited => drop(waited?),
-                    },
-                    Step::Wait(Wait::Growth) => self.wait_for_growth().await?,
-                    // An attempt to do just that asks for no more of it, and removals have room.
-                    Step::Wait(Wait::Expired(_) | Wait::ReadExpired(_) | Wait::LogRoom(_)) => {}
+            self.run("expiry", |guard, answers| self.try_expire(guard, answers, physical, &key))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Removes expired keys that a read has met. A read does not wait for space on the device, and
+    /// does not fail for want of it: the job removes the key later then.
+    ///
+    /// # Errors
+    /// Those of cold reads; `Poisoned`, `Closed`.
+    pub(crate) async fn expire_for_read(&self, keys: OwnedKeys) -> Result<()> {
+        for (physical, key) in keys {
+            if let Some(journal) = self.journal() {
+                // The append meets the same failure.
+                let _ = journal.log().room_to_free().await;
+            }
+            let mut answers = ColdAnswers::default();
+            while let Err(interrupt) =
+                self.attempt("expiry", |guard| self.try_expire(guard, &answers, physical, &key))
+            {
+                match interrupt {
+                    Interrupt::Cold(requests) => self.read_records(requests, &mut answers).await?,
+                    Interrupt::IndexFull => self.wait_for_growth().await?,
+                    Interrupt::NoFrames { words } if self.wait_for_frames(words).await.is_ok() => {}
+                    Interrupt::Failed(error) => return Err(error),
+                    _ => {
+                        self.note_expired(physical, &key);
+                        break;
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    /// Removes a key if it has expired: a part of the job, which nobody else makes room for.
+    /// Removes a key if it has expired. For the upkeep job.
     ///
     /// # Errors
     /// Those of the log, of cold reads, and of flushing pages.
-    pub(super) fn expire_in_job(&self, tiers: &Tiers, space: u64, key: &[u8]) -> Result<()> {
-        let mut known = Known::default();
-        loop {
-            let step =
-                self.run_now("expiry", |guard| self.try_expire(guard, &known, space, key))?;
-            match step {
-                Step::Done(()) => return Ok(()),
-                Step::Wait(Wait::Space { .. }) => self.make_room(tiers)?,
-                // For reads of the device alone: nothing here adds an entry to the index.
-                Step::Wait(wait) => block_on(self.wait("expiry", wait, &mut known))?,
-            }
-        }
+    pub(crate) fn expire_in_job(&self, tiers: &Tiers, physical: u64, key: &[u8]) -> Result<()> {
+        self.run_in_job(tiers, "expiry", |guard, answers| {
+            self.try_expire(guard, answers, physical, key)
+        })
     }
 
-    /// Removes keys that were noted; whether there are more.
-    pub(super) fn collect_expired(&self, tiers: &Tiers) -> Result<bool> {
+    /// Removes some of the keys that operations have left to the job.
+    pub(crate) fn collect_expired(&self, tiers: &Tiers) -> Result<Progress> {
         for _ in 0..KEYS_PER_STEP {
-            let Some((space, key)) = tiers.expired.take() else { return Ok(false) };
-            self.expire_in_job(tiers, space, &key)?;
+            let Some((physical, key)) = tiers.expired.take() else { break };
+            self.expire_in_job(tiers, physical, &key)?;
         }
-        Ok(!tiers.expired.is_empty())
+        Ok(more_if(!tiers.expired.is_empty()))
     }
 }

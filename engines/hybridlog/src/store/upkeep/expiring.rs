@@ -34,7 +34,7 @@ impl Expiring {
     ///
     /// # Errors
     /// `OutOfSpace` if the system has not the memory.
-    pub(super) fn new(now: u64) -> Result<Self, Error> {
+    pub(crate) fn new(now: u64) -> Result<Self, Error> {
         let words = Words::sparse(MOMENTS as usize).map_err(|error| {
             Error::new(ErrorKind::OutOfSpace, "open", "no memory to count what expires")
                 .with_source(error)
@@ -54,7 +54,7 @@ impl Expiring {
     }
 
     /// Counts a record that is to expire.
-    pub(super) fn add(&self, expire_at: u64, words: usize) {
+    pub(crate) fn add(&self, expire_at: u64, words: usize) {
         if let Some(count) = self.place(expire_at) {
             count.fetch_add(words as u64, Ordering::Relaxed);
             self.is_used.store(1, Ordering::SeqCst);
@@ -62,7 +62,7 @@ impl Expiring {
     }
 
     /// Whether anything is still to expire.
-    pub(super) fn is_counting(&self) -> bool {
+    pub(crate) fn is_counting(&self) -> bool {
         if self.is_used.swap(0, Ordering::SeqCst) == 0 {
             return false;
         }
@@ -77,7 +77,7 @@ impl Expiring {
     }
 
     /// Takes a record off again that is no more; `false` if it was taken for dead already.
-    pub(super) fn remove(&self, expire_at: u64, words: usize) -> bool {
+    pub(crate) fn remove(&self, expire_at: u64, words: usize) -> bool {
         if let Some(count) = self.place(expire_at) {
             let less = |count: u64| Some(count.saturating_sub(words as u64));
             let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
@@ -87,7 +87,7 @@ impl Expiring {
     }
 
     /// Takes the words of all records whose moment has passed. By one thread at a time.
-    pub(super) fn take_past(&self, now: u64) -> u64 {
+    pub(crate) fn take_past(&self, now: u64) -> u64 {
         let (first, now) = (self.next.load(Ordering::Acquire), now >> MOMENT_BITS);
         if now <= first {
             // The clock may have been set back: what expires from here on is counted again.
@@ -100,7 +100,7 @@ impl Expiring {
     }
 
     /// What a checkpoint keeps: moments and their words.
-    pub(super) fn counts(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn counts(&self) -> Vec<(u64, u64)> {
         let mut kept: Vec<(u64, u64)> = Vec::new();
         if !self.is_counting() {
             return kept;
@@ -119,7 +119,7 @@ impl Expiring {
     }
 
     /// Counts what a checkpoint kept.
-    pub(super) fn set_counts(&self, counts: &[(u64, u64)]) {
+    pub(crate) fn set_counts(&self, counts: &[(u64, u64)]) {
         // As if it were the time of the checkpoint, so that what has passed since is taken.
         let Some((first, _)) = counts.first() else { return };
         self.next.fetch_min(first * MOMENTS_KEPT, Ordering::AcqRel);

@@ -13,11 +13,11 @@ thread_local! {
 }
 
 /// An empty buffer; the thread that drops it keeps it for the next one.
-pub(super) struct Scratch(Vec<u8>);
+pub(crate) struct Scratch(Vec<u8>);
 
 impl Scratch {
     #[inline]
-    pub(super) fn take() -> Self {
+    pub(crate) fn take() -> Self {
         // Without the thread's buffers at its end: a new one.
         let kept = KEPT.try_with(|[first, second]| first.replace(second.take()));
         Self(kept.unwrap_or_default())

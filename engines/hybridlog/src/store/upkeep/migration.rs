@@ -17,19 +17,20 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
+use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
+use ferrokit_storage::Progress;
 use ferrokit_storage::object::{ObjectEntry, Upload};
 
-use super::Store;
-use super::tiers::Tiers;
+use super::any_more;
 use crate::disk::packed::{PackedFacts, Packer};
 use crate::disk::place::Objects;
-use crate::primitive::{AtomicU64, Ordering};
+use crate::store::Store;
+use crate::store::tiers::Tiers;
 
 /// How long a failed request is not tried again: at first, and at most.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
@@ -49,18 +50,11 @@ pub struct TierLimits {
     pub disk_bytes: u64,
 }
 
-/// The movement of segments between tiers.
-pub(crate) struct Migration {
-    mapped_bytes: AtomicU64,
-    disk_bytes: AtomicU64,
-    /// The bounds of the checkpoint in force.
-    checkpoint_begin: AtomicU64,
-    checkpoint_end: AtomicU64,
-    work: Mutex<Work>,
-}
-
-/// What is under way at the object tier.
-struct Work {
+/// The task that moves segments between tiers, with its requests to the object tier.
+#[derive(Default)]
+pub(super) struct Migration {
+    /// The pages of the current checkpoint, as of this step.
+    checkpoint: Range<u64>,
     moving: Moving,
     /// Objects to be deleted.
     unneeded: VecDeque<String>,
@@ -73,8 +67,10 @@ struct Work {
 }
 
 /// How far the move of a segment is.
+#[derive(Default)]
 enum Moving {
     /// The tier was not yet searched for what a crash left there.
+    #[default]
     Unswept,
     /// What unfinished uploads left is being removed.
     Clearing(Op<'static, ()>),
@@ -108,147 +104,103 @@ struct Pause {
     sleep: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-/// What a step came to.
-enum Step {
-    /// There is more to do at once.
-    More,
-    /// Something is waited for, or nothing is to be done.
-    Rest,
-}
-
 impl Migration {
-    pub(super) fn new(limits: TierLimits, checkpoint: (u64, u64)) -> Self {
-        Self {
-            mapped_bytes: AtomicU64::new(limits.mapped_bytes),
-            disk_bytes: AtomicU64::new(limits.disk_bytes),
-            checkpoint_begin: AtomicU64::new(checkpoint.0),
-            checkpoint_end: AtomicU64::new(checkpoint.1),
-            work: Mutex::new(Work {
-                moving: Moving::Unswept,
-                unneeded: VecDeque::new(),
-                deleting: None,
-                page: None,
-                pause: Pause::default(),
-                asked: None,
-            }),
-        }
-    }
-
-    pub(crate) fn limits(&self) -> TierLimits {
-        TierLimits {
-            mapped_bytes: self.mapped_bytes.load(Ordering::Relaxed),
-            disk_bytes: self.disk_bytes.load(Ordering::Relaxed),
-        }
-    }
-
-    pub(crate) fn set_limits(&self, limits: TierLimits) {
-        self.mapped_bytes.store(limits.mapped_bytes, Ordering::Relaxed);
-        self.disk_bytes.store(limits.disk_bytes, Ordering::Relaxed);
-    }
-
-    /// A checkpoint of those pages is in force.
-    pub(super) fn note_checkpoint(&self, begin_page: u64, end_page: u64) {
-        self.checkpoint_begin.store(begin_page, Ordering::Release);
-        self.checkpoint_end.store(end_page, Ordering::Release);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Store {
-    /// Moves segments a step further; whether to go on at once.
+    /// Moves segments a step further. `checkpoint` has the pages of the current checkpoint.
     ///
     /// # Errors
-    /// Of the local disk; those of the object tier are waited out.
-    pub(super) fn move_segments(&self, tiers: &Tiers) -> Result<bool> {
-        let limits = tiers.migration.limits();
-        tiers.segments.remap(self.log.head_page(), limits.mapped_bytes);
-        let Some(objects) = tiers.segments.objects() else { return Ok(false) };
-        if tiers.journal.get().is_none() {
-            return Ok(false);
+    /// Those of the local disk. After a failure of the object tier the task pauses instead.
+    pub(super) fn step(
+        &mut self,
+        store: &Store,
+        tiers: &Tiers,
+        checkpoint: Range<u64>,
+    ) -> Result<Progress> {
+        self.checkpoint = checkpoint;
+        let mapped_bytes = tiers.limits().mapped_bytes;
+        tiers.segments.remap(store.log.head_page(), mapped_bytes);
+        let Some(objects) = tiers.segments.objects() else { return Ok(Progress::Idle) };
+        if self.pause.is_on(tiers) {
+            return Ok(Progress::Idle);
         }
-        let mut work = tiers.migration.lock();
-        if work.pause.is_on(tiers) {
-            return Ok(false);
-        }
-        work.unneeded.extend(tiers.segments.take_unneeded_objects());
-        let deleted = work.delete(tiers, objects);
-        let moved = self.advance_move(tiers, objects, &mut work)?;
-        Ok(matches!(deleted, Step::More) || matches!(moved, Step::More))
+        self.unneeded.extend(tiers.segments.take_unneeded_objects());
+        Ok(any_more([self.delete(tiers, objects), self.advance_move(store, tiers, objects)?]))
     }
 
-    fn advance_move(&self, tiers: &Tiers, objects: &Objects, work: &mut Work) -> Result<Step> {
-        match std::mem::replace(&mut work.moving, Moving::Idle) {
+    fn advance_move(
+        &mut self,
+        store: &Store,
+        tiers: &Tiers,
+        objects: &Objects,
+    ) -> Result<Progress> {
+        match std::mem::replace(&mut self.moving, Moving::Idle) {
             Moving::Unswept => {
                 let clearing = objects.tier.remove_unfinished(&objects.prefix());
-                work.moving = Moving::Clearing(clearing);
-                Ok(Step::More)
+                self.moving = Moving::Clearing(clearing);
+                Ok(Progress::More)
             }
             Moving::Clearing(mut clearing) => {
                 match poll(tiers, &mut clearing) {
                     None => {
-                        work.moving = Moving::Clearing(clearing);
-                        return Ok(Step::Rest);
+                        self.moving = Moving::Clearing(clearing);
+                        return Ok(Progress::Idle);
                     }
                     Some(Ok(())) => {
-                        work.moving = Moving::Listing(objects.tier.list(&objects.prefix()));
+                        self.moving = Moving::Listing(objects.tier.list(&objects.prefix()));
                     }
                     Some(Err(error)) => {
-                        work.moving = Moving::Unswept;
-                        return Ok(work.failed(tiers, &error));
+                        self.moving = Moving::Unswept;
+                        return Ok(self.failed(tiers, &error));
                     }
                 }
-                Ok(Step::More)
+                Ok(Progress::More)
             }
             Moving::Listing(mut listing) => {
                 match poll(tiers, &mut listing) {
                     None => {
-                        work.moving = Moving::Listing(listing);
-                        return Ok(Step::Rest);
+                        self.moving = Moving::Listing(listing);
+                        return Ok(Progress::Idle);
                     }
                     Some(Ok(entries)) => {
                         let needed = tiers.segments.needed_objects();
                         let names = entries.into_iter().map(|entry| entry.name);
-                        work.unneeded.extend(names.filter(|name| !needed.contains(name)));
+                        self.unneeded.extend(names.filter(|name| !needed.contains(name)));
                     }
                     Some(Err(error)) => {
-                        work.moving = Moving::Unswept;
-                        return Ok(work.failed(tiers, &error));
+                        self.moving = Moving::Unswept;
+                        return Ok(self.failed(tiers, &error));
                     }
                 }
-                Ok(Step::More)
+                Ok(Progress::More)
             }
-            Moving::Idle => self.begin_move(tiers, objects, work),
-            Moving::Packing(packed) => self.pack(tiers, work, packed),
+            Moving::Idle => self.begin_move(store, tiers, objects),
+            Moving::Packing(packed) => self.pack(tiers, packed),
             Moving::Finishing { name, segment, facts, mut finish } => {
                 match poll(tiers, &mut finish) {
                     None => {
-                        work.moving = Moving::Finishing { name, segment, facts, finish };
-                        Ok(Step::Rest)
+                        self.moving = Moving::Finishing { name, segment, facts, finish };
+                        Ok(Progress::Idle)
                     }
-                    Some(Ok(())) => finish_move(tiers, objects, work, segment, facts),
+                    Some(Ok(())) => self.finish_move(tiers, objects, segment, facts),
                     Some(Err(error)) => {
                         // It may be there.
-                        work.unneeded.push_back(name);
-                        Ok(work.failed(tiers, &error))
+                        self.unneeded.push_back(name);
+                        Ok(self.failed(tiers, &error))
                     }
                 }
             }
         }
     }
 
-    fn begin_move(&self, tiers: &Tiers, objects: &Objects, work: &mut Work) -> Result<Step> {
-        let limit = tiers.migration.limits().disk_bytes;
+    fn begin_move(&mut self, store: &Store, tiers: &Tiers, objects: &Objects) -> Result<Progress> {
+        let limit = tiers.limits().disk_bytes;
         // What lies before is being given up.
-        let begin = self.log.begin_page();
+        let begin = store.log.begin_page();
         let Some(segment) = tiers.segments.next_to_move(begin, limit) else {
-            return Ok(Step::Rest);
+            return Ok(Progress::Idle);
         };
         let (pages, end) = tiers.segments.pages_of(segment);
-        if end > tiers.migration.checkpoint_end.load(Ordering::Acquire) {
-            return Ok(self.ask_for_checkpoint(tiers, work));
+        if end > self.checkpoint.end {
+            return Ok(self.ask_for_checkpoint(tiers));
         }
         let identity = tiers.host.env.random.next_u64();
         let name = objects.name(segment, identity);
@@ -257,38 +209,38 @@ impl Store {
             Ok(upload) => {
                 let (pages, append) = (pages.into(), Op::ok(()));
                 let packed = Packed { segment, name, packer, upload, pages, append };
-                work.moving = Moving::Packing(Box::new(packed));
-                Ok(Step::More)
+                self.moving = Moving::Packing(Box::new(packed));
+                Ok(Progress::More)
             }
-            Err(error) => Ok(work.failed(tiers, &error)),
+            Err(error) => Ok(self.failed(tiers, &error)),
         }
     }
 
-    fn ask_for_checkpoint(&self, tiers: &Tiers, work: &mut Work) -> Step {
+    fn ask_for_checkpoint(&mut self, tiers: &Tiers) -> Progress {
         let now = tiers.host.env.clock.monotonic();
-        let end = tiers.migration.checkpoint_end.load(Ordering::Acquire);
-        if work.asked.is_some_and(|(asked, before)| before == end && now < asked + ASK_AGAIN) {
-            return Step::Rest;
+        let end = self.checkpoint.end;
+        if self.asked.is_some_and(|(asked, before)| before == end && now < asked + ASK_AGAIN) {
+            return Progress::Idle;
         }
-        work.asked = Some((now, end));
-        tiers.want_checkpoint();
-        Step::More
+        self.asked = Some((now, end));
+        tiers.job.checkpoints.add();
+        Progress::More
     }
 
-    fn pack(&self, tiers: &Tiers, work: &mut Work, mut packed: Box<Packed>) -> Result<Step> {
+    fn pack(&mut self, tiers: &Tiers, mut packed: Box<Packed>) -> Result<Progress> {
         match poll(tiers, &mut packed.append) {
             None => {
-                work.moving = Moving::Packing(packed);
-                return Ok(Step::Rest);
+                self.moving = Moving::Packing(packed);
+                return Ok(Progress::Idle);
             }
             Some(Ok(())) => {}
-            Some(Err(error)) => return Ok(work.failed(tiers, &error)),
+            Some(Err(error)) => return Ok(self.failed(tiers, &error)),
         }
         let segments = &tiers.segments;
-        let first_kept = tiers.migration.checkpoint_begin.load(Ordering::Acquire);
+        let first_kept = self.checkpoint.start;
         if segments.segment_of(first_kept) > packed.segment {
             // It was given up meanwhile, and so is its object.
-            return Ok(Step::More);
+            return Ok(Progress::More);
         }
         let Some(page) = packed.pages.pop_front() else {
             let Packed { segment, name, packer, mut upload, .. } = *packed;
@@ -298,8 +250,8 @@ impl Store {
                 append.await?;
                 upload.finish().await
             });
-            work.moving = Moving::Finishing { name, segment, facts, finish };
-            return Ok(Step::More);
+            self.moving = Moving::Finishing { name, segment, facts, finish };
+            return Ok(Progress::More);
         };
         if page >= first_kept {
             let damaged =
@@ -310,106 +262,103 @@ impl Store {
             match stored {
                 Ok(stored) => packed.append = packed.upload.append(stored),
                 // It stays where it is.
-                Err(error) => return Ok(work.failed(tiers, &error)),
+                Err(error) => return Ok(self.failed(tiers, &error)),
             }
         } else {
             packed.append = Op::ok(());
         }
-        work.moving = Moving::Packing(packed);
-        Ok(Step::More)
+        self.moving = Moving::Packing(packed);
+        Ok(Progress::More)
     }
 
     /// The records of a page that compaction wants; `None` if they are on their way.
     ///
     /// # Errors
     /// `Corruption`, `Io` of the local disk.
-    pub(super) fn page_to_compact(&self, tiers: &Tiers, page: u64) -> Result<Option<Vec<u8>>> {
+    pub(super) fn page_to_compact(&mut self, tiers: &Tiers, page: u64) -> Result<Option<Vec<u8>>> {
         if !tiers.segments.is_in_objects(page) {
             return tiers.segments.read_page(page).map(Some);
         }
-        let mut work = tiers.migration.lock();
-        if work.pause.is_on(tiers) {
+        if self.pause.is_on(tiers) {
             return Ok(None);
         }
-        let mut read = match work.page.take() {
+        let mut read = match self.page.take() {
             Some((begun, read)) if begun == page => read,
             _ => tiers.segments.begin_page_read(page)?,
         };
         match poll(tiers, &mut read) {
             None => {
-                work.page = Some((page, read));
+                self.page = Some((page, read));
                 Ok(None)
             }
             Some(Ok(bytes)) => tiers.segments.check_page(page, bytes).map(Some),
             Some(Err(error)) if error.kind() == ErrorKind::Io => {
-                work.failed(tiers, &error);
+                self.failed(tiers, &error);
                 Ok(None)
             }
             Some(Err(error)) => Err(error),
         }
     }
-}
 
-/// Steps 3 and 4.
-fn finish_move(
-    tiers: &Tiers,
-    objects: &Objects,
-    work: &mut Work,
-    segment: u64,
-    facts: PackedFacts,
-) -> Result<Step> {
-    work.pause = Pause::default();
-    let begin = tiers.migration.checkpoint_begin.load(Ordering::Acquire);
-    if tiers.segments.segment_of(begin) > segment {
-        work.unneeded.push_back(objects.name(segment, facts.identity));
-        return Ok(Step::More);
-    }
-    let packed = match objects.segment(segment, facts) {
-        Ok(packed) => packed,
-        Err(error) => {
-            work.unneeded.push_back(objects.name(segment, facts.identity));
-            return Ok(work.failed(tiers, &error));
+    /// Steps 3 and 4.
+    fn finish_move(
+        &mut self,
+        tiers: &Tiers,
+        objects: &Objects,
+        segment: u64,
+        facts: PackedFacts,
+    ) -> Result<Progress> {
+        self.pause = Pause::default();
+        let begin = self.checkpoint.start;
+        if tiers.segments.segment_of(begin) > segment {
+            self.unneeded.push_back(objects.name(segment, facts.identity));
+            return Ok(Progress::More);
         }
-    };
-    match tiers.segments.write_place(objects, segment, facts) {
-        Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::OutOfSpace => {
-            // Nothing was replaced.
-            work.unneeded.push_back(objects.name(segment, facts.identity));
-            return Ok(work.failed(tiers, &error));
+        let packed = match objects.segment(segment, facts) {
+            Ok(packed) => packed,
+            Err(error) => {
+                self.unneeded.push_back(objects.name(segment, facts.identity));
+                return Ok(self.failed(tiers, &error));
+            }
+        };
+        match tiers.segments.write_place(objects, segment, facts) {
+            Ok(()) => {}
+            Err(error) if error.kind() == ErrorKind::OutOfSpace => {
+                // Nothing was replaced.
+                self.unneeded.push_back(objects.name(segment, facts.identity));
+                return Ok(self.failed(tiers, &error));
+            }
+            // What is named after a crash is unknown.
+            Err(error) => return Err(tiers.set_poison(error)),
         }
-        // What is named after a crash is unknown.
-        Err(error) => return Err(tiers.set_poison(error)),
+        match tiers.segments.leave_disk(segment, packed) {
+            Ok(()) => Ok(Progress::More),
+            // It is removed at the next opening.
+            Err(error) => Ok(self.failed(tiers, &error)),
+        }
     }
-    match tiers.segments.leave_disk(segment, packed) {
-        Ok(()) => Ok(Step::More),
-        // It is removed at the next opening.
-        Err(error) => Ok(work.failed(tiers, &error)),
-    }
-}
 
-impl Work {
     /// Deletes objects that nobody needs.
-    fn delete(&mut self, tiers: &Tiers, objects: &Objects) -> Step {
+    fn delete(&mut self, tiers: &Tiers, objects: &Objects) -> Progress {
         if self.deleting.is_none() {
-            let Some(name) = self.unneeded.front() else { return Step::Rest };
+            let Some(name) = self.unneeded.front() else { return Progress::Idle };
             self.deleting = Some(objects.tier.delete(name));
         }
-        let Some(deleting) = &mut self.deleting else { return Step::Rest };
-        let Some(deleted) = poll(tiers, deleting) else { return Step::Rest };
+        let Some(deleting) = &mut self.deleting else { return Progress::Idle };
+        let Some(deleted) = poll(tiers, deleting) else { return Progress::Idle };
         self.deleting = None;
         match deleted {
             Ok(()) => {
                 self.unneeded.pop_front();
                 tiers.segments.counts.objects_deleted.add(1);
-                Step::More
+                Progress::More
             }
             Err(error) => self.failed(tiers, &error),
         }
     }
 
     /// Leaves the tier alone for a while.
-    fn failed(&mut self, tiers: &Tiers, error: &Error) -> Step {
+    fn failed(&mut self, tiers: &Tiers, error: &Error) -> Progress {
         tracing::warn!(%error, "segments are not moved; it is tried again");
         if self.unneeded.len() > UNNEEDED_MAX && matches!(self.moving, Moving::Idle) {
             // They are found again.
@@ -418,7 +367,7 @@ impl Work {
         }
         tiers.segments.counts.failures.add(1);
         self.pause.begin(tiers);
-        Step::Rest
+        Progress::Idle
     }
 }
 
@@ -430,7 +379,7 @@ impl Pause {
         self.until = tiers.host.env.clock.monotonic() + pause;
         let mut sleep = tiers.host.env.timer.sleep(pause);
         // It wakes the job once it was polled; the next step looks at the clock.
-        let waker = tiers.job_waker();
+        let waker = tiers.job.waker();
         if sleep.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
             self.sleep = Some(sleep);
         }
@@ -447,7 +396,7 @@ impl Pause {
 
 /// The answer, if it is there; else the job is woken when it is.
 fn poll<T>(tiers: &Tiers, op: &mut Op<'static, T>) -> Option<Result<T>> {
-    let waker = tiers.job_waker();
+    let waker = tiers.job.waker();
     match Pin::new(op).poll(&mut Context::from_waker(&waker)) {
         Poll::Pending => None,
         Poll::Ready(answer) => Some(answer),

@@ -3,14 +3,14 @@
 use ferrokit_engine::{Entry as Lent, Error, Op, UnixMillis, Update};
 
 use super::chain::{Cold, Lookup};
-use super::known::Asked;
 use super::scratch::Scratch;
-use super::write::{Intent, NewValue, Outcome, Site, Step};
-use super::{Store, shown_expiry};
+use super::write::{Intent, NewValue, Outcome, Site};
 use crate::index::entry::Entry;
 use crate::index::table::{Access, Slot};
 use crate::interrupt::{Attempt, Interrupt};
 use crate::log::record::Latched;
+use crate::store::cold::answers::ColdRequest;
+use crate::store::{Store, shown_expiry};
 
 /// The pure function of an update.
 pub(crate) type ChangeValue<'a> = dyn FnMut(Option<Lent<'_>>, &mut Vec<u8>) -> Update + Send + 'a;
@@ -26,9 +26,9 @@ impl Store {
         max_value_bytes: usize,
         change: &'a mut ChangeValue<'a>,
     ) -> Op<'a, Outcome> {
-        self.drive(intent.operation, move |guard, known| {
+        self.run(intent.operation, move |guard, answers| {
             let mut new = Scratch::take();
-            self.write_one(guard, known, intent, |site| {
+            self.write_one(guard, answers, intent, |site| {
                 self.update_at(site, max_value_bytes, &mut new, change)
             })
         })
@@ -41,18 +41,18 @@ impl Store {
         max_value_bytes: usize,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
-    ) -> Attempt<Step> {
+    ) -> Attempt<Outcome> {
         let mut puts = false;
         let mut change = |present: Option<Lent<'_>>, new: &mut Vec<u8>| {
             let update = change(present, new);
             puts = matches!(update, Update::Put { expire_at } if !self.is_past(expire_at));
             update
         };
-        let step = self.change_at(site, max_value_bytes, new, &mut change)?;
-        if puts && self.is_long(new.len()) && matches!(step, Step::Done(_)) {
-            site.known.set_linked();
+        let outcome = self.change_at(site, max_value_bytes, new, &mut change)?;
+        if puts && self.is_long(new.len()) {
+            site.answers.set_linked();
         }
-        Ok(step)
+        Ok(outcome)
     }
 
     #[inline(always)]
@@ -62,7 +62,7 @@ impl Store {
         max_value_bytes: usize,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
-    ) -> Attempt<Step> {
+    ) -> Attempt<Outcome> {
         new.clear();
         let found = match self.find(site.table, &site.name, Access::Shared)? {
             Lookup::Found(found) => found,
@@ -73,13 +73,13 @@ impl Store {
                 return self.change_cold(site, &cold, max_value_bytes, new, change);
             }
         };
-        let Some(latched) = found.record.latch() else { return Ok(Step::Again) };
-        if self.is_to_tell(&latched) {
-            return self.tell(site, &found, latched);
+        let Some(latched) = found.record.latch() else { return Err(Interrupt::Again) };
+        if self.must_log_expiry(&latched) {
+            return self.expire_first(site, &found, latched);
         }
         let (existed, update) = self.change_latched(site, &latched, new, change)?;
         match update {
-            Update::Keep if existed => Ok(Step::unchanged(true)),
+            Update::Keep if existed => Ok(Outcome::unchanged(true)),
             Update::Put { expire_at } if !self.is_past(expire_at) => {
                 let value = self.new_value(site, max_value_bytes, new, expire_at)?;
                 self.put_latched(site, &found, latched, value)
@@ -98,13 +98,13 @@ impl Store {
         max_value_bytes: usize,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
-    ) -> Attempt<Step> {
+    ) -> Attempt<Outcome> {
         match change(None, new) {
             Update::Put { expire_at } if !self.is_past(expire_at) => {
                 let value = self.new_value(site, max_value_bytes, new, expire_at)?;
                 self.put_first(site, place, value)
             }
-            Update::Keep => Ok(Step::unchanged(false)),
+            Update::Keep => Ok(Outcome::unchanged(false)),
             Update::Put { .. } | Update::Delete => self.log_absence(site, place),
         }
     }
@@ -117,17 +117,17 @@ impl Store {
         max_value_bytes: usize,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
-    ) -> Attempt<Step> {
-        let known = site.known_of(cold)?;
-        if self.is_cold_to_tell(known) {
-            return self.tell_cold(site, cold, known.link);
+    ) -> Attempt<Outcome> {
+        let answer = site.answer_for(cold)?;
+        if self.must_log_cold_expiry(answer) {
+            return self.expire_cold_first(site, cold, answer.link);
         }
-        let existed = self.is_live(known);
-        let present = match known.value.as_ref().filter(|_| existed) {
+        let existed = self.is_live(answer);
+        let present = match answer.value.as_ref().filter(|_| existed) {
             None => None,
             Some(it) => Some(Lent {
                 value: match it.is_long {
-                    true => self.whole(site.known, site.name.space, &it.value)?,
+                    true => self.whole(site.answers, site.name.physical, &it.value)?,
                     false => &it.value,
                 },
                 expire_at: shown_expiry(it.expire_at),
@@ -137,11 +137,11 @@ impl Store {
         match change(present, new) {
             Update::Put { expire_at } if !self.is_past(expire_at) => {
                 let value = self.new_value(site, max_value_bytes, new, expire_at)?;
-                self.put_over(site, cold, Some(known.link), value, existed)
+                self.put_over(site, cold, Some(answer.link), value, existed)
             }
-            Update::Keep => Ok(Step::unchanged(existed)),
+            Update::Keep => Ok(Outcome::unchanged(existed)),
             Update::Put { .. } | Update::Delete if existed => {
-                self.erase_over(site, cold, Some(known.link), true)
+                self.erase_over(site, cold, Some(answer.link), true)
             }
             Update::Put { .. } | Update::Delete => {
                 self.log_absence(site, Some((cold.slot, cold.head)))
@@ -162,7 +162,7 @@ impl Store {
         let mut copied = latched.copy_value(&mut old);
         let existed = !latched.is_tombstone() && !self.is_expired(copied.expire_at);
         if existed {
-            copied = self.resolve(site.known, site.name.space, copied, &mut old, 0)?;
+            copied = self.resolve(site.answers, site.name.physical, copied, &mut old, 0)?;
         }
         let expire_at = shown_expiry(copied.expire_at);
         let present = existed.then_some(Lent { value: &old, expire_at, sequence: None });
@@ -191,9 +191,9 @@ impl Store {
         if !self.is_long(new.len()) {
             return Ok(NewValue::short(new, expire_at));
         }
-        match site.known.written(site.name.space, new) {
+        match site.answers.written(site.name.physical, new) {
             Some(unlinked) => Ok(NewValue { whole: new, stored: unlinked.stored(), expire_at }),
-            None => Err(Interrupt::Cold(vec![Asked::Pieces {
+            None => Err(Interrupt::Cold(vec![ColdRequest::Pieces {
                 keyspace: site.intent.keyspace,
                 key: site.name.key.into(),
                 value: std::mem::take(new),

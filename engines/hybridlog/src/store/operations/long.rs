@@ -32,20 +32,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result, WriteBatch};
 
 use super::chain::Lookup;
-use super::drive::Step;
-use super::known::{Asked, Known};
 use super::write::{Stored, blueprint};
-use super::{Name, Store};
 use crate::epoch::Guard;
 use crate::index::table::Access;
 use crate::interrupt::{Attempt, Interrupt};
-use crate::keyspaces::{SpaceFacts, owner_of, pieces_of};
+use crate::keyspaces::{KeyspaceFacts, owner_of, pieces_of};
 use crate::log::record::Copied;
 use crate::log::{Purpose, RecordLog};
 use crate::primitive::{AtomicU64, Ordering};
+use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::{Name, Store};
 
 /// Bytes of an encoded manifest.
-pub(super) const MANIFEST_BYTES: usize = 24;
+pub(crate) const MANIFEST_BYTES: usize = 24;
 /// Bytes of a piece's key.
 const PIECE_KEY_BYTES: usize = 12;
 /// Words of a piece's record besides its bytes and its owner's key.
@@ -95,7 +94,7 @@ impl Manifest {
     }
 
     /// The words of the pieces of a long record's value; 0 if it is none.
-    pub(super) fn words_of(stored: Stored<'_>) -> usize {
+    pub(crate) fn words_of(stored: Stored<'_>) -> usize {
         let manifest = Some(stored).filter(|it| it.is_long).and_then(|it| Self::decode(it.bytes));
         manifest.map_or(0, |manifest| manifest.words(manifest.pieces()) as usize)
     }
@@ -114,7 +113,7 @@ impl Manifest {
 
 /// Where the ids of long values come from, and which of them no record leads to yet.
 #[derive(Debug)]
-pub(super) struct LongValues {
+pub(crate) struct LongValues {
     next_id: AtomicU64,
     unlinked: Mutex<HashSet<u64>>,
     /// How many long records each key has, by its space and hash.
@@ -124,7 +123,7 @@ pub(super) struct LongValues {
 
 impl LongValues {
     /// Gives ids from a random one on: they are not those of an earlier life.
-    pub(super) fn new(first_id: u64) -> Self {
+    pub(crate) fn new(first_id: u64) -> Self {
         Self {
             next_id: AtomicU64::new(first_id),
             unlinked: Mutex::default(),
@@ -142,25 +141,26 @@ impl LongValues {
     }
 
     /// What a checkpoint keeps. Keys of other spaces than these, or newer ones, are forgotten.
-    pub(super) fn keys(&self, spaces: &[SpaceFacts]) -> Vec<[u64; 3]> {
+    pub(crate) fn keys(&self, keyspaces: &[KeyspaceFacts]) -> Vec<[u64; 3]> {
         let mut keys = self.lock_keys();
-        let newest = spaces.iter().map(|it| it.id).max();
-        keys.retain(|(space, _), _| {
-            Some(*space) > newest || spaces.iter().any(|it| it.id == *space)
+        let newest = keyspaces.iter().map(|it| it.id).max();
+        keys.retain(|(physical, _), _| {
+            Some(*physical) > newest || keyspaces.iter().any(|it| it.id == *physical)
         });
         self.has_keys.store(!keys.is_empty(), Ordering::Release);
-        keys.iter().map(|((space, hash), count)| [*space, *hash, *count]).collect()
+        keys.iter().map(|((physical, hash), count)| [*physical, *hash, *count]).collect()
     }
 
     /// Remembers what a checkpoint kept.
-    pub(super) fn set_keys(&self, keys: &[[u64; 3]]) {
+    pub(crate) fn set_keys(&self, keys: &[[u64; 3]]) {
         self.has_keys.store(!keys.is_empty(), Ordering::Relaxed);
-        *self.lock_keys() = keys.iter().map(|[space, hash, n]| ((*space, *hash), *n)).collect();
+        *self.lock_keys() =
+            keys.iter().map(|[physical, hash, n]| ((*physical, *hash), *n)).collect();
     }
 
     fn has_key(&self, name: &Name<'_>) -> bool {
         self.has_keys.load(Ordering::Acquire)
-            && self.lock_keys().contains_key(&(name.space, name.hash.0))
+            && self.lock_keys().contains_key(&(name.physical, name.hash.0))
     }
 
     fn add_key(&self, key: (u64, u64)) {
@@ -182,9 +182,9 @@ impl LongValues {
 
 /// A long value whose pieces are written; compaction keeps them as long as this lives. To be dropped
 /// after the record that leads to them is linked, or when it is given up.
-pub(super) struct Unlinked {
+pub(crate) struct Unlinked {
     /// The space of the key.
-    space: u64,
+    physical: u64,
     manifest: Manifest,
     encoded: [u8; MANIFEST_BYTES],
     written: u32,
@@ -197,24 +197,24 @@ pub(super) struct Unlinked {
 
 impl Unlinked {
     /// The space it can be linked in.
-    pub(super) fn space(&self) -> u64 {
-        self.space
+    pub(crate) fn physical(&self) -> u64 {
+        self.physical
     }
 
     /// What the key's record is to hold.
-    pub(super) fn stored(&self) -> Stored<'_> {
+    pub(crate) fn stored(&self) -> Stored<'_> {
         Stored { bytes: &self.encoded, is_long: true }
     }
 
     /// Takes note that a record leads to it.
-    pub(super) fn set_linked(&self) {
+    pub(crate) fn set_linked(&self) {
         self.is_linked.store(true, Ordering::Relaxed);
     }
 }
 
 impl std::fmt::Debug for Unlinked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Unlinked").field("space", &self.space).finish_non_exhaustive()
+        f.debug_struct("Unlinked").field("space", &self.physical).finish_non_exhaustive()
     }
 }
 
@@ -234,47 +234,47 @@ impl Drop for Unlinked {
 impl Store {
     /// Whether a key may have a long value on disk.
     #[inline]
-    pub(super) fn may_be_long(&self, name: &Name<'_>) -> bool {
+    pub(crate) fn may_be_long(&self, name: &Name<'_>) -> bool {
         self.long_values.has_key(name)
     }
 
     /// Takes note that a key has one long record less.
     #[cold]
-    pub(super) fn uncount_long(&self, name: &Name<'_>) {
+    pub(crate) fn uncount_long(&self, name: &Name<'_>) {
         if self.tiers.is_some() {
-            self.long_values.remove_key((name.space, name.hash.0));
+            self.long_values.remove_key((name.physical, name.hash.0));
         }
     }
 
     /// Whether a value of that length is cut into pieces.
     #[inline]
-    pub(super) fn is_long(&self, len: usize) -> bool {
-        len > self.record_value_bytes
+    pub(crate) fn is_long(&self, len: usize) -> bool {
+        len > self.sizes.record_value_bytes
     }
 
     /// Writes the pieces of a value that a key of the keyspace is to have.
     ///
     /// # Errors
     /// `InvalidArgument` beyond the number of keyspaces; `OutOfSpace`, `Busy`; those of cold reads.
-    pub(super) async fn write_pieces(
+    pub(crate) async fn write_pieces(
         &self,
         operation: &'static str,
         keyspace: KeyspaceId,
         key: &[u8],
         value: &[u8],
     ) -> Result<Unlinked> {
-        let space = self.drive(operation, move |guard, _| {
-            let space = self.keyspaces.load(guard)?.of(keyspace)?;
-            space.note_written(|| self.log.tail_page());
-            Ok(space.id())
+        let physical = self.run(operation, move |guard, _| {
+            let physical = self.keyspaces.load(guard)?.of(keyspace)?;
+            physical.note_written(|| self.log.tail_page());
+            Ok(physical.id())
         });
-        let space = space.await?;
+        let physical = physical.await?;
         let id = self.long_values.next_id.fetch_add(1, Ordering::Relaxed);
-        let (len, piece_bytes) = (value.len() as u64, self.piece_bytes as u64);
+        let (len, piece_bytes) = (value.len() as u64, self.sizes.piece_bytes as u64);
         let manifest = Manifest { id, len, piece_bytes };
         self.long_values.lock_unlinked().insert(id);
         let mut written = Unlinked {
-            space,
+            physical,
             manifest,
             encoded: manifest.encode(),
             written: 0,
@@ -283,15 +283,15 @@ impl Store {
             values: Arc::clone(&self.long_values),
             log: Arc::clone(&self.log),
         };
-        let mut piece = Vec::with_capacity(self.piece_bytes + key.len() + 2);
-        for (number, bytes) in (0..).zip(value.chunks(self.piece_bytes)) {
+        let mut piece = Vec::with_capacity(self.sizes.piece_bytes + key.len() + 2);
+        for (number, bytes) in (0..).zip(value.chunks(self.sizes.piece_bytes)) {
             piece.clear();
             piece.extend_from_slice(bytes);
             piece.extend_from_slice(key);
             piece.extend_from_slice(&(key.len() as u16).to_le_bytes());
             let piece_key = manifest.key(number);
-            let put = self.drive(operation, |guard, _| {
-                self.put_piece(guard, pieces_of(space), &piece_key, &piece)
+            let put = self.run(operation, |guard, _| {
+                self.put_piece(guard, pieces_of(physical), &piece_key, &piece)
             });
             if let Err(error) = put.await {
                 drop(written);
@@ -303,15 +303,16 @@ impl Store {
         }
         // Before it is linked. In memory all are found.
         if self.tiers.is_some() {
-            let counted = (space, self.name(space, key).hash.0);
+            let counted = (physical, self.name(physical, key).hash.0);
             self.long_values.add_key(counted);
             written.counted = Some(counted);
         }
         Ok(written)
     }
 
-    fn put_piece(&self, guard: &Guard<'_>, space: u64, key: &[u8], piece: &[u8]) -> Attempt<()> {
-        let name = self.name(space, key);
+    fn put_piece(&self, guard: &Guard<'_>, physical: u64, key: &[u8], piece: &[u8]) -> Attempt<()> {
+        self.check_device_space()?;
+        let name = self.name(physical, key);
         let table = self.table_for(&name, guard)?;
         let plan = blueprint(&name, piece.into(), 0, piece.len());
         let linked = match self.find(table, &name, Access::Shared)? {
@@ -335,7 +336,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`write_pieces`](Self::write_pieces).
-    pub(super) async fn write_pieces_of(
+    pub(crate) async fn write_pieces_of(
         &self,
         batch: &WriteBatch,
     ) -> Result<Vec<Option<Unlinked>>> {
@@ -355,9 +356,9 @@ impl Store {
     }
 
     /// Whether a batch has values that have to be cut.
-    pub(super) fn has_long_values(&self, batch: &WriteBatch) -> bool {
+    pub(crate) fn has_long_values(&self, batch: &WriteBatch) -> bool {
         // Nothing in it is longer than all of it.
-        batch.bytes() > self.record_value_bytes.min(self.batch_record_bytes)
+        batch.bytes() > self.sizes.record_value_bytes.min(self.sizes.batch_record_bytes)
             && batch.iter().any(|op| {
                 matches!(op, ferrokit_engine::BatchOp::Put { value, .. }
                     if value.len() > self.longest_in(batch))
@@ -366,19 +367,19 @@ impl Store {
 
     /// The longest value of a batch that is not cut.
     fn longest_in(&self, batch: &WriteBatch) -> usize {
-        if batch.bytes() > self.batch_record_bytes {
+        if batch.bytes() > self.sizes.batch_record_bytes {
             APART_MIN_BYTES
         } else {
-            self.record_value_bytes
+            self.sizes.record_value_bytes
         }
     }
 
     /// Puts the value that a copied manifest leads to in its place, behind `start` of `out`.
     #[inline]
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         &self,
-        known: &Known,
-        space: u64,
+        answers: &ColdAnswers,
+        physical: u64,
         copied: Copied,
         out: &mut Vec<u8>,
         start: usize,
@@ -386,7 +387,7 @@ impl Store {
         if !copied.is_long {
             return Ok(copied);
         }
-        let value = self.whole(known, space, &out[start..])?;
+        let value = self.whole(answers, physical, &out[start..])?;
         out.truncate(start);
         out.extend_from_slice(value);
         Ok(Copied { value_len: value.len(), is_long: false, ..copied })
@@ -394,30 +395,30 @@ impl Store {
 
     /// The value that a long record leads to; an interrupt that asks for it if it is not known.
     #[cold]
-    pub(super) fn whole<'k>(
+    pub(crate) fn whole<'k>(
         &self,
-        known: &'k Known,
-        space: u64,
+        answers: &'k ColdAnswers,
+        physical: u64,
         manifest: &[u8],
     ) -> Attempt<&'k [u8]> {
         let manifest = Manifest::decode(manifest).ok_or_else(damaged)?;
-        match known.whole(manifest.id) {
-            None => Err(Interrupt::Cold(vec![Asked::Whole { space, manifest }])),
+        match answers.whole(manifest.id) {
+            None => Err(Interrupt::Cold(vec![ColdRequest::Whole { physical, manifest }])),
             Some(Some(value)) => Ok(value),
             // Had it been replaced, this record would not have been found.
             Some(None) => Err(damaged().into()),
         }
     }
 
-    /// Reads the pieces of a value of a key in `space`.
+    /// Reads the pieces of a value of a key in `physical`.
     ///
     /// # Errors
     /// `Corruption`, `Io`; `OutOfSpace` if there is no memory for it.
-    pub(super) async fn read_whole(
+    pub(crate) async fn read_whole(
         &self,
-        space: u64,
+        physical: u64,
         manifest: Manifest,
-        known: &mut Known,
+        answers: &mut ColdAnswers,
     ) -> Result<()> {
         let mut value = Vec::new();
         let no_memory = |_| Error::new(ErrorKind::OutOfSpace, "get", "no memory for a long value");
@@ -425,65 +426,56 @@ impl Store {
         let mut number = 0;
         while number < manifest.pieces() {
             let end = (number + PIECES_AT_A_TIME).min(manifest.pieces());
-            if !self.read_pieces(space, manifest, number..end, &mut value).await? {
-                known.add_whole(manifest.id, None);
+            if !self.read_pieces(physical, manifest, number..end, &mut value).await? {
+                answers.add_whole(manifest.id, None);
                 return Ok(());
             }
             number = end;
         }
         let is_whole = value.len() as u64 == manifest.len;
-        known.add_whole(manifest.id, Some(value).filter(|_| is_whole));
+        answers.add_whole(manifest.id, Some(value).filter(|_| is_whole));
         Ok(())
     }
 
     /// Appends some pieces to `value`; `false` if one is missing.
     async fn read_pieces(
         &self,
-        space: u64,
+        physical: u64,
         manifest: Manifest,
         numbers: std::ops::Range<u32>,
         value: &mut Vec<u8>,
     ) -> Result<bool> {
-        let (start, mut known) = (value.len(), Known::default());
-        loop {
-            let step = self.run_now("get", |guard| {
-                value.truncate(start);
-                let mut asked = Vec::new();
-                for number in numbers.clone() {
-                    let key = manifest.key(number);
-                    let name = self.name(pieces_of(space), &key);
-                    let table = self.table_for(&name, guard)?;
-                    match self.read_in(table, &name, Access::Shared, guard, &known, value) {
-                        Ok(Some(_)) => strip_owner(value)?,
-                        Ok(None) => return Ok(false),
-                        // The waits for the device overlap.
-                        Err(Interrupt::Cold(more)) => asked.extend(more),
-                        Err(other) => return Err(other),
-                    }
+        let start = value.len();
+        let read = self.run("get", |guard, answers| {
+            value.truncate(start);
+            let mut requests = Vec::new();
+            for number in numbers.clone() {
+                let key = manifest.key(number);
+                let name = self.name(pieces_of(physical), &key);
+                let table = self.table_for(&name, guard)?;
+                match self.read_in(table, &name, Access::Shared, guard, answers, value) {
+                    Ok(Some(_)) => strip_owner(value)?,
+                    Ok(None) => return Ok(false),
+                    // The waits for the device overlap.
+                    Err(Interrupt::Cold(more)) => requests.extend(more),
+                    Err(other) => return Err(other),
                 }
-                if asked.is_empty() { Ok(true) } else { Err(Interrupt::Cold(asked)) }
-            })?;
-            match step {
-                Step::Done(is_whole) => return Ok(is_whole),
-                Step::Wait(super::drive::Wait::Cold(asked)) => {
-                    self.read_records(asked, &mut known).await?;
-                }
-                // A read asks for nothing else.
-                Step::Wait(_) => {}
             }
-        }
+            if requests.is_empty() { Ok(true) } else { Err(Interrupt::Cold(requests)) }
+        });
+        read.await
     }
 
     /// Whether the value that a piece is of is some key's, or about to become so; an interrupt that asks
     /// for the key's removal if it has expired. `piece` is the piece's own value.
-    pub(super) fn is_in_use(
+    pub(crate) fn is_in_use(
         &self,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         name: &Name<'_>,
         piece: &[u8],
     ) -> Attempt<bool> {
-        let Some(space) = owner_of(name.space) else { return Ok(true) };
+        let Some(physical) = owner_of(name.physical) else { return Ok(true) };
         let id = Manifest::id_of(name.key).ok_or_else(damaged)?;
         // Before the key's record is looked at: what is no longer unlinked then has been linked.
         let is_unlinked = self.long_values.lock_unlinked().contains(&id);
@@ -491,19 +483,19 @@ impl Store {
             return Ok(true);
         }
         let (_, key) = split_owner(piece).ok_or_else(damaged)?;
-        let owner = self.name(space, key);
+        let owner = self.name(physical, key);
         let table = self.table_for(&owner, guard)?;
         let leads_here = |stored: &[u8]| Manifest::decode(stored).is_some_and(|it| it.id == id);
         // A key that has expired goes before its value does: the clock may be set back.
         let stays = |expire_at| match self.is_expired(expire_at) {
-            true => Err(Interrupt::Expired(vec![(space, key.into())])),
+            true => Err(Interrupt::Expired(vec![(physical, key.into())])),
             false => Ok(true),
         };
         match self.find(table, &owner, Access::Shared)? {
             Lookup::Absent(_) => Ok(false),
             Lookup::Cold(cold) => {
-                let Some(answer) = known.key(cold.address, &owner) else {
-                    return Err(Interrupt::Cold(vec![Asked::key(&cold, &owner)]));
+                let Some(answer) = answers.key(cold.address, &owner) else {
+                    return Err(Interrupt::Cold(vec![ColdRequest::key(&cold, &owner)]));
                 };
                 let long = answer.value.as_ref().filter(|it| it.is_long && leads_here(&it.value));
                 long.map_or(Ok(false), |it| stays(it.expire_at))

@@ -6,11 +6,11 @@
 
 use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Result};
 
-use super::Store;
-use super::tiers::{Tiers, stalled};
 use crate::journal::Change;
 use crate::log::RESERVED_FRAMES;
 use crate::primitive::Ordering;
+use crate::store::Store;
+use crate::store::tiers::{Tiers, stalled};
 
 impl Store {
     /// Gives a keyspace a new, empty space.
@@ -28,13 +28,13 @@ impl Store {
         if was_used {
             // Its records are not counted as dead: they are found by going through all pages.
             self.collect_before_page.fetch_max(self.log.tail_page() + 1, Ordering::AcqRel);
-            self.want_maintenance();
+            self.want_upkeep();
         }
         Ok(ticket)
     }
 
     /// Whether there may be pages with records of cleared keyspaces.
-    pub(super) fn has_cleared_pages(&self) -> bool {
+    pub(crate) fn has_cleared_pages(&self) -> bool {
         self.log.begin_page()
             < self.collect_before_page.load(Ordering::Acquire).min(self.log.tail_page())
     }
@@ -57,7 +57,7 @@ impl Store {
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
-    pub(super) fn give_up_cleared_memory(&self) -> Result<bool> {
+    pub(crate) fn drop_cleared_memory(&self) -> Result<bool> {
         let Some(first) = self.first_page_in_use()? else { return Ok(false) };
         let mut released = 0;
         while self.log.begin_page() < first {
@@ -72,9 +72,8 @@ impl Store {
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
-    pub(super) fn give_up_cleared_pages(&self, tiers: &Tiers) -> Result<()> {
-        // A checkpoint under way may lead into them.
-        if !self.has_cleared_pages() || self.is_replaying() || tiers.is_checkpoint_under_way() {
+    pub(crate) fn drop_cleared_pages(&self, tiers: &Tiers) -> Result<()> {
+        if !self.has_cleared_pages() {
             return Ok(());
         }
         let Some(first) = self.first_page_in_use()? else { return Ok(()) };
@@ -82,7 +81,7 @@ impl Store {
         // A thread that is inside may follow a chain to where the log began before. None of it is read from
         // disk that never came there.
         self.epochs.wait_safe(self.log.set_read_only(first)).map_err(|_| stalled())?;
-        tiers.skip_to(first);
+        tiers.paging.skip_to(first);
         let is_all = self.log.head_page() <= first;
         let mut freed = 0;
         while self.log.head_page() < first {
@@ -90,12 +89,12 @@ impl Store {
         }
         self.epochs.wait_safe(freed).map_err(|_| stalled())?;
         if is_all {
-            tiers.cold_dead_words.0.store(0, Ordering::Relaxed);
-            tiers.purge.expired_words.store(0, Ordering::Relaxed);
+            tiers.garbage.dead_words.0.store(0, Ordering::Relaxed);
+            tiers.garbage.expired_words.store(0, Ordering::Relaxed);
         }
         self.log.give_back_free(2 * RESERVED_FRAMES);
         // The files go with it.
-        tiers.want_checkpoint();
+        tiers.job.checkpoints.add();
         Ok(())
     }
 }

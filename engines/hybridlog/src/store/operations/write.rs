@@ -4,17 +4,17 @@ use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Op, UnixMillis};
 
 use super::chain::{Append, Cold, Found, Lookup};
 use super::erase::is_counted;
-use super::known::{Asked, ColdKey, Known};
-use super::{Name, Store, shown_expiry};
 use crate::address::LogicalAddress;
 use crate::epoch::Guard;
 use crate::index::entry::Entry;
 use crate::index::table::{Access, Slot, Table};
 use crate::interrupt::{Attempt, Interrupt};
 use crate::journal::{Change, Journal};
-use crate::keyspaces::Space;
+use crate::keyspaces::PhysicalKeyspace;
 use crate::log::Purpose;
 use crate::log::record::{Blueprint, Latched};
+use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
+use crate::store::{Name, Store, shown_expiry};
 
 /// A value that fills less than one part in so many of a record's room moves to a smaller record.
 const SHRINK_FACTOR: usize = 4;
@@ -44,10 +44,10 @@ impl<'a> Intent<'a> {
 
 /// What a record holds of a value.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Stored<'a> {
+pub(crate) struct Stored<'a> {
     /// The value, or a manifest in its place.
-    pub(super) bytes: &'a [u8],
-    pub(super) is_long: bool,
+    pub(crate) bytes: &'a [u8],
+    pub(crate) is_long: bool,
 }
 
 impl<'a> From<&'a [u8]> for Stored<'a> {
@@ -58,23 +58,23 @@ impl<'a> From<&'a [u8]> for Stored<'a> {
 
 /// A value to be written.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct NewValue<'a> {
+pub(crate) struct NewValue<'a> {
     /// All of it, as the log of changes has it.
-    pub(super) whole: &'a [u8],
+    pub(crate) whole: &'a [u8],
     /// What the record is to hold of it.
-    pub(super) stored: Stored<'a>,
+    pub(crate) stored: Stored<'a>,
     /// When it expires; 0 = never.
-    pub(super) expire_at: u64,
+    pub(crate) expire_at: u64,
 }
 
 impl<'a> NewValue<'a> {
     /// One that fits a record.
-    pub(super) fn short(value: &'a [u8], expire_at: u64) -> Self {
+    pub(crate) fn short(value: &'a [u8], expire_at: u64) -> Self {
         Self { whole: value, stored: value.into(), expire_at }
     }
 
     /// The record of a key that holds it.
-    pub(super) fn blueprint(&self, name: &Name<'a>) -> Blueprint<'a> {
+    pub(crate) fn blueprint(&self, name: &Name<'a>) -> Blueprint<'a> {
         blueprint(name, self.stored, self.expire_at, self.stored.bytes.len())
     }
 }
@@ -87,42 +87,38 @@ pub(crate) struct Outcome {
     pub(crate) ticket: CommitTicket,
 }
 
-/// What a search for the key to be written leads to.
-pub(super) enum Step {
-    /// It was written, or nothing had to be.
-    Done(Outcome),
-    /// The chain changed meanwhile: search again.
-    Again,
-}
-
-impl Step {
-    /// Done if a record was linked.
-    pub(super) fn linked(ticket: Option<CommitTicket>, existed: bool) -> Self {
-        ticket.map_or(Self::Again, |ticket| Self::Done(Outcome { existed, ticket }))
+impl Outcome {
+    /// The outcome of a write that tried to link a record; `Again` if the chain had changed.
+    pub(super) fn linked(ticket: Option<CommitTicket>, existed: bool) -> Attempt<Self> {
+        match ticket {
+            Some(ticket) => Ok(Self { existed, ticket }),
+            None => Err(Interrupt::Again),
+        }
     }
 
+    /// The outcome of a write that had nothing to change.
     pub(super) fn unchanged(existed: bool) -> Self {
-        Self::Done(Outcome { existed, ticket: CommitTicket::NONE })
+        Self { existed, ticket: CommitTicket::NONE }
     }
 }
 
 /// Where a key is written.
-pub(super) struct Site<'g> {
-    pub(super) table: &'g Table,
-    pub(super) name: Name<'g>,
-    pub(super) space: &'g Space,
-    pub(super) known: &'g Known,
+pub(crate) struct Site<'g> {
+    pub(crate) table: &'g Table,
+    pub(crate) name: Name<'g>,
+    pub(crate) physical: &'g PhysicalKeyspace,
+    pub(crate) answers: &'g ColdAnswers,
     /// The journal, if the write is logged.
-    pub(super) journal: Option<&'g Journal>,
-    pub(super) intent: Intent<'g>,
+    pub(crate) journal: Option<&'g Journal>,
+    pub(crate) intent: Intent<'g>,
 }
 
 impl Site<'_> {
     /// What is known of the key in a cold part of its chain; an interrupt that asks if nothing is.
-    pub(super) fn known_of(&self, cold: &Cold<'_>) -> Attempt<&ColdKey> {
-        self.known
+    pub(crate) fn answer_for(&self, cold: &Cold<'_>) -> Attempt<&ColdKey> {
+        self.answers
             .key(cold.address, &self.name)
-            .ok_or_else(|| Interrupt::Cold(vec![Asked::key(cold, &self.name)]))
+            .ok_or_else(|| Interrupt::Cold(vec![ColdRequest::key(cold, &self.name)]))
     }
 }
 
@@ -145,8 +141,8 @@ impl Store {
             return self.put_long(intent, value, expire_at);
         }
         let value = NewValue::short(value, expire_at);
-        self.drive(intent.operation, move |guard, known| {
-            self.write_one(guard, known, intent, |site| self.put_at(site, value))
+        self.run(intent.operation, move |guard, answers| {
+            self.write_one(guard, answers, intent, |site| self.put_at(site, value))
         })
     }
 
@@ -162,13 +158,14 @@ impl Store {
         Op::pending(async move {
             loop {
                 let unlinked = self.write_pieces(operation, keyspace, key, whole).await?;
-                let (space, stored) = (unlinked.space(), unlinked.stored());
+                let (physical, stored) = (unlinked.physical(), unlinked.stored());
                 let value = NewValue { whole, stored, expire_at };
-                let put = self.drive(operation, |guard, known| {
-                    if self.keyspaces.load(guard)?.of(keyspace)?.id() != space {
+                let put = self.run(operation, |guard, answers| {
+                    if self.keyspaces.load(guard)?.of(keyspace)?.id() != physical {
                         return Ok(None);
                     }
-                    self.write_one(guard, known, intent, |site| self.put_at(site, value)).map(Some)
+                    self.write_one(guard, answers, intent, |site| self.put_at(site, value))
+                        .map(Some)
                 });
                 // Else the keyspace was exchanged since.
                 if let Some(outcome) = put.await? {
@@ -184,83 +181,82 @@ impl Store {
     /// # Errors
     /// As [`put`](Self::put).
     pub(crate) fn delete<'a>(&'a self, intent: Intent<'a>) -> Op<'a, Outcome> {
-        self.drive(intent.operation, move |guard, known| {
-            self.write_one(guard, known, intent, |site| self.delete_at(site))
+        self.run(intent.operation, move |guard, answers| {
+            self.write_one(guard, answers, intent, |site| self.delete_at(site))
         })
     }
 
-    /// Runs the steps of a write until one is done, and helps an index that grows.
+    /// Makes one attempt at a write of one key, and helps an index that grows.
     #[inline(always)]
-    pub(super) fn write_one(
+    pub(crate) fn write_one(
         &self,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         intent: Intent<'_>,
-        mut step: impl FnMut(&Site<'_>) -> Attempt<Step>,
+        write: impl FnOnce(&Site<'_>) -> Attempt<Outcome>,
     ) -> Attempt<Outcome> {
-        let spaces = self.keyspaces.load(guard)?;
-        let space = spaces.of(intent.keyspace)?;
-        space.note_written(|| self.log.tail_page());
-        let name = self.name(space.id(), intent.key);
+        let keyspaces = self.keyspaces.load(guard)?;
+        let physical = keyspaces.of(intent.keyspace)?;
+        physical.note_written(|| self.log.tail_page());
+        let name = self.name(physical.id(), intent.key);
         let table = self.table_for(&name, guard)?;
         let journal = self.logging(intent.durability);
-        let site = Site { table, name, space, known, journal, intent };
-        loop {
-            if let Step::Done(outcome) = step(&site)? {
-                self.help_index(guard);
-                if !intent.reports_existed {
-                    return Ok(outcome);
-                }
-                // It tells of what it saw.
-                let ticket = outcome.ticket.join(self.ticket_of(spaces, &name));
-                return Ok(Outcome { ticket, ..outcome });
-            }
+        let site = Site { table, name, physical, answers, journal, intent };
+        let outcome = write(&site)?;
+        self.help_index(guard);
+        if !intent.reports_existed {
+            return Ok(outcome);
         }
+        // The answer shows an earlier write, so it has to wait until that is durable.
+        let ticket = outcome.ticket.join(self.ticket_of(keyspaces, &name));
+        Ok(Outcome { ticket, ..outcome })
     }
 
     #[inline(always)]
-    fn put_at(&self, site: &Site<'_>, value: NewValue<'_>) -> Attempt<Step> {
+    fn put_at(&self, site: &Site<'_>, value: NewValue<'_>) -> Attempt<Outcome> {
         let found = match self.find(site.table, &site.name, Access::Shared)? {
             Lookup::Found(found) => found,
             Lookup::Absent(place) => return self.put_first(site, place, value),
             Lookup::Cold(cold) => return self.put_cold(site, &cold, value),
         };
         match found.record.latch() {
-            Some(latched) if self.is_to_tell(&latched) => self.tell(site, &found, latched),
+            Some(latched) if self.must_log_expiry(&latched) => {
+                self.expire_first(site, &found, latched)
+            }
             Some(latched) => self.put_latched(site, &found, latched, value),
-            None => Ok(Step::Again),
+            None => Err(Interrupt::Again),
         }
     }
 
     /// Puts the first record of a key.
     #[inline(never)]
-    pub(super) fn put_first(
+    pub(crate) fn put_first(
         &self,
         site: &Site<'_>,
         place: Option<(Slot<'_>, Entry)>,
         value: NewValue<'_>,
-    ) -> Attempt<Step> {
+    ) -> Attempt<Outcome> {
         self.with_append_of_put(site, value, |append| {
             let plan = value.blueprint(&site.name);
             let ticket = self.insert(site.table, place, &site.name, &plan, append)?;
             if ticket.is_some() {
-                site.space.count_added();
+                site.physical.count_added();
             }
-            Ok(Step::linked(ticket, false))
+            Outcome::linked(ticket, false)
         })
     }
 
     #[inline(never)]
-    fn put_cold(&self, site: &Site<'_>, cold: &Cold<'_>, value: NewValue<'_>) -> Attempt<Step> {
+    fn put_cold(&self, site: &Site<'_>, cold: &Cold<'_>, value: NewValue<'_>) -> Attempt<Outcome> {
         let (existed, link) = if self.must_know(site) {
-            let known = site.known_of(cold)?;
-            if self.is_cold_to_tell(known) {
-                return self.tell_cold(site, cold, known.link);
+            let answer = site.answer_for(cold)?;
+            if self.must_log_cold_expiry(answer) {
+                return self.expire_cold_first(site, cold, answer.link);
             }
-            (self.is_live(known), Some(known.link))
+            (self.is_live(answer), Some(answer.link))
         } else {
             // If one of its tag is on disk, it is most likely itself.
-            let link = site.known.key(cold.address, &site.name).map(|known| known.link);
+            let link = site.answers.key(cold.address, &site.name).map(|answer| answer.link);
             (!cold.is_shared(), link)
         };
         self.put_over(site, cold, link, value, existed)
@@ -268,40 +264,40 @@ impl Store {
 
     /// Puts a record before the cold part of a chain; `link` is what is left of it, where that is
     /// known.
-    pub(super) fn put_over(
+    pub(crate) fn put_over(
         &self,
         site: &Site<'_>,
         cold: &Cold<'_>,
         link: Option<LogicalAddress>,
         value: NewValue<'_>,
         existed: bool,
-    ) -> Attempt<Step> {
+    ) -> Attempt<Outcome> {
         let previous = behind(cold, link);
         self.with_append_of_put(site, value, |append| {
             let plan = value.blueprint(&site.name);
             let ticket = self.insert_at(&cold.place(), previous, &plan, Purpose::Write, append)?;
             if ticket.is_some() {
-                let old = site.known.key(cold.address, &site.name);
+                let old = site.answers.key(cold.address, &site.name);
                 self.count_cold_dead(&site.name, old, cold.is_shared(), plan.words());
                 if !is_counted(old, !cold.is_shared()) {
-                    site.space.count_added();
+                    site.physical.count_added();
                 }
             }
-            Ok(Step::linked(ticket, existed))
+            Outcome::linked(ticket, existed)
         })
     }
 
     /// Whether a write has to know what it replaces on disk.
     fn must_know(&self, site: &Site<'_>) -> bool {
-        site.intent.reports_existed || self.tells_expiries() || self.may_be_long(&site.name)
+        site.intent.reports_existed || self.reports_expiries() || self.may_be_long(&site.name)
     }
 
-    fn delete_at(&self, site: &Site<'_>) -> Attempt<Step> {
+    fn delete_at(&self, site: &Site<'_>) -> Attempt<Outcome> {
         match self.find(site.table, &site.name, Access::Shared)? {
             Lookup::Found(found) => {
-                let Some(latched) = found.record.latch() else { return Ok(Step::Again) };
-                if self.is_to_tell(&latched) {
-                    return self.tell(site, &found, latched);
+                let Some(latched) = found.record.latch() else { return Err(Interrupt::Again) };
+                if self.must_log_expiry(&latched) {
+                    return self.expire_first(site, &found, latched);
                 }
                 let existed = !latched.is_tombstone() && !self.is_expired(latched.expire_at());
                 self.erase(site, &found, latched, existed)
@@ -309,14 +305,14 @@ impl Store {
             Lookup::Absent(place) => self.log_absence(site, place),
             Lookup::Cold(cold) => {
                 let (existed, link) = if self.must_know(site) {
-                    let known = site.known_of(&cold)?;
-                    if self.is_cold_to_tell(known) {
-                        return self.tell_cold(site, &cold, known.link);
+                    let answer = site.answer_for(&cold)?;
+                    if self.must_log_cold_expiry(answer) {
+                        return self.expire_cold_first(site, &cold, answer.link);
                     }
-                    if known.value.is_none() {
+                    if answer.value.is_none() {
                         return self.log_absence(site, Some((cold.slot, cold.head)));
                     }
-                    (self.is_live(known), Some(known.link))
+                    (self.is_live(answer), Some(answer.link))
                 } else {
                     (true, None)
                 };
@@ -325,24 +321,24 @@ impl Store {
         }
     }
 
-    pub(super) fn is_live(&self, known: &ColdKey) -> bool {
-        known.value.as_ref().is_some_and(|value| !self.is_expired(value.expire_at))
+    pub(crate) fn is_live(&self, answer: &ColdKey) -> bool {
+        answer.value.as_ref().is_some_and(|value| !self.is_expired(value.expire_at))
     }
 
     /// Overwrites in place what fits, and moves to the tail what does not, or may not be changed
     /// any more where it is.
     #[inline(always)]
-    pub(super) fn put_latched(
+    pub(crate) fn put_latched(
         &self,
         site: &Site<'_>,
         found: &Found<'_>,
         mut latched: Latched<'_>,
         value: NewValue<'_>,
-    ) -> Attempt<Step> {
+    ) -> Attempt<Outcome> {
         let (new_len, expire_at) = (value.stored.bytes.len(), value.expire_at);
         let was_counted = !latched.is_tombstone();
         let existed = was_counted && !self.is_expired(latched.expire_at());
-        let step = self.with_append_of_put(site, value, |append| -> Attempt<Step> {
+        let outcome = self.with_append_of_put(site, value, |append| -> Attempt<Outcome> {
             let room = latched.capacity();
             let wastes_room = room > SHRINK_MIN_BYTES && new_len < room / SHRINK_FACTOR;
             if !wastes_room
@@ -357,20 +353,20 @@ impl Store {
                 if !was_counted {
                     self.log.uncount_dead(found.address, found.record.size_words());
                 }
-                return Ok(Step::Done(Outcome { existed, ticket }));
+                return Ok(Outcome { existed, ticket });
             }
             // What grew once is likely to grow again.
             let grows = was_counted && !value.stored.is_long && new_len > latched.value_len();
-            let slack = if grows { new_len / 100 * self.slack_percent } else { 0 };
+            let slack = if grows { new_len / 100 * self.sizes.slack_percent } else { 0 };
             let plan = value.blueprint(&site.name);
             let plan = self.with_slack(plan, slack);
             let ticket = self.replace(found, latched, &plan, Purpose::Write, append)?;
-            Ok(Step::linked(ticket, existed))
+            Outcome::linked(ticket, existed)
         })?;
-        if !was_counted && matches!(step, Step::Done(_)) {
-            site.space.count_added();
+        if !was_counted {
+            site.physical.count_added();
         }
-        Ok(step)
+        Ok(outcome)
     }
 
     /// Takes note that a record gets another expiry in place.
@@ -388,12 +384,13 @@ impl Store {
 
     /// Runs `write` with what appends a put to the log, if it is logged.
     #[inline(always)]
-    fn with_append_of_put<T>(
+    fn with_append_of_put(
         &self,
         site: &Site<'_>,
         value: NewValue<'_>,
-        write: impl FnOnce(Option<&Append<'_>>) -> T,
-    ) -> T {
+        write: impl FnOnce(Option<&Append<'_>>) -> Attempt<Outcome>,
+    ) -> Attempt<Outcome> {
+        self.check_device_space()?;
         let NewValue { whole: value, expire_at, .. } = value;
         self.note_expiry(expire_at);
         let Some(journal) = site.journal else { return write(None) };
@@ -403,7 +400,7 @@ impl Store {
     }
 
     /// Runs `write` with what appends a delete to the log, if it is logged.
-    pub(super) fn with_append_of_delete<T>(
+    pub(crate) fn with_append_of_delete<T>(
         &self,
         site: &Site<'_>,
         write: impl FnOnce(Option<&Append<'_>>) -> T,
@@ -434,13 +431,13 @@ impl Store {
 
     /// Whether an expiry has passed already.
     #[inline]
-    pub(super) fn is_past(&self, expire_at: Option<UnixMillis>) -> bool {
+    pub(crate) fn is_past(&self, expire_at: Option<UnixMillis>) -> bool {
         expire_at.is_some_and(|at| at <= self.clock.now() && !self.is_replaying())
     }
 
     /// Begins to grow an index that is crowded, or does a little of a growth under way.
     #[inline]
-    pub(super) fn help_index(&self, guard: &Guard<'_>) {
+    pub(crate) fn help_index(&self, guard: &Guard<'_>) {
         if self.index.wants_growth(guard) {
             self.want_growth(guard);
         }
@@ -450,7 +447,7 @@ impl Store {
 
 /// What a new record is linked to: all of the chain, or what is left of a cold one without the
 /// key's own record.
-pub(super) fn behind(cold: &Cold<'_>, link: Option<LogicalAddress>) -> LogicalAddress {
+pub(crate) fn behind(cold: &Cold<'_>, link: Option<LogicalAddress>) -> LogicalAddress {
     match link {
         Some(link) if cold.head.address() == cold.address => link,
         _ => cold.head.address(),
@@ -458,14 +455,14 @@ pub(super) fn behind(cold: &Cold<'_>, link: Option<LogicalAddress>) -> LogicalAd
 }
 
 /// The record of a key with room for `capacity` bytes of value.
-pub(super) fn blueprint<'a>(
+pub(crate) fn blueprint<'a>(
     name: &Name<'a>,
     value: Stored<'a>,
     expire_at: u64,
     capacity: usize,
 ) -> Blueprint<'a> {
     Blueprint {
-        space: name.space,
+        physical: name.physical,
         key: name.key,
         value: value.bytes,
         expire_at,
@@ -476,6 +473,6 @@ pub(super) fn blueprint<'a>(
 }
 
 /// The record that says that a key is absent.
-pub(super) fn tombstone<'a>(name: &Name<'a>) -> Blueprint<'a> {
+pub(crate) fn tombstone<'a>(name: &Name<'a>) -> Blueprint<'a> {
     Blueprint { is_tombstone: true, ..blueprint(name, Stored::from(&[][..]), 0, 0) }
 }

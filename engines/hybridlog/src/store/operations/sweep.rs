@@ -6,16 +6,15 @@
 
 use std::ops::Range;
 
-use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op, Result};
+use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op};
 
-use super::drive::{Step, Wait};
-use super::known::{Asked, Known};
-use super::{Name, Store, shown_expiry};
 use crate::epoch::Guard;
 use crate::index::table::{Access, Table};
-use crate::interrupt::{Attempt, Interrupt};
+use crate::interrupt::{Attempt, Interrupt, OwnedKeys};
 use crate::journal::Journal;
 use crate::log::record::{Copied, Record, Unreadable};
+use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::{Name, Store, shown_expiry};
 
 /// Records looked at per entry of the budget, in a space that is sparse among others.
 const RECORDS_PER_ENTRY: usize = 16;
@@ -45,7 +44,7 @@ struct Sweep {
     buckets: usize,
     visited: usize,
     /// Keys that it missed since they have expired; they are removed before it answers.
-    expired: Vec<(u64, Box<[u8]>)>,
+    expired: OwnedKeys,
     is_over: bool,
     /// What to wait for of exchanges of keyspaces.
     ticket: CommitTicket,
@@ -55,7 +54,7 @@ struct Sweep {
 struct Met<'g> {
     table: &'g Table,
     record: Record<'g>,
-    space: u64,
+    physical: u64,
 }
 
 /// Copies of the entries of one bucket.
@@ -65,7 +64,7 @@ struct Collected {
     /// Where keys lie, and their values.
     entries: Vec<(Range<usize>, Place)>,
     /// Keys that have expired, each with its space.
-    expired: Vec<(u64, Box<[u8]>)>,
+    expired: OwnedKeys,
     /// Records that were looked at.
     records: usize,
 }
@@ -116,46 +115,23 @@ impl Store {
         let (visited, expired, is_over) = (0, Vec::new(), false);
         let mut sweep =
             Sweep { keyspace, cursor, budget, buckets, visited, expired, is_over, ticket };
-        let mut known = Known::default();
-        match self.sweep_now(&mut sweep, &mut known, visit) {
-            Ok(Step::Done(swept)) => Op::ok(swept),
-            Err(error) => Op::err(error),
-            Ok(Step::Wait(wait)) => Op::pending(async move {
-                let mut wait = wait;
-                loop {
-                    match wait {
-                        Wait::Expired(keys) => self.expire_all(keys, true).await?,
-                        wait => self.wait("sweep", wait, &mut known).await?,
-                    }
-                    match self.sweep_now(&mut sweep, &mut known, visit)? {
-                        Step::Done(swept) => return Ok(swept),
-                        Step::Wait(again) => wait = again,
-                    }
-                }
-            }),
-        }
+        self.retry("sweep", move |answers| self.sweep_now(&mut sweep, answers, visit))
     }
 
     fn sweep_now(
         &self,
         sweep: &mut Sweep,
-        known: &mut Known,
+        answers: &mut ColdAnswers,
         visit: &mut VisitKey<'_>,
-    ) -> Result<Step<SweptBuckets>> {
+    ) -> Attempt<SweptBuckets> {
         let mut collected = Collected::default();
         while !sweep.is_over && sweep.buckets > 0 && sweep.visited < sweep.budget {
-            let looked = self.run_now("sweep", |guard| {
+            let (primaries, ticket) = self.attempt("sweep", |guard| {
                 collected.clear();
-                self.collect_bucket(guard, sweep.keyspace, sweep.cursor, known, &mut collected)
+                self.collect_bucket(guard, sweep.keyspace, sweep.cursor, answers, &mut collected)
             })?;
-            let primaries = match looked {
-                Step::Done((primaries, ticket)) => {
-                    sweep.ticket = sweep.ticket.join(ticket);
-                    primaries
-                }
-                Step::Wait(wait) => return Ok(Step::Wait(wait)),
-            };
-            known.clear();
+            sweep.ticket = sweep.ticket.join(ticket);
+            answers.clear();
             for (key, value) in &collected.entries {
                 let Some((value, copied)) = value else { continue };
                 let entry = Lent {
@@ -175,14 +151,14 @@ impl Store {
             }
         }
         sweep.is_over = true;
-        self.expire_met(&mut sweep.expired)?;
+        self.expire_at_once(&mut sweep.expired)?;
         if !sweep.expired.is_empty() {
-            return Ok(Step::Wait(Wait::Expired(std::mem::take(&mut sweep.expired))));
+            return Err(Interrupt::ReadExpired(std::mem::take(&mut sweep.expired)));
         }
         let next = Some(sweep.cursor).filter(|cursor| *cursor != 0);
         let keys = self.journal().map_or(CommitTicket::NONE, Journal::ticket_all);
         let ticket = sweep.ticket.join(keys);
-        Ok(Step::Done(SweptBuckets { next, visited: sweep.visited, ticket }))
+        Ok(SweptBuckets { next, visited: sweep.visited, ticket })
     }
 
     /// Copies the entries of the cursor's bucket; answers the size of the table, and what to wait for
@@ -192,18 +168,18 @@ impl Store {
         guard: &Guard<'_>,
         keyspace: KeyspaceId,
         cursor: u32,
-        known: &Known,
+        answers: &ColdAnswers,
         collected: &mut Collected,
     ) -> Attempt<(u64, CommitTicket)> {
-        let spaces = self.keyspaces.load(guard)?;
-        let space = spaces.of(keyspace)?.id();
+        let keyspaces = self.keyspaces.load(guard)?;
+        let physical = keyspaces.of(keyspace)?.id();
         let table = self.index.settle(cursor, self, guard)?;
         let bucket = table.bucket_of(cursor);
         let control = table.control(bucket);
         if control.is_latched() || control.is_migrated() {
             return Err(Interrupt::Again);
         }
-        let (mut asked, mut key) = (Vec::new(), Vec::new());
+        let (mut requests, mut key) = (Vec::new(), Vec::new());
         for slot in table.slots(bucket) {
             // Before the entry: what compaction moves from here on is moved behind this look.
             let begin = self.log.begin();
@@ -229,9 +205,9 @@ impl Store {
             while address >= in_memory {
                 let record = self.log.record(address);
                 collected.records += 1;
-                if record.space() == space && is_here(&self.name_of(record, &mut key))? {
-                    let met = Met { table, record, space };
-                    self.collect_record(met, guard, known, collected)?;
+                if record.physical() == physical && is_here(&self.name_of(record, &mut key))? {
+                    let met = Met { table, record, physical };
+                    self.collect_record(met, guard, answers, collected)?;
                 }
                 address = record.header().previous();
             }
@@ -241,33 +217,34 @@ impl Store {
             if self.tiers.is_none() {
                 return Err(Interrupt::Again);
             }
-            let Some(records) = known.chain(address) else {
-                asked.push(Asked::Chain { start: address, begin });
+            let Some(records) = answers.chain(address) else {
+                requests.push(ColdRequest::Chain { start: address, begin });
                 continue;
             };
             collected.records += records.len();
             for record in records {
-                if record.space != space || !is_here(&self.name(space, &record.key))? {
+                if record.physical != physical || !is_here(&self.name(physical, &record.key))? {
                     continue;
                 }
                 let key = collected.add_key(|bytes| bytes.extend_from_slice(&record.key));
                 let Some(key) = key else { continue };
                 let live = record.value.as_ref().filter(|it| !self.is_expired(it.expire_at));
                 if record.value.is_some() && live.is_none() {
-                    collected.expired.push((space, record.key.as_slice().into()));
+                    collected.expired.push((physical, record.key.as_slice().into()));
                 }
                 let value = match live {
                     None => None,
                     Some(live) => {
-                        let copied = self.copy_cold(known, space, live, &mut collected.bytes)?;
+                        let copied =
+                            self.copy_cold(answers, physical, live, &mut collected.bytes)?;
                         Some((key.end..key.end + copied.value_len, copied))
                     }
                 };
                 collected.entries.push((key, value));
             }
         }
-        if !asked.is_empty() {
-            return Err(Interrupt::Cold(asked));
+        if !requests.is_empty() {
+            return Err(Interrupt::Cold(requests));
         }
         if control.is_shared()
             && table.control(bucket).version_and_latches() != control.version_and_latches()
@@ -275,17 +252,17 @@ impl Store {
             // Keys may have gone over to another entry, which was passed already.
             return Err(Interrupt::Again);
         }
-        Ok((table.primaries(), spaces.ticket()))
+        Ok((table.primaries(), keyspaces.ticket()))
     }
 
     fn collect_record(
         &self,
         met: Met<'_>,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         collected: &mut Collected,
     ) -> Attempt<()> {
-        let Met { table, record, space } = met;
+        let Met { table, record, physical } = met;
         let header = record.header();
         if header.is_dead() && !header.is_replaced() {
             return Ok(());
@@ -293,11 +270,11 @@ impl Store {
         let Some(key) = collected.add_key(|bytes| record.copy_key(bytes)) else { return Ok(()) };
         let read = match record.read(&mut collected.bytes) {
             Ok(copied) if !self.is_expired(copied.expire_at) => {
-                Some(self.resolve(known, space, copied, &mut collected.bytes, key.end)?)
+                Some(self.resolve(answers, physical, copied, &mut collected.bytes, key.end)?)
             }
             Ok(_) => {
                 let key = collected.bytes[key.clone()].into();
-                collected.expired.push((space, key));
+                collected.expired.push((physical, key));
                 None
             }
             Err(Unreadable::Tombstone) => None,
@@ -305,8 +282,8 @@ impl Store {
             // Its successor may lie where this sweep has been already.
             Err(Unreadable::Dead) => {
                 let key = collected.bytes[key.clone()].to_vec();
-                let name = self.name(space, &key);
-                self.read_in(table, &name, Access::Shared, guard, known, &mut collected.bytes)?
+                let name = self.name(physical, &key);
+                self.read_in(table, &name, Access::Shared, guard, answers, &mut collected.bytes)?
             }
         };
         let value = read.map(|copied| (key.end..key.end + copied.value_len, copied));
@@ -318,10 +295,10 @@ impl Store {
     }
 
     /// The name of a stored record.
-    pub(super) fn name_of<'k>(&self, record: Record<'_>, key: &'k mut Vec<u8>) -> Name<'k> {
+    pub(crate) fn name_of<'k>(&self, record: Record<'_>, key: &'k mut Vec<u8>) -> Name<'k> {
         key.clear();
         record.copy_key(key);
-        self.name(record.space(), key)
+        self.name(record.physical(), key)
     }
 }
 

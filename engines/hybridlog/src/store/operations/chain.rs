@@ -10,68 +10,68 @@
 
 use ferrokit_engine::{CommitTicket, Result};
 
-use super::known::ColdKey;
 use super::long::{MANIFEST_BYTES, Manifest};
 use super::scratch::Scratch;
 use super::write::Stored;
-use super::{Name, Store};
 use crate::address::LogicalAddress;
 use crate::index::entry::{Entry, KeyHash};
 use crate::index::table::{Access, Slot, Table};
 use crate::index::{Chains, Node};
 use crate::interrupt::{Attempt, Interrupt};
-use crate::keyspaces::Space;
+use crate::keyspaces::PhysicalKeyspace;
 use crate::log::Purpose;
 use crate::log::record::{Blueprint, Born, End, Latched, Record};
+use crate::store::cold::answers::ColdKey;
+use crate::store::{Name, Store};
 
 /// A key's record and the way to it.
-pub(super) struct Found<'g> {
-    pub(super) slot: Slot<'g>,
+pub(crate) struct Found<'g> {
+    pub(crate) slot: Slot<'g>,
     /// The entry by which it was found.
-    pub(super) head: Entry,
+    pub(crate) head: Entry,
     /// The record before it in the chain, unless it is the head.
-    pub(super) predecessor: Option<LogicalAddress>,
-    pub(super) address: LogicalAddress,
-    pub(super) record: Record<'g>,
+    pub(crate) predecessor: Option<LogicalAddress>,
+    pub(crate) address: LogicalAddress,
+    pub(crate) record: Record<'g>,
 }
 
 /// Where a key's first record in memory is linked.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'g> {
-    pub(super) table: &'g Table,
-    pub(super) hash: KeyHash,
-    pub(super) slot: Slot<'g>,
-    pub(super) head: Entry,
+pub(crate) struct Place<'g> {
+    pub(crate) table: &'g Table,
+    pub(crate) hash: KeyHash,
+    pub(crate) slot: Slot<'g>,
+    pub(crate) head: Entry,
 }
 
 /// The part of a chain that is not in memory, where the key may be.
-pub(super) struct Cold<'g> {
+pub(crate) struct Cold<'g> {
     table: &'g Table,
     hash: KeyHash,
-    pub(super) slot: Slot<'g>,
+    pub(crate) slot: Slot<'g>,
     /// The entry by which it was found.
-    pub(super) head: Entry,
+    pub(crate) head: Entry,
     /// Where the cold part begins.
-    pub(super) address: LogicalAddress,
+    pub(crate) address: LogicalAddress,
     /// Where the log began then.
-    pub(super) begin: LogicalAddress,
+    pub(crate) begin: LogicalAddress,
 }
 
 impl<'g> Cold<'g> {
     /// Where a newer record of the key is linked.
-    pub(super) fn place(&self) -> Place<'g> {
+    pub(crate) fn place(&self) -> Place<'g> {
         Place { table: self.table, hash: self.hash, slot: self.slot, head: self.head }
     }
 
     /// Whether the chain is that of another tag, which the key's tag shares: that there is one says
     /// nothing of the key then.
-    pub(super) fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         self.head.tag() != self.hash.tag()
     }
 }
 
 /// The outcome of a search.
-pub(super) enum Lookup<'g> {
+pub(crate) enum Lookup<'g> {
     Found(Found<'g>),
     /// Not there; the entry of its chain, if there is one.
     Absent(Option<(Slot<'g>, Entry)>),
@@ -80,12 +80,12 @@ pub(super) enum Lookup<'g> {
 }
 
 /// What writes a change into the log, of a record that is linked and that nobody sees yet.
-pub(super) type Append<'a> = dyn Fn() -> Result<CommitTicket> + 'a;
+pub(crate) type Append<'a> = dyn Fn() -> Result<CommitTicket> + 'a;
 
 impl Store {
     /// Searches a key's newest record, unlinking dead ones on the way.
     #[inline(always)]
-    pub(super) fn find<'g>(
+    pub(crate) fn find<'g>(
         &'g self,
         table: &'g Table,
         name: &Name<'_>,
@@ -100,7 +100,7 @@ impl Store {
 
     /// Goes on with the search that found that entry in the table.
     #[inline(always)]
-    pub(super) fn find_from<'g>(
+    pub(crate) fn find_from<'g>(
         &'g self,
         entry: Option<(Slot<'g>, Entry)>,
         table: &'g Table,
@@ -109,7 +109,7 @@ impl Store {
     ) -> Attempt<Lookup<'g>> {
         let Some((slot, head)) = entry else { return Ok(Lookup::Absent(None)) };
         #[cfg(all(test, not(loom)))]
-        super::races::pause();
+        crate::store::races::pause();
         match self.found_at_head(slot, head, name) {
             Some(found) => Ok(Lookup::Found(found)),
             None => self.find_in_chain(table, name, access),
@@ -130,7 +130,7 @@ impl Store {
             return None;
         }
         let record = self.log.record(address);
-        let is_found = !record.header().is_dead() && record.is_of(name.space, name.key);
+        let is_found = !record.header().is_dead() && record.is_of(name.physical, name.key);
         is_found.then_some(Found { slot, head, predecessor: None, address, record })
     }
 
@@ -150,7 +150,7 @@ impl Store {
                 return Ok(Lookup::Absent(None));
             };
             #[cfg(all(test, not(loom)))]
-            super::races::pause();
+            crate::store::races::pause();
             // Read after the begin, and neither ever falls: not before it.
             let in_memory = self.log.head();
             let mut predecessor = None;
@@ -158,7 +158,7 @@ impl Store {
             while address >= in_memory {
                 let record = self.log.record(address);
                 let header = record.header();
-                let is_named = record.is_of(name.space, name.key);
+                let is_named = record.is_of(name.physical, name.key);
                 if !header.is_dead() {
                     if is_named {
                         return Ok(Lookup::Found(Found {
@@ -213,7 +213,7 @@ impl Store {
     }
 
     /// Allocates and writes a record that is not linked yet.
-    pub(super) fn write_record(
+    pub(crate) fn write_record(
         &self,
         plan: &Blueprint<'_>,
         previous: LogicalAddress,
@@ -246,14 +246,14 @@ impl Store {
 
     /// The words that are dead from now on of a record that goes before it expires, or after: none if
     /// its expiry has counted them.
-    pub(super) fn newly_dead(&self, expire_at: u64, words: usize) -> usize {
+    pub(crate) fn newly_dead(&self, expire_at: u64, words: usize) -> usize {
         let is_new =
             self.tiers.as_ref().is_none_or(|tiers| tiers.expiring.remove(expire_at, words));
         if is_new { words } else { 0 }
     }
 
     /// Gives up a record that was written and not linked.
-    pub(super) fn abandon_record(&self, address: LogicalAddress) {
+    pub(crate) fn abandon_record(&self, address: LogicalAddress) {
         let record = self.log.record(address);
         if !record.header().is_tombstone() {
             self.log.count_dead(address, record.size_words());
@@ -266,8 +266,8 @@ impl Store {
     /// has succeeded.
     ///
     /// # Errors
-    /// `NoSpace`; those of `append`, and the latched record lives on.
-    pub(super) fn replace(
+    /// `NoFrames`; those of `append`, and the latched record lives on.
+    pub(crate) fn replace(
         &self,
         found: &Found<'_>,
         latched: Latched<'_>,
@@ -303,8 +303,8 @@ impl Store {
     /// the chain is another by now.
     ///
     /// # Errors
-    /// `NoSpace`; those of `append`, and the new record is dead.
-    pub(super) fn link<'g>(
+    /// `NoFrames`; those of `append`, and the new record is dead.
+    pub(crate) fn link<'g>(
         &'g self,
         previous: LogicalAddress,
         plan: &Blueprint<'_>,
@@ -331,14 +331,19 @@ impl Store {
     }
 
     /// Makes a latched record in memory a tombstone where it is, if that fits.
-    pub(super) fn bury(&self, address: LogicalAddress, mut latched: Latched<'_>, space: &Space) {
+    pub(crate) fn bury(
+        &self,
+        address: LogicalAddress,
+        mut latched: Latched<'_>,
+        physical: &PhysicalKeyspace,
+    ) {
         self.log.count_dead(address, self.words_that_die(&latched));
         latched.bury();
-        space.count_removed();
+        physical.count_removed();
     }
 
     /// Ends a record's life: it is dead to everybody once the latch is given back, then unlinked.
-    pub(super) fn retire(&self, found: &Found<'_>, latched: Latched<'_>, end: End) {
+    pub(crate) fn retire(&self, found: &Found<'_>, latched: Latched<'_>, end: End) {
         let previous = latched.previous();
         if !latched.is_tombstone() {
             self.log.count_dead(found.address, self.words_that_die(&latched));
@@ -370,7 +375,7 @@ impl Store {
 
     /// Counts as dead what a new record of `words` words replaces on disk; if that is not known, about
     /// as much as itself, or nothing, if the key is taken for a new one.
-    pub(super) fn count_cold_dead(
+    pub(crate) fn count_cold_dead(
         &self,
         name: &Name<'_>,
         old: Option<&ColdKey>,
@@ -393,17 +398,22 @@ impl Store {
     }
 
     /// Removes a latched record's key.
-    pub(super) fn remove(&self, found: &Found<'_>, latched: Latched<'_>, space: &Space) {
+    pub(crate) fn remove(
+        &self,
+        found: &Found<'_>,
+        latched: Latched<'_>,
+        physical: &PhysicalKeyspace,
+    ) {
         self.retire(found, latched, End::Removed);
-        space.count_removed();
+        physical.count_removed();
     }
 
     /// Links the first record in memory of a key, before what `previous` says of the chain; `None`
     /// if the chain is another by now.
     ///
     /// # Errors
-    /// `NoSpace`; those of `append`.
-    pub(super) fn insert_at(
+    /// `NoFrames`; those of `append`.
+    pub(crate) fn insert_at(
         &self,
         place: &Place<'_>,
         previous: LogicalAddress,
@@ -431,8 +441,8 @@ impl Store {
     /// by now.
     ///
     /// # Errors
-    /// `NoSpace`, `IndexFull`, `Again`; those of `append`.
-    pub(super) fn insert(
+    /// `NoFrames`, `IndexFull`, `Again`; those of `append`.
+    pub(crate) fn insert(
         &self,
         table: &Table,
         place: Option<(Slot<'_>, Entry)>,
@@ -462,7 +472,7 @@ impl Store {
 
     /// The table for a key, or an interrupt if its bucket is being migrated.
     #[inline]
-    pub(super) fn table_for<'g>(
+    pub(crate) fn table_for<'g>(
         &'g self,
         name: &Name<'_>,
         guard: &'g crate::epoch::Guard<'_>,

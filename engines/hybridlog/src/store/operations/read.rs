@@ -2,18 +2,17 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op, Result};
+use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op};
 
 use super::chain::{Cold, Lookup};
-use super::drive::Step;
-use super::known::{Asked, ColdValue, Known};
 use super::scratch::Scratch;
-use super::{Name, Store, shown_expiry};
 use crate::epoch::Guard;
 use crate::index::table::{Access, Table};
 use crate::interrupt::{Attempt, Interrupt};
-use crate::keyspaces::Spaces;
+use crate::keyspaces::KeyspaceMap;
 use crate::log::record::{Copied, Unreadable};
+use crate::store::cold::answers::{ColdAnswers, ColdRequest, ColdValue};
+use crate::store::{Name, Store, shown_expiry};
 
 /// What a read found, and what to wait for before it is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,66 +35,53 @@ impl Store {
         key: &'a [u8],
         visit: &'a mut VisitOne<'a>,
     ) -> Op<'a, Reading> {
-        let (known, mut value) = (Known::default(), Scratch::take());
-        match self.read_now(keyspace, key, &known, &mut value) {
-            Ok(Step::Done((copied, ticket))) => Op::ok(show(copied, ticket, &value, visit)),
-            Err(error) => Op::err(error),
-            Ok(Step::Wait(wait)) => Op::pending(async move {
-                let (mut known, mut wait) = (known, wait);
-                loop {
-                    self.wait("get", wait, &mut known).await?;
-                    let mut value = Scratch::take();
-                    match self.read_now(keyspace, key, &known, &mut value)? {
-                        Step::Done((copied, ticket)) => {
-                            return Ok(show(copied, ticket, &value, visit));
-                        }
-                        Step::Wait(again) => wait = again,
-                    }
-                }
-            }),
-        }
+        self.retry("get", move |answers| {
+            let mut value = Scratch::take();
+            let (copied, ticket) = self.read_now(keyspace, key, answers, &mut value)?;
+            Ok(show(copied, ticket, &value, visit))
+        })
     }
 
     fn read_now(
         &self,
         keyspace: KeyspaceId,
         key: &[u8],
-        known: &Known,
+        answers: &ColdAnswers,
         out: &mut Vec<u8>,
-    ) -> Result<Step<(Option<Copied>, CommitTicket)>> {
-        self.run_now("get", |guard| {
+    ) -> Attempt<(Option<Copied>, CommitTicket)> {
+        self.attempt("get", |guard| {
             out.clear();
-            let spaces = self.keyspaces.load(guard)?;
-            let name = self.name(spaces.of(keyspace)?.id(), key);
+            let keyspaces = self.keyspaces.load(guard)?;
+            let name = self.name(keyspaces.of(keyspace)?.id(), key);
             let table = self.table_for(&name, guard)?;
-            let copied = self.read_in(table, &name, Access::Shared, guard, known, out)?;
-            Ok((copied, self.ticket_of(spaces, &name)))
+            let copied = self.read_in(table, &name, Access::Shared, guard, answers, out)?;
+            Ok((copied, self.ticket_of(keyspaces, &name)))
         })
     }
 
     /// What a reader of a key must wait for; asked after the read.
     #[inline]
-    pub(super) fn ticket_of(&self, spaces: &Spaces, name: &Name<'_>) -> CommitTicket {
+    pub(crate) fn ticket_of(&self, keyspaces: &KeyspaceMap, name: &Name<'_>) -> CommitTicket {
         match self.journal() {
             None => CommitTicket::NONE,
-            Some(journal) => journal.ticket(name.hash.0).join(spaces.ticket()),
+            Some(journal) => journal.ticket(name.hash.0).join(keyspaces.ticket()),
         }
     }
 
     /// Appends a copy of a key's value to `out`, if it is present.
     #[inline(always)]
-    pub(super) fn read_in(
+    pub(crate) fn read_in(
         &self,
         table: &Table,
         name: &Name<'_>,
         access: Access,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         out: &mut Vec<u8>,
     ) -> Attempt<Option<Copied>> {
         loop {
             let lookup = self.find(table, name, access)?;
-            if let Break(read) = self.read_found(lookup, name, access, guard, known, out)? {
+            if let Break(read) = self.read_found(lookup, name, access, guard, answers, out)? {
                 return Ok(read);
             }
         }
@@ -103,28 +89,32 @@ impl Store {
 
     /// Appends a copy of what a search found; to go on is to search again.
     #[inline(always)]
-    pub(super) fn read_found(
+    pub(crate) fn read_found(
         &self,
         lookup: Lookup<'_>,
         name: &Name<'_>,
         access: Access,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         out: &mut Vec<u8>,
     ) -> Attempt<ControlFlow<Option<Copied>>> {
         let start = out.len();
         let found = match lookup {
             Lookup::Found(found) => found,
             Lookup::Absent(_) => return Ok(Break(None)),
-            Lookup::Cold(cold) => return self.read_cold(&cold, name, guard, known, out).map(Break),
+            Lookup::Cold(cold) => {
+                return self.read_cold(&cold, name, guard, answers, out).map(Break);
+            }
         };
         match found.record.read(out) {
-            Ok(copied) if !self.is_expired(copied.expire_at) => {
-                self.resolve(known, name.space, copied, out, start).map(|read| Break(Some(read)))
-            }
+            Ok(copied) if !self.is_expired(copied.expire_at) => self
+                .resolve(answers, name.physical, copied, out, start)
+                .map(|read| Break(Some(read))),
             Ok(_) => {
                 out.truncate(start);
-                self.remove_met(guard, known, name, |removal| self.expire_found(removal, &found))?;
+                self.remove_met(guard, answers, name, |removal| {
+                    self.expire_found(removal, &found)
+                })?;
                 Ok(Break(None))
             }
             Err(Unreadable::Tombstone) => Ok(Break(None)),
@@ -141,29 +131,31 @@ impl Store {
         cold: &Cold<'_>,
         name: &Name<'_>,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         out: &mut Vec<u8>,
     ) -> Attempt<Option<Copied>> {
         let start = out.len();
-        let Some(answer) = known.key(cold.address, name) else {
+        let Some(answer) = answers.key(cold.address, name) else {
             if let Some(cached) = self.read_cached(cold, name, out) {
-                let resolve = |copied| self.resolve(known, name.space, copied, out, start);
+                let resolve = |copied| self.resolve(answers, name.physical, copied, out, start);
                 return cached.map(resolve).transpose();
             }
-            return Err(Interrupt::Cold(vec![Asked::key(cold, name)]));
+            return Err(Interrupt::Cold(vec![ColdRequest::key(cold, name)]));
         };
         let live = answer.value.as_ref().filter(|it| !self.is_expired(it.expire_at));
         if answer.value.is_some() && live.is_none() {
-            self.remove_met(guard, known, name, |removal| self.expire_cold(removal, cold, answer))?;
+            self.remove_met(guard, answers, name, |removal| {
+                self.expire_cold(removal, cold, answer)
+            })?;
         }
-        live.map(|live| self.copy_cold(known, name.space, live, out)).transpose()
+        live.map(|live| self.copy_cold(answers, name.physical, live, out)).transpose()
     }
 
     /// Appends a value from disk to `out`, all of it.
-    pub(super) fn copy_cold(
+    pub(crate) fn copy_cold(
         &self,
-        known: &Known,
-        space: u64,
+        answers: &ColdAnswers,
+        physical: u64,
         cold: &ColdValue,
         out: &mut Vec<u8>,
     ) -> Attempt<Copied> {
@@ -171,7 +163,7 @@ impl Store {
         let start = out.len();
         out.extend_from_slice(value);
         let copied = Copied { value_len: value.len(), expire_at: *expire_at, is_long: *is_long };
-        self.resolve(known, space, copied, out, start)
+        self.resolve(answers, physical, copied, out, start)
     }
 }
 
@@ -188,6 +180,6 @@ fn show(
     Reading { found: usize::from(copied.is_some()), ticket }
 }
 
-pub(super) fn lent(value: &[u8], copied: Copied) -> Lent<'_> {
+pub(crate) fn lent(value: &[u8], copied: Copied) -> Lent<'_> {
     Lent { value, expire_at: shown_expiry(copied.expire_at), sequence: None }
 }

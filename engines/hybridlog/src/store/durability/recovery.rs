@@ -1,22 +1,18 @@
 //! Opening a directory: the checkpoint in force, the newest of its pages in memory, and the log
 //! replayed from there.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-use ferrokit_engine::{Durability, Error, ErrorKind, Op, Result, UnixMillis, WriteBatch};
+use ferrokit_engine::{Durability, Error, ErrorKind, Op, Result, WriteBatch};
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::object::open_tier;
 use ferrokit_storage::{
     Appended, DurableCore, Fs, Host, Log, LogConfig, LogPosition, identity, remove_temporary_files,
 };
 
-use super::checkpoint::{Base, CheckpointJob};
-use super::drive::Step;
-use super::migrate::Migration;
-use super::tiers::{Tiers, TiersParts};
-use super::{Intent, Store};
+use super::checkpoint::{Checkpoint, IndexFile};
+use super::checkpointer::Checkpointer;
 use crate::address::LogicalAddress;
 use crate::config::{HybridLogConfig, MAX_BATCH_BYTES, MAX_BATCH_OPS};
 use crate::disk::checkpoint_file::{self, Current, Facts, IndexShape, Records};
@@ -31,10 +27,12 @@ use crate::index::entry::TagBits;
 use crate::index::table::{Access, Table};
 use crate::interrupt::Interrupt;
 use crate::journal::{self, Change, Journal};
-use crate::keyspaces::{Keyspaces, SpaceFacts};
+use crate::keyspaces::{KeyspaceFacts, Keyspaces};
 use crate::log::Span;
 use crate::primitive::Ordering;
-use crate::read_cache::ReadCache;
+use crate::store::tiers::Tiers;
+use crate::store::upkeep::Upkeep;
+use crate::store::{Intent, Store};
 use crate::tools::exchange;
 
 /// The directory of the log in that of the engine.
@@ -59,18 +57,21 @@ struct Beginning {
 /// The checkpoint that an opening begins from.
 struct Begun {
     number: u64,
-    base: Base,
+    index_file: IndexFile,
     records: Records,
 }
 
 impl Store {
-    /// Opens the store in the configured directory, or begins one; with it the configuration as it
-    /// came to be. Blocks.
+    /// Opens the store in the configured directory, or creates one. Also returns its job, and the
+    /// configuration with the page size that the directory has. Blocks.
     ///
     /// # Errors
     /// `Locked`, `Corruption`, `VersionTooNew`, `InvalidArgument` for a page size it was not made
     /// with or fewer keyspaces than it has, `Io`, `OutOfSpace`.
-    pub(crate) fn open(host: &Host, config: &HybridLogConfig) -> Result<(Self, HybridLogConfig)> {
+    pub(crate) fn open(
+        host: &Host,
+        config: &HybridLogConfig,
+    ) -> Result<(Self, Upkeep, HybridLogConfig)> {
         let fs = &host.fs;
         let directory = config.directory.as_str();
         fs.create_dir_all(directory)?;
@@ -96,43 +97,17 @@ impl Store {
         let (buckets, buckets_max) = config.buckets();
         let limits = (buckets, buckets_max.max(table.primaries()));
         let index = HashIndex::of(table, limits, facts.tag_bits, Arc::clone(&epochs));
-        let mut spaces = facts.spaces.clone();
-        let mut next_space = facts.next_space;
-        while spaces.len() < config.keyspaces as usize {
-            spaces.push(SpaceFacts::empty(next_space));
-            next_space += 1;
+        let mut keyspaces = facts.keyspaces.clone();
+        let mut next_physical = facts.next_physical;
+        while keyspaces.len() < config.keyspaces as usize {
+            keyspaces.push(KeyspaceFacts::empty(next_physical));
+            next_physical += 1;
         }
-        let keyspaces = Keyspaces::of(&spaces, next_space, Arc::clone(&epochs));
-        let mut job =
-            CheckpointJob::new(config.checkpoint_bytes, facts.engine, facts.pages_per_segment);
-        if let Some(checkpoint) = &checkpoint {
-            job.current = checkpoint.number;
-            job.base = Some(checkpoint.base);
-        }
-        let read_cache = ReadCache::new(config.read_cache_bytes()).map_err(|error| {
-            Error::new(ErrorKind::OutOfSpace, "open", "no memory for the read cache")
-                .with_source(error)
-        })?;
-        let tiers = Tiers::new(TiersParts {
-            host: host.clone(),
-            directory: directory.to_owned(),
-            segments,
-            config: config.clone(),
-            read_cache,
-            flushed_page: facts.end_page,
-            checkpoints: job,
-            migration: Migration::new(config.tier_limits(), (facts.begin_page, facts.end_page)),
-        })?;
+        let keyspaces = Keyspaces::of(&keyspaces, next_physical, Arc::clone(&epochs));
+        let tiers = Tiers::new(host, config, segments, &facts)?;
         let seed = facts.hash_seed;
         let store = Self::of(&host.env, config, seed, span, index, keyspaces, epochs, Some(tiers))?;
-        if let Some(tiers) = &store.tiers {
-            tiers.cold_dead_words.0.store(facts.dead_words, Ordering::Relaxed);
-            store.long_values.set_keys(&facts.long_keys);
-            tiers.expiring.set_counts(&facts.expiring);
-            if facts.has_expiries {
-                tiers.expired.note_expiries();
-            }
-        }
+        store.long_values.set_keys(&facts.long_keys);
         store.collect_before_page.store(facts.collect_before_page, Ordering::Relaxed);
         store.load_pages(head, facts.end_page)?;
         if checkpoint.is_some() {
@@ -141,17 +116,20 @@ impl Store {
             store.index_pages(facts.scan_from.max(facts.begin_page)..facts.end_page)?;
         }
         store.index.allow_sharing(&store.epochs.enter());
-        let kept = checkpoint.as_ref().map(|it| (it.number, it.base.number));
+        let current = checkpoint.as_ref().map(|it| (it.number, it.index_file));
         let log = store.replay(host, config, &facts, checkpoint.map(|it| it.records))?;
-        store.remove_leavings(kept)?;
+        store.remove_leavings(current.map(|(number, index)| (number, index.number)))?;
         let journal = Journal::new(DurableCore::new(log, directory_lock), facts.replay_from);
-        let due = journal.log().end().0 + config.checkpoint_bytes;
+        // Not from the end of the log: a store that is often killed would never take one.
+        let due = facts.replay_from.0 + config.checkpoint_bytes;
         journal.set_checkpoint_due(LogPosition(due));
         if let Some(tiers) = &store.tiers {
             // Nobody else has the store yet.
             let _ = tiers.journal.set(journal);
         }
-        Ok((store, config.clone()))
+        let current = current.map(|(number, index)| Checkpoint { number, facts, index });
+        let upkeep = Upkeep::on_disk(&store, Checkpointer::new(current));
+        Ok((store, upkeep, config.clone()))
     }
 
     /// Brings pages back into memory.
@@ -219,8 +197,8 @@ impl Store {
                 if record.header.is_removed() {
                     continue;
                 }
-                let name = self.name(record.space, record.key);
-                let linked = self.run_now("hybridlog.open", |guard| {
+                let name = self.name(record.physical, record.key);
+                let linked = self.attempt("hybridlog.open", |guard| {
                     let table = self.table_for(&name, guard)?;
                     if table.is_shared(name.hash) {
                         // Then this index was written with the checkpoint, and the log has the rest.
@@ -234,14 +212,8 @@ impl Store {
                     }
                     self.help_index(guard);
                     Ok(())
-                })?;
-                let Step::Done(()) = linked else {
-                    return Err(Error::new(
-                        ErrorKind::Busy,
-                        "hybridlog.open",
-                        "an index had to wait for others",
-                    ));
-                };
+                });
+                linked.map_err(|interrupt| interrupt.into_error("hybridlog.open"))?;
             }
             Ok(())
         })
@@ -291,11 +263,7 @@ impl Store {
                 apply(facts.replay_from, &bytes)?;
             }
         }
-        let mut replay = |at: Appended, bytes: &[u8]| {
-            apply(at.start, bytes)?;
-            // Before the log takes the space for its next segment.
-            self.tiers.as_ref().map_or(Ok(()), |tiers| self.allocate_pages(tiers))
-        };
+        let mut replay = |at: Appended, bytes: &[u8]| apply(at.start, bytes);
         let from = facts.replay_from;
         let log = Log::open(host, &directory, log_config, from, &mut replay);
         let log = log.map_err(|error| match error.kind() {
@@ -322,7 +290,7 @@ impl Store {
     /// Removes the files that belong to no checkpoint in force.
     fn remove_leavings(&self, kept: Option<(u64, u64)>) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
-        let (fs, directory) = (&tiers.host.fs, tiers.directory.as_str());
+        let (fs, directory) = (&tiers.host.fs, tiers.config.directory.as_str());
         let segments = tiers.segments.numbers();
         for entry in fs.list(directory)? {
             let name = &entry.name;
@@ -342,7 +310,7 @@ impl Store {
     /// Applies the changes of a record.
     fn apply(&self, changes: &[Change<'_>]) -> Result<()> {
         // Nothing is asked of what is on disk, and space is made at once: all are as good as ready.
-        let now = |op: Op<'_, super::Outcome>| op.wait().map(drop);
+        let now = |op: Op<'_, crate::store::Outcome>| op.wait().map(drop);
         let intent = |keyspace, key| Intent {
             operation: "hybridlog.replay",
             keyspace,
@@ -352,7 +320,7 @@ impl Store {
         };
         for change in changes {
             if let Change::Put { key, .. } = change
-                && key.len() > self.max_key_bytes
+                && key.len() > self.sizes.max_key_bytes
             {
                 return Err(Error::invalid(
                     "hybridlog.open",
@@ -396,7 +364,7 @@ impl Store {
         }
         let written = now(self.write(&batch, Durability::Memory, false));
         if let Some(tiers) = &self.tiers {
-            tiers.take_lent_back();
+            tiers.paging.take_lent_back();
         }
         written
     }
@@ -425,8 +393,8 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
         let message = format!("page: the data was written with {}", facts.page_bytes);
         return Err(Error::invalid("hybridlog.open", message).with_file(directory));
     }
-    if facts.spaces.len() > config.keyspaces as usize {
-        let message = format!("keyspaces: the data has {}", facts.spaces.len());
+    if facts.keyspaces.len() > config.keyspaces as usize {
+        let message = format!("keyspaces: the data has {}", facts.keyspaces.len());
         return Err(Error::invalid("hybridlog.open", message).with_file(directory));
     }
     let end = LogicalAddress::new(facts.end_page, 0, config.page_words_log2());
@@ -441,7 +409,7 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
         || index.word(),
         damaged,
     )?;
-    let base = Base {
+    let index_file = IndexFile {
         number: facts.index,
         primaries: shape.primaries,
         bytes: shape.bytes(),
@@ -455,7 +423,7 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
     };
     let tier = open_objects(host, &config, layout)?;
     let segments = Segments::open(Arc::clone(fs), directory, layout, facts.pages.clone(), tier)?;
-    let checkpoint = Some(Begun { number: current.number, base, records });
+    let checkpoint = Some(Begun { number: current.number, index_file, records });
     Ok(Beginning { config, facts, table, segments, checkpoint })
 }
 
@@ -489,32 +457,11 @@ fn begin_anew(host: &Host, config: &HybridLogConfig) -> Result<Beginning> {
     let engine = host.env.random.next_u64();
     let (primaries, primaries_max) = config.buckets();
     let pages_per_segment = (config.segment_bytes / config.page_bytes).max(1);
-    let facts = Facts {
-        engine,
-        hash_seed: seed_file::keep(&**fs, directory, host.env.random.next_u64())?,
-        tag_bits: TagBits::for_tables_up_to(primaries_max, false),
-        page_bytes: config.page_bytes,
-        pages_per_segment,
-        begin_page: Span::EMPTY.begin,
-        end_page: Span::EMPTY.tail,
-        replay_from: LogPosition(0),
-        log_end: LogPosition(0),
-        time: UnixMillis(0),
-        next_space: u64::from(config.keyspaces),
-        spaces: (0..u64::from(config.keyspaces)).map(SpaceFacts::empty).collect(),
-        pages: BTreeMap::new(),
-        long_keys: Vec::new(),
-        expiring: Vec::new(),
-        dead_words: 0,
-        collect_before_page: 0,
-        index: 0,
-        scan_from: 0,
-        has_expiries: false,
-        has_records: false,
-    };
+    let layout = Layout { page_bytes: config.page_bytes, pages_per_segment, engine };
+    let hash_seed = seed_file::keep(&**fs, directory, host.env.random.next_u64())?;
+    let facts = Facts::empty(layout, hash_seed, TagBits::for_tables_up_to(primaries_max, false));
     // What else is there may be a crash's leavings, or all that is left of a damaged directory: it
     // stays until the log has shown which.
-    let layout = Layout { page_bytes: config.page_bytes, pages_per_segment, engine };
     let (objects, _) = open_objects(host, &config, layout)?;
     let segments = Segments::new(Arc::clone(fs), directory, layout).with_objects(objects);
     Ok(Beginning { config, facts, table: Table::new(primaries, 0)?, segments, checkpoint: None })

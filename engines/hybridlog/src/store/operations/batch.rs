@@ -11,19 +11,19 @@ use ferrokit_engine::{BatchOp, CommitTicket, Durability, Op, Result, WriteBatch}
 
 use super::chain::{Found, Lookup};
 use super::erase::is_counted;
-use super::known::{Asked, ColdKey, Known};
 use super::long::Unlinked;
 use super::write::{NewValue, Outcome, tombstone};
-use super::{Name, Store};
 use crate::address::LogicalAddress;
 use crate::epoch::Guard;
 use crate::index::entry::Entry;
 use crate::index::latches::Latches;
 use crate::index::table::{Access, Slot, Table};
 use crate::interrupt::{Attempt, Interrupt};
-use crate::keyspaces::{Space, Spaces};
+use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
 use crate::log::Purpose;
 use crate::log::record::{Born, End, Latched, Record};
+use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
+use crate::store::{Name, Store};
 
 /// One write of a batch, the last of its key.
 struct Planned<'b> {
@@ -52,7 +52,7 @@ enum Old<'g> {
     Cold {
         existed: bool,
         /// What it is, where that is known.
-        known: Option<&'g ColdKey>,
+        answer: Option<&'g ColdKey>,
         /// Whether it is another tag's.
         is_shared: bool,
     },
@@ -65,7 +65,7 @@ impl Old<'_> {
         match self {
             Self::Nothing => false,
             Self::Record(_, latched) => !latched.is_tombstone(),
-            Self::Cold { known, is_shared, .. } => is_counted(*known, !(is_put && *is_shared)),
+            Self::Cold { answer, is_shared, .. } => is_counted(*answer, !(is_put && *is_shared)),
         }
     }
 }
@@ -88,8 +88,8 @@ impl Store {
         if self.has_long_values(batch) {
             return self.write_long(batch, durability, reports_existed);
         }
-        self.drive("write", move |guard, known| {
-            self.write_batch(guard, known, batch, &[], durability, reports_existed)
+        self.run("write", move |guard, answers| {
+            self.write_batch(guard, answers, batch, &[], durability, reports_existed)
         })
     }
 
@@ -104,15 +104,15 @@ impl Store {
         Op::pending(async move {
             loop {
                 let pieces = self.write_pieces_of(batch).await?;
-                let write = self.drive("write", |guard, known| {
-                    let spaces = self.keyspaces.load(guard)?;
+                let write = self.run("write", |guard, answers| {
+                    let keyspaces = self.keyspaces.load(guard)?;
                     for (op, pieces) in batch.iter().zip(&pieces) {
-                        let space = spaces.of(op.keyspace())?.id();
-                        if pieces.as_ref().is_some_and(|it| it.space() != space) {
+                        let physical = keyspaces.of(op.keyspace())?.id();
+                        if pieces.as_ref().is_some_and(|it| it.physical() != physical) {
                             return Ok(None);
                         }
                     }
-                    self.write_batch(guard, known, batch, &pieces, durability, reports_existed)
+                    self.write_batch(guard, answers, batch, &pieces, durability, reports_existed)
                         .map(Some)
                 });
                 // Else a keyspace was exchanged since.
@@ -126,24 +126,27 @@ impl Store {
     fn write_batch(
         &self,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         batch: &WriteBatch,
         pieces: &[Option<Unlinked>],
         durability: Durability,
         reports_existed: bool,
     ) -> Attempt<Outcome> {
-        let spaces = self.keyspaces.load(guard)?;
-        let plan = self.plan(batch, pieces, spaces)?;
+        let keyspaces = self.keyspaces.load(guard)?;
+        let plan = self.plan(batch, pieces, keyspaces)?;
         let names: Vec<Name<'_>> = plan.iter().map(|write| write.name).collect();
         let table = self.table_for_all(&names, guard)?;
         let puts = plan.iter().filter(|write| write.put.is_some()).count();
+        if puts > 0 {
+            self.check_device_space()?;
+        }
         if self.index.is_small_for(table, puts as u64) {
             // Before all is written that would be given up.
             return Err(Interrupt::IndexFull);
         }
         let mut latches = Latches::take(table, names.iter().map(|name| name.hash))?;
         let prepared = self.prepare(table, &plan, &mut latches)?;
-        let appended = self.latch_all(table, &plan, known, reports_existed).and_then(|olds| {
+        let appended = self.latch_all(table, &plan, answers, reports_existed).and_then(|olds| {
             let ticket = match self.logging(durability) {
                 None => CommitTicket::NONE,
                 Some(journal) => {
@@ -161,11 +164,11 @@ impl Store {
             }
         };
         latches.mark_changed();
-        let existed = self.apply_batch(&plan, prepared, olds, spaces);
+        let existed = self.apply_batch(&plan, prepared, olds, keyspaces);
         plan.iter().filter_map(|write| write.pieces).for_each(Unlinked::set_linked);
         drop(latches);
         self.help_index(guard);
-        let seen = names.iter().map(|name| self.ticket_of(spaces, name));
+        let seen = names.iter().map(|name| self.ticket_of(keyspaces, name));
         let saw = if reports_existed { seen.fold(ticket, CommitTicket::join) } else { ticket };
         Ok(Outcome { existed, ticket: saw })
     }
@@ -175,14 +178,14 @@ impl Store {
         &self,
         batch: &'b WriteBatch,
         pieces: &'b [Option<Unlinked>],
-        spaces: &Spaces,
+        keyspaces: &KeyspaceMap,
     ) -> Result<Vec<Planned<'b>>> {
         let mut plan = Vec::with_capacity(batch.len());
         for (place, op) in batch.iter().enumerate() {
             let keyspace = op.keyspace();
-            let space = spaces.of(keyspace)?;
-            space.note_written(|| self.log.tail_page());
-            let name = self.name(space.id(), op.key());
+            let physical = keyspaces.of(keyspace)?;
+            physical.note_written(|| self.log.tail_page());
+            let name = self.name(physical.id(), op.key());
             let (put, pieces) = match op {
                 BatchOp::Put { expire_at, .. } if self.is_past(expire_at) => (None, None),
                 BatchOp::Put { value, expire_at, .. } => {
@@ -199,11 +202,12 @@ impl Store {
         // Stable: of the writes to one key the last one stays last, and is kept.
         plan.reverse();
         plan.sort_by(|a, b| {
-            let order = |write: &Planned<'b>| (write.name.hash, write.name.space, write.name.key);
+            let order =
+                |write: &Planned<'b>| (write.name.hash, write.name.physical, write.name.key);
             order(a).cmp(&order(b))
         });
         plan.dedup_by(|later, kept| {
-            later.name.space == kept.name.space && later.name.key == kept.name.key
+            later.name.physical == kept.name.physical && later.name.key == kept.name.key
         });
         Ok(plan)
     }
@@ -223,7 +227,7 @@ impl Store {
                 Err(interrupt) => {
                     self.abandon_all(prepared);
                     return Err(match interrupt {
-                        Interrupt::NoSpace { .. } => Interrupt::NoSpace { words: words(plan) },
+                        Interrupt::NoFrames { .. } => Interrupt::NoFrames { words: words(plan) },
                         other => other,
                     });
                 }
@@ -282,16 +286,16 @@ impl Store {
         &'g self,
         table: &'g Table,
         plan: &[Planned<'_>],
-        known: &'g Known,
+        answers: &'g ColdAnswers,
         reports_existed: bool,
     ) -> Attempt<Vec<Old<'g>>> {
-        let (mut asked, mut expired) = (Vec::new(), Vec::new());
+        let (mut requests, mut expired) = (Vec::new(), Vec::new());
         let mut olds = Vec::with_capacity(plan.len());
-        let tells_expiries = self.tells_expiries();
+        let reports_expiries = self.reports_expiries();
         // An answer that misses them is for good.
-        let removes_expired = tells_expiries || (reports_existed && self.journal().is_some());
+        let removes_expired = reports_expiries || (reports_existed && self.journal().is_some());
         let mut note_expired =
-            |name: &Name<'_>| expired.push((name.space, Box::<[u8]>::from(name.key)));
+            |name: &Name<'_>| expired.push((name.physical, Box::<[u8]>::from(name.key)));
         for write in plan {
             olds.push(loop {
                 match self.find_held(table, &write.name) {
@@ -306,31 +310,33 @@ impl Store {
                         // A write that was under way has ended meanwhile.
                     }
                     Lookup::Cold(cold) => {
-                        let known = known.key(cold.address, &write.name);
-                        let is_expired = |known: &ColdKey| {
-                            known.value.as_ref().is_some_and(|it| self.is_expired(it.expire_at))
+                        let answer = answers.key(cold.address, &write.name);
+                        let is_expired = |answer: &ColdKey| {
+                            answer.value.as_ref().is_some_and(|it| self.is_expired(it.expire_at))
                         };
-                        if removes_expired && known.is_some_and(is_expired) {
+                        if removes_expired && answer.is_some_and(is_expired) {
                             note_expired(&write.name);
                         }
-                        if known.is_none()
-                            && (reports_existed || tells_expiries || self.may_be_long(&write.name))
+                        if answer.is_none()
+                            && (reports_existed
+                                || reports_expiries
+                                || self.may_be_long(&write.name))
                         {
-                            asked.push(Asked::key(&cold, &write.name));
+                            requests.push(ColdRequest::key(&cold, &write.name));
                         }
-                        let is_live = |known: &ColdKey| {
-                            known.value.as_ref().is_some_and(|it| !self.is_expired(it.expire_at))
+                        let is_live = |answer: &ColdKey| {
+                            answer.value.as_ref().is_some_and(|it| !self.is_expired(it.expire_at))
                         };
-                        let (existed, is_shared) = (known.is_none_or(is_live), cold.is_shared());
-                        break Old::Cold { existed, known, is_shared };
+                        let (existed, is_shared) = (answer.is_none_or(is_live), cold.is_shared());
+                        break Old::Cold { existed, answer, is_shared };
                     }
                 }
             });
         }
-        match (asked.is_empty(), expired.is_empty()) {
+        match (requests.is_empty(), expired.is_empty()) {
             (true, true) => Ok(olds),
             (true, false) => Err(Interrupt::Expired(expired)),
-            (false, _) => Err(Interrupt::Cold(asked)),
+            (false, _) => Err(Interrupt::Cold(requests)),
         }
     }
 
@@ -351,12 +357,12 @@ impl Store {
         plan: &[Planned<'_>],
         prepared: Vec<Option<Prepared<'_>>>,
         olds: Vec<Old<'_>>,
-        spaces: &Spaces,
+        keyspaces: &KeyspaceMap,
     ) -> bool {
         let mut existed = false;
         for ((write, prepared), old) in plan.iter().zip(prepared).zip(olds) {
             // `plan` was made with the same spaces.
-            let Ok(space) = spaces.of(write.keyspace) else { continue };
+            let Ok(physical) = keyspaces.of(write.keyspace) else { continue };
             existed |= match &old {
                 Old::Nothing => false,
                 Old::Cold { existed, .. } => *existed,
@@ -364,7 +370,7 @@ impl Store {
                     !latched.is_tombstone() && !self.is_expired(latched.expire_at())
                 }
             };
-            self.apply_one(write, prepared, old, space);
+            self.apply_one(write, prepared, old, physical);
         }
         existed
     }
@@ -374,7 +380,7 @@ impl Store {
         write: &Planned<'_>,
         prepared: Option<Prepared<'_>>,
         old: Old<'_>,
-        space: &Space,
+        physical: &PhysicalKeyspace,
     ) {
         let was_counted = old.is_counted(write.put.is_some());
         match (prepared, old) {
@@ -383,25 +389,25 @@ impl Store {
                 match old {
                     Old::Nothing => {}
                     Old::Record(found, latched) => self.retire(&found, latched, End::Replaced),
-                    Old::Cold { known, is_shared, .. } => {
+                    Old::Cold { answer, is_shared, .. } => {
                         let words = self.log.record(new.address).size_words();
                         let is_new = is_shared && write.put.is_some();
-                        self.count_cold_dead(&write.name, known, is_new, words);
+                        self.count_cold_dead(&write.name, answer, is_new, words);
                     }
                 }
                 match (was_counted, write.put.is_some()) {
-                    (false, true) => space.count_added(),
-                    (true, false) => space.count_removed(),
+                    (false, true) => physical.count_added(),
+                    (true, false) => physical.count_removed(),
                     _ => {}
                 }
             }
             // Somebody who was under way has linked it since.
             (None, Old::Record(found, latched)) if self.tiers.is_some() && latched.fits(0, 0) => {
                 if !latched.is_tombstone() {
-                    self.bury(found.address, latched, space);
+                    self.bury(found.address, latched, physical);
                 }
             }
-            (None, Old::Record(found, latched)) => self.remove(&found, latched, space),
+            (None, Old::Record(found, latched)) => self.remove(&found, latched, physical),
             (None, _) => {}
         }
     }

@@ -3,17 +3,19 @@
 //! A record is looked for in the read cache first. On an executor's thread all first reads of an
 //! operation are under way together; a thread that waits for this operation alone reads by itself.
 
+pub(crate) mod answers;
+
 use ferrokit_engine::{Op, Result, may_block};
 
-use super::chain::Cold;
-use super::known::{Asked, ChainRecord, ColdKey, ColdValue, Known};
-use super::tiers::Tiers;
-use super::{Name, Store};
+use self::answers::{ChainRecord, ColdAnswers, ColdKey, ColdRequest, ColdValue};
 use crate::address::LogicalAddress;
 use crate::disk::image::{self, StoredRecord};
 use crate::keyspaces::owner_of;
 use crate::log::record::Copied;
 use crate::primitive::Ordering;
+use crate::store::operations::chain::Cold;
+use crate::store::tiers::Tiers;
+use crate::store::{Name, Store};
 
 /// Bytes read at first: most records are shorter, and the rest of a longer one is read then.
 const FIRST_READ_BYTES: usize = 1024;
@@ -51,7 +53,7 @@ impl Tiers {
         if let Some(cache) = &self.read_cache
             && let Some(bytes) = cache.get(address, |_, bytes| bytes.to_vec())
         {
-            self.read_cache_hits.0.fetch_add(1, Ordering::Relaxed);
+            self.counters.read_cache_hits.0.fetch_add(1, Ordering::Relaxed);
             return Coming::Here(bytes);
         }
         let offset = address.offset(self.page_words_log2) as u64 * 8;
@@ -103,7 +105,7 @@ impl Tiers {
             };
             bytes = whole.await?;
         }
-        self.cold_reads.fetch_add(1, Ordering::Relaxed);
+        self.counters.cold_reads.fetch_add(1, Ordering::Relaxed);
         Ok(Fetched::Record { bytes, is_cached: false })
     }
 
@@ -124,47 +126,53 @@ impl Store {
     ///
     /// # Errors
     /// `Corruption`, `Io`; for pieces to be written, those of a put.
-    pub(super) async fn find_out(
+    pub(crate) async fn serve_requests(
         &self,
         operation: &'static str,
-        asked: Vec<Asked>,
-        known: &mut Known,
+        requests: Vec<ColdRequest>,
+        answers: &mut ColdAnswers,
     ) -> Result<()> {
-        known.forget_unused();
-        let mut records = Vec::with_capacity(asked.len());
-        for asked in asked {
-            match asked {
-                Asked::Key { .. } | Asked::Chain { .. } => records.push(asked),
-                Asked::Whole { space, manifest } => self.read_whole(space, manifest, known).await?,
-                Asked::Pieces { keyspace, key, value } => {
+        answers.forget_unused();
+        let mut records = Vec::with_capacity(requests.len());
+        for request in requests {
+            match request {
+                ColdRequest::Key { .. } | ColdRequest::Chain { .. } => records.push(request),
+                ColdRequest::Whole { physical, manifest } => {
+                    self.read_whole(physical, manifest, answers).await?
+                }
+                ColdRequest::Pieces { keyspace, key, value } => {
                     let written = self.write_pieces(operation, keyspace, &key, &value).await?;
-                    known.add_written(value, written);
+                    answers.add_written(value, written);
                 }
             }
         }
-        self.read_records(records, known).await
+        self.read_records(records, answers).await
     }
 
     /// Reads the records that were asked for.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
-    pub(super) async fn read_records(&self, asked: Vec<Asked>, known: &mut Known) -> Result<()> {
+    pub(crate) async fn read_records(
+        &self,
+        requests: Vec<ColdRequest>,
+        answers: &mut ColdAnswers,
+    ) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
-        let how = if asked.len() == 1 && may_block() { How::Now } else { How::Await };
-        let mut asked = asked.into_iter();
-        while asked.len() > 0 {
+        let how = if requests.len() == 1 && may_block() { How::Now } else { How::Await };
+        let mut requests = requests.into_iter();
+        while requests.len() > 0 {
             // All of these first reads are under way before the first is waited for.
-            let begun = asked.by_ref().take(READS_AT_A_TIME).map(|asked| {
-                let read = match asked {
-                    Asked::Key { start, .. } | Asked::Chain { start, .. } => {
+            let begun = requests.by_ref().take(READS_AT_A_TIME).map(|request| {
+                let read = match request {
+                    ColdRequest::Key { start, .. } | ColdRequest::Chain { start, .. } => {
                         tiers.begin_read(start, how)
                     }
-                    Asked::Whole { .. } | Asked::Pieces { .. } => Coming::Gone,
+                    ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => Coming::Gone,
                 };
-                (asked, read)
+                (request, read)
             });
-            self.finish_reads(tiers, begun.collect(), how, known).await?;
+            self.finish_reads(tiers, begun.collect(), how, answers).await?;
         }
         Ok(())
     }
@@ -172,22 +180,22 @@ impl Store {
     async fn finish_reads(
         &self,
         tiers: &Tiers,
-        begun: Vec<(Asked, Coming)>,
+        begun: Vec<(ColdRequest, Coming)>,
         how: How,
-        known: &mut Known,
+        answers: &mut ColdAnswers,
     ) -> Result<()> {
-        for (asked, first) in begun {
-            match asked {
-                Asked::Key { start, begin, space, key } => {
+        for (request, first) in begun {
+            match request {
+                ColdRequest::Key { start, begin, physical, key } => {
                     let chain = Chain { start, begin, first, how };
-                    self.read_key(tiers, chain, space, key, known).await?;
+                    self.read_key(tiers, chain, physical, key, answers).await?;
                 }
-                Asked::Chain { start, begin } => {
+                ColdRequest::Chain { start, begin } => {
                     let chain = Chain { start, begin, first, how };
-                    self.read_chain(tiers, chain, known).await?;
+                    self.read_chain(tiers, chain, answers).await?;
                 }
                 // No records.
-                Asked::Whole { .. } | Asked::Pieces { .. } => {}
+                ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => {}
             }
         }
         Ok(())
@@ -195,7 +203,7 @@ impl Store {
 
     /// Appends to `out` what the read cache has of a key in the cold part of its chain, without
     /// waiting; `None` if it lacks something on the way.
-    pub(super) fn read_cached(
+    pub(crate) fn read_cached(
         &self,
         cold: &Cold<'_>,
         name: &Name<'_>,
@@ -208,7 +216,7 @@ impl Store {
             // The key's own record, or what lies behind another's.
             let seen = cache.get(address, |record, _| {
                 let header = record.header;
-                let is_named = record.space == name.space && record.key == name.key;
+                let is_named = record.physical == name.physical && record.key == name.key;
                 if !is_named || header.is_removed() {
                     return Err(header.previous());
                 }
@@ -225,7 +233,7 @@ impl Store {
             match seen {
                 Ok(None) => return None,
                 Ok(Some(answer)) => {
-                    tiers.read_cache_hits.0.fetch_add(1, Ordering::Relaxed);
+                    tiers.counters.read_cache_hits.0.fetch_add(1, Ordering::Relaxed);
                     return Some(answer);
                 }
                 Err(previous) => address = previous,
@@ -239,9 +247,9 @@ impl Store {
         &self,
         tiers: &Tiers,
         chain: Chain,
-        space: u64,
+        physical: u64,
         key: Box<[u8]>,
-        known: &mut Known,
+        answers: &mut ColdAnswers,
     ) -> Result<()> {
         let Chain { start, begin, first, how } = chain;
         let (mut address, mut coming) = (start, first);
@@ -255,15 +263,18 @@ impl Store {
             let previous = record.header.previous();
             // Of a long value some pieces alone are of no use.
             if !is_cached
-                && owner_of(record.space).is_none()
+                && owner_of(record.physical).is_none()
                 && tiers.read_cache.as_ref().is_some_and(|it| it.insert(address, &bytes))
             {
                 // What the cache takes, the pages have to leave.
-                tiers.wake();
+                tiers.job.wake();
             }
-            if record.space == space && record.key == &*key && !record.header.is_removed() {
+            if record.physical == physical && record.key == &*key && !record.header.is_removed() {
                 let link = if address == start { previous } else { start };
-                known.add_key(start, ColdKey { space, key, address, value: value(&record), link });
+                answers.add_key(
+                    start,
+                    ColdKey { physical, key, address, value: value(&record), link },
+                );
                 return Ok(());
             }
             address = previous;
@@ -272,12 +283,17 @@ impl Store {
         // Else compaction may have moved what lived further down to where this did not look.
         if self.log.begin() == begin {
             let address = LogicalAddress::NULL;
-            known.add_key(start, ColdKey { space, key, address, value: None, link: start });
+            answers.add_key(start, ColdKey { physical, key, address, value: None, link: start });
         }
         Ok(())
     }
 
-    async fn read_chain(&self, tiers: &Tiers, chain: Chain, known: &mut Known) -> Result<()> {
+    async fn read_chain(
+        &self,
+        tiers: &Tiers,
+        chain: Chain,
+        answers: &mut ColdAnswers,
+    ) -> Result<()> {
         let Chain { start, begin, first, how } = chain;
         let (mut address, mut coming) = (start, first);
         let mut records = Vec::new();
@@ -289,7 +305,7 @@ impl Store {
             let record = tiers.parse(address, &bytes)?;
             if !record.header.is_removed() {
                 records.push(ChainRecord {
-                    space: record.space,
+                    physical: record.physical,
                     key: record.key.to_vec(),
                     value: value(&record),
                 });
@@ -298,7 +314,7 @@ impl Store {
             coming = if address >= begin { tiers.begin_read(address, how) } else { Coming::Gone };
         }
         if self.log.begin() == begin {
-            known.add_chain(start, records);
+            answers.add_chain(start, records);
         }
         Ok(())
     }

@@ -2,9 +2,9 @@
 
 use ferrokit_engine::KeyspaceId;
 
-use super::{Name, Store};
 use crate::index::table::Access;
 use crate::interrupt::Attempt;
+use crate::store::{Name, Store};
 
 /// Keys of a step: about as many misses as a processor has under way.
 const KEYS_PER_STEP: usize = 16;
@@ -21,13 +21,13 @@ impl Store {
 
     fn prefetch_step(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> Attempt<()> {
         let guard = self.epochs.enter();
-        let space = self.keyspaces.load(&guard)?.of(keyspace)?.id();
+        let physical = self.keyspaces.load(&guard)?.of(keyspace)?.id();
         let table = &self.index.tables(&guard).current;
         let mut names: [Option<Name<'_>>; KEYS_PER_STEP] = [None; KEYS_PER_STEP];
         for (name, key) in names.iter_mut().zip(keys) {
-            let known = self.name(space, key);
-            table.prefetch(known.hash);
-            *name = Some(known);
+            let answers = self.name(physical, key);
+            table.prefetch(answers.hash);
+            *name = Some(answers);
         }
         for name in names.iter().flatten() {
             if let Ok(Some((_, entry))) = table.find(name.hash, Access::Mover) {

@@ -3,21 +3,20 @@
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::Range;
 
-use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op, Result};
+use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op};
 
-use super::drive::Step;
-use super::known::Known;
 use super::read::{Reading, lent};
 use super::scratch::Scratch;
-use super::{Name, Store};
 use crate::epoch::Guard;
 use crate::index::entry::{Control, Entry};
 use crate::index::latches::Latches;
 use crate::index::table::{Access, Slot, Table};
 use crate::interrupt::{Attempt, Interrupt};
-use crate::keyspaces::Spaces;
+use crate::keyspaces::KeyspaceMap;
 use crate::log::record::Copied;
 use crate::primitive::{Ordering, fence};
+use crate::store::cold::answers::ColdAnswers;
+use crate::store::{Name, Store};
 
 /// Bytes of values that are copied before any is shown; more are read under latches instead.
 const MAX_COPIED_BYTES: usize = 8 << 20;
@@ -57,48 +56,30 @@ impl Store {
         keys: &'a [&'a [u8]],
         visit: &'a mut VisitMany<'a>,
     ) -> Op<'a, Reading> {
-        let known = Known::default();
-        match self.read_many_now(keyspace, keys, &known, visit) {
-            Ok(Step::Done(reading)) => Op::ok(reading),
-            Err(error) => Op::err(error),
-            Ok(Step::Wait(wait)) => Op::pending(async move {
-                let (mut known, mut wait) = (known, wait);
-                loop {
-                    self.wait("get_many", wait, &mut known).await?;
-                    match self.read_many_now(keyspace, keys, &known, visit)? {
-                        Step::Done(reading) => return Ok(reading),
-                        Step::Wait(again) => wait = again,
-                    }
-                }
-            }),
-        }
+        self.retry("get_many", move |answers| self.read_many_now(keyspace, keys, answers, visit))
     }
 
     fn read_many_now(
         &self,
         keyspace: KeyspaceId,
         keys: &[&[u8]],
-        known: &Known,
+        answers: &ColdAnswers,
         visit: &mut VisitMany<'_>,
-    ) -> Result<Step<Reading>> {
+    ) -> Attempt<Reading> {
         let (mut hits, mut scratch) = (Vec::with_capacity(keys.len()), Scratch::take());
         for _ in 0..OPTIMISTIC_TRIES {
-            let read = self.run_now("get_many", |guard| {
+            let read = self.attempt("get_many", |guard| {
                 scratch.clear();
                 hits.clear();
-                self.read_optimistically(guard, keyspace, keys, known, &mut scratch, &mut hits)
+                self.read_optimistically(guard, keyspace, keys, answers, &mut scratch, &mut hits)
             })?;
-            match read {
-                Step::Wait(wait) => return Ok(Step::Wait(wait)),
-                Step::Done(None) => {}
-                Step::Done(Some(ticket)) => {
-                    show_all(&hits, &scratch, visit);
-                    return Ok(Step::Done(Reading { found: hits.len(), ticket }));
-                }
+            if let Some(ticket) = read {
+                show_all(&hits, &scratch, visit);
+                return Ok(Reading { found: hits.len(), ticket });
             }
         }
         drop(scratch);
-        self.run_now("get_many", |guard| self.read_latched(guard, keyspace, keys, known, visit))
+        self.attempt("get_many", |guard| self.read_latched(guard, keyspace, keys, answers, visit))
     }
 
     /// Copies all values; `None` if a batch came in between, or they are too many bytes.
@@ -112,20 +93,20 @@ impl Store {
         guard: &Guard<'_>,
         keyspace: KeyspaceId,
         keys: &[&[u8]],
-        known: &Known,
+        answers: &ColdAnswers,
         scratch: &mut Vec<u8>,
         hits: &mut Vec<Hit>,
     ) -> Attempt<Option<CommitTicket>> {
-        let spaces = self.keyspaces.load(guard)?;
-        let space = spaces.of(keyspace)?.id();
+        let keyspaces = self.keyspaces.load(guard)?;
+        let physical = keyspaces.of(keyspace)?.id();
         let tables = self.index.tables(guard);
         let mut names = Vec::with_capacity(keys.len());
         let mut looks = Vec::with_capacity(keys.len());
-        let (mut asked, mut expired, mut is_much) = (Vec::new(), Vec::new(), false);
+        let (mut requests, mut expired, mut is_much) = (Vec::new(), Vec::new(), false);
         let len = keys.len();
         for round in 0..len.div_ceil(GROUP) + 2 {
             for key in &keys[places(Some(round), len)] {
-                let name = self.name(space, key);
+                let name = self.name(physical, key);
                 tables.current.prefetch(name.hash);
                 names.push(name);
             }
@@ -138,10 +119,10 @@ impl Store {
             }
             for index in places(round.checked_sub(2), len) {
                 let start = scratch.len();
-                match self.read_look(&names[index], &looks[index], guard, known, scratch) {
+                match self.read_look(&names[index], &looks[index], guard, answers, scratch) {
                     Ok(read) => hits.extend(read.map(|copied| Hit { index, start, copied })),
                     // The waits for the device overlap, too.
-                    Err(Interrupt::Cold(more)) => asked.extend(more),
+                    Err(Interrupt::Cold(more)) => requests.extend(more),
                     Err(Interrupt::ReadExpired(more)) => expired.extend(more),
                     Err(other) => return Err(other),
                 }
@@ -152,8 +133,8 @@ impl Store {
                 }
             }
         }
-        if !asked.is_empty() {
-            return Err(Interrupt::Cold(asked));
+        if !requests.is_empty() {
+            return Err(Interrupt::Cold(requests));
         }
         if !expired.is_empty() {
             return Err(Interrupt::ReadExpired(expired));
@@ -167,7 +148,7 @@ impl Store {
             .iter()
             .zip(&looks)
             .all(|(name, look)| control_of(look.table, name).version_and_latches() == look.version);
-        Ok(is_consistent.then(|| self.ticket_of_all(spaces, &names)))
+        Ok(is_consistent.then(|| self.ticket_of_all(keyspaces, &names)))
     }
 
     /// Looks a key up in the index.
@@ -189,13 +170,13 @@ impl Store {
         name: &Name<'_>,
         look: &Look<'_>,
         guard: &Guard<'_>,
-        known: &Known,
+        answers: &ColdAnswers,
         out: &mut Vec<u8>,
     ) -> Attempt<Option<Copied>> {
         let lookup = self.find_from(look.entry, look.table, name, Access::Shared)?;
-        match self.read_found(lookup, name, Access::Shared, guard, known, out)? {
+        match self.read_found(lookup, name, Access::Shared, guard, answers, out)? {
             Break(read) => Ok(read),
-            Continue(()) => self.read_in(look.table, name, Access::Shared, guard, known, out),
+            Continue(()) => self.read_in(look.table, name, Access::Shared, guard, answers, out),
         }
     }
 
@@ -205,12 +186,12 @@ impl Store {
         guard: &Guard<'_>,
         keyspace: KeyspaceId,
         keys: &[&[u8]],
-        known: &Known,
+        answers: &ColdAnswers,
         visit: &mut VisitMany<'_>,
     ) -> Attempt<Reading> {
-        let spaces = self.keyspaces.load(guard)?;
-        let space = spaces.of(keyspace)?.id();
-        let names: Vec<Name<'_>> = keys.iter().map(|key| self.name(space, key)).collect();
+        let keyspaces = self.keyspaces.load(guard)?;
+        let physical = keyspaces.of(keyspace)?.id();
+        let names: Vec<Name<'_>> = keys.iter().map(|key| self.name(physical, key)).collect();
         let table = self.table_for_all(&names, guard)?;
         let latches = Latches::take(table, names.iter().map(|name| name.hash))?;
         // A page may be evicted between two looks, and a long value be not known yet: nothing is
@@ -218,24 +199,24 @@ impl Store {
         let (mut hits, mut scratch) = (Vec::with_capacity(names.len()), Scratch::take());
         for (index, name) in names.iter().enumerate() {
             let start = scratch.len();
-            let read = self.read_in(table, name, Access::Holder, guard, known, &mut scratch)?;
+            let read = self.read_in(table, name, Access::Holder, guard, answers, &mut scratch)?;
             hits.extend(read.map(|copied| Hit { index, start, copied }));
         }
         drop(latches);
         show_all(&hits, &scratch, visit);
-        Ok(Reading { found: hits.len(), ticket: self.ticket_of_all(spaces, &names) })
+        Ok(Reading { found: hits.len(), ticket: self.ticket_of_all(keyspaces, &names) })
     }
 
-    fn ticket_of_all(&self, spaces: &Spaces, names: &[Name<'_>]) -> CommitTicket {
+    fn ticket_of_all(&self, keyspaces: &KeyspaceMap, names: &[Name<'_>]) -> CommitTicket {
         if self.journal().is_none() {
             return CommitTicket::NONE;
         }
-        let tickets = names.iter().map(|name| self.ticket_of(spaces, name));
-        tickets.fold(spaces.ticket(), CommitTicket::join)
+        let tickets = names.iter().map(|name| self.ticket_of(keyspaces, name));
+        tickets.fold(keyspaces.ticket(), CommitTicket::join)
     }
 
     /// The one table for all keys.
-    pub(super) fn table_for_all<'g>(
+    pub(crate) fn table_for_all<'g>(
         &'g self,
         names: &[Name<'_>],
         guard: &'g Guard<'_>,
@@ -278,9 +259,9 @@ mod tests {
     use ferrokit_engine::Durability;
     use ferrokit_storage::sim::SimMachine;
 
-    use super::super::Intent;
     use super::*;
     use crate::config::HybridLogConfig;
+    use crate::store::Intent;
 
     #[test]
     fn batches_of_every_size_find_each_key_in_its_place() {

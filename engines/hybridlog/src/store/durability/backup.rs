@@ -15,19 +15,24 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
-use ferrokit_engine::{Checkpoint, CheckpointInfo, Error, ErrorKind, Op, Result, block_on};
+use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Op, Result, block_on};
 use ferrokit_storage::atomic_file::join;
-use ferrokit_storage::{Appended, File, LogPosition, LogReader, OpenMode, identity, replace_file};
+use ferrokit_storage::{
+    Appended, File, LogPosition, LogReader, OpenMode, Progress, identity, replace_file,
+};
 
-use super::Store;
-use super::checkpoint::Syncs;
-use super::tiers::Tiers;
+use super::checkpoint::Checkpoint;
+use super::checkpointer::Checkpointer;
+use super::syncs::Syncs;
 use crate::disk::checkpoint_file::{CURRENT, Current, Facts, add_record, end_records, index_name};
 use crate::disk::chunks::Writer;
 use crate::engine::HybridLogEngine;
+use crate::store::Store;
+use crate::store::tiers::Tiers;
+use crate::store::upkeep::{DiskStore, more_if};
 
 /// Backups that may be under way at a time.
 const REQUESTS_MAX: usize = 64;
@@ -35,7 +40,7 @@ const REQUESTS_MAX: usize = 64;
 const COPIED_PER_STEP: u64 = 1 << 20;
 
 /// A backup that was asked for, and its answer. Nobody waits for it if there is but one of it.
-pub(super) struct Request {
+struct Request {
     directory: String,
     answer: Mutex<Option<Result<CheckpointInfo>>>,
 }
@@ -50,28 +55,40 @@ impl Request {
     }
 }
 
-/// Backups that wait for the job, and the one under way.
+/// The backups that wait for the job.
 #[derive(Default)]
-pub(crate) struct Backups {
-    queue: VecDeque<Arc<Request>>,
-    active: Option<Active>,
+pub(crate) struct BackupQueue(Mutex<VecDeque<Arc<Request>>>);
+
+impl BackupQueue {
+    /// Locks the queue, and drops the requests whose callers have gone.
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Request>>> {
+        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queue.retain(is_waited_for);
+        queue
+    }
 }
 
-struct Active {
+/// The task that makes backups.
+#[derive(Default)]
+pub(crate) struct Backups {
+    running: Option<RunningBackup>,
+}
+
+struct RunningBackup {
     request: Arc<Request>,
     stage: Stage,
 }
 
 enum Stage {
-    /// For so many checkpoints.
+    New,
+    /// It waits until its request for a checkpoint, which has this number, is served.
     Waiting(u64),
     Copying(Box<Copying>),
 }
 
 /// What is yet to be done, each empty when it is.
 struct Copying {
-    facts: Arc<Facts>,
-    number: u64,
+    checkpoint: Arc<Checkpoint>,
     index: Option<FileCopy>,
     segments: VecDeque<u64>,
     pages: Option<PagesCopy>,
@@ -104,7 +121,7 @@ struct RecordsCopy {
     end: LogPosition,
 }
 
-impl Checkpoint for HybridLogEngine {
+impl ferrokit_engine::Checkpoint for HybridLogEngine {
     fn checkpoint<'a>(&'a self, directory: &'a str) -> Op<'a, CheckpointInfo> {
         // The working directory of this moment counts.
         let directory = match self.store().absolute(directory) {
@@ -136,146 +153,100 @@ impl Store {
         let Some(tiers) = &self.tiers else {
             return Err(Error::unsupported("checkpoint", "an engine in memory has no files"));
         };
+        let before = tiers.job.failure_count();
         let request = Arc::new(Request { directory, answer: Mutex::default() });
         {
-            let mut backups = tiers.backups.lock().unwrap_or_else(PoisonError::into_inner);
-            backups.queue.retain(is_waited_for);
-            if backups.queue.len() >= REQUESTS_MAX {
+            let mut queue = tiers.job.backups.lock();
+            if queue.len() >= REQUESTS_MAX {
                 let message = format!("{REQUESTS_MAX} backups are under way");
                 return Err(Error::new(ErrorKind::Busy, "checkpoint", message));
             }
-            backups.queue.push_back(Arc::clone(&request));
+            queue.push_back(Arc::clone(&request));
         }
-        let (before, _) = tiers.failures();
-        tiers.wake();
+        tiers.job.wake();
         let look = || match request.take() {
             Some(answer) => answer.map(Some),
             // The job drops what nobody waits for.
-            None => tiers.check_failure_since(before).map(|()| None),
+            None => tiers.job.check_failure_since(before).map(|()| None),
         };
         tiers.wait_until(look).await
     }
+}
 
-    /// Does a part of what there is to do for backups; whether there is more that need not wait.
-    pub(super) fn advance_backups(&self, tiers: &Tiers) -> bool {
-        let mut backups = tiers.backups.lock().unwrap_or_else(PoisonError::into_inner);
-        let Backups { queue, active } = &mut *backups;
-        if active.as_ref().is_some_and(|active| !is_waited_for(&active.request)) {
-            *active = None;
-            unpin(tiers);
+impl Backups {
+    /// Does a part of the oldest backup. Its failure goes to its caller, and does not fail the job.
+    pub(crate) fn step(
+        &mut self,
+        disk: DiskStore<'_>,
+        checkpointer: &mut Checkpointer,
+    ) -> Progress {
+        let queue = &disk.tiers.job.backups;
+        if self.running.is_none() {
+            let request = queue.lock().pop_front();
+            self.running = request.map(|request| RunningBackup { request, stage: Stage::New });
         }
-        queue.retain(is_waited_for);
-        let Some(request) = active.take().map(Ok).or_else(|| queue.pop_front().map(Err)) else {
-            return false;
-        };
-        let (request, stepped) = match request {
-            Err(request) => {
-                let begun = self.begin_backup(tiers, &request);
-                (request, begun.map(Step::More))
-            }
-            Ok(Active { request, stage }) => {
-                let stepped = self.step_backup(tiers, &request, stage);
-                (request, stepped)
-            }
-        };
-        match stepped {
-            Ok(Step::More(stage)) => {
-                *active = Some(Active { request, stage });
-                true
-            }
-            Ok(Step::Waiting(stage)) => {
-                *active = Some(Active { request, stage });
-                false
-            }
-            Ok(Step::Done(info)) => {
-                unpin(tiers);
-                request.answer(Ok(info));
-                !queue.is_empty()
-            }
-            Err(error) => {
-                unpin(tiers);
-                request.answer(Err(error));
-                !queue.is_empty()
+        let Some(running) = &mut self.running else { return Progress::Idle };
+        if is_waited_for(&running.request) {
+            match running.step(disk, checkpointer) {
+                Ok(Progress::Finished) => {}
+                Ok(progress) => return progress,
+                Err(error) => running.request.answer(Err(error)),
             }
         }
-    }
-
-    /// Takes the directory, and asks for a checkpoint that holds all there is.
-    fn begin_backup(&self, tiers: &Tiers, request: &Request) -> Result<Stage> {
-        let (fs, directory) = (&tiers.host.fs, request.directory.as_str());
-        if fs.exists(directory)? && !fs.list(directory)?.is_empty() {
-            return Err(Error::invalid(
-                "checkpoint",
-                "the directory is in use; name an absent or empty one",
-            )
-            .with_file(directory));
-        }
-        fs.create_dir_all(directory)?;
-        let mut job = tiers.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(Stage::Waiting(job.want()))
-    }
-
-    fn step_backup(&self, tiers: &Tiers, request: &Request, stage: Stage) -> Result<Step> {
-        match stage {
-            Stage::Waiting(target) => {
-                let mut job = tiers.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
-                if job.completed < target {
-                    return Ok(Step::Waiting(stage));
-                }
-                let Some(facts) = job.facts.clone() else { return Ok(Step::Waiting(stage)) };
-                job.pinned_page = Some(facts.begin_page);
-                let copying = begin_copying(tiers, &request.directory, job.current, facts)?;
-                Ok(Step::More(Stage::Copying(Box::new(copying))))
-            }
-            Stage::Copying(mut copying) => match copying.step(tiers, &request.directory)? {
-                Stepped::More => Ok(Step::More(Stage::Copying(copying))),
-                Stepped::Waiting => Ok(Step::Waiting(Stage::Copying(copying))),
-                Stepped::Synced => {
-                    let (fs, directory) = (&*tiers.host.fs, request.directory.as_str());
-                    fs.sync_dir(directory)?;
-                    let current = Current { number: copying.number }.encode();
-                    copying.info.bytes += current.len() as u64;
-                    copying.info.written_bytes += current.len() as u64;
-                    copying.info.files += 1;
-                    identity::copy(fs, &tiers.directory, directory)?;
-                    block_on(replace_file(fs, directory, CURRENT, current))?;
-                    Ok(Step::Done(copying.info))
-                }
-            },
-        }
+        self.running = None;
+        checkpointer.unpin();
+        more_if(!queue.lock().is_empty())
     }
 }
 
-/// What came of a step of a backup.
-enum Step {
-    More(Stage),
-    Waiting(Stage),
-    Done(CheckpointInfo),
+impl RunningBackup {
+    /// Does a bounded part. Returns `Finished` when it has answered the request.
+    fn step(&mut self, disk: DiskStore<'_>, checkpointer: &mut Checkpointer) -> Result<Progress> {
+        let (tiers, directory) = (disk.tiers, self.request.directory.as_str());
+        match &mut self.stage {
+            Stage::New => {
+                create_directory(tiers, directory)?;
+                self.stage = Stage::Waiting(tiers.job.checkpoints.add());
+            }
+            Stage::Waiting(request) => {
+                if !tiers.job.checkpoints.is_served(*request) {
+                    return Ok(Progress::Idle);
+                }
+                let Some(checkpoint) = checkpointer.pin() else { return Ok(Progress::Idle) };
+                self.stage = Stage::Copying(Box::new(begin_copying(disk, directory, checkpoint)?));
+            }
+            Stage::Copying(copying) => {
+                let progress = copying.step(tiers, directory)?;
+                if progress == Progress::Finished {
+                    self.request.answer(copying.publish(tiers, directory));
+                }
+                return Ok(progress);
+            }
+        }
+        Ok(Progress::More)
+    }
 }
 
-/// What came of a step of its copying.
-enum Stepped {
-    More,
-    Waiting,
-    Synced,
+fn create_directory(tiers: &Tiers, directory: &str) -> Result<()> {
+    let fs = &tiers.host.fs;
+    if fs.exists(directory)? && !fs.list(directory)?.is_empty() {
+        let message = "the directory is in use; name an absent or empty one";
+        return Err(Error::invalid("checkpoint", message).with_file(directory));
+    }
+    fs.create_dir_all(directory)
 }
 
 fn is_waited_for(request: &Arc<Request>) -> bool {
     Arc::strong_count(request) > 1
 }
 
-/// Lets checkpoints remove what a backup needed.
-fn unpin(tiers: &Tiers) {
-    tiers.checkpoints.lock().unwrap_or_else(PoisonError::into_inner).pinned_page = None;
-}
-
 fn begin_copying(
-    tiers: &Tiers,
+    disk: DiskStore<'_>,
     directory: &str,
-    number: u64,
-    facts: Arc<Facts>,
+    checkpoint: Arc<Checkpoint>,
 ) -> Result<Copying> {
-    let Some(journal) = tiers.journal.get() else { return Err(super::tiers::stalled()) };
+    let DiskStore { tiers, journal, .. } = disk;
+    let facts = &checkpoint.facts;
     let reader = journal.log().retain(Some(facts.replay_from))?;
     let info = CheckpointInfo { sequence: None, bytes: 0, written_bytes: 0, files: 2 };
     let segments = (facts.begin_page..facts.end_page).map(|page| tiers.segments.segment_of(page));
@@ -285,8 +256,7 @@ fn begin_copying(
     segments.retain(|segment| last.replace(*segment) != Some(*segment));
     let records = RecordsCopy { reader, writer: None, end: facts.log_end };
     let mut copying = Copying {
-        facts,
-        number,
+        checkpoint,
         index: None,
         segments,
         pages: None,
@@ -302,8 +272,8 @@ fn begin_copying(
 impl Copying {
     fn link_index(&mut self, tiers: &Tiers, directory: &str) -> Result<()> {
         let fs = &tiers.host.fs;
-        let name = index_name(self.facts.index);
-        let (path, copy) = (join(&tiers.directory, &name), join(directory, &name));
+        let name = index_name(self.checkpoint.facts.index);
+        let (path, copy) = (join(&tiers.config.directory, &name), join(directory, &name));
         let from = fs.open(&path, OpenMode::Read)?;
         let len = from.len()?;
         self.info.bytes += len;
@@ -320,14 +290,14 @@ impl Copying {
         Ok(())
     }
 
-    fn step(&mut self, tiers: &Tiers, directory: &str) -> Result<Stepped> {
+    fn step(&mut self, tiers: &Tiers, directory: &str) -> Result<Progress> {
         if let Some(copy) = &mut self.index {
             if !copy.step()? {
                 self.syncs.push(copy.to.sync_all());
                 self.index = None;
             }
         } else if let Some(copy) = &mut self.pages {
-            let Some(copied) = copy.step(tiers)? else { return Ok(Stepped::Waiting) };
+            let Some(copied) = copy.step(tiers)? else { return Ok(Progress::Idle) };
             self.info.bytes += copied;
             self.info.written_bytes += copied;
             if copy.pages.is_empty() {
@@ -337,29 +307,42 @@ impl Copying {
         } else if let Some(segment) = self.segments.pop_front() {
             self.begin_segment(tiers, directory, segment)?;
         } else if let Some(records) = &mut self.records {
-            if let Some((file, len)) = records.step(tiers, directory, &self.facts, self.number)? {
+            if let Some((file, len)) = records.step(tiers, directory, &self.checkpoint)? {
                 self.info.bytes += len;
                 self.info.written_bytes += len;
                 self.syncs.push(file.sync_all());
                 self.records = None;
             }
         } else {
-            let synced = self.syncs.poll(&tiers.job_waker())?;
-            return Ok(if synced.is_ready() { Stepped::Synced } else { Stepped::Waiting });
+            let synced = self.syncs.poll(&tiers.job.waker())?;
+            return Ok(if synced.is_ready() { Progress::Finished } else { Progress::Idle });
         }
-        Ok(Stepped::More)
+        Ok(Progress::More)
+    }
+
+    /// Step 5.
+    fn publish(&mut self, tiers: &Tiers, directory: &str) -> Result<CheckpointInfo> {
+        let fs = &*tiers.host.fs;
+        fs.sync_dir(directory)?;
+        let current = Current { number: self.checkpoint.number }.encode();
+        self.info.bytes += current.len() as u64;
+        self.info.written_bytes += current.len() as u64;
+        self.info.files += 1;
+        identity::copy(fs, &tiers.config.directory, directory)?;
+        block_on(replace_file(fs, directory, CURRENT, current))?;
+        Ok(self.info.clone())
     }
 
     fn begin_segment(&mut self, tiers: &Tiers, directory: &str, segment: u64) -> Result<()> {
         self.info.files += 1;
-        let (begin, end) = (self.facts.begin_page, self.facts.end_page);
+        let (begin, end) = (self.checkpoint.facts.begin_page, self.checkpoint.facts.end_page);
         // Pages from the end on are yet to be written, or were written since.
         let is_full = tiers.segments.segment_of(end) != segment;
         if is_full && let Some(bytes) = tiers.segments.link(segment, directory)? {
             self.info.bytes += bytes;
             return Ok(());
         }
-        let pages = self.facts.pages_per_segment;
+        let pages = self.checkpoint.facts.pages_per_segment;
         let first = begin.max(segment * pages);
         let pages = first..end.min((segment + 1) * pages);
         let file = tiers.segments.begin_copy(segment, directory)?;
@@ -371,7 +354,7 @@ impl Copying {
 impl PagesCopy {
     /// Copies some pages; how many bytes, or `None` while one is being read.
     fn step(&mut self, tiers: &Tiers) -> Result<Option<u64>> {
-        let waker = tiers.job_waker();
+        let waker = tiers.job.waker();
         let mut copied = 0;
         while copied < COPIED_PER_STEP && !self.pages.is_empty() {
             let page = self.pages.start;
@@ -411,8 +394,7 @@ impl RecordsCopy {
         &mut self,
         tiers: &Tiers,
         directory: &str,
-        facts: &Facts,
-        number: u64,
+        Checkpoint { number, facts, .. }: &Checkpoint,
     ) -> Result<Option<(Arc<dyn File>, u64)>> {
         let mut writer = match self.writer.take() {
             Some(writer) => writer,
@@ -420,7 +402,7 @@ impl RecordsCopy {
                 // The log of who opens it begins where that of this engine stood.
                 let facts =
                     Facts { replay_from: facts.log_end, has_records: true, ..facts.clone() };
-                facts.write(&*tiers.host.fs, directory, number)?
+                facts.write(&*tiers.host.fs, directory, *number)?
             }
         };
         if self.reader.position() >= self.end {

@@ -1,5 +1,5 @@
 //! Space in memory: compaction of the oldest page, and what a write does when it is short. With
-//! tiers, pages go to disk instead ([`tiers`](super::tiers)).
+//! tiers, pages go to disk instead ([`paging`](super::paging)).
 //!
 //! The log frees memory from its old end only. What is still alive in the oldest page is moved to
 //! the tail, then the page is given up. In the background this happens once a configured share of
@@ -10,32 +10,30 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_storage::Progress;
 
-use super::Store;
-use super::chain::Lookup;
-use super::known::Known;
-use super::write::{Stored, blueprint};
+use super::more_if;
 use crate::address::LogicalAddress;
-use crate::config::BUCKET_BYTES;
 use crate::epoch::Guard;
-use crate::index::Growth;
 use crate::index::table::Access;
 use crate::interrupt::{Attempt, Interrupt};
 use crate::keyspaces::owner_of;
 use crate::log::record::End;
 use crate::log::{Purpose, RESERVED_FRAMES};
 use crate::primitive::{Backoff, Ordering};
+use crate::store::Store;
+use crate::store::cold::answers::ColdAnswers;
+use crate::store::operations::chain::Lookup;
+use crate::store::operations::write::{Stored, blueprint};
 
 /// Below this many pages there is nothing worth compacting.
 const MIN_PAGES: u64 = 4;
-/// Buckets that a step of maintenance migrates.
-const BUCKETS_PER_STEP: u64 = 1024;
 /// How long a fruitless round stands before time alone (expired records) is a reason to try again.
 const ROUND_STANDS: Duration = Duration::from_secs(1);
 
 /// What compaction remembers.
 #[derive(Default)]
-pub(super) struct Maintenance {
+pub(crate) struct MemoryCompaction {
     /// The last round that freed nothing: when it was, and what was known to be dead after it.
     fruitless: Option<(Duration, u64)>,
 }
@@ -45,8 +43,8 @@ impl Store {
     ///
     /// # Errors
     /// `OutOfSpace` if a whole round over the log makes none; `Busy` if an operation does not end.
-    pub(super) fn make_space(&self, operation: &'static str, words: u64) -> Result<()> {
-        let mut maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn compact_for_write(&self, operation: &'static str, words: u64) -> Result<()> {
+        let mut compaction = self.memory_compaction.lock().unwrap_or_else(PoisonError::into_inner);
         if self.log.has_room(words) {
             return Ok(());
         }
@@ -58,7 +56,7 @@ impl Store {
             )
         };
         let page_words = self.log.page_words() as u64;
-        if let Some((at, dead_words)) = maintenance.fruitless {
+        if let Some((at, dead_words)) = compaction.fruitless {
             let has_new_garbage = self.log.dead_words() >= dead_words + words.max(page_words)
                 || self.has_cleared_pages()
                 || self.clock.monotonic() >= at + ROUND_STANDS;
@@ -70,36 +68,26 @@ impl Store {
         while !self.log.has_room(words) {
             let page = self.log.begin_page();
             if page > round_end || page >= self.log.tail_page() || !self.compact(operation)? {
-                maintenance.fruitless = Some((self.clock.monotonic(), self.log.dead_words()));
+                compaction.fruitless = Some((self.clock.monotonic(), self.log.dead_words()));
                 return Err(full());
             }
         }
-        maintenance.fruitless = None;
+        compaction.fruitless = None;
         Ok(())
     }
 
     /// Lets the next write that is short go through the log again, whatever the last one found.
-    pub(super) fn forget_fruitless_round(&self) {
-        let mut maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        maintenance.fruitless = None;
+    pub(crate) fn forget_fruitless_round(&self) {
+        let mut compaction = self.memory_compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        compaction.fruitless = None;
     }
 
-    /// Asks for maintenance if enough of the log is dead. Called once per opened page.
-    pub(super) fn consider_compaction(&self) {
+    /// Asks for upkeep if enough of the log is dead. Called once per opened page.
+    pub(crate) fn consider_compaction(&self) {
         if let Some(tiers) = &self.tiers {
-            tiers.wake();
+            tiers.job.wake();
         } else if self.wants_compaction() {
-            self.want_maintenance();
-        }
-    }
-
-    /// Begins to double the index, or has it done by whoever divides the memory.
-    #[cold]
-    pub(super) fn want_growth(&self, guard: &Guard<'_>) {
-        if !self.ask_for_growth()
-            && self.index.start_growth(guard).is_ok_and(|growth| growth == Growth::Begun)
-        {
-            self.want_maintenance();
+            self.want_upkeep();
         }
     }
 
@@ -111,31 +99,25 @@ impl Store {
         let dead_words = self.log.dead_words();
         let is_low = self.log.free_frames() <= RESERVED_FRAMES + 1 + self.log.frames() / 16;
         self.has_cleared_pages()
-            || dead_words > used_words / 100 * self.garbage_percent
+            || dead_words > used_words / 100 * self.sizes.garbage_percent
             || (is_low && dead_words >= 2 * self.log.page_words() as u64)
     }
 
-    /// Does one bounded step of what is to be done; whether more is.
-    pub(crate) fn maintain(&self) -> bool {
-        let is_growing = {
-            let guard = self.epochs.enter();
-            self.warn_of_full_index(&guard);
-            self.index.help_grow(BUCKETS_PER_STEP, self, &guard)
-        };
-        self.epochs.run_actions();
-        if self.tiers.is_some() || !self.wants_compaction() {
-            return is_growing;
+    /// One step of the job: compacts a page if enough is dead.
+    pub(super) fn compact_memory(&self) -> Progress {
+        if !self.wants_compaction() {
+            return Progress::Idle;
         }
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _compaction = self.memory_compaction.lock().unwrap_or_else(PoisonError::into_inner);
         // A failure here is met again by the write that needs the space.
         let is_compacted = (self.has_cleared_pages()
-            && matches!(self.give_up_cleared_memory(), Ok(true)))
+            && matches!(self.drop_cleared_memory(), Ok(true)))
             || matches!(self.compact("compaction"), Ok(true));
-        is_growing || (is_compacted && self.wants_compaction())
+        more_if(is_compacted && self.wants_compaction())
     }
 
     /// Moves what lives in the oldest page to the tail and gives the page up. `false` if there is
-    /// no closed page, or no room to move to. The caller has `maintenance` and is in no epoch.
+    /// no closed page, or no room to move to. The caller has `memory_compaction` and is in no epoch.
     fn compact(&self, operation: &'static str) -> Result<bool> {
         let stalled = |_| Error::new(ErrorKind::Busy, operation, "an operation does not end");
         let page = self.log.begin_page();
@@ -183,16 +165,16 @@ impl Store {
             drop(guard);
             match attempt {
                 Ok(words) => return Ok(Some(words)),
-                Err(Interrupt::Expired(keys) | Interrupt::ReadExpired(keys)) => {
-                    self.expire_in_memory(&keys)?
+                Err(Interrupt::Expired(mut keys) | Interrupt::ReadExpired(mut keys)) => {
+                    self.expire_at_once(&mut keys)?;
                 }
                 // Nothing is on disk.
                 Err(Interrupt::Again | Interrupt::Cold(_)) => backoff.wait(),
-                Err(Interrupt::NoSpace { .. }) => return Ok(None),
+                Err(Interrupt::NoFrames { .. }) => return Ok(None),
                 Err(Interrupt::IndexFull) => {
                     self.grow_index()?;
                 }
-                Err(Interrupt::Failed(error)) => return Err(error),
+                Err(Interrupt::OutOfSpace(error) | Interrupt::Failed(error)) => return Err(error),
             }
         }
     }
@@ -209,8 +191,8 @@ impl Store {
         if words == 0 || record.header().is_dead() {
             return Ok(words);
         }
-        let spaces = self.keyspaces.load(guard)?;
-        if !spaces.has_records_of(record.space()) {
+        let keyspaces = self.keyspaces.load(guard)?;
+        if !keyspaces.has_records_of(record.physical()) {
             // The index may not even know it any more.
             return Ok(words);
         }
@@ -223,17 +205,17 @@ impl Store {
             _ => return Err(Interrupt::Again),
         };
         let mut is_in_use = true;
-        if owner_of(name.space).is_some() {
+        if owner_of(name.physical).is_some() {
             value.clear();
             // Nobody writes to a piece.
             is_in_use = record.read(value).is_ok()
-                && self.is_in_use(guard, &Known::default(), &name, value)?;
+                && self.is_in_use(guard, &ColdAnswers::default(), &name, value)?;
         }
         let Some(latched) = record.latch() else { return Ok(words) };
-        match spaces.by_id(name.space) {
+        match keyspaces.by_id(name.physical) {
             _ if !is_in_use => self.retire(&found, latched, End::Removed),
-            Some(space) if self.is_expired(latched.expire_at()) => {
-                self.remove(&found, latched, space);
+            Some(physical) if self.is_expired(latched.expire_at()) => {
+                self.remove(&found, latched, physical);
             }
             _ => {
                 value.clear();
@@ -251,54 +233,5 @@ impl Store {
             }
         }
         Ok(words)
-    }
-
-    /// Tells once that the index has nearly as many entries as it may have.
-    fn warn_of_full_index(&self, guard: &Guard<'_>) {
-        if self.index.is_nearly_full(guard)
-            && self.is_index_full_told.swap(1, Ordering::Relaxed) == 0
-        {
-            tracing::warn!(
-                index_max = self.index.primaries_max() * BUCKET_BYTES,
-                "the index is nearly full: it goes on taking keys, but reads of them will look at more \
-                 records; give the engine more memory, or a larger index_max"
-            );
-        }
-    }
-
-    /// Makes room in the index: finishes a growth under way, or begins one; `false` while a
-    /// checkpoint needs the index as it is. The caller is in no epoch.
-    ///
-    /// # Errors
-    /// `OutOfSpace` if the system has not the memory.
-    pub(super) fn grow_index(&self) -> Result<bool> {
-        {
-            let guard = self.epochs.enter();
-            if !self.index.is_growing(&guard) {
-                if self.tiers.is_some() && self.journal().is_none() {
-                    // What was once accepted is opened: the log may hold what compaction has made
-                    // room for before the crash, and does so again only later.
-                    self.index.start_growth_beyond(&guard)?;
-                    return Ok(true);
-                }
-                if self.ask_for_growth() {
-                    return Ok(false);
-                }
-                if self.index.start_growth(&guard)? == Growth::Begun {
-                    self.want_maintenance();
-                }
-                return Ok(true);
-            }
-        }
-        let mut backoff = Backoff::default();
-        loop {
-            let guard = self.epochs.enter();
-            if !self.index.help_grow(BUCKETS_PER_STEP, self, &guard) {
-                return Ok(true);
-            }
-            drop(guard);
-            // A bucket that is left may be latched by a batch.
-            backoff.wait();
-        }
     }
 }

@@ -1,0 +1,305 @@
+//! [`RunningCheckpoint`]: takes a checkpoint while operations go on.
+//!
+//! ```text
+//! 1. Operations pause. The log position W and the physical keyspaces are noted. From here on every
+//!    write is logged, whatever its durability.
+//! 2. The index is copied word by word while it is in use, unless an older copy will do.
+//! 3. The tail page is closed. The pages before the new tail, E, become read-only and are flushed.
+//! 4. The log position C is noted. Writes at `Memory` need not be logged any more.
+//! 5. The log, the segments and the checkpoint's files are synced.
+//! 6. `CURRENT` names the checkpoint.
+//! ```
+//! The pause stands for the version shift of CPR (Prasaad et al., SIGMOD 2019). It needs no phases,
+//! because the log has the writes around it. Every write before the pause is in a page before E, and
+//! the copy of the index leads there. Every later write may be in the copy in part, and is in the log
+//! from W on. A log record says what a key is, not how it changed. So a replay from W turns the copy
+//! into the state at C, and then into the state at the end of the log.
+//!
+//! Most checkpoints are *incremental*: they name an older copy of the index, and
+//! [`recovery`](super::recovery) adds the records of the pages written since.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Context;
+
+use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Op, Result, block_on};
+use ferrokit_storage::{EveryWriteLogged, Progress, replace_file};
+
+use super::syncs::Syncs;
+use crate::disk::checkpoint_file::{CURRENT, Current, Facts, IndexShape};
+use crate::disk::chunks::Writer;
+use crate::index::GrowthPause;
+use crate::index::table::Table;
+use crate::interrupt::Attempt;
+use crate::keyspaces::KeyspaceFacts;
+use crate::primitive::Ordering;
+use crate::store::tiers::Tiers;
+use crate::store::upkeep::DiskStore;
+
+/// The buckets that one step copies: 1 MiB.
+const COPIED_PER_STEP: u64 = 1 << 14;
+/// The bytes of pages that one step flushes.
+const FLUSHED_PER_STEP: u64 = 8 << 20;
+/// A new index is written when recovery would scan more bytes of pages than this per byte of index.
+const SCANNED_PER_INDEX_BYTE: u64 = 4;
+
+/// A checkpoint on disk.
+pub(super) struct Checkpoint {
+    /// The number of its file.
+    pub(super) number: u64,
+    pub(super) facts: Facts,
+    pub(super) index: IndexFile,
+}
+
+impl Checkpoint {
+    /// The number of the checkpoint that follows `current`.
+    pub(super) fn number_after(current: Option<&Self>) -> u64 {
+        current.map_or(1, |current| current.number + 1)
+    }
+}
+
+/// A copy of the index on disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct IndexFile {
+    /// The number of the checkpoint that wrote it.
+    pub(super) number: u64,
+    pub(super) primaries: u64,
+    pub(super) bytes: u64,
+    /// Every record linked since the copying began is in this page or a later one.
+    pub(super) scan_from: u64,
+    /// Whether it may have shared buckets. Recovery adds no records of pages to those.
+    pub(super) is_shared: bool,
+}
+
+impl IndexFile {
+    /// Whether an incremental checkpoint can use this file. It must have the size of `table`, and
+    /// recovery must not have to scan too many pages.
+    fn is_reusable(&self, tiers: &Tiers, table: &Table, tail_page: u64) -> bool {
+        let scanned = tail_page.saturating_sub(self.scan_from) * tiers.config.page_bytes;
+        let limit = match tiers.job.is_closing.load(Ordering::Acquire) {
+            // Scanning pages takes far longer than reading as many bytes of an index.
+            true => self.bytes / SCANNED_PER_INDEX_BYTE,
+            // Recovery loads half the memory in any case.
+            false => (tiers.config.memory_bytes / 2).max(self.bytes * SCANNED_PER_INDEX_BYTE),
+        };
+        // The pages do not tell which entry of a shared bucket leads to a key.
+        !self.is_shared
+            && table.shared_buckets() == 0
+            && self.primaries == table.primaries()
+            && scanned <= limit
+    }
+}
+
+/// A checkpoint that is being taken.
+pub(super) struct RunningCheckpoint {
+    /// Its facts are complete after step 4.
+    checkpoint: Checkpoint,
+    phase: Phase,
+    /// Held from step 1 until the tail page is closed.
+    growth_pause: Option<GrowthPause>,
+    /// Held from step 1 to step 4.
+    every_write_logged: Option<EveryWriteLogged>,
+    syncs: Syncs,
+}
+
+/// What a running checkpoint does next.
+enum Phase {
+    CopyIndex(IndexCopy),
+    CloseTail,
+    Flush,
+    Sync { log: Op<'static, ()>, segments: Vec<(u64, u64)> },
+    Publish,
+}
+
+/// The index on its way into its file.
+struct IndexCopy {
+    table: Arc<Table>,
+    shape: IndexShape,
+    writer: Writer,
+    next_bucket: u64,
+}
+
+impl RunningCheckpoint {
+    /// Step 1, and the choice between a new index file and an older one.
+    pub(super) fn begin(
+        disk: DiskStore<'_>,
+        current: Option<&Checkpoint>,
+        (table, growth_pause): (Arc<Table>, GrowthPause),
+    ) -> Result<Self> {
+        let DiskStore { store, tiers, journal } = disk;
+        let (facts, tail_page, logged) =
+            store.keyspaces.while_paused("checkpoint", |keyspaces, _| {
+                let logged = journal.core().log_every_write();
+                tiers.unlogged.begin_checkpoint();
+                let facts = Facts {
+                    replay_from: journal.log().end(),
+                    time: store.clock.now(),
+                    keyspaces,
+                    begin_page: store.log.begin_page(),
+                    ..Facts::empty(tiers.segments.layout(), store.hash_seed, store.index.tag_bits())
+                };
+                (facts, store.log.tail_page(), logged)
+            })?;
+        let number = Checkpoint::number_after(current);
+        let (index, phase) = match current.map(|current| current.index) {
+            Some(index) if index.is_reusable(tiers, &table, tail_page) => (index, Phase::CloseTail),
+            _ => {
+                let shape = IndexShape {
+                    engine: facts.engine,
+                    primaries: table.primaries(),
+                    overflow_used: table.overflow_in_use(),
+                    overflow_operations: table.overflow_operations(),
+                };
+                let index = IndexFile {
+                    number,
+                    primaries: shape.primaries,
+                    bytes: shape.bytes(),
+                    scan_from: tail_page,
+                    is_shared: table.was_shared(),
+                };
+                let writer = shape.write(&*tiers.host.fs, &tiers.config.directory, number)?;
+                (index, Phase::CopyIndex(IndexCopy { table, shape, writer, next_bucket: 0 }))
+            }
+        };
+        Ok(Self {
+            checkpoint: Checkpoint { number, facts, index },
+            phase,
+            growth_pause: Some(growth_pause),
+            every_write_logged: Some(logged),
+            syncs: Syncs::default(),
+        })
+    }
+
+    /// Does a bounded part of steps 2 to 6. `Idle` means that the device will wake the job. After
+    /// an error the checkpoint must be dropped.
+    pub(super) fn step(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
+        self.phase = match std::mem::replace(&mut self.phase, Phase::CloseTail) {
+            Phase::CopyIndex(copy) => self.copy_index(copy)?,
+            Phase::CloseTail => self.close_tail(disk)?,
+            Phase::Flush => self.flush(disk)?,
+            Phase::Sync { mut log, segments } => {
+                if !self.poll_syncs(disk.tiers, &mut log, &segments)? {
+                    self.phase = Phase::Sync { log, segments };
+                    return Ok(Progress::Idle);
+                }
+                Phase::Publish
+            }
+            Phase::Publish => return self.publish(disk.tiers).map(|()| Progress::Finished),
+        };
+        Ok(Progress::More)
+    }
+
+    /// The result, after a step has returned `Finished`.
+    pub(super) fn into_checkpoint(self) -> Checkpoint {
+        self.checkpoint
+    }
+
+    /// A part of step 2.
+    fn copy_index(&mut self, mut copy: IndexCopy) -> Result<Phase> {
+        let IndexCopy { table, shape, writer, next_bucket } = &mut copy;
+        let buckets = shape.primaries + shape.overflow_used;
+        let end = (*next_bucket + COPIED_PER_STEP).min(buckets);
+        writer.words(table.image(*next_bucket..end, shape.overflow_used))?;
+        *next_bucket = end;
+        if end < buckets {
+            return Ok(Phase::CopyIndex(copy));
+        }
+        self.checkpoint.index.is_shared = copy.table.was_shared();
+        let (file, _) = copy.writer.finish()?;
+        self.syncs.push(file.sync_all());
+        Ok(Phase::CloseTail)
+    }
+
+    /// The beginning of step 3. Operations pause again, so that the entries counted are exactly
+    /// those of the pages before E. Later entries are counted when they are replayed.
+    fn close_tail(&mut self, disk: DiskStore<'_>) -> Result<Phase> {
+        let (store, facts) = (disk.store, &mut self.checkpoint.facts);
+        let close = |now: Vec<KeyspaceFacts>, _| -> Attempt<()> {
+            facts.end_page = store.log.close_tail()?;
+            store.log.set_read_only(facts.end_page);
+            for keyspace in &mut facts.keyspaces {
+                // If the keyspace was cleared since step 1, the replay clears it again.
+                *keyspace = *now.iter().find(|it| it.id == keyspace.id).unwrap_or(keyspace);
+            }
+            Ok(())
+        };
+        if store.keyspaces.while_paused("checkpoint", close)?.is_err() {
+            disk.tiers.paging.want_frame();
+            return Ok(Phase::CloseTail);
+        }
+        // The copy leads only to pages before E. Records of a grown index will lie after them.
+        self.growth_pause = None;
+        Ok(Phase::Flush)
+    }
+
+    /// A part of the flush of step 3. After the last part: step 4, and the beginning of step 5.
+    fn flush(&mut self, disk: DiskStore<'_>) -> Result<Phase> {
+        let DiskStore { store, tiers, journal } = disk;
+        let (flushed, end_page) = (tiers.paging.flushed_page(), self.checkpoint.facts.end_page);
+        if flushed < end_page {
+            let pages = (FLUSHED_PER_STEP / tiers.config.page_bytes).max(1);
+            store.flush_before(tiers, end_page.min(flushed + pages))?;
+            return Ok(Phase::Flush);
+        }
+        self.complete_facts(disk);
+        let Checkpoint { number, facts, .. } = &self.checkpoint;
+        let (file, _) = facts.write(&*tiers.host.fs, &tiers.config.directory, *number)?.finish()?;
+        self.syncs.push(file.sync_all());
+        let mut segments = Vec::new();
+        for (segment, sync) in tiers.segments.begin_sync() {
+            segments.push(segment);
+            self.syncs.push(sync);
+        }
+        let log = journal.log().committed(CommitTicket::at(facts.log_end.0, Durability::Synced));
+        Ok(Phase::Sync { log, segments })
+    }
+
+    /// Step 4.
+    fn complete_facts(&mut self, disk: DiskStore<'_>) {
+        let DiskStore { store, tiers, journal } = disk;
+        let Checkpoint { facts, index, .. } = &mut self.checkpoint;
+        facts.log_end = journal.log().end();
+        facts.next_physical = store.keyspaces.next_physical();
+        self.every_write_logged = None;
+        let (begin, end) = (facts.begin_page, facts.end_page);
+        facts.pages = BTreeMap::from_iter(tiers.segments.facts_between(begin, end));
+        facts.long_keys = store.long_values.keys(&facts.keyspaces);
+        facts.expiring = tiers.expiring.counts();
+        facts.has_expiries = tiers.expired.has_expiries();
+        facts.dead_words =
+            tiers.garbage.dead_words.0.load(Ordering::Relaxed) + store.log.dead_words();
+        facts.collect_before_page = store.collect_before_page.load(Ordering::Acquire).min(end);
+        (facts.index, facts.scan_from) = (index.number, index.scan_from);
+    }
+
+    /// Step 5. Returns whether everything is on the device.
+    fn poll_syncs(
+        &mut self,
+        tiers: &Tiers,
+        log: &mut Op<'static, ()>,
+        segments: &[(u64, u64)],
+    ) -> Result<bool> {
+        let waker = tiers.job.waker();
+        // The data that a failed sync covered may be lost for good.
+        if self.syncs.poll(&waker).map_err(|error: Error| tiers.set_poison(error))?.is_pending() {
+            return Ok(false);
+        }
+        tiers.segments.note_synced(segments);
+        Ok(Pin::new(log).poll(&mut Context::from_waker(&waker))?.is_ready())
+    }
+
+    /// Step 6.
+    fn publish(&self, tiers: &Tiers) -> Result<()> {
+        let (fs, directory) = (&*tiers.host.fs, tiers.config.directory.as_str());
+        fs.sync_dir(directory).map_err(|error| tiers.set_poison(error))?;
+        let current = Current { number: self.checkpoint.number }.encode();
+        block_on(replace_file(fs, directory, CURRENT, current)).map_err(|error| {
+            match error.kind() {
+                // Nothing was replaced.
+                ErrorKind::OutOfSpace => error,
+                _ => tiers.set_poison(error),
+            }
+        })
+    }
+}

@@ -1,0 +1,227 @@
+//! [`Checkpointer`]: the task that decides when a [checkpoint](super::checkpoint) is taken, runs it,
+//! and removes the files that it makes obsolete.
+//!
+//! A checkpoint is taken when the log has grown by the configured bytes, or on request: for a backup,
+//! at closing, after compaction has emptied a segment, and when space is short.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::{LogPosition, Progress, ReserveLoan};
+
+use super::checkpoint::{Checkpoint, RunningCheckpoint};
+use crate::disk::checkpoint_file::{file_name, index_name};
+use crate::primitive::Ordering;
+use crate::store::Store;
+use crate::store::tiers::Tiers;
+use crate::store::upkeep::{DiskStore, more_if};
+
+/// A checkpoint that found the device full is tried again after this time.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The current checkpoint, and the one that is being taken.
+#[derive(Default)]
+pub(crate) struct Checkpointer {
+    /// The checkpoint that `CURRENT` names.
+    current: Option<Arc<Checkpoint>>,
+    running: Option<RunningCheckpoint>,
+    /// The newest request for which a checkpoint has begun.
+    begun_request: u64,
+    /// How many checkpoints have completed or failed.
+    ended: u64,
+    /// When the last checkpoint found the device full, unless one has completed since.
+    failed_at: Option<Duration>,
+    /// Space from the reserve for a checkpoint that found the device full.
+    loan: Option<ReserveLoan>,
+    /// A backup needs the segments from this page on.
+    pinned_page: Option<u64>,
+}
+
+impl Checkpointer {
+    pub(super) fn new(current: Option<Checkpoint>) -> Self {
+        Self { current: current.map(Arc::new), ..Self::default() }
+    }
+
+    /// The pages of the current checkpoint.
+    pub(crate) fn pages(&self) -> Range<u64> {
+        self.current.as_ref().map_or(0..0, |it| it.facts.begin_page..it.facts.end_page)
+    }
+
+    /// Whether a checkpoint is being taken.
+    pub(crate) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Whether a checkpoint is being taken, or begins with the next step.
+    pub(crate) fn is_busy(&self, tiers: &Tiers) -> bool {
+        self.is_running() || tiers.job.checkpoints.last() > self.begun_request
+    }
+
+    /// How many checkpoints have completed or failed since the opening.
+    pub(crate) fn ended(&self) -> u64 {
+        self.ended
+    }
+
+    /// Whether a checkpoint now would free more of the log than it adds in other files.
+    pub(crate) fn would_free_log(&self, disk: DiskStore<'_>) -> bool {
+        let cost_bytes = rewritten_index_bytes(disk.store) + disk.tiers.config.page_bytes;
+        disk.journal.uncovered_bytes() >= cost_bytes && !self.is_pausing(disk.store)
+    }
+
+    /// Returns the current checkpoint, and keeps its segments until [`unpin`](Self::unpin).
+    pub(super) fn pin(&mut self) -> Option<Arc<Checkpoint>> {
+        self.pinned_page = self.current.as_ref().map(|it| it.facts.begin_page);
+        self.current.clone()
+    }
+
+    pub(super) fn unpin(&mut self) {
+        self.pinned_page = None;
+    }
+
+    /// Begins a checkpoint if one is due, and does a part of the running one.
+    ///
+    /// # Errors
+    /// The failure of the checkpoint, or of removing obsolete files.
+    pub(crate) fn step(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
+        let progress = self.advance(disk);
+        let is_running = u64::from(self.is_running());
+        disk.tiers.counters.checkpoint_running.store(is_running, Ordering::Relaxed);
+        progress
+    }
+
+    fn advance(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
+        let mut running = match self.running.take() {
+            Some(running) => running,
+            None if !self.is_due(disk) => return Ok(Progress::Idle),
+            None => {
+                let Some(index) = disk.store.try_pause_growth() else { return Ok(Progress::More) };
+                self.begun_request = disk.tiers.job.checkpoints.last();
+                schedule_next(disk);
+                match RunningCheckpoint::begin(disk, self.current.as_deref(), index) {
+                    Ok(running) => running,
+                    Err(error) => return self.fail(disk, error),
+                }
+            }
+        };
+        match running.step(disk) {
+            Ok(Progress::Finished) => {
+                self.make_current(disk, running.into_checkpoint())?;
+                // Cleared pages are dropped only between checkpoints.
+                Ok(more_if(self.is_busy(disk.tiers) || disk.store.has_cleared_pages()))
+            }
+            Ok(progress) => {
+                self.running = Some(running);
+                Ok(progress)
+            }
+            Err(error) => self.fail(disk, error),
+        }
+    }
+
+    fn is_due(&self, disk: DiskStore<'_>) -> bool {
+        let has_space_again = self.failed_at.is_some()
+            && !self.is_pausing(disk.store)
+            && disk.journal.log().reserve().is_whole();
+        self.is_busy(disk.tiers) || disk.journal.is_checkpoint_due() || has_space_again
+    }
+
+    fn is_pausing(&self, store: &Store) -> bool {
+        self.failed_at.is_some_and(|at| store.clock.monotonic() < at + RETRY_PAUSE)
+    }
+
+    /// Takes a published checkpoint as the current one, and removes the files that only the older
+    /// one needed. If that fails, the next opening removes them.
+    fn make_current(&mut self, disk: DiskStore<'_>, checkpoint: Checkpoint) -> Result<()> {
+        let DiskStore { tiers, journal, .. } = disk;
+        let checkpoint = Arc::new(checkpoint);
+        let older = self.current.replace(Arc::clone(&checkpoint));
+        self.ended += 1;
+        (self.failed_at, self.loan) = (None, None);
+        tiers.unlogged.finish_checkpoint();
+        tiers.job.checkpoints.serve(self.begun_request);
+        tiers.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
+        if checkpoint.index.number != checkpoint.number {
+            tiers.counters.checkpoints_incremental.fetch_add(1, Ordering::Relaxed);
+        }
+        journal.note_covered(checkpoint.facts.replay_from);
+        journal.trim()?;
+        let first_kept = checkpoint.facts.begin_page.min(self.pinned_page.unwrap_or(u64::MAX));
+        tiers.segments.remove_before(first_kept)?;
+        let Some(older) = older else { return Ok(()) };
+        let remove = |name: &str| tiers.host.fs.remove_file(&join(&tiers.config.directory, name));
+        if older.index.number != checkpoint.index.number {
+            remove(&index_name(older.index.number))?;
+        }
+        remove(&file_name(older.number))
+    }
+
+    /// Ends a checkpoint that has failed. On a full device it begins again with space from the
+    /// reserve, as long as there is any.
+    fn fail(&mut self, disk: DiskStore<'_>, error: Error) -> Result<Progress> {
+        schedule_next(disk);
+        // After a failure that poisons the engine, `CURRENT` may name the files.
+        if disk.journal.core().check_healthy().is_ok() {
+            discard(disk.tiers, Checkpoint::number_after(self.current.as_deref()));
+        }
+        let is_full = error.kind() == ErrorKind::OutOfSpace;
+        self.loan = is_full.then(|| disk.borrow_reserve()).flatten();
+        if self.loan.is_some() {
+            disk.tiers.job.checkpoints.add();
+            return Ok(Progress::More);
+        }
+        self.ended += 1;
+        self.failed_at = is_full.then(|| disk.store.clock.monotonic());
+        if self.is_busy(disk.tiers) {
+            disk.tiers.job.wake();
+        }
+        Err(error)
+    }
+}
+
+impl Store {
+    /// Takes the last checkpoint before closing. It contains all writes before this call.
+    ///
+    /// # Errors
+    /// The failure of the job; `Poisoned`, `Closed`.
+    pub(crate) async fn take_last_checkpoint(&self) -> Result<()> {
+        let Some(tiers) = &self.tiers else { return Ok(()) };
+        let failures = tiers.job.failure_count();
+        tiers.job.is_closing.store(true, Ordering::Release);
+        let request = tiers.job.checkpoints.add();
+        tiers.job.wake();
+        let check = || match tiers.job.checkpoints.is_served(request) {
+            true => Ok(Some(())),
+            false => tiers.job.check_failure_since(failures).map(|()| None),
+        };
+        tiers.wait_until(check).await
+    }
+}
+
+/// Sets the log position at which the next checkpoint is due. If each one writes the index, the log
+/// has to grow by at least as much.
+fn schedule_next(disk: DiskStore<'_>) {
+    let bytes = disk.tiers.config.checkpoint_bytes.max(rewritten_index_bytes(disk.store));
+    disk.journal.set_checkpoint_due(LogPosition(disk.journal.log().end().0 + bytes));
+}
+
+/// The size of the index if every checkpoint writes it, because it has shared buckets; otherwise 0.
+fn rewritten_index_bytes(store: &Store) -> u64 {
+    let guard = store.epochs.enter();
+    let table = &store.index.tables(&guard).current;
+    if table.shared_buckets() > 0 { table.bytes() } else { 0 }
+}
+
+/// Removes the files of a failed checkpoint. If that fails too, the next checkpoint replaces them,
+/// or the next opening removes them.
+fn discard(tiers: &Tiers, number: u64) {
+    for name in [index_name(number), file_name(number)] {
+        let path = join(&tiers.config.directory, &name);
+        if matches!(tiers.host.fs.exists(&path), Ok(true))
+            && let Err(error) = tiers.host.fs.remove_file(&path)
+        {
+            tracing::warn!(%error, "a file of a failed checkpoint could not be removed");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! [`Syncs`]: file syncs that the upkeep job polls instead of waiting for them.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use ferrokit_engine::{Op, Result};
+
+/// Files on their way to the device.
+#[derive(Default)]
+pub(super) struct Syncs(Vec<Op<'static, ()>>);
+
+impl Syncs {
+    pub(super) fn push(&mut self, sync: Op<'static, ()>) {
+        self.0.push(sync);
+    }
+
+    /// Ready when all are; the first failure.
+    pub(super) fn poll(&mut self, waker: &Waker) -> Poll<Result<()>> {
+        let mut context = Context::from_waker(waker);
+        while let Some(last) = self.0.last_mut() {
+            match Pin::new(last).poll(&mut context) {
+                Poll::Pending => return Poll::Pending,
+                Poll::Ready(result) => {
+                    self.0.pop();
+                    result?;
+                }
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+}

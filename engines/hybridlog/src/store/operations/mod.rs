@@ -1,0 +1,30 @@
+//! The operations that run on the caller's thread.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`chain`] | finding a key's record in its hash chain; linking and unlinking records |
+//! | [`read`], [`read_many`], [`prefetch`] | reading one key, or many; prefetching for later reads |
+//! | [`write`](mod@write), [`update`], [`erase`] | put and delete; read-modify-write; tombstones |
+//! | [`batch`] | writes that become visible together |
+//! | [`sweep`] | visiting all keys |
+//! | [`long`] | values that are longer than a record |
+//! | [`expiry`] | removing the expired keys that an operation meets |
+//! | [`scratch`] | buffers that each thread reuses |
+//!
+//! # Inlining
+//! The functions that find, read and write a record in memory are `inline(always)`. They return
+//! structs of several words. A real call writes such a struct in pieces and reads it as a whole, and
+//! that load waits for the store buffer.
+
+mod batch;
+pub(crate) mod chain;
+mod erase;
+pub(crate) mod expiry;
+pub(crate) mod long;
+mod prefetch;
+pub(crate) mod read;
+mod read_many;
+mod scratch;
+pub(crate) mod sweep;
+mod update;
+pub(crate) mod write;

@@ -1,0 +1,227 @@
+//! [`DeviceSpace`]: keeps a full device from becoming a dead end.
+//!
+//! Space comes back only through a checkpoint, which removes the log that it covers and the segments
+//! that were compacted. That work takes space first. So the log's
+//! [`Reserve`](ferrokit_storage::Reserve) always holds what it [needs](Needs), and puts are accepted
+//! only while the reserve is whole. The reserve is a file, so this holds after a restart, too.
+//!
+//! When space is short, the job takes a checkpoint and compacts. Writes wait for that for a few
+//! seconds. They are refused after that, or as soon as there is nothing to free.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ferrokit_engine::{Error, Op, Result};
+use ferrokit_storage::{Progress, ReserveLoan};
+
+use super::{DiskStore, more_if};
+use crate::interrupt::{Attempt, Interrupt};
+use crate::store::Store;
+use crate::store::durability::checkpointer::Checkpointer;
+
+/// For this long after space became short, writes wait while the job frees some.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// When space is short, compaction begins at this percentage of garbage. The reserve has room for
+/// as many tombstones, so deletes start it before they run out of space.
+pub(super) const GARBAGE_PERCENT_WHEN_SHORT: u64 = 2;
+
+/// The bytes that it takes to empty a full device.
+struct Needs {
+    /// For a checkpoint: the unflushed pages, the index, and the growth of the tail page.
+    checkpoint: u64,
+    /// For the live records of a whole segment, which compaction copies before the file is removed.
+    segment: u64,
+    /// The same for the pages of the oldest segment that are not compacted yet.
+    rest_of_segment: u64,
+    /// For the log records and tombstones of deletes, and for a doubled index.
+    deletes: u64,
+}
+
+impl Needs {
+    fn of(disk: DiskStore<'_>) -> Self {
+        let DiskStore { store, tiers, journal } = disk;
+        let unflushed = disk.unflushed_bytes();
+        let stored = tiers.segments.used_bytes() + unflushed;
+        // A small store has a small reserve.
+        let size = stored + journal.uncovered_bytes();
+        let page = tiers.config.page_bytes.min(size / 4);
+        let index = store.index.tables(&store.epochs.enter()).current.bytes().min(size);
+        let begin = store.log.begin_page();
+        let rest = (tiers.segments.pages_around(begin).end - begin) * tiers.config.page_bytes;
+        Self {
+            checkpoint: unflushed + index + page,
+            segment: tiers.segments.pages_bytes().min(stored) + 2 * page,
+            rest_of_segment: rest.min(stored) + 2 * page,
+            deletes: stored / 100 * GARBAGE_PERCENT_WHEN_SHORT + index + 2 * page,
+        }
+    }
+
+    fn total(&self) -> u64 {
+        self.checkpoint + self.segment + self.deletes
+    }
+}
+
+/// The task that sizes the reserve, and frees space when it is short.
+#[derive(Default)]
+pub(super) struct DeviceSpace {
+    /// When space became short; `None` while there is enough.
+    short_since: Option<Duration>,
+    /// While writers wait: how many checkpoints had ended when the job noticed them.
+    waiting_since: Option<u64>,
+}
+
+impl DeviceSpace {
+    /// Whether the device is full, or nearly so.
+    pub(super) fn is_short(&self) -> bool {
+        self.short_since.is_some()
+    }
+
+    /// Adjusts the reserve, and asks for a checkpoint if the log has to give way.
+    ///
+    /// # Errors
+    /// Those of trimming the log.
+    pub(super) fn step(
+        &mut self,
+        disk: DiskStore<'_>,
+        checkpointer: &Checkpointer,
+    ) -> Result<Progress> {
+        let requests = &disk.tiers.job.device_space;
+        let has_new_waiters = self.waiting_since.is_none() && !requests.is_served(requests.last());
+        if has_new_waiters {
+            self.waiting_since = Some(checkpointer.ended());
+        }
+        if has_new_waiters || self.is_short() {
+            // The last checkpoint could not remove the file that the log was writing then.
+            disk.journal.trim()?;
+        }
+        self.resize_reserve(disk);
+        let wants_checkpoint = (has_new_waiters || self.is_short())
+            && !checkpointer.is_busy(disk.tiers)
+            && checkpointer.would_free_log(disk)
+            && disk.has_space_for(disk.unflushed_bytes());
+        if wants_checkpoint {
+            disk.tiers.job.checkpoints.add();
+        }
+        Ok(more_if(wants_checkpoint))
+    }
+
+    /// Gives the reserve the size that the store needs now. Blocks.
+    pub(super) fn resize_reserve(&mut self, disk: DiskStore<'_>) {
+        let (log, needs) = (disk.journal.log(), Needs::of(disk));
+        let (reserve, total) = (log.reserve(), needs.total());
+        let has_free = |bytes| reserve.free_bytes().is_none_or(|free| free >= bytes);
+        if !reserve.is_whole() || !has_free(total) {
+            reserve.set_goal(total);
+        } else if !(total..=total + total / 2).contains(&reserve.goal_bytes()) {
+            // Growing takes a sync, so the reserve grows in steps.
+            reserve.set_goal(total + total / 4);
+        }
+        // Deletes leave the job its part, if the job can finish with it. Otherwise they may have
+        // it: a clear is the way out then.
+        let parts = [needs.checkpoint + needs.rest_of_segment, needs.checkpoint];
+        let kept = parts.into_iter().find(|bytes| disk.has_space_for(*bytes));
+        reserve.keep_for_engine(kept.unwrap_or(0));
+        log.refill_reserve();
+        let is_short = !reserve.is_whole() || !has_free(disk.tiers.config.page_bytes);
+        let now = disk.store.clock.monotonic();
+        self.short_since = is_short.then(|| self.short_since.unwrap_or(now));
+    }
+
+    /// Whether compaction may copy another page. When space is short, a checkpoint goes first, and
+    /// the next one must still fit.
+    pub(super) fn allows_compaction(
+        &self,
+        disk: DiskStore<'_>,
+        checkpointer: &Checkpointer,
+    ) -> bool {
+        let DiskStore { store, tiers, .. } = disk;
+        let frees_file =
+            || store.log.tail_page() >= tiers.segments.pages_around(store.log.begin_page()).end;
+        !self.is_short()
+            || !checkpointer.is_busy(tiers)
+                && frees_file()
+                && disk.has_space_for(Needs::of(disk).checkpoint + tiers.config.page_bytes)
+    }
+
+    /// Lets waiting writers try again, unless the job is about to free space for them.
+    pub(super) fn answer_writers(
+        &mut self,
+        disk: DiskStore<'_>,
+        checkpointer: &Checkpointer,
+        compaction: Progress,
+    ) {
+        let is_checkpointing = checkpointer.is_busy(disk.tiers);
+        let now = disk.store.clock.monotonic();
+        let is_worth_waiting = (is_checkpointing || compaction == Progress::More)
+            && self.short_since.is_some_and(|since| now < since + PATIENCE);
+        disk.tiers.job.stays_full.store(self.is_short() && !is_worth_waiting, Ordering::Release);
+        let Some(ended) = self.waiting_since else { return };
+        let awaits_checkpoint = is_checkpointing && checkpointer.ended() == ended;
+        if !is_worth_waiting && !awaits_checkpoint {
+            self.release_writers(disk);
+        }
+    }
+
+    /// Lets all waiting writers try again.
+    pub(super) fn release_writers(&mut self, disk: DiskStore<'_>) {
+        let requests = &disk.tiers.job.device_space;
+        requests.serve(requests.last());
+        self.waiting_since = None;
+    }
+}
+
+impl DiskStore<'_> {
+    /// Gives a part of the reserve to a flush or a checkpoint that found the device full. Returns
+    /// `None` if it is empty, or too small for all unflushed pages: a checkpoint that cannot
+    /// complete would use it up in vain.
+    pub(crate) fn borrow_reserve(self) -> Option<ReserveLoan> {
+        self.has_space_for(self.unflushed_bytes()).then(|| self.journal.log().reserve().lend())?
+    }
+
+    /// Whether the device and the reserve together have so many bytes, as far as is known.
+    fn has_space_for(self, bytes: u64) -> bool {
+        self.journal.log().reserve().has_with_free(bytes)
+    }
+
+    /// The bytes of records that are only in memory.
+    fn unflushed_bytes(self) -> u64 {
+        let (tail, log2) = (self.store.log.tail(), self.tiers.page_words_log2);
+        let pages = tail.page(log2).saturating_sub(self.tiers.paging.flushed_page());
+        ((pages << log2) + tail.offset(log2) as u64) * 8
+    }
+}
+
+impl Store {
+    /// Interrupts a put while the reserve is not whole. The log would refuse it only after it has
+    /// taken room in a page, and not at all if it is not logged.
+    #[inline]
+    pub(crate) fn check_device_space(&self) -> Attempt<()> {
+        match self.on_disk() {
+            Some(disk) if !disk.journal.log().reserve().is_whole() => refuse_put(disk),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until the job has freed space, or has found that it cannot.
+    ///
+    /// # Errors
+    /// `refusal` if there is no job to wait for; `Poisoned`, `Closed`.
+    pub(crate) async fn wait_for_device_space(&self, refusal: Error) -> Result<()> {
+        let Some(DiskStore { tiers, .. }) = self.on_disk() else { return Err(refusal) };
+        let request = tiers.job.device_space.add();
+        tiers.job.wake();
+        tiers.wait_until(|| Ok(tiers.job.device_space.is_served(request).then_some(()))).await
+    }
+}
+
+#[cold]
+fn refuse_put(disk: DiskStore<'_>) -> Attempt<()> {
+    let Op::Ready(Err(error)) = disk.journal.log().room() else { return Ok(()) };
+    if disk.tiers.job.stays_full.load(Ordering::Acquire) {
+        // Deletes may have left something to free since the job last ran.
+        disk.tiers.job.wake();
+        return Err(Interrupt::Failed(error));
+    }
+    Err(error.into())
+}

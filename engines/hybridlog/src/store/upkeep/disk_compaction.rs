@@ -1,0 +1,222 @@
+//! Compaction of what is on disk, so that it follows the live data: the records of the oldest page
+//! that are still their keys' newest move to the tail, then the log begins after it.
+//!
+//! A segment's file goes once a checkpoint that begins after it is in force: until then an older
+//! checkpoint, or a reader who came before, may lead into it.
+
+use ferrokit_engine::Result;
+use ferrokit_storage::Progress;
+
+use super::DiskStore;
+use super::device_space::GARBAGE_PERCENT_WHEN_SHORT;
+use super::migration::Migration;
+use crate::address::LogicalAddress;
+use crate::disk::image::{StoredRecord, read_record};
+use crate::index::table::Access;
+use crate::interrupt::{Attempt, Interrupt};
+use crate::log::{Purpose, Span};
+use crate::primitive::{AtomicU64, Ordering};
+use crate::store::Store;
+use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::operations::chain::Lookup;
+use crate::store::operations::long::Manifest;
+use crate::store::operations::write::{Stored, blueprint};
+use crate::store::tiers::Tiers;
+
+/// Pages on disk below which there is nothing worth compacting.
+const MIN_PAGES: u64 = 4;
+
+/// The task that compacts the disk. It works in *rounds*: a round goes through the pages that
+/// existed when it began.
+#[derive(Debug, Default)]
+pub(super) struct DiskCompaction {
+    /// The last page of this round.
+    last_page: u64,
+    /// Whether much of the page that was compacted last was dead.
+    is_worth_it: bool,
+    dead: NotMet,
+    expired: NotMet,
+}
+
+/// Words that were counted at the beginning of a round, less those that were met since.
+#[derive(Debug, Default)]
+struct NotMet(u64);
+
+impl NotMet {
+    /// Takes words that were met off a count; at the end of a round also those that never were.
+    fn note(&mut self, count: &AtomicU64, met: u64, is_over: bool) {
+        self.0 = self.0.saturating_sub(met);
+        let gone = if is_over { met + self.0 } else { met };
+        let less = |words: u64| Some(words.saturating_sub(gone));
+        let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        if is_over {
+            self.0 = count.load(Ordering::Relaxed);
+        }
+    }
+}
+
+impl DiskCompaction {
+    /// Compacts the oldest page if enough is dead. `is_short` says that the device is nearly full.
+    pub(super) fn step(
+        &mut self,
+        disk: DiskStore<'_>,
+        migration: &mut Migration,
+        is_short: bool,
+    ) -> Result<Progress> {
+        let DiskStore { store, tiers, .. } = disk;
+        // A record that moves may need a larger index.
+        if store.index.is_growth_paused() || !self.is_due(disk, is_short) {
+            return Ok(Progress::Idle);
+        }
+        let page = store.log.begin_page();
+        if page >= store.log.head_page() {
+            // Until then a key may be put into its tombstone there, behind this look at it.
+            store.evict_before(tiers, page + 1, page + 1)?;
+        }
+        let Some(bytes) = migration.page_to_compact(tiers, page)? else {
+            return Ok(Progress::Idle);
+        };
+        let (mut at, mut moved_words, mut expired_words) = (0, 0, 0);
+        while at < bytes.len() {
+            let address = LogicalAddress::new(page, at as u64 / 8, tiers.page_words_log2);
+            let record = read_record(&bytes[at..], address).ok_or_else(|| {
+                tiers.segments.corruption(page, at as u64, "a record does not match its checksum")
+            })?;
+            if store.is_expired(record.expire_at) {
+                expired_words += record.size_bytes as u64 / 8;
+            }
+            if store.keep(tiers, &record, address)? {
+                moved_words += record.size_bytes as u64 / 8;
+            }
+            at += record.size_bytes;
+        }
+        store.log.truncate(page + 1);
+        store.pages_compacted.fetch_add(1, Ordering::Relaxed);
+        let dead_words = (bytes.len() as u64 / 8).saturating_sub(moved_words);
+        self.correct_estimates(disk, page, dead_words, expired_words);
+        if tiers.segments.pages_around(page).end == page + 1 {
+            // The checkpoint removes the file.
+            tiers.job.checkpoints.add();
+        }
+        Ok(Progress::More)
+    }
+
+    /// Takes the garbage of a page off the estimates. Garbage that a whole round did not meet was
+    /// never there, and is taken off too. Otherwise compaction would look for it forever.
+    fn correct_estimates(&mut self, disk: DiskStore<'_>, page: u64, dead: u64, expired: u64) {
+        let is_over = page >= self.last_page;
+        self.is_worth_it = dead > disk.store.log.page_words() as u64 / 4;
+        self.dead.note(&disk.tiers.garbage.dead_words.0, dead, is_over);
+        self.expired.note(&disk.tiers.garbage.expired_words, expired, is_over);
+        if is_over {
+            self.last_page = disk.store.log.tail_page();
+        }
+    }
+
+    fn is_due(&self, disk: DiskStore<'_>, is_short: bool) -> bool {
+        let DiskStore { store, tiers, .. } = disk;
+        let (begin, tail) = (store.log.begin_page(), store.log.tail_page());
+        let mut garbage_percent = store.sizes.garbage_percent;
+        if is_short {
+            garbage_percent = garbage_percent.min(GARBAGE_PERCENT_WHEN_SHORT);
+            // A segment that is compacted in part frees nothing yet.
+            if begin > tiers.segments.pages_around(begin).start.max(Span::EMPTY.begin) {
+                return true;
+            }
+        }
+        if tail < begin + MIN_PAGES {
+            return false;
+        }
+        let limit = ((tail - begin) << tiers.page_words_log2) / 100 * garbage_percent;
+        let dead_words =
+            tiers.garbage.dead_words.0.load(Ordering::Relaxed) + store.log.dead_words();
+        // Expired keys count for more: they are in the number of keys, and searches pass them.
+        let expired_words = tiers.garbage.expired_words.load(Ordering::Relaxed);
+        store.has_cleared_pages()
+            || dead_words > limit
+            || expired_words > limit / 2
+            // Blind deletes leave more garbage than the estimate shows.
+            || is_short && self.is_worth_it
+    }
+}
+
+impl Store {
+    /// Moves a record of the oldest page to the tail if its key has no newer one and has not expired;
+    /// whether it did.
+    fn keep(
+        &self,
+        tiers: &Tiers,
+        record: &StoredRecord<'_>,
+        address: LogicalAddress,
+    ) -> Result<bool> {
+        // Behind a tombstone there is nothing left to hide.
+        if record.header.is_removed() || record.header.is_tombstone() {
+            return Ok(false);
+        }
+        if self.is_expired(record.expire_at) && self.has_feeds() {
+            self.expire_in_job(tiers, record.physical, record.key)?;
+            return Ok(false);
+        }
+        self.run_in_job(tiers, "compaction", |guard, answers| {
+            if !self.keyspaces.load(guard)?.has_records_of(record.physical) {
+                return Ok(false);
+            }
+            self.try_keep(guard, record, address, answers)
+        })
+    }
+
+    fn try_keep(
+        &self,
+        guard: &crate::epoch::Guard<'_>,
+        record: &StoredRecord<'_>,
+        address: LogicalAddress,
+        answers: &ColdAnswers,
+    ) -> Attempt<bool> {
+        let name = self.name(record.physical, record.key);
+        if !self.is_in_use(guard, answers, &name, record.value)? {
+            return Ok(false);
+        }
+        let table = self.table_for(&name, guard)?;
+        let cold = match self.find(table, &name, Access::Mover)? {
+            Lookup::Cold(cold) => cold,
+            Lookup::Absent(_) => return Ok(false),
+            // One that is latched may yet fail.
+            Lookup::Found(found) => {
+                return found.record.latch().map(|_| false).ok_or(Interrupt::Again);
+            }
+        };
+        if cold.address != address {
+            let Some(newest) = answers.key(cold.address, &name) else {
+                return Err(Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]));
+            };
+            if newest.address != address {
+                return Ok(false);
+            }
+        }
+        if self.is_expired(record.expire_at) {
+            if let Some(physical) = self.keyspaces.load(guard)?.by_id(record.physical) {
+                physical.count_removed();
+            }
+            let stored = Stored { bytes: record.value, is_long: record.header.is_long() };
+            let (words, pieces) = (record.size_bytes / 8, Manifest::words_of(stored));
+            if self.newly_dead(record.expire_at, words + pieces) > 0 {
+                // The record goes with its page.
+                self.count_cold_dead_words(pieces);
+            }
+            if stored.is_long {
+                self.uncount_long(&name);
+            }
+            return Ok(false);
+        }
+        let stored = Stored { bytes: record.value, is_long: record.header.is_long() };
+        let plan = blueprint(&name, stored, record.expire_at, record.value.len());
+        let previous = cold.head.address();
+        match self.insert_at(&cold.place(), previous, &plan, Purpose::Compaction, None)? {
+            None => Err(Interrupt::Again),
+            Some(_) => {
+                self.records_moved.fetch_add(1, Ordering::Relaxed);
+                Ok(true)
+            }
+        }
+    }
+}

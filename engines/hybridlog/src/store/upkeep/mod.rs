@@ -1,0 +1,169 @@
+//! [`Upkeep`]: the engine's one background job.
+//!
+//! Each step gives every task a bounded turn, so that no writer waits for a frame while an index is
+//! written or a device syncs. The job owns the state of its tasks. Operations reach it through the
+//! [`mailbox`].
+//!
+//! | module | task |
+//! |---|---|
+//! | [`growth`] | doubling the index |
+//! | [`clearing`] | dropping the pages of cleared keyspaces |
+//! | [`memory_compaction`] | reclaiming memory, in an engine without a directory |
+//! | [`paging`] | flushing pages to disk, and evicting them from memory |
+//! | [`durability`](super::durability) | checkpoints and backups |
+//! | [`purge`], [`expiring`] | removing expired keys that no operation meets; how much expires when |
+//! | [`migration`] | mapping segments, and moving them to the object tier |
+//! | [`disk_compaction`] | reclaiming space on disk |
+//! | [`device_space`] | the reserve, and freeing space on a full device |
+
+mod clearing;
+mod device_space;
+mod disk_compaction;
+pub(crate) mod expiring;
+mod growth;
+pub(crate) mod mailbox;
+pub(crate) mod memory_compaction;
+pub(crate) mod migration;
+pub(crate) mod paging;
+mod purge;
+
+use ferrokit_engine::{ErrorKind, Result};
+use ferrokit_storage::Progress;
+
+use self::device_space::DeviceSpace;
+use self::disk_compaction::DiskCompaction;
+use self::growth::IndexGrowth;
+use self::migration::Migration;
+use self::purge::Purge;
+use super::Store;
+use super::durability::backup::Backups;
+use super::durability::checkpointer::Checkpointer;
+use super::tiers::Tiers;
+use crate::journal::Journal;
+
+/// The state of the background job. The default is that of an engine without a directory.
+#[derive(Default)]
+pub(crate) struct Upkeep {
+    growth: IndexGrowth,
+    disk_tasks: Option<DiskTasks>,
+}
+
+/// The tasks of an engine with a directory.
+struct DiskTasks {
+    checkpointer: Checkpointer,
+    backups: Backups,
+    purge: Purge,
+    migration: Migration,
+    compaction: DiskCompaction,
+    space: DeviceSpace,
+}
+
+/// An open store with a directory: what the disk tasks work on.
+#[derive(Clone, Copy)]
+pub(crate) struct DiskStore<'s> {
+    pub(crate) store: &'s Store,
+    pub(crate) tiers: &'s Tiers,
+    pub(crate) journal: &'s Journal,
+}
+
+impl Store {
+    /// `None` without a directory, and while the log is replayed.
+    #[inline]
+    pub(crate) fn on_disk(&self) -> Option<DiskStore<'_>> {
+        let tiers = self.tiers.as_ref()?;
+        Some(DiskStore { store: self, tiers, journal: tiers.journal.get()? })
+    }
+}
+
+impl Upkeep {
+    /// The job of a store that was just recovered. Sets the store's reserve aside, which blocks.
+    pub(crate) fn on_disk(store: &Store, checkpointer: Checkpointer) -> Self {
+        let mut space = DeviceSpace::default();
+        if let Some(disk) = store.on_disk() {
+            space.resize_reserve(disk);
+        }
+        let tasks = DiskTasks {
+            checkpointer,
+            backups: Backups::default(),
+            purge: Purge::default(),
+            migration: Migration::default(),
+            compaction: DiskCompaction::default(),
+            space,
+        };
+        Self { growth: IndexGrowth::default(), disk_tasks: Some(tasks) }
+    }
+
+    /// Gives every task one turn.
+    pub(crate) fn step(&mut self, store: &Store) -> Progress {
+        let growth = self.growth.step(store);
+        store.epochs.run_actions();
+        let others = match (&mut self.disk_tasks, store.on_disk()) {
+            (Some(tasks), Some(disk)) => tasks.step(disk),
+            _ => store.compact_memory(),
+        };
+        any_more([growth, others])
+    }
+}
+
+impl DiskTasks {
+    fn step(&mut self, disk: DiskStore<'_>) -> Progress {
+        let progress = self.run_tasks(disk).unwrap_or_else(|error| {
+            tracing::warn!(%error, "upkeep has failed; it is tried again");
+            disk.tiers.job.report_failure(error);
+            self.space.release_writers(disk);
+            Progress::Idle
+        });
+        disk.journal.core().progress().notify();
+        progress
+    }
+
+    fn run_tasks(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
+        let DiskStore { store, tiers, journal } = disk;
+        let Self { checkpointer, backups, purge, migration, compaction, space } = self;
+        // A task that finds the device full does not stop the later ones, which may free space.
+        let unless_full = |result: Result<Progress>| match result {
+            Err(error) if error.kind() == ErrorKind::OutOfSpace => {
+                tiers.job.report_failure(error);
+                Ok(Progress::Idle)
+            }
+            result => result,
+        };
+        journal.core().check_healthy()?;
+        // A running checkpoint may refer to cleared pages.
+        if !checkpointer.is_running() {
+            store.drop_cleared_pages(tiers)?;
+        }
+        unless_full(store.move_pages(tiers).map(|()| Progress::Idle))?;
+        store.grow_if_wanted(tiers)?;
+        let progress = any_more([
+            unless_full(checkpointer.step(disk))?,
+            backups.step(disk, checkpointer),
+            unless_full(store.collect_expired(tiers))?,
+            unless_full(purge.step(store, tiers))?,
+            migration.step(store, tiers, checkpointer.pages())?,
+            space.step(disk, checkpointer)?,
+        ]);
+        let compacted = match space.allows_compaction(disk, checkpointer) {
+            true => compaction.step(disk, migration, space.is_short())?,
+            false => Progress::Idle,
+        };
+        space.answer_writers(disk, checkpointer, compacted);
+        Ok(any_more([progress, compacted]))
+    }
+}
+
+/// `More` if the condition holds, otherwise `Idle`.
+pub(crate) fn more_if(has_more: bool) -> Progress {
+    if has_more { Progress::More } else { Progress::Idle }
+}
+
+/// `More` if any task has more to do.
+fn any_more<const N: usize>(tasks: [Progress; N]) -> Progress {
+    more_if(tasks.contains(&Progress::More))
+}
+
+/// Compacts the oldest page on disk if that is due, and does nothing else.
+#[cfg(all(test, not(loom)))]
+pub(super) fn compact_once(disk: DiskStore<'_>) -> Result<Progress> {
+    DiskCompaction::default().step(disk, &mut Migration::default(), false)
+}

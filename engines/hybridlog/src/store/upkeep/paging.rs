@@ -1,0 +1,265 @@
+//! Paging: flushing pages to disk, and evicting them from memory.
+//!
+//! A page is *open* while it is the tail, *closed* when the next one was opened, *read-only* when
+//! no thread changes its records any more, *flushed* when it is in its segment, *evicted* when its
+//! frame is free. Each step waits for the epoch of the one before it. Most pages in memory stay
+//! mutable; the oldest are flushed ahead of need, and evicted when frames run short.
+//!
+//! What is flushed need not be on the device: after a crash only what a checkpoint covers counts,
+//! and the log has the rest.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::task::Waker;
+
+use ferrokit_engine::{Error, ErrorKind, Result};
+
+use super::DiskStore;
+use crate::address::LogicalAddress;
+use crate::disk::image::seal_page;
+use crate::log::RESERVED_FRAMES;
+use crate::primitive::{AtomicU64, Backoff, Ordering};
+use crate::read_cache::ReadCache;
+use crate::store::Store;
+use crate::store::tiers::{Tiers, stalled};
+
+/// The state of paging. Writers ask for frames here. Recovery moves the pages until the job begins.
+pub(crate) struct Paging {
+    /// Pages before this one are in their segments.
+    flushed_page: AtomicU64,
+    /// The free frames that a writer waits for.
+    wanted_frames: AtomicU64,
+    /// Frames beyond the configured memory that a batch has.
+    lent_frames: Arc<AtomicU64>,
+    /// Whether the last flush found the device full.
+    is_blocked: AtomicBool,
+}
+
+impl Paging {
+    pub(crate) fn new(flushed_page: u64) -> Self {
+        Self {
+            flushed_page: AtomicU64::new(flushed_page),
+            wanted_frames: AtomicU64::new(0),
+            lent_frames: Arc::default(),
+            is_blocked: AtomicBool::new(false),
+        }
+    }
+
+    /// Pages before this one are in their segments.
+    pub(crate) fn flushed_page(&self) -> u64 {
+        self.flushed_page.load(Ordering::Acquire)
+    }
+
+    /// Takes pages before `page` for written: they are not needed any more.
+    pub(crate) fn skip_to(&self, page: u64) {
+        self.flushed_page.fetch_max(page, Ordering::AcqRel);
+    }
+
+    /// Asks for a frame beyond those that are kept for compaction.
+    pub(crate) fn want_frame(&self) {
+        self.wanted_frames.fetch_max(RESERVED_FRAMES as u64 + 1, Ordering::AcqRel);
+    }
+
+    /// Takes back the frames that a replayed batch had.
+    pub(crate) fn take_lent_back(&self) {
+        self.lent_frames.store(0, Ordering::Release);
+    }
+
+    /// Lends `frames` frames; `None` while another batch has some.
+    fn lend_frames(&self, frames: u64, job: Waker) -> Option<LentFrames> {
+        let taken =
+            self.lent_frames.compare_exchange(0, frames, Ordering::AcqRel, Ordering::Acquire);
+        taken.is_ok().then(|| LentFrames { lent: Arc::clone(&self.lent_frames), job })
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.is_blocked.load(Ordering::Acquire)
+    }
+}
+
+/// Frames beyond the configured memory, until this is dropped.
+pub(crate) struct LentFrames {
+    lent: Arc<AtomicU64>,
+    job: Waker,
+}
+
+impl Drop for LentFrames {
+    fn drop(&mut self) {
+        self.lent.store(0, Ordering::Release);
+        // The job takes the frames back.
+        self.job.wake_by_ref();
+    }
+}
+
+impl Store {
+    /// Waits until there is room for an ordinary write of `words` words; for a batch that never finds
+    /// as much in the configured memory, beyond it, until the answer is dropped.
+    ///
+    /// # Errors
+    /// What keeps pages from being flushed.
+    pub(crate) async fn wait_for_frames(&self, words: u64) -> Result<Option<LentFrames>> {
+        let Some(tiers) = &self.tiers else { return Ok(None) };
+        let wanted = self.frames_for(words);
+        let before = tiers.job.failure_count();
+        let mut lent = None;
+        let look = || {
+            if self.log.has_room(words) {
+                return Ok(Some(lent.take()));
+            }
+            tiers.job.check_failure_since(before)?;
+            if lent.is_none() && wanted + 2 > tiers.config.frames_min() as u64 {
+                lent = tiers.paging.lend_frames(wanted, tiers.job.waker());
+            }
+            tiers.paging.wanted_frames.fetch_max(wanted, Ordering::AcqRel);
+            tiers.job.wake();
+            Ok(None)
+        };
+        tiers.wait_until(look).await
+    }
+
+    /// Makes room while the store is opened: there is no job yet.
+    pub(crate) fn free_frames_at_opening(&self, operation: &'static str, words: u64) -> Result<()> {
+        let Some(tiers) = &self.tiers else { return Ok(()) };
+        let wanted = self.frames_for(words);
+        if wanted + 2 > tiers.config.frames_min() as u64 {
+            // Until the record of the Log is applied.
+            tiers.paging.lent_frames.store(wanted, Ordering::Release);
+        }
+        tiers.paging.wanted_frames.fetch_max(wanted, Ordering::AcqRel);
+        match self.move_pages(tiers) {
+            // What the log holds was accepted. It takes more memory than it should, until a removal has
+            // given room.
+            Err(error) if error.kind() == ErrorKind::OutOfSpace => {
+                let frames = self.log.used_frames() as u64 + wanted;
+                tiers.paging.lent_frames.store(frames, Ordering::Release);
+                self.divide_memory(tiers);
+            }
+            moved => moved?,
+        }
+        if self.log.has_room(words) {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::OutOfSpace, operation, "a batch takes more memory than there is"))
+    }
+
+    /// Free frames with which an ordinary write of `words` words finds room.
+    fn frames_for(&self, words: u64) -> u64 {
+        RESERVED_FRAMES as u64 + words.div_ceil(self.log.page_words() as u64 / 2)
+    }
+
+    /// Makes room for what the job writes: on a full device it may take more memory than there should be.
+    pub(crate) fn free_frames_in_job(&self, tiers: &Tiers) -> Result<()> {
+        match self.move_pages(tiers) {
+            Err(error) if error.kind() == ErrorKind::OutOfSpace && self.log.free_frames() > 0 => {
+                Ok(())
+            }
+            moved => moved,
+        }
+    }
+
+    /// Leaves to the pages what index and read cache do not take.
+    fn divide_memory(&self, tiers: &Tiers) {
+        let index_bytes = {
+            let guard = self.epochs.enter();
+            let bytes = self.index.bytes(&guard);
+            let grows = tiers.job.wants_growth.load(Ordering::Acquire);
+            if grows { bytes + 2 * self.index.tables(&guard).current.bytes() } else { bytes }
+        };
+        let cache_bytes = tiers.read_cache.as_ref().map_or(0, ReadCache::used_bytes);
+        let mut frames = tiers.config.frames_beside(index_bytes + cache_bytes)
+            + tiers.paging.lent_frames.load(Ordering::Acquire) as usize;
+        if tiers.paging.is_blocked() {
+            // No page can leave. Removals, which give room, go on all the same.
+            frames = frames.max(self.log.used_frames() + self.frames_for(1) as usize);
+        }
+        if frames != self.log.frames_allowed() {
+            self.log.allow_frames(frames);
+        }
+    }
+
+    /// Flushes pages ahead of need and evicts what frames are needed for.
+    pub(crate) fn move_pages(&self, tiers: &Tiers) -> Result<()> {
+        self.divide_memory(tiers);
+        let frames = self.log.frames_allowed() as u64;
+        // Kept free; pages that stay mutable as long as frames suffice.
+        let low_frames = RESERVED_FRAMES as u64 + 1 + frames / 16;
+        let mutable_pages = (frames - low_frames) * 7 / 8;
+        let wanted = tiers.paging.wanted_frames.swap(0, Ordering::AcqRel).max(low_frames);
+        let missing = self.log.frames_missing(wanted.min(frames - 2) as usize) as u64;
+        let tail = self.log.tail_page();
+        let evict_before = (self.log.head_page() + missing).min(tail);
+        let flush_before = tail.saturating_sub(mutable_pages).max(evict_before);
+        let moved = self.evict_before(tiers, flush_before, evict_before);
+        if moved.is_err() && tiers.paging.is_blocked() {
+            // Removals get their frames now, before those that wait for them learn of the failure.
+            self.divide_memory(tiers);
+        }
+        moved
+    }
+
+    /// Brings all pages before one into their segments, and lets those before another one go from memory.
+    pub(crate) fn evict_before(
+        &self,
+        tiers: &Tiers,
+        flush_before: u64,
+        evict_before: u64,
+    ) -> Result<()> {
+        self.flush_before(tiers, flush_before)?;
+        let mut freed = None;
+        while self.log.head_page() < evict_before {
+            let page = self.log.head_page();
+            tiers.garbage.dead_words.0.fetch_add(self.log.dead_words_of(page), Ordering::Relaxed);
+            freed = Some(self.log.evict_oldest());
+            tiers.counters.pages_evicted.fetch_add(1, Ordering::Relaxed);
+        }
+        match freed {
+            Some(epoch) => self.epochs.wait_safe(epoch).map_err(|_| stalled()),
+            None => Ok(()),
+        }
+    }
+
+    /// Brings all pages before `end` into their segments.
+    pub(crate) fn flush_before(&self, tiers: &Tiers, end: u64) -> Result<()> {
+        let first = tiers.paging.flushed_page.load(Ordering::Acquire);
+        if first >= end {
+            return Ok(());
+        }
+        let mut safe = self.log.set_read_only(end);
+        for page in first..end {
+            let mut backoff = Backoff::default();
+            // Whoever opened the next page is about to say so.
+            let closed = loop {
+                match self.log.closed_epoch(page) {
+                    Some(epoch) => break epoch,
+                    None => backoff.wait(),
+                }
+            };
+            safe = safe.max(closed);
+        }
+        // All who allocated in the pages have written their records, and nobody changes them.
+        self.epochs.wait_safe(safe).map_err(|_| stalled())?;
+        for page in first..end {
+            let written = self.flush_page(tiers, page);
+            let is_blocked =
+                written.as_ref().is_err_and(|error| error.kind() == ErrorKind::OutOfSpace);
+            tiers.paging.is_blocked.store(is_blocked, Ordering::Release);
+            written?;
+            tiers.paging.flushed_page.store(page + 1, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Writes a read-only page to its segment. On a full device it takes its space from the reserve.
+    fn flush_page(&self, tiers: &Tiers, page: u64) -> Result<()> {
+        let start = LogicalAddress::new(page, 0, tiers.page_words_log2);
+        let mut _loan = None;
+        loop {
+            match tiers.segments.write_page(page, seal_page(self.log.page_words_of(page), start)) {
+                Err(error) if error.kind() == ErrorKind::OutOfSpace => {
+                    _loan = Some(self.on_disk().and_then(DiskStore::borrow_reserve).ok_or(error)?);
+                }
+                written => return written,
+            }
+        }
+    }
+}
