@@ -1,0 +1,24 @@
+//! Tests of hybridlog's own mechanisms. They are one program, which builds faster than many.
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod backup;
+mod changes;
+mod common;
+mod concurrency;
+mod damage;
+mod expired;
+mod failures;
+mod full_disk;
+mod full_index;
+mod incremental;
+mod large_batches;
+mod long;
+mod model;
+mod object_tier;
+mod recovery;
+mod space;
+mod stress;
+mod tiers;
+mod tools;

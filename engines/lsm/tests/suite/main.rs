@@ -1,0 +1,15 @@
+//! Tests of lsm's own mechanisms. They are one program, which builds faster than many.
+
+#[path = "../varied/mod.rs"]
+mod varied;
+
+mod checkpoints;
+mod expiry;
+mod failures;
+mod full_disk;
+mod ingest;
+mod keyspaces;
+mod option_limits;
+mod options;
+mod scans;
+mod value_log;

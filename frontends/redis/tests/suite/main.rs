@@ -1,0 +1,7 @@
+//! Tests of Redis semantics, without a server. They are one program, which builds faster than many.
+
+mod events;
+mod listing;
+mod locks;
+mod store;
+mod strings_as_structures;

@@ -1,0 +1,27 @@
+//! Tests of the server, over sockets. They are one program, which builds faster than many.
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod appendonly;
+mod auth;
+mod blocking;
+mod client_memory;
+mod clients;
+mod commands;
+mod data_limit;
+mod faults;
+mod hostile;
+mod introspection;
+mod key_specs;
+mod lifecycle;
+mod linearizability;
+mod loading;
+mod operations;
+mod pipelining;
+mod pubsub;
+mod saves;
+mod settings;
+mod strings_as_structures;
+mod tracking;
+mod transactions;
