@@ -60,7 +60,7 @@ pub use notify::Notify;
 pub use object::ObjectTier;
 pub use pending_commits::PendingCommits;
 pub use pmem::{Pmem, PmemKind, PmemProvider, PmemRegion};
-pub use reserve::Reserve;
+pub use reserve::{Reserve, ReserveLoan};
 pub use threads::{ThreadsFs, ThreadsOptions};
 #[cfg(target_os = "linux")]
 pub use uring::{UringFs, UringOptions};

@@ -34,8 +34,10 @@ struct Needs {
     segment: u64,
     /// The same for the pages of the oldest segment that are not compacted yet.
     rest_of_segment: u64,
-    /// For the log records and tombstones of deletes, and for a doubled index.
+    /// For the log records and tombstones of deletes.
     deletes: u64,
+    /// For an index that doubles meanwhile. Its old file goes only after the new one is written.
+    index_growth: u64,
 }
 
 impl Needs {
@@ -53,12 +55,13 @@ impl Needs {
             checkpoint: unflushed + index + page,
             segment: tiers.segments.pages_bytes().min(stored) + 2 * page,
             rest_of_segment: rest.min(stored) + 2 * page,
-            deletes: stored / 100 * GARBAGE_PERCENT_WHEN_SHORT + index + 2 * page,
+            deletes: stored / 100 * GARBAGE_PERCENT_WHEN_SHORT + 2 * page,
+            index_growth: (3 * index).min(size),
         }
     }
 
     fn total(&self) -> u64 {
-        self.checkpoint + self.segment + self.deletes
+        self.checkpoint + self.segment + self.deletes + self.index_growth
     }
 }
 
