@@ -23,7 +23,7 @@ const WORDS: &[&str] = &[
 ];
 
 /// Parameters that change the process, and not only the server.
-const NOT_HERE: &[&[u8]] = &[b"port", b"bind", b"maxclients", b"loglevel"];
+const PROCESS_PARAMETERS: &[&[u8]] = &[b"port", b"bind", b"maxclients", b"loglevel"];
 
 fn argument(text: &[u8]) -> Vec<u8> {
     text.iter()
@@ -41,7 +41,7 @@ fn command(names: &[&str], line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let name = names[usize::from(*first) % names.len()];
     let mut words: Vec<Vec<u8>> = name.split('|').map(|it| it.as_bytes().to_vec()).collect();
     words.extend(rest.split(|byte| *byte == b' ').skip(1).map(argument));
-    let is_not_here = |word: &Vec<u8>| NOT_HERE.iter().any(|name| word.eq_ignore_ascii_case(name));
+    let is_not_here = |word: &Vec<u8>| PROCESS_PARAMETERS.iter().any(|name| word.eq_ignore_ascii_case(name));
     let is_config = words[0].eq_ignore_ascii_case(b"config");
     (!is_config || !words.iter().any(is_not_here)).then_some(words)
 }

@@ -3,7 +3,7 @@
 use ferrokit_engine::{Error, Result};
 
 use super::input::Input;
-use super::servers::Drive;
+use super::servers::ServerLoad;
 use super::words::phrases;
 use crate::measurement::Measurement;
 use crate::ratio::{Ratio, median};
@@ -26,7 +26,7 @@ pub(super) struct Report {
     /// Which of them the others are relative to.
     pub(super) server_baseline: usize,
     /// The ways that servers were driven.
-    pub(super) drives: Vec<Drive>,
+    pub(super) drives: Vec<ServerLoad>,
 }
 
 /// An engine or a server.
@@ -190,7 +190,7 @@ impl Report {
         }
         report.gather_groups();
         report.tell_groups_apart();
-        (report.servers, report.drives) = Drive::all_of(&input.servers);
+        (report.servers, report.drives) = ServerLoad::all_of(&input.servers);
         let place = |engines: &[Engine], name: Option<&str>| {
             engines.iter().position(|engine| Some(engine.name.as_str()) == name)
         };

@@ -11,7 +11,7 @@ use super::words::{bytes, count, time_ns};
 use crate::ratio::median;
 
 /// One way to drive servers: a command with its parameters.
-pub(super) struct Drive {
+pub(super) struct ServerLoad {
     /// The command that they are sent.
     pub(super) workload: String,
     /// Everything else.
@@ -32,7 +32,7 @@ impl ServerSeries {
     }
 }
 
-impl Drive {
+impl ServerLoad {
     /// All servers, and all ways in which they were driven.
     pub(super) fn all_of(records: &[(usize, ServerRecord)]) -> (Vec<Engine>, Vec<Self>) {
         let (mut servers, mut drives) = (Vec::new(), Vec::<Self>::new());

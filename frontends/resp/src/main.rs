@@ -16,7 +16,7 @@ use ferrokit_storage::Host;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The log says that the engine is being opened if that takes longer than this.
-const TELLS_AFTER: Duration = Duration::from_secs(1);
+const LOG_OPENING_AFTER: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     let arguments: Vec<Vec<u8>> = std::env::args_os().skip(1).map(OsStringExt::into_vec).collect();
@@ -125,7 +125,7 @@ async fn opened(
     logs: &Logs,
 ) -> Result<Option<&'static str>> {
     let mut opened = pin!(server.opened());
-    let mut is_told = pin!(tokio::time::sleep(TELLS_AFTER));
+    let mut is_told = pin!(tokio::time::sleep(LOG_OPENING_AFTER));
     loop {
         tokio::select! {
             opened = &mut opened => return opened.map(|()| None),

@@ -258,7 +258,7 @@ impl Shared {
         let logged = self.settings.appendfsync.get().durability_on(capabilities)?;
         let keeps_data = capabilities.strongest_durability > Durability::Memory;
         if !self.settings.appendonly.get() {
-            self.settings.follow_log(!keeps_data);
+            self.settings.derive_save_points(!keeps_data);
             self.awaits_log.store(false, Ordering::Relaxed);
             if self.is_nothing_to_be_kept() {
                 self.saves.note_unlogged();
@@ -278,7 +278,7 @@ impl Shared {
             ));
         }
         self.store.set_durability(logged)?;
-        self.settings.follow_log(true);
+        self.settings.derive_save_points(true);
         if !self.awaits_log.swap(true, Ordering::Relaxed) {
             self.saves.start_log(&self.settings, self.changes());
         }

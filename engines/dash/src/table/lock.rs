@@ -63,7 +63,7 @@ pub(crate) fn pause(attempt: u32) {
 
 /// The version that a reader or a holder found. The word is even.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Version(u64);
+pub(crate) struct LockStamp(u64);
 
 /// A bucket's lock.
 pub(crate) struct VersionLock<'a, W: LockWord = AtomicU64>(&'a W);
@@ -83,12 +83,12 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
 
     /// Waits until no writer holds the lock, and returns the version to validate against.
     #[inline]
-    pub(crate) fn read_begin(self) -> Version {
+    pub(crate) fn read_begin(self) -> LockStamp {
         let mut attempt = 0;
         loop {
             let word = self.0.load(Ordering::Acquire);
             if word & 1 == 0 {
-                return Version(word);
+                return LockStamp(word);
             }
             W::pause(attempt);
             attempt = attempt.saturating_add(1);
@@ -98,7 +98,7 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
     /// Whether there was no writer since `version` was taken. If so, what was read in between is
     /// consistent.
     #[inline]
-    pub(crate) fn validate(self, version: Version) -> bool {
+    pub(crate) fn validate(self, version: LockStamp) -> bool {
         // The fence keeps the earlier reads before the load below. With the writer's fence in
         // `try_lock`, a reader that saw a changed word also sees the lock.
         W::fence(Ordering::Acquire);
@@ -106,8 +106,8 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
     }
 
     /// For the holder: the version that it found, and that remains if it changes nothing.
-    pub(crate) fn version_held(self) -> Version {
-        Version(self.0.load(Ordering::Relaxed) & !1)
+    pub(crate) fn version_held(self) -> LockStamp {
+        LockStamp(self.0.load(Ordering::Relaxed) & !1)
     }
 
     /// Locks if the lock is free.
@@ -119,7 +119,7 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
         }
         // The holder's stores must not become visible before the lock.
         W::fence(Ordering::Release);
-        Some(Latch { lock: self, version: Version(word), changed: true })
+        Some(Latch { lock: self, version: LockStamp(word), changed: true })
     }
 
     /// Locks, and waits while another thread holds the lock.
@@ -140,7 +140,7 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
 #[must_use]
 pub(crate) struct Latch<'a, W: LockWord = AtomicU64> {
     lock: VersionLock<'a, W>,
-    version: Version,
+    version: LockStamp,
     changed: bool,
 }
 

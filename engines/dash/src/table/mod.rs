@@ -37,7 +37,7 @@ use crate::hash::KeyHash;
 use crate::record::{self, Probe, RecordHeader, RecordView, record_bytes};
 use bucket::SlotWord;
 use directory::Directory;
-use lock::{Version, VersionLock};
+use lock::{LockStamp, VersionLock};
 use segment::{Identity, Segment};
 
 /// A hash table in a region.
@@ -65,7 +65,7 @@ pub(crate) trait Liveness {
 pub(crate) struct Found<'g> {
     pub(crate) view: Option<RecordView<'g>>,
     lock: VersionLock<'g>,
-    version: Version,
+    version: LockStamp,
 }
 
 impl Found<'_> {

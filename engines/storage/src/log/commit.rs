@@ -15,7 +15,7 @@ use crate::background::{Job, JobHandle, Progress};
 const WRITES_HERE_MAX: usize = 4;
 /// How often a thread spins while another thread does a short write. The spin lasts a few
 /// microseconds: about as long as the write, and much less than sleeping and being woken.
-const LOOKS_MAX: usize = 200;
+const SPINS_MAX: usize = 200;
 
 /// Does all log writes other than copies into mapped pages. One step takes the buffer, writes it,
 /// and syncs if a caller requested a sync.
@@ -209,7 +209,7 @@ impl Drop for TakesLong {
 pub(super) struct SharedCommitter {
     committer: Arc<Mutex<Committer>>,
     /// The number of threads that spin for the committer's lock.
-    lookers: Arc<AtomicUsize>,
+    spinners: Arc<AtomicUsize>,
     shared: Arc<Shared>,
 }
 
@@ -218,7 +218,7 @@ impl SharedCommitter {
         Self {
             shared: Arc::clone(&committer.shared),
             committer: Arc::new(Mutex::new(committer)),
-            lookers: Arc::default(),
+            spinners: Arc::default(),
         }
     }
 
@@ -227,7 +227,8 @@ impl SharedCommitter {
     /// whether the job must be woken for the remaining records.
     pub(super) fn write_here(&self, ticket: CommitTicket) -> bool {
         for _ in 0..WRITES_HERE_MAX {
-            let Some(mut committer) = self.try_lock().or_else(|| self.look_on(ticket)) else {
+            let Some(mut committer) = self.try_lock().or_else(|| self.spin_for_committer(ticket))
+            else {
                 return !self.shared.is_committed(ticket).unwrap_or(true);
             };
             let unwinding = FailOnUnwind::new(&self.shared);
@@ -242,7 +243,7 @@ impl SharedCommitter {
             if !has_written {
                 break;
             }
-            if self.lookers.load(Ordering::SeqCst) > 0 {
+            if self.spinners.load(Ordering::SeqCst) > 0 {
                 // The spinning threads will write the remaining records.
                 return false;
             }
@@ -283,10 +284,10 @@ impl SharedCommitter {
     /// Spins briefly for the committer's lock. Returns `None` if the holder takes longer, or has
     /// committed `ticket` too.
     #[cold]
-    fn look_on(&self, ticket: CommitTicket) -> Option<MutexGuard<'_, Committer>> {
-        self.lookers.fetch_add(1, Ordering::SeqCst);
+    fn spin_for_committer(&self, ticket: CommitTicket) -> Option<MutexGuard<'_, Committer>> {
+        self.spinners.fetch_add(1, Ordering::SeqCst);
         let mut committer = None;
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..SPINS_MAX {
             if self.shared.commit_takes_long.load(Ordering::Relaxed)
                 || self.shared.is_committed(ticket).unwrap_or(true)
             {
@@ -298,7 +299,7 @@ impl SharedCommitter {
                 break;
             }
         }
-        self.lookers.fetch_sub(1, Ordering::SeqCst);
+        self.spinners.fetch_sub(1, Ordering::SeqCst);
         committer
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn recover(
     if let Some(end) = end
         && end.position >= from
     {
-        let current = go_on(&store, &mut segments, &end)?;
+        let current = reopen_last(&store, &mut segments, &end)?;
         let (end, is_closed, epoch) = (end.position, end.is_closed, current.epoch);
         let store = Arc::new(store);
         return Ok(Recovered { store, segments, current, spares, end, epoch, is_closed, reserve });
@@ -95,7 +95,7 @@ pub(super) fn recover(
 }
 
 /// Prepares the last segment for appends at the end of the log, and returns it.
-fn go_on(store: &Store, segments: &mut VecDeque<Segment>, end: &End) -> Result<Segment> {
+fn reopen_last(store: &Store, segments: &mut VecDeque<Segment>, end: &End) -> Result<Segment> {
     let missing = || Error::new(ErrorKind::Corruption, "log.open", "the log has no segment");
     let last = segments.back_mut().ok_or_else(missing)?;
     if end.has_lost_records {

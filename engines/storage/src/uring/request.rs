@@ -74,7 +74,7 @@ impl Request {
     /// backend never cancels on purpose, so the reaping thread retries the operation. An
     /// interrupted sync is not retried: it may have consumed an error that a second sync would not
     /// report.
-    fn is_passing(&self, error: &io::Error) -> bool {
+    fn is_transient(&self, error: &io::Error) -> bool {
         let is = |errno: Errno| error.raw_os_error() == Some(errno.raw_os_error());
         let is_sync = matches!(self.action, Action::Sync { .. });
         is(Errno::AGAIN) || is(Errno::CANCELED) || (is(Errno::INTR) && !is_sync)
@@ -85,7 +85,7 @@ impl Request {
         let result = usize::try_from(result)
             .map_err(|_| io::Error::from_raw_os_error(result.saturating_neg()));
         if let Err(error) = &result
-            && self.is_passing(error)
+            && self.is_transient(error)
             && self.attempts < ATTEMPTS_MAX
         {
             self.attempts += 1;

@@ -147,17 +147,17 @@ impl Ring {
 
     /// Submits the pushed entries to the kernel.
     pub(super) fn submit(&mut self) -> io::Result<()> {
-        passing_is_ok(self.uring.submit())
+        ignore_transient(self.uring.submit())
     }
 
     /// Submits, and waits for a completion or the timeout.
     pub(super) fn submit_and_wait(&mut self, time_max: Option<Duration>) -> io::Result<()> {
         match time_max {
-            None => passing_is_ok(self.uring.submit_and_wait(1)),
+            None => ignore_transient(self.uring.submit_and_wait(1)),
             Some(time) => {
                 let time = Timespec::new().sec(time.as_secs()).nsec(time.subsec_nanos());
                 let args = SubmitArgs::new().timespec(&time);
-                passing_is_ok(self.uring.submitter().submit_with_args(1, &args))
+                ignore_transient(self.uring.submitter().submit_with_args(1, &args))
             }
         }
     }
@@ -211,7 +211,7 @@ impl Drop for Ring {
         self.finish();
         if !self.is_idle() {
             // Waiting on the ring has failed, and the kernel may still write. So the buffers and
-            // descriptors are leaked. Their futures get no result from here.
+            // descriptors are leaked.
             tracing::error!("an io_uring failed with operations under way; their buffers leak");
             std::mem::take(&mut self.slots).into_iter().flatten().for_each(Request::leak);
         }
@@ -219,11 +219,11 @@ impl Drop for Ring {
 }
 
 /// Maps transient errors and timeouts to success. The caller repeats the call.
-fn passing_is_ok(result: io::Result<usize>) -> io::Result<()> {
-    const PASSING: [Errno; 4] = [Errno::INTR, Errno::AGAIN, Errno::BUSY, Errno::TIME];
+fn ignore_transient(result: io::Result<usize>) -> io::Result<()> {
+    const TRANSIENT: [Errno; 4] = [Errno::INTR, Errno::AGAIN, Errno::BUSY, Errno::TIME];
     match result {
         Ok(_) => Ok(()),
-        Err(error) if PASSING.iter().any(|e| error.raw_os_error() == Some(e.raw_os_error())) => {
+        Err(error) if TRANSIENT.iter().any(|e| error.raw_os_error() == Some(e.raw_os_error())) => {
             Ok(())
         }
         Err(error) => Err(error),

@@ -44,7 +44,7 @@ impl Subscriptions {
         };
         set.insert(Arc::clone(channel.name()), channel);
         self.bytes += reckoned_bytes(name);
-        self.tell_counts();
+        self.publish_counts();
         true
     }
 
@@ -53,7 +53,7 @@ impl Subscriptions {
         if let Some(channel) = self.by_kind[kind as usize].remove(name) {
             self.table.unsubscribe(kind, &channel, &self.client);
             self.bytes -= reckoned_bytes(name);
-            self.tell_counts();
+            self.publish_counts();
         }
     }
 
@@ -84,7 +84,7 @@ impl Subscriptions {
     }
 
     /// Publishes the counts for CLIENT LIST.
-    fn tell_counts(&self) {
+    fn publish_counts(&self) {
         let counts = &self.client.subscriptions;
         let counters: [(&AtomicU32, Kind); 3] = [
             (&counts.channels, Kind::Channel),
@@ -105,6 +105,6 @@ impl Drop for Subscriptions {
                 self.table.unsubscribe(kind, &channel, &self.client);
             }
         }
-        self.tell_counts();
+        self.publish_counts();
     }
 }

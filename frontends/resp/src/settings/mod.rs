@@ -140,7 +140,7 @@ impl Settings {
     }
 
     /// Derives `save` from `appendonly`, unless it was given.
-    pub(crate) fn follow_log(&self, is_logging: bool) {
+    pub(crate) fn derive_save_points(&self, is_logging: bool) {
         if !self.save.get().is_given {
             self.save.put(Arc::new(SavePoints::by_default(is_logging)));
         }
@@ -163,7 +163,7 @@ impl Settings {
     }
 
     /// Whether the server chose the current value.
-    fn is_left_open(&self, row: &Row) -> bool {
+    fn is_server_chosen(&self, row: &Row) -> bool {
         let value = self.show(row);
         let resolved = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
         self.follows_log(row) || resolved.iter().any(|it| it.name == row.name && it.actual == value)

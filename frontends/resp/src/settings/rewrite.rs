@@ -64,7 +64,7 @@ fn values(
     let defaults = Settings::default();
     ROWS.iter().filter(|row| !(row.value)(settings).is_constant()).map(move |row| {
         let value = settings.configured(row);
-        let is_wanted = added == Added::All && !settings.is_left_open(row);
+        let is_wanted = added == Added::All && !settings.is_server_chosen(row);
         let is_added = is_wanted || value != defaults.show(row);
         (row, value, is_added)
     })
