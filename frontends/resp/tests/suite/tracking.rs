@@ -21,7 +21,7 @@ fn in_resp3(server: &TestServer) -> Client {
 
 #[test]
 fn a_key_written_then_read_in_a_transaction_is_invalidated_by_the_next_change_only() {
-    support::on_each_engine(|server| {
+    crate::support::on_each_engine(|server| {
         let (mut one, mut other) = (in_resp3(server), server.client());
         one.check("CLIENT TRACKING ON", "+OK\r\n");
         one.send(b"MULTI\r\nMSET x 1 y 2\r\nGET x\r\nGET y\r\nSET y 3\r\nEXEC\r\nPING\r\n");
@@ -52,7 +52,7 @@ fn a_read_of_an_expired_key_publishes_its_expiry() {
     for (reader, request) in [("itself", "MGET x k"), ("another", "GET k"), ("another", "TTL k")] {
         one.check("SET k v PX 100", "+OK\r\n");
         one.check("GET k", "$1\r\nv\r\n");
-        support::sleep(400);
+        crate::support::sleep(400);
         if reader == "itself" {
             one.send(format!("{request}\r\n").as_bytes());
             one.expect(b"*2\r\n_\r\n_\r\n");
@@ -79,7 +79,7 @@ fn a_lower_limit_of_the_table_holds_at_once() {
 
 #[test]
 fn a_client_that_read_a_key_gets_one_invalidation() {
-    support::on_each_engine(|server| {
+    crate::support::on_each_engine(|server| {
         let (mut one, mut other) = (in_resp3(server), server.client());
         one.check("CLIENT TRACKING ON", "+OK\r\n");
         one.check("GET k", "_\r\n");
