@@ -1,9 +1,9 @@
-//! What checkpoints cost those who write meanwhile: operations of each tenth of a second, with a
-//! checkpoint under way and without.
+//! Measures how much checkpoints slow down concurrent writers. Counts the operations in each tenth
+//! of a second, with and without a running checkpoint.
 //!
-//! `CHECKPOINTS_DIRECTORY=<new directory> cargo bench -p ferrokit-hybridlog --bench checkpoints`; as a
-//! test it does nothing. `CHECKPOINTS_SECONDS`, `CHECKPOINTS_MEMORY_MIB`, `CHECKPOINTS_KEYS` and
-//! `CHECKPOINTS_LOG_MIB` (bytes of the log from one to the next) are for other sizes.
+//! `CHECKPOINTS_DIRECTORY=<new directory> cargo bench -p ferrokit-hybridlog --bench checkpoints`;
+//! as a test it does nothing. `CHECKPOINTS_SECONDS`, `CHECKPOINTS_MEMORY_MIB`, `CHECKPOINTS_KEYS`
+//! and `CHECKPOINTS_LOG_MIB` (bytes of journal between checkpoints) are for other sizes.
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a benchmark")]
 #![allow(clippy::disallowed_methods, reason = "it measures the time that passes")]
@@ -20,7 +20,7 @@ use rand::{Rng, SeedableRng};
 const SLOT: Duration = Duration::from_millis(100);
 const OS: WriteOptions = WriteOptions::with_durability(Durability::Os);
 
-/// What was done in a tenth of a second.
+/// The measurements of a tenth of a second.
 struct Sample {
     operations: u64,
     is_checkpointing: bool,

@@ -1,6 +1,5 @@
 //! Point operations on 1M keys (16 B keys, 100 B values), one thread: get, batched get of 32,
-//! overwrite, read-modify-write; beside the same on a bare `HashMap` behind a lock, the least one
-//! could do instead.
+//! overwrite, read-modify-write. The baseline is a `HashMap` behind a lock.
 //!
 //! ```text
 //! cargo bench -p ferrokit-hybridlog

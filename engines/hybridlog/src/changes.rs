@@ -1,7 +1,7 @@
-//! The change feed: the engine's log, read back.
+//! The change feed: reads the journal and decodes its records into changes.
 //!
-//! An entry that expired before a feed was opened may be collected without word of it: its expiry
-//! lies before every position of that feed. What compaction moves is not in the log.
+//! An entry that expired before a feed was opened may be collected without an event, because its
+//! expiry precedes every position of that feed. Records that compaction moves are not logged.
 
 use ferrokit_engine::{Change, ChangeFeed, ChangePosition, Changes, Error, Op, Result, Sequence};
 use ferrokit_storage::{Appended, LogFeed, LogPosition, OpenFeed};
@@ -25,7 +25,7 @@ impl Changes for HybridLogEngine {
 }
 
 impl Store {
-    /// A feed of the log from a position on.
+    /// Opens a feed that reads the journal from position `from`.
     ///
     /// # Errors
     /// `NotFound`, `InvalidArgument`; `Busy` if an operation does not end.
@@ -33,8 +33,8 @@ impl Store {
         let Some(journal) = self.journal() else {
             return Err(Error::unsupported("subscribe", "an engine in memory has no log"));
         };
-        // No write is under way that began before there was a feed: all behind its position are
-        // in the log.
+        // Operations are paused, so no unlogged write is in progress. Every write after the feed's
+        // position will be in the journal.
         let (hold, reader) = self.while_paused("subscribe", || {
             let hold = journal.core().open_feed();
             journal.log().retain(from).map(|reader| (hold, reader))

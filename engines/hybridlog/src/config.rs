@@ -7,7 +7,7 @@ use crate::store::upkeep::migration::TierLimits;
 
 use crate::log::RESERVED_FRAMES;
 
-/// Frames a log has at least: those kept for compaction, and as many again to write to.
+/// The minimum number of frames: the reserve for compaction, and as many again for writes.
 const MIN_FRAMES: u64 = 8;
 const MIN_PAGE_BYTES: u64 = 4 << 10;
 const MAX_PAGE_BYTES: u64 = 64 << 20;
@@ -19,13 +19,13 @@ const MAX_MEMORY_BYTES: u64 = 1 << 46;
 pub(crate) const BUCKET_BYTES: u64 = 64;
 const MAX_BUCKETS: u64 = 1 << 32;
 const MAX_KEYSPACES: u64 = 1 << 16;
-/// As long as a string of Redis may be, and what is kept with it.
+/// The longest Redis string, plus room for its metadata.
 const MAX_VALUE_BYTES: u64 = (512 << 20) + (64 << 10);
-/// A longest value and its key; a batch is one record of the log.
+/// The longest value plus its key. A batch is a single journal record.
 pub(crate) const MAX_BATCH_BYTES: u64 = MAX_VALUE_BYTES + (64 << 10);
 /// As many keys as a command of Redis may name.
 pub(crate) const MAX_BATCH_OPS: usize = 1 << 20;
-/// What a write of a batch takes at most in the pages, beside its key and its value.
+/// The maximum overhead of one write of a batch in the record log, beyond its key and value.
 const BATCH_OP_BYTES: u64 = 64;
 const MAX_SEGMENT_BYTES: u64 = 1 << 40;
 const MIN_CHECKPOINT_BYTES: u64 = 4 << 10;
@@ -34,25 +34,29 @@ const MIN_LOG_SEGMENT_BYTES: u64 = 4 << 10;
 const MAX_PACKED_SEGMENT_BYTES: u64 = 4 << 30;
 const MIN_OBJECT_CACHE_BYTES: u64 = 64 << 10;
 const DEFAULT_MAPPED_BYTES: u64 = 256 << 20;
-/// Of records of 150 bytes in chunks of 32 KiB, level 3 saves 2 % more and takes half as long again; lz4
-/// leaves half as much again, which a store is paid for, and a request takes far longer than either.
+/// With 150-byte records in 32 KiB chunks, level 3 saves 2 % more space and takes 50 % longer.
+/// lz4's output is 50 % larger, which costs storage fees. A request takes far longer than either
+/// codec.
 const ZSTD_LEVEL: i32 = 1;
 const DEFAULT_OBJECT_CODEC: Compression = Compression::Zstd(ZSTD_LEVEL);
 
-/// Sizes of an engine. `hybridlog:?memory=4GiB&page=2MiB` sets them in a URL, each under the name
-/// given with it here.
+/// The configuration of an engine. Each field's description starts with the name of its URL option,
+/// as in `hybridlog:?memory=4GiB&page=2MiB`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HybridLogConfig {
     /// The directory of the data: what a URL has before its options. Empty: everything is in memory
     /// only, and nothing survives the process.
     pub directory: String,
-    /// `memory`: bytes of record pages in memory: without a directory the limit of the data with its
-    /// records' overhead. With one, of pages, index and read cache together: pages give way to the
-    /// other two, but for a quarter. A multiple of `page`, at least eight of them.
+    /// `memory`: the memory budget in bytes. A multiple of `page`, at least eight pages.
+    ///
+    /// Without a directory it limits the data, including record overhead. With a directory it
+    /// covers pages, index and read cache together. Pages yield memory to the other two, but keep
+    /// at least a quarter.
     pub memory_bytes: u64,
     /// `page`: bytes of a page, a power of two from 4 KiB to 64 MiB. A key and its value take at
-    /// most half a page. 0, and where a URL names none: as the directory has it; for a new one a
-    /// 128th of `memory`, from 64 KiB to 4 MiB; in memory only, 4 MiB.
+    /// most half a page. With 0, the default, an existing directory keeps its page size. A new
+    /// directory uses a 128th of `memory`, from 64 KiB to 4 MiB. An engine without a directory uses
+    /// 4 MiB.
     pub page_bytes: u64,
     /// `index`: bytes of hash buckets at first, a power of two of at least 64.
     pub index_bytes: u64,
@@ -61,39 +65,40 @@ pub struct HybridLogConfig {
     pub index_bytes_max: u64,
     /// `slack`: percent of room that a value gets beyond its length when it outgrew its record.
     pub slack_percent: u32,
-    /// `garbage`: percent of dead bytes in the pages (on disk, where there is a directory; else in
-    /// memory) from which on they are compacted in the background, however much room is left.
+    /// `garbage`: the percentage of dead bytes at which background compaction starts, however much
+    /// room is left. It refers to the pages on disk if there is a directory, else to those in
+    /// memory.
     pub garbage_percent: u32,
-    /// `keyspaces`: how many there are.
+    /// `keyspaces`: the number of keyspaces.
     pub keyspaces: u32,
-    /// `read_cache`: percent of `memory` that copies of records read from disk may take; 0 for none.
-    /// Taken as it fills.
+    /// `read_cache`: percent of `memory` that copies of records read from disk may take; 0 for
+    /// none. The memory is allocated as the cache fills.
     pub read_cache_percent: u32,
-    /// `segment`: bytes of pages in a file, at least one page. For a new directory; an old one keeps
-    /// its own.
+    /// `segment`: bytes of pages in a file, at least one page. For a new directory; an old one
+    /// keeps its own.
     pub segment_bytes: u64,
-    /// `checkpoint`: bytes of the log after which a checkpoint is taken, so that an opening replays
-    /// about as much at most.
+    /// `checkpoint`: the bytes of journal between checkpoints. Recovery replays at most about this
+    /// much.
     pub checkpoint_bytes: u64,
-    /// `log_segment`: bytes of a file of the log, which is allocated ahead.
+    /// `log_segment`: the size of a journal file in bytes. The files are preallocated.
     pub log_segment_bytes: u64,
-    /// `mapped`: bytes of the newest segments that are memory mapped, so that their records are read
-    /// without a system call; 0 for none. By default a quarter of `memory`: what left it last is in
-    /// the system's cache as a rule, where a read of more would wait for the device on its thread. A
-    /// device that fails under a mapping ends the process.
+    /// `mapped`: bytes of the newest segments that are memory mapped, so that their records are
+    /// read without a system call; 0 for none. By default a quarter of `memory`, because recently
+    /// evicted pages are usually still in the page cache. With a larger mapping, page faults would
+    /// block the reading thread. A device that fails under a mapping ends the process.
     pub mapped_bytes: u64,
     /// `object`: the object tier, where the oldest segments go: a directory, or the URL of a store
     /// (`s3://bucket/prefix`; with the feature `object-store`, which takes credentials from the
-    /// environment). Empty: none. It takes a `disk`.
+    /// environment). Empty: none. Requires `disk`.
     pub object: String,
-    /// `disk`: bytes of segments that stay on the local disk; older ones move to the object tier, as
-    /// long as that works: if it does not, more stays. `u64::MAX`: everything stays.
+    /// `disk`: bytes of segments that stay on the local disk; older ones move to the object tier.
+    /// While that tier fails, the limit is exceeded. `u64::MAX`: everything stays.
     pub disk_bytes: u64,
-    /// `object_codec`: how segments in the object tier are compressed: `none`, `lz4`, `zstd`. For
-    /// those to be moved; all are read.
+    /// `object_codec`: how segments in the object tier are compressed: `none`, `lz4`, `zstd`.
+    /// Applies to segments moved from now on. Segments of any codec can be read.
     pub object_codec: Compression,
-    /// `object_key`: a file of 32 bytes, the key that segments in the object tier are encrypted with
-    /// from now on. Empty: none. The local disk has them in the clear.
+    /// `object_key`: a file of 32 bytes, the key that segments in the object tier are encrypted
+    /// with from now on. Empty: none. The local disk has them in the clear.
     pub object_key: String,
 }
 
@@ -125,7 +130,8 @@ impl Default for HybridLogConfig {
 }
 
 impl HybridLogConfig {
-    /// The sizes an engine URL names; the others by default (`index_max` is about half of `memory`).
+    /// Parses an engine URL. Missing options get their defaults (`index_max` is about half of
+    /// `memory`).
     ///
     /// # Errors
     /// `InvalidArgument` for an unknown option or a size out of range.
@@ -134,7 +140,8 @@ impl HybridLogConfig {
         if let Some(bytes) = url.take_bytes("memory")? {
             config.memory_bytes = bytes;
             let half = (bytes / 2).clamp(BUCKET_BYTES, MAX_MEMORY_BYTES);
-            // With a directory it is a part of the memory, and while it grows half as much again.
+            // With a directory the index counts against `memory`, and takes 50 % more while it
+            // grows.
             config.index_bytes_max = match config.directory.is_empty() {
                 true => half.next_power_of_two(),
                 false => 1 << half.ilog2(),
@@ -196,7 +203,7 @@ impl HybridLogConfig {
         require(self.disk_bytes != u64::MAX, "disk: with object, how much stays on the local disk")
     }
 
-    /// With paths that mean the same whatever becomes of the working directory.
+    /// Makes all paths absolute, so that a change of the working directory does not affect them.
     ///
     /// # Errors
     /// Those of [`Fs::absolute`].
@@ -209,7 +216,7 @@ impl HybridLogConfig {
         Ok(self)
     }
 
-    /// With the size of pages chosen, if it is not named; `known` is that of the directory's data.
+    /// Chooses the page size unless it is set. `known` is the page size of the existing data.
     #[must_use]
     pub(crate) fn with_pages(mut self, known: Option<u64>) -> Self {
         if self.page_bytes == 0 {
@@ -281,17 +288,17 @@ impl HybridLogConfig {
         )
     }
 
-    /// How much may be in each tier.
+    /// Returns the size limits of the tiers.
     pub(crate) fn tier_limits(&self) -> TierLimits {
         TierLimits { mapped_bytes: self.mapped_bytes, disk_bytes: self.disk_bytes }
     }
 
-    /// Bytes of what was read from the object tier that are kept: a 64th of the memory beside it.
+    /// Returns the size of the object tier's cache: a 64th of `memory`, in addition to it.
     pub(crate) fn object_cache_bytes(&self) -> u64 {
         (self.memory_bytes / 64).max(MIN_OBJECT_CACHE_BYTES)
     }
 
-    /// The tiers there are.
+    /// Returns the configured tiers.
     pub(crate) fn tiers(&self) -> &'static [Tier] {
         match (self.mapped_bytes > 0, !self.object.is_empty()) {
             _ if self.directory.is_empty() => &[Tier::Memory],
@@ -302,57 +309,56 @@ impl HybridLogConfig {
         }
     }
 
-    /// Bits of an address that are its offset in a page, in words.
+    /// Returns the number of address bits that hold the word offset in a page.
     pub(crate) fn page_words_log2(&self) -> u32 {
         (self.page_bytes / 8).trailing_zeros()
     }
 
-    /// The number of page frames.
+    /// Returns the number of page frames.
     pub(crate) fn frames(&self) -> usize {
         (self.memory_bytes / self.page_bytes) as usize
     }
 
-    /// The number of page frames that are left to the pages, whatever else takes memory: enough for
-    /// the largest batch.
+    /// Returns the number of frames that the record log always keeps: enough for the largest batch.
     pub(crate) fn frames_min(&self) -> usize {
         let frames = self.frames();
         (frames / 4 + RESERVED_FRAMES + 4).min(frames)
     }
 
-    /// The number of page frames beside an index and a read cache of that many bytes.
+    /// Returns the number of frames left when the index and the read cache take `bytes`.
     pub(crate) fn frames_beside(&self, bytes: u64) -> usize {
         let frames = (self.memory_bytes.saturating_sub(bytes) / self.page_bytes) as usize;
         frames.max(self.frames_min())
     }
 
-    /// Bytes the read cache may take.
+    /// Returns the size limit of the read cache in bytes.
     pub(crate) fn read_cache_bytes(&self) -> u64 {
         self.memory_bytes / 100 * u64::from(self.read_cache_percent)
     }
 
-    /// Buckets at first, and at most.
+    /// Returns the initial and the maximum number of buckets.
     pub(crate) fn buckets(&self) -> (u64, u64) {
         (self.index_bytes / BUCKET_BYTES, self.index_bytes_max / BUCKET_BYTES)
     }
 
-    /// The longest key in bytes.
+    /// Returns the longest key in bytes.
     pub(crate) fn max_key_bytes(&self) -> usize {
         (self.page_bytes as usize / 16).min(usize::from(u16::MAX))
     }
 
-    /// The longest value of one record: half a page, less a key and the record's own words.
+    /// Returns the longest value of one record: half a page, less a key and the record's own words.
     pub(crate) fn record_value_bytes(&self) -> usize {
         self.page_bytes as usize / 2 - self.max_key_bytes() - 64
     }
 
-    /// Bytes of the pieces that longer values are cut into: five of them fill a page but for a 16th, if
-    /// their key is short.
+    /// Returns the size of the pieces of a long value. With a short key, five pieces fill 15/16 of
+    /// a page.
     pub(crate) fn piece_bytes(&self) -> usize {
         self.page_bytes as usize / 16 * 3
     }
 
-    /// The longest value in bytes, far from what the memory can have at a time: without a directory it
-    /// has the value that a write replaces, too.
+    /// Returns the maximum value length in bytes. It is well below `memory`: without a directory,
+    /// the old and the new value must both fit.
     pub(crate) fn max_value_bytes(&self) -> usize {
         let part = match self.directory.is_empty() {
             true => self.memory_bytes / 8,
@@ -361,32 +367,33 @@ impl HybridLogConfig {
         (part.min(MAX_VALUE_BYTES) as usize).max(self.record_value_bytes())
     }
 
-    /// Bytes of the keys and values of a batch that the memory has at a time; of a larger batch most
-    /// values are cut into pieces.
+    /// Returns the bytes of keys and values that a batch may hold in memory at once. Most values of
+    /// a larger batch are cut into pieces.
     pub(crate) fn batch_record_bytes(&self) -> usize {
         (self.memory_bytes / 16).min(MAX_BATCH_BYTES) as usize
     }
 
-    /// The most key and value bytes of a batch.
+    /// Returns the most key and value bytes of a batch.
     pub(crate) fn max_batch_bytes(&self) -> usize {
         self.batch_record_bytes().max(self.max_value_bytes() + self.max_key_bytes())
     }
 
-    /// The most writes of a batch. With a directory their records' own words may take as much as the
-    /// memory has, beside it; without one they share it with the data.
+    /// Returns the maximum number of writes in a batch. With a directory, their record overhead may
+    /// be as large as `memory`, in addition to it. Without one, the overhead shares `memory` with
+    /// the data.
     pub(crate) fn max_batch_ops(&self) -> usize {
         let part = if self.directory.is_empty() { 4 } else { 1 };
         ((self.memory_bytes / BATCH_OP_BYTES / part) as usize).min(MAX_BATCH_OPS)
     }
 
-    /// Page frames for a batch that the memory has no room for, taken while it is written, or for what the
-    /// log has at an opening, if the device is full.
+    /// Returns the number of extra frames beyond `memory`. They are lent to a batch that does not
+    /// fit while it is written, or to the replay of the journal when the device is full.
     pub(crate) fn frames_to_lend(&self) -> usize {
         if self.directory.is_empty() {
             return 0;
         }
         let own = self.max_batch_ops() as u64 * BATCH_OP_BYTES;
-        // Each of its records may leave the end of a page unused.
+        // Doubled below, because each record may leave the end of a page unused.
         let replayed = self.checkpoint_bytes.min(self.memory_bytes * 4);
         let bytes = (own + self.max_batch_bytes() as u64).max(replayed) * 2;
         bytes.div_ceil(self.page_bytes) as usize + 2 * RESERVED_FRAMES
@@ -485,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_out_of_range_is_refused() {
+    fn options_out_of_range_are_refused() {
         for (url, part) in [
             ("hybridlog:?segment=1GiB", "no option \"segment\""),
             ("hybridlog:./data?segment=1MiB", "segment:"),

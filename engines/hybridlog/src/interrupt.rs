@@ -37,7 +37,7 @@ pub(crate) enum Interrupt {
 }
 
 impl Interrupt {
-    /// The error for a caller that cannot wait.
+    /// Returns the error for a caller that cannot wait.
     pub(crate) fn into_error(self, operation: &'static str) -> Error {
         match self {
             Self::OutOfSpace(error) | Self::Failed(error) => error,

@@ -1,4 +1,5 @@
-//! [`Journal`]: the writes of an engine in its Log.
+//! [`Journal`]: the write-ahead log, and the format of its records. Recovery and change feeds read
+//! it.
 //!
 //! ```text
 //! record = format(1) time_ms(8) count(4) change*
@@ -8,12 +9,12 @@
 //!        | 4 keyspace(4) keyspace(4)                                       a swap
 //!        | 5 keyspace(4) key_len(4) key                                    an expiry
 //! ```
-//! Numbers are little-endian. A record is replayed as a whole: a batch is one.
+//! Numbers are little-endian. A record is replayed as a whole, and a batch is one record.
 //!
 //! # Order
-//! A write appends its record while it has the latch of the key's newest record, after everything
-//! that can fail and before anybody sees it: records of one key lie in the log in the order in
-//! which they took effect.
+//! A writer appends to the journal while it holds the latch of the key's newest record. It does so
+//! after every other step that can fail, and before any reader can see the write. So the journal
+//! has the writes of one key in the order in which they took effect.
 
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ const HEADER_BYTES: usize = 13;
 /// Bytes of a put beside its key and value: no change takes more.
 const PUT_BYTES: usize = 21;
 
-/// Bytes that a record takes beyond keys and values, at most, for so many changes.
+/// Returns the maximum overhead of a record with `changes` changes, beyond keys and values.
 pub(crate) const fn overhead_bytes(changes: usize) -> usize {
     HEADER_BYTES + changes * PUT_BYTES
 }
@@ -84,7 +85,8 @@ impl<'a> From<Change<'a>> for ferrokit_engine::Change<'a> {
 impl<'a> From<BatchOp<'a>> for Change<'a> {
     fn from(op: BatchOp<'a>) -> Self {
         match op {
-            // 0 stands for no expiry; what expired then was never there.
+            // 0 encodes "no expiry". A put that expires at time 0 is never visible, so it is a
+            // delete.
             BatchOp::Put { keyspace, key, expire_at: Some(UnixMillis(0)), .. } => {
                 Self::Delete { keyspace, key }
             }
@@ -97,8 +99,8 @@ impl<'a> From<BatchOp<'a>> for Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// When it is made: now, but before what it puts expires, which is how a replay tells what was put
-    /// from what had expired already.
+    /// Returns the timestamp to log: `now`, but always before a put's expiry. Replay would
+    /// otherwise take the put for one that had already expired.
     pub(crate) fn time(self, now: UnixMillis) -> UnixMillis {
         match self {
             Self::Put { expire_at: Some(at), .. } if at <= now => {
@@ -108,12 +110,12 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Whether it lets space be freed: then a full device is no obstacle.
+    /// Returns whether the change can free space. Such a change is accepted on a full device.
     fn frees_space(self) -> bool {
         !matches!(self, Self::Put { .. })
     }
 
-    /// What it does if it was made at `time`: a put of what had expired then removes.
+    /// Returns the effect of the change at `time`: a put that had already expired is a delete.
     pub(crate) fn made_at(self, time: UnixMillis) -> Self {
         match self {
             Self::Put { keyspace, key, expire_at: Some(at), .. } if at <= time => {
@@ -123,7 +125,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The fixed part, in the first bytes of an array, its length, key and value.
+    /// Returns the encoded fixed part (a buffer and its used length), the key and the value.
     fn parts(self) -> ([u8; PUT_BYTES], usize, &'a [u8], &'a [u8]) {
         let mut fixed = [0; PUT_BYTES];
         let mut len = 0;
@@ -164,12 +166,12 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Whether a batch only removes.
+/// Returns whether a batch only removes.
 fn frees_space(batch: &WriteBatch) -> bool {
     batch.iter().all(|op| matches!(op, BatchOp::Delete { .. }))
 }
 
-/// What a write does to the space that the data take.
+/// Returns the effect of a write on device space.
 fn effect_of(frees_space: bool) -> SpaceEffect {
     if frees_space { SpaceEffect::Frees } else { SpaceEffect::Takes }
 }
@@ -182,44 +184,45 @@ fn header(time: UnixMillis, count: usize) -> [u8; HEADER_BYTES] {
     header
 }
 
-/// The engine's records in its log.
+/// Appends the engine's writes to the log, and tracks when a checkpoint is due.
 pub(crate) struct Journal {
     core: DurableCore,
     /// When the log is beyond this position, a checkpoint is due.
     checkpoint_due: AtomicU64,
-    /// The next checkpoint frees what the log has from here on.
+    /// The current checkpoint covers the log before this position.
     covered: AtomicU64,
 }
 
 impl Journal {
-    /// The journal in the log of `core`, of which the checkpoint in force covers all before `covered`.
+    /// Creates the journal on the log of `core`. The current checkpoint covers the log before
+    /// `covered`.
     pub(crate) fn new(core: DurableCore, covered: LogPosition) -> Self {
         Self { core, checkpoint_due: AtomicU64::new(u64::MAX), covered: AtomicU64::new(covered.0) }
     }
 
-    /// What the engine shares with every durable one.
+    /// Returns the core that all durable engines are built on.
     #[inline]
     pub(crate) fn core(&self) -> &DurableCore {
         &self.core
     }
 
-    /// A checkpoint is due when the log has come this far.
+    /// Sets the log position at which the next checkpoint is due.
     pub(crate) fn set_checkpoint_due(&self, at: LogPosition) {
         self.checkpoint_due.store(at.0, Ordering::Relaxed);
     }
 
-    /// Whether a checkpoint is due.
+    /// Returns whether a checkpoint is due.
     pub(crate) fn is_checkpoint_due(&self) -> bool {
         self.core.log().end().0 >= self.checkpoint_due.load(Ordering::Relaxed)
     }
 
-    /// Whether the record behind a ticket made a checkpoint due.
+    /// Returns whether the record behind a ticket made a checkpoint due.
     #[inline]
     pub(crate) fn makes_checkpoint_due(&self, ticket: CommitTicket) -> bool {
         ticket.os.max(ticket.synced) >= self.checkpoint_due.load(Ordering::Relaxed)
     }
 
-    /// A checkpoint that covers the log up to there is in force.
+    /// Notes that the current checkpoint covers the log up to `before`.
     pub(crate) fn note_covered(&self, before: LogPosition) {
         self.covered.store(before.0, Ordering::Relaxed);
     }
@@ -232,17 +235,18 @@ impl Journal {
         self.log().trim(LogPosition(self.covered.load(Ordering::Relaxed)))
     }
 
-    /// Bytes of the log that no checkpoint covers yet.
+    /// Returns the bytes of the log that no checkpoint covers yet.
     pub(crate) fn uncovered_bytes(&self) -> u64 {
         self.core.log().end().0.saturating_sub(self.covered.load(Ordering::Relaxed))
     }
 
-    /// The log.
+    /// Returns the log.
     pub(crate) fn log(&self) -> &Arc<Log> {
         self.core.log()
     }
 
-    /// Appends the change of a key that nobody sees yet; what its readers must wait for.
+    /// Appends a change of one key before it becomes visible. Returns the ticket that its readers
+    /// must wait for.
     ///
     /// # Errors
     /// Those of [`Log::append`].
@@ -258,7 +262,8 @@ impl Journal {
         Ok(ticket)
     }
 
-    /// Appends a change of keyspaces, whose readers learn of the ticket otherwise.
+    /// Appends a change without noting its ticket for a key. After a clear or a swap, readers get
+    /// the ticket from the keyspace map.
     ///
     /// # Errors
     /// Those of [`Log::append`].
@@ -301,13 +306,13 @@ impl Journal {
         Ok(ticket)
     }
 
-    /// What a reader of a key must wait for; asked after the read.
+    /// Returns the ticket that a reader of one key must wait for. Call it after the read.
     #[inline]
     pub(crate) fn ticket(&self, hash: u64) -> CommitTicket {
         self.core.pending().ticket(hash)
     }
 
-    /// What a reader of any keys must wait for; asked after the read.
+    /// Returns the ticket that a reader of arbitrary keys must wait for. Call it after the read.
     pub(crate) fn ticket_all(&self) -> CommitTicket {
         self.core.pending().ticket_all()
     }

@@ -1,12 +1,12 @@
-//! [`Keyspaces`]: which space of records each keyspace shows.
+//! [`Keyspaces`]: maps keyspaces to physical keyspaces, and pauses operations.
 //!
-//! Every record carries the number of its *space*; a keyspace is the name of a space. Clearing
-//! gives the keyspace a new, empty space, swapping exchanges two: constant time whatever they hold.
-//! Records of a space without a name are dead, and compaction collects them.
+//! Every record carries the id of a *physical keyspace*. A clear maps the keyspace to a new, empty
+//! physical keyspace. A swap exchanges two mappings. Neither depends on the amount of data. Records
+//! of an unmapped physical keyspace are dead, and compaction collects them.
 //!
-//! An exchange is a moment in which nobody is inside: the gate closes, so that operations that
-//! enter leave again; once all that were inside have left, the table is replaced and the gate
-//! opens. No operation sees one keyspace before the exchange and another one after it.
+//! The map changes only while operations are paused. A flag makes new operations leave their epoch
+//! and retry. Once all earlier operations have left, the map is replaced and the flag is cleared.
+//! So no operation sees one keyspace before the change and another after it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,16 +17,16 @@ use crate::epoch::{Epochs, Guard, Protected};
 use crate::interrupt::{Attempt, Interrupt};
 use crate::primitive::{AtomicU64, Ordering, OwnLine};
 
-/// Space numbers are below this: a record has 48 bits for them, of which the highest is that of the
-/// [pieces](pieces_of) of a space's long values.
+/// The limit of physical keyspace ids. A record has 48 bits for the id, and the highest bit marks
+/// the [pieces](pieces_of) of long values.
 const PHYSICAL_KEYSPACES_MAX: u64 = 1 << 47;
 
-/// The space of the pieces of the long values of a space; no keyspace shows it.
+/// Returns the hidden physical keyspace that stores the pieces of the long values of `physical`.
 pub(crate) const fn pieces_of(physical: u64) -> u64 {
     physical | PHYSICAL_KEYSPACES_MAX
 }
 
-/// The space whose long values' pieces are in a space, if it is such a one.
+/// Returns the inverse of [`pieces_of`], or `None` if `physical` does not store pieces.
 pub(crate) const fn owner_of(physical: u64) -> Option<u64> {
     if physical & PHYSICAL_KEYSPACES_MAX == 0 {
         None
@@ -35,10 +35,10 @@ pub(crate) const fn owner_of(physical: u64) -> Option<u64> {
     }
 }
 
-/// What is known of a space.
+/// The metadata of a physical keyspace, as a checkpoint stores it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct KeyspaceFacts {
-    /// The number its records carry.
+    /// The id stored in each record of the physical keyspace.
     pub(crate) id: u64,
     /// The number of its keys.
     pub(crate) entries: u64,
@@ -48,16 +48,16 @@ pub(crate) struct KeyspaceFacts {
 }
 
 impl KeyspaceFacts {
-    /// Behind all pages.
+    /// Greater than every page number.
     pub(crate) const NO_PAGE: u64 = u64::MAX;
 
-    /// Those of a space that nothing was written to.
+    /// Returns the facts of a physical keyspace that was never written to.
     pub(crate) const fn empty(id: u64) -> Self {
         Self { id, entries: 0, first_page: Self::NO_PAGE }
     }
 }
 
-/// The records a keyspace shows.
+/// The id and the counters of the records that a keyspace maps to.
 pub(crate) struct PhysicalKeyspace {
     id: u64,
     first_page: AtomicU64,
@@ -76,7 +76,7 @@ impl PhysicalKeyspace {
         KeyspaceFacts { id: self.id, entries: self.entries(), first_page }
     }
 
-    /// Takes note that a record of it is about to be written, to that page or a later one.
+    /// Notes that a record is about to be written to `page` or a later page.
     #[inline]
     pub(crate) fn note_written(&self, page: impl FnOnce() -> u64) {
         if self.first_page.load(Ordering::Relaxed) == KeyspaceFacts::NO_PAGE {
@@ -84,32 +84,33 @@ impl PhysicalKeyspace {
         }
     }
 
-    /// The number its records carry.
+    /// Returns the id stored in each record of the physical keyspace.
     #[inline]
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
-    /// Counts a key that came.
+    /// Counts an added key.
     #[inline]
     pub(crate) fn count_added(&self) {
         self.entries.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a key that went.
+    /// Counts a removed key.
     #[inline]
     pub(crate) fn count_removed(&self) {
         self.entries.0.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// The number of keys, expired ones that are still stored included.
+    /// Returns the number of keys, expired ones that are still stored included.
     pub(crate) fn entries(&self) -> u64 {
-        // A key that came may be counted after it went: below zero for a moment.
+        // A key's removal may be counted before its insertion, so the count can briefly be
+        // negative.
         u64::try_from(self.entries.0.load(Ordering::Relaxed).cast_signed()).unwrap_or(0)
     }
 }
 
-/// The spaces of all keyspaces at one moment.
+/// An immutable map from keyspaces to physical keyspaces.
 pub(crate) struct KeyspaceMap {
     by_keyspace: Vec<Arc<PhysicalKeyspace>>,
     by_id: HashMap<u64, Arc<PhysicalKeyspace>>,
@@ -123,20 +124,20 @@ impl KeyspaceMap {
         Self { by_keyspace, by_id, ticket }
     }
 
-    /// The keyspace that shows a space, if one does, and the space.
+    /// Returns the keyspace that maps to `id`, if any, with its physical keyspace.
     pub(crate) fn named(&self, id: u64) -> Option<(KeyspaceId, &PhysicalKeyspace)> {
         let physical = self.by_id.get(&id)?;
         let place = self.by_keyspace.iter().position(|physical| physical.id == id)?;
         Some((KeyspaceId(u32::try_from(place).ok()?), physical))
     }
 
-    /// What a reader must wait for, since it sees the exchanges that led here.
+    /// Returns the ticket of the clears and swaps that produced this map. Readers must wait for it.
     #[inline]
     pub(crate) fn ticket(&self) -> CommitTicket {
         self.ticket
     }
 
-    /// The space of a keyspace.
+    /// Returns the physical keyspace of a keyspace.
     ///
     /// # Errors
     /// `InvalidArgument` beyond the number of keyspaces.
@@ -148,12 +149,13 @@ impl KeyspaceMap {
         }
     }
 
-    /// Whether a record of that space may live: a keyspace shows it, or the one it has the pieces of.
+    /// Returns whether records of physical keyspace `id` may be live: it is mapped, or stores the
+    /// pieces of a mapped one.
     pub(crate) fn has_records_of(&self, id: u64) -> bool {
         self.by_id.contains_key(&owner_of(id).unwrap_or(id))
     }
 
-    /// The space of that number, if a keyspace shows it.
+    /// Returns the physical keyspace `id`, if a keyspace maps to it.
     pub(crate) fn by_id(&self, id: u64) -> Option<&PhysicalKeyspace> {
         self.by_id.get(&id).map(|physical| &**physical)
     }
@@ -162,9 +164,9 @@ impl KeyspaceMap {
 /// The keyspaces.
 pub(crate) struct Keyspaces {
     keyspaces: Protected<KeyspaceMap>,
-    /// 1 while an exchange waits for everybody to leave.
+    /// 1 while operations are paused, or are being paused.
     gate: OwnLine<AtomicU64>,
-    /// The next space number. Held during an exchange, never by somebody inside an epoch.
+    /// The next physical keyspace id. Held during a pause, and never taken inside an epoch.
     exchange: Mutex<u64>,
     epochs: Arc<Epochs>,
 }
@@ -176,7 +178,7 @@ impl Keyspaces {
         Self::of(&keyspaces, u64::from(count), epochs)
     }
 
-    /// Keyspaces that show these spaces; `next_id` is the number of the next new one.
+    /// Restores the map from `keyspaces`. `next_id` is the id of the next new physical keyspace.
     pub(crate) fn of(keyspaces: &[KeyspaceFacts], next_id: u64, epochs: Arc<Epochs>) -> Self {
         let by_keyspace = keyspaces.iter().map(|facts| PhysicalKeyspace::new(*facts)).collect();
         let keyspaces = KeyspaceMap::new(by_keyspace, CommitTicket::NONE);
@@ -188,10 +190,10 @@ impl Keyspaces {
         }
     }
 
-    /// The spaces of this moment, which lasts until the guard is dropped.
+    /// Returns the map, which stays current until the guard is dropped.
     ///
     /// # Errors
-    /// `Again` while an exchange is under way.
+    /// `Again` while operations are paused.
     #[inline]
     pub(crate) fn load<'g>(&'g self, guard: &'g Guard<'_>) -> Attempt<&'g KeyspaceMap> {
         if self.gate.0.load(Ordering::SeqCst) != 0 {
@@ -200,19 +202,21 @@ impl Keyspaces {
         Ok(self.keyspaces.load(guard))
     }
 
-    /// Whether an exchange is under way.
+    /// Returns whether operations are paused.
     #[cfg(test)]
     pub(crate) fn is_closed(&self) -> bool {
         self.gate.0.load(Ordering::SeqCst) != 0
     }
 
-    /// Gives a keyspace a new, empty space. Answers whether there was anything in it, and what `append`
-    /// did: it runs when nobody is inside, and its failure leaves everything as it was. Nobody is inside
-    /// either when `emptied` runs, if no keyspace has any record any more.
+    /// Maps a keyspace to a new, empty physical keyspace. Returns whether the old one was ever
+    /// written to, and the ticket from `append`.
+    ///
+    /// Both callbacks run while operations are paused. If `append` fails, nothing changes.
+    /// `emptied` runs only if no keyspace has any record left.
     ///
     /// # Errors
     /// `InvalidArgument` beyond the number of keyspaces; `Busy` if an operation does not end;
-    /// `OutOfSpace` when space numbers are used up; those of `append`.
+    /// `OutOfSpace` when physical keyspace ids are used up; those of `append`.
     pub(crate) fn clear(
         &self,
         keyspace: KeyspaceId,
@@ -242,7 +246,7 @@ impl Keyspaces {
         Ok((was_used, ticket))
     }
 
-    /// Exchanges the spaces of two keyspaces.
+    /// Exchanges the physical keyspaces of two keyspaces.
     ///
     /// # Errors
     /// As [`clear`](Self::clear).
@@ -263,8 +267,8 @@ impl Keyspaces {
         self.exchange("swap_keyspaces", append, change, |_| {})
     }
 
-    /// The first page that may have a record which a keyspace shows; [`NO_PAGE`](KeyspaceFacts::NO_PAGE) if
-    /// nothing was written to any.
+    /// Returns the first page that may have a record of a mapped physical keyspace;
+    /// [`NO_PAGE`](KeyspaceFacts::NO_PAGE) if nothing was written to any.
     pub(crate) fn first_page(&self) -> u64 {
         let guard = self.epochs.enter();
         let first_pages =
@@ -272,8 +276,8 @@ impl Keyspaces {
         first_pages.min().unwrap_or(KeyspaceFacts::NO_PAGE)
     }
 
-    /// Runs `look` in a moment in which nobody is inside, with the facts of each keyspace's space, and the
-    /// next number.
+    /// Runs `look` while operations are paused. Passes it the facts of each physical keyspace, and
+    /// the next id.
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
@@ -292,7 +296,7 @@ impl Keyspaces {
         Ok(look(keyspaces, *next_id))
     }
 
-    /// A number beyond those of all spaces there have been.
+    /// Returns an id greater than that of every physical keyspace so far.
     pub(crate) fn next_physical(&self) -> u64 {
         *self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -331,12 +335,12 @@ impl Keyspaces {
     }
 }
 
-/// Whether anything was ever written to a space.
+/// Returns whether anything was ever written to a physical keyspace.
 fn is_used(physical: &Arc<PhysicalKeyspace>) -> bool {
     physical.facts().first_page != KeyspaceFacts::NO_PAGE
 }
 
-/// Opens the gate again however the exchange ends.
+/// Keeps operations paused until dropped, so that they also resume after an error.
 struct ClosedGate<'a>(&'a AtomicU64);
 
 impl<'a> ClosedGate<'a> {
@@ -368,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exchange_waits_until_nobody_is_inside_and_keeps_newcomers_out() {
+    fn a_swap_waits_for_running_operations_and_pauses_new_ones() {
         let epochs = Arc::new(Epochs::new(4));
         let keyspaces = Keyspaces::new(2, Arc::clone(&epochs));
         let id = |guard: &Guard<'_>, keyspace| {
@@ -383,7 +387,7 @@ mod tests {
             }
             for _ in 0..1000 {
                 std::thread::yield_now();
-                assert!(!swap.is_finished(), "somebody inside works with the old names");
+                assert!(!swap.is_finished(), "a thread still uses the old map");
                 assert!(keyspaces.load(&epochs.enter()).is_err(), "the gate is closed");
             }
             drop(inside);
@@ -393,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cleared_keyspace_has_a_space_that_never_was() {
+    fn a_clear_assigns_an_unused_physical_keyspace() {
         let epochs = Arc::new(Epochs::new(4));
         let keyspaces = Keyspaces::new(2, Arc::clone(&epochs));
         {
@@ -414,7 +418,7 @@ mod tests {
         let physical = map.of(KeyspaceId(1)).unwrap();
         assert_eq!((physical.id(), physical.entries()), (2, 0));
         assert!(map.by_id(1).is_none() && map.by_id(2).is_some());
-        // A key may go before the one who brought it has counted it.
+        // A key may be removed before its writer has counted it.
         physical.count_removed();
         assert_eq!(physical.entries(), 0);
         physical.count_added();

@@ -1,6 +1,6 @@
 //! A FASTER-style engine (Chandramouli et al., "FASTER: A Concurrent Key-Value Store with In-Place
-//! Updates", SIGMOD 2018): a latch-free hash index over a record log, of which the newest part is in
-//! memory and updated in place, and the rest on disk.
+//! Updates", SIGMOD 2018): a latch-free hash index over a record log, of which the newest part is
+//! in memory and updated in place, and the rest on disk.
 //!
 //! | module | subject |
 //! |---|---|
@@ -9,19 +9,25 @@
 //! | `changes` | its change feed |
 //! | `store` | the operations; moving pages, checkpoints, recovery |
 //! | `index` | cache-line buckets, two-phase insert, growth, batch latches |
-//! | `log` | pages, allocation, regions, records with latch and version |
-//! | `disk` | pages in segment files, mapped, in objects; checkpoints in theirs |
-//! | `journal` | the writes in the engine's Log |
+//! | `log` | the record log: pages, allocation, regions, records with latch and version |
+//! | `disk` | pages in segment files, mapped, in objects; checkpoint files |
+//! | `journal` | the records of the write-ahead log |
 //! | [`tools`] | verifying and repairing a store that is not open |
 //! | `epoch` | epoch protection with trigger actions |
-//! | `keyspaces` | which records a keyspace shows |
-//! | `address`, `interrupt`, `primitive`, `raw` | addresses; why an attempt stops; atomics; raw memory |
+//! | `keyspaces` | the map from keyspaces to physical keyspaces |
+//! | `address`, `interrupt` | record addresses; why an attempt stops |
+//! | `primitive`, `raw` | atomics; raw memory |
 //!
-//! Without a directory it promises: every operation is ready at once; writes are at most
-//! [`Durability::Memory`](ferrokit_engine::Durability::Memory); a write that would exceed the
-//! configured memory is refused with `OutOfSpace`. With a directory: writes are as durable as is
-//! asked; data beyond the configured memory go to disk, and an operation that needs them is pending.
-//! Layouts, protocols and the argument for their memory order are in `docs/design.md`.
+//! Without a directory:
+//! - Every operation is ready at once.
+//! - Writes are at most [`Durability::Memory`](ferrokit_engine::Durability::Memory).
+//! - A write that would exceed the configured memory is refused with `OutOfSpace`.
+//!
+//! With a directory:
+//! - Writes are as durable as the caller asks.
+//! - Data beyond the configured memory go to disk. An operation that needs them is pending.
+//!
+//! `docs/design.md` has the layouts, the protocols and the argument for their memory order.
 //!
 //! `unsafe` is confined to `raw` and `epoch::protected`.
 

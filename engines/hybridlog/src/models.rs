@@ -1,4 +1,4 @@
-//! Loom models of the protocols that stand on memory order. They run the real code:
+//! Loom models of the protocols that depend on memory order. They run the real code:
 //!
 //! ```text
 //! RUSTFLAGS="--cfg loom" CARGO_TARGET_DIR=target/loom \
@@ -32,7 +32,7 @@ fn explore(preemptions: usize, model: impl Fn() + Sync + Send + 'static) {
     builder.check(model);
 }
 
-/// Bits that no small table needs: what an entry belongs to is asked of its records.
+/// Returns tag bits that cover no doubling of a small table, so migration has to read the records.
 fn untold() -> TagBits {
     TagBits::for_tables_up_to(1 << 32, false)
 }
@@ -41,7 +41,7 @@ fn address(number: u64) -> LogicalAddress {
     LogicalAddress::from_low_bits(number)
 }
 
-/// One insert; whether it did not step back before another one.
+/// Inserts once. Returns `false` if the insert backed off because of a concurrent one.
 fn find_or_create(table: &Table) -> bool {
     match table.find_or_create(HASH, Access::Shared, LogicalAddress::NULL) {
         Ok((slot, entry)) => {
@@ -85,7 +85,7 @@ fn keys_that_share_an_entry_stay_where_they_are_looked_for() {
     const FIRST: LogicalAddress = LogicalAddress::from_low_bits(1);
     explore(3, || {
         let table = Arc::new(Table::with_shared(Entry::new(100, FIRST)));
-        // By the address of a record, the one behind it.
+        // The `previous` link of each record, indexed by address.
         let links: Arc<[AtomicU64; 4]> = Arc::new(std::array::from_fn(|_| AtomicU64::new(0)));
         let hash = |tag: u64| KeyHash(tag << 50);
         let put = move |table: &Table, links: &[AtomicU64; 4], tag: u64, number: u64| loop {
@@ -199,7 +199,7 @@ fn an_exchange_is_not_lost_to_growth() {
 }
 
 #[test]
-fn who_saw_one_write_of_a_batch_waits_for_the_others() {
+fn a_reader_that_saw_one_write_of_a_batch_waits_for_the_others() {
     explore(3, || {
         // Two keys in two buckets; what a record would hold is the entry's address.
         let table = Arc::new(Table::new(2, 0).unwrap());
@@ -266,7 +266,7 @@ fn a_replaced_value_is_not_freed_under_its_reader() {
     });
 }
 
-/// A log of a few tiny pages, and a record in the first of them, which is closed.
+/// Returns a log of a few tiny pages, and a record in the first of them, which is closed.
 fn log_with_a_record(frames: usize) -> (std::sync::Arc<Epochs>, std::sync::Arc<RecordLog>) {
     let epochs = std::sync::Arc::new(Epochs::new(2));
     let log = RecordLog::new((frames, 0), 3, std::sync::Arc::clone(&epochs), Span::EMPTY).unwrap();
@@ -357,7 +357,8 @@ fn a_checkpoint_has_a_write_as_a_whole_or_the_log_has_it() {
         // One slot: which one a thread prefers would depend on the executions before.
         let epochs = std::sync::Arc::new(Epochs::new(1));
         let keyspaces = Keyspaces::new(1, std::sync::Arc::clone(&epochs));
-        // The log of a write, whether all are logged, and what a write changes, in two places.
+        // Whether the write was logged, whether all writes are logged, and the two words that the
+        // write changes.
         let words: [AtomicU64; 4] = std::array::from_fn(|_| AtomicU64::new(0));
         let shared = Arc::new((epochs, keyspaces, words));
         let writer = {
@@ -365,7 +366,7 @@ fn a_checkpoint_has_a_write_as_a_whole_or_the_log_has_it() {
             thread::spawn(move || {
                 let (epochs, keyspaces, [logged, logs_all, first, second]) = &*shared;
                 let guard = epochs.enter();
-                // Its gate is closed: it would come again later.
+                // Operations are paused. A real writer would retry later.
                 if keyspaces.load(&guard).is_err() {
                     return;
                 }

@@ -45,7 +45,7 @@ impl Backoff {
         self.waits = self.waits.saturating_add(1);
     }
 
-    /// How often it waited.
+    /// Returns the number of waits so far.
     pub(crate) fn waits(&self) -> u32 {
         self.waits
     }

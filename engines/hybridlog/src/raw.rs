@@ -1,8 +1,8 @@
-//! Raw memory: large zeroed arrays of atomic words straight from the operating system, copies out of
-//! them, and prefetching.
+//! Raw memory: large zeroed arrays of atomic words straight from the operating system, copies out
+//! of them, and prefetching.
 //!
-//! Everything the engine stores is such words: whoever reads a word while another thread writes
-//! it gets a torn *record* at worst (which the record's version shows), never undefined behaviour.
+//! The engine keeps all data in atomic words. So a read that races with a write is never undefined
+//! behaviour. At worst the reader copies a torn *record*, which the record's version reveals.
 
 #![allow(unsafe_code)]
 
@@ -59,8 +59,8 @@ impl Words {
     fn advise_huge_pages(&self) {
         let bytes = self.len.max(1) * size_of::<AtomicU64>();
         #[cfg(target_os = "linux")]
-        // SAFETY: the range is exactly the mapping. The advice changes no content; it may be refused, and
-        // then only speed is lost.
+        // SAFETY: the range is exactly the mapping. The advice changes no content; it may be
+        // refused, and then only speed is lost.
         let _ = unsafe {
             rustix::mm::madvise(
                 self.pointer.as_ptr().cast(),
@@ -70,8 +70,8 @@ impl Words {
         };
     }
 
-    /// Gives the memory of `words` that nobody uses back to the system: they are zero or as they
-    /// were when they are looked at again. Only whole pages of the system go.
+    /// Releases the memory of the unused range `words` to the system. Later reads see zeros or the
+    /// old content. Only whole system pages are released.
     pub(crate) fn give_back(&self, words: std::ops::Range<usize>) {
         let Some(given) = self.get(words) else { return };
         let page = rustix::param::page_size();
@@ -81,9 +81,9 @@ impl Words {
             return;
         }
         #[cfg(target_os = "linux")]
-        // SAFETY: the range lies within this private anonymous mapping, whose pages come back zeroed:
-        // valid words, reached as atomics alone, so that who still looks reads an old or a zero word.
-        // A range beyond the mapping would zero memory of others.
+        // SAFETY: the range lies within this private anonymous mapping, whose pages come back
+        // zeroed: valid words, reached as atomics alone, so that a late reader reads an old or a
+        // zero word. A range beyond the mapping would zero memory of others.
         let _ = unsafe {
             rustix::mm::madvise(
                 std::ptr::with_exposed_provenance_mut(start),
@@ -126,8 +126,8 @@ unsafe impl Send for Words {}
 #[cfg(all(unix, not(loom), not(miri)))]
 unsafe impl Sync for Words {}
 
-/// Zeroed words from the allocator, from the first cache line that begins in them: where there is no
-/// `mmap`, and for loom and Miri.
+/// Zeroed words from the allocator, from the first cache line that begins in them: where there is
+/// no `mmap`, and for loom and Miri.
 #[cfg(not(all(unix, not(loom), not(miri))))]
 pub(crate) struct Words {
     allocation: Box<[AtomicU64]>,
@@ -171,40 +171,40 @@ impl Deref for Words {
     }
 }
 
-/// Appends `len` bytes of `words` to `out`, without the first `skipped`, which are fewer than a word has: each
-/// word is one that stood there.
+/// Appends `len` bytes of `words` to `out`, after skipping `skipped` bytes (fewer than 8). Each
+/// word is loaded atomically.
 ///
 /// # Panics
-/// If the words are fewer bytes.
+/// If `words` is too short.
 #[inline]
 pub(crate) fn append_bytes(words: &[AtomicU64], skipped: usize, len: usize, out: &mut Vec<u8>) {
     assert!(skipped < 8, "whole words are left out by the caller");
     let Some((first, words)) = words[..(skipped + len).div_ceil(8)].split_first() else { return };
     out.reserve((words.len() + 1) * 8);
     let end = out.spare_capacity_mut().as_mut_ptr().cast::<u8>();
-    // The bytes that are left out go, the others come first.
+    // Shift the skipped bytes out of the first word.
     let shifted = u64::from_le_bytes(first.load(Ordering::Relaxed).to_ne_bytes()) >> (skipped * 8);
-    // SAFETY: `reserve` made room for eight bytes a word behind the vector's length. These are the first
-    // eight; the next word begins fewer than eight behind them, within the same room.
+    // SAFETY: `reserve` made room for eight bytes a word behind the vector's length. These are the
+    // first eight; the next word begins fewer than eight behind them, within the same room.
     let mut end = unsafe {
         end.cast::<[u8; 8]>().write(shifted.to_le_bytes());
         end.add(8 - skipped).cast::<[u8; 8]>()
     };
     for word in words {
         let bytes = word.load(Ordering::Relaxed).to_ne_bytes();
-        // SAFETY: each word has its eight bytes of the room, one behind the other (arrays of bytes need no
-        // alignment). With less room it would write beyond the allocation.
+        // SAFETY: each word has its eight bytes of the room, one behind the other (arrays of bytes
+        // need no alignment). With less room it would write beyond the allocation.
         end = unsafe {
             end.write(bytes);
             end.add(1)
         };
     }
-    // SAFETY: all bytes of the words but those left out were written, at least `len`, behind the length and
-    // within the capacity. Bytes that were not initialized would be shown otherwise.
+    // SAFETY: all bytes of the words but those left out were written, at least `len`, behind the
+    // length and within the capacity. Bytes that were not initialized would be shown otherwise.
     unsafe { out.set_len(out.len() + len) };
 }
 
-/// Asks for the cache line of a word ahead of its use.
+/// Prefetches the cache line of a word.
 #[inline]
 pub(crate) fn prefetch(word: &AtomicU64) {
     #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]

@@ -1,17 +1,21 @@
 //! [`ReadCache`]: copies of records that were read from disk, in memory.
 //!
-//! A record on disk never changes, so a copy is right for whoever asks for its *address*: nothing
-//! has to be told of updates. A key that is written gets a newer record in the log, searches end
-//! there, and the copy ages. It is the read cache of FASTER and F2 (Kanellis, Chandramouli, Hellerstein,
-//! 2023) with another index: theirs hangs cached records into the hash chains, and has to unhook
-//! them; this one is asked only where a chain leaves memory.
+//! The cache is keyed by *address*. A record on disk never changes, so a copy needs no
+//! invalidation. A write gives the key a newer record in the record log. Searches stop there, and
+//! the old copy ages out.
+//!
+//! This is the read cache of FASTER and F2 (Kanellis, Chandramouli, Hellerstein, 2023), but with
+//! its own index. They link cached records into the hash chains, and have to unlink them. This
+//! cache is consulted only where a chain leaves memory.
 //!
 //! The copies lie in a ring of words, oldest first; positions count words and never fall. A copy
 //! that is hit in the oldest quarter is copied to the newest end (a second chance), the others are
-//! overwritten. No latches: a writer takes its words by adding to `tail`, *then* writes; a reader
-//! copies, *then* looks at `tail` again, and throws away what may have been overwritten. Two
-//! writers a whole ring apart may write the same words; each record carries a checksum, bound to
-//! its address, and what does not match is no hit.
+//! overwritten.
+//!
+//! There are no latches. A writer takes its words by adding to `tail`, *then* writes. A reader
+//! copies, *then* looks at `tail` again, and discards a copy that may have been overwritten. Two
+//! writers a whole ring apart may write the same words. So each record carries a checksum, bound to
+//! its address, and a mismatch is a miss.
 
 use std::cell::Cell;
 use std::io;
@@ -28,10 +32,11 @@ const WORDS_PER_ENTRY: usize = 10;
 const POSITION_BITS: u32 = 48;
 /// A record takes at most this part of the ring.
 const RECORD_PARTS: usize = 32;
-/// Bits of a ring's first word of a record that are its address; the others are its length in words.
+/// The first word of a copy has the record's address in this many low bits, and its length in words
+/// in the rest.
 const ADDRESS_BITS: u32 = LogicalAddress::BITS;
 const MIN_WORDS: usize = 512;
-/// In so many steps is told that it grows.
+/// How many times the cache reports its growth while it fills.
 const GROWTH_STEPS: usize = 64;
 
 /// The cache.
@@ -44,8 +49,8 @@ pub(crate) struct ReadCache {
 }
 
 impl ReadCache {
-    /// A cache of about `bytes` bytes with its index; memory is taken as it fills. `None` if that
-    /// is too little to be of use.
+    /// Returns a cache of about `bytes` bytes with its index; memory is taken as it fills. `None`
+    /// if that is too little to be of use.
     ///
     /// # Errors
     /// Those of the system.
@@ -62,7 +67,7 @@ impl ReadCache {
         Ok(Some(Self { ring: Words::zeroed(ring)?, index: Words::zeroed(entries)?, tail }))
     }
 
-    /// Bytes of memory taken so far, at most.
+    /// Returns an upper bound of the bytes allocated so far.
     pub(crate) fn used_bytes(&self) -> u64 {
         let words = self.tail.0.load(Ordering::Relaxed).min(self.ring.len() as u64);
         match words {
@@ -71,7 +76,7 @@ impl ReadCache {
         }
     }
 
-    /// Shows the record at `address` and its bytes, if it is here.
+    /// Calls `show` with the record at `address` and its bytes, if the record is cached.
     pub(crate) fn get<T>(
         &self,
         address: LogicalAddress,
@@ -108,8 +113,8 @@ impl ReadCache {
         None
     }
 
-    /// Copies the words at `position` if they are those of `address`, and still whole; answers how
-    /// far behind the newest end they lie.
+    /// Copies the record at `position`, if it has `address` and was not overwritten. Returns its
+    /// distance from the tail in words.
     fn copy(&self, position: u64, address: LogicalAddress, bytes: &mut Vec<u8>) -> Option<u64> {
         let len = self.ring.len() as u64;
         let at = (position % len) as usize;
@@ -121,14 +126,14 @@ impl ReadCache {
         for word in self.ring.get(at + 1..at + words)? {
             bytes.extend_from_slice(&word.load(Ordering::Relaxed).to_ne_bytes());
         }
-        // Whoever overwrote any of these words had added to the tail before.
+        // A writer that overwrote any of these words advanced the tail first.
         fence(Ordering::Acquire);
         let age = self.tail.0.load(Ordering::Relaxed) - position;
         (age <= len).then_some(age)
     }
 
-    /// Adds the record at `address`: its bytes as on disk, whose length is a multiple of 8. Answers
-    /// whether it takes noticeably more memory than before.
+    /// Adds the record at `address`: its bytes as on disk, whose length is a multiple of 8. Returns
+    /// whether the cache now takes noticeably more memory than before.
     pub(crate) fn insert(&self, address: LogicalAddress, bytes: &[u8]) -> bool {
         let words = bytes.len() / 8 + 1;
         if words > self.ring.len() / RECORD_PARTS || words >> (64 - ADDRESS_BITS) != 0 {
@@ -143,7 +148,7 @@ impl ReadCache {
         if position >> POSITION_BITS != 0 {
             return false;
         }
-        // The add comes before the words for whoever reads one of them.
+        // A reader that sees any of the new words must also see the new tail.
         fence(Ordering::Release);
         let at = (position % self.ring.len() as u64) as usize;
         let first = (words as u64) << ADDRESS_BITS | address.get();
@@ -159,7 +164,7 @@ impl ReadCache {
         position < self.ring.len() as u64 && position / step != (position + words as u64) / step
     }
 
-    /// The entry to be overwritten: one of the same tag, else the oldest.
+    /// Returns the entry to be overwritten: one of the same tag, else the oldest.
     fn victim<'b>(&self, bucket: &'b [AtomicU64], tag: u64) -> &'b AtomicU64 {
         let mut victim = (&bucket[0], u64::MAX);
         for slot in bucket {
@@ -196,7 +201,7 @@ mod tests {
     use crate::disk::image::{checked_bytes, seal_page};
     use crate::log::record::{Blueprint, Born, Record};
 
-    /// The bytes of a record, as they are on disk at `address`.
+    /// Returns the bytes of a record, as they are on disk at `address`.
     fn record_bytes(address: LogicalAddress, key: &[u8], value: &[u8]) -> Vec<u8> {
         let words: Vec<AtomicU64> = (0..64).map(|_| AtomicU64::new(0)).collect();
         let plan = Blueprint {
@@ -232,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_added_is_found_until_newer_records_push_it_out() {
+    fn a_record_is_found_until_newer_records_push_it_out() {
         let cache = ReadCache::new(64 << 10).unwrap().unwrap();
         assert_eq!(cache.used_bytes(), 0);
         assert_eq!(value_of(&cache, 1), None);
@@ -240,7 +245,7 @@ mod tests {
         for number in 1..100_000 {
             add(&cache, number);
             assert_eq!(value_of(&cache, number), Some(value(number)));
-            // ColdRequest for again and again, and so kept.
+            // These records are requested again and again, so they stay cached.
             let hot = number % 50;
             hits += usize::from(value_of(&cache, hot).is_some());
             if number <= 50 || number % 5000 < 50 {
@@ -254,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_is_not_found() {
+    fn a_damaged_copy_is_a_miss() {
         let cache = ReadCache::new(64 << 10).unwrap().unwrap();
         add(&cache, 7);
         cache.ring[10].fetch_xor(1 << 9, Ordering::Relaxed);
@@ -266,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_or_too_little_is_left_out() {
+    fn an_oversized_record_and_an_undersized_cache_are_refused() {
         assert!(ReadCache::new(1000).unwrap().is_none());
         let cache = ReadCache::new(8 << 10).unwrap().unwrap();
         let bytes = record_bytes(address(1), b"key", &[7; 400]);
@@ -283,7 +288,8 @@ mod tests {
                 let (cache, hits) = (&cache, &hits);
                 scope.spawn(move || {
                     for turn in 0..50_000_u64 {
-                        // Some are asked for all the time, and hit; others push each other out.
+                        // Hot records are requested all the time, and hit. The others evict each
+                        // other.
                         let is_hot = turn % 2 == 0;
                         let number = if is_hot { turn % 10 } else { (turn + thread * 13) % 100 };
                         let number = number + 1;

@@ -1,4 +1,4 @@
-//! The suite every engine passes, in the groups this one has.
+//! Runs the shared conformance suite, with the groups that this engine supports.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ impl EngineFactory for OnDisk {
     }
 
     fn open(&self, host: &Host, directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
-        // The size of a page is that of the data.
+        // The page size must match the existing data.
         let mut config = HybridLogConfig {
             directory: directory.to_owned(),
             memory_bytes: 16 << 20,
@@ -85,7 +85,7 @@ impl EngineFactory for OnDisk {
 
 const TINY_PAGE: u64 = 4 << 10;
 
-/// So small that every boundary of the log is crossed all the time.
+/// So small that every boundary of the record log is crossed all the time.
 fn tiny(directory: &str) -> HybridLogConfig {
     HybridLogConfig {
         directory: directory.to_owned(),

@@ -1,7 +1,7 @@
 //! Directories that earlier versions wrote are opened and read.
 //!
-//! `FERROKIT_FIXTURE=DIR cargo test -p ferrokit-hybridlog --test formats` writes one of the present format into a
-//! directory.
+//! `FERROKIT_FIXTURE=DIR cargo test -p ferrokit-hybridlog --test formats` writes one of the present
+//! format into a directory.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -25,8 +25,8 @@ fn config(directory: &str) -> HybridLogConfig {
     }
 }
 
-/// Two keyspaces; some keys expire in 2100, every fifth was deleted again, and now and then one, or a value, is too
-/// long for what others are kept in.
+/// Two keyspaces; some keys expire in 2100, every fifth was deleted again, and a few keys and
+/// values are too long for a short record.
 fn entry(n: u64) -> (KeyspaceId, Vec<u8>, Vec<u8>, Option<UnixMillis>) {
     let key = format!("key{n}").repeat(if n % 31 == 3 { 40 } else { 1 });
     let value = format!("value {n} ").repeat(if n % 50 == 7 { 800 } else { n as usize % 8 });
@@ -59,7 +59,7 @@ fn check(host: &Host) {
             let found = found.map(|entry| (entry.value, entry.expire_at));
             assert_eq!(found, (n % 5 != 0).then_some((value, expire_at)), "{n}, turn {turn}");
         }
-        // Half of them move to records of the present format.
+        // Half of the keys move to records of the present format.
         for n in (0..KEYS).filter(|n| n % 5 != 0 && n % 2 == turn % 2) {
             let (keyspace, key, value, expire_at) = entry(n);
             let longer = [value.as_slice(), &[b'.'; 40]].concat();
@@ -99,7 +99,7 @@ fn version_3_is_read() {
     ));
 }
 
-/// Its spaces do not tell of their first pages.
+/// Version 4 does not store the first page of each physical keyspace.
 #[test]
 fn version_4_is_read() {
     check_fixture(&fixture!(

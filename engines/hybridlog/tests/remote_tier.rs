@@ -36,7 +36,7 @@ fn segments_move_to_a_store_by_url_and_are_read_from_there() {
         for n in 0..keys {
             block_on(engine.put(KS, &key(n), &value(n, round), None, options)).unwrap();
         }
-        // The job's requests are on their way; each completion wakes it.
+        // The upkeep job's requests are on their way; each completion wakes it.
         for _ in 0..10_000 {
             if stat(&engine, "segments_disk") <= 5 {
                 break;
@@ -55,7 +55,7 @@ fn segments_move_to_a_store_by_url_and_are_read_from_there() {
         assert_eq!(stat(&engine, "tier_failures"), 0);
         block_on(engine.close()).unwrap();
     }
-    // The store is gone: what was there is damaged, and said to be.
+    // The object store is gone. Its segments must be reported as corrupt.
     host.fs.rename(&format!("{root}/objects"), &format!("{root}/away")).unwrap();
     match HybridLogEngine::open(&host, config) {
         Ok(engine) => {

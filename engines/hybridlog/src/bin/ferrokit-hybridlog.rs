@@ -10,9 +10,9 @@ use ferrokit_hybridlog::HybridLogConfig;
 use ferrokit_hybridlog::tools::{repair, verify};
 use ferrokit_storage::{Host, IoBackend};
 
-/// The status of a store that is damaged.
+/// The exit status for a damaged store.
 const DAMAGED: u8 = 1;
-/// The status of a command that could not be carried out; that of wrong arguments, too.
+/// The exit status for a failed command or wrong arguments.
 const FAILED: u8 = 2;
 
 #[derive(Parser)]

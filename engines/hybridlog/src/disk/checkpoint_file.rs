@@ -1,13 +1,13 @@
-//! A checkpoint's files: the facts about the log at one moment, and the index.
+//! The file formats of a checkpoint: its metadata ([`Facts`]), the index image, and `CURRENT`.
 //!
 //! ```text
-//! checkpoint-<number in hex>:  facts, and in a backup the records of the Log that are to be replayed
+//! checkpoint-<number in hex>:  facts; in a backup also the journal records to replay
 //! index-<number in hex>:       engine, primary buckets, overflow buckets in use, those that
 //!                              operations took; then the words of all buckets
-//! CURRENT = name of the checkpoint in force, checksum: one line of text
+//! CURRENT = name of the current checkpoint, checksum: one line of text
 //! ```
-//! Both are files of [`chunks`](super::chunks). A file that neither `CURRENT` nor the checkpoint it
-//! names has the name of is left from a crash.
+//! Checkpoint and index files consist of [`chunks`](super::chunks). A file that neither `CURRENT`
+//! nor the current checkpoint refers to is left over from a crash.
 
 use std::collections::BTreeMap;
 
@@ -27,34 +27,34 @@ const CHECKPOINT_MAGIC: &[u8; 8] = b"FKHLCKPT";
 const INDEX_MAGIC: &[u8; 8] = b"FKHLINDX";
 const CHECKPOINT_PREFIX: &str = "checkpoint-";
 const INDEX_PREFIX: &str = "index-";
-/// The file that names the checkpoint in force.
+/// The file that names the current checkpoint.
 pub(crate) const CURRENT: &str = "CURRENT";
 const CURRENT_BYTES_MAX: usize = 128;
-/// Numbers among the facts that are there once.
+/// The number of scalar fields in [`Facts`].
 const NUMBERS: usize = 17;
-/// The first format that has the first page of each space.
+/// The first format that stores the first page of each physical keyspace.
 const SPACES_HAVE_PAGES: u32 = 5;
-/// Tells the byte order of the machine that wrote it.
+/// A marker that shows the byte order of the machine that wrote the file.
 const BYTE_ORDER: u64 = 0x0102_0304_0506_0708;
-/// Stands behind the last record to be replayed, in the place of a length.
+/// Follows the last record to replay, in place of a length.
 const NO_RECORD: u64 = u64::MAX;
 
-/// The name of a checkpoint's file.
+/// Returns the name of a checkpoint's file.
 pub(crate) fn file_name(number: u64) -> String {
     format!("{CHECKPOINT_PREFIX}{number:016x}")
 }
 
-/// The name of the file of an index.
+/// Returns the name of the file of an index.
 pub(crate) fn index_name(number: u64) -> String {
     format!("{INDEX_PREFIX}{number:016x}")
 }
 
-/// The checkpoint a file name belongs to.
+/// Returns the checkpoint a file name belongs to.
 pub(crate) fn number_of(name: &str) -> Option<u64> {
     number_behind(CHECKPOINT_PREFIX, name)
 }
 
-/// The index a file name belongs to.
+/// Returns the index a file name belongs to.
 pub(crate) fn index_of(name: &str) -> Option<u64> {
     number_behind(INDEX_PREFIX, name)
 }
@@ -64,10 +64,10 @@ fn number_behind(prefix: &str, name: &str) -> Option<u64> {
     (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
 
-/// Everything a checkpoint says beside the words of the index.
+/// The metadata of a checkpoint: everything except the index image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Facts {
-    /// The engine's own number.
+    /// The id of the engine that wrote the checkpoint.
     pub(crate) engine: u64,
     pub(crate) hash_seed: u64,
     /// The bits of the hashes that are the entries' tags.
@@ -76,40 +76,45 @@ pub(crate) struct Facts {
     pub(crate) pages_per_segment: u64,
     /// The oldest page that is kept.
     pub(crate) begin_page: u64,
-    /// The page after the last one it covers.
+    /// The page after the last one that the checkpoint covers.
     pub(crate) end_page: u64,
-    /// Records of the log from here on are to be replayed.
+    /// The journal position where replay starts.
     pub(crate) replay_from: LogPosition,
-    /// The log must reach this far: what the checkpoint may hold in part is in it as a whole.
+    /// The journal must reach this position. It then has every write that the checkpoint may hold
+    /// only in part.
     pub(crate) log_end: LogPosition,
-    /// When it was taken.
+    /// When the checkpoint was taken.
     pub(crate) time: UnixMillis,
-    /// The next number of a space.
+    /// The id of the next new physical keyspace.
     pub(crate) next_physical: u64,
-    /// Of each keyspace its space.
+    /// The physical keyspace of each keyspace.
     pub(crate) keyspaces: Vec<KeyspaceFacts>,
     /// The pages, from `begin_page` on.
     pub(crate) pages: BTreeMap<u64, PageFacts>,
-    /// Of the keys with long values the space, the hash, and how often they were counted.
+    /// For each key with a long value: its physical keyspace, its hash, and how often it was
+    /// counted.
     pub(crate) long_keys: Vec<[u64; 3]>,
-    /// Of the records that are to expire, when (in the units of that count), and how many words.
+    /// The expiry schedule: a time (in the schedule's units), and the words of records that expire
+    /// then.
     pub(crate) expiring: Vec<(u64, u64)>,
-    /// Words of records that are taken for dead.
+    /// The estimated words of dead records.
     pub(crate) dead_words: u64,
     /// Pages before this one hold records of keyspaces that were cleared since.
     pub(crate) collect_before_page: u64,
-    /// The number of the index it begins from: its own if that was written with it.
+    /// The number of the index image to start from. It is the checkpoint's own number unless the
+    /// checkpoint is incremental.
     pub(crate) index: u64,
-    /// Every record linked since that index was copied, or meanwhile, is in this page or a later one.
+    /// Every record linked since that index was copied, or meanwhile, is in this page or a later
+    /// one.
     pub(crate) scan_from: u64,
     /// Whether there may be records with an expiry.
     pub(crate) has_expiries: bool,
-    /// Whether records of the Log up to `replay_from` follow the facts: it is a backup.
+    /// Whether journal records up to `replay_from` follow the facts. Only a backup has them.
     pub(crate) has_records: bool,
 }
 
 impl Facts {
-    /// The facts of a store without pages and keyspaces.
+    /// Returns the facts of a store without pages and keyspaces.
     pub(crate) fn empty(layout: Layout, hash_seed: u64, tag_bits: TagBits) -> Self {
         Self {
             engine: layout.engine,
@@ -296,7 +301,7 @@ impl Facts {
     }
 }
 
-/// Adds a record of the Log to a backup.
+/// Adds a record of the journal to a backup.
 ///
 /// # Errors
 /// `Io`, `OutOfSpace`.
@@ -312,14 +317,14 @@ pub(crate) fn end_records(writer: &mut Writer) -> Result<()> {
     writer.number(NO_RECORD)
 }
 
-/// The records of a backup, one after the other. Blocks.
+/// Reads the journal records of a backup in order. Blocks.
 pub(crate) struct Records {
     reader: Reader,
     has_more: bool,
 }
 
 impl Records {
-    /// The next one, of at most so many bytes, into `out`; `false` behind the last.
+    /// Reads the next record, of at most `most` bytes, into `out`. Returns `false` at the end.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
@@ -331,10 +336,10 @@ impl Records {
     }
 }
 
-/// What the file of an index says beside its words.
+/// The header of an index file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IndexShape {
-    /// The engine's own number.
+    /// The id of the engine that wrote the file.
     pub(crate) engine: u64,
     /// Primary buckets, overflow buckets in use, and those that operations took.
     pub(crate) primaries: u64,
@@ -343,7 +348,7 @@ pub(crate) struct IndexShape {
 }
 
 impl IndexShape {
-    /// Bytes of the words.
+    /// Returns the size of all buckets in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         (self.primaries + self.overflow_used) * 64
     }
@@ -381,21 +386,21 @@ impl IndexShape {
             && shape.primaries.is_power_of_two()
             && shape.primaries <= 1 << 32
             && shape.overflow_used <= 1 << 28
-            // Not even that much memory is taken for a file that cannot fill it.
+            // A damaged header must not cause an allocation larger than the file.
             && shape.bytes() <= reader.file_bytes()?;
         if is_sound { Ok((shape, reader)) } else { Err(reader.corruption("an index out of range")) }
     }
 }
 
-/// What `CURRENT` says.
+/// The content of `CURRENT`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Current {
-    /// The checkpoint in force.
+    /// The current checkpoint.
     pub(crate) number: u64,
 }
 
 impl Current {
-    /// The content of the file.
+    /// Returns the content of the file.
     pub(crate) fn encode(self) -> Vec<u8> {
         let said = file_name(self.number);
         format!("{said} {:016x}\n", xxh3_64_with_seed(said.as_bytes(), 0)).into_bytes()
@@ -406,7 +411,7 @@ impl Current {
         Some(Self { number }).filter(|current| current.encode() == bytes)
     }
 
-    /// What the file in `directory` says; `None` where no checkpoint was ever taken.
+    /// Reads `CURRENT` in `directory`. Returns `None` if no checkpoint was ever taken.
     ///
     /// # Errors
     /// `Corruption`, `Io`.

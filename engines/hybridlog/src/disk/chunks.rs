@@ -11,8 +11,8 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::{File, Fs, OpenMode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The format of these files, and of the pages they tell of: those of the oldest that is read have wide records
-/// alone; up to 4 no bucket of an index is shared.
+/// The format version of these files and of the pages they describe. Version 3 has only wide
+/// records. Up to version 4, no index bucket is shared.
 const FORMAT: u32 = 5;
 const OLDEST_FORMAT: u32 = 3;
 const HEADER_BYTES: usize = 16;
@@ -20,7 +20,7 @@ const CHUNK_HEADER_BYTES: usize = 12;
 /// Bytes of a full chunk.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
-/// The checksum of magic and format.
+/// Returns the checksum of magic and format.
 fn header_checksum(header: &[u8]) -> [u8; 4] {
     (xxh3_64_with_seed(header, 0) as u32).to_le_bytes()
 }
@@ -33,7 +33,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Begins the file at `path`, in the place of one that may be left there.
+    /// Creates the file at `path`, replacing any leftover file.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
@@ -92,7 +92,7 @@ impl Writer {
         self.bytes(&number.to_le_bytes())
     }
 
-    /// Adds bytes behind their number, and fills up the last word.
+    /// Adds length-prefixed bytes, padded to a whole word.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
@@ -102,7 +102,7 @@ impl Writer {
         self.bytes(&[0; 7][..bytes.len().next_multiple_of(8) - bytes.len()])
     }
 
-    /// Ends the file. Answers it, yet to be synced, and its length.
+    /// Writes the last chunk. Returns the file, which is not synced yet, and its length.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
@@ -128,8 +128,8 @@ impl Reader {
     /// Opens the file at `path`.
     ///
     /// # Errors
-    /// `Corruption` if it is missing or another kind of file, `VersionTooNew`, `Unsupported` for one
-    /// of an older format, `Io`.
+    /// `Corruption` if it is missing or another kind of file, `VersionTooNew`, `Unsupported` for
+    /// one of an older format, `Io`.
     pub(crate) fn open(fs: &dyn Fs, path: &str, magic: &[u8; 8]) -> Result<Self> {
         let corrupt = |what| Error::corruption("hybridlog.open", what, path, 0);
         let file = fs.open(path, OpenMode::Read).map_err(|error| match error.kind() {
@@ -149,7 +149,7 @@ impl Reader {
         let is_sound = checksum == header_checksum(&header[..12]);
         let format = u32::from_le_bytes(format);
         match format {
-            // Format 1 had none.
+            // Format 1 had no header checksum.
             1 if checksum == [0; 4] => {
                 let message = "the checkpoint has a format that no released version wrote";
                 return Err(Error::unsupported("hybridlog.open", message).with_file(path));
@@ -169,12 +169,12 @@ impl Reader {
         Ok(Self { file, path, format, offset, chunk: Vec::new(), at: 0 })
     }
 
-    /// The format of the file.
+    /// Returns the format of the file.
     pub(crate) fn format(&self) -> u32 {
         self.format
     }
 
-    /// The length of the file.
+    /// Returns the length of the file.
     ///
     /// # Errors
     /// `Io`.
@@ -182,7 +182,7 @@ impl Reader {
         self.file.len()
     }
 
-    /// The error of damage in the file.
+    /// Returns a `Corruption` error at the current offset.
     pub(crate) fn corruption(&self, what: &'static str) -> Error {
         Error::corruption("hybridlog.open", what, &self.path, self.offset)
     }
@@ -217,14 +217,14 @@ impl Reader {
         }
         match self.chunk.get(self.at..self.at + 8) {
             Some(bytes) => word.copy_from_slice(bytes),
-            // Everything is words, and so is a chunk.
+            // A chunk consists of whole words.
             None => return Err(self.corruption("a chunk of a wrong length")),
         }
         self.at += 8;
         Ok(word)
     }
 
-    /// The next number.
+    /// Returns the next number.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
@@ -232,7 +232,7 @@ impl Reader {
         Ok(u64::from_le_bytes(self.bytes()?))
     }
 
-    /// The next word in the byte order of the machine.
+    /// Returns the next word in the byte order of the machine.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
@@ -240,11 +240,11 @@ impl Reader {
         Ok(u64::from_ne_bytes(self.bytes()?))
     }
 
-    /// The next bytes that stand behind their number, into `out`; `false` if in the place of that
-    /// there is `u64::MAX`.
+    /// Reads length-prefixed bytes into `out`. Returns `false` if the length is the end marker,
+    /// `u64::MAX`.
     ///
     /// # Errors
-    /// `Corruption`, also of more than `most`; `Io`.
+    /// `Corruption`, also if the length exceeds `most`; `Io`.
     pub(crate) fn blob(&mut self, most: usize, out: &mut Vec<u8>) -> Result<bool> {
         out.clear();
         let number = self.number()?;
@@ -271,7 +271,7 @@ mod tests {
     const MAGIC: &[u8; 8] = b"a magic!";
 
     #[test]
-    fn what_was_written_is_read_and_damage_is_noticed() {
+    fn chunks_round_trip_and_damage_is_detected() {
         let fs = SimMachine::new(1).host().fs;
         let words = 300_000_u64;
         let mut writer = Writer::create(&*fs, "f", MAGIC).unwrap();

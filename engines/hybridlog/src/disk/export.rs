@@ -1,8 +1,8 @@
-//! Segments for a backup: linked where they are never written again, copied page by page where not.
+//! Exports segments to a backup: complete files are hard-linked, the rest is copied page by page.
 //!
-//! A link is a second name of the same bytes, so only a file whose last page was written may be
-//! linked: its engine does not write to it any more, and neither does one that opens the backup. A
-//! page is copied from wherever it lies, the object tier too: a backup has all of its segments itself.
+//! A hard link shares its bytes with the original. So a file may be linked only after its last page
+//! was written: then neither this engine nor one that opens the backup writes to it. Pages are
+//! copied from any tier, including the object tier, so a backup is self-contained.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use ferrokit_storage::{File, OpenMode};
 use super::segment::{Segments, file_name};
 
 impl Segments {
-    /// Links the file of a segment into another directory; its length, or `None` if it has to be
-    /// copied: there is no file, or it cannot be linked.
+    /// Links the file of a segment into another directory. Returns its length, or `None` if it has
+    /// to be copied: there is no file, or it cannot be linked.
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
@@ -26,7 +26,7 @@ impl Segments {
         let from = join(&self.directory, &name);
         match self.fs.hard_link(&from, &join(directory, &name)) {
             Ok(()) => Ok(Some(self.file_bytes())),
-            // Other devices cannot be linked to; copying tells whether anything else is wrong.
+            // A link cannot cross devices. If anything else is wrong, the copy will report it.
             Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Io) => {
                 Ok(None)
             }
@@ -41,7 +41,7 @@ impl Segments {
     pub(crate) fn begin_copy(&self, segment: u64, directory: &str) -> Result<Arc<dyn File>> {
         let path = join(directory, &file_name(segment));
         if self.fs.exists(&path)? {
-            // What a link that failed has left.
+            // Left over from a failed link.
             self.fs.remove_file(&path)?;
         }
         let file = self.fs.open(&path, OpenMode::CreateNew)?;
@@ -50,7 +50,7 @@ impl Segments {
         Ok(file)
     }
 
-    /// Writes a page that was [read](Self::begin_page_read) into a copy; its bytes.
+    /// Writes a page that was [read](Self::begin_page_read) into a copy. Returns the bytes written.
     ///
     /// # Errors
     /// `Corruption`, `Io`, `OutOfSpace`.

@@ -1,9 +1,11 @@
-//! A page of records as bytes on disk.
+//! The on-disk form of a page of the record log, and the checksums of its records.
 //!
-//! The bytes are those of the words in memory, record after record, but for what only makes sense
-//! there: the latch and the mark of a replaced record are cleared, and in the place of the version
-//! stands a checksum of the record together with its address. So one record is read, and checked,
-//! without its page; a page is checked against the checksum kept with its length.
+//! A page on disk has the same bytes as in memory, except that each record is *sealed*:
+//! - Its latch bit and its "replaced" flag are cleared.
+//! - Its version is replaced by a checksum of the record and its address.
+//!
+//! So a single record can be read and checked without its page. A whole page is checked against the
+//! checksum in its [`PageFacts`].
 //!
 //! Words are in the byte order of the machine; a checkpoint of another order is refused.
 
@@ -15,17 +17,17 @@ use crate::address::LogicalAddress;
 use crate::log::record::{Header, Layout, Record};
 use crate::primitive::{AtomicU64, Ordering};
 
-/// What is known of a page on disk.
+/// The length and the checksum of a page on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct PageFacts {
-    /// Bytes of records from its beginning.
+    /// Bytes of records, from the start of the page.
     pub(crate) used_bytes: u32,
     /// The low bits of the checksum of those bytes.
     pub(crate) checksum: u32,
 }
 
 impl PageFacts {
-    /// Those of a page's bytes.
+    /// Computes the facts of a page from its bytes.
     pub(crate) fn of(bytes: &[u8]) -> Self {
         Self { used_bytes: bytes.len() as u32, checksum: xxh3_64_with_seed(bytes, 0) as u32 }
     }
@@ -53,7 +55,7 @@ fn set_word(bytes: &mut [u8], index: usize, value: u64) {
     bytes[index * 8..index * 8 + 8].copy_from_slice(&value.to_ne_bytes());
 }
 
-/// Where the parts of a record lie, and where it ends: what is checked of it, and the whole.
+/// The layout of a record, the length that its checksum covers, and its full size.
 struct Extent {
     header: Header,
     layout: Layout,
@@ -63,11 +65,12 @@ struct Extent {
 }
 
 impl Extent {
-    /// That of the record which `bytes` begin with; `None` at the end of a page, or if it is none.
+    /// Returns the extent of the record at the start of `bytes`, or `None` at the end of a page or
+    /// for invalid bytes.
     fn of(bytes: &[u8]) -> Option<Self> {
         let header = Header::stored(word(bytes, 0)?);
         let state = word(bytes, 1)?;
-        // Of a wide record that lacks words, some of no length come of it.
+        // Missing words read as 0, so a truncated wide record has size 0 and is rejected.
         let wide_word = |index| word(bytes, index).unwrap_or(0);
         let layout = header.layout(wide_word);
         let value_len = header.value_len(state);
@@ -83,12 +86,13 @@ impl Extent {
     }
 }
 
-/// Bytes that the record which `bytes` begin with takes, as far as it says; `None` if it is none.
+/// Returns the checksummed length that the record at the start of `bytes` claims, or `None` if
+/// there is no record.
 pub(crate) fn checked_bytes(bytes: &[u8]) -> Option<usize> {
     Extent::of(bytes).map(|extent| extent.checked_bytes)
 }
 
-/// The checksum of a record's bytes at its address.
+/// Returns the checksum of a record's bytes at its address.
 fn checksum(bytes: &[u8], address: LogicalAddress) -> u32 {
     // The upper half of the state word is the place of the checksum itself.
     let lengths = u64::from(word(bytes, 1).unwrap_or(0) as u32);
@@ -97,7 +101,7 @@ fn checksum(bytes: &[u8], address: LogicalAddress) -> u32 {
     xxh3_64_with_seed(&bytes[16..], head) as u32
 }
 
-/// A copy of a page's records, each sealed. No thread changes records of the page any more.
+/// Returns a copy of a page's records, each sealed. No thread changes records of the page any more.
 pub(crate) fn seal_page(words: &[AtomicU64], page_start: LogicalAddress) -> Vec<u8> {
     let mut bytes = vec![0; words.len() * 8];
     for (chunk, word) in bytes.chunks_exact_mut(8).zip(words) {
@@ -118,7 +122,8 @@ pub(crate) fn seal_page(words: &[AtomicU64], page_start: LogicalAddress) -> Vec<
     bytes
 }
 
-/// The record that `bytes` begin with, if they are that of `address`, whole and undamaged.
+/// Returns the record at the start of `bytes`, if it is complete, undamaged and belongs at
+/// `address`.
 pub(crate) fn read_record(bytes: &[u8], address: LogicalAddress) -> Option<StoredRecord<'_>> {
     let extent = Extent::of(bytes)?;
     let checked = bytes.get(..extent.checked_bytes)?;
@@ -146,8 +151,8 @@ pub(crate) enum Part<'b> {
     Damaged(Range<usize>),
 }
 
-/// All of a page that begins at `page_start`: behind a damaged record, the next one that matches its checksum is
-/// looked for. Zeros at the end are none of its bytes.
+/// Splits the page that begins at `page_start` into records and damaged ranges. After damage, the
+/// scan resumes at the next record with a valid checksum. Trailing zeros are ignored.
 pub(crate) fn parts(bytes: &[u8], page_start: LogicalAddress) -> Vec<Part<'_>> {
     let record_at = |at: usize| {
         let record = read_record(&bytes[at..], page_start.plus_words(at as u64 / 8))?;
@@ -176,7 +181,8 @@ pub(crate) fn load_page(bytes: &[u8], words: &[AtomicU64]) {
         whole.copy_from_slice(chunk);
         word.store(u64::from_ne_bytes(whole), Ordering::Relaxed);
     }
-    // The checksums stand for versions: any number does to begin with. A scan of the page stops here.
+    // The checksums now serve as versions, which may start at any number. The end marker stops
+    // scans of the page.
     Record::write_end_of_page(words.get(bytes.len() / 8..).unwrap_or_default());
 }
 
@@ -198,7 +204,7 @@ mod tests {
         }
     }
 
-    /// One of them makes a record wide.
+    /// Returns the physical keyspace of a test key. One of the ids needs a wide record.
     fn space_of(key: &[u8]) -> u64 {
         if key.starts_with(b"of") { 7 << 32 } else { 7 }
     }
@@ -250,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_or_another_place_is_not_believed() {
+    fn a_flipped_bit_or_a_wrong_address_is_rejected() {
         let (words, starts) = page();
         let bytes = seal_page(&words, start());
         for at in starts {

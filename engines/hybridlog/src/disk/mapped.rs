@@ -1,10 +1,12 @@
-//! The mapped tier: the pages of the newest segments that left memory, mapped.
+//! The mapped tier: memory mappings of the newest segments whose pages were evicted.
 //!
-//! What is read lately written is in the system's cache as a rule: from a mapping it is read without a
-//! system call. A segment is mapped when all its pages are written, so a mapped file does not change;
-//! files have their whole length from the beginning, and are never cut short but at opening. Of a page
-//! only what was written is touched, never a hole. A reader holds its mapping. What is read is checked
-//! by its checksum, as everything that comes from a file.
+//! Recently written pages are usually in the page cache, and a mapping reads them without a system
+//! call. These rules make that safe:
+//! - A segment is mapped only after all its pages are written, so a mapped file does not change.
+//! - Files are created at full length, and truncated only while the engine opens.
+//! - Readers touch only the written part of a page, never a hole.
+//! - A reader keeps its mapping alive.
+//! - Checksums are verified, as for every read from a file.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,8 +16,8 @@ use ferrokit_storage::Mapping;
 use super::segment::{HEADER_BYTES, Segments};
 
 impl Segments {
-    /// Maps the newest complete segments that are not wholly in memory (where pages from `head_page`
-    /// on are), as many as fit in `limit_bytes`, and no others.
+    /// Maps the newest complete segments that are not wholly in memory (where pages from
+    /// `head_page` on are), as many as fit in `limit_bytes`, and no others.
     pub(crate) fn remap(&self, head_page: u64, limit_bytes: u64) {
         let most = usize::try_from(limit_bytes / self.pages_bytes()).unwrap_or(usize::MAX);
         let missing: Vec<_> = {
@@ -36,7 +38,7 @@ impl Segments {
             let oldest = wanted.last().map_or(u64::MAX, |(segment, _)| **segment);
             drop(state);
             let mut state = self.write_state();
-            // What a reader holds stays for it.
+            // A mapping stays alive while a reader holds it.
             state.mappings = state.mappings.split_off(&oldest);
             missing
         };
@@ -47,7 +49,7 @@ impl Segments {
                     mapping.expect_random_reads();
                     self.write_state().mappings.insert(segment, Arc::from(mapping));
                 }
-                // It is read as a file.
+                // Reads of this segment go to the file instead.
                 Err(error) => {
                     tracing::debug!(%error, "a segment is not mapped; it is tried again");
                     self.counts.failures.add(1);
@@ -56,7 +58,7 @@ impl Segments {
         }
     }
 
-    /// `len` bytes of a page, those in `there` and then zeros.
+    /// Returns `len` bytes: the range `there` of the page, padded with zeros.
     pub(super) fn read_mapping(
         &self,
         mapping: &dyn Mapping,
@@ -65,7 +67,7 @@ impl Segments {
         len: usize,
     ) -> Vec<u8> {
         let base = self.offset_of(page) - HEADER_BYTES;
-        // Both lie in the mapping, which was made with its length as a usize.
+        // Both offsets lie in the mapping, whose length fits a usize.
         let (begin, end) = ((base + there.start) as usize, (base + there.end) as usize);
         let end = end.min(begin.saturating_add(len));
         let mut bytes = Vec::with_capacity(len);

@@ -2,13 +2,13 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`segment`] | files of pages: writing a page, reading a record, giving files up |
-//! | [`mapped`] | the newest of them, mapped |
+//! | [`segment`] | files of pages: writing a page, reading a record, removing files |
+//! | [`mapped`] | memory mappings of the newest segments |
 //! | [`packed`] | a segment as an object: chunks compressed, checked, maybe encrypted |
 //! | [`place`] | the object tier, and which segments are in it |
 //! | [`image`] | a page and its records as bytes: sealed when written, checked when read |
 //! | [`tier_counts`] | numbers for statistics |
-//! | [`checkpoint_file`] | the index and the bounds of the log at one moment |
+//! | [`checkpoint_file`] | the index and the bounds of the record log at one moment |
 //! | [`seed_file`] | the seed of the hashes before there is a checkpoint |
 //! | [`chunks`] | files in chunks, each with its checksum |
 //! | [`export`] | segments for a backup: linked, or copied page by page |

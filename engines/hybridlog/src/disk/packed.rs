@@ -1,17 +1,20 @@
-//! A packed segment: what an object of the object tier holds.
+//! Packed segments: the format of a segment in the object tier. Pages are cut into chunks, which
+//! are compressed and optionally encrypted one by one, so a read fetches only one chunk.
 //!
 //! ```text
 //! object  = chunk* index trailer
 //! chunk   = whole records of one page, a block (ferrokit_storage::codec)
-//! index   = of each chunk: page in the segment(4) begin in the page(4) plain bytes(4) stored bytes(4);
+//! index   = per chunk: page in the segment(4) begin in the page(4) plain bytes(4) stored bytes(4);
 //!           a block
 //! trailer = magic(8) format(4) flags(4) engine(8) segment(8) identity(8) page_bytes(8)
 //!           pages(8) index_bytes(8) wrapped key(68) zero(4) checksum(8)
 //! ```
-//! Numbers are little-endian; flag 1 is "encrypted". Every block is bound to the object (a number
-//! made of engine, segment and identity) and to its offset there: none is taken for another. The
-//! identity is drawn for each attempt to pack a segment. One request reads index and trailer, whose
-//! length is kept where the object's name is; one more reads a chunk.
+//! Numbers are little-endian; flag 1 is "encrypted". Every block is bound to its offset and to the
+//! object's id (a hash of engine, segment and identity), so a misplaced block is detected. The
+//! identity is a random number, new for each attempt to pack a segment.
+//!
+//! One request reads the index and the trailer, whose length is stored in `PLACES`. A second
+//! request reads a chunk.
 
 mod reader;
 mod writer;
@@ -35,15 +38,15 @@ const ENCRYPTED: u32 = 1;
 const TRAILER_BYTES: usize = 8 + 4 + 4 + 6 * 8 + WRAPPED_KEY_BYTES + 4 + 8;
 /// Bytes of a chunk's place in the index.
 const PLACE_BYTES: usize = 16;
-/// Plain bytes of a chunk, but for a record that is longer.
+/// The maximum uncompressed size of a chunk, unless a single record is longer.
 const CHUNK_BYTES_MAX: u64 = 32 << 10;
 /// The id of the one key-encryption key.
 const KEY_ID: KeyId = KeyId(1);
 
-/// What must be known of a packed segment to read it.
+/// The metadata needed to read a packed segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PackedFacts {
-    /// Drawn when it was packed.
+    /// A random number, chosen when the segment was packed.
     pub(crate) identity: u64,
     /// Length of the object.
     pub(crate) bytes: u64,
@@ -71,15 +74,15 @@ impl Packing {
         Ok(Self { codec, keys: key.map(|key| KeyRing::new(KEY_ID, key)) })
     }
 
-    /// A new key for the object or file of that number, and its form to store.
+    /// Returns a new key for `file_id` and its wrapped form, or `None` without encryption.
     pub(crate) fn new_key(&self, file_id: u64) -> Result<Option<(FileKey, WrappedKey)>> {
         self.keys.as_ref().map(|keys| keys.new_file_key(file_id)).transpose()
     }
 
-    /// The key stored in the object or file of that number.
+    /// Unwraps the key stored in the object or file `file_id`.
     ///
     /// # Errors
-    /// `InvalidArgument` without a key or with another one.
+    /// `InvalidArgument` if `object_key` is missing or wrong.
     pub(crate) fn key(
         &self,
         file_id: u64,
@@ -94,7 +97,7 @@ impl Packing {
             refuse("object_key: the segment is encrypted; open the engine with its key")
         })?;
         keys.unwrap_key(file_id, wrapped).map_err(|error| match error.kind() {
-            // It was checked that it is what was written.
+            // The wrapped key has passed a checksum, so the cause is a wrong key and not damage.
             ErrorKind::Corruption | ErrorKind::NotFound => {
                 refuse("object_key: the segment was encrypted with another key").with_source(error)
             }
@@ -106,7 +109,7 @@ impl Packing {
 /// Reads the file of a key. Blocks.
 ///
 /// # Errors
-/// `InvalidArgument` if it has not 32 bytes, `NotFound`, `Io`.
+/// `InvalidArgument` if the file is not 32 bytes long, `NotFound`, `Io`.
 pub(crate) fn read_key(fs: &dyn Fs, path: &str) -> Result<[u8; 32]> {
     let refuse = || Error::invalid("hybridlog.open", "object_key: a file of 32 bytes is wanted");
     let bytes =
@@ -117,7 +120,7 @@ pub(crate) fn read_key(fs: &dyn Fs, path: &str) -> Result<[u8; 32]> {
     bytes.try_into().map_err(|_| refuse().with_file(path))
 }
 
-/// The number of an object: blocks of no other one pass for its own.
+/// Returns the id that binds blocks to their object.
 fn file_id(layout: Layout, segment: u64, identity: u64) -> u64 {
     let mut bytes = [0; 24];
     bytes[..8].copy_from_slice(&layout.engine.to_le_bytes());
@@ -127,20 +130,20 @@ fn file_id(layout: Layout, segment: u64, identity: u64) -> u64 {
 }
 
 impl Layout {
-    /// Plain bytes of a chunk, but for a record that is longer.
+    /// Returns the maximum uncompressed size of a chunk, unless a single record is longer.
     pub(crate) fn chunk_bytes(self) -> u64 {
         CHUNK_BYTES_MAX.min(self.page_bytes / 4)
     }
 
-    /// What an index may take: of two chunks that follow each other in a page at least one is more
-    /// than half full.
+    /// Returns the maximum size of an index. Of two chunks that follow each other in a page at
+    /// least one is more than half full.
     pub(crate) fn index_bytes_max(self) -> u64 {
         let chunks = self.page_bytes / self.chunk_bytes() * 2 + 2;
         self.pages_per_segment.saturating_mul(chunks * PLACE_BYTES as u64)
     }
 }
 
-/// Where a chunk is, and what.
+/// The position and the size of a chunk, in its page and in the object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct ChunkPlace {
     page: u32,
@@ -150,7 +153,7 @@ struct ChunkPlace {
     offset: u64,
 }
 
-/// The places of all chunks, and what decodes them.
+/// The positions of all chunks, and their codec.
 pub(crate) struct Index {
     places: Vec<ChunkPlace>,
     codec: BlockCodec,
@@ -167,7 +170,7 @@ impl Index {
         bytes
     }
 
-    /// The places, if they fill the object up to `end` without a gap and ascend.
+    /// Returns the places, if they fill the object up to `end` without a gap and ascend.
     fn decode(bytes: &[u8], end: u64) -> Option<Vec<ChunkPlace>> {
         let mut places: Vec<ChunkPlace> = Vec::with_capacity(bytes.len() / PLACE_BYTES);
         let mut offset = 0;
@@ -199,7 +202,7 @@ impl Index {
         (offset == end).then_some(places)
     }
 
-    /// The chunk which holds what lies at an offset in a page.
+    /// Returns the chunk that contains `offset` of `page`, and its number.
     fn place(&self, page: u32, offset: u32) -> Option<(usize, ChunkPlace)> {
         let after = self.places.partition_point(|it| (it.page, it.begin) <= (page, offset));
         let number = after.checked_sub(1)?;
@@ -208,14 +211,14 @@ impl Index {
         is_there.then_some((number, place))
     }
 
-    /// The chunks of a page.
+    /// Returns the chunks of a page.
     fn places_of(&self, page: u32) -> &[ChunkPlace] {
         let begin = self.places.partition_point(|it| it.page < page);
         let end = self.places.partition_point(|it| it.page <= page);
         self.places.get(begin..end).unwrap_or_default()
     }
 
-    /// Bytes in memory.
+    /// Returns the size of the index in memory, in bytes.
     fn bytes(&self) -> u64 {
         (self.places.len() * size_of::<ChunkPlace>() + size_of::<Self>()) as u64
     }
@@ -252,7 +255,7 @@ impl Trailer {
         bytes
     }
 
-    /// The trailer of the object that is expected; else what is wrong.
+    /// Decodes the trailer and checks that it belongs to the expected object.
     fn decode(
         bytes: &[u8],
         layout: Layout,
@@ -277,7 +280,7 @@ impl Trailer {
     }
 }
 
-/// A codec for one object.
+/// Returns a codec for one object.
 fn codec(packing: &Packing, key: Option<FileKey>) -> BlockCodec {
     let codec = packing.codec.clone();
     match key {

@@ -1,15 +1,18 @@
-//! [`Objects`]: the object tier of a log, and which segments are in it.
+//! [`Objects`]: the object tier of the record log, and the file `PLACES`, which lists the segments
+//! that moved there.
 //!
 //! ```text
-//! PLACES = magic(8) format(4) flags(4) store(8) wrapped key(68) zero(4) count(8) entry* checksum(8)
+//! PLACES = magic(8) format(4) flags(4) store(8) wrapped key(68) zero(4) count(8) entry*
+//!          checksum(8)
 //! entry  = segment(8) identity(8) bytes(8) tail bytes(8) flags(8)
 //! ```
-//! Numbers are little-endian; flag 1 is "encrypted". The store's number is drawn when an object tier
-//! is first given; all objects of the log carry it in their names: `<store>-<segment>-<identity>`, in
-//! hex. The key in PLACES encrypts nothing: it shows whether the right one was given.
+//! Numbers are little-endian; flag 1 is "encrypted". The store's number is chosen at random when an
+//! object tier is first configured. All objects carry it in their names:
+//! `<store>-<segment>-<identity>`, in hex. The key in PLACES encrypts nothing: it shows whether
+//! `object_key` is the right key.
 //!
-//! PLACES is replaced as a whole, and names an object only after that is durable. Segments before
-//! the checkpoint's first page may still be in it when their objects are gone.
+//! PLACES is replaced as a whole, and names an object only after the object is durable. Segments
+//! before the checkpoint's first page may still be listed when their objects are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,12 +36,12 @@ const ENCRYPTED: u32 = 1;
 const PLACES_BYTES_MAX: usize = 1 << 30;
 const ENTRY_BYTES: usize = 40;
 
-/// What `PLACES` says.
+/// The content of `PLACES`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Places {
     /// The number all objects carry.
     pub(crate) store: u64,
-    /// A key nobody uses, wrapped by the key of the objects, if they are encrypted.
+    /// A dummy key wrapped by `object_key`, to detect a wrong key. `None` without encryption.
     pub(crate) key_check: Option<WrappedKey>,
     pub(crate) segments: BTreeMap<u64, PackedFacts>,
 }
@@ -64,7 +67,7 @@ impl Places {
         out
     }
 
-    /// What the bytes say, if they match their checksum and are of this format.
+    /// Decodes the file. Returns `None` if its checksum or structure is wrong.
     fn decode(bytes: &[u8]) -> Result<Option<Self>> {
         let Some((covered, checksum)) = bytes.split_last_chunk::<8>() else { return Ok(None) };
         if covered.get(..8) != Some(MAGIC) || xxh3_64(covered).to_le_bytes() != *checksum {
@@ -119,7 +122,7 @@ impl Places {
         Ok(read().filter(|_| rest.is_empty()))
     }
 
-    /// What the directory's file says; `None` if there is none. Blocks.
+    /// Reads `PLACES` in `directory`. Returns `None` if it does not exist. Blocks.
     ///
     /// # Errors
     /// `Corruption`, `VersionTooNew`, `Io`.
@@ -138,13 +141,13 @@ impl Places {
     /// Replaces the directory's file, atomically and durably. Blocks.
     ///
     /// # Errors
-    /// `OutOfSpace`: nothing was replaced. `Io`: unknown.
+    /// `OutOfSpace`: nothing was replaced. `Io`: the file may or may not have been replaced.
     pub(crate) fn write(&self, fs: &dyn Fs, directory: &str) -> Result<()> {
         block_on(replace_file(fs, directory, PLACES, self.encode()))
     }
 }
 
-/// The object tier of a log.
+/// The object tier of the record log.
 pub(crate) struct Objects {
     pub(crate) tier: Arc<dyn ObjectTier>,
     pub(crate) store: u64,
@@ -155,8 +158,8 @@ pub(crate) struct Objects {
 }
 
 impl Objects {
-    /// The tier of the log whose places were read, or of one that begins to have one. Writes
-    /// `PLACES` if it says something new. Blocks.
+    /// Opens the tier that `places` describes, or starts a new one. Writes `PLACES` if its content
+    /// changes. Blocks.
     ///
     /// # Errors
     /// `InvalidArgument` for another key than the objects have, `Io`, `OutOfSpace`.
@@ -179,7 +182,8 @@ impl Objects {
             is_new = true;
         }
         if is_new {
-            // Before the first object: those that a crash leaves behind are known by the number.
+            // The store's number must be durable before the first upload. It identifies the objects
+            // that a crash leaves behind.
             known.write(fs, directory)?;
         }
         let decoded = Arc::new(Decoded::new(decoded_bytes, layout.chunk_bytes()));
@@ -193,24 +197,24 @@ impl Objects {
         })
     }
 
-    /// What the names of all objects of the log begin with.
+    /// Returns the prefix of all object names of this store.
     pub(crate) fn prefix(&self) -> String {
         format!("{:016x}-", self.store)
     }
 
-    /// The name of the object of a segment.
+    /// Returns the name of the object of a segment.
     pub(crate) fn name(&self, segment: u64, identity: u64) -> String {
         format!("{}{segment:016x}-{identity:016x}", self.prefix())
     }
 
-    /// A segment that is in the tier.
+    /// Returns a segment that is in the tier.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
     pub(crate) fn segment(&self, segment: u64, facts: PackedFacts) -> Result<Arc<PackedSegment>> {
         let name = self.name(segment, facts.identity);
         let index_bytes_max = self.layout.index_bytes_max();
-        // An index of blocks that do not compress, and a trailer.
+        // The upper bound is an incompressible index plus a trailer.
         if facts.tail_bytes > index_bytes_max + 1024 {
             let what = "an index longer than any";
             return Err(Error::corruption("hybridlog.open", what, &name, 0));
@@ -227,20 +231,20 @@ impl Objects {
         Ok(PackedSegment::new(object, self.layout, segment, facts, packing, decoded))
     }
 
-    /// What `PLACES` is to say.
+    /// Returns the content of `PLACES` for these segments.
     pub(crate) fn places(&self, segments: BTreeMap<u64, PackedFacts>) -> Places {
         Places { store: self.store, key_check: self.key_check, segments }
     }
 
-    /// Bytes of decoded chunks and indexes.
+    /// Returns the bytes of cached chunks and indexes.
     pub(crate) fn decoded_bytes(&self) -> u64 {
         self.decoded.bytes()
     }
 }
 
 impl Segments {
-    /// The oldest segment on disk that has a page from `begin_page` on, if there is more on disk than
-    /// `limit_bytes`.
+    /// Returns the oldest segment on disk that has a page from `begin_page` on, if there is more on
+    /// disk than `limit_bytes`.
     pub(crate) fn next_to_move(&self, begin_page: u64, limit_bytes: u64) -> Option<u64> {
         let state = self.read_state();
         let excess = state.files.len() as u64 > limit_bytes / self.pages_bytes();
@@ -249,7 +253,7 @@ impl Segments {
         self.is_complete(&state, oldest).then_some(oldest)
     }
 
-    /// The pages that a segment has, and the page after its last.
+    /// Returns the pages that a segment has, and the page after its last.
     pub(crate) fn pages_of(&self, segment: u64) -> (Vec<u64>, u64) {
         let pages = self.layout.pages_per_segment;
         let (begin, end) = (segment * pages, (segment + 1) * pages);
@@ -265,7 +269,7 @@ impl Segments {
         Packer::new(&objects.packing, self.layout, segment, identity, &name)
     }
 
-    /// Says durably that a segment is in the object tier, where its object is whole.
+    /// Records durably that a segment is in the object tier. Its object must be complete.
     ///
     /// # Errors
     /// Those of [`Places::write`].
@@ -297,12 +301,12 @@ impl Segments {
         self.fs.remove_file(&join(&self.directory, &file_name(segment)))
     }
 
-    /// The object tier; none without one.
+    /// Returns the object tier, if there is one.
     pub(crate) fn objects(&self) -> Option<&Objects> {
         self.objects.as_ref()
     }
 
-    /// Takes the names of objects that nobody needs any more, and nobody reads.
+    /// Takes the names of obsolete objects that have no readers left.
     pub(crate) fn take_unneeded_objects(&self) -> Vec<String> {
         if self.read_state().unneeded.is_empty() {
             return Vec::new();
@@ -310,7 +314,7 @@ impl Segments {
         let mut state = self.write_state();
         let mut names = Vec::new();
         state.unneeded.retain(|(name, packed)| {
-            // Readers hold it, and no new ones come.
+            // Any other reference is a reader's. New readers cannot find the object.
             let is_read = Arc::strong_count(packed) > 1;
             if !is_read {
                 names.push(name.clone());
@@ -320,7 +324,7 @@ impl Segments {
         names
     }
 
-    /// The names of the objects of segments.
+    /// Returns the names of the objects of segments.
     pub(crate) fn needed_objects(&self) -> BTreeSet<String> {
         let Some(objects) = &self.objects else { return BTreeSet::new() };
         let state = self.read_state();
@@ -329,7 +333,7 @@ impl Segments {
         named.collect()
     }
 
-    /// Whether reads of a page are requests of the object tier.
+    /// Returns whether reads of a page are requests of the object tier.
     pub(crate) fn is_in_objects(&self, page: u64) -> bool {
         self.read_state().packed.contains_key(&self.segment_of(page))
     }

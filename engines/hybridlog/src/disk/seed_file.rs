@@ -1,7 +1,8 @@
-//! The seed of the keys' hashes, from the creation of a store until its first checkpoint has it.
+//! The file `SEED`: stores the hash seed from the creation of a store until its first checkpoint.
 //!
-//! Sweeps go by the hashes: with another seed after a crash, one that was under way would miss keys. `SEED` is one
-//! line: the seed and its checksum, both in hex. Once there is a checkpoint, nobody reads it.
+//! Sweeps visit keys in hash order. If a crash changed the seed, a resumed sweep would miss keys.
+//! `SEED` is one line: the seed and its checksum, both in hex. The file is not read once a
+//! checkpoint exists.
 
 use ferrokit_engine::{ErrorKind, Result, block_on};
 use ferrokit_storage::atomic_file::{join, read_file};
@@ -20,11 +21,11 @@ fn decode(bytes: &[u8]) -> Option<u64> {
     u64::from_str_radix(digits, 16).ok().filter(|seed| encode(*seed) == bytes)
 }
 
-/// The seed of a store without a checkpoint: the one it has, or else `drawn`, which it has durably from now on.
-/// One that is damaged is replaced: the data do not depend on it.
+/// Returns the seed of a store without a checkpoint. If none is stored, stores `drawn` durably and
+/// returns it. A damaged file is replaced, since the data do not depend on the seed.
 ///
 /// # Errors
-/// `Io`. A full device is none: the next opening draws another seed.
+/// `Io`. A full device is not an error: the next opening draws another seed.
 pub(crate) fn keep(fs: &dyn Fs, directory: &str, drawn: u64) -> Result<u64> {
     let path = join(directory, NAME);
     if fs.exists(&path)? {

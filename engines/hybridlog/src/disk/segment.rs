@@ -1,15 +1,16 @@
-//! [`Segments`]: the files of the log's pages.
+//! [`Segments`]: the segment files, each of which stores a fixed number of consecutive pages of the
+//! record log.
 //!
 //! ```text
 //! segment-<number in hex>:  header (4 KiB) | page | page | ...     each page at its own offset
 //! header = magic(8) format(4) page_bytes(4) pages(4) zero(4) number(8) engine(8) checksum(8)
 //! ```
-//! Numbers are little-endian. A page takes `page_bytes` of the file, of which it fills what its
-//! records need; the rest is a hole. What is in a segment counts only as far as a checkpoint says.
+//! Numbers are little-endian. A page takes `page_bytes` of the file. The part after its records is
+//! a hole. After a restart, only the pages that the checkpoint lists are valid.
 //!
-//! The newest segments may be mapped ([`mapped`](super::mapped)), the oldest ones be in the object
-//! tier ([`place`](super::place)) and have no file here. A reader holds what it reads from: a file
-//! lives on until its last reader is done.
+//! The newest segments may be mapped ([`mapped`](super::mapped)). The oldest may be in the object
+//! tier ([`place`](super::place)) and have no file here. A reader holds a reference to its source,
+//! so a file lives on until its last reader is done.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,21 +32,21 @@ const FORMAT: u32 = 1;
 pub(super) const HEADER_BYTES: u64 = 4096;
 const PREFIX: &str = "segment-";
 
-/// How pages are laid out in files, and whose they are.
+/// How pages are laid out in files, and which engine owns them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Layout {
     pub(crate) page_bytes: u64,
     pub(crate) pages_per_segment: u64,
-    /// A number of the engine's own: a segment of another one is not taken for its.
+    /// The engine's id, by which segments of another engine are rejected.
     pub(crate) engine: u64,
 }
 
-/// The files, from the oldest one that is kept.
+/// All segments of the record log, in every tier.
 pub(crate) struct Segments {
     pub(super) fs: Arc<dyn Fs>,
     pub(super) directory: String,
     pub(super) layout: Layout,
-    /// The object tier; none without one.
+    /// The object tier, if there is one.
     pub(super) objects: Option<Objects>,
     pub(crate) counts: TierCounts,
     state: RwLock<State>,
@@ -54,14 +55,14 @@ pub(crate) struct Segments {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) files: BTreeMap<u64, Arc<dyn File>>,
-    /// Of some of the files, their pages in memory that the system may take away.
+    /// The memory mappings of some of the files.
     pub(super) mappings: BTreeMap<u64, Arc<dyn Mapping>>,
     /// Segments in the object tier; none of them has a file.
     pub(super) packed: BTreeMap<u64, Arc<PackedSegment>>,
-    /// Objects that nobody needs any more, but for readers who came before.
+    /// Obsolete objects, which earlier readers may still be using.
     pub(super) unneeded: Vec<(String, Arc<PackedSegment>)>,
     pub(super) pages: BTreeMap<u64, PageFacts>,
-    /// Segments with writes that are not known to be on the device, each with the last of them.
+    /// Segments with unsynced writes, each with the number of its last write.
     pub(super) unsynced: BTreeMap<u64, u64>,
     /// The sum over `pages`.
     used_bytes: u64,
@@ -71,24 +72,24 @@ pub(super) struct State {
 
 /// From where a record is read.
 enum Source {
-    /// Pages of which that one has so many bytes.
+    /// The segment's mapping, and the used bytes of the page to read.
     Mapping(Arc<dyn Mapping>, u64),
     File(Arc<dyn File>),
     Packed(Arc<PackedSegment>),
 }
 
-/// The name of a segment's file.
+/// Returns the name of a segment's file.
 pub(crate) fn file_name(segment: u64) -> String {
     format!("{PREFIX}{segment:016x}")
 }
 
-/// The segment a file name belongs to.
+/// Returns the segment a file name belongs to.
 pub(crate) fn number_of(name: &str) -> Option<u64> {
     let digits = name.strip_prefix(PREFIX)?;
     (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
 
-/// What the header of a segment's file says of all segments.
+/// Reads the layout from the header of a segment file.
 ///
 /// # Errors
 /// `Corruption`, `Io`.
@@ -115,7 +116,7 @@ pub(crate) fn layout_of(file: &dyn File, number: u64) -> Result<Layout> {
 }
 
 impl Segments {
-    /// No files yet.
+    /// Creates an empty set of segments.
     pub(crate) fn new(fs: Arc<dyn Fs>, directory: &str, layout: Layout) -> Self {
         Self {
             fs,
@@ -127,7 +128,7 @@ impl Segments {
         }
     }
 
-    /// The same with an object tier for the oldest ones, of which none is there yet.
+    /// Adds an object tier, which holds no segments yet.
     pub(crate) fn with_objects(mut self, objects: Option<Objects>) -> Self {
         self.objects = objects;
         self
@@ -137,8 +138,8 @@ impl Segments {
     /// off what follows the last page.
     ///
     /// # Errors
-    /// `Corruption` if one is missing or another's, `InvalidArgument` if one moved to an object tier
-    /// that is not given, `VersionTooNew`, `Io`.
+    /// `Corruption` if a segment is missing or belongs to another engine, `InvalidArgument` if one
+    /// moved to an object tier that is not given, `VersionTooNew`, `Io`.
     pub(crate) fn open(
         fs: Arc<dyn Fs>,
         directory: &str,
@@ -153,7 +154,7 @@ impl Segments {
         if let Some(page) = last
             && let Some(file) = state.files.get(&segments.segment_of(page))
         {
-            // What was written there before a crash must not be met behind what is written now.
+            // Discard data from before a crash, so that it cannot appear after new records.
             file.set_len(segments.offset_of(page) + layout.page_bytes).wait()?;
             file.set_len(segments.file_bytes()).wait()?;
         }
@@ -161,11 +162,11 @@ impl Segments {
         Ok(segments)
     }
 
-    /// As [`open`](Self::open), for reading alone: nothing is cut off, and a segment that cannot be opened is
-    /// left out if `lost` takes its error.
+    /// As [`open`](Self::open), but read-only, so nothing is truncated. A segment that cannot be
+    /// opened is skipped if `lost` returns `Ok` for its error.
     ///
     /// # Errors
-    /// Those that `lost` gives back.
+    /// Those that `lost` returns.
     pub(crate) fn open_to_read(
         fs: Arc<dyn Fs>,
         directory: &str,
@@ -212,7 +213,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Whether the segment of a page is there.
+    /// Returns whether the segment of a page is there.
     pub(crate) fn has(&self, page: u64) -> bool {
         let (state, segment) = (self.read_state(), self.segment_of(page));
         state.files.contains_key(&segment) || state.packed.contains_key(&segment)
@@ -259,12 +260,12 @@ impl Segments {
         header
     }
 
-    /// The segment of a page.
+    /// Returns the segment of a page.
     pub(crate) fn segment_of(&self, page: u64) -> u64 {
         page / self.layout.pages_per_segment
     }
 
-    /// The pages that belong into the same segment as this one.
+    /// Returns the pages that belong into the same segment as this one.
     pub(crate) fn pages_around(&self, page: u64) -> Range<u64> {
         let first = page - page % self.layout.pages_per_segment;
         first..first + self.layout.pages_per_segment
@@ -322,7 +323,7 @@ impl Segments {
         let begun = file.set_len(self.file_bytes()).wait();
         let begun = begun.and_then(|()| file.write_at(0, self.header(number)).wait().map(drop));
         if let Err(error) = begun {
-            // It holds nothing; if it stays, it is removed at the next attempt.
+            // The file is empty. If the removal fails, the next attempt removes it.
             let _ = self.fs.remove_file(&path);
             return Err(error);
         }
@@ -331,9 +332,9 @@ impl Segments {
         Ok(file)
     }
 
-    /// Begins to bring everything written to the device: of each file, what is to be
-    /// [noted](Self::note_synced) when it is there. A failure is final for what it covers. The
-    /// names are the directory's.
+    /// Starts to sync every file with unsynced writes. Returns each sync with the token to pass to
+    /// [`note_synced`](Self::note_synced) when it completes. A failed sync is final for the writes
+    /// it covers. The directory must be synced separately.
     pub(crate) fn begin_sync(&self) -> Vec<((u64, u64), Op<'static, ()>)> {
         let state = self.read_state();
         let syncs = state.unsynced.iter().filter_map(|(number, write)| {
@@ -343,7 +344,7 @@ impl Segments {
         syncs.collect()
     }
 
-    /// Takes note of files that are on the device as far as they were written when that was begun.
+    /// Marks files as synced, unless they were written again after their sync began.
     pub(crate) fn note_synced(&self, synced: &[(u64, u64)]) {
         let mut state = self.write_state();
         for (number, write) in synced {
@@ -353,9 +354,9 @@ impl Segments {
         }
     }
 
-    /// `len` bytes of a page from `offset` on, where a record begins; `None` if its segment was given
-    /// up. Behind that record (in the object tier: the records that are stored with it) zeros may
-    /// stand in the place of others.
+    /// Reads `len` bytes of a page from `offset`, where a record begins. Returns `None` if the
+    /// segment was removed. Bytes after that record (in the object tier: after its chunk) may read
+    /// as zeros.
     pub(crate) fn read(&self, page: u64, offset: u64, len: usize) -> Option<Op<'static, Vec<u8>>> {
         Some(match self.source(page)? {
             Source::Mapping(mapping, used_bytes) => {
@@ -377,8 +378,8 @@ impl Segments {
         let segment = self.segment_of(page);
         let state = self.read_state();
         if let Some(mapping) = state.mappings.get(&segment) {
-            // The page may be given up before the others of its segment: nothing tells then what of
-            // it is no hole.
+            // A page may be dropped before the rest of its segment. Its used length is unknown
+            // then, and a read could touch a hole.
             let used_bytes = state.pages.get(&page)?.used_bytes;
             return Some(Source::Mapping(Arc::clone(mapping), u64::from(used_bytes)));
         }
@@ -388,7 +389,7 @@ impl Segments {
         state.packed.get(&segment).cloned().map(Source::Packed)
     }
 
-    /// As [`read`](Self::read), on the calling thread, which is held up by it.
+    /// As [`read`](Self::read), but blocks the calling thread.
     pub(crate) fn read_now(&self, page: u64, offset: u64, len: usize) -> Option<Result<Vec<u8>>> {
         match self.source(page)? {
             Source::File(file) => {
@@ -399,7 +400,7 @@ impl Segments {
         }
     }
 
-    /// All records of a page. Blocks.
+    /// Reads and checks all records of a page. Blocks.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
@@ -424,7 +425,7 @@ impl Segments {
         })
     }
 
-    /// The bytes of a page that was read, if they are.
+    /// Returns `bytes` if they match the page's length and checksum.
     ///
     /// # Errors
     /// `Corruption`.
@@ -435,8 +436,8 @@ impl Segments {
         }
     }
 
-    /// The error of damage at an offset in a page (in the object tier: in the page as it was before
-    /// it was packed).
+    /// Returns a `Corruption` error for an offset in a page (in the object tier: in the page as it
+    /// was before it was packed).
     pub(crate) fn corruption(&self, page: u64, offset: u64, what: &'static str) -> Error {
         if let Some(packed) = self.read_state().packed.get(&self.segment_of(page)) {
             return Error::corruption("hybridlog.read", what, packed.path(), offset);
@@ -445,22 +446,22 @@ impl Segments {
         Error::corruption("hybridlog.read", what, &path, self.offset_of(page) + offset)
     }
 
-    /// What is known of a page.
+    /// Returns the length and the checksum of a page.
     pub(crate) fn facts(&self, page: u64) -> Option<PageFacts> {
         self.read_state().pages.get(&page).copied()
     }
 
-    /// What is known of the pages from `begin` up to `end`.
+    /// Returns the facts of the pages in `begin..end`.
     pub(crate) fn facts_between(&self, begin: u64, end: u64) -> Vec<(u64, PageFacts)> {
         self.read_state().pages.range(begin..end).map(|(page, facts)| (*page, *facts)).collect()
     }
 
-    /// Bytes of all pages.
+    /// Returns the used bytes of all pages.
     pub(crate) fn used_bytes(&self) -> u64 {
         self.read_state().used_bytes
     }
 
-    /// The files there are, by segment.
+    /// Returns the numbers of the segments that have a local file.
     pub(crate) fn numbers(&self) -> Vec<u64> {
         self.read_state().files.keys().copied().collect()
     }
@@ -495,7 +496,7 @@ impl Segments {
         Ok(())
     }
 
-    /// How much is where.
+    /// Returns the size of each tier.
     pub(crate) fn sizes(&self) -> TierSizes {
         let state = self.read_state();
         TierSizes {
@@ -508,12 +509,12 @@ impl Segments {
         }
     }
 
-    /// Bytes of a segment's pages.
+    /// Returns the size of a segment in bytes, without its header.
     pub(crate) fn pages_bytes(&self) -> u64 {
         self.layout.pages_per_segment * self.layout.page_bytes
     }
 
-    /// Whether all pages of a segment are written: its file does not change any more.
+    /// Returns whether all pages of a segment are written: its file does not change any more.
     pub(super) fn is_complete(&self, state: &State, segment: u64) -> bool {
         state.pages.contains_key(&((segment + 1) * self.layout.pages_per_segment - 1))
     }
@@ -579,7 +580,7 @@ mod tests {
         assert_eq!(error.kind(), ErrorKind::Corruption);
     }
 
-    /// Who comes late for a page that was given up learns that, and reads no zeros.
+    /// A late reader of a dropped page gets `None`, not zeros.
     #[test]
     fn a_page_that_was_given_up_is_gone_though_its_segment_is_mapped() {
         let machine = SimMachine::new(1);

@@ -1,4 +1,4 @@
-//! Numbers of the tiers: for statistics alone.
+//! Counters and sizes of the mapped, disk and object tiers, used only for statistics.
 
 use ferrokit_engine::Stats;
 
@@ -18,7 +18,7 @@ impl Count {
     }
 }
 
-/// What happened below memory since the engine was opened.
+/// Events in the tiers below memory since the engine was opened.
 #[derive(Default)]
 pub(crate) struct TierCounts {
     pub(crate) mapped: Count,
@@ -33,7 +33,7 @@ pub(crate) struct TierCounts {
 /// How much is in each tier below memory.
 pub(crate) struct TierSizes {
     pub(crate) segments_mapped: u64,
-    /// Those that are mapped among them.
+    /// Includes the mapped segments.
     pub(crate) segments_on_disk: u64,
     pub(crate) segments_in_objects: u64,
     pub(crate) segment_bytes: u64,

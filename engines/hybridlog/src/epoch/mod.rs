@@ -1,20 +1,18 @@
 //! Epoch protection after FASTER (Chandramouli et al., SIGMOD 2018, section 2.3).
 //!
-//! A thread enters an epoch for the length of one attempt at an operation ([`Epochs::enter`]).
-//! Whoever takes something away (a page, an index table, a keyspace table) first makes it
-//! unreachable, then [`bump`](Epochs::bump)s the epoch; once every thread that is inside entered
-//! after the bump, nobody can hold what was taken away. That moment either triggers an action
-//! ([`Epochs::defer`]) or is waited for ([`Epochs::wait_safe`]).
+//! A thread enters an epoch for one attempt at an operation ([`Epochs::enter`]). To reclaim a
+//! resource (a page, an index table, a keyspace map), a thread first makes it unreachable, then
+//! [`bump`](Epochs::bump)s the epoch. The old epoch is *safe* once every thread that entered before
+//! the bump has left: no thread can hold the resource any more. The reclaiming thread either
+//! registers an action for that moment ([`Epochs::defer`]) or waits for it ([`Epochs::wait_safe`]).
 //!
-//! An own table rather than `crossbeam-epoch`, since the log needs what that crate leaves open: to
-//! know *when* an epoch is safe (a page may be scanned, a keyspace swapped), and actions that run
-//! at that moment rather than some time later.
+//! `crossbeam-epoch` is not enough here. The engine must know *when* an epoch is safe, to scan a
+//! page or swap a keyspace. It also needs actions to run at that moment, not some time later.
 //!
 //! # Memory order
-//! Entering stores the epoch in the thread's slot with a full barrier after it; the taker makes
-//! its change, then a full barrier, then reads the slots. So either the taker sees the slot, or
-//! the thread sees the change. A slot may show an epoch older than the current one (the thread
-//! was held up in between): that only delays.
+//! An entering thread stores the epoch in its slot, then issues a full barrier. A reclaiming thread
+//! makes its change, issues a full barrier, then reads the slots. So at least one of them sees the
+//! other's store. A preempted thread may store an outdated epoch, which only delays reclamation.
 
 mod protected;
 
@@ -26,7 +24,7 @@ pub(crate) use protected::Protected;
 
 use crate::primitive::{AtomicU64, Backoff, Ordering, OwnLine, fence, full_barrier_after_rmw};
 
-/// Threads that can be inside at the same moment; more wait for a slot.
+/// Threads that can be in an epoch at the same moment; more wait for a slot.
 pub(crate) const SLOTS: usize = 256;
 
 /// How often [`Epochs::wait_safe`] yields before it gives up: many seconds.
@@ -35,7 +33,7 @@ const MAX_WAITS: u32 = 1 << 22;
 /// What to do once an epoch is safe.
 type Action = Box<dyn FnOnce() + Send>;
 
-/// A thread stayed inside for so long that waiting for it makes no sense.
+/// The error of a wait that gave up because a thread did not leave its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stalled;
 
@@ -59,10 +57,10 @@ thread_local! {
 }
 
 impl Epochs {
-    /// A table for `slots` threads at a time.
+    /// Returns a table for `slots` threads at a time.
     ///
     /// # Panics
-    /// If that is no power of two.
+    /// If `slots` is not a power of two.
     pub(crate) fn new(slots: usize) -> Self {
         assert!(slots.is_power_of_two(), "{slots} slots are no power of two");
         Self {
@@ -111,17 +109,17 @@ impl Epochs {
         }
     }
 
-    /// Ends the current epoch and answers its number: safe once [`is_safe`](Self::is_safe).
+    /// Ends the current epoch. Returns its number, to be passed to [`is_safe`](Self::is_safe).
     pub(crate) fn bump(&self) -> u64 {
         self.current.0.fetch_add(1, Ordering::SeqCst)
     }
 
-    /// Whether every thread inside entered after `epoch` ended.
+    /// Returns whether every thread inside entered after `epoch` ended.
     pub(crate) fn is_safe(&self, epoch: u64) -> bool {
         self.oldest_inside() > epoch
     }
 
-    /// The oldest epoch a thread is in; the current one if none is inside.
+    /// Returns the oldest epoch that a thread is in, or the current epoch if no thread is in any.
     fn oldest_inside(&self) -> u64 {
         let current = self.current.0.load(Ordering::SeqCst);
         fence(Ordering::SeqCst);
@@ -129,7 +127,7 @@ impl Epochs {
         entered.filter(|&epoch| epoch != 0).min().unwrap_or(current).min(current)
     }
 
-    /// Waits until `epoch` is safe. The caller must not be inside.
+    /// Waits until `epoch` is safe. The caller must not be in an epoch.
     ///
     /// # Errors
     /// [`Stalled`] if some thread never leaves.
@@ -145,8 +143,8 @@ impl Epochs {
         Ok(())
     }
 
-    /// Runs `action` once no thread is inside that was inside before this call. It runs on a
-    /// thread that leaves, outside any epoch of its own. Answers the epoch that must be safe.
+    /// Runs `action` once all threads that are in an epoch now have left it. The action runs on a
+    /// thread that has just left its epoch. Returns the epoch that must become safe.
     pub(crate) fn defer(&self, action: Action) -> u64 {
         let mut actions = self.actions.lock().unwrap_or_else(PoisonError::into_inner);
         // The count rises before the epoch ends: a thread that entered earlier then either leaves
@@ -178,25 +176,25 @@ impl Epochs {
         }
     }
 
-    /// The number of the current epoch.
+    /// Returns the number of the current epoch.
     pub(crate) fn current(&self) -> u64 {
         self.current.0.load(Ordering::Relaxed)
     }
 
-    /// The number of actions waiting for their epoch.
+    /// Returns the number of actions waiting for their epoch.
     pub(crate) fn waiting(&self) -> u64 {
         self.waiting.0.load(Ordering::Relaxed)
     }
 }
 
-/// The caller's stay inside an epoch.
+/// Keeps the calling thread in its epoch until dropped.
 pub(crate) struct Guard<'e> {
     epochs: &'e Epochs,
     slot: &'e AtomicU64,
 }
 
 impl Guard<'_> {
-    /// Whether this is a stay in an epoch of `epochs`.
+    /// Returns whether this guard belongs to `epochs`.
     #[inline]
     fn is_of(&self, epochs: &Epochs) -> bool {
         std::ptr::eq(self.epochs, epochs)
@@ -222,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_action_waits_for_those_inside_and_for_no_others() {
+    fn an_action_waits_only_for_threads_that_entered_earlier() {
         let epochs = Epochs::new(4);
         let done = Arc::new(AtomicBool::new(false));
         let before = epochs.enter();

@@ -23,10 +23,10 @@ unsafe impl<T: Send> Send for Retired<T> {}
 
 impl<T> Retired<T> {
     /// # Safety
-    /// Nobody else may reach the value any more.
+    /// No other thread may reach the value any more.
     unsafe fn free(self) {
-        // SAFETY: the pointer came from `Box::into_raw`, and by the caller's promise nobody else
-        // has it. Freed earlier, a reader would look into freed memory.
+        // SAFETY: the pointer came from `Box::into_raw`, and by the caller's promise no other
+        // thread has it. Freed earlier, a reader would look into freed memory.
         drop(unsafe { Box::from_raw(self.0) });
     }
 }
@@ -42,7 +42,7 @@ impl<T: Send + Sync + 'static> Protected<T> {
         self.epochs.enter()
     }
 
-    /// The present value, for as long as the caller stays inside.
+    /// Returns the current value, borrowed for as long as the caller stays in its epoch.
     #[inline]
     pub(crate) fn load<'g>(&'g self, guard: &'g Guard<'_>) -> &'g T {
         assert!(guard.is_of(&self.epochs), "a guard of other epochs protects nothing here");

@@ -1,74 +1,75 @@
-//! [`Entry`] and [`Control`]: the words of a bucket.
+//! The words of an index bucket (seven of [`Entry`], one [`Control`]), and how a key's hash selects
+//! a bucket and a tag.
 
 use crate::address::LogicalAddress;
 
-/// The hash of a key, from which all its places follow: the low 32 bits choose the bucket, the
-/// high 14 bits are the tag.
+/// The hash of a key. The low 32 bits choose the bucket, the high 14 bits are the tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct KeyHash(pub(crate) u64);
 
 /// Which bits of a hash are the tag.
 ///
-/// They are those that tell, from here on, which half of a bucket an entry goes to when the table
-/// doubles: records are not asked then. The more doublings they tell of, the fewer of them are left at the
-/// largest size that are not known from the bucket already, and tell its keys apart.
+/// The tag overlaps the hash bits that select the bucket in the largest tables. When such a table
+/// doubles, the tag alone gives an entry's new bucket, and no record is read. This is a trade-off:
+/// the more doublings the tag covers, the fewer of its bits distinguish the keys of one bucket at
+/// the largest size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TagBits {
-    /// The lowest one.
+    /// The lowest hash bit of the tag.
     first: u32,
 }
 
 impl TagBits {
-    /// Doublings from the largest table down for which the tag tells the half. At that size one key in forty
-    /// or so is behind another one's record.
+    /// How many of the last doublings the tag covers. At the largest size, about one key in forty
+    /// is chained behind another key's record.
     const DOUBLINGS: u32 = 6;
-    /// The same where all records are in memory: to look at another one's costs little there.
+    /// The same for an engine without a directory, where reading another key's record is cheap.
     const DOUBLINGS_IN_MEMORY: u32 = 8;
     /// The highest bit that may be the first.
     const FIRST_MAX: u32 = 28;
 
-    /// For tables of up to `primaries_max` buckets.
+    /// Chooses the bits for tables of up to `primaries_max` buckets.
     pub(crate) fn for_tables_up_to(primaries_max: u64, in_memory: bool) -> Self {
         let doublings = if in_memory { Self::DOUBLINGS_IN_MEMORY } else { Self::DOUBLINGS };
         let first = primaries_max.max(1).ilog2().saturating_sub(doublings);
         Self { first: first.min(Self::FIRST_MAX) }
     }
 
-    /// As it was [stored](Self::get).
+    /// Restores the value that [`get`](Self::get) returned.
     pub(crate) fn from_first(first: u64) -> Option<Self> {
         let first = u32::try_from(first).ok().filter(|first| *first <= Self::FIRST_MAX)?;
         Some(Self { first })
     }
 
-    /// The first bit, to be stored.
+    /// Returns the first bit, to be stored.
     pub(crate) fn get(self) -> u64 {
         u64::from(self.first)
     }
 
-    /// The hash of a key with these bits of it as its tag.
+    /// Returns the hash of a key with these bits of it as its tag.
     #[inline]
     pub(crate) const fn hash(self, hash: u64) -> KeyHash {
         let rest = u64::BITS - Entry::TAG_BITS;
         KeyHash(hash >> self.first << rest | (hash << Entry::TAG_BITS >> Entry::TAG_BITS))
     }
 
-    /// Whether an entry of a table of `primaries` buckets goes to the upper half when it doubles;
-    /// `None` if its tag does not tell.
+    /// Returns whether an entry of a table of `primaries` buckets goes to the upper half when it
+    /// doubles; `None` if its tag does not tell.
     pub(crate) fn is_upper(self, tag: u64, primaries: u64) -> Option<bool> {
         let bit = primaries.ilog2().checked_sub(self.first)?;
-        // The highest bit of a tag stands for itself or for no bits at all.
+        // The highest tag bit is ambiguous: it is also set when all tag bits of the hash are 0.
         (bit < Entry::TAG_BITS - 1).then_some(tag >> bit & 1 == 1)
     }
 }
 
 impl KeyHash {
-    /// The bits a record keeps and that choose a bucket, whatever the size of the table.
+    /// Returns the bits that select a bucket, whatever the size of the table.
     #[inline]
     pub(crate) const fn low(self) -> u32 {
         self.0 as u32
     }
 
-    /// The bits an entry keeps: 1 to 16383.
+    /// Returns the bits an entry keeps: 1 to 16383.
     #[inline]
     pub(crate) const fn tag(self) -> u64 {
         let tag = self.0 >> (u64::BITS - Entry::TAG_BITS);
@@ -87,8 +88,8 @@ pub(crate) struct Entry(pub(crate) u64);
 impl Entry {
     const TAG_BITS: u32 = 14;
     const TENTATIVE: u64 = 1 << 62;
-    /// Set by whoever holds the bucket's latch: only the holder may change the entry, everybody
-    /// else's exchange fails.
+    /// Set by the thread that holds the bucket's latch. Only that thread may change the entry; the
+    /// compare-and-swap of any other thread fails.
     pub(crate) const HELD: u64 = 1 << 63;
     /// A free slot.
     pub(crate) const FREE: Self = Self(0);
@@ -108,7 +109,8 @@ impl Entry {
         (self.0 & !Self::HELD & !Self::TENTATIVE) >> LogicalAddress::BITS
     }
 
-    /// Whether it is an entry of `tag`, which is that of a hash, and searches see it, held or not.
+    /// Returns whether the entry has `tag` and is not tentative. It may be held. `tag` must come
+    /// from a hash.
     #[inline]
     pub(crate) const fn is_settled_with(self, tag: u64) -> bool {
         (self.0 & !Self::HELD) >> LogicalAddress::BITS == tag
@@ -139,19 +141,20 @@ impl Entry {
         Self(self.0 & !Self::HELD)
     }
 
-    /// As it is when nobody works on it: not held, and free unless it leads somewhere.
+    /// Returns the entry without transient state: not held, and free unless it points to a record.
     pub(crate) const fn at_rest(self) -> Self {
         let entry = self.released();
         if entry.is_tentative() || entry.address().get() == 0 { Self::FREE } else { entry }
     }
 
-    /// How far a tag lies behind that of this entry, going round: in a shared bucket a tag without an
-    /// entry of its own goes to the one that it lies least behind of.
+    /// Returns the distance from this entry's tag up to `tag`, with wraparound. In a shared bucket,
+    /// a tag without its own entry uses the entry with the smallest distance.
     pub(crate) const fn distance_to(self, tag: u64) -> u64 {
         tag.wrapping_sub(self.tag()) & ((1 << Self::TAG_BITS) - 1)
     }
 
-    /// The same chain with another newest record; without one, a free slot. Held stays held.
+    /// Returns the entry with `address` as its newest record, or a free slot if `address` is null.
+    /// Keeps the held bit.
     #[inline]
     pub(crate) const fn with_address(self, address: LogicalAddress) -> Self {
         let held = self.0 & Self::HELD;
@@ -161,7 +164,7 @@ impl Entry {
         Self(held | Self::new(self.tag(), address).0)
     }
 
-    /// Whether the slot may be claimed: free, or the end of a chain that lies wholly before
+    /// Returns whether the slot may be claimed: free, or the end of a chain that lies wholly before
     /// `begin`, where nothing lives any more.
     #[inline]
     pub(crate) fn is_claimable(self, begin: LogicalAddress) -> bool {
@@ -188,7 +191,7 @@ impl Control {
     /// No overflow bucket may be added any more.
     pub(crate) const FROZEN: u64 = 1 << 29;
     const MIGRATED: u64 = 1 << 30;
-    /// Its entries lead to keys of other tags, too.
+    /// The bucket's entries also lead to keys of other tags.
     pub(crate) const SHARED: u64 = 1 << 31;
     const VERSION_ONE: u64 = 1 << 32;
     /// The most overflow buckets of a table.
@@ -242,7 +245,8 @@ impl Control {
         Self(self.0 | Self::MIGRATED)
     }
 
-    /// As it is when nobody works on the bucket, in a table of so many overflow buckets.
+    /// Returns the word without transient state. Only the shared bit and a link to one of the first
+    /// `overflow` overflow buckets remain.
     pub(crate) const fn at_rest(self, overflow: u64) -> Self {
         let shared = Self(self.0 & Self::SHARED);
         match self.overflow() {
@@ -251,13 +255,13 @@ impl Control {
         }
     }
 
-    /// With the next version: a batch was applied here.
+    /// Increments the version, to show that a batch was applied to the bucket.
     #[inline]
     pub(crate) const fn next_version(self) -> Self {
         Self(self.0.wrapping_add(Self::VERSION_ONE))
     }
 
-    /// What must be unchanged for two reads of the bucket to lie between the same two batches.
+    /// Returns the bits that a reader compares to detect a batch between two reads of the bucket.
     #[inline]
     pub(crate) const fn version_and_latches(self) -> u64 {
         self.0 & !Self::OVERFLOW_MASK & !Self::FROZEN

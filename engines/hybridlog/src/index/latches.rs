@@ -11,9 +11,9 @@ const TRIES: u32 = 64;
 /// Bucket latches of one table, taken in ascending order, and the entries held under them; all
 /// given back when dropped.
 ///
-/// Single operations take no latch: they look whether one is taken when they begin. One that began
-/// before the batch latched its keys goes on; it cannot change an entry that is held, and what it
-/// reads it read before the batch or after it. One that begins later waits.
+/// Single-key operations take no bucket latch. They only check it when they begin, and wait if it
+/// is taken. An operation that began before the batch latched its keys continues. It cannot change
+/// a held entry, and it reads the state either before or after the batch.
 pub(crate) struct Latches<'t> {
     table: &'t Table,
     buckets: Vec<u64>,
@@ -25,7 +25,7 @@ impl<'t> Latches<'t> {
     /// Latches the buckets of `hashes`, which are settled in `table`.
     ///
     /// # Errors
-    /// `Again` if one cannot be had soon, or was migrated.
+    /// `Again` if a bucket stays latched for too long, or was migrated.
     pub(crate) fn take(table: &'t Table, hashes: impl Iterator<Item = KeyHash>) -> Attempt<Self> {
         let mut wanted: Vec<u64> = hashes.map(|hash| table.bucket_of(hash.low())).collect();
         wanted.sort_unstable();
@@ -47,14 +47,14 @@ impl<'t> Latches<'t> {
 
     /// Makes `slot`, of a latched bucket, changeable by the holder alone.
     pub(crate) fn hold(&mut self, slot: Slot<'t>) -> Entry {
-        // Under the latch nobody else holds entries; two keys may share one.
+        // Under the latch no other thread holds entries; two keys may share one.
         if !slot.load().is_held() {
             self.held.push(slot);
         }
         slot.hold()
     }
 
-    /// From here on something is changed under the latches: readers of several keys must notice.
+    /// Notes that the batch changes the buckets, so that multi-key readers see a new version.
     pub(crate) fn mark_changed(&mut self) {
         self.changed = true;
     }

@@ -1,17 +1,19 @@
 //! The latch-free hash index: FASTER's (SIGMOD 2018, section 3), with growth by freezing buckets.
 //!
-//! [`table`] searches and inserts, this module grows, [`shared`] finds room where neither can. See `docs/design.md`, "Index".
+//! The index maps a key's hash to the newest record of a chain in the record log. [`table`]
+//! searches and inserts. This module grows the index. [`shared`] finds room for keys once the index
+//! cannot grow. See `docs/design.md`, "Index".
 //!
 //! # Growth
 //! A table that is crowded gets a successor of twice the size. From then on every operation first
-//! migrates *its* bucket ([`HashIndex::settle`]); writers help with a few more, so that growth
-//! ends however the keys lie. To migrate a bucket, a thread takes its latch, *holds* every slot
-//! (from then on nobody's exchange succeeds there), splits the chains into the two buckets of the
-//! new table and marks the old one as migrated. Who meets a held or migrated slot starts again
-//! from the present tables.
+//! migrates *its* bucket ([`HashIndex::settle`]). Writers help with a few more, so that growth ends
+//! whichever keys are used. To migrate a bucket, a thread takes its latch, *holds* every slot (from
+//! then on no compare-and-swap succeeds there), splits the chains into the two buckets of the new
+//! table and marks the old one as migrated. A thread that meets a held or migrated slot starts
+//! again from the current tables.
 //!
 //! # Lock order
-//! `growth` is taken by nobody who holds a latch. Bucket latches are taken in ascending order
+//! A thread that holds a latch never takes `growth`. Bucket latches are taken in ascending order
 //! within one table, before record latches.
 
 pub(crate) mod entry;
@@ -40,34 +42,35 @@ pub(crate) struct Node {
     pub(crate) hash_low: u32,
     /// The next older record of its chain.
     pub(crate) previous: LogicalAddress,
-    /// Whether nobody needs it any more.
+    /// Whether the record was replaced or removed.
     pub(crate) is_dead: bool,
 }
 
 /// The records the index points to.
 pub(crate) trait Chains {
-    /// Addresses before this one hold nothing; a chain ends at the first of them.
+    /// Returns the address where the record log begins. A chain ends at its first address below
+    /// that.
     fn begin(&self) -> LogicalAddress;
-    /// Addresses before this one are not in memory.
+    /// Returns the lowest address in memory.
     fn head(&self) -> LogicalAddress;
-    /// The record at an address from [`head`](Self::head) on.
+    /// Returns the record at an address from [`head`](Self::head) on.
     fn node(&self, address: LogicalAddress) -> Node;
-    /// Asks for the record at an address ahead of its use, if it is in memory.
+    /// Prefetches the record at `address`, if it is in memory.
     fn prefetch(&self, address: LogicalAddress);
 }
 
 /// The tables in use.
 pub(crate) struct Tables {
-    /// Where every settled hash is found.
+    /// The newest table. It has every bucket that was migrated.
     pub(crate) current: Arc<Table>,
-    /// While the index grows, where the others still are.
+    /// While the index grows, the previous table, with the buckets not yet migrated.
     old: Option<Arc<Table>>,
 }
 
 /// The index.
 pub(crate) struct HashIndex {
     tables: Protected<Tables>,
-    /// Buckets that it begins with, and those it may have.
+    /// The initial and the maximum number of primary buckets.
     primaries_min: u64,
     primaries_max: u64,
     tag_bits: TagBits,
@@ -75,11 +78,11 @@ pub(crate) struct HashIndex {
     growth: Mutex<()>,
     /// 1 once buckets may be shared in a table that is as large as it may become.
     shares: AtomicU64,
-    /// Not 0 while the index is to stay the table it is.
+    /// The number of live [`GrowthPause`] guards.
     paused: Arc<AtomicU64>,
 }
 
-/// As long as it lives the index does not begin to grow.
+/// A guard that keeps the index from starting to grow.
 pub(crate) struct GrowthPause(Arc<AtomicU64>);
 
 impl Drop for GrowthPause {
@@ -88,22 +91,22 @@ impl Drop for GrowthPause {
     }
 }
 
-/// What came of the wish for a larger index.
+/// The result of a request to grow the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Growth {
-    /// It grows.
+    /// The index is growing.
     Begun,
-    /// It will, when nobody [needs](HashIndex::pause_growth) it as it is any more.
+    /// The index can grow once the [pause](HashIndex::pause_growth) ends.
     Paused,
-    /// It is as large as it may become.
+    /// The index has its maximum size.
     AtLimit,
 }
 
 impl HashIndex {
-    /// An index of `primaries` buckets that may grow to `primaries_max`.
+    /// Returns an index of `primaries` buckets that may grow to `primaries_max`.
     ///
     /// # Errors
-    /// `OutOfSpace` if the system has not the memory.
+    /// `OutOfSpace` if the allocation fails.
     pub(crate) fn new(
         primaries: u64,
         primaries_max: u64,
@@ -116,8 +119,8 @@ impl HashIndex {
         Ok(index)
     }
 
-    /// An index that begins as `table`, which has these bits of the hashes as tags. It grows beyond its
-    /// limit until it [may share](Self::allow_sharing) its buckets.
+    /// Returns an index that begins as `table`, which has these bits of the hashes as tags. It
+    /// grows beyond its limit until it [may share](Self::allow_sharing) its buckets.
     pub(crate) fn of(
         table: Table,
         (primaries_min, primaries_max): (u64, u64),
@@ -130,16 +133,17 @@ impl HashIndex {
         Self { tables, primaries_min, primaries_max, tag_bits, growth, shares, paused }
     }
 
-    /// From now on keys find room in a table that is as large as it may become: buckets without a free
-    /// slot are [`shared`].
+    /// From now on keys find room in a table that is as large as it may become: buckets without a
+    /// free slot are [`shared`].
     pub(crate) fn allow_sharing(&self, guard: &Guard<'_>) {
         let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
         self.shares.store(1, Ordering::Release);
         self.allow_sharing_in(&self.tables.load(guard).current);
     }
 
-    /// Becomes as small as it was at first, unless a checkpoint needs the index as it is. The caller
-    /// sees to it that no operation is under way, and that all it leads to is dead.
+    /// Replaces the index with an empty one of the initial size, unless a checkpoint needs it or it
+    /// is growing. The caller ensures that operations are paused and that all indexed records are
+    /// dead.
     pub(crate) fn begin_anew(&self) {
         let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
         let guard = self.tables.enter();
@@ -148,7 +152,7 @@ impl HashIndex {
         if is_needed || tables.current.primaries() <= self.primaries_min {
             return;
         }
-        // Without memory for a smaller one it stays.
+        // If the allocation fails, the large table stays.
         if let Ok(table) = Table::new(self.primaries_min, 0) {
             self.allow_sharing_in(&table);
             self.tables.replace(Tables { current: Arc::new(table), old: None });
@@ -161,14 +165,14 @@ impl HashIndex {
         }
     }
 
-    /// The bits of a hash that are its tag.
+    /// Returns the bits of a hash that are its tag.
     #[inline]
     pub(crate) fn tag_bits(&self) -> TagBits {
         self.tag_bits
     }
 
-    /// Keeps the index from growing; `None`, with nothing changed, while it grows. The answer is
-    /// the table it is as long as the pause lives.
+    /// Keeps the index from growing. Returns the table, which stays current while the guard lives.
+    /// Returns `None`, and changes nothing, if the index is already growing.
     pub(crate) fn pause_growth(&self, guard: &Guard<'_>) -> Option<(Arc<Table>, GrowthPause)> {
         let _growth = self.growth.lock().unwrap_or_else(PoisonError::into_inner);
         let tables = self.tables.load(guard);
@@ -179,21 +183,21 @@ impl HashIndex {
         Some((Arc::clone(&tables.current), GrowthPause(Arc::clone(&self.paused))))
     }
 
-    /// Whether somebody needs the index as it is.
+    /// Returns whether a [`GrowthPause`] is alive.
     pub(crate) fn is_growth_paused(&self) -> bool {
         self.paused.load(Ordering::Acquire) != 0
     }
 
-    /// The tables of this moment.
+    /// Returns the tables now in use.
     #[inline]
     pub(crate) fn tables<'g>(&'g self, guard: &'g Guard<'_>) -> &'g Tables {
         self.tables.load(guard)
     }
 
-    /// The table in which `hash` is to be looked up, its bucket migrated there if need be.
+    /// Returns the table in which `hash` is to be looked up, its bucket migrated there if need be.
     ///
     /// # Errors
-    /// `Again` while somebody else has the bucket's latch.
+    /// `Again` while another thread has the bucket's latch.
     #[inline]
     pub(crate) fn settle<'g>(
         &'g self,
@@ -208,7 +212,7 @@ impl HashIndex {
         Ok(&tables.current)
     }
 
-    /// Does a bounded part of what growth has to do; whether any is left.
+    /// Migrates up to `buckets` buckets. Returns whether the index was still growing.
     pub(crate) fn help_grow(&self, buckets: u64, chains: &impl Chains, guard: &Guard<'_>) -> bool {
         let tables = self.tables.load(guard);
         let Some(old) = &tables.old else { return false };
@@ -229,18 +233,18 @@ impl HashIndex {
         }
     }
 
-    /// Whether the index is growing.
+    /// Returns whether the index is growing.
     pub(crate) fn is_growing(&self, guard: &Guard<'_>) -> bool {
         self.tables.load(guard).old.is_some()
     }
 
-    /// Bytes of its buckets, of both tables while it grows.
+    /// Returns the bytes of all buckets, including the old table's during growth.
     pub(crate) fn bytes(&self, guard: &Guard<'_>) -> u64 {
         let tables = self.tables.load(guard);
         tables.current.bytes() + tables.old.as_ref().map_or(0, |old| old.bytes())
     }
 
-    /// Whether the index should and may grow.
+    /// Returns whether the index should and may grow.
     #[inline]
     pub(crate) fn wants_growth(&self, guard: &Guard<'_>) -> bool {
         let tables = self.tables.load(guard);
@@ -249,19 +253,20 @@ impl HashIndex {
             && tables.current.primaries() < self.primaries_max
     }
 
-    /// Whether the table of this moment, which may grow, would have to for so many new entries.
+    /// Returns whether `table` is too small for `entries` new entries, and may still grow.
     pub(crate) fn is_small_for(&self, table: &Table, entries: u64) -> bool {
         entries > table.primaries() * table::ENTRIES as u64
             && table.primaries() < self.primaries_max
     }
 
-    /// Whether the index is as large as it may become, and new entries will soon find no free slot.
+    /// Returns whether the index is as large as it may become, and new entries will soon find no
+    /// free slot.
     pub(crate) fn is_nearly_full(&self, guard: &Guard<'_>) -> bool {
         let current = &self.tables.load(guard).current;
         current.primaries() >= self.primaries_max && current.is_crowded()
     }
 
-    /// Buckets that the index may have.
+    /// Returns the maximum number of primary buckets.
     pub(crate) fn primaries_max(&self) -> u64 {
         self.primaries_max
     }
@@ -269,7 +274,7 @@ impl HashIndex {
     /// Begins to double the index.
     ///
     /// # Errors
-    /// `OutOfSpace` if the system has not the memory.
+    /// `OutOfSpace` if the allocation fails.
     pub(crate) fn start_growth(&self, guard: &Guard<'_>) -> Result<Growth, Error> {
         self.start_growth_up_to(self.primaries_max, guard)
     }
@@ -322,10 +327,10 @@ impl HashIndex {
     }
 }
 
-/// Migrates one bucket; `false` if somebody did.
+/// Migrates one bucket. Returns `false` if it was migrated already.
 ///
 /// # Errors
-/// `Again` while somebody else has its latch.
+/// `Again` while another thread has its latch.
 pub(crate) fn migrate_bucket(
     old: &Table,
     new: &Table,
@@ -357,7 +362,7 @@ fn split_bucket(old: &Table, new: &Table, bucket: u64, tag_bits: TagBits, chains
     }
     let mut next = Some(bucket);
     while let Some(part) = next {
-        // First no more buckets, then no more entries: what is seen below is all there ever is.
+        // Freeze the overflow link, then hold the slots. After that no entry can be added.
         let control = old.control_word(part).fetch_or(Control::FROZEN, Ordering::AcqRel);
         next = Control(control).overflow().map(|number| old.primaries() + number);
         let entries: [Entry; table::ENTRIES] =
@@ -365,7 +370,7 @@ fn split_bucket(old: &Table, new: &Table, bucket: u64, tag_bits: TagBits, chains
         // An entry of a shared bucket leads to keys of either half.
         let is_upper = |entry: Entry| tag_bits.is_upper(entry.tag(), old.primaries());
         let half_of = |entry: Entry| if is_shared { None } else { is_upper(entry) };
-        // All records at once: the waits for them are most of what such a growth takes.
+        // Prefetch all records together, since their cache misses dominate the cost of growth.
         for entry in entries.into_iter().filter(|entry| half_of(*entry).is_none()) {
             chains.prefetch(entry.address());
         }
@@ -374,7 +379,7 @@ fn split_bucket(old: &Table, new: &Table, bucket: u64, tag_bits: TagBits, chains
                 continue;
             }
             match half_of(entry) {
-                // All of the chain goes there as it is. What is dead in it, the next search unlinks.
+                // The whole chain moves unchanged. The next search unlinks its dead records.
                 Some(is_upper) if entry.address() >= begin => {
                     let target = if is_upper { bucket + old.primaries() } else { bucket };
                     new.place(target, Entry::new(entry.tag(), entry.address()));
@@ -402,7 +407,7 @@ fn split_chain(
     let head = chains.head().max(begin);
     while address != LogicalAddress::NULL && placed != [true, true] {
         if address < head {
-            // What is not in memory may belong to either.
+            // Records on disk may belong to either bucket.
             for (target, placed) in [bucket, bucket + old.primaries()].into_iter().zip(placed) {
                 if address >= begin && !placed {
                     new.place(target, Entry::new(entry.tag(), address));

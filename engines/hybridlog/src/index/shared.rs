@@ -1,20 +1,21 @@
-//! Buckets whose entries lead to keys of other tags, too: what becomes of new keys once the index is
-//! as large as it may be.
+//! Shared buckets: how the index takes new keys after it has reached its maximum size.
 //!
-//! In an ordinary bucket a tag has an entry of its own or no key. In a *shared* one a tag without an
-//! entry goes to the entry whose tag is the next lower one, going round. So there is a place for every
-//! key, and the chains share the keys out. A tag gets an entry as soon as a slot is free: its first
-//! record is then linked to both entries, so that the chain of the new one has all that the other one
-//! had of its tags.
+//! In an ordinary bucket, every tag in use has its own entry. In a *shared* bucket, a tag without
+//! an entry uses the entry with the next lower tag, with wraparound. So every key has a chain, and
+//! the keys spread over the chains.
+//!
+//! A tag gets its own entry when it is written and a slot is free. Both the old and the new entry
+//! then point to the new record. So the new chain includes every record of the old chain.
 //!
 //! # Why no key is lost
-//! An entry is added under the bucket's latch, and the address of the one it parts from changes with
-//! it. A thread that looked before cannot exchange that one any more. One that looks meanwhile sees the latch or
-//! another version in the control word, which a search for a tag without an entry compares.
+//! An entry is added under the bucket's latch, and the entry that it splits from gets a new address
+//! at the same time. A thread that read the old entry earlier fails its compare-and-swap. A thread
+//! that searches meanwhile, for a tag without an entry, checks the control word. It sees the latch
+//! or a new version, and retries.
 //!
 //! A bucket becomes shared by a bit of its control word. A thread that claims a slot as in an
-//! ordinary bucket looks at that bit after the claim; one that sets it looks at the slots afterwards. One of them
-//! sees the other.
+//! ordinary bucket looks at that bit after the claim. A thread that sets the bit looks at the slots
+//! afterwards. One of them sees the other.
 
 use super::entry::{Control, Entry, KeyHash};
 use super::table::{Access, Slot, Table};
@@ -23,7 +24,7 @@ use crate::interrupt::{Attempt, Interrupt};
 use crate::primitive::{Ordering, fence, full_barrier_after_rmw};
 
 impl Table {
-    /// The entry that a tag without one of its own goes to; none in an empty bucket.
+    /// Returns the entry used by a tag that has no entry of its own, or `None` in an empty bucket.
     ///
     /// # Errors
     /// `Again` while the bucket is latched by another thread, or an entry is about to come.
@@ -58,14 +59,14 @@ impl Table {
         Ok(nearest)
     }
 
-    /// Whether the bucket of a hash is shared.
+    /// Returns whether the bucket of a hash is shared.
     pub(crate) fn is_shared(&self, hash: KeyHash) -> bool {
         self.control(self.bucket_of(hash.low())).is_shared()
     }
 
     /// Makes a bucket without a free slot a shared one.
     pub(super) fn share(&self, bucket: u64) {
-        // Before any copy of the table can show it.
+        // Set first, before any image of the table can contain a shared bucket.
         self.was_shared.store(1, Ordering::Release);
         let before = self.control_word(bucket).fetch_or(Control::SHARED, Ordering::SeqCst);
         full_barrier_after_rmw();
@@ -74,7 +75,7 @@ impl Table {
         }
     }
 
-    /// A table of one bucket, which is shared and has one entry.
+    /// Returns a table of one bucket, which is shared and has one entry.
     #[cfg(all(test, loom))]
     pub(crate) fn with_shared(entry: Entry) -> Self {
         let table = Self::new(1, 0).expect("a small table has memory");
@@ -88,7 +89,8 @@ impl Table {
     pub(super) fn unshare(&self, bucket: u64, begin: LogicalAddress) -> bool {
         for slot in self.slots(bucket) {
             let entry = slot.load();
-            // One that a batch holds was given up before it had a use for it.
+            // A slot that is held but empty is free: its entry was dropped before the batch used
+            // it.
             let is_free = entry.released() == Entry::FREE
                 || (entry.is_claimable(begin) && slot.exchange(entry, Entry::FREE));
             if !is_free {
@@ -102,9 +104,9 @@ impl Table {
         true
     }
 
-    /// Makes the record at `address` the newest of the chain that was found for a hash; `false` if the
-    /// chain is another by now. In a shared bucket the hash's tag gets an entry of its own, if a slot is
-    /// free.
+    /// Makes the record at `address` the newest of the chain that was found for a hash; `false` if
+    /// the chain has changed. In a shared bucket the hash's tag gets an entry of its own, if a slot
+    /// is free.
     #[inline]
     pub(crate) fn publish(
         &self,
@@ -130,10 +132,10 @@ impl Table {
         begin: LogicalAddress,
     ) -> Option<bool> {
         let bucket = self.bucket_of(hash.low());
-        // The latch is not waited for: the chain does as it is.
+        // Do not wait for the latch: the shared chain works, too.
         self.latch(bucket).ok()?;
         let published = if self.slots(bucket).all(|slot| slot.load().is_claimable(begin)) {
-            // To be looked for again, as in any ordinary bucket.
+            // The caller searches again, in what is now an ordinary bucket.
             self.unshare(bucket, begin).then_some(false)
         } else {
             self.part(bucket, found, Entry::new(hash.tag(), address), begin)
@@ -142,8 +144,8 @@ impl Table {
         published
     }
 
-    /// Adds `entry` and makes its record that of the entry which it parts from, too. `None` without a free
-    /// slot; `Some(false)` if the chain is another by now. The caller has the latch.
+    /// Splits `entry` off the entry in `from`, and points both to the new record. Returns `None`
+    /// without a free slot, and `Some(false)` if the chain has changed. The caller holds the latch.
     fn part(
         &self,
         bucket: u64,

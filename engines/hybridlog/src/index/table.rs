@@ -1,4 +1,7 @@
-//! [`Table`]: buckets of one cache line, and the search for an entry in them.
+//! [`Table`]: the hash table of the index, with its search and its two-phase insert.
+//!
+//! A bucket is one cache line: seven entries and a control word, which may link to an overflow
+//! bucket. A search compares the tag of the key's hash with the tags of the entries.
 //!
 //! A table never grows; [`HashIndex`](super::HashIndex) replaces it.
 
@@ -20,14 +23,14 @@ const _: () = assert!(BUCKET_WORDS * 8 == 64);
 /// One overflow bucket that operations may add per so many primary ones.
 const PRIMARIES_PER_OVERFLOW: u64 = 4;
 
-/// How a caller stands to the latch of the bucket it looks into.
+/// How a caller treats the latch of the bucket that it searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// It has no latch and respects those of others.
+    /// The caller holds no latch, and retries if the bucket is latched.
     Shared,
-    /// It holds the bucket's latch.
+    /// The caller holds the bucket's latch.
     Holder,
-    /// It changes nothing that anybody sees and so passes latches (compaction); it respects held
+    /// The caller (compaction) makes no visible change, so it ignores latches. It respects held
     /// entries.
     Mover,
 }
@@ -42,7 +45,7 @@ impl Slot<'_> {
         Entry(self.0.load(Ordering::Acquire))
     }
 
-    /// Replaces `current` by `new`; `false` if the entry is another by now.
+    /// Replaces `current` by `new`; `false` if the entry has changed.
     #[inline]
     pub(crate) fn exchange(self, current: Entry, new: Entry) -> bool {
         self.0.compare_exchange(current.0, new.0, Ordering::AcqRel, Ordering::Acquire).is_ok()
@@ -53,7 +56,7 @@ impl Slot<'_> {
         Entry(self.0.fetch_or(Entry::HELD, Ordering::AcqRel)).held()
     }
 
-    /// Whether it is that slot.
+    /// Returns whether `other` is the same slot.
     pub(crate) fn is(self, other: Slot<'_>) -> bool {
         std::ptr::eq(self.0, other.0)
     }
@@ -71,30 +74,31 @@ pub(crate) struct Table {
     overflow_capacity: u64,
     /// Overflow buckets handed out, to operations and to migration.
     overflow_used: OwnLine<AtomicU64>,
-    /// Overflow buckets handed out to operations, who may take `operation_limit`.
+    /// Overflow buckets handed out to operations, which may take `operation_limit`.
     overflow_operations: OwnLine<AtomicU64>,
     operation_limit: u64,
-    /// Whether a bucket without a free slot becomes a shared one: the table has no larger successor.
+    /// Whether a bucket without a free slot becomes a shared one: the table has no larger
+    /// successor.
     may_share: AtomicU64,
     pub(super) shared_buckets: OwnLine<AtomicU64>,
     /// 1 once any bucket was shared.
     pub(super) was_shared: AtomicU64,
-    /// Buckets of this table that were migrated to the next one, and the next to migrate for those
-    /// who help.
+    /// The number of buckets migrated to the next table, and the next bucket for helping threads to
+    /// migrate.
     pub(super) migrated: OwnLine<AtomicU64>,
     pub(super) migration_cursor: OwnLine<AtomicU64>,
 }
 
 impl Table {
-    /// A table of `primaries` buckets (a power of two up to 2^32). Overflow buckets are set aside
-    /// for `migration_overflow` from the table before.
+    /// Returns a table of `primaries` buckets (a power of two up to 2^32). Overflow buckets are set
+    /// aside for `migration_overflow` from the table before.
     ///
     /// # Errors
-    /// `OutOfSpace` if the system has not the memory, or there are more overflow buckets than can be
+    /// `OutOfSpace` if the allocation fails, or there are more overflow buckets than can be
     /// numbered.
     pub(crate) fn new(primaries: u64, migration_overflow: u64) -> Result<Self, Error> {
         assert!(primaries.is_power_of_two() && primaries <= 1 << 32, "a power of two up to 2^32");
-        // Operations get what migration leaves: it has nowhere else to put an entry.
+        // Operations get what migration leaves, because migration has nowhere else to put an entry.
         let left = Control::MAX_OVERFLOW.checked_sub(migration_overflow).filter(|left| *left >= 4);
         let left = left.ok_or_else(|| {
             Error::new(ErrorKind::OutOfSpace, "index", "more overflow buckets than can be numbered")
@@ -122,19 +126,19 @@ impl Table {
         })
     }
 
-    /// The number of primary buckets.
+    /// Returns the number of primary buckets.
     #[inline]
     pub(crate) fn primaries(&self) -> u64 {
         self.primaries
     }
 
-    /// The primary bucket of a hash.
+    /// Returns the primary bucket of a hash.
     #[inline]
     pub(crate) fn bucket_of(&self, hash_low: u32) -> u64 {
         u64::from(hash_low) & (self.primaries - 1)
     }
 
-    /// Overflow buckets in use.
+    /// Returns the number of overflow buckets in use.
     pub(crate) fn overflow_used(&self) -> u64 {
         self.overflow_used.0.load(Ordering::Relaxed)
     }
@@ -144,17 +148,17 @@ impl Table {
         self.may_share.store(1, Ordering::Release);
     }
 
-    /// Buckets that are shared.
+    /// Returns the number of shared buckets.
     pub(crate) fn shared_buckets(&self) -> u64 {
         self.shared_buckets.0.load(Ordering::Relaxed)
     }
 
-    /// Whether any bucket is shared, or was.
+    /// Returns whether any bucket is shared, or was.
     pub(crate) fn was_shared(&self) -> bool {
         self.was_shared.load(Ordering::Acquire) != 0
     }
 
-    /// Whether operations took so many overflow buckets that the table should grow.
+    /// Returns whether operations took so many overflow buckets that the table should grow.
     pub(crate) fn is_crowded(&self) -> bool {
         self.overflow_operations.0.load(Ordering::Relaxed) * 2 > self.operation_limit
     }
@@ -175,7 +179,7 @@ impl Table {
         self.word(bucket, ENTRIES)
     }
 
-    /// The control word of a bucket.
+    /// Returns the control word of a bucket.
     #[inline]
     pub(crate) fn control(&self, bucket: u64) -> Control {
         Control(self.control_word(bucket).load(Ordering::Acquire))
@@ -186,13 +190,13 @@ impl Table {
         Slot(self.word(bucket, index))
     }
 
-    /// The overflow bucket after `bucket`.
+    /// Returns the overflow bucket after `bucket`.
     #[inline]
     pub(crate) fn next(&self, bucket: u64) -> Option<u64> {
         self.control(bucket).overflow().map(|number| self.primaries + number)
     }
 
-    /// Asks for the bucket of a hash ahead of its use.
+    /// Prefetches the bucket of a hash.
     #[inline]
     pub(crate) fn prefetch(&self, hash: KeyHash) {
         prefetch(self.word(self.bucket_of(hash.low()), 0));
@@ -204,10 +208,10 @@ impl Table {
             .flat_map(move |bucket| (0..ENTRIES).map(move |index| self.slot(bucket, index)))
     }
 
-    /// The entry of a hash.
+    /// Returns the entry of a hash.
     ///
     /// # Errors
-    /// `Again` while somebody else holds the bucket or the entry, or once it was migrated.
+    /// `Again` while another thread holds the bucket or the entry, or once it was migrated.
     #[inline(always)]
     pub(crate) fn find(&self, hash: KeyHash, access: Access) -> Attempt<Option<(Slot<'_>, Entry)>> {
         let first = self.bucket_of(hash.low());
@@ -223,17 +227,18 @@ impl Table {
             }
             match self.next(bucket) {
                 Some(next) => bucket = next,
-                // Looked at after the entries: while it was not shared, they had all tags.
+                // Checked after the entries: if the bucket is not shared now, every tag had its own
+                // entry during the search.
                 None if self.control(first).is_shared() => return self.find_shared(hash, access),
                 None => return Ok(None),
             }
         }
     }
 
-    /// The entry of a tag in one bucket, held or not.
+    /// Returns the entry of a tag in one bucket, held or not.
     ///
-    /// All slots are compared before any is chosen: nothing predicts which one it is, and a processor
-    /// that guesses wrong waits for the bucket to come before it does anything else.
+    /// All slots are compared without branches. The matching slot is unpredictable, and a
+    /// mispredicted branch would stall the processor until the bucket arrives from memory.
     #[inline(always)]
     fn find_in(&self, bucket: u64, tag: u64) -> Option<(Slot<'_>, Entry)> {
         debug_assert!((1..1 << 14).contains(&tag), "{tag} would match a free or a tentative slot");
@@ -258,7 +263,7 @@ impl Table {
         if blocked { Err(Interrupt::Again) } else { Ok(()) }
     }
 
-    /// The entry of a hash, made if there is none: FASTER's two-phase insert.
+    /// Returns the entry of a hash, made if there is none: FASTER's two-phase insert.
     ///
     /// A free slot is first claimed *tentatively*, invisible to searches. Then the bucket is
     /// searched once more: two threads that claim slots for one tag both see each other (each has
@@ -266,7 +271,8 @@ impl Table {
     /// entries.
     ///
     /// # Errors
-    /// `Again`; `IndexFull` if no overflow bucket is left, and the table may be replaced by a larger one.
+    /// `Again`; `IndexFull` if no overflow bucket is left, and the table may be replaced by a
+    /// larger one.
     pub(crate) fn find_or_create(
         &self,
         hash: KeyHash,
@@ -334,7 +340,7 @@ impl Table {
         Ok(())
     }
 
-    /// Adds an overflow bucket to the end of a chain, unless somebody else does.
+    /// Adds an overflow bucket to the end of a chain, unless another thread does.
     fn add_overflow(&self, bucket: u64) -> Attempt<()> {
         let mut last = bucket;
         while let Some(next) = self.next(last) {
@@ -367,7 +373,7 @@ impl Table {
         (number < self.overflow_capacity).then_some(number)
     }
 
-    /// Writes an entry into a bucket that nobody else reaches yet.
+    /// Writes an entry into a bucket that no other thread reaches yet.
     pub(super) fn place(&self, bucket: u64, entry: Entry) {
         let mut bucket = bucket;
         loop {
@@ -391,7 +397,7 @@ impl Table {
     /// Takes the latch of a primary bucket.
     ///
     /// # Errors
-    /// `Again` once it was migrated, or while somebody else has the latch.
+    /// `Again` once it was migrated, or while another thread has the latch.
     pub(crate) fn latch(&self, bucket: u64) -> Attempt<()> {
         let word = self.control_word(bucket);
         let mut control = Control(word.load(Ordering::Acquire));
@@ -426,19 +432,19 @@ impl Table {
         }
     }
 
-    /// Overflow buckets that were ever handed out, as far as there are so many.
+    /// Returns the number of overflow buckets handed out, capped at the capacity.
     pub(crate) fn overflow_in_use(&self) -> u64 {
         self.overflow_used().min(self.overflow_capacity)
     }
 
-    /// Overflow buckets that operations took.
+    /// Returns the number of overflow buckets that operations took.
     pub(crate) fn overflow_operations(&self) -> u64 {
         self.overflow_operations.0.load(Ordering::Relaxed)
     }
 
-    /// Copies of the words of some of the buckets, primary ones first, without latches, holds and
-    /// versions, and without links to overflow buckets but the first `overflow`. Others may change
-    /// the table meanwhile: each word is one that was there.
+    /// Returns the words of `buckets` for a checkpoint; primary buckets come first. Latches, holds
+    /// and versions are cleared, as are links beyond the first `overflow` overflow buckets. Other
+    /// threads may change the table meanwhile, so only each single word is consistent.
     pub(crate) fn image(
         &self,
         buckets: Range<u64>,
@@ -452,10 +458,10 @@ impl Table {
         })
     }
 
-    /// The table of an [`image`](Self::image).
+    /// Returns the table of an [`image`](Self::image).
     ///
     /// # Errors
-    /// `OutOfSpace`; those of `next`; `corruption` of what is no image.
+    /// `OutOfSpace`; those of `next`; `corruption` for an invalid image.
     pub(crate) fn of_image(
         primaries: u64,
         overflow: u64,
@@ -491,9 +497,9 @@ impl Table {
         Ok(table)
     }
 
-    /// Leaves one entry of each tag in a bucket. An image may have two, of a slot that was given up
-    /// and one that was taken while it was made: all that either leads to alone was written
-    /// meanwhile, or removed, and is replayed.
+    /// Keeps one entry per tag in each bucket. An image may have two, if one slot was freed and
+    /// another claimed during the copy. Either may be dropped: a record that only one of them
+    /// reaches was written or removed during the copy, and the replay repeats that change.
     fn drop_duplicates(&self) {
         let mut seen = Vec::new();
         for bucket in 0..self.primaries {
@@ -512,7 +518,7 @@ impl Table {
         }
     }
 
-    /// Bytes of the buckets in use.
+    /// Returns the bytes of the buckets in use.
     pub(crate) fn bytes(&self) -> u64 {
         (self.primaries + self.overflow_used()) * 64
     }

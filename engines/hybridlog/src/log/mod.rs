@@ -5,13 +5,14 @@
 //!    | on disk only | in memory and on disk | in memory, mutable |
 //! ```
 //!
-//! [`RecordLog::allocate`] adds to the tail page; a full page is closed and the next one opened in
-//! a free frame. Records of pages before `read_only` are not changed any more, so that the pages can
-//! be written to disk; pages before `head` have given their frames back; nothing lives before
-//! `begin`. A boundary moves first, and what stood on it is taken away when the epoch is safe.
+//! [`RecordLog::allocate`] adds to the tail page. A full page is closed and the next one opened in
+//! a free *frame*, a page-sized slot of memory. Records of pages before `read_only` are not changed
+//! any more, so that the pages can be written to disk. Pages before `head` have given their frames
+//! back. No record is live before `begin`. A boundary moves first, and the pages that it passed are
+//! flushed or freed when the epoch is safe.
 //!
-//! Without a disk `begin` and `head` are one, and all pages are mutable: [`release_oldest`] gives a
-//! page up once the store has moved what lives in it to the tail.
+//! Without a disk `begin` and `head` are equal, and all pages are mutable: [`release_oldest`] gives
+//! a page up once the store has moved its live records to the tail.
 //!
 //! A few frames are kept from ordinary writes ([`RESERVED_FRAMES`]), so that compaction always has
 //! somewhere to move records to. While it has to dip into them, ordinary writes wait.
@@ -31,18 +32,19 @@ use crate::interrupt::{Attempt, Interrupt};
 use crate::primitive::{AtomicU64, Ordering, OwnLine};
 use crate::raw::Words;
 
-/// Frames that only compaction and removals may open. Moving the records of one page takes at most one; the
-/// others are for what ordinary writes take from a page that compaction opened.
+/// Frames that only compaction and removals may open. Moving the records of one page takes at most
+/// one frame. The others make up for the room that ordinary writes take from a page that compaction
+/// opened.
 pub(crate) const RESERVED_FRAMES: usize = 3;
-/// Those of them that removals leave.
+/// The reserved frames that removals may not open.
 const RESERVED_FOR_COMPACTION: usize = 2;
-/// The first page; address 0 is no place, so page 0 does not exist.
+/// The first page; address 0 is null, so page 0 does not exist.
 const FIRST_PAGE: u64 = 1;
-/// Bits of the tail word that count the offset. Adds that miss the page end go on counting; one
-/// add per thread and page can miss.
+/// The bits of the tail word that hold the offset. An allocation that overshoots the page still
+/// adds to the offset. Each thread can overshoot once per page.
 const OFFSET_BITS: u32 = 32;
 
-/// Who asks for space.
+/// The reason for an allocation, which decides how many reserved frames it may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A write.
@@ -53,22 +55,22 @@ pub(crate) enum Purpose {
     Compaction,
 }
 
-/// What the log knows of a page.
+/// The state of a page in memory.
 #[derive(Default)]
 struct PageState {
-    /// The frame it lies in.
+    /// The frame that holds the page.
     frame: AtomicU64,
-    /// Words of records in it that are dead.
+    /// Words of dead records in the page.
     dead_words: AtomicU64,
-    /// The epoch that ended when it was closed: once safe, all its records are written.
-    /// [`NOT_CLOSED`] before.
+    /// The epoch that ended when the page was closed, or [`NOT_CLOSED`]. Once that epoch is safe,
+    /// all records of the page are fully written.
     closed_epoch: AtomicU64,
 }
 
 /// No epoch: the page is still open.
 const NOT_CLOSED: u64 = u64::MAX;
 
-/// The log.
+/// The in-memory pages and the boundaries of the record log.
 pub(crate) struct RecordLog {
     words: Words,
     page_words_log2: u32,
@@ -76,7 +78,7 @@ pub(crate) struct RecordLog {
     /// pages that are kept never collide.
     pages: Box<[PageState]>,
     frames: usize,
-    /// Frames beyond those, for a batch that has no room in them: withheld but then.
+    /// Extra frames for a batch that does not fit in `frames`. They are withheld at other times.
     lendable: usize,
     /// `page << 32 | offset in words` of the next record.
     tail: OwnLine<AtomicU64>,
@@ -86,7 +88,8 @@ pub(crate) struct RecordLog {
     head_page: OwnLine<AtomicU64>,
     /// Records of pages before this one are not changed any more.
     read_only_page: OwnLine<AtomicU64>,
-    /// How many of the free frames are not to be used: their memory is somebody else's.
+    /// The number of frames that must stay unused, because their memory is not in the record log's
+    /// budget.
     withheld: AtomicU64,
     /// The number of free frames that may be used, for a look without the lock.
     free_count: OwnLine<AtomicU64>,
@@ -95,7 +98,7 @@ pub(crate) struct RecordLog {
     epochs: Arc<Epochs>,
 }
 
-/// The pages a log begins with. Those from `head` on are in memory, closed but for `tail`.
+/// The initial pages of a record log. Pages from `head` on are in memory, and only `tail` is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
     /// The oldest page.
@@ -107,17 +110,18 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// That of an empty log.
+    /// The span of an empty record log.
     pub(crate) const EMPTY: Self = Self { begin: FIRST_PAGE, head: FIRST_PAGE, tail: FIRST_PAGE };
 }
 
 impl RecordLog {
-    /// A log of `frames` pages of `2^page_words_log2` words, and of `lendable` more that are used only
-    /// when [allowed](Self::allow_frames); pages of `span` before its tail are zeroed, read-only, and
-    /// to be [filled](Self::page_words_of) before anybody else sees the log.
+    /// Creates a record log of `frames` pages of `2^page_words_log2` words, and of `lendable` more
+    /// that are used only when [allowed](Self::allow_frames). Pages of `span` before its tail are
+    /// zeroed, read-only, and to be [filled](Self::page_words_of) before any other thread sees the
+    /// log.
     ///
     /// # Errors
-    /// `OutOfSpace` if the system has not the address space.
+    /// `OutOfSpace` if the address space cannot be reserved.
     pub(crate) fn new(
         (frames, lendable): (usize, usize),
         page_words_log2: u32,
@@ -159,62 +163,64 @@ impl RecordLog {
         Ok(log)
     }
 
-    /// Words of a page.
+    /// Returns the page size in words.
     #[inline]
     pub(crate) fn page_words(&self) -> usize {
         1 << self.page_words_log2
     }
 
-    /// Bits of an address that are its offset in the page.
+    /// Returns the number of address bits that hold the word offset in a page.
     #[inline]
     pub(crate) fn page_words_log2(&self) -> u32 {
         self.page_words_log2
     }
 
-    /// Frames that the configured memory has.
+    /// Returns the number of frames in the configured memory.
     pub(crate) fn frames(&self) -> usize {
         self.frames
     }
 
-    /// Frames that hold no page and may be used.
+    /// Returns the number of frames that are free and not withheld.
     pub(crate) fn free_frames(&self) -> usize {
         self.free_count.0.load(Ordering::Acquire) as usize
     }
 
-    /// Frames that hold pages.
+    /// Returns the number of frames that hold pages.
     pub(crate) fn used_frames(&self) -> usize {
         self.frames + self.lendable - self.lock_free().len()
     }
 
-    /// Frames that may be used in all.
+    /// Returns the number of frames that are not withheld.
     pub(crate) fn frames_allowed(&self) -> usize {
         self.frames + self.lendable - self.withheld.load(Ordering::Acquire) as usize
     }
 
-    /// Lets `frames` of all frames be used from now on. Of those that are not, the ones that are
-    /// free give their memory back; the others do so as they become free.
+    /// Limits the usable frames to `frames`. Excess frames return their memory to the system, at
+    /// once if they are free, or else when they become free.
     pub(crate) fn allow_frames(&self, frames: usize) {
         let all = self.frames + self.lendable;
         let withheld = all - frames.min(all);
         let free = self.lock_free();
         let before = self.withheld.swap(withheld as u64, Ordering::AcqRel) as usize;
-        // Frames are taken from the end: those that are withheld lie before.
+        // Frames are popped from the end of the list, so the withheld frames are at its start.
         for &frame in free.iter().take(withheld).skip(before) {
             self.give_back(frame);
         }
         self.count_free(&free);
     }
 
-    /// How many more frames must become free for `wanted` of them to be usable.
+    /// Returns how many more frames must become free for `wanted` of them to be usable.
     pub(crate) fn frames_missing(&self, wanted: usize) -> usize {
         let free = self.lock_free().len();
         (wanted + self.withheld.load(Ordering::Acquire) as usize).saturating_sub(free)
     }
 
-    /// Gives the memory of free frames back to the system, but for those that are used next.
+    /// Gives the memory of free frames back to the system, except for the `kept` frames that are
+    /// used next.
     pub(crate) fn give_back_free(&self, kept: usize) {
         for place in 0.. {
-            // One at a time: a writer that opens a page does not wait for all of it.
+            // Lock once per frame, so that a writer that opens a page does not wait for the whole
+            // loop.
             let free = self.lock_free();
             let Some(&frame) = free.get(place).filter(|_| place + kept < free.len()) else {
                 return;
@@ -233,49 +239,49 @@ impl RecordLog {
         self.free_count.0.store(free.len().saturating_sub(withheld) as u64, Ordering::Release);
     }
 
-    /// Addresses before this one hold nothing.
+    /// Returns the lowest address that can hold a live record.
     #[inline]
     pub(crate) fn begin(&self) -> LogicalAddress {
         LogicalAddress::new(self.begin_page(), 0, self.page_words_log2)
     }
 
-    /// The oldest page that is kept.
+    /// Returns the oldest page that is kept.
     #[inline]
     pub(crate) fn begin_page(&self) -> u64 {
         self.begin_page.0.load(Ordering::Acquire)
     }
 
-    /// Records before this address are not in memory.
+    /// Returns the lowest address in memory.
     #[inline]
     pub(crate) fn head(&self) -> LogicalAddress {
         LogicalAddress::new(self.head_page(), 0, self.page_words_log2)
     }
 
-    /// The oldest page that is in memory.
+    /// Returns the oldest page that is in memory.
     #[inline]
     pub(crate) fn head_page(&self) -> u64 {
         self.head_page.0.load(Ordering::Acquire)
     }
 
-    /// The first page whose records may be changed.
+    /// Returns the first page whose records may be changed.
     pub(crate) fn read_only_page(&self) -> u64 {
         self.read_only_page.0.load(Ordering::Acquire)
     }
 
-    /// Whether the record at an address may be changed where it is, until the caller leaves its
-    /// epoch.
+    /// Returns whether the record at an address may be changed where it is, until the caller leaves
+    /// its epoch.
     #[inline]
     pub(crate) fn is_mutable(&self, address: LogicalAddress) -> bool {
         address.page(self.page_words_log2) >= self.read_only_page()
     }
 
-    /// The words of a page that is in memory.
+    /// Returns the words of a page that is in memory.
     pub(crate) fn page_words_of(&self, page: u64) -> &[AtomicU64] {
         let frame = self.page(page).frame.load(Ordering::Acquire) as usize;
         &self.words[frame << self.page_words_log2..(frame + 1) << self.page_words_log2]
     }
 
-    /// The end of what was allocated so far.
+    /// Returns the end of what was allocated so far.
     pub(crate) fn tail(&self) -> LogicalAddress {
         let tail = self.tail.0.load(Ordering::Acquire);
         let offset = offset_of(tail).min(self.page_words());
@@ -284,7 +290,7 @@ impl RecordLog {
         start.plus_words(offset as u64)
     }
 
-    /// The page that grows.
+    /// Returns the page that grows.
     pub(crate) fn tail_page(&self) -> u64 {
         self.tail.0.load(Ordering::Acquire) >> OFFSET_BITS
     }
@@ -294,8 +300,8 @@ impl RecordLog {
         &self.pages[page as usize & (self.pages.len() - 1)]
     }
 
-    /// The record at `address`, which is neither null nor before [`head`](Self::head) as the
-    /// caller's epoch saw it.
+    /// Returns the record at `address`, which is neither null nor before [`head`](Self::head) as
+    /// the caller's epoch saw it.
     #[inline]
     pub(crate) fn record(&self, address: LogicalAddress) -> Record<'_> {
         let frame = self.page(address.page(self.page_words_log2)).frame.load(Ordering::Acquire);
@@ -305,7 +311,7 @@ impl RecordLog {
         Record::at(&self.words[start..end])
     }
 
-    /// Asks for the record at `address` ahead of its use, if it is in memory.
+    /// Prefetches the record at `address`, if it is in memory.
     #[inline(always)]
     pub(crate) fn prefetch(&self, address: LogicalAddress) {
         if address >= self.head() {
@@ -332,7 +338,8 @@ impl RecordLog {
                     return Ok(LogicalAddress::new(page, offset as u64, self.page_words_log2));
                 }
                 if offset < self.page_words() {
-                    // This add alone crossed the end: whoever scans the page stops here.
+                    // Only this allocation crossed the end of the page. It writes the marker that
+                    // stops scans.
                     let address = LogicalAddress::new(page, offset as u64, self.page_words_log2);
                     Record::write_end_of_page(self.record(address).words());
                 }
@@ -342,13 +349,13 @@ impl RecordLog {
         }
     }
 
-    /// Whether compaction is using frames it should give back first.
+    /// Returns whether compaction is using frames it should give back first.
     #[inline]
     fn is_short(&self) -> bool {
         self.free_count.0.load(Ordering::Relaxed) + 1 < RESERVED_FRAMES as u64
     }
 
-    /// Opens the page after `full`, unless somebody did.
+    /// Opens the page after `full`, unless another thread did.
     #[cold]
     fn open_page(&self, full: u64, words: usize, purpose: Purpose) -> Attempt<()> {
         let no_space = || Err(Interrupt::NoFrames { words: words as u64 });
@@ -374,13 +381,13 @@ impl RecordLog {
         state.dead_words.store(0, Ordering::Relaxed);
         state.closed_epoch.store(NOT_CLOSED, Ordering::Relaxed);
         self.tail.0.store(page << OFFSET_BITS, Ordering::Release);
-        // Whoever allocated in the full page did so in an epoch up to this one.
+        // Every allocation in the full page happened in this epoch or an earlier one.
         self.page(full).closed_epoch.store(self.epochs.bump(), Ordering::Release);
         Ok(())
     }
 
-    /// The epoch that must be safe before the records of a page may be scanned; `None` while the
-    /// page is open.
+    /// Returns the epoch that must be safe before the records of a page may be scanned; `None`
+    /// while the page is open.
     pub(crate) fn closed_epoch(&self, page: u64) -> Option<u64> {
         Some(self.page(page).closed_epoch.load(Ordering::Acquire)).filter(|&it| it != NOT_CLOSED)
     }
@@ -391,12 +398,12 @@ impl RecordLog {
         page.dead_words.fetch_add(words as u64, Ordering::Relaxed);
     }
 
-    /// Counts words as dead that lie in whatever pages.
+    /// Counts dead words whose page is unknown. They are charged to the tail page.
     pub(crate) fn count_dead_anywhere(&self, words: usize) {
         self.page(self.tail_page()).dead_words.fetch_add(words as u64, Ordering::Relaxed);
     }
 
-    /// Takes it back that a record is dead: a tombstone became a value again.
+    /// Undoes [`count_dead`](Self::count_dead) for a tombstone that became a value again.
     pub(crate) fn uncount_dead(&self, address: LogicalAddress, words: usize) {
         let page = self.page(address.page(self.page_words_log2));
         let _ = page.dead_words.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |counted| {
@@ -404,25 +411,25 @@ impl RecordLog {
         });
     }
 
-    /// Words of records known to be dead in a page that is in memory.
+    /// Returns the words of records known to be dead in a page that is in memory.
     pub(crate) fn dead_words_of(&self, page: u64) -> u64 {
         self.page(page).dead_words.load(Ordering::Relaxed)
     }
 
-    /// Words of records known to be dead, in all pages that are in memory.
+    /// Returns the words of records known to be dead, in all pages that are in memory.
     pub(crate) fn dead_words(&self) -> u64 {
         (self.head_page()..=self.tail_page())
             .map(|page| self.page(page).dead_words.load(Ordering::Relaxed))
             .sum()
     }
 
-    /// Words of all pages that are in memory.
+    /// Returns the words of all pages that are in memory.
     pub(crate) fn used_words(&self) -> u64 {
         (self.tail_page() + 1).saturating_sub(self.head_page()) << self.page_words_log2
     }
 
-    /// Closes the page that grows, however little is in it, and opens the next one. Answers the
-    /// new page: every record allocated before lies in an older one.
+    /// Closes the page that grows, however little is in it, and opens the next one. Returns the new
+    /// page: every record allocated before lies in an older one.
     ///
     /// # Errors
     /// `NoFrames` if no frame is free.
@@ -436,7 +443,7 @@ impl RecordLog {
                 self.open_page(tail >> OFFSET_BITS, self.page_words(), Purpose::Compaction)?;
                 continue;
             }
-            // As an add that did not fit.
+            // Move the offset past the end of the page, like an allocation that did not fit.
             let full = (tail >> OFFSET_BITS) << OFFSET_BITS | (self.page_words() as u64 + 1);
             let closed =
                 self.tail.0.compare_exchange(tail, full, Ordering::AcqRel, Ordering::Acquire);
@@ -448,15 +455,15 @@ impl RecordLog {
         }
     }
 
-    /// Ends changes to the records of pages before `page`; the answer is the epoch that must be
-    /// safe for that.
+    /// Makes the pages before `page` read-only. Returns an epoch; in-place updates have ended once
+    /// it is safe.
     pub(crate) fn set_read_only(&self, page: u64) -> u64 {
         self.read_only_page.0.fetch_max(page, Ordering::SeqCst);
         self.epochs.bump()
     }
 
-    /// Lets the oldest page in memory go, which is on disk; its frame is free once the epoch is
-    /// safe. Answers that epoch.
+    /// Evicts the oldest page in memory, which must be on disk. Its frame is free once the epoch is
+    /// safe. Returns that epoch.
     pub(crate) fn evict_oldest(self: &Arc<Self>) -> u64 {
         let page = self.head_page();
         let frame = self.page(page).frame.load(Ordering::Acquire);
@@ -470,7 +477,7 @@ impl RecordLog {
     }
 
     /// Gives up the oldest page of a log without a disk, in which nothing lives any more; its frame
-    /// is free once the epoch is safe. Answers that epoch.
+    /// is free once the epoch is safe. Returns that epoch.
     pub(crate) fn release_oldest(self: &Arc<Self>) -> u64 {
         self.begin_page.0.store(self.head_page() + 1, Ordering::SeqCst);
         self.evict_oldest()
@@ -488,7 +495,7 @@ impl RecordLog {
         }))
     }
 
-    /// Whether an ordinary write of `words` words finds room without anything being freed.
+    /// Returns whether an ordinary write of `words` words finds room without anything being freed.
     pub(crate) fn has_room(&self, words: u64) -> bool {
         let tail = self.tail.0.load(Ordering::Acquire);
         if self.is_short() {
@@ -560,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn a_released_frame_is_used_again_only_when_nobody_is_inside() {
+    fn a_released_frame_is_reused_only_when_its_epoch_is_safe() {
         let log = log(5);
         assert!(log.allocate(64, Purpose::Write).is_ok());
         assert!(log.allocate(64, Purpose::Write).is_ok());
@@ -568,7 +575,7 @@ mod tests {
         let inside = log.epochs.enter();
         let epoch = log.release_oldest();
         log.epochs.run_actions();
-        assert!(log.allocate(64, Purpose::Write).is_err(), "somebody may still read the page");
+        assert!(log.allocate(64, Purpose::Write).is_err(), "a thread may still read the page");
         assert!(!log.epochs.is_safe(epoch));
         drop(inside);
         assert!(log.allocate(64, Purpose::Write).is_ok());

@@ -1,38 +1,43 @@
-//! [`Record`]: one record in the log, its layout, its latch and its version.
+//! [`Record`]: one record in the record log, its layout, its latch and its version.
 //!
 //! ```text
-//! word 0  header   key_len(8) | flags(8) | previous(48)   flags: latched, replaced, removed, with_expiry,
-//!                                                                tombstone, long, short
+//! word 0  header   key_len(8) | flags(8) | previous(48)   flags: latched, replaced, removed,
+//!                                                         with_expiry, tombstone, long, short
 //! word 1  state    version(32) | record_words(16) | value_len(16)
 //! word 2  expiry   milliseconds, 0 = none                 only with flag with_expiry
-//! bytes   space(4) | key | value, then slack up to record_words
+//! bytes   physical keyspace(4) | key | value, then slack up to record_words
 //! ```
-//! A key or a value that is too long for that makes the record a *wide* one, without the flag short:
+//! A key or a value that is too long for that makes the record a *wide* one, without the flag
+//! short:
 //!
 //! ```text
 //! word 0  header   0(8) | flags(8) | previous(48)
 //! word 1  state    version(32) | value_len(32)
-//! word 2  name     space(48) | key_len(16)
+//! word 2  name     physical keyspace(48) | key_len(16)
 //! word 3  size     0(32) | record_words(32)
 //! word 4  expiry   only with flag with_expiry
 //! bytes   key, padded to words | value, then slack up to record_words
 //! ```
 //!
-//! # Who may write what
-//! Names, sizes and keys are written before the record is linked and never again. Value, expiry,
-//! version and flags are written by the holder of the latch. `previous` is exchanged by whoever
-//! unlinks a dead successor, while the record is neither latched nor dead.
+//! # Which thread may write each field
+//! The physical keyspace, the sizes and the key are written before the record is linked and never
+//! again. Value, expiry, version and flags are written by the holder of the latch. `previous` is
+//! exchanged by any thread that unlinks a dead successor, while the record is neither latched nor
+//! dead.
 //!
 //! A *tombstone* is a live record that says its key is absent: older records of the key may lie in
-//! the part of the chain that is not in memory. A *long* record holds a manifest in the place of its
+//! the part of the chain that is not in memory. A *long* record holds a manifest in place of its
 //! value, which lies elsewhere.
 //!
 //! # Reading while another thread writes
-//! The latch bit and the version make a seqlock. A writer sets the latch bit, a release fence,
-//! writes, stores the next version, clears the latch bit with release. A reader checks the latch
-//! bit, loads the state, copies, an acquire fence, and checks both once more. If the copy has any
-//! word of a later write, the fences make the reader's second look see the latch bit of that write,
-//! or its version.
+//! The latch bit and the version form a seqlock.
+//! - A writer sets the latch bit, issues a release fence, writes, stores the next version, and
+//!   clears the latch bit with release order.
+//! - A reader checks the latch bit, loads the state, copies, issues an acquire fence, and checks
+//!   the latch bit and the state again.
+//!
+//! If the copy has any word of a later write, the fences ensure that the second check sees that
+//! write's latch bit or its version.
 
 use crate::address::LogicalAddress;
 use crate::primitive::{AtomicU64, Backoff, Ordering, fence};
@@ -40,14 +45,14 @@ use crate::raw::{append_bytes, prefetch};
 
 const HEADER: usize = 0;
 const STATE: usize = 1;
-/// Of a wide record.
+/// The words that only a wide record has.
 const NAME: usize = 2;
 const SIZE: usize = 3;
 
 /// Words before expiry and bytes of a short record, and of a wide one.
 const SHORT_WORDS: usize = 2;
 const WIDE_WORDS: usize = 4;
-/// Bytes of the space, before the key of a short record.
+/// Bytes of the physical keyspace id, before the key of a short record.
 const SPACE_BYTES: usize = 4;
 /// The longest short record: the length of any value in it fits 16 bits.
 const SHORT_RECORD_WORDS_MAX: usize = u16::MAX as usize / 8;
@@ -56,11 +61,12 @@ const SHORT_RECORD_WORDS_MAX: usize = u16::MAX as usize / 8;
 const MAX_READ_WAITS: u32 = 64;
 /// Words of a cache line.
 const LINE_WORDS: usize = 8;
-/// Lines that are fetched ahead where a record begins: all of one of 16 + 100 bytes. A longer one is read
-/// in order, which processors notice; a shorter one comes with its neighbour.
+/// Cache lines prefetched at the start of a record: enough for a 16-byte key and a 100-byte value.
+/// The hardware prefetcher takes over for a longer record. A shorter record brings its neighbour
+/// along.
 const PREFETCHED_LINES: usize = 3;
 
-/// The number of words that hold `bytes`.
+/// Returns the number of words that hold `bytes`.
 #[inline]
 pub(crate) const fn words_of(bytes: usize) -> usize {
     bytes.div_ceil(8)
@@ -80,13 +86,13 @@ impl Header {
     const SHORT: u64 = 1 << 54;
     const KEY_LEN_SHIFT: u32 = 56;
 
-    /// One that was read from disk.
+    /// Wraps a header word that was read from disk.
     pub(crate) const fn stored(word: u64) -> Self {
         Self(word)
     }
 
-    /// The word for the disk, without what only makes sense in memory: the latch, and the mark of a
-    /// replaced record, which a newer one of its chain supersedes anyhow.
+    /// Returns the word for the disk, without what only makes sense in memory: the latch, and the
+    /// mark of a replaced record, which a newer one of its chain supersedes anyhow.
     pub(crate) const fn sealed(self) -> u64 {
         self.0 & !(Self::LATCHED | Self::REPLACED)
     }
@@ -101,7 +107,7 @@ impl Header {
         self.0 & Self::LATCHED != 0
     }
 
-    /// Replaced by a newer record of the same key, or removed: nobody's value any more.
+    /// Returns whether the record was removed, or replaced by a newer record of its key.
     #[inline]
     pub(crate) const fn is_dead(self) -> bool {
         self.0 & (Self::REPLACED | Self::REMOVED) != 0
@@ -112,19 +118,19 @@ impl Header {
         self.0 & Self::REPLACED != 0
     }
 
-    /// Whether the key is gone, or the record never was its.
+    /// Returns whether the key was removed, or the record was abandoned before it was linked.
     #[inline]
     pub(crate) const fn is_removed(self) -> bool {
         self.0 & Self::REMOVED != 0
     }
 
-    /// Whether the record says that its key is absent.
+    /// Returns whether the record says that its key is absent.
     #[inline]
     pub(crate) const fn is_tombstone(self) -> bool {
         self.0 & Self::TOMBSTONE != 0
     }
 
-    /// Whether it holds a manifest in the place of its value.
+    /// Returns whether the record holds a manifest in place of its value.
     #[inline]
     pub(crate) const fn is_long(self) -> bool {
         self.0 & Self::LONG != 0
@@ -140,7 +146,7 @@ impl Header {
         Self(self.0 & !LogicalAddress::MASK | previous.get())
     }
 
-    /// The word of the expiry, if there is one.
+    /// Returns the word of the expiry, if there is one.
     #[inline]
     pub(crate) const fn expiry_word(self) -> Option<usize> {
         if self.0 & Self::WITH_EXPIRY == 0 {
@@ -149,7 +155,8 @@ impl Header {
         Some(if self.is_short() { SHORT_WORDS } else { WIDE_WORDS })
     }
 
-    /// Where key and value lie; `wide_word` gives those words that a wide record alone has.
+    /// Returns the offsets of the key and the value. `wide_word` loads the extra words of a wide
+    /// record.
     #[inline(always)]
     pub(crate) fn layout(self, wide_word: impl FnOnce(usize) -> u64) -> Layout {
         let with_expiry = self.0 & Self::WITH_EXPIRY != 0;
@@ -160,13 +167,14 @@ impl Header {
         }
     }
 
-    /// The length of the value, as the state says.
+    /// Returns the length of the value, as the state says.
     #[inline]
     pub(crate) const fn value_len(self, state: u64) -> usize {
         if self.is_short() { state as u16 as usize } else { state as u32 as usize }
     }
 
-    /// The words of the record, 0 at the end of a page; `wide_word` as for [`layout`](Self::layout).
+    /// Returns the words of the record, 0 at the end of a page; `wide_word` as for
+    /// [`layout`](Self::layout).
     #[inline]
     pub(crate) fn record_words(self, state: u64, wide_word: impl FnOnce(usize) -> u64) -> usize {
         if self.is_short() {
@@ -176,7 +184,7 @@ impl Header {
         }
     }
 
-    /// The space of the key; `word` gives any word.
+    /// Returns the physical keyspace id. `word` loads a word of the record by index.
     #[inline]
     pub(crate) fn physical(self, word: impl FnOnce(usize) -> u64) -> u64 {
         if !self.is_short() {
@@ -188,14 +196,14 @@ impl Header {
     }
 }
 
-/// The bytes of a word as they lie in memory.
+/// Returns the bytes of a word as they lie in memory.
 #[inline]
 fn halves(word: u64) -> [[u8; 4]; 2] {
     let [a, b, c, d, e, f, g, h] = word.to_ne_bytes();
     [[a, b, c, d], [e, f, g, h]]
 }
 
-/// The word of which these are the bytes in memory.
+/// Returns the word of which these are the bytes in memory.
 #[inline]
 fn word_of([a, b, c, d]: [u8; 4], [e, f, g, h]: [u8; 4]) -> u64 {
     u64::from_ne_bytes([a, b, c, d, e, f, g, h])
@@ -222,7 +230,7 @@ impl Layout {
     }
 }
 
-/// How a record ends its life.
+/// Why a record becomes dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     /// A newer record of the key is linked.
@@ -231,42 +239,42 @@ pub(crate) enum End {
     Removed,
 }
 
-/// What a new record is to hold, and how much space it takes.
+/// The content and the capacity of a new record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Blueprint<'a> {
-    /// The space the key is in.
+    /// The id of the key's physical keyspace.
     pub(crate) physical: u64,
     /// The key.
     pub(crate) key: &'a [u8],
     /// The value.
     pub(crate) value: &'a [u8],
-    /// When it expires; 0 = never.
+    /// The expiry time; 0 = never.
     pub(crate) expire_at: u64,
     /// Bytes the value may grow to in place.
     pub(crate) capacity: usize,
-    /// Whether it says that the key is absent.
+    /// Whether the record says that the key is absent.
     pub(crate) is_tombstone: bool,
     /// Whether the value is a manifest.
     pub(crate) is_long: bool,
 }
 
-/// Whether a new record is latched by whoever writes it.
+/// Whether a new record starts out latched by its writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Born {
-    /// Anybody may read it as soon as it is linked.
+    /// The record is readable as soon as it is linked.
     Free,
-    /// Its writer has something to do between linking it and showing it.
+    /// The writer has more to do between linking the record and making it visible.
     Latched,
 }
 
 impl Blueprint<'_> {
-    /// The words the record takes.
+    /// Returns the words the record takes.
     #[inline]
     pub(crate) fn words(&self) -> usize {
         self.short_words().unwrap_or_else(|| self.words_behind(Layout::wide))
     }
 
-    /// The words of a short record; `None` if it has to be a wide one.
+    /// Returns the words of a short record; `None` if it has to be a wide one.
     #[inline]
     fn short_words(&self) -> Option<usize> {
         let words = self.words_behind(Layout::short);
@@ -288,9 +296,9 @@ impl Blueprint<'_> {
 pub(crate) struct Copied {
     /// Bytes of the value.
     pub(crate) value_len: usize,
-    /// When it expires; 0 = never.
+    /// The expiry time; 0 = never.
     pub(crate) expire_at: u64,
-    /// Whether it is a manifest in the place of the value.
+    /// Whether the copy is a manifest in place of the value.
     pub(crate) is_long: bool,
 }
 
@@ -299,9 +307,9 @@ pub(crate) struct Copied {
 pub(crate) enum Unreadable {
     /// The record is dead: look in the index again.
     Dead,
-    /// It says that its key is absent.
+    /// The record says that its key is absent.
     Tombstone,
-    /// A writer stayed in it for long: try again later.
+    /// A writer held the latch for too long: try again later.
     Latched,
 }
 
@@ -312,14 +320,14 @@ pub(crate) struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// The record at the beginning of `words`.
+    /// Returns the record at the beginning of `words`.
     #[inline]
     pub(crate) fn at(words: &'a [AtomicU64]) -> Self {
         Self { words }
     }
 
-    /// Asks for the cache lines it begins with ahead of their use. Where its value begins stands in the
-    /// first of them, which would be waited for otherwise before the next is asked for.
+    /// Prefetches the first cache lines of the record. The first line has the value's offset, so
+    /// without this the cache misses would come one after the other.
     #[inline]
     pub(crate) fn prefetch(&self) {
         for line in 0..PREFETCHED_LINES {
@@ -329,29 +337,30 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// The words from the beginning of the record to the end of its page.
+    /// Returns the words from the beginning of the record to the end of its page.
     pub(crate) fn words(&self) -> &'a [AtomicU64] {
         self.words
     }
 
-    /// Marks that no record follows in the page: by one of no words.
+    /// Writes the end-of-page marker: a record of size 0.
     pub(crate) fn write_end_of_page(words: &[AtomicU64]) {
         for (word, mark) in words.iter().zip([Header::SHORT, 0]) {
             word.store(mark, Ordering::Release);
         }
     }
 
-    /// A word that is there unless the record is a mere end of its page.
+    /// Returns the word at `index`, or 0 beyond the page. Only an end-of-page marker can be cut off
+    /// like that.
     fn word(&self, index: usize) -> u64 {
         self.words.get(index).map_or(0, |word| word.load(Ordering::Relaxed))
     }
 
-    /// The words of the record; 0 if there is none.
+    /// Returns the words of the record; 0 if there is none.
     pub(crate) fn size_words(&self) -> usize {
         self.header().record_words(self.word(STATE), |index| self.word(index))
     }
 
-    /// Writes a record that nobody else sees yet.
+    /// Writes a record that no other thread sees yet.
     pub(crate) fn write_new(
         &self,
         blueprint: &Blueprint<'_>,
@@ -387,13 +396,13 @@ impl<'a> Record<'a> {
         set(HEADER, header.0);
     }
 
-    /// Sets the chain behind a record that nobody else sees yet.
+    /// Sets the chain behind a record that no other thread sees yet.
     pub(crate) fn set_previous(&self, previous: LogicalAddress) {
         let header = Header(self.words[HEADER].load(Ordering::Relaxed)).with_previous(previous);
         self.words[HEADER].store(header.0, Ordering::Relaxed);
     }
 
-    /// The latch of a record that the caller wrote as [`Born::Latched`].
+    /// Returns the latch of a record that the caller wrote as [`Born::Latched`].
     pub(crate) fn born_latched(&self) -> Latched<'a> {
         let header = Header(self.words[HEADER].load(Ordering::Relaxed) & !Header::LATCHED);
         Latched { record: *self, header }
@@ -410,7 +419,7 @@ impl<'a> Record<'a> {
         Header(self.words[HEADER].load(Ordering::Acquire))
     }
 
-    /// The space the key is in.
+    /// Returns the id of the key's physical keyspace.
     #[inline]
     pub(crate) fn physical(&self) -> u64 {
         self.header().physical(|index| self.word(index))
@@ -421,10 +430,10 @@ impl<'a> Record<'a> {
         header.layout(|index| self.word(index))
     }
 
-    /// Whether this is a record of `key` in `physical`.
+    /// Returns whether this is a record of `key` in `physical`.
     #[inline(always)]
     pub(crate) fn is_of(&self, physical: u64, key: &[u8]) -> bool {
-        // What names it never changes once it is linked.
+        // The key and the physical keyspace never change once the record is linked.
         let header = Header(self.words[HEADER].load(Ordering::Relaxed));
         let layout = self.layout(header);
         if layout.key_len != key.len() {
@@ -443,7 +452,8 @@ impl<'a> Record<'a> {
             && are_bytes(words, rest)
     }
 
-    /// As [`is_of`](Self::is_of), of a key that is shorter than what shares a word with the space.
+    /// As [`is_of`](Self::is_of), for a key shorter than the four bytes that share a word with the
+    /// physical keyspace id.
     #[cold]
     fn is_of_by_bytes(&self, layout: Layout, physical: u64, key: &[u8]) -> bool {
         let mut bytes = Vec::with_capacity(8);
@@ -467,7 +477,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// One look; `Latched` if a writer came in between.
+    /// Tries the read once. Returns `Latched` if a writer interfered.
     #[inline(always)]
     fn try_read(&self, out: &mut Vec<u8>) -> Result<Copied, Unreadable> {
         let header = self.header();
@@ -512,7 +522,7 @@ impl<'a> Record<'a> {
         Copied { value_len, expire_at, is_long: header.is_long() }
     }
 
-    /// When it expires, as far as can be told without its latch; 0 = never.
+    /// Returns the expiry time (0 = never), read without the latch and so possibly stale.
     pub(crate) fn expiry(&self) -> u64 {
         self.expire_at(self.header())
     }
@@ -570,12 +580,12 @@ pub(crate) struct Latched<'a> {
 }
 
 impl<'a> Latched<'a> {
-    /// The record.
+    /// Returns the record.
     pub(crate) fn record(&self) -> Record<'a> {
         self.record
     }
 
-    /// The next older record of the chain; it stays so under the latch.
+    /// Returns the next older record of the chain; it stays so under the latch.
     pub(crate) fn previous(&self) -> LogicalAddress {
         self.header.previous()
     }
@@ -585,7 +595,7 @@ impl<'a> Latched<'a> {
         self.header = self.header.with_previous(previous);
     }
 
-    /// When the record expires; 0 = never.
+    /// Returns the expiry time; 0 = never.
     pub(crate) fn expire_at(&self) -> u64 {
         self.record.expire_at(self.header)
     }
@@ -595,28 +605,28 @@ impl<'a> Latched<'a> {
         self.record.copy(self.header, self.state(), out)
     }
 
-    /// Bytes the value may take in place.
+    /// Returns the length in bytes to which the value can grow in place.
     pub(crate) fn capacity(&self) -> usize {
         self.record.size_words() * 8 - self.record.layout(self.header).value_at
     }
 
-    /// Bytes the value takes.
+    /// Returns the length of the value in bytes.
     pub(crate) fn value_len(&self) -> usize {
         self.header.value_len(self.state())
     }
 
-    /// Whether the record says that its key is absent.
+    /// Returns whether the record says that its key is absent.
     pub(crate) fn is_tombstone(&self) -> bool {
         self.header.is_tombstone()
     }
 
-    /// Whether it holds a manifest in the place of its value.
+    /// Returns whether the record holds a manifest in place of its value.
     pub(crate) fn is_long(&self) -> bool {
         self.header.is_long()
     }
 
-    /// Whether value and expiry may be written where they are. The last version a record can have
-    /// is never used up: a longer-lived record moves, so that a version never comes back.
+    /// Returns whether the value and the expiry can be written in place. A record that has reached
+    /// the highest version must be replaced instead, so that versions never wrap around.
     pub(crate) fn fits(&self, value_len: usize, expire_at: u64) -> bool {
         let has_room_for_expiry = expire_at == 0 || self.header.expiry_word().is_some();
         value_len <= self.capacity() && has_room_for_expiry && self.version() != u64::from(u32::MAX)
@@ -630,8 +640,8 @@ impl<'a> Latched<'a> {
         self.state() >> 32
     }
 
-    /// Overwrites value and expiry, which [fit](Self::fits), where they are; not of a long record,
-    /// whose pieces would then be younger than itself.
+    /// Overwrites the value and the expiry in place. They must [fit](Self::fits). The record must
+    /// not be a long one, because its pieces would then be newer than the record.
     pub(crate) fn overwrite(&mut self, value: &[u8], expire_at: u64) {
         debug_assert!(self.fits(value.len(), expire_at), "what does not fit is not overwritten");
         debug_assert!(!self.is_long(), "a long record is replaced");
@@ -656,7 +666,7 @@ impl<'a> Latched<'a> {
         self.record.words[STATE].store(state, Ordering::Release);
     }
 
-    /// Ends the record's life as the latch is given back.
+    /// Marks the record dead and releases the latch.
     pub(crate) fn end(mut self, end: End) {
         self.header.0 |= match end {
             End::Replaced => Header::REPLACED,
@@ -671,7 +681,7 @@ impl Drop for Latched<'_> {
     }
 }
 
-/// Whether the words are these bytes, but for what fills up the last one.
+/// Returns whether `words` hold `bytes`, ignoring the padding of the last word.
 #[inline(always)]
 fn are_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
     let (chunks, tail) = bytes.as_chunks::<8>();
@@ -683,7 +693,8 @@ fn are_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
     is_whole && (tail.is_empty() || words.last().is_some_and(is_tail))
 }
 
-/// Stores `bytes` from the byte `at` on. What lies before them stays; the rest of the last word becomes zero.
+/// Stores `bytes` from the byte `at` on. What lies before them stays; the rest of the last word
+/// becomes zero.
 #[inline]
 fn store_bytes(words: &[AtomicU64], at: usize, bytes: &[u8]) {
     let (mut words, mut bytes, before) = (&words[at / 8..], bytes, at % 8);
@@ -728,7 +739,7 @@ mod tests {
         }
     }
 
-    /// A space that short records cannot have.
+    /// A physical keyspace id that is too large for a short record.
     const WIDE_SPACE: u64 = 7 << 32;
 
     fn check(plan: &Blueprint<'_>, is_short: bool) {
@@ -785,7 +796,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_for_a_short_record_has_a_wide_one() {
+    fn oversized_fields_make_a_record_wide() {
         let limit = SHORT_RECORD_WORDS_MAX * 8 - SHORT_WORDS * 8 - SPACE_BYTES;
         for (key_len, value_len, is_short) in [
             (255, 0, true),
@@ -796,7 +807,7 @@ mod tests {
             (60_000, 70_000, false),
         ] {
             if cfg!(miri) && value_len == 70_000 {
-                // Minutes, and nothing that the others do not show.
+                // Under Miri this case takes minutes and adds no coverage.
                 continue;
             }
             let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
@@ -824,7 +835,7 @@ mod tests {
     fn a_value_grows_into_its_slack_and_no_further() {
         let words = words(16);
         let record = Record::at(&words);
-        // Space, key and 19 bytes of room fill three words.
+        // Physical keyspace id, key and 19 bytes of room fill three words.
         let plan = Blueprint { capacity: 16, ..blueprint(b"k", b"v", 0) };
         record.write_new(&plan, LogicalAddress::NULL, Born::Free);
         let mut latched = record.latch().unwrap();

@@ -1,8 +1,9 @@
-//! A mended store takes the place of a damaged one, file by file.
+//! The last step of a repair: replaces the damaged store with the repaired one, file by file, in a
+//! way that survives a crash.
 //!
-//! `MENDING` says how far it is: `away NAME` while the old files move to the directory of that name, then
-//! `in NAME` while the new ones come from `mended`. A repair that finds that file goes on from there; a store
-//! that has it is not opened.
+//! The file `MENDING` records the progress: `away NAME` while the old files move to the directory
+//! of that name, then `in NAME` while the new ones come from `mended`. A repair that finds that
+//! file resumes from there. The engine refuses to open a store that has the file.
 
 use ferrokit_engine::{Error, Result, block_on};
 use ferrokit_storage::atomic_file::{join, read_file};
@@ -11,19 +12,19 @@ use ferrokit_storage::{Fs, replace_file};
 use crate::store::durability::recovery::LOG_DIRECTORY;
 
 const MENDING: &str = "MENDING";
-/// Where the mended store is made.
+/// The subdirectory in which the repaired store is built.
 pub(super) const MENDED: &str = "mended";
-/// Where the files of the damaged one go; with a number behind it from the second time on.
+/// The subdirectory for the damaged store's files. Later repairs append a number.
 const LOST: &str = "lost";
 const MENDING_BYTES_MAX: usize = 64;
-/// What stays where it is.
+/// Files that are never moved.
 const LOCK: &str = "LOCK";
 const IDENTITY: &str = "IDENTITY";
 
 /// Refuses a directory in which a repair was cut short.
 ///
 /// # Errors
-/// `Corruption` if one was; `Io`.
+/// `Corruption` if a repair was cut short; `Io`.
 pub(crate) fn refuse_half_done(fs: &dyn Fs, directory: &str) -> Result<()> {
     let path = join(directory, MENDING);
     match fs.exists(&path)? {
@@ -35,8 +36,8 @@ pub(crate) fn refuse_half_done(fs: &dyn Fs, directory: &str) -> Result<()> {
     }
 }
 
-/// Puts the store in `mended` in the place of the one around it. Answers the name of the directory that has
-/// the old files.
+/// Replaces the store in `directory` with the store in its subdirectory `mended`. Returns the name
+/// of the directory that has the old files.
 pub(super) fn begin(fs: &dyn Fs, directory: &str) -> Result<String> {
     let mut lost = LOST.to_owned();
     for number in 2.. {
@@ -50,7 +51,7 @@ pub(super) fn begin(fs: &dyn Fs, directory: &str) -> Result<String> {
     Ok(lost)
 }
 
-/// Goes on with an exchange that was begun; whether there was one.
+/// Completes an exchange that was begun. Returns whether there was one.
 pub(super) fn go_on(fs: &dyn Fs, directory: &str) -> Result<bool> {
     let path = join(directory, MENDING);
     if !fs.exists(&path)? {

@@ -1,11 +1,12 @@
-//! Tools for a store that is not open: [`verify`] reads every byte back, [`repair`] makes one that
-//! opens out of what can be read. The program `ferrokit-hybridlog` (feature `cli`) runs them.
+//! Tools for a store that is not open: [`verify`] reads every byte back, and [`repair`] rebuilds a
+//! damaged store from its readable records. The program `ferrokit-hybridlog` (feature `cli`) runs
+//! them.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `reading` | all that can be read, also of damaged files |
+//! | `reading` | reads checkpoints and pages, even from damaged files |
 //! | `verify`, `repair` | the tools |
-//! | `exchange` | a mended store takes the place of a damaged one |
+//! | `exchange` | replaces the damaged store with the repaired one |
 
 pub(crate) mod exchange;
 mod reading;
@@ -17,7 +18,7 @@ pub use verify::{Verified, verify};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 
-/// Takes an error that tells of damage as such; what damage does not explain goes on.
+/// Adds an error that indicates damage to `damage`, and returns `None`. Other errors propagate.
 fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
@@ -29,7 +30,7 @@ fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>>
     }
 }
 
-/// Whether an error says that bytes are lost, and not that this process may not, or cannot, read them.
+/// Returns whether an error means lost data, as opposed to a lack of permission or memory.
 fn tells_of_damage(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Corruption | ErrorKind::NotFound => true,

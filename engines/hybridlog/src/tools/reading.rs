@@ -21,21 +21,21 @@ use super::as_damage;
 /// The checkpoint that a store begins from, as far as it can be read.
 pub(super) struct Beginning {
     pub(super) facts: Facts,
-    /// Records of the Log that a backup has with it.
+    /// The journal records embedded in a backup.
     pub(super) records: Records,
 }
 
-/// What is to be known of a store before its pages are read.
+/// The result of the search for a store's checkpoint.
 #[derive(Default)]
 pub(super) struct Found {
-    /// `None` if it has no checkpoint, or none that can be read.
+    /// `None` if the store has no readable checkpoint.
     pub(super) beginning: Option<Beginning>,
-    /// Whether there are files that a checkpoint should tell of.
+    /// Whether the store had a current checkpoint that is now missing or damaged.
     pub(super) lacks_checkpoint: bool,
 }
 
 impl Found {
-    /// Reads the checkpoint in force; if that is damaged, another one that is there.
+    /// Reads the current checkpoint. If it is damaged, falls back to any other readable checkpoint.
     pub(super) fn of(host: &Host, directory: &str, damage: &mut Vec<Error>) -> Result<Self> {
         let fs = &*host.fs;
         let current = as_damage(Current::read(fs, directory), damage)?;
@@ -51,7 +51,7 @@ impl Found {
         let names = fs.list(directory)?;
         let numbers = names.iter().filter_map(|entry| checkpoint_file::number_of(&entry.name));
         if current == Some(None) && numbers.clone().next().is_none() {
-            // Segments without any are left from a crash before the first checkpoint.
+            // Segments without a checkpoint are left from a crash before the first checkpoint.
             return Ok(Self::default());
         }
         if damage.is_empty() {
@@ -77,7 +77,7 @@ pub(super) struct Pages {
 }
 
 impl Pages {
-    /// Those that a checkpoint tells of. What is wrong with their files is added to `damage`.
+    /// Opens the pages that a checkpoint lists. Errors in their files are added to `damage`.
     pub(super) fn of(
         host: &Host,
         config: &HybridLogConfig,
@@ -92,7 +92,7 @@ impl Pages {
         let directory = config.directory.clone();
         let mut config = config.clone();
         if !host.fs.exists(&join(&directory, PLACES))? {
-            // Nothing is there yet.
+            // No segment has moved to the object tier yet.
             config.object.clear();
         }
         let tier = as_damage(open_objects(host, &config, layout), damage)?.unwrap_or_default();
@@ -103,7 +103,7 @@ impl Pages {
         Ok(Self::new(segments, layout, known))
     }
 
-    /// All that the segments in a directory may have, where no checkpoint tells of them.
+    /// Opens every page that the segment files may hold, for a store whose checkpoint is lost.
     pub(super) fn without_facts(
         host: &Host,
         directory: &str,
@@ -124,7 +124,7 @@ impl Pages {
             }
         }
         let Some(layout) = layout else { return Ok(None) };
-        // How long the records of a page are shows when it is read.
+        // The used length of a page is unknown until the page is read.
         let facts = PageFacts { used_bytes: layout.page_bytes as u32, checksum: 0 };
         let pages = |number: &u64| {
             let first = number * layout.pages_per_segment;
@@ -144,22 +144,22 @@ impl Pages {
         Self { segments, known, page_words_log2, last: None }
     }
 
-    /// The numbers of the pages whose files are there, ascending.
+    /// Returns the numbers of the pages whose files are there, ascending.
     pub(super) fn numbers(&self) -> Vec<u64> {
         self.known.keys().copied().filter(|page| self.segments.has(*page)).collect()
     }
 
-    /// Whether no file of theirs is missing.
+    /// Returns whether the segment of every page is present.
     pub(super) fn has_all(&self) -> bool {
         self.known.keys().all(|page| self.segments.has(*page))
     }
 
-    /// Where a page's records begin.
+    /// Returns the address of a page's first record.
     pub(super) fn start_of(&self, page: u64) -> LogicalAddress {
         LogicalAddress::new(page, 0, self.page_words_log2)
     }
 
-    /// The bytes of a page, damaged or not; nothing if they cannot be read at all.
+    /// Returns the bytes of a page, damaged or not, or `None` if they cannot be read at all.
     pub(super) fn read(
         &mut self,
         page: u64,

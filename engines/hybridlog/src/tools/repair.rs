@@ -1,8 +1,8 @@
-//! [`repair`]: a store that opens, out of what can be read.
+//! [`repair`]: rebuilds a damaged store from its readable records.
 //!
-//! All records that can be read are put into a new store, in the order in which they were written, and then
-//! what the log has. Only when that is on the device, it takes the place of the damaged one
-//! ([`exchange`]), whose files are kept. Until then the store is as it was.
+//! The repair copies all readable records into a new store, in their original order, and then
+//! replays the journal. Once the new store is durable, it replaces the damaged store
+//! ([`exchange`]), whose files are kept. Until then the damaged store is unchanged.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -30,13 +30,13 @@ const WRITE: WriteOptions = WriteOptions::with_durability(Durability::Memory);
 /// What [`repair`] found and did.
 #[derive(Debug, Clone, Default)]
 pub struct Repaired {
-    /// What was wrong, with file and offset. If nothing was, nothing has changed.
+    /// The damage found, with file and offset. If this is empty, the store was not rebuilt.
     pub damage: Vec<Error>,
-    /// Records that were taken over, several of a key counted each.
+    /// The number of records salvaged. Several records of one key each count.
     pub records: u64,
-    /// The directory in the store's own that has the old files.
+    /// The subdirectory of the store that holds the old files.
     pub lost: Option<String>,
-    /// What may be other than it was.
+    /// Warnings about data that may differ after the repair.
     pub notes: Vec<String>,
 }
 
@@ -58,13 +58,13 @@ impl fmt::Display for Repaired {
     }
 }
 
-/// Makes the store in the configured directory one that opens: all that can be read is written to a new one,
-/// which takes as much space again. Damaged records are left out. The old files go to `lost/` in the directory.
-/// Blocks.
+/// Repairs the store in the configured directory. All readable records are written to a new store,
+/// which takes as much space again. Damaged records are left out. The old files go to `lost/` in
+/// the directory. Blocks.
 ///
 /// # Errors
-/// `Locked` if it is open, `NotFound` if there is none, `VersionTooNew`, `InvalidArgument` for options that cannot
-/// work, `Io`, `OutOfSpace`. The store is as it was then.
+/// `Locked` if the store is open, `NotFound` if there is none, `VersionTooNew`, `InvalidArgument`
+/// for options that cannot work, `Io`, `OutOfSpace`. The store is as it was then.
 pub fn repair(host: &Host, config: &HybridLogConfig) -> Result<Repaired> {
     config.check()?;
     let config = &config.clone().with_absolute_paths(&*host.fs)?;
@@ -91,7 +91,7 @@ pub fn repair(host: &Host, config: &HybridLogConfig) -> Result<Repaired> {
     Ok(repaired)
 }
 
-/// Taking over what can be read.
+/// Copies the readable records into the new store.
 struct Salvage<'a> {
     host: &'a Host,
     config: &'a HybridLogConfig,
@@ -99,12 +99,12 @@ struct Salvage<'a> {
     repaired: Repaired,
 }
 
-/// Which keyspace shows a space.
+/// Maps physical keyspace ids to keyspaces.
 type Names = BTreeMap<u64, KeyspaceId>;
 
 impl Salvage<'_> {
     fn run(&mut self) -> Result<()> {
-        // What is wrong with them was said.
+        // `examine` has already reported this damage.
         let damage = &mut Vec::new();
         let found = Found::of(self.host, &self.config.directory, damage)?;
         if found.lacks_checkpoint {
@@ -141,7 +141,7 @@ impl Salvage<'_> {
         }
         let log = join(&self.config.directory, LOG_DIRECTORY);
         if self.host.fs.exists(&log)? {
-            // It shows what lies before in the same file, too.
+            // `Log::check` also visits the records before `from` in the same file.
             Log::check(self.host, &log, from, &mut |at, bytes| match at.start < from {
                 true => Ok(()),
                 false => self.log_record(at.start, bytes),
@@ -219,8 +219,9 @@ impl Salvage<'_> {
         written.map(drop)
     }
 
-    /// Gives each space with records a keyspace, where nothing tells which it had. At first they have the
-    /// same numbers; those that are cleared together get the next ones in their order.
+    /// Guesses the keyspace of each physical keyspace that has records, when no checkpoint has the
+    /// map. Initially both have the same number. Keyspaces that are cleared together get the next
+    /// ids in order.
     fn guess_names(&mut self, pages: &mut Pages) -> Result<Names> {
         let mut found = BTreeSet::new();
         for page in pages.numbers() {
@@ -273,7 +274,7 @@ impl Salvage<'_> {
     }
 }
 
-/// The value of the piece that lies at an offset in a page.
+/// Returns the value of the piece that lies at an offset in a page.
 fn read_piece(pages: &mut Pages, page: u64, at: usize) -> Result<Option<Vec<u8>>> {
     let Some(bytes) = pages.read(page, &mut Vec::new())? else { return Ok(None) };
     let address: LogicalAddress = pages.start_of(page).plus_words(at as u64 / 8);

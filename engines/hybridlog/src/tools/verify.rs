@@ -1,4 +1,5 @@
-//! [`verify`]: reads every byte of a store back.
+//! [`verify`]: checks the checkpoint, the index, the pages and the journal of a closed store for
+//! damage.
 
 use std::fmt;
 
@@ -19,13 +20,13 @@ use crate::store::durability::recovery::{LOG_DIRECTORY, max_log_record_bytes};
 /// What [`verify`] found.
 #[derive(Debug, Clone, Default)]
 pub struct Verified {
-    /// Pages of records that the checkpoint in force tells of.
+    /// Pages of records that the current checkpoint lists.
     pub pages: u64,
     /// Records in them that can be read.
     pub records: u64,
-    /// Records of the Log that can be read.
+    /// Records of the journal that can be read.
     pub log_records: u64,
-    /// What is wrong, with file and offset; nothing in a sound store.
+    /// The damage found, with file and offset. Empty for a sound store.
     pub damage: Vec<Error>,
 }
 
@@ -48,12 +49,12 @@ impl fmt::Display for Verified {
     }
 }
 
-/// Reads all of the store in the configured directory: the checkpoint, the index, every record of every
-/// page, also those in the object tier, and the log. Changes nothing. Blocks.
+/// Reads all of the store in the configured directory: the checkpoint, the index, every record of
+/// every page, also those in the object tier, and the log. Changes nothing. Blocks.
 ///
 /// # Errors
-/// `Locked` if it is open, `NotFound` if there is none, `VersionTooNew`, `InvalidArgument` if its object tier
-/// is not named, `Io` of the directory itself.
+/// `Locked` if the store is open, `NotFound` if there is none, `VersionTooNew`, `InvalidArgument`
+/// if its object tier is not named, `Io` of the directory itself.
 pub fn verify(host: &Host, config: &HybridLogConfig) -> Result<Verified> {
     let config = &config.clone().with_absolute_paths(&*host.fs)?;
     let _lock = host.fs.lock_dir(&config.directory)?;
@@ -121,7 +122,7 @@ impl Verified {
         Ok(())
     }
 
-    /// The records of the Log that a backup has with it.
+    /// Checks the journal records embedded in a backup.
     fn backup(&mut self, beginning: &mut Beginning) -> Result<()> {
         let mut bytes = Vec::new();
         loop {

@@ -1,9 +1,9 @@
 //! All features at once, on a machine that is stepped: tiny pages, every tier, the read cache, an
 //! index that grows, checkpoints of both kinds, backups that take the place of their origin, change
-//! feeds, expiry, keyspaces, crashes of every kind, and sizes that are others at each opening. A model
+//! feeds, expiry, keyspaces, crashes of every kind, and sizes that change at each opening. A model
 //! checks every answer, and what a crash leaves.
 //!
-//! `FERROKIT_EVERYTHING_SEEDS` says how many times, with a seed each (`a..b`: those).
+//! `FERROKIT_EVERYTHING_SEEDS` sets the number of seeds to run, or a range `a..b` of seeds.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -25,21 +25,21 @@ use model::{
     replay, vary,
 };
 
-/// Steps of the job within which it has done all there is to do.
+/// The upkeep job must become idle within this many steps.
 const STEPS_MAX: u64 = 20_000;
 
-/// What was written since the state that a crash leaves at least.
+/// The writes since the last state that survives every crash.
 struct History {
     /// That state, and what was done since.
     synced: Model,
     since_synced: Vec<Deed>,
-    /// The number of those that a crash of the process leaves at least.
+    /// How many of those writes must survive a process crash.
     os: usize,
-    /// Whether one was not logged: then a crash may leave any of them.
+    /// Whether any of those writes was not logged. A crash may then keep any subset of them.
     has_unlogged: bool,
 }
 
-/// A feed, and what it made of the state it began at.
+/// A change feed, and the replica that it updates.
 struct Follower {
     feed: Box<dyn ChangeFeed>,
     replica: Model,
@@ -106,7 +106,7 @@ impl World {
     }
 
     fn name(&mut self) -> (usize, Vec<u8>) {
-        // Some are hot.
+        // Some keys are hot.
         let end = if self.random.below(2) == 0 { self.keys } else { self.keys / 10 };
         let n = self.random.below(end);
         let space = if self.random.below(4) == 0 { self.random.below(SPACES) } else { 0 };
@@ -118,7 +118,7 @@ impl World {
         let mut value = self.version.to_le_bytes().to_vec();
         let len = match self.random.below(40) {
             0..=1 => 1200 + self.random.below(400),
-            // In pieces.
+            // A long value, stored in pieces.
             2 => 1700 + self.random.below(10_000),
             3..=6 => 0,
             _ => self.random.below(150),
@@ -133,12 +133,13 @@ impl World {
         WriteOptions::with_durability(self.random.of(levels))
     }
 
-    /// Takes note of a write that was acknowledged, or of one of which nothing is known.
+    /// Records a write that was acknowledged, or whose outcome is unknown.
     fn did(&mut self, deed: Deed, level: Option<Durability>) {
         let now = self.now();
         if let Deed::Keys(changes) = &deed {
-            // To delete an expired key is to delete an absent one: no durable write. After a crash its
-            // record may be there again, absent to all, and its expiry still to be told.
+            // Deleting an expired key is like deleting an absent key: nothing durable is written.
+            // After a crash the record may be back, invisible to readers, with its expiry not yet
+            // reported.
             self.is_vague |= changes.iter().any(|(space, key, stored)| {
                 let before = self.model.0[*space].get(key);
                 let has_expired =
@@ -217,7 +218,7 @@ impl World {
         }
     }
 
-    /// Does it, whether or not the machine goes down meanwhile.
+    /// Performs a write, during which the machine may go down.
     fn write<T>(
         &mut self,
         deed: Deed,
@@ -229,7 +230,7 @@ impl World {
                 self.did(deed, Some(options.durability));
                 Ok(Some(done))
             }
-            // Nothing of it is there.
+            // A refused write has no effect.
             Err(error) if error.kind() == ErrorKind::OutOfSpace && !self.machine.is_frozen() => {
                 assert!(self.config.index_bytes_max <= 16 << 10, "{error:?}");
                 Ok(None)
@@ -272,8 +273,8 @@ impl World {
         Ok(())
     }
 
-    /// Whether a write that began then may say so of what was there: time passes while it waits for
-    /// an object store that failed.
+    /// Whether `existed` is a valid answer for a write that started at `began`. The key may expire
+    /// while the write waits for a failing object store.
     fn may_answer(&self, old: Option<&Stored>, began: UnixMillis, existed: bool) -> bool {
         let is_there = |now| old.is_some_and(|old| is_live(old, now));
         [began, self.now()].into_iter().any(|now| is_there(now) == existed)
@@ -350,7 +351,7 @@ impl World {
         let mut visit = |entry: Entry<'_>| got = Some((entry.value.to_vec(), entry.expire_at));
         let (engine, options) = (self.engine(), ReadOptions::default());
         let get = engine.get_with(KeyspaceId(space as u32), &name, &options, &mut visit);
-        // One that reads on its own thread, if it can.
+        // This get reads on the calling thread if it can.
         self.host.wait(get)?;
         assert_eq!(got, self.model.get(space, &name, self.now()), "{}", name.escape_ascii());
         Ok(())
@@ -393,7 +394,7 @@ impl World {
         Ok(model)
     }
 
-    /// The job comes to rest in the end.
+    /// Steps the upkeep job, which must eventually become idle.
     fn settle(&self) {
         let mut steps = 0;
         while self.machine.background().step() {
@@ -419,7 +420,7 @@ impl World {
         self.engine().set_tier_limits(TierLimits { mapped_bytes, disk_bytes })
     }
 
-    /// A backup is what its origin was; now and then it takes its place.
+    /// Checks that a backup equals its origin. Sometimes the test continues on the backup.
     fn backup(&mut self) -> Result<()> {
         self.backups += 1;
         let directory = format!("backup-{}", self.backups);
@@ -430,7 +431,7 @@ impl World {
             self.is_down(&error);
             return Err(error);
         }
-        // The checkpoint in force has everything.
+        // The current checkpoint has everything.
         self.all_is_synced();
         let mut config = self.config.clone();
         config.directory.clone_from(&directory);
@@ -439,7 +440,7 @@ impl World {
             config.object = format!("objects-{}", self.backups);
         }
         if self.random.below(2) == 0 {
-            // What becomes of the origin is nothing to it.
+            // Later writes to the origin must not affect the backup.
             for _ in 0..self.random.below(200) {
                 self.put(&[Durability::Os])?;
             }
@@ -484,7 +485,7 @@ impl World {
         check_same(&replica.live(now), &self.model.live(now), "followed");
         match self.random.below(3) {
             0 => {}
-            // From where another stood.
+            // Resume at the position of the previous feed.
             1 => {
                 let again = self.host.wait(engine.subscribe(Some(feed.position())))?;
                 drop(feed);
@@ -532,7 +533,7 @@ impl World {
             }
         }
         self.engine = Some(engine);
-        // What was found may not be on the device yet.
+        // The recovered state may not be synced yet.
         self.host.wait(self.engine().sync(Durability::Synced)).unwrap();
         self.all_is_synced();
     }
@@ -557,7 +558,7 @@ impl World {
         let random = self.random.below(1 << 30);
         if mode == 0 && !self.machine.is_frozen() && self.close().is_ok() {
             if self.machine.is_frozen() {
-                // What closing had still to do is not needed.
+                // Recovery must not depend on the rest of the close.
                 self.machine = self.machine.crash(CrashMode::Random(random));
                 self.host = self.machine.host();
             }
@@ -607,7 +608,7 @@ impl World {
     }
 }
 
-/// Says what was tried, if it fails.
+/// Prints the steps taken if the test fails.
 struct Tell<'w>(&'w mut World);
 
 impl Drop for Tell<'_> {

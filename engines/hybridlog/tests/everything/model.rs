@@ -1,4 +1,4 @@
-//! The model of an engine, what checks an engine against it, and sizes by chance.
+//! The reference model, the checks of an engine against it, and random configurations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,7 +90,7 @@ pub(super) fn first_config(random: &mut Random) -> HybridLogConfig {
     }
 }
 
-/// What may be another at each opening.
+/// Randomizes the options that may change between openings.
 pub(super) fn vary(config: &mut HybridLogConfig, random: &mut Random) {
     config.memory_bytes = PAGE * random.of(&[16, 17, 24, 32, 64]);
     config.page_bytes = random.of(&[PAGE, 0]);
@@ -134,7 +134,7 @@ pub(super) fn replay(
             Change::Expired { keyspace, key } => {
                 let gone = replica.0[keyspace.0 as usize].remove(key);
                 let had_expired = gone.map(|(_, at)| at.is_some_and(|at| at <= now));
-                // Told of once, of what was there.
+                // An expiry is reported once, and only for a key that existed.
                 assert!(had_expired.unwrap_or(is_vague), "{}", key.escape_ascii());
             }
             Change::Clear { keyspace } => replica.0[keyspace.0 as usize].clear(),
@@ -153,7 +153,7 @@ pub(super) fn check_same(found: &Model, expected: &Model, what: &str) {
     }
 }
 
-/// What was found was there once: of which writes it is the outcome nobody promised.
+/// Checks that every entry found was written at some time. Which writes survive is not guaranteed.
 pub(super) fn check_plausible(found: &Model, synced: &Model, deeds: &[Deed], now: UnixMillis) {
     let mut ever: BTreeSet<(&[u8], &Stored)> = BTreeSet::new();
     for space in &synced.0 {
@@ -168,10 +168,10 @@ pub(super) fn check_plausible(found: &Model, synced: &Model, deeds: &[Deed], now
         }
     }
     for (key, stored) in found.0.iter().flatten() {
-        assert!(ever.contains(&(key.as_slice(), stored)), "nobody wrote {}", key.escape_ascii());
+        assert!(ever.contains(&(key.as_slice(), stored)), "never written: {}", key.escape_ascii());
         assert!(stored.1.is_none_or(|at| at > now));
     }
-    // A key that nobody touched is as it was.
+    // A key that no write touched is unchanged.
     let exchanged = deeds.iter().any(|deed| !matches!(deed, Deed::Keys(_)));
     if exchanged {
         return;

@@ -1,4 +1,5 @@
-//! Backups of data larger than memory: engines of their own, whatever becomes of their origin.
+//! Backups of data larger than memory. A backup opens as an engine that is independent of its
+//! origin.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -46,14 +47,14 @@ fn check(host: &Host, engine: &Arc<HybridLogEngine>, keys: u64, round: u64) {
     }
 }
 
-/// The origin goes on, appends to the segment that was copied in part, compacts and removes what was
-/// linked; the backup does the same, both at once.
+/// The origin goes on, appends to the segment that was copied in part, compacts and removes what
+/// was linked; the backup does the same, both at once.
 #[test]
 fn a_backup_and_its_origin_go_on_separately() {
     let machine = SimMachine::new(1);
     let host = machine.host();
     let origin = open(&host, "data");
-    // Of writes at Memory the log has nothing.
+    // Writes at `Memory` are not in the journal.
     fill(&host, &origin, KEYS, 1, &MEMORY);
     let info = host.wait(origin.checkpoint("backup")).unwrap();
     assert!(info.bytes > KEYS * 100 && info.files > 4, "{info:?}");
@@ -73,9 +74,9 @@ fn a_backup_and_its_origin_go_on_separately() {
     }
 }
 
-/// Again and again, each linked to what the ones before are linked to.
+/// Takes repeated backups, which share hard-linked segments.
 #[test]
-fn backups_of_every_moment_stay_what_they_were() {
+fn successive_backups_stay_unchanged() {
     let machine = SimMachine::new(2);
     let host = machine.host();
     let origin = open(&host, "data");
@@ -89,7 +90,7 @@ fn backups_of_every_moment_stay_what_they_were() {
     for round in 0..8 {
         let backup = open(&host, &format!("backup-{round}"));
         check(&host, &backup, 700, round);
-        // Positions of the log go on: an older one was never this engine's.
+        // The backup continues the origin's log positions, so it does not have earlier positions.
         let error = host.wait(backup.subscribe(Some(ferrokit_engine::ChangePosition(0))));
         assert_eq!(error.err().unwrap().kind(), ErrorKind::NotFound);
         fill(&host, &backup, 10, 200, &SYNCED);
@@ -115,9 +116,9 @@ fn an_opened_backup_recovers_from_a_crash() {
     }
 }
 
-/// Writes go on at every step, so that the log from W to C is not empty.
+/// Writes go on at every step, so that the journal grows during the checkpoint.
 #[test]
-fn what_is_written_meanwhile_is_in_it_up_to_one_moment() {
+fn a_backup_holds_a_prefix_of_concurrent_writes() {
     for seed in 0..20 {
         let machine = SimMachine::new(seed);
         let host = machine.host();
@@ -141,7 +142,7 @@ fn what_is_written_meanwhile_is_in_it_up_to_one_moment() {
         }
         drop(backup);
         let backup = open(&host, "backup");
-        // A prefix: the last write it has of each key is that of one moment.
+        // The backup holds a prefix of the writes: all keys are as of the same moment.
         let found: Vec<Vec<u8>> =
             (0..500).map(|n| host.wait(backup.get(KS, &key(n))).unwrap().unwrap()).collect();
         let has = |upto: u64| {
@@ -155,7 +156,7 @@ fn what_is_written_meanwhile_is_in_it_up_to_one_moment() {
 }
 
 #[test]
-fn where_links_fail_it_is_copied_and_where_copies_fail_it_is_said() {
+fn a_failed_link_falls_back_to_a_copy_and_a_failed_copy_is_reported() {
     let machine = SimMachine::new(4);
     let host = machine.host();
     let origin = open(&host, "data");
@@ -184,7 +185,7 @@ fn where_links_fail_it_is_copied_and_where_copies_fail_it_is_said() {
         let opened = HybridLogEngine::open(&host, in_directory(&directory));
         assert!(opened.is_err() || is_empty, "{name}: half a backup was opened");
     }
-    // None of it did the origin any harm.
+    // The failures did not harm the origin.
     fill(&host, &origin, KEYS, 2, &OS);
     host.wait(origin.checkpoint("last")).unwrap();
     check(&host, &open(&host, "last"), KEYS, 2);
@@ -210,10 +211,10 @@ fn damage_in_a_backup_is_found() {
     }
 }
 
-/// With a page to a segment compaction is faster than a backup that copies: meanwhile checkpoints come
-/// into force that begin after what it still needs.
+/// With one page per segment, compaction overtakes a backup that copies. New checkpoints then begin
+/// after pages that the backup still needs.
 #[test]
-fn what_a_backup_needs_stays_until_it_is_done() {
+fn segments_stay_until_the_backup_is_done() {
     let machine = SimMachine::new(6);
     let host = machine.host();
     let config = HybridLogConfig { segment_bytes: crate::support::PAGE, ..config() };
@@ -229,7 +230,7 @@ fn what_a_backup_needs_stays_until_it_is_done() {
         assert!(poll().is_pending());
         host.background.step();
     }
-    // From here on the origin needs nothing of it.
+    // From here on the origin needs none of the segments.
     host.wait(origin.clear_keyspace(KS, &OS)).unwrap();
     let info = loop {
         if let std::task::Poll::Ready(info) = poll() {
@@ -240,7 +241,7 @@ fn what_a_backup_needs_stays_until_it_is_done() {
     };
     assert!(info.bytes > KEYS * 100);
     assert!(stat(&origin, "checkpoints") > checkpoints + 1, "no other checkpoint came between");
-    // With the next checkpoint.
+    // The next checkpoint removes the segments.
     host.wait(origin.checkpoint("another")).unwrap();
     let segments = |directory: &str| {
         let names = host.fs.list(directory).unwrap().into_iter().map(|entry| entry.name);
@@ -251,9 +252,9 @@ fn what_a_backup_needs_stays_until_it_is_done() {
     check(&host, &HybridLogEngine::open(&host, config).unwrap(), KEYS, 1);
 }
 
-/// What has moved to the object tier is fetched: the backup needs nothing of its origin's.
+/// Segments in the object tier are downloaded, so the backup does not depend on its origin.
 #[test]
-fn segments_in_the_object_tier_are_in_it() {
+fn a_backup_includes_segments_from_the_object_tier() {
     let machine = SimMachine::new(7);
     let host = machine.host();
     let tiered = HybridLogConfig {

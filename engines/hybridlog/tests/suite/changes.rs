@@ -1,4 +1,4 @@
-//! Change feeds over data that leave memory: what is told of, and what is not.
+//! Change feeds over data that leave memory: which events a feed reports, and which it does not.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -32,7 +32,7 @@ fn subscribe(
     host.wait(engine.subscribe(from)).unwrap()
 }
 
-/// What the feed says up to now, each change in words.
+/// Returns the feed's changes up to now, as text.
 fn drain(host: &Host, engine: &HybridLogEngine, feed: &mut dyn ChangeFeed) -> Vec<String> {
     let mut said = Vec::new();
     let mut visit = |batch: &ChangeBatch<'_>| {
@@ -65,7 +65,7 @@ fn soon(machine: &SimMachine) -> Option<UnixMillis> {
     Some(Clock::now(machine.clock()).plus(100))
 }
 
-/// The words about one of the first keys.
+/// Returns the kinds of change reported for key `n`.
 fn about(said: &[String], n: u64) -> Vec<&str> {
     let name = String::from_utf8(key(n)).unwrap();
     said.iter().filter(|it| it.ends_with(&name)).map(|it| it.split(' ').next().unwrap()).collect()
@@ -91,9 +91,9 @@ fn compaction_is_no_change() {
     assert!((400..500).all(|n| about(&said, n).is_empty()));
 }
 
-/// The writes of a key whose record expired on disk: blind ones, ones that look, and batches.
+/// Covers blind writes, writes that read first, and batches.
 #[test]
-fn whoever_writes_over_an_expired_record_on_disk_tells_of_it_first() {
+fn a_write_over_an_expired_record_on_disk_reports_the_expiry_first() {
     let machine = SimMachine::new(2);
     let (host, engine) = open(&machine);
     for n in 0..6 {
@@ -112,7 +112,7 @@ fn whoever_writes_over_an_expired_record_on_disk_tells_of_it_first() {
     host.wait(engine.write(&batch, &MEMORY)).unwrap();
     assert_eq!(host.wait(engine.get(KS, &key(5))).unwrap(), None);
     host.settle();
-    // And never again.
+    // The expiry is not reported again.
     for n in 0..6 {
         host.wait(engine.get(KS, &key(n))).unwrap();
     }
@@ -128,7 +128,7 @@ fn whoever_writes_over_an_expired_record_on_disk_tells_of_it_first() {
 }
 
 #[test]
-fn what_compaction_drops_has_expired_for_the_feed_too() {
+fn the_feed_reports_expired_records_that_compaction_drops() {
     let machine = SimMachine::new(3);
     let (host, engine) = open(&machine);
     let mut feed = subscribe(&host, &engine, None);
@@ -136,7 +136,7 @@ fn what_compaction_drops_has_expired_for_the_feed_too() {
         host.wait(engine.put(KS, &key(n), &[0; 100], soon(&machine), &MEMORY)).unwrap();
     }
     machine.clock().advance(Duration::from_millis(200));
-    // Nobody reads them again.
+    // The keys are never read again.
     for _ in 0..6 {
         push_out(&host, &engine);
         host.settle();
@@ -149,7 +149,7 @@ fn what_compaction_drops_has_expired_for_the_feed_too() {
 }
 
 #[test]
-fn nothing_behind_a_feed_is_trimmed_and_what_was_is_said_to_be() {
+fn a_feed_holds_back_trimming_and_a_trimmed_position_is_refused() {
     let machine = SimMachine::new(4);
     let (host, engine) = open(&machine);
     let write = |rounds: u64| {
@@ -172,7 +172,7 @@ fn nothing_behind_a_feed_is_trimmed_and_what_was_is_said_to_be() {
     assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
 }
 
-/// A feed that was forgotten keeps the log, but nothing else from being opened again.
+/// A forgotten feed keeps the log alive, but does not keep the directory from being reopened.
 #[test]
 fn a_feed_outlives_its_engine_without_its_directory() {
     let machine = SimMachine::new(5);

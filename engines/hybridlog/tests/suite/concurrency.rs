@@ -1,5 +1,5 @@
-//! Several threads on one engine: values whose bytes tell a torn read, batches seen half, lost
-//! updates, sweeps during growth.
+//! Several threads on one engine. Looks for torn reads, partly visible batches, lost updates, and
+//! keys that a sweep misses while the index grows.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -113,9 +113,10 @@ fn no_update_is_lost_and_every_key_is_counted_once() {
     assert_eq!(engine.keyspace_len(KS).wait().unwrap().entries, entries.len() as u64);
 }
 
-/// Batches write one number to all keys; whoever has seen a number sees none older afterwards.
+/// Batches write one number to all keys. A reader that has seen a number sees no older one
+/// afterwards.
 fn batches_are_seen_whole(engine: &HybridLogEngine, rounds: u64, pad: usize) {
-    // So many that a read of all looks some up when it has copied others.
+    // Enough keys that a multi-key read looks some up after it has copied others.
     const KEYS: u64 = 24;
     let keys: Vec<Vec<u8>> = (0..KEYS).map(|key| format!("key {key}").into_bytes()).collect();
     let keys = &keys;

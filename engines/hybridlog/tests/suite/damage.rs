@@ -1,5 +1,6 @@
-//! A byte that is another in any file, or a file that ends early: an error that names it, or the
-//! right answers; never a wrong one, a panic, or memory by what a damaged number says.
+//! Changes a byte in each file, or truncates the file. The engine must answer correctly or return
+//! an error that names the file. It must never answer wrongly, panic, or size an allocation by a
+//! damaged number.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -52,7 +53,7 @@ fn damageable(seed: u64) -> SimMachine {
     for n in 0..50 {
         put(&machine, &engine, n, 3, &OS);
     }
-    // What is not on the device may end the log anywhere: damage there cannot be told from a cut.
+    // Sync first: damage in the unsynced end of the log looks the same as a torn write.
     host.wait(engine.sync(Durability::Synced)).unwrap();
     for n in 0..2 {
         put(&machine, &engine, n, 3, &SYNCED);
@@ -74,7 +75,7 @@ fn files(fs: &dyn Fs, directory: &str) -> Vec<String> {
     found
 }
 
-/// Opens and reads everything; whether that was possible.
+/// Opens and reads everything. Returns whether that was possible.
 fn answers(machine: &SimMachine, what: &str) -> bool {
     let host = machine.host();
     let is_told = |error: &ferrokit_engine::Error| {
@@ -109,7 +110,7 @@ fn answers(machine: &SimMachine, what: &str) -> bool {
 }
 
 #[test]
-fn damage_is_told_or_does_no_harm() {
+fn damage_is_reported_or_harmless() {
     let machine = damageable(1);
     let paths: Vec<String> = ["data", "objects"]
         .iter()
@@ -128,10 +129,10 @@ fn damage_is_told_or_does_no_harm() {
             let file = fs.open(path, OpenMode::ReadWrite).unwrap();
             let len = file.len().unwrap();
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            // The first bytes of a file say most.
+            // Favour the first bytes of a file, where its header is.
             let within = if turn % 2 == 0 { len.min(128) } else { len };
             let at = (random >> 33) % within;
-            // A log that ends earlier is one that was written less of.
+            // A truncated log looks like a valid, shorter log.
             let what = if turn % 12 == 11 && !path.contains("/log/") {
                 file.set_len(at).wait().unwrap();
                 format!("{path} ends at {at}")

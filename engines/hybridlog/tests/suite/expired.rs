@@ -1,4 +1,4 @@
-//! Expired keys and cleared keyspaces give back what they took, without being asked for.
+//! The upkeep job reclaims expired keys and cleared keyspaces without any access to them.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -45,7 +45,7 @@ fn expired_keys_go_by_themselves() {
     assert!(entries == KEYS && disk > 300 << 10, "{entries} entries, {disk} bytes");
     for _ in 0..10 {
         machine.clock().advance(Duration::from_secs(6));
-        // Wakes the job, as a tick of the clock does on a real machine.
+        // Wakes the upkeep job, as a tick of the clock does on a real machine.
         engine.set_tier_limits(engine.tier_limits().unwrap()).unwrap();
         host.settle();
     }

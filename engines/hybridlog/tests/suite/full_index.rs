@@ -1,4 +1,5 @@
-//! Far more keys than the index has entries for: all are found, on disk, too, and nothing returns.
+//! Far more keys than the index has entries for: all are found, on disk, too, and no deleted key
+//! comes back.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -189,7 +190,7 @@ fn threads_lose_no_key_of_a_full_index() {
             for thread in 0..THREADS {
                 let (host, engine) = (&host, &engine);
                 scope.spawn(move || {
-                    // Each has keys of its own, in buckets that all share.
+                    // Each thread has its own keys, in buckets that all threads share.
                     let (mut random, mut model) = (Random(thread), Model::new());
                     for _ in 0..6000 {
                         let n = random.below(KEYS / THREADS) * THREADS + thread;
@@ -213,7 +214,7 @@ fn threads_lose_no_key_of_a_full_index() {
 }
 
 #[test]
-fn what_is_written_after_a_full_index_was_emptied_stays() {
+fn writes_survive_after_a_full_index_was_emptied() {
     let machine = SimMachine::new(7);
     let host = machine.host();
     let mut model = Model::new();
@@ -230,7 +231,7 @@ fn what_is_written_after_a_full_index_was_emptied_stays() {
         }
         host.settle();
         model.clear();
-        // The checkpoint at closing alone has them.
+        // Only the checkpoint taken at close has these writes.
         for n in 0..20 {
             let value = round.to_le_bytes().to_vec();
             host.wait(engine.put(KS, &key(n), &value, None, &MEMORY)).unwrap();

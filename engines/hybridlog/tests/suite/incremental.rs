@@ -1,4 +1,5 @@
-//! Checkpoints that write no index: what an opening makes of an older one and the pages since.
+//! Incremental checkpoints, which write no index. Recovery rebuilds the index from an older image
+//! and the pages written since.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -12,7 +13,7 @@ use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Fs, Host};
 
-/// Checkpoints only when they are asked for, and an index that is much of what there is.
+/// No automatic checkpoints, and an index that is large compared with the data.
 fn quiet() -> HybridLogConfig {
     HybridLogConfig { checkpoint_bytes: 1 << 30, index_bytes: 64 << 10, ..config() }
 }
@@ -23,7 +24,7 @@ fn open(host: &Host, config: &HybridLogConfig) -> Arc<HybridLogEngine> {
 
 /// Takes a checkpoint of the engine itself; the backup it is taken for is removed.
 fn checkpoint(machine: &SimMachine, engine: &HybridLogEngine) {
-    // After a crash the ones that were removed may be there again.
+    // Names are unique, because a crash may bring removed backups back.
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let aside = format!("aside-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
     machine.host().wait(engine.checkpoint(&aside)).unwrap();
@@ -114,8 +115,8 @@ fn write_some(
     }
 }
 
-/// Any writes at any level, checkpoints now and then, crashes: nothing else than the pages has what
-/// was written at Memory before the last checkpoint, and the log nothing older than it.
+/// Random writes at every durability, with checkpoints and crashes. Writes at `Memory` before the
+/// last checkpoint exist only in the pages. The journal has nothing older than that checkpoint.
 #[test]
 fn random_writes_survive_by_pages_alone() {
     for seed in 0..60 {
@@ -138,7 +139,7 @@ fn random_writes_survive_by_pages_alone() {
                 checkpoint(&machine, &engine);
             }
             incremental += stat(&engine, "checkpoints_incremental");
-            // After the checkpoint only what is logged counts.
+            // After the checkpoint only logged writes survive.
             for _ in 0..random.below(100) {
                 write_some(&host, &engine, &mut model, &mut random, &OS);
             }
@@ -150,8 +151,8 @@ fn random_writes_survive_by_pages_alone() {
     }
 }
 
-/// A key that is deleted where nothing older is left of it: not even the older record that its last
-/// one took the place of comes back.
+/// Deletes a key whose chain has no older record of it. The record that was replaced earlier must
+/// not come back either.
 #[test]
 fn a_deleted_key_stays_deleted() {
     let machine = SimMachine::new(1);
@@ -160,10 +161,10 @@ fn a_deleted_key_stays_deleted() {
     host.wait(engine.put(KS, b"first", b"v", None, &MEMORY)).unwrap();
     checkpoint(&machine, &engine);
     host.wait(engine.put(KS, b"k", b"short", None, &MEMORY)).unwrap();
-    // Longer: in another record.
+    // A longer value needs a new record.
     host.wait(engine.put(KS, b"k", &[1; 300], None, &MEMORY)).unwrap();
     host.wait(engine.delete(KS, b"k", &MEMORY)).unwrap();
-    // And one that the older index leads to.
+    // Also delete a key that the older index image points to.
     host.wait(engine.delete(KS, b"first", &MEMORY)).unwrap();
     checkpoint(&machine, &engine);
     assert_eq!(stat(&engine, "checkpoints_incremental"), 1);
@@ -173,7 +174,7 @@ fn a_deleted_key_stays_deleted() {
     assert!(contents(&after.host(), &engine, KS).is_empty());
 }
 
-/// Keys that come and go leave no garbage that nobody collects.
+/// The garbage of inserted and deleted keys is eventually collected.
 #[test]
 fn keys_that_come_and_go_take_no_room_for_good() {
     let machine = SimMachine::new(2);
@@ -192,9 +193,9 @@ fn keys_that_come_and_go_take_no_room_for_good() {
     assert!(stat(&engine, "index_bytes") < 256 << 10, "{}", stat(&engine, "index_bytes"));
 }
 
-/// An index that has grown is written anew, and so is one that the pages since have left behind.
+/// A new index image is written after the index has grown, or after many pages were written.
 #[test]
-fn a_new_index_is_written_when_the_old_one_does_no_longer() {
+fn a_new_index_is_written_when_the_old_image_is_outdated() {
     let machine = SimMachine::new(3);
     let host = machine.host();
     let small = HybridLogConfig { index_bytes: 64, ..quiet() };

@@ -58,7 +58,7 @@ fn a_batch_of_as_many_writes_as_are_allowed_works_whatever_the_memory() {
     count(&host, &engine, most, Some(b"v"));
     host.wait(engine.write(&deletes, &SYNCED)).unwrap();
     count(&host, &engine, most, None);
-    // What the batch had beyond the configured memory is given back.
+    // The frames lent to the batch are returned.
     for _ in 0..100 {
         host.background.step();
     }

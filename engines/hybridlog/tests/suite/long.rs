@@ -1,4 +1,5 @@
-//! Values that are longer than a record: many at once on a few keys, in memory that has room for a few.
+//! Values that are longer than a record: many at once on a few keys, in memory that has room for a
+//! few.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -108,17 +109,17 @@ fn overwrite(directory: &str, pages: u64, options: &WriteOptions) {
 }
 
 #[test]
-fn nobody_sees_half_of_one_in_memory() {
+fn no_reader_sees_a_torn_long_value_in_memory() {
     overwrite("", 64, &MEMORY);
 }
 
 #[test]
-fn nobody_sees_half_of_one_on_disk() {
+fn no_reader_sees_a_torn_long_value_on_disk() {
     overwrite("data", 16, &OS);
 }
 
 #[test]
-fn cold_ones_are_read_updated_swept_and_found_after_a_crash() {
+fn cold_long_values_are_read_updated_swept_and_recovered() {
     const KEYS: u64 = 40;
     let machine = SimMachine::new(1);
     let host = machine.host();
@@ -157,7 +158,7 @@ fn cold_ones_are_read_updated_swept_and_found_after_a_crash() {
                 None => break,
             }
         }
-        assert_eq!(found, KEYS, "pieces are nobody's keys");
+        assert_eq!(found, KEYS, "pieces do not count as keys");
     };
     check(&host, &engine);
     drop(engine);
@@ -172,7 +173,7 @@ fn cold_ones_are_read_updated_swept_and_found_after_a_crash() {
 }
 
 #[test]
-fn disk_space_of_those_that_are_gone_comes_back() {
+fn disk_space_of_dead_long_values_is_reclaimed() {
     let machine = SimMachine::new(1);
     let host = machine.host();
     let engine = HybridLogEngine::open(&host, config()).unwrap();
@@ -188,7 +189,7 @@ fn disk_space_of_those_that_are_gone_comes_back() {
     for n in 0..4_u64 {
         host.wait(engine.delete(KS, &n.to_be_bytes(), &OS)).unwrap();
     }
-    // What is in memory has to be written before it can go.
+    // Pages in memory must be flushed before they can be reclaimed.
     for n in 0..2000_u64 {
         host.wait(engine.put(KS, &(n % 10).to_be_bytes(), &[1; 1000], None, &OS)).unwrap();
     }
@@ -198,7 +199,7 @@ fn disk_space_of_those_that_are_gone_comes_back() {
 }
 
 #[test]
-fn one_that_is_given_up_half_way_is_no_harm() {
+fn an_abandoned_long_write_does_no_harm() {
     let machine = SimMachine::new(1);
     let host = machine.host();
     let small = HybridLogConfig { memory_bytes: 16 * PAGE, ..config() };
@@ -240,7 +241,7 @@ fn a_batch_that_is_large_for_the_memory_is_one_write() {
 }
 
 #[test]
-fn compaction_spares_what_is_still_being_written() {
+fn compaction_spares_the_pieces_of_an_unfinished_write() {
     let machine = SimMachine::new(1);
     let host = machine.host();
     let small = HybridLogConfig { memory_bytes: 16 * PAGE, ..config() };
@@ -259,7 +260,8 @@ fn compaction_spares_what_is_still_being_written() {
     assert!(host.wait(engine.get(KS, b"k")).unwrap().unwrap() == long);
 }
 
-/// Bytes on disk after rounds of a batch that leaves nothing, and of what makes compaction go on.
+/// Returns the bytes on disk after `rounds` rounds. Each has a batch that leaves no live data, and
+/// writes that drive compaction.
 fn used_after(rounds: u64, write: impl Fn(u64, &mut WriteBatch)) -> u64 {
     let machine = SimMachine::new(1);
     let host = machine.host();
@@ -279,7 +281,7 @@ fn used_after(rounds: u64, write: impl Fn(u64, &mut WriteBatch)) -> u64 {
 }
 
 #[test]
-fn disk_space_of_those_that_nobody_can_see_comes_back() {
+fn disk_space_of_invisible_long_values_is_reclaimed() {
     let long = [7; 30_000];
     let expired = used_after(300, |n, batch| {
         batch.put(KS, &n.to_le_bytes(), &long, Some(UnixMillis(1)));
@@ -293,7 +295,7 @@ fn disk_space_of_those_that_nobody_can_see_comes_back() {
 }
 
 #[test]
-fn disk_space_of_those_that_expire_unseen_comes_back() {
+fn disk_space_of_long_values_that_expire_unread_is_reclaimed() {
     let base = UnixMillis(0);
     for len in [1000, 50_000] {
         let machine = SimMachine::new(1);
@@ -358,7 +360,7 @@ fn reading_many_takes_few_rounds_however_many_are_long() {
         seen += 1;
     };
     let read = ReadOptions::default();
-    // Each round would read 8 MiB and more again: minutes, were there one for each of the long.
+    // Each round rereads 8 MiB or more. One round per long value would take minutes.
     host.wait(engine.get_many_with(KS, &keys, &read, &mut visit)).unwrap();
     assert_eq!(seen, 900);
 }

@@ -13,7 +13,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 const KEYSPACES: u32 = 3;
-/// What is longer is not appended to.
+/// Values longer than this are not appended to.
 const LONGEST: usize = 3000;
 
 #[derive(Debug, Clone)]

@@ -80,7 +80,7 @@ fn every_tier_is_read_in_one_run() {
 }
 
 #[test]
-fn what_moved_is_there_after_opening_again() {
+fn moved_segments_are_readable_after_reopening() {
     for codec in [Compression::None, Compression::Lz4, Compression::Zstd(3)] {
         let machine = SimMachine::new(2);
         let host = machine.host();
@@ -117,7 +117,7 @@ fn compaction_reads_objects_and_removes_them() {
 }
 
 #[test]
-fn limits_are_adjusted_while_it_is_open() {
+fn limits_are_adjusted_while_the_engine_is_open() {
     let machine = SimMachine::new(4);
     let host = machine.host();
     let start = HybridLogConfig { disk_bytes: u64::MAX, mapped_bytes: 0, ..tiered() };
@@ -152,7 +152,7 @@ fn limits_are_adjusted_while_it_is_open() {
 fn a_crash_at_any_moment_of_moving_loses_nothing() {
     let config = HybridLogConfig { disk_bytes: 2 * SEGMENT, ..tiered() };
     let keys = 1300;
-    // What happens before, so that all cuts are in the moving.
+    // Write the data first, so that every crash happens while segments move.
     let prepare = |machine: &SimMachine| {
         let host = machine.host();
         let all = HybridLogConfig { disk_bytes: u64::MAX, ..config.clone() };
@@ -210,7 +210,7 @@ fn a_crash_at_any_moment_of_moving_loses_nothing() {
 }
 
 #[test]
-fn a_tier_that_fails_holds_up_nobody_and_is_tried_again() {
+fn a_failing_tier_blocks_no_writer_and_is_retried() {
     let machine = SimMachine::new(6);
     let host = machine.host();
     let engine = HybridLogEngine::open(&host, tiered()).unwrap();
@@ -222,7 +222,7 @@ fn a_tier_that_fails_holds_up_nobody_and_is_tried_again() {
     machine.set_faults(FaultPlan::new());
     fill(&host, &engine, KEYS, 2, &OS);
     assert!(stat(&engine, "segments_object") > 5);
-    // Down again: what is there is not read, everything else goes on.
+    // The tier fails again. Reads from it fail, and all other operations continue.
     machine.set_faults(FaultPlan::new().on(None, "objects/", FaultKind::Error, u64::MAX));
     let mut failed = 0;
     for n in 0..KEYS {
@@ -262,7 +262,8 @@ fn replace(machine: &SimMachine, path: &str, bytes: Vec<u8>) {
     file.write_at(0, bytes).wait().unwrap();
 }
 
-/// Reads all keys: every answer is right or the error of damage in an object; how many of those.
+/// Reads all keys. Each read must be correct or report a damaged object. Returns the number of
+/// errors.
 fn damaged_reads(machine: &SimMachine, config: &HybridLogConfig, path: &str) -> u64 {
     let host = machine.host();
     let engine = match HybridLogEngine::open(&host, config.clone()) {
@@ -289,7 +290,7 @@ fn damaged_reads(machine: &SimMachine, config: &HybridLogConfig, path: &str) -> 
 }
 
 #[test]
-fn damage_in_an_object_is_told_with_its_name_and_offset() {
+fn damage_in_an_object_is_reported_with_its_name_and_offset() {
     let key_file = "key";
     for encrypted in [false, true] {
         let machine = SimMachine::new(7);
@@ -322,7 +323,7 @@ fn damage_in_an_object_is_told_with_its_name_and_offset() {
         assert!(damaged_reads(&machine, &config, path) > 0, "cut short");
         machine.fs().remove_file(path).unwrap();
         assert!(damaged_reads(&machine, &config, path) > 0, "removed");
-        // That of another segment, even as long.
+        // Substitute another segment's object, resized to the same length.
         let mut swapped = other_bytes.clone();
         swapped.resize(bytes.len(), 0);
         let file = machine.fs().open(path, OpenMode::CreateNew).unwrap();
@@ -330,7 +331,7 @@ fn damage_in_an_object_is_told_with_its_name_and_offset() {
         assert!(damaged_reads(&machine, &config, path) > 5, "swapped");
         replace(&machine, path, bytes);
         assert_eq!(damaged_reads(&machine, &config, path), 0);
-        // In the clear nothing of it is to be found where it is encrypted.
+        // An encrypted object contains no plaintext.
         let clear = paths
             .iter()
             .any(|path| bytes_of(&machine, path).windows(4).any(|window| window == b"key:"));
@@ -368,7 +369,7 @@ fn a_wrong_key_opens_nothing() {
 }
 
 #[test]
-fn a_key_is_given_later_and_what_was_in_the_clear_stays_readable() {
+fn plaintext_segments_stay_readable_after_a_key_is_added() {
     let machine = SimMachine::new(9);
     let file = machine.fs().open("key", OpenMode::CreateNew).unwrap();
     file.write_at(0, vec![9; 32]).wait().unwrap();

@@ -1,4 +1,4 @@
-//! What is there after a crash, and what opening refuses.
+//! Recovery: the data that survive a crash, and the directories that `open` refuses.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -93,7 +93,7 @@ fn entries_are_counted_once_whatever_happens_during_a_checkpoint() {
             Meanwhile::Added | Meanwhile::PutAgain => n,
             Meanwhile::Deleted => KEYS - n,
             Meanwhile::MetExpired => {
-                // Those that are counted still are so until they are written.
+                // Keys that are still counted stay counted until they are written.
                 for n in 0..KEYS {
                     let key = n.to_be_bytes();
                     assert_eq!(get(&machine, &engine, &key), None);
@@ -109,7 +109,7 @@ fn entries_are_counted_once_whatever_happens_during_a_checkpoint() {
 }
 
 #[test]
-fn what_was_synced_is_there_after_a_power_cut() {
+fn synced_writes_survive_a_power_cut() {
     let machine = SimMachine::new(1);
     let host = machine.host();
     let engine = HybridLogEngine::open(&host, config()).unwrap();
@@ -129,7 +129,7 @@ fn what_was_synced_is_there_after_a_power_cut() {
 }
 
 #[test]
-fn what_an_opening_found_is_found_again_after_a_power_cut() {
+fn recovered_data_survive_a_later_power_cut() {
     const MEMORY: WriteOptions = WriteOptions::with_durability(Durability::Memory);
     let mut differed = 0;
     for cut in 0.. {
@@ -139,7 +139,7 @@ fn what_an_opening_found_is_found_again_after_a_power_cut() {
         host.wait(engine.put(KS, b"k", b"old", None, &SYNCED)).unwrap();
         host.wait(engine.put(KS, b"k", b"new", None, &MEMORY)).unwrap();
         machine.crash_at(machine.io_count() + cut);
-        // It takes a checkpoint, which has the new one, too.
+        // Closing takes a checkpoint, which includes the new write.
         let is_closed = host.wait(engine.close()).is_ok();
         drop(engine);
         let machine = machine.crash(CrashMode::ProcessKill);

@@ -52,7 +52,7 @@ fn too_much_live_data_is_refused_and_deletes_make_room_again() {
 }
 
 #[test]
-fn a_full_engine_stays_refusing_however_often_one_tries() {
+fn a_full_engine_refuses_repeated_writes() {
     let (_machine, engine) = open(tiny(8));
     let mut refused = 0;
     for key in 0..2000_u64 {
@@ -122,7 +122,7 @@ fn a_batch_that_does_not_fit_leaves_nothing() {
     for attempt in 0..50_u64 {
         batch.clear();
         batch.delete(KS, &1_u64.to_le_bytes());
-        // The small ones still fit; the records of those are given up again.
+        // The small values still fit, but their records are abandoned.
         for key in 0..4_u64 {
             batch.put(KS, format!("small {attempt} {key}").as_bytes(), &[1; 8], None);
             batch.put(KS, format!("large {attempt} {key}").as_bytes(), &[1; 900], None);
@@ -155,7 +155,7 @@ fn a_batch_refused_half_way_gives_its_records_up_again() {
         engine.delete(KS, format!("0 {key}").as_bytes(), &WRITE).wait().unwrap();
         engine.delete(KS, format!("1 {key}").as_bytes(), &WRITE).wait().unwrap();
     }
-    // Compaction passes what was given up.
+    // Compaction skips the abandoned records.
     for round in 0..200_usize {
         put(&engine, b"k", &vec![2; round * 7]);
     }
@@ -206,14 +206,14 @@ fn long_values_are_overwritten_for_ever_in_little_memory() {
     let longest = engine.capabilities().max_value_bytes;
     assert!(longest > 4096, "it takes several pages");
     for round in 0..200_u8 {
-        // With and without the job, which never runs here but when it is stepped.
+        // With and without the upkeep job, which never runs here but when it is stepped.
         let len = longest - usize::from(round) % 7 * 900;
         put(&engine, b"long", &vec![round; len]);
         put(&engine, b"short", &[round; 10]);
         assert!(get(&engine, KS, b"long").unwrap() == vec![round; len]);
     }
     engine.delete(KS, b"long", &WRITE).wait().unwrap();
-    // What it took is free: twice as many others find room.
+    // The long value's memory is free again: two others fit.
     for round in 0..3 {
         put(&engine, b"a", &vec![round; longest]);
         put(&engine, b"b", &vec![round; longest]);
@@ -224,7 +224,7 @@ fn long_values_are_overwritten_for_ever_in_little_memory() {
 }
 
 #[test]
-fn a_long_value_that_finds_no_room_leaves_what_was_there() {
+fn a_refused_long_value_leaves_other_keys_intact() {
     let (_, engine) = open(tiny(16));
     let longest = engine.capabilities().max_value_bytes;
     put(&engine, b"kept", &vec![1; longest]);
@@ -239,7 +239,7 @@ fn a_long_value_that_finds_no_room_leaves_what_was_there() {
     assert_eq!(refused.kind(), ErrorKind::OutOfSpace, "{refused}");
     assert!(filled > 1);
     assert!(get(&engine, KS, b"kept").unwrap() == vec![1; longest]);
-    // What the refused one took is given back at once.
+    // The memory of the refused value is released at once.
     put(&engine, b"small", &[3; 500]);
     for n in 0..filled {
         engine.delete(KS, &n.to_be_bytes(), &WRITE).wait().unwrap();

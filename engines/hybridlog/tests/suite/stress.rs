@@ -1,7 +1,7 @@
 //! Threads on their own keys, while pages are evicted and compacted, checkpoints taken, keyspaces
 //! exchanged, the index grown; every answer is checked. Then the process dies.
 //!
-//! `FERROKIT_STRESS_SEEDS` says how many times, with a seed each.
+//! `FERROKIT_STRESS_SEEDS` sets the number of seeds to run.
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
@@ -54,7 +54,7 @@ fn key(thread: u64, n: u64) -> Vec<u8> {
 
 fn value(version: u64) -> Vec<u8> {
     let mut value = version.to_le_bytes().to_vec();
-    // Some are cut into pieces.
+    // Some values are cut into pieces.
     let len = if version.is_multiple_of(41) { 1700 + version % 9000 } else { version % 150 };
     value.resize(8 + len as usize, version as u8);
     value
@@ -168,7 +168,7 @@ impl Client<'_> {
     }
 }
 
-/// Ends what runs beside the clients, even if one of them fails.
+/// Stops the background threads, even if a client fails.
 struct Stop<'s>(&'s AtomicBool);
 
 impl Drop for Stop<'_> {

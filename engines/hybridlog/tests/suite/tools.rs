@@ -1,4 +1,4 @@
-//! A store is read back without opening it; one that is damaged is named, mended, and opens again.
+//! `verify` and `repair`: damage in a closed store is reported, and the repaired store opens.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -22,7 +22,7 @@ fn key(n: u64) -> Vec<u8> {
     format!("key:{n:06}").into_bytes()
 }
 
-/// Every 50th is longer than a record.
+/// Every 50th value is longer than a record.
 fn value(n: u64) -> Vec<u8> {
     format!("{n}/").repeat(if n % 50 == 7 { 1500 } else { 20 }).into_bytes()
 }
@@ -51,7 +51,8 @@ fn store(machine: &SimMachine) {
     host.wait(engine.write(&batch, &SYNCED)).unwrap();
 }
 
-/// How many keys are there; each has its value. Those that were deleted are not, unless nothing tells of it.
+/// Returns the number of keys present, and checks their values. Deleted keys must be absent if
+/// `knows_deletes` is set.
 fn present(host: &Host, engine: &Arc<HybridLogEngine>, knows_deletes: bool) -> u64 {
     let mut present = 0;
     for n in 0..KEYS {
@@ -103,7 +104,7 @@ fn damaged_records_are_named_and_the_others_saved() {
     let machine = machine.crash(CrashMode::ProcessKill);
     let host = machine.host();
     let segments = files(&host, "segment-");
-    // In the middle of a page of the last full one.
+    // In the middle of a page of the last full segment.
     let path = &segments[segments.len() - 2];
     let at = 4096 + 2 * 4096 + 1000;
     flip(&host, path, at);
@@ -149,7 +150,8 @@ fn a_store_opens_again_whatever_file_is_damaged_or_lost() {
         let repaired = repair(&host, &config()).unwrap();
         assert!(!repaired.damage.is_empty() && repaired.lost.is_some(), "{what}: {repaired}");
         let engine = HybridLogEngine::open(&host, config()).unwrap();
-        // With pages, and with what tells which records of the log count, deletes are lost.
+        // Deletes may be lost with a segment, or with the checkpoint, which says where replay
+        // starts.
         let knows_deletes = !["checkpoint-", "segment-"].contains(&prefix);
         assert!(knows_deletes || !repaired.notes.is_empty(), "{what}: {repaired}");
         let left = present(&host, &engine, knows_deletes);
@@ -169,7 +171,7 @@ fn a_repair_that_is_cut_short_is_completed() {
         let host = machine.host();
         flip(&host, &files(&host, "segment-")[1], 4096 + 500);
         let before = machine.io_count();
-        // Its last writes: before, nothing has changed.
+        // Only the repair's last writes matter. The store is unchanged before them.
         let whole = {
             let machine = machine.crash(CrashMode::ProcessKill);
             let before = machine.io_count();

@@ -1,4 +1,4 @@
-//! A small engine with a directory, for tests of what crosses the bounds of its memory.
+//! A small engine with a directory, for tests whose data exceed its memory.
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 

@@ -11,7 +11,7 @@ use quick_cache::sync::Cache;
 use super::{ChunkPlace, Index, PackedFacts, Packing, TRAILER_BYTES, Trailer, codec, file_id};
 use crate::disk::segment::Layout;
 
-/// Chunks and indexes that were decoded: the most useful ones, up to a number of bytes.
+/// A cache of decoded chunks and indexes, limited in bytes.
 pub(crate) struct Decoded(Cache<(u64, u64), Item, ByBytes>);
 
 #[derive(Clone)]
@@ -23,9 +23,9 @@ enum Item {
 #[derive(Clone)]
 struct ByBytes;
 
-/// The place of a segment's index in the cache: no chunk has that number.
+/// The chunk number under which a segment's index is cached. No real chunk has it.
 const INDEX: u64 = u64::MAX;
-/// What an entry takes beside its bytes, about.
+/// The approximate overhead of a cache entry.
 const ENTRY_BYTES: u64 = 128;
 
 impl Weighter<(u64, u64), Item> for ByBytes {
@@ -44,7 +44,7 @@ impl Decoded {
         Self(Cache::with_weighter(expected, bytes, ByBytes))
     }
 
-    /// Bytes that are kept.
+    /// Returns the bytes in the cache.
     pub(crate) fn bytes(&self) -> u64 {
         self.0.weight()
     }
@@ -74,7 +74,7 @@ pub(crate) struct PackedSegment {
     decoded: Arc<Decoded>,
 }
 
-/// What a read of records wants.
+/// The byte range that a read asks for.
 #[derive(Clone, Copy)]
 struct Wanted {
     page: u32,
@@ -98,13 +98,13 @@ impl PackedSegment {
         self.facts
     }
 
-    /// The object's name, for messages.
+    /// Returns the object's name, for messages.
     pub(crate) fn path(&self) -> &str {
         self.object.path()
     }
 
-    /// `len` bytes of a page from `offset` on, where a record begins; what follows the records of
-    /// its chunk reads as zeros. The first request is on its way when this returns.
+    /// Reads `len` bytes of a page from `offset`, where a record begins. Bytes beyond the record's
+    /// chunk read as zeros. The first request has been issued when this returns.
     pub(crate) fn read(
         self: &Arc<Self>,
         page: u64,
@@ -147,7 +147,7 @@ impl PackedSegment {
         }
     }
 
-    /// All records of a page, `used_bytes` of them. What is read is not kept.
+    /// Reads all `used_bytes` of a page. The chunks are not cached.
     pub(crate) fn read_page(self: &Arc<Self>, page: u64, used_bytes: u32) -> Op<'static, Vec<u8>> {
         let page = (page % self.layout.pages_per_segment) as u32;
         let this = Arc::clone(self);
@@ -232,7 +232,7 @@ impl PackedSegment {
         Ok(plain)
     }
 
-    /// What an error of the tier means here.
+    /// Turns the error for a missing or truncated object into `Corruption`.
     fn explain(&self, error: Error, offset: u64) -> Error {
         let end_of_file = std::error::Error::source(&error)
             .and_then(|source| source.downcast_ref::<std::io::Error>())
@@ -251,7 +251,7 @@ impl PackedSegment {
     }
 }
 
-/// What is wanted of a chunk; zeros behind its end.
+/// Copies the wanted range out of a chunk, padded with zeros.
 fn cut(chunk: &[u8], place: ChunkPlace, wanted: Wanted) -> Vec<u8> {
     let from = (wanted.offset - place.begin) as usize;
     let there = chunk.get(from..).unwrap_or_default();

@@ -21,7 +21,7 @@ pub(crate) struct Packer {
 }
 
 impl Packer {
-    /// The segment has no pages yet; `name` is for messages.
+    /// Starts an empty packed segment. `name` is for error messages.
     ///
     /// # Errors
     /// `Io` if there is no randomness for a key.
@@ -45,10 +45,10 @@ impl Packer {
         })
     }
 
-    /// The stored form of the next page, of whose bytes `page_at` makes the errors.
+    /// Packs the next page. Returns the bytes to append to the object.
     ///
     /// # Errors
-    /// What `damaged` makes of the offset of a record that is damaged.
+    /// The error that `damaged` returns for the offset of a damaged record.
     pub(crate) fn page(
         &mut self,
         page: u64,
@@ -83,7 +83,7 @@ impl Packer {
         let offset = self.offset + start as u64;
         self.codec.encode(self.context(offset), plain, out)?;
         self.places.push(ChunkPlace {
-            // Below the number of pages of a segment, and of bytes of a page.
+            // The casts are lossless: the sizes of a segment and of a page bound these numbers.
             page: (page % self.layout.pages_per_segment) as u32,
             begin: begin as u32,
             plain_bytes: plain.len() as u32,
@@ -93,10 +93,10 @@ impl Packer {
         Ok(())
     }
 
-    /// Index and trailer, and what is to be kept of the object.
+    /// Returns the encoded index and trailer, and the facts needed to read the object.
     ///
     /// # Errors
-    /// `InvalidArgument` beyond what an index may take.
+    /// `InvalidArgument` if the index is too large.
     pub(crate) fn finish(self) -> Result<(Vec<u8>, PackedFacts)> {
         let mut tail = Vec::new();
         self.codec.encode(self.context(self.offset), &Index::encode(&self.places), &mut tail)?;
