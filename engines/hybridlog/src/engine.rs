@@ -1,4 +1,7 @@
-//! [`HybridLogEngine`]: the contract over the `Store`.
+//! [`HybridLogEngine`]: implements the engine traits on top of the `Store`.
+//!
+//! Each method checks its arguments, runs the store's operation, and waits for durability as the
+//! options demand. The engine also starts and stops the upkeep job.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -18,11 +21,12 @@ use crate::store::{Intent, Outcome, Reading, Store, SweptBuckets};
 
 /// A FASTER-style engine: a latch-free hash index over a record log that is updated in place.
 ///
-/// Without a directory everything is in memory, all answers but those of long values are ready, and
-/// nothing survives the process. With one, writes are as durable as is asked, and the data may outgrow the memory.
+/// Without a directory, all data is in memory and ends with the process. Operations complete at
+/// once, except those on long values. With a directory, writes have the requested durability, and
+/// the data may outgrow the memory.
 ///
-/// Dropping it without [`close`](KvEngine::close) is a crash of the process as far as durability
-/// goes; its job ends either way.
+/// For durability, dropping the engine without [`close`](KvEngine::close) equals a crash of the
+/// process. The upkeep job stops either way.
 pub struct HybridLogEngine {
     store: Arc<Store>,
     capabilities: Capabilities,
@@ -32,11 +36,11 @@ pub struct HybridLogEngine {
 }
 
 impl HybridLogEngine {
-    /// Opens the engine in the configured directory, or begins one; without a directory, an empty
-    /// engine. Blocks while it recovers.
+    /// Opens the store in the configured directory, or creates it. Without a directory, returns an
+    /// empty engine. Blocks during recovery.
     ///
     /// # Errors
-    /// `InvalidArgument` for options that cannot work, `OutOfSpace` if the system has not the
+    /// `InvalidArgument` for options that cannot work, `OutOfSpace` if the system does not have the
     /// memory, `Locked` if it is open elsewhere, `Corruption` (with file and offset),
     /// `VersionTooNew`, `Io`.
     pub fn open(host: &Host, config: HybridLogConfig) -> Result<Arc<Self>> {
@@ -68,18 +72,18 @@ impl HybridLogEngine {
         &self.store
     }
 
-    /// How much may be in the tiers below memory; none without a directory.
+    /// Returns the size limits of the tiers below memory; `None` without a directory.
     pub fn tier_limits(&self) -> Option<TierLimits> {
         self.store.tiers.as_ref().map(|tiers| *tiers.limits())
     }
 
-    /// Changes how much may be in the tiers below memory. The engine begins at once to map, unmap and
-    /// move segments accordingly; what is in the object tier stays there until it is compacted. The
-    /// next opening begins with the configured limits again.
+    /// Changes the size limits of the tiers below memory, until the engine is closed. The engine
+    /// begins at once to map, unmap and move segments. Segments in the object tier stay there until
+    /// they are compacted.
     ///
     /// # Errors
-    /// `Unsupported` without a directory, `InvalidArgument` for a limit of the disk without an object
-    /// tier, `Closed`.
+    /// `Unsupported` without a directory, `InvalidArgument` for a limit of the disk without an
+    /// object tier, `Closed`.
     pub fn set_tier_limits(&self, limits: TierLimits) -> Result<()> {
         const OPERATION: &str = "set_tier_limits";
         self.check_open(OPERATION)?;
@@ -138,7 +142,7 @@ impl HybridLogEngine {
         self.upkeep.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The report of a write, of which upkeep is told.
+    /// Turns a write's outcome into the caller's result, and wakes the upkeep job if it has work.
     #[inline]
     fn written<'a>(&'a self, outcome: Op<'a, Outcome>, options: &WriteOptions) -> Op<'a, Written> {
         match outcome {
@@ -176,7 +180,7 @@ impl HybridLogEngine {
         })
     }
 
-    /// The answer of an operation that saw what `ticket` covers.
+    /// Returns the result of `make`, after waiting for `ticket` if `completion` demands that.
     #[inline]
     fn completed<'a, T: Send + 'a>(
         &self,
@@ -190,7 +194,8 @@ impl HybridLogEngine {
         }
     }
 
-    /// Runs a write once the log's buffer has room. The write itself checks the space on the device.
+    /// Runs a write once the log's buffer has room. The write itself checks the space on the
+    /// device.
     #[inline]
     fn with_room<'a>(
         &'a self,
@@ -226,7 +231,7 @@ impl HybridLogEngine {
             .map(|written| Written { existed: None, ..written })
     }
 
-    /// The answer of a read.
+    /// Turns a read's outcome into the caller's result.
     #[inline]
     fn seen<'a>(&'a self, reading: Op<'a, Reading>, options: &ReadOptions) -> Op<'a, Seen> {
         let completion = options.completion;
@@ -244,7 +249,7 @@ impl HybridLogEngine {
 
 impl Drop for HybridLogEngine {
     fn drop(&mut self) {
-        // Stops the job: after a step that is under way it touches nothing any more.
+        // The upkeep job finishes its current step, and then touches no file any more.
         if let Some(job) = self.lock_upkeep().take() {
             job.stop();
         }
@@ -489,23 +494,23 @@ impl KvEngine for HybridLogEngine {
     fn close(&self) -> Op<'_, ()> {
         self.closed.store(true, Ordering::Release);
         let Some(tiers) = &self.store.tiers else {
-            // Dropping the handle stops the job.
+            // Dropping the handle stops the upkeep job.
             drop(self.lock_upkeep().take());
             return Op::ok(());
         };
         let Some(core) = tiers.core() else { return Op::ok(()) };
         Op::pending(async move {
-            // A close that was given up, or is under way, is finished by the next one.
+            // This call also finishes an earlier close that was cancelled or is still running.
             let checkpointed = match core.is_closed() {
                 true => Ok(()),
-                // So that the next opening has nothing to replay; without it, it has.
+                // A last checkpoint saves the next opening the replay.
                 false => self.store.take_last_checkpoint().await,
             };
             let job = self.lock_upkeep().take();
             if let Some(job) = job {
                 job.stop();
             }
-            // What was promised holds by the log alone.
+            // Not an error for the caller: the log has every durable write.
             if let Err(error) = checkpointed
                 && error.kind() != ErrorKind::Closed
             {

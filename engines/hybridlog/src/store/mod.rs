@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`operations`] | reads and writes, on the caller's thread |
 //! | [`cold`] | reading records that are not in memory |
-//! | [`upkeep`] | the background job: paging, compaction, expiry, the object tier, a full device |
+//! | [`upkeep`] | the upkeep job: paging, compaction, expiry, the object tier, a full device |
 //! | [`durability`] | checkpoints, backups, recovery |
 //! | [`retry`] | the loop of attempts that every operation runs in |
 //! | [`tiers`] | the state that exists only with a directory |
@@ -47,7 +47,7 @@ pub(crate) use self::operations::read::Reading;
 pub(crate) use self::operations::sweep::SweptBuckets;
 pub(crate) use self::operations::write::{Intent, Outcome};
 
-/// A key, its space and its hash.
+/// A key, its physical keyspace and its hash.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Name<'k> {
     pub(crate) hash: KeyHash,
@@ -55,7 +55,7 @@ pub(crate) struct Name<'k> {
     pub(crate) key: &'k [u8],
 }
 
-/// The engine without its contract: index, log, keyspaces.
+/// The index, the record log and the keyspaces. `HybridLogEngine` implements the traits on top.
 pub(crate) struct Store {
     epochs: Arc<Epochs>,
     index: HashIndex,
@@ -65,15 +65,15 @@ pub(crate) struct Store {
     hash_seed: u64,
     sizes: Sizes,
     long_values: Arc<LongValues>,
-    /// Held by the thread that compacts the memory: the job, or a writer.
+    /// Held by the thread that compacts the memory: the upkeep job, or a writer.
     memory_compaction: Mutex<MemoryCompaction>,
     /// Pages before this one are to be compacted: a keyspace was cleared since they were written.
     collect_before_page: AtomicU64,
-    /// 1 while upkeep has something to do that nobody has been told of.
+    /// 1 while the upkeep job has work and has not been woken for it.
     upkeep_wanted: OwnLine<AtomicU64>,
     pages_compacted: AtomicU64,
     records_moved: AtomicU64,
-    /// What is not in memory; none for an engine that has nothing else.
+    /// The state for files and disk tiers; `None` without a directory.
     pub(crate) tiers: Option<Tiers>,
 }
 
@@ -82,10 +82,10 @@ struct Sizes {
     slack_percent: usize,
     garbage_percent: u64,
     max_key_bytes: usize,
-    /// The longest value of a record; longer ones are cut into pieces of so many bytes.
+    /// The longest value that fits a record. Longer values are cut into pieces of `piece_bytes`.
     record_value_bytes: usize,
     piece_bytes: usize,
-    /// Bytes of keys and values of a batch beyond which most of its values are cut.
+    /// In a batch with more bytes than this, all but the shortest values are cut into pieces.
     batch_record_bytes: usize,
 }
 
@@ -106,7 +106,7 @@ impl Store {
     /// An empty store in memory.
     ///
     /// # Errors
-    /// `OutOfSpace` if the system has not the memory.
+    /// `OutOfSpace` if the system does not have the memory.
     pub(crate) fn new(env: &Env, config: &HybridLogConfig) -> Result<Self> {
         let epochs = Arc::new(Epochs::new(SLOTS));
         let (buckets, buckets_max) = config.buckets();
@@ -148,18 +148,18 @@ impl Store {
         })
     }
 
-    /// The journal, where there is one (not while it is replayed).
+    /// Returns the journal; `None` without a directory, and during the replay.
     #[inline]
     pub(crate) fn journal(&self) -> Option<&Journal> {
         self.tiers.as_ref().and_then(|tiers| tiers.journal.get())
     }
 
-    /// Whether the log is being replayed: what a write of it says holds whatever the time is by now.
+    /// Whether the log is being replayed. Replayed writes do not depend on the current time.
     pub(crate) fn is_replaying(&self) -> bool {
         self.tiers.as_ref().is_some_and(|tiers| tiers.journal.get().is_none())
     }
 
-    /// The journal, if a write at that level is logged; if not, that is noted where it matters.
+    /// Returns the journal if writes at this level are logged. Otherwise records an unlogged write.
     #[inline]
     fn logging(&self, durability: Durability) -> Option<&Journal> {
         let disk = self.on_disk()?;
@@ -172,13 +172,14 @@ impl Store {
 
     #[inline]
     fn name<'k>(&self, physical: u64, key: &'k [u8]) -> Name<'k> {
-        // The space is part of the hash: one key of many keyspaces is not one chain.
+        // The physical keyspace is hashed, too, so equal keys of many keyspaces do not share a
+        // chain.
         let seed = self.hash_seed ^ physical.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let hash = self.index.tag_bits().hash(xxh3_64_with_seed(key, seed));
         Name { hash, physical, key }
     }
 
-    /// Whether an entry of that expiry is absent. Asks the clock only if there is an expiry.
+    /// Whether the expiry has passed. Reads the clock only if there is an expiry.
     #[inline]
     fn is_expired(&self, expire_at: u64) -> bool {
         expire_at != 0 && expire_at <= self.clock.now().0
@@ -197,7 +198,7 @@ impl Store {
         self.keyspaces.swap(a, b, || self.append_exchange(Change::Swap { a, b }, durability))
     }
 
-    /// Runs `look` in a moment in which no operation is under way.
+    /// Runs `look` while operations are paused.
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
@@ -216,11 +217,11 @@ impl Store {
         }
     }
 
-    /// The number of keys of a keyspace, expired ones that are still stored included; what to wait
-    /// for, since it shows exchanges of keyspaces.
+    /// Returns the number of keys in a keyspace, including expired keys that are still stored. The
+    /// count reveals clears and swaps, so their ticket comes with it.
     ///
     /// # Errors
-    /// `InvalidArgument` beyond the number of keyspaces.
+    /// `InvalidArgument` for an unknown keyspace.
     pub(crate) fn keyspace_entries(&self, keyspace: KeyspaceId) -> Op<'_, (u64, CommitTicket)> {
         self.run("keyspace_len", move |guard, _| {
             let keyspaces = self.keyspaces.load(guard)?;
@@ -269,7 +270,7 @@ impl Store {
     }
 }
 
-/// The contract's expiry of a stored one.
+/// Converts a stored expiry (0 = never) to its public form.
 fn shown_expiry(expire_at: u64) -> Option<UnixMillis> {
     (expire_at != 0).then_some(UnixMillis(expire_at))
 }

@@ -1,4 +1,4 @@
-//! Tests of races that take a pause at the right place.
+//! Tests of races. Each stops one thread at the critical point, and lets another thread run.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -23,11 +23,11 @@ use crate::primitive::Ordering;
 const KS: KeyspaceId = KeyspaceId(0);
 
 thread_local! {
-    /// What happens in the next search, between the look at its entry and that at the entry's chain.
+    /// A hook for the next search. It runs after the entry is read, before the chain is followed.
     static PAUSE: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
 }
 
-/// The place of the pause.
+/// Runs the hook, if one is set.
 pub(crate) fn pause() {
     if let Some(pause) = PAUSE.with(|it| it.borrow_mut().take()) {
         pause();
@@ -46,7 +46,7 @@ fn config() -> HybridLogConfig {
     }
 }
 
-/// A store in whose oldest page, on disk, "the key" lies; that page is to be compacted.
+/// Returns a store with "the key" in its oldest page, which is on disk and due for compaction.
 fn with_a_cold_key(machine: &SimMachine) -> Store {
     let (store, mut upkeep, _) = Store::open(&machine.host(), &config()).unwrap();
     store.put(Intent::plain(KS, b"the key"), b"value", None).wait().unwrap();
@@ -88,7 +88,7 @@ fn a_key_that_compaction_moves_is_never_absent() {
 }
 
 #[test]
-fn a_write_that_fails_does_not_let_compaction_drop_what_lives() {
+fn a_failed_write_does_not_let_compaction_drop_the_live_record() {
     let machine = SimMachine::new(1);
     let store = with_a_cold_key(&machine);
     std::thread::scope(|scope| {

@@ -1,6 +1,6 @@
 //! [`Tiers`]: the part of a store that exists only with a directory.
 //!
-//! Operations and the upkeep job share it. State that only the job uses is in
+//! Operations and the upkeep job share it. State that only the upkeep job uses is in
 //! [`Upkeep`](super::upkeep::Upkeep).
 
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -23,7 +23,7 @@ use crate::log::RecordLog;
 use crate::primitive::{AtomicU64, Ordering, OwnLine};
 use crate::read_cache::ReadCache;
 
-/// The files under a store, and what is known about them.
+/// A store's files, and the shared state that manages them.
 pub(crate) struct Tiers {
     pub(super) host: Host,
     pub(super) config: HybridLogConfig,
@@ -112,33 +112,33 @@ impl Tiers {
         self.segments.objects().is_some()
     }
 
-    /// What the engine shares with every durable one; none while the log is replayed.
+    /// Returns the core that all durable engines use; `None` while the log is replayed.
     #[inline]
     pub(crate) fn core(&self) -> Option<&DurableCore> {
         self.journal.get().map(Journal::core)
     }
 
-    /// The failure after which nothing may become durable any more.
+    /// Fails if the store is poisoned.
     #[inline]
     pub(crate) fn check_poison(&self) -> Result<()> {
         self.core().map_or(Ok(()), DurableCore::check_healthy)
     }
 
-    /// Waits until `look` finds something. It looks again after each step of the job.
+    /// Waits until `look` returns `Some`. Calls it again after each step of the upkeep job.
     ///
     /// # Errors
     /// Those of `look`; `Poisoned`, `Closed`.
     pub(crate) async fn wait_until<T>(&self, look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-        // An opening has no job that it could wait for.
+        // During recovery there is no upkeep job to wait for.
         let core = self.core().ok_or_else(stalled)?;
         core.wait_until("hybridlog.wait", look).await
     }
 
-    /// Ends all writing: what is on the device is unknown.
+    /// Poisons the store, which ends all writes: the state of the device is unknown.
     pub(crate) fn set_poison(&self, error: Error) -> Error {
         match self.core() {
             Some(core) => core.set_poison(error),
-            // The opening fails with it.
+            // During recovery, `open` returns this error.
             None => error.into_poison(),
         }
     }
@@ -146,7 +146,7 @@ impl Tiers {
     pub(crate) fn stats_into(&self, log: &RecordLog, stats: &mut Stats) {
         let page_bytes = 8_u64 << self.page_words_log2;
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        // Each is read at another moment.
+        // Saturating, because the page numbers are not read atomically together.
         let mutable_pages = (log.tail_page() + 1).saturating_sub(log.read_only_page());
         if let Some(journal) = self.journal.get() {
             journal.log().stats_into(stats);

@@ -1,5 +1,7 @@
-//! [`Preparer`]: the job that waits for the device in the place of the writers: it has what they leave
-//! behind written back, brings a full segment to the device, and makes the next one's file ahead of need.
+//! [`Preparer`]: the job that does slow file work, so that writers need not wait for it.
+//!
+//! It starts the writeback of written pages, syncs each full segment, and creates the next
+//! segment's file ahead of need.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,25 +13,26 @@ use super::shared::Shared;
 use super::store::Store;
 use crate::background::{Job, Progress};
 
-/// Linux keeps, dirties and writes pages in groups up to this size, which begin at its multiples. One that
-/// is still written to would go to the device again and again.
+/// Linux caches, dirties and writes pages in aligned groups (folios) of up to this size. Writeback
+/// skips the group that is still being filled, which would go to the device again and again.
 pub(super) const PAGE_GROUP_BYTES_MAX: u64 = 2 << 20;
 
-/// From so many syncs a segment on its successor is filled ahead.
+/// After this many syncs during one segment, the next file is filled with zeros in advance.
 const FILLED_FROM_SYNCS: u64 = 64;
 
-/// Keeps one spare file ready. While commits sync, it is filled with zeros: overwriting them changes
-/// no metadata, so that a sync has only data to write. For those that do not, it would write
-/// everything twice. If that fails it fails quietly: the committer makes a file itself when it
-/// finds none.
+/// Keeps one spare file ready.
+///
+/// If the log syncs often, the file is filled with zeros. Overwriting them changes no metadata, so
+/// a sync has only data to write. Without syncs, the zeros would only double the writes. A failure
+/// is harmless: an append that finds no spare file creates one.
 pub(super) struct Preparer {
     store: Arc<Store>,
     shared: Arc<Shared>,
     /// How often the log had been synced when the last file was ready.
     syncs_before: u64,
-    /// The file under way, and how far it is filled.
+    /// The file being prepared, and how far it is filled.
     filling: Option<(Spare, u64)>,
-    /// A segment's start, and how much of its file is on its way to the device.
+    /// A segment's start, and the file offset up to which writeback has been started.
     begun: (u64, u64),
 }
 
@@ -38,9 +41,8 @@ impl Preparer {
         Self { store, shared, syncs_before: 0, filling: None, begun: (0, 0) }
     }
 
-    /// Has the system begin to bring to the device what the writers have left behind. Else it would let
-    /// dirty pages pile up for half a minute: more than a small machine, or a control group, has memory
-    /// for.
+    /// Starts the writeback of the pages that the writers have passed. Otherwise dirty pages pile
+    /// up for half a minute, which can exceed the memory of a small machine or a cgroup.
     fn begin_writeback(&mut self, current: &Segment, offset: u64) {
         let (start, begun) = self.begun;
         let begun = if start == current.start { begun } else { 0 };
@@ -103,7 +105,7 @@ impl Job for Preparer {
         if let Err(error) = self.shared.note_synced() {
             tracing::debug!(%error, "the log does not tell how far it was synced");
         }
-        // On a full device each refused append has the committer look for space.
+        // On a full device the committer does this instead, after each refused append.
         if self.shared.reserve().is_whole() {
             self.shared.refill_reserve();
         }

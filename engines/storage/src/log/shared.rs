@@ -1,4 +1,9 @@
-//! [`Shared`]: what writers, the committer and readers have in common.
+//! [`Shared`]: the state that the log's writers, readers and jobs share.
+//!
+//! An append gives a record its position and adds it to the [`Buffer`], under one lock. The writer
+//! may then copy the buffer into the mapped end of the segment. Otherwise the committer takes the
+//! buffer and writes it. Atomic positions tell how far the log is appended, written and synced.
+//! Waiters are woken as these advance.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -19,28 +24,27 @@ use super::waiters::{Event, WaitKey, Waiters};
 use super::{Appended, LogConfig, LogPosition};
 use crate::reserve::Reserve;
 
-/// Beyond this many times its bound, and a longest record, the buffer refuses records.
+/// Appends are refused once the buffer exceeds this multiple of its bound, plus a longest record.
 const OVERFILL_TIMES: u64 = 8;
 
-/// The longest write that holds nobody up: it is a copy into memory.
+/// The longest write that counts as short: a copy into memory that delays no other thread much.
 pub(super) const SHORT_WRITE_BYTES_MAX: usize = 64 << 10;
 
-/// How much is written between two looks of the [`Mapper`](super::tail::Mapper).
+/// The bytes written between two runs of the [`Mapper`](super::tail::Mapper).
 const STRETCH_BYTES: u64 = 128 << 10;
 
-/// How much larger a segment is than the one before it, until they have their full size: the log of a small
-/// store is small.
+/// Segments grow by this factor up to their full size, so that a small store has a small log.
 const SEGMENT_GROWTH: u64 = 4;
 
-/// The part of a segment's size that is set aside for emptying a full device.
+/// The reserve holds at least one part in so many of a segment's size.
 const RESERVED_PART: u64 = 8;
 
-/// What a record does to the space that the store takes.
+/// How a record affects the store's size on the device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// It may take more.
+    /// The store may grow.
     Ordinary,
-    /// It takes less in the end: such a record may use the reserve.
+    /// The store shrinks in the end, so the record may use the reserve.
     Freeing,
 }
 
@@ -52,16 +56,16 @@ struct Buffer {
     end: u64,
     /// The segment being written.
     current: Segment,
-    /// The files of the segments after it, and where each begins. Every record has its place in a file from
-    /// the moment when it is appended, so that none of them finds a full device.
+    /// The start positions and files of the next segments. A record has its place in a file as soon
+    /// as it is appended, so writing it cannot find the device full.
     planned: VecDeque<(u64, Spare)>,
     /// The first position that neither `current` nor the last of `planned` has space for.
     room_end: u64,
-    /// What of it is mapped.
+    /// The mapped part of the current segment.
     tail: Tail,
-    /// Whether the committer has taken what lies before `bytes`, and has not written it yet.
+    /// Whether the committer has taken the records before `bytes`, and has not written them yet.
     is_taken: bool,
-    /// Where the first record starts that asked for the device and may not be there: readers stop.
+    /// The start of the first `Synced` record that may not be synced yet. Readers stop there.
     unsynced: Option<u64>,
     /// Where the closing record starts; nothing follows it.
     closing: Option<u64>,
@@ -71,8 +75,8 @@ struct Buffer {
     unused: Vec<u8>,
 }
 
-/// Copies records to the mapped end of the segment; whether all of them are there. One after the other: a
-/// process that is killed in the middle leaves no whole record behind one that is not.
+/// Copies records to the mapped end of the segment. Returns whether all were copied. They are
+/// copied in order, so a killed process leaves no complete record after a torn one.
 fn write_records(tail: &mut Tail, mut offset: u64, mut records: &[u8]) -> Result<bool> {
     while let Some((record, others)) = split_record(records) {
         if !tail.write(offset, record)? {
@@ -86,10 +90,10 @@ fn write_records(tail: &mut Tail, mut offset: u64, mut records: &[u8]) -> Result
     Ok(records.is_empty())
 }
 
-/// What one commit takes.
+/// The records of one commit.
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
-    /// The position of the first of them.
+    /// The position of the first record.
     pub(super) start: u64,
     pub(super) closing: Option<u64>,
 }
@@ -102,7 +106,7 @@ impl Buffer {
             && self.closing.is_none()
     }
 
-    /// The records in it, for the committer.
+    /// Takes the buffered records, for the committer.
     fn take(&mut self) -> Batch {
         self.is_taken = true;
         let unused = std::mem::take(&mut self.unused);
@@ -110,7 +114,7 @@ impl Buffer {
         Batch { start: self.end - bytes.len() as u64, bytes, closing: self.closing }
     }
 
-    /// Has the next record begin a segment of its own in `spare`.
+    /// Plans a new segment in `spare`, which begins with the next record.
     fn plan(&mut self, spare: Spare) {
         self.room_end = self.end + spare.capacity();
         self.planned.push_back((self.end, spare));
@@ -130,7 +134,7 @@ pub(super) struct Shared {
     buffer: Mutex<Buffer>,
     segments: Mutex<Segments>,
     pub(super) handover: Handover,
-    /// Held while files are given up: one after the other, oldest first.
+    /// Held during a trim, so that files are removed in order, oldest first.
     trimming: Mutex<()>,
     /// How many readers there are.
     readers: AtomicUsize,
@@ -143,18 +147,18 @@ pub(super) struct Shared {
     /// Whether the committer syncs, or does something else that takes longer than a short write.
     pub(super) commit_takes_long: AtomicBool,
     poison: OnceLock<Error>,
-    /// Set while what was appended cannot be written for want of space, in spite of the space it has: some
-    /// file systems need more.
+    /// Set while appended records cannot be written for lack of space. Some file systems need new
+    /// space even to write to allocated blocks.
     stall: Obstacle,
     reserve: Arc<Reserve>,
-    /// What [`note_synced`](Self::note_synced) last wrote.
+    /// The position that [`note_synced`](Self::note_synced) last wrote.
     synced_noted: AtomicU64,
     /// The log was dropped: nothing is committed any more.
     is_abandoned: AtomicBool,
     pub(super) counters: Counters,
 }
 
-/// Why something is not possible for the time being, if so.
+/// A temporary error that can be checked without a lock while it is not set.
 #[derive(Default)]
 struct Obstacle {
     is_set: AtomicBool,
@@ -176,16 +180,16 @@ impl Obstacle {
     }
 }
 
-/// Each is stored with Release after what it promises, and read with Acquire. They change with every
-/// record: apart from what hardly ever does.
+/// How far the log has come. A position is stored with Release after the work that it reports, and
+/// loaded with Acquire. Positions change with every record, so they have their own cache line.
 #[repr(align(128))]
 struct Positions {
     end: AtomicU64,
     os: AtomicU64,
     synced: AtomicU64,
-    /// How far somebody wants the log on the device.
+    /// The highest position for which a sync was requested.
     sync_asked: AtomicU64,
-    /// From here on the mapper is to look after the current segment.
+    /// The written position at which the mapper runs next.
     attend_at: AtomicU64,
 }
 
@@ -235,7 +239,7 @@ impl Shared {
                 os: AtomicU64::new(end),
                 synced: AtomicU64::new(end),
                 sync_asked: AtomicU64::new(end),
-                // A log that is hardly written is not worth the pages.
+                // A log with few writes is not worth mapping.
                 attend_at: AtomicU64::new(recovered.current.half().min(end + STRETCH_BYTES)),
             },
             opened_at: end,
@@ -261,7 +265,7 @@ impl Shared {
         self.positions.end.load(Ordering::Acquire)
     }
 
-    /// Every record before this has the durability it asked for.
+    /// Returns the position before which every record has its requested durability.
     pub(super) fn readable(&self) -> u64 {
         let buffer = self.buffer();
         let os = self.durable(Durability::Os);
@@ -279,20 +283,22 @@ impl Shared {
         (buffer.current.clone(), self.durable(Durability::Os))
     }
 
-    /// As [`current`](Self::current), for the mapper, which is called again when some more is written.
+    /// As [`current`](Self::current), for the mapper. Also sets the position of the mapper's next
+    /// run.
     pub(super) fn attend(&self) -> (Segment, u64) {
         let buffer = self.buffer();
         let (segment, written) = (buffer.current.clone(), self.durable(Durability::Os));
         let half = segment.half();
         let next = written + STRETCH_BYTES;
         let next = if written < half { next.min(half) } else { next };
-        // Under the lock: a new segment asks for a look at once.
+        // Under the lock, so that this cannot overwrite a new segment's request for an immediate
+        // run.
         self.positions.attend_at.store(next, Ordering::Relaxed);
         (segment, written)
     }
 
-    /// Has `change` done to what is mapped of a segment, if that is still being written. What was passed is
-    /// dropped.
+    /// Applies `change` to the segment's mappings, and drops those that the writers have passed.
+    /// Returns `None` if the segment is no longer the current one.
     pub(super) fn with_tail<T>(
         &self,
         segment: &Segment,
@@ -309,7 +315,7 @@ impl Shared {
         Some(changed)
     }
 
-    /// Whether the mapper is to look after the log.
+    /// Whether the mapper is due to run.
     pub(super) fn needs_attention(&self) -> bool {
         self.durable(Durability::Os) >= self.positions.attend_at.load(Ordering::Relaxed)
     }
@@ -357,7 +363,7 @@ impl Shared {
                 "the commit buffer is full; await room first",
             ));
         }
-        // The long part of the checksum is taken before the lock.
+        // Checksum the payload before taking the lock.
         let crc = parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
         let mut buffer = self.buffer_with_place(record_bytes(length) as u64, effect)?;
         let appended = self.push(&mut buffer, RecordKind::Data, parts, length, crc, durability);
@@ -367,8 +373,8 @@ impl Shared {
         Ok(appended)
     }
 
-    /// The buffer, once a record of `total` bytes has its place in a file. As a rule it has; where the writers
-    /// were faster than the job that makes files, or the record is long, one is made here.
+    /// Locks the buffer once a segment file has room for a record of `total` bytes. Creates a file
+    /// if the writers have outrun the preparer, or if the record is too long for a spare file.
     fn buffer_with_place(&self, total: u64, effect: Effect) -> Result<MutexGuard<'_, Buffer>> {
         if effect == Effect::Ordinary
             && let Some(full) = self.fullness()
@@ -406,10 +412,10 @@ impl Shared {
         self.buffer().next_file_bytes(self.store.segment_bytes)
     }
 
-    /// Notes in the segment how far the log is on the device, once nobody appends: as a rule the next record says
-    /// so, and there is none. Blocks: for jobs.
+    /// Writes the synced position into the segment if the log is idle. Normally the next record
+    /// carries that position. Blocks: for jobs.
     pub(super) fn note_synced(&self) -> Result<()> {
-        // The file stays what it is meanwhile.
+        // Keeps a trim from recycling the file meanwhile.
         let _trimming = self.trimming.lock().unwrap_or_else(PoisonError::into_inner);
         let (segment, _) = self.current();
         let synced = self.durable(Durability::Synced);
@@ -424,8 +430,8 @@ impl Shared {
         &self.reserve
     }
 
-    /// Writes what is in the buffer if the committer is at rest and a copy is all it takes. A failure ends
-    /// commits: threads that wait for the records learn of it.
+    /// Copies the buffer into the mapping, if it is short and the committer holds no earlier
+    /// records. A failure poisons the log, and wakes all waiters.
     fn write_in_place(&self, mut guard: MutexGuard<'_, Buffer>) {
         let buffer = &mut *guard;
         let is_possible = !buffer.is_taken && buffer.is_short() && self.poison.get().is_none();
@@ -453,7 +459,7 @@ impl Shared {
         }
     }
 
-    /// Appends the record that ends a closed log; the log's end.
+    /// Appends the closing record. Returns the end of the log.
     pub(super) fn append_closing_record(&self) -> Result<u64> {
         if let Some(failure) = self.failure() {
             return Err(failure);
@@ -467,7 +473,7 @@ impl Shared {
         }
         drop(buffer);
         let mut buffer = match self.buffer_with_place(record_bytes(0) as u64, Effect::Freeing) {
-            // By another thread, meanwhile.
+            // Another thread has closed the log meanwhile.
             Err(error) if error.kind() == ErrorKind::Closed => return Ok(self.end()),
             buffer => buffer?,
         };
@@ -494,7 +500,7 @@ impl Shared {
             position: start,
             synced_through: match kind {
                 RecordKind::Data => self.positions.synced.load(Ordering::Acquire),
-                // The committer syncs what lies before it first.
+                // The committer syncs all earlier records first.
                 RecordKind::Closing => start,
             },
             epoch: self.epoch,
@@ -518,7 +524,8 @@ impl Shared {
         Appended { start: LogPosition(start), end: LogPosition(end) }
     }
 
-    /// What is to be committed, if anything. Until [`release`](Self::release) nobody else writes.
+    /// Takes the buffered records, if there are any. No other thread writes until
+    /// [`release`](Self::release).
     pub(super) fn take_batch(&self) -> Option<Batch> {
         let mut buffer = self.buffer();
         if buffer.bytes.is_empty() || self.poison.get().is_some() {
@@ -527,19 +534,20 @@ impl Shared {
         Some(buffer.take())
     }
 
-    /// As [`take_batch`](Self::take_batch), if it takes no more than a short write into the current segment.
+    /// As [`take_batch`](Self::take_batch), if it takes no more than a short write into the current
+    /// segment.
     pub(super) fn take_short_batch(&self) -> Option<Batch> {
         let mut buffer = self.buffer();
         let is_possible = buffer.is_short() && self.poison.get().is_none();
         is_possible.then(|| buffer.take())
     }
 
-    /// The committer has written what it took, from `bytes`. What was appended meanwhile is written, too,
-    /// if a copy is all it takes.
+    /// Gives `bytes` back after the committer has written them. Copies newer records into the
+    /// mapping, if that is possible.
     pub(super) fn release(&self, mut bytes: Vec<u8>) {
         bytes.clear();
         let mut buffer = self.buffer();
-        // One grown far beyond its bound is freed.
+        // A buffer that grew far beyond its bound is freed.
         if bytes.capacity() <= self.config.buffer_bytes.saturating_mul(2) {
             buffer.unused = bytes;
         }
@@ -561,13 +569,13 @@ impl Shared {
         !self.buffer().bytes.is_empty()
     }
 
-    /// Whether enough waits to be committed though nobody asked.
+    /// Whether the buffer is full enough to be committed without a request.
     pub(super) fn is_filling(&self) -> bool {
         self.pending_bytes() > self.config.buffer_bytes as u64 / 2
     }
 
-    /// Counts a reader. A record appended before it is in the buffer by now; a later append
-    /// sees the count.
+    /// Registers a reader. Earlier records are in the buffer by now, and later appends see the
+    /// count.
     pub(super) fn add_reader(&self) {
         self.readers.fetch_add(1, Ordering::SeqCst);
     }
@@ -576,7 +584,7 @@ impl Shared {
         self.readers.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// Whether somebody reads the log, and so waits even for records that need not be durable.
+    /// Whether the log has a reader. Readers wait even for records that need not be durable.
     pub(super) fn is_read(&self) -> bool {
         self.readers.load(Ordering::SeqCst) > 0
     }
@@ -612,7 +620,7 @@ impl Shared {
     }
 
     pub(super) fn wait_for_commit(self: &Arc<Self>, ticket: CommitTicket) -> Op<'static, ()> {
-        // The device comes after the operating system, so the higher of the two waits decides.
+        // Synced records are also written, so `os` needs its own wait only if it is higher.
         let os = CommitTicket { os: ticket.os, synced: 0 };
         let synced = Wait::new(self, Event::Synced, ticket.synced, |shared, position| {
             settled(shared.is_committed(CommitTicket { os: 0, synced: position }))
@@ -655,7 +663,7 @@ impl Shared {
         self.poison.get().cloned()
     }
 
-    /// Why nothing can be committed at the moment.
+    /// Returns the error that prevents commits at the moment, if there is one.
     pub(super) fn failure(&self) -> Option<Error> {
         if let Some(poison) = self.poison.get() {
             return Some(poison.clone());
@@ -666,10 +674,11 @@ impl Shared {
         self.is_abandoned.load(Ordering::Acquire).then(|| closed("log"))
     }
 
-    /// Ends commits for good.
+    /// Poisons the log.
     pub(super) fn fail(&self, error: Error) {
         {
-            // A thread that writes in place has done so, or sees it.
+            // With the lock, a thread that copies into the mapping has finished, or sees the
+            // poison.
             let _buffer = self.buffer();
             let _first_one_stays = self.poison.set(error.into_poison());
         }
@@ -688,7 +697,7 @@ impl Shared {
 
     pub(super) fn abandon(&self) {
         self.is_abandoned.store(true, Ordering::Release);
-        // The file may be opened and cut short while somebody still holds on to this.
+        // Unmap now: the file may be reopened and truncated while this state is still referenced.
         let tail = std::mem::take(&mut self.buffer().tail);
         drop(tail);
         self.waiters.wake_all();
@@ -708,20 +717,20 @@ impl Shared {
         }
     }
 
-    /// Everything before a position is on the device.
+    /// Publishes that the log is synced up to a position, and wakes the waiters.
     pub(super) fn publish_synced(&self, synced: u64) {
         let synced = self.positions.synced.fetch_max(synced, Ordering::AcqRel).max(synced);
         let mut buffer = self.buffer();
-        // An append for the device asks for the sync under this lock.
+        // A `Synced` append requests its sync under this lock.
         let is_all = self.sync_asked() <= synced;
         buffer.unsynced = buffer.unsynced.filter(|_| !is_all).map(|start| start.max(synced));
         drop(buffer);
         self.waiters.wake(Event::Synced, synced);
-        // At the end of a closed log nothing more becomes readable: that is news too.
+        // Wake readers at the end, too: they must learn if the log is closed.
         self.waiters.wake(Event::Readable, self.end() + 1);
     }
 
-    /// Has the last segment get its name, if it has none; see [`Handover`].
+    /// Gives the newest segment its final name, if it lacks it; see [`Handover`].
     pub(super) fn finish_handover(&self) -> Result<()> {
         if let Some(start) = self.handover.finish()? {
             self.counters.syncs.fetch_add(1, Ordering::Relaxed);
@@ -730,7 +739,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The first of the planned segments is being written.
+    /// Makes the first planned segment the current one.
     pub(super) fn add_segment(&self, segment: Segment) {
         self.reserve.raise_goal(segment.file_bytes.min(self.store.segment_bytes) / RESERVED_PART);
         let before = {
@@ -742,7 +751,7 @@ impl Shared {
         };
         drop(before);
         let mut segments = self.segments();
-        // A record too long for an empty segment goes to one that takes its place.
+        // If a record was too long for an empty segment, the new segment replaces that one.
         if segments.list.back().is_some_and(|last| last.start == segment.start) {
             segments.list.pop_back();
         }
@@ -758,14 +767,15 @@ impl Shared {
             let mut segments = self.segments();
             let mut count = segments.trimmable(before.0.min(self.durable(Durability::Synced)));
             if self.handover.is_due() {
-                // Another one began meanwhile. Without a segment that has its name it would not be found.
+                // A new segment began meanwhile. Recovery finds it only through a segment that has
+                // its final name.
                 count = count.min(segments.list.len().saturating_sub(2));
             }
             let Segments { list, trimmed, .. } = &mut *segments;
             trimmed.extend(list.drain(..count));
         }
-        // One after the other, oldest first, so that a crash never leaves a hole. What fails stays
-        // in front: the next trim begins with it.
+        // Oldest first, so that a crash never leaves a hole. After a failure the segment stays in
+        // the queue, and the next trim begins with it.
         while let Some(segment) = self.oldest_trimmed() {
             self.give_up(&segment)?;
             self.segments().trimmed.pop_front();
@@ -777,8 +787,8 @@ impl Shared {
         self.segments().trimmed.front().cloned()
     }
 
-    /// Recycles or removes the file of a segment; one that is gone was given up by a trim that
-    /// failed after that.
+    /// Recycles or removes a segment's file. A missing file is no error: an earlier trim may have
+    /// failed after removing it.
     fn give_up(&self, segment: &Segment) -> Result<()> {
         let is_done = |result: Result<()>| match result {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -837,7 +847,7 @@ fn settled(answer: Result<bool>) -> Option<Result<()>> {
 
 type Check = fn(&Shared, u64) -> Option<Result<()>>;
 
-/// Waits until a check has an answer.
+/// A future that completes when `check` returns a result.
 struct Wait {
     shared: Arc<Shared>,
     event: Event,
@@ -867,7 +877,7 @@ impl Future for Wait {
         }
         self.unregister();
         self.key = Some(self.shared.waiters.register(self.event, self.position, cx.waker()));
-        // What happened between the check and the registration woke nobody.
+        // Check again: an event just before the registration did not wake this task.
         match (self.check)(&self.shared, self.position) {
             Some(result) => Poll::Ready(result),
             None => Poll::Pending,

@@ -1,10 +1,10 @@
-//! [`ColdAnswers`]: what an operation has learned of the part of the log that is not in memory, and of values
-//! that are longer than a record.
+//! [`ColdRequest`] and [`ColdAnswers`]: how an operation gets records from disk, and long values.
 //!
-//! An attempt that needs a record from there is interrupted with what it [asks](ColdRequest) for; the
-//! answer, read outside any epoch, is there when it starts again. An answer is about the part of a
-//! chain that begins at an address: records on disk do not change, so it is right for whoever comes
-//! to that address again, however the chain has grown before it.
+//! An attempt must not wait for a device inside its epoch, so it ends with cold requests. They are
+//! served outside any epoch, and the next attempt finds the cold answers.
+//!
+//! An answer describes a chain from one address down. Records on disk do not change, so the answer
+//! holds for every search that reaches this address, even if the chain has a new head.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use crate::store::operations::chain::Cold;
 use crate::store::operations::long::{Manifest, Unlinked};
 use crate::store::operations::write::{Stored, blueprint};
 
-/// What has to be read.
+/// Work that must be done outside any epoch before the next attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ColdRequest {
     /// The newest record of a key from an address down.
@@ -26,26 +26,26 @@ pub(crate) enum ColdRequest {
         start: LogicalAddress,
         /// Where the log began when the chain was followed to there.
         begin: LogicalAddress,
-        /// The space of the key.
+        /// The physical keyspace of the key.
         physical: u64,
         /// The key.
         key: Box<[u8]>,
     },
     /// All records from an address down.
     Chain {
-        /// Where they begin.
+        /// Where the cold part of the chain begins.
         start: LogicalAddress,
         /// Where the log began when the chain was followed to there.
         begin: LogicalAddress,
     },
     /// The value that a long record leads to.
     Whole {
-        /// The space of its key.
+        /// The physical keyspace of the key.
         physical: u64,
-        /// What the record says.
+        /// The manifest in the long record.
         manifest: Manifest,
     },
-    /// That the pieces of a value be written which a key is to have.
+    /// A request to write the pieces of a key's new long value.
     Pieces {
         /// The key's keyspace.
         keyspace: KeyspaceId,
@@ -74,7 +74,7 @@ pub(crate) struct ColdValue {
     pub(crate) value: Vec<u8>,
     /// 0 = never.
     pub(crate) expire_at: u64,
-    /// Whether that is a manifest in the place of the value.
+    /// Whether `value` is the manifest of a long value.
     pub(crate) is_long: bool,
 }
 
@@ -98,8 +98,8 @@ pub(crate) struct ColdKey {
     pub(crate) address: LogicalAddress,
     /// `None` if the key is absent.
     pub(crate) value: Option<ColdValue>,
-    /// What a newer record of the key may link to in the place of the cold part: what lies behind
-    /// the key's own record, if that is where the cold part begins.
+    /// The address that a newer record of the key may link to. It skips the key's old record if
+    /// that is the first cold record. Otherwise it is the start of the cold part.
     pub(crate) link: LogicalAddress,
 }
 
@@ -119,7 +119,7 @@ struct Whole {
     was_used: AtomicBool,
 }
 
-/// The answers so far: nothing, for most operations.
+/// The answers to an operation's cold requests. Empty for most operations.
 #[derive(Debug, Default)]
 pub(crate) struct ColdAnswers(Option<Box<Answers>>);
 
@@ -127,11 +127,12 @@ pub(crate) struct ColdAnswers(Option<Box<Answers>>);
 struct Answers {
     keys: HashMap<LogicalAddress, Vec<ColdKey>>,
     chains: HashMap<LogicalAddress, Vec<ChainRecord>>,
-    /// By the ids of long values; nothing of one of which a piece is missing.
+    /// Long values by id. A value is `None` if one of its pieces is missing.
     wholes: HashMap<u64, Whole>,
-    /// A value whose pieces were written last.
+    /// The long value whose pieces were written last.
     written: Option<(Vec<u8>, Unlinked)>,
-    /// Expired keys, each with its space, that were to be removed: what is left of them found no room.
+    /// Expired keys, with their physical keyspaces, that the operation has tried to remove. If such
+    /// a key is still there, its removal found no room.
     expiry_tried: HashSet<(u64, Box<[u8]>)>,
 }
 
@@ -147,7 +148,7 @@ impl ColdAnswers {
         self.0.as_ref()?.chains.get(&start).map(Vec::as_slice)
     }
 
-    /// A long value; nothing if a piece of it is missing.
+    /// Returns a long value: `None` if it was not read yet, `Some(None)` if a piece is missing.
     pub(crate) fn whole(&self, id: u64) -> Option<Option<&[u8]>> {
         let whole = self.0.as_ref()?.wholes.get(&id)?;
         whole.was_used.store(true, Ordering::Relaxed);
@@ -167,7 +168,7 @@ impl ColdAnswers {
         (unlinked.physical() == physical && written == value).then_some(unlinked)
     }
 
-    /// Takes note that the value whose pieces were written is linked.
+    /// Records that the value whose pieces were written is linked.
     pub(crate) fn set_linked(&self) {
         if let Some((_, unlinked)) = self.0.as_ref().and_then(|it| it.written.as_ref()) {
             unlinked.set_linked();
@@ -176,7 +177,7 @@ impl ColdAnswers {
 
     /// Adds a long value.
     pub(crate) fn add_whole(&mut self, id: u64, value: Option<Vec<u8>>) {
-        // To be used by the next attempt.
+        // Counts as used, so that the next attempt still finds it.
         let whole = Whole { value, was_used: AtomicBool::new(true) };
         self.0.get_or_insert_default().wholes.insert(id, whole);
     }
@@ -186,12 +187,12 @@ impl ColdAnswers {
         self.0.get_or_insert_default().written = Some((value, unlinked));
     }
 
-    /// Takes note of expired keys that are to be removed.
+    /// Records that the operation tries to remove these expired keys.
     pub(crate) fn note_expiry_tried(&mut self, keys: &[(u64, Box<[u8]>)]) {
         self.0.get_or_insert_default().expiry_tried.extend(keys.iter().cloned());
     }
 
-    /// Whether an expired key was to be removed before.
+    /// Whether the operation has already tried to remove this expired key.
     pub(crate) fn is_expiry_tried(&self, name: &Name<'_>) -> bool {
         let is_tried = |answers: &Answers| {
             !answers.expiry_tried.is_empty()
@@ -211,7 +212,7 @@ impl ColdAnswers {
         self.0.get_or_insert_default().chains.insert(start, records);
     }
 
-    /// Forgets everything: an operation of several steps goes on to its next.
+    /// Forgets all answers. An operation of several steps calls this between them.
     pub(crate) fn clear(&mut self) {
         self.0 = None;
     }

@@ -1,7 +1,8 @@
-//! Reading records that are not in memory.
+//! Cold reads: reading records that are not in memory.
 //!
-//! A record is looked for in the read cache first. On an executor's thread all first reads of an
-//! operation are under way together; a thread that waits for this operation alone reads by itself.
+//! This module serves an operation's cold requests (see [`answers`]). It follows each chain record
+//! by record, and tries the read cache before the segments. The first reads of all requests run
+//! concurrently. For a single request, a thread that may block reads synchronously.
 
 pub(crate) mod answers;
 
@@ -17,9 +18,9 @@ use crate::store::operations::chain::Cold;
 use crate::store::tiers::Tiers;
 use crate::store::{Name, Store};
 
-/// Bytes read at first: most records are shorter, and the rest of a longer one is read then.
+/// The size of the first read. Most records are shorter; a longer record takes a second read.
 const FIRST_READ_BYTES: usize = 1024;
-/// Records that are being read for one operation at a time.
+/// The most concurrent record reads of one operation.
 const READS_AT_A_TIME: usize = 1024;
 
 /// A record's bytes, or the sign that the log was truncated beyond it meanwhile.
@@ -33,17 +34,17 @@ enum Fetched {
 enum How {
     /// On the calling thread, which has nothing else to wait for.
     Now,
-    /// Under way together with others.
+    /// Asynchronously, so that reads overlap.
     Await,
 }
 
-/// A record on its way.
+/// A record read that has been started.
 enum Coming {
     /// From the read cache.
     Here(Vec<u8>),
     /// Its first `len` bytes are being read.
     Begun { len: usize, first: Op<'static, Vec<u8>> },
-    /// It was given up.
+    /// The log was truncated beyond the record.
     Gone,
 }
 
@@ -121,8 +122,8 @@ impl Tiers {
 }
 
 impl Store {
-    /// Finds out what was asked for, or does it. What was given up meanwhile stays unknown: who asked
-    /// looks again.
+    /// Serves cold requests, and adds the results to `answers`. A request gets no answer if its
+    /// page was dropped meanwhile; the next attempt searches again.
     ///
     /// # Errors
     /// `Corruption`, `Io`; for pieces to be written, those of a put.
@@ -149,7 +150,7 @@ impl Store {
         self.read_records(records, answers).await
     }
 
-    /// Reads the records that were asked for.
+    /// Serves the cold requests for keys and chains.
     ///
     /// # Errors
     /// `Corruption`, `Io`.
@@ -162,7 +163,7 @@ impl Store {
         let how = if requests.len() == 1 && may_block() { How::Now } else { How::Await };
         let mut requests = requests.into_iter();
         while requests.len() > 0 {
-            // All of these first reads are under way before the first is waited for.
+            // Start all first reads before waiting for any.
             let begun = requests.by_ref().take(READS_AT_A_TIME).map(|request| {
                 let read = match request {
                     ColdRequest::Key { start, .. } | ColdRequest::Chain { start, .. } => {
@@ -194,15 +195,16 @@ impl Store {
                     let chain = Chain { start, begin, first, how };
                     self.read_chain(tiers, chain, answers).await?;
                 }
-                // No records.
+                // `serve_requests` handles these.
                 ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => {}
             }
         }
         Ok(())
     }
 
-    /// Appends to `out` what the read cache has of a key in the cold part of its chain, without
-    /// waiting; `None` if it lacks something on the way.
+    /// Follows the cold part of a chain through the read cache, and appends the key's value to
+    /// `out`. Never waits. Returns `None` if the cache cannot answer, `Some(None)` if the key is
+    /// absent.
     pub(crate) fn read_cached(
         &self,
         cold: &Cold<'_>,
@@ -213,7 +215,7 @@ impl Store {
         let cache = tiers.read_cache.as_ref()?;
         let mut address = cold.address;
         while address >= cold.begin {
-            // The key's own record, or what lies behind another's.
+            // `Ok` for the key's own record; `Err` with the next address for any other.
             let seen = cache.get(address, |record, _| {
                 let header = record.header;
                 let is_named = record.physical == name.physical && record.key == name.key;
@@ -224,7 +226,7 @@ impl Store {
                 if header.is_tombstone() {
                     return Ok(Some(None));
                 }
-                // What has expired is to be removed, which takes more than its value.
+                // An expired key must be removed, which needs a full cold answer.
                 Ok((!self.is_expired(expire_at)).then(|| {
                     out.extend_from_slice(record.value);
                     Some(Copied { value_len, expire_at, is_long: header.is_long() })
@@ -239,7 +241,8 @@ impl Store {
                 Err(previous) => address = previous,
             }
         }
-        // Else compaction may have moved what lived further down to where this did not look.
+        // If `begin` has moved, compaction may have copied the record to the tail, unseen by this
+        // search.
         (self.log.begin() == cold.begin).then_some(None)
     }
 
@@ -261,12 +264,12 @@ impl Store {
             };
             let record = tiers.parse(address, &bytes)?;
             let previous = record.header.previous();
-            // Of a long value some pieces alone are of no use.
+            // Pieces are not cached: a part of a long value is of no use.
             if !is_cached
                 && owner_of(record.physical).is_none()
                 && tiers.read_cache.as_ref().is_some_and(|it| it.insert(address, &bytes))
             {
-                // What the cache takes, the pages have to leave.
+                // The cache has grown, so the pages must give up memory.
                 tiers.job.wake();
             }
             if record.physical == physical && record.key == &*key && !record.header.is_removed() {
@@ -280,7 +283,8 @@ impl Store {
             address = previous;
             coming = if address >= begin { tiers.begin_read(address, how) } else { Coming::Gone };
         }
-        // Else compaction may have moved what lived further down to where this did not look.
+        // If `begin` has moved, compaction may have copied the record to the tail, unseen by this
+        // search.
         if self.log.begin() == begin {
             let address = LogicalAddress::NULL;
             answers.add_key(start, ColdKey { physical, key, address, value: None, link: start });
@@ -328,7 +332,7 @@ struct Chain {
     how: How,
 }
 
-/// What a record says of its key.
+/// Returns the record's value; `None` for a tombstone.
 fn value(record: &StoredRecord<'_>) -> Option<ColdValue> {
     (!record.header.is_tombstone()).then(|| ColdValue {
         value: record.value.to_vec(),

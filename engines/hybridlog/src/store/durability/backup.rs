@@ -1,16 +1,17 @@
 //! Online backup: a checkpoint in a directory of its own.
 //!
 //! ```text
-//! 1. a checkpoint that begins after the backup was asked for; the log from its W is held, and its
-//!    segments are not removed
-//! 2. the file of the index and the full segments are linked, or copied where they cannot be; the
-//!    segment of the last page is copied, since both engines go on writing to theirs
-//! 3. the facts, and behind them the records of the log from W to C: then nothing else is replayed
-//! 4. all of it is brought to the device
-//! 5. `CURRENT`
+//! 1. Take a checkpoint that begins after the request. Retain the log from its position W, and
+//!    keep its segments.
+//! 2. Hard-link the index file and the full segments, or copy them if that fails. Copy the
+//!    segment of the last page, since both engines go on writing to it.
+//! 3. Write the checkpoint's facts, then the log records from W to C. No other log is needed.
+//! 4. Sync all files.
+//! 5. Write CURRENT.
 //! ```
-//! Without `CURRENT` and without a log, a directory with such files is refused. The engine's one job
-//! makes backups, one after the other, a bounded part at a time.
+//! W and C are the log positions at which the [checkpoint](super::checkpoint) began and ended. An
+//! unfinished backup has neither `CURRENT` nor a log, so opening it fails. The upkeep job makes
+//! backups, one after the other, a bounded part at a time.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -39,7 +40,7 @@ const REQUESTS_MAX: usize = 64;
 /// Bytes that a step copies, about.
 const COPIED_PER_STEP: u64 = 1 << 20;
 
-/// A backup that was asked for, and its answer. Nobody waits for it if there is but one of it.
+/// A request for a backup, and its result. The caller holds a second `Arc` as long as it waits.
 struct Request {
     directory: String,
     answer: Mutex<Option<Result<CheckpointInfo>>>,
@@ -55,7 +56,7 @@ impl Request {
     }
 }
 
-/// The backups that wait for the job.
+/// The backups that wait for the upkeep job.
 #[derive(Default)]
 pub(crate) struct BackupQueue(Mutex<VecDeque<Arc<Request>>>);
 
@@ -81,12 +82,12 @@ struct RunningBackup {
 
 enum Stage {
     New,
-    /// It waits until its request for a checkpoint, which has this number, is served.
+    /// Waits until the checkpoint request with this number is served.
     Waiting(u64),
     Copying(Box<Copying>),
 }
 
-/// What is yet to be done, each empty when it is.
+/// The remaining work of a backup. Each part is empty once it is done.
 struct Copying {
     checkpoint: Arc<Checkpoint>,
     index: Option<FileCopy>,
@@ -101,7 +102,7 @@ struct Copying {
 struct PagesCopy {
     file: Arc<dyn File>,
     pages: Range<u64>,
-    /// The first of them, if it is being read: the object tier may take its time.
+    /// The pending read of the first page. It is polled, because the object tier may be slow.
     reading: Option<Op<'static, Vec<u8>>>,
 }
 
@@ -113,7 +114,7 @@ struct FileCopy {
     len: u64,
 }
 
-/// The records of the log from W to C, on their way behind the facts.
+/// Copies the log records from W to C into the checkpoint file, after the facts.
 struct RecordsCopy {
     reader: LogReader,
     /// None before the first step.
@@ -123,7 +124,7 @@ struct RecordsCopy {
 
 impl ferrokit_engine::Checkpoint for HybridLogEngine {
     fn checkpoint<'a>(&'a self, directory: &'a str) -> Op<'a, CheckpointInfo> {
-        // The working directory of this moment counts.
+        // Resolve the path now: the working directory may change.
         let directory = match self.store().absolute(directory) {
             Ok(directory) => directory,
             Err(error) => return Op::err(error),
@@ -135,13 +136,13 @@ impl ferrokit_engine::Checkpoint for HybridLogEngine {
     }
 
     fn checkpoint_upon<'a>(&'a self, _base: &'a str, directory: &'a str) -> Op<'a, CheckpointInfo> {
-        // Segments are linked to the engine's own, or copied.
+        // A base is not needed: segments are linked to the engine's own, or copied.
         self.checkpoint(directory)
     }
 }
 
 impl Store {
-    /// The path that means the same whatever becomes of the working directory.
+    /// Returns the absolute form of a path.
     fn absolute(&self, path: &str) -> Result<String> {
         match &self.tiers {
             Some(tiers) => tiers.host.fs.absolute(path),
@@ -166,7 +167,7 @@ impl Store {
         tiers.job.wake();
         let look = || match request.take() {
             Some(answer) => answer.map(Some),
-            // The job drops what nobody waits for.
+            // The upkeep job drops the request once this caller has gone.
             None => tiers.job.check_failure_since(before).map(|()| None),
         };
         tiers.wait_until(look).await
@@ -174,7 +175,8 @@ impl Store {
 }
 
 impl Backups {
-    /// Does a part of the oldest backup. Its failure goes to its caller, and does not fail the job.
+    /// Does a part of the oldest backup. Its failure goes to its caller, and does not fail the
+    /// upkeep job.
     pub(crate) fn step(
         &mut self,
         disk: DiskStore<'_>,
@@ -264,7 +266,7 @@ fn begin_copying(
         syncs: Syncs::default(),
         info,
     };
-    // Now: the next checkpoint may remove it.
+    // Link the index at once: the next checkpoint may remove its file.
     copying.link_index(tiers, directory)?;
     Ok(copying)
 }
@@ -320,7 +322,7 @@ impl Copying {
         Ok(Progress::More)
     }
 
-    /// Step 5.
+    /// Writes `CURRENT`, which completes the backup (step 5).
     fn publish(&mut self, tiers: &Tiers, directory: &str) -> Result<CheckpointInfo> {
         let fs = &*tiers.host.fs;
         fs.sync_dir(directory)?;
@@ -352,7 +354,7 @@ impl Copying {
 }
 
 impl PagesCopy {
-    /// Copies some pages; how many bytes, or `None` while one is being read.
+    /// Copies some pages. Returns the bytes copied, or `None` while the first read is pending.
     fn step(&mut self, tiers: &Tiers) -> Result<Option<u64>> {
         let waker = tiers.job.waker();
         let mut copied = 0;
@@ -378,7 +380,7 @@ impl PagesCopy {
 }
 
 impl FileCopy {
-    /// Copies a part; whether there is more.
+    /// Copies a part. Returns whether there is more.
     fn step(&mut self) -> Result<bool> {
         let len = COPIED_PER_STEP.min(self.len - self.at);
         let bytes = self.from.read_at(self.at, len as usize).wait()?;
@@ -389,7 +391,7 @@ impl FileCopy {
 }
 
 impl RecordsCopy {
-    /// Copies a part; the file and its length when all is written.
+    /// Copies a part. Returns the file and its length when all records are written.
     fn step(
         &mut self,
         tiers: &Tiers,
@@ -399,7 +401,7 @@ impl RecordsCopy {
         let mut writer = match self.writer.take() {
             Some(writer) => writer,
             None => {
-                // The log of who opens it begins where that of this engine stood.
+                // An engine that opens the backup begins its own log at C.
                 let facts =
                     Facts { replay_from: facts.log_end, has_records: true, ..facts.clone() };
                 facts.write(&*tiers.host.fs, directory, *number)?
@@ -416,7 +418,7 @@ impl RecordsCopy {
             }
             Ok(())
         };
-        // All of it is committed: it waits for the device alone.
+        // These records are committed, so this waits only for the device.
         block_on(self.reader.next(COPIED_PER_STEP as usize, &mut visit))?;
         failed?;
         self.writer = Some(writer);

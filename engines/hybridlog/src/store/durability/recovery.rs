@@ -1,5 +1,8 @@
-//! Opening a directory: the checkpoint in force, the newest of its pages in memory, and the log
-//! replayed from there.
+//! Recovery: opening a store's directory.
+//!
+//! Recovery reads the current checkpoint and its index, and loads the newest pages into memory. It
+//! adds the records that are newer than the index's copy. Then it replays the log, and removes the
+//! files that the checkpoint does not need.
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -35,22 +38,22 @@ use crate::store::upkeep::Upkeep;
 use crate::store::{Intent, Store};
 use crate::tools::exchange;
 
-/// The directory of the log in that of the engine.
+/// The log's subdirectory in the engine's directory.
 pub(crate) const LOG_DIRECTORY: &str = "log";
-/// What the log may take beyond a batch's own bytes.
+/// The bytes that a log record may take beyond those of its batch.
 const LOG_RECORD_SPARE_BYTES: usize = 4096;
-/// From so many bytes of pages on an opening shares them out, among so many threads.
+/// From this many bytes of pages on, recovery uses up to `THREADS_MAX` threads.
 const SHARED_FROM_BYTES: u64 = 32 << 20;
 const THREADS_MAX: usize = 8;
 
-/// What a directory begins with.
+/// The state of a store before its log is replayed.
 struct Beginning {
-    /// With the size of pages that it has.
+    /// The configuration, with the store's actual page size.
     config: HybridLogConfig,
     facts: Facts,
     table: Table,
     segments: Segments,
-    /// The checkpoint it was, if there was one.
+    /// The current checkpoint, if there is one.
     checkpoint: Option<Begun>,
 }
 
@@ -79,8 +82,8 @@ impl Store {
         identity::check_engine(&**fs, directory, "hybridlog")?;
         exchange::refuse_half_done(&**fs, directory)?;
         remove_temporary_files(&**fs, directory)?;
-        // What is found stays: a file that replaced another just before a crash may not have its name on
-        // the device yet, and what it makes superfluous goes from here on.
+        // A rename just before a crash may not be durable yet. Make it durable before removing the
+        // files that it made obsolete.
         fs.sync_dir(directory)?;
         let beginning = match Current::read(&**fs, directory)? {
             Some(current) => begin_from(host, config, current)?,
@@ -89,7 +92,7 @@ impl Store {
         let Beginning { config, facts, table, segments, checkpoint } = beginning;
         let config = &config;
         let epochs = Arc::new(Epochs::new(SLOTS));
-        // A quarter of the frames is for what comes.
+        // A quarter of the frames stays free for new writes.
         let frames = config.frames_beside(table.bytes()) as u64;
         let loaded = (frames * 3 / 4).min(facts.end_page - facts.begin_page);
         let head = facts.end_page - loaded;
@@ -111,8 +114,8 @@ impl Store {
         store.collect_before_page.store(facts.collect_before_page, Ordering::Relaxed);
         store.load_pages(head, facts.end_page)?;
         if checkpoint.is_some() {
-            // Of its own index, too, which was copied while writes went on: the entries were counted
-            // after that.
+            // Needed even if the checkpoint has its own index: writes went on while the index was
+            // copied, and the keys were counted after that.
             store.index_pages(facts.scan_from.max(facts.begin_page)..facts.end_page)?;
         }
         store.index.allow_sharing(&store.epochs.enter());
@@ -120,11 +123,12 @@ impl Store {
         let log = store.replay(host, config, &facts, checkpoint.map(|it| it.records))?;
         store.remove_leavings(current.map(|(number, index)| (number, index.number)))?;
         let journal = Journal::new(DurableCore::new(log, directory_lock), facts.replay_from);
-        // Not from the end of the log: a store that is often killed would never take one.
+        // Counted from the last checkpoint, not from the end of the log. Otherwise a store that is
+        // often killed would never take a checkpoint.
         let due = facts.replay_from.0 + config.checkpoint_bytes;
         journal.set_checkpoint_due(LogPosition(due));
         if let Some(tiers) = &store.tiers {
-            // Nobody else has the store yet.
+            // Cannot fail: no other thread has the store yet.
             let _ = tiers.journal.set(journal);
         }
         let current = current.map(|(number, index)| Checkpoint { number, facts, index });
@@ -142,8 +146,8 @@ impl Store {
         })
     }
 
-    /// Does something for each of some pages, in any order, on several threads where they are many: to
-    /// check and copy them takes longer than to read them.
+    /// Calls `work` for each page, in any order. Uses several threads for many pages, because
+    /// checking and copying a page takes longer than reading it.
     fn for_each_page(
         &self,
         pages: Range<u64>,
@@ -165,7 +169,7 @@ impl Store {
                     return;
                 }
                 if let Err(error) = work(page) {
-                    // The first one counts.
+                    // Only the first failure is kept.
                     let _ = failure.set(error);
                 }
             }
@@ -179,9 +183,9 @@ impl Store {
 
     /// Adds the records of pages to an index that was copied before they were written.
     ///
-    /// As they were linked: each at the head of its chain, and a later one at a later address. What
-    /// was given up before its page was written had no effect. See `docs/design.md`, "Incremental
-    /// checkpoints".
+    /// Records were linked at the head of their chain in address order, so the highest address
+    /// becomes the entry. Records marked removed had no effect, and are skipped. See
+    /// `docs/design.md`, "Incremental checkpoints".
     fn index_pages(&self, pages: Range<u64>) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         self.for_each_page(pages, |page| {
@@ -201,7 +205,8 @@ impl Store {
                 let linked = self.attempt("hybridlog.open", |guard| {
                     let table = self.table_for(&name, guard)?;
                     if table.is_shared(name.hash) {
-                        // Then this index was written with the checkpoint, and the log has the rest.
+                        // An index with shared buckets is the checkpoint's own. The log has the
+                        // later writes.
                         return Ok(());
                     }
                     let begin = self.log.begin();
@@ -226,11 +231,11 @@ impl Store {
         facts: &Facts,
         records: Option<Records>,
     ) -> Result<Arc<Log>> {
-        // A backup has what it needs of the log with it.
+        // A backup carries the log records that it needs.
         let expects_log = records.is_some() && !facts.has_records;
         let is_begun = records.is_some();
         let directory = join(&config.directory, LOG_DIRECTORY);
-        // Spare files prove nothing.
+        // Spare files do not show that there was a log.
         let is_segment = |name: &str| name.starts_with("log-") || name.starts_with("next-");
         let holds_segments = host.fs.exists(&directory)?
             && host.fs.list(&directory)?.iter().any(|entry| is_segment(&entry.name));
@@ -248,7 +253,7 @@ impl Store {
         }
         let log_config = LogConfig {
             segment_bytes: config.log_segment_bytes,
-            // That of any configuration: the log may have been written with more memory.
+            // The limit of any configuration: the log may have been written with more memory.
             max_record_bytes: max_log_record_bytes(),
             ..LogConfig::default()
         };
@@ -287,7 +292,7 @@ impl Store {
         Ok(log)
     }
 
-    /// Removes the files that belong to no checkpoint in force.
+    /// Removes the files that do not belong to the current checkpoint.
     fn remove_leavings(&self, kept: Option<(u64, u64)>) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let (fs, directory) = (&tiers.host.fs, tiers.config.directory.as_str());
@@ -309,7 +314,7 @@ impl Store {
 
     /// Applies the changes of a record.
     fn apply(&self, changes: &[Change<'_>]) -> Result<()> {
-        // Nothing is asked of what is on disk, and space is made at once: all are as good as ready.
+        // Blocking is safe: replayed writes need not report old values, and free frames themselves.
         let now = |op: Op<'_, crate::store::Outcome>| op.wait().map(drop);
         let intent = |keyspace, key| Intent {
             operation: "hybridlog.replay",
@@ -352,7 +357,7 @@ impl Store {
                     batch.delete(keyspace, key);
                 }
                 Change::Clear { .. } | Change::Swap { .. } => {
-                    // Each has a record of its own.
+                    // A clear or a swap always has a log record of its own.
                     return Err(Error::corruption(
                         "hybridlog.replay",
                         "a change of keyspaces among others",
@@ -427,7 +432,7 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
     Ok(Beginning { config, facts, table, segments, checkpoint })
 }
 
-/// The object tier, if there is to be one, and which segments are in it.
+/// Opens the object tier, if one is configured, and reads which segments it holds.
 pub(crate) fn open_objects(
     host: &Host,
     config: &HybridLogConfig,
@@ -460,8 +465,8 @@ fn begin_anew(host: &Host, config: &HybridLogConfig) -> Result<Beginning> {
     let layout = Layout { page_bytes: config.page_bytes, pages_per_segment, engine };
     let hash_seed = seed_file::keep(&**fs, directory, host.env.random.next_u64())?;
     let facts = Facts::empty(layout, hash_seed, TagBits::for_tables_up_to(primaries_max, false));
-    // What else is there may be a crash's leavings, or all that is left of a damaged directory: it
-    // stays until the log has shown which.
+    // Other files may be left from a crash, or be the remains of a damaged store. They stay until
+    // the log has shown which is the case.
     let (objects, _) = open_objects(host, &config, layout)?;
     let segments = Segments::new(Arc::clone(fs), directory, layout).with_objects(objects);
     Ok(Beginning { config, facts, table: Table::new(primaries, 0)?, segments, checkpoint: None })

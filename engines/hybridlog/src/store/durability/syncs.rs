@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::{Op, Result};
 
-/// Files on their way to the device.
+/// Syncs that have been started.
 #[derive(Default)]
 pub(super) struct Syncs(Vec<Op<'static, ()>>);
 
@@ -14,7 +14,7 @@ impl Syncs {
         self.0.push(sync);
     }
 
-    /// Ready when all are; the first failure.
+    /// Returns `Ready` when all syncs have completed, or at the first failure.
     pub(super) fn poll(&mut self, waker: &Waker) -> Poll<Result<()>> {
         let mut context = Context::from_waker(waker);
         while let Some(last) = self.0.last_mut() {

@@ -1,16 +1,16 @@
 //! [`UnloggedWrites`]: whether a crash would undo a write at `Durability::Memory`.
 //!
-//! A durable delete of an absent key normally needs no log record. It does if an unlogged delete may
-//! have removed the key: a replay would bring an older put back.
+//! A durable delete of an absent key normally needs no log record. It does if an unlogged delete
+//! may have removed the key: a replay would bring an older put back.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Whether there are writes that are neither in the log nor in the current checkpoint.
 #[derive(Default)]
 pub(crate) struct UnloggedWrites {
-    /// There was one since the last checkpoint began.
+    /// There was an unlogged write since the last checkpoint began.
     since_checkpoint: AtomicBool,
-    /// There was one before a checkpoint that has not completed.
+    /// There was an unlogged write before a checkpoint that has not completed.
     before_checkpoint: AtomicBool,
 }
 
@@ -23,7 +23,7 @@ impl UnloggedWrites {
         }
     }
 
-    /// Whether there may be any.
+    /// Whether there may be unlogged writes.
     pub(crate) fn may_exist(&self) -> bool {
         self.since_checkpoint.load(Ordering::SeqCst)
             || self.before_checkpoint.load(Ordering::SeqCst)

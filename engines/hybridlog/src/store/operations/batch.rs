@@ -1,11 +1,14 @@
-//! Writes that become visible together.
+//! Batches: writes that become visible together.
 //!
-//! The buckets of all keys are latched in ascending order and the entries of the keys *held*, so
-//! that no operation that was already under way changes them. All records are written to the tail
-//! and all old ones latched before the first one is linked: whatever can fail has failed by then,
-//! and nothing has happened. The last of it is the one record of the log. Readers that begin
-//! meanwhile wait at the latches; those that began earlier see the keys before the batch, or end
-//! after it.
+//! 1. The batch latches the buckets of its keys in ascending order. It *holds* their index entries,
+//!    so that operations already under way cannot change them.
+//! 2. It writes all new records to the tail, and latches all old records.
+//! 3. It appends one record to the journal. This is the last step that can fail, and nothing is
+//!    visible yet.
+//! 4. It links the new records, and releases the latches.
+//!
+//! Readers that begin meanwhile wait at the latches. Readers that began earlier see the keys as
+//! they were before the batch, or finish after it.
 
 use ferrokit_engine::{BatchOp, CommitTicket, Durability, Op, Result, WriteBatch};
 
@@ -43,24 +46,23 @@ struct Prepared<'t> {
     address: LogicalAddress,
 }
 
-/// What a batch finds of a key.
+/// The state of a key before the batch.
 enum Old<'g> {
     Nothing,
     /// Its record in memory, latched.
     Record(Found<'g>, Latched<'g>),
-    /// Something on disk; whether the key is present, or a guess.
+    /// The chain continues on disk. `existed` is a guess unless there is a cold answer.
     Cold {
         existed: bool,
-        /// What it is, where that is known.
+        /// The cold answer for the key, if it was read.
         answer: Option<&'g ColdKey>,
-        /// Whether it is another tag's.
+        /// Whether the chain belongs to another tag, in a shared bucket.
         is_shared: bool,
     },
 }
 
 impl Old<'_> {
-    /// Whether the key is counted among the entries of its keyspace, as far as a write of it can
-    /// know.
+    /// Whether the keyspace's count includes the key. A guess for a cold key that was not read.
     fn is_counted(&self, is_put: bool) -> bool {
         match self {
             Self::Nothing => false,
@@ -71,7 +73,8 @@ impl Old<'_> {
 }
 
 impl Store {
-    /// Applies a batch; whether any of its keys was present before, if that is to be reported.
+    /// Applies a batch. With `reports_existed`, the outcome tells whether any key was present
+    /// before.
     ///
     /// # Errors
     /// `InvalidArgument`, `OutOfSpace`, `Busy`; those of the log and of cold reads. Nothing of the
@@ -93,7 +96,7 @@ impl Store {
         })
     }
 
-    /// Applies a batch with values that are longer than a record: first their pieces, then all of it.
+    /// Applies a batch with long values: writes their pieces first, then the batch.
     #[cold]
     fn write_long<'a>(
         &'a self,
@@ -115,7 +118,7 @@ impl Store {
                     self.write_batch(guard, answers, batch, &pieces, durability, reports_existed)
                         .map(Some)
                 });
-                // Else a keyspace was exchanged since.
+                // `None`: a clear or a swap came in between, so the pieces must be written again.
                 if let Some(outcome) = write.await? {
                     return Ok(outcome);
                 }
@@ -141,7 +144,7 @@ impl Store {
             self.check_device_space()?;
         }
         if self.index.is_small_for(table, puts as u64) {
-            // Before all is written that would be given up.
+            // Grow first, instead of writing records that would be abandoned.
             return Err(Interrupt::IndexFull);
         }
         let mut latches = Latches::take(table, names.iter().map(|name| name.hash))?;
@@ -173,7 +176,7 @@ impl Store {
         Ok(Outcome { existed, ticket: saw })
     }
 
-    /// The last write of each key; `pieces` are those of long values, by their places.
+    /// Returns the last write of each key. `pieces` is indexed by position in the batch.
     fn plan<'b>(
         &self,
         batch: &'b WriteBatch,
@@ -199,7 +202,7 @@ impl Store {
             };
             plan.push(Planned { name, keyspace, put, pieces });
         }
-        // Stable: of the writes to one key the last one stays last, and is kept.
+        // The sort is stable, so after reversing, each key's last write comes first and is kept.
         plan.reverse();
         plan.sort_by(|a, b| {
             let order =
@@ -212,8 +215,8 @@ impl Store {
         Ok(plan)
     }
 
-    /// Holds the entries of all keys and writes their new records. Nothing is visible of it; if it
-    /// is interrupted, nothing is left of it.
+    /// Holds the entries of all keys and writes their new records, which stay invisible. An
+    /// interrupt abandons the records.
     fn prepare<'t>(
         &self,
         table: &'t Table,
@@ -269,19 +272,19 @@ impl Store {
                 if self.tiers.is_none() {
                     return Ok(None);
                 }
-                // Something older may be on disk.
+                // An older record of the key may be on disk.
                 (held, tombstone(&write.name))
             }
         };
-        // From here on the head stays, so that this address is greater.
+        // The held head cannot change, so the new address is greater.
         let address = self.write_record(&plan, LogicalAddress::NULL, Purpose::Write, Born::Free)?;
         Ok(Some(Prepared { slot, tag, address }))
     }
 
-    /// Latches what the batch replaces.
+    /// Latches the records that the batch replaces.
     ///
     /// # Errors
-    /// `Cold` if it must be known of a key whether it is on disk.
+    /// `Cold` if a key's record on disk must be read; `Expired` if keys must be removed first.
     fn latch_all<'g>(
         &'g self,
         table: &'g Table,
@@ -292,7 +295,7 @@ impl Store {
         let (mut requests, mut expired) = (Vec::new(), Vec::new());
         let mut olds = Vec::with_capacity(plan.len());
         let reports_expiries = self.reports_expiries();
-        // An answer that misses them is for good.
+        // A key that an answer treats as expired must never return.
         let removes_expired = reports_expiries || (reports_existed && self.journal().is_some());
         let mut note_expired =
             |name: &Name<'_>| expired.push((name.physical, Box::<[u8]>::from(name.key)));
@@ -361,7 +364,7 @@ impl Store {
     ) -> bool {
         let mut existed = false;
         for ((write, prepared), old) in plan.iter().zip(prepared).zip(olds) {
-            // `plan` was made with the same spaces.
+            // Cannot fail: `plan` was made with the same keyspace map.
             let Ok(physical) = keyspaces.of(write.keyspace) else { continue };
             existed |= match &old {
                 Old::Nothing => false,
@@ -401,7 +404,7 @@ impl Store {
                     _ => {}
                 }
             }
-            // Somebody who was under way has linked it since.
+            // A writer that was already under way has linked the key since.
             (None, Old::Record(found, latched)) if self.tiers.is_some() && latched.fits(0, 0) => {
                 if !latched.is_tombstone() {
                     self.bury(found.address, latched, physical);
@@ -422,14 +425,14 @@ impl Store {
     }
 }
 
-/// Holds the entry that was found for a key; with it its tag. `None` if an operation under way gave
-/// the slot to another chain before.
+/// Holds a key's entry, and returns its slot and tag. Returns `None` if a concurrent operation has
+/// given the slot to another chain.
 fn hold<'t>((slot, seen): (Slot<'t>, Entry), latches: &mut Latches<'t>) -> Option<(Slot<'t>, u64)> {
     let held = latches.hold(slot);
     (held.tag() == seen.tag() && !held.is_tentative()).then_some((slot, seen.tag()))
 }
 
-/// The words of all records of a batch, were each delete a tombstone.
+/// Returns the words of all records of a batch, counting a tombstone for each delete.
 fn words(plan: &[Planned<'_>]) -> u64 {
     let words = |write: &Planned<'_>| match write.put {
         Some(value) => value.blueprint(&write.name).words() as u64,

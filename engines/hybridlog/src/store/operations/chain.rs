@@ -1,12 +1,14 @@
-//! Finding a key's record in its chain, linking a newer one, unlinking dead ones.
+//! Hash chains: finding a key's record, linking new records, unlinking dead ones.
 //!
-//! A chain is a list of records by descending address, newest first; its head is an index entry.
-//! New records are linked at the head only, by an exchange of the entry: two threads that add the
-//! same key meet there, and the second looks again. Dead records are unlinked by whoever passes
-//! (Harris, DISC 2001: a dead record's own link never changes any more, so no live record can be
-//! lost behind it). A chain ends at the first address before the log's begin: as addresses descend,
-//! everything behind lies there too. In the same way, from the first address before the log's head
-//! on, all of it is *cold*: on disk, where nothing is unlinked.
+//! A chain is a list of records, newest first, so its addresses descend. An index entry points to
+//! its head. A new record is linked only at the head, by a compare-and-exchange of the entry. If
+//! two threads add the same key, one exchange fails, and that thread searches again.
+//!
+//! Any search unlinks the dead records that it passes. A dead record's own link never changes, so
+//! no live record is lost behind it (Harris, DISC 2001).
+//!
+//! A chain ends at the first address before the log's `begin`. From the first address before the
+//! log's `head` on, the chain is *cold*: it is on disk, where no record is unlinked.
 
 use ferrokit_engine::{CommitTicket, Result};
 
@@ -24,10 +26,10 @@ use crate::log::record::{Blueprint, Born, End, Latched, Record};
 use crate::store::cold::answers::ColdKey;
 use crate::store::{Name, Store};
 
-/// A key's record and the way to it.
+/// A key's record, and its position in the chain.
 pub(crate) struct Found<'g> {
     pub(crate) slot: Slot<'g>,
-    /// The entry by which it was found.
+    /// The index entry as the search read it.
     pub(crate) head: Entry,
     /// The record before it in the chain, unless it is the head.
     pub(crate) predecessor: Option<LogicalAddress>,
@@ -49,11 +51,11 @@ pub(crate) struct Cold<'g> {
     table: &'g Table,
     hash: KeyHash,
     pub(crate) slot: Slot<'g>,
-    /// The entry by which it was found.
+    /// The index entry as the search read it.
     pub(crate) head: Entry,
     /// Where the cold part begins.
     pub(crate) address: LogicalAddress,
-    /// Where the log began then.
+    /// The log's `begin` at the time of the search.
     pub(crate) begin: LogicalAddress,
 }
 
@@ -63,8 +65,8 @@ impl<'g> Cold<'g> {
         Place { table: self.table, hash: self.hash, slot: self.slot, head: self.head }
     }
 
-    /// Whether the chain is that of another tag, which the key's tag shares: that there is one says
-    /// nothing of the key then.
+    /// Whether the key's tag shares the chain of another tag. Such a chain is no sign that the key
+    /// exists.
     pub(crate) fn is_shared(&self) -> bool {
         self.head.tag() != self.hash.tag()
     }
@@ -73,13 +75,13 @@ impl<'g> Cold<'g> {
 /// The outcome of a search.
 pub(crate) enum Lookup<'g> {
     Found(Found<'g>),
-    /// Not there; the entry of its chain, if there is one.
+    /// The key is absent. Has the entry of its chain, if there is a chain.
     Absent(Option<(Slot<'g>, Entry)>),
     /// Not in memory.
     Cold(Cold<'g>),
 }
 
-/// What writes a change into the log, of a record that is linked and that nobody sees yet.
+/// Appends a change to the journal. Called under the record's latch, before readers see the change.
 pub(crate) type Append<'a> = dyn Fn() -> Result<CommitTicket> + 'a;
 
 impl Store {
@@ -98,7 +100,7 @@ impl Store {
         self.find_from(entry, table, name, access)
     }
 
-    /// Goes on with the search that found that entry in the table.
+    /// Continues a search from the key's index entry.
     #[inline(always)]
     pub(crate) fn find_from<'g>(
         &'g self,
@@ -116,8 +118,8 @@ impl Store {
         }
     }
 
-    /// A key's newest record, if it is the newest of its chain: nearly always, and nothing else has
-    /// to be known of the chain then.
+    /// The fast path: returns the key's record if it is the head of its chain, as it nearly always
+    /// is.
     #[inline(always)]
     fn found_at_head<'g>(
         &'g self,
@@ -144,14 +146,15 @@ impl Store {
         // The newest replaced record for which the search was begun anew.
         let mut replaced = LogicalAddress::NULL;
         'anew: loop {
-            // Before the entry: what compaction moves from here on, it moves behind this look.
+            // Read `begin` before the entry. If compaction moves a record after this, its old
+            // address still counts as part of the chain.
             let begin = self.log.begin();
             let Some((slot, mut head)) = table.find(name.hash, access)? else {
                 return Ok(Lookup::Absent(None));
             };
             #[cfg(all(test, not(loom)))]
             crate::store::races::pause();
-            // Read after the begin, and neither ever falls: not before it.
+            // `head` is read after `begin`, and neither decreases, so `in_memory >= begin`.
             let in_memory = self.log.head();
             let mut predecessor = None;
             let mut address = head.address();
@@ -171,9 +174,9 @@ impl Store {
                     }
                     predecessor = Some(address);
                 } else if is_named && header.is_replaced() && address > replaced {
-                    // Its successor was linked before it died, maybe after this search read the
-                    // head. A search begun from here on finds the successor of this one, and so of
-                    // every older one, unless that is dead too.
+                    // The successor was linked before this record died, but maybe after this search
+                    // read the head. A new search finds the successor of this record and of every
+                    // older one, unless it has died, too.
                     replaced = address;
                     continue 'anew;
                 } else if predecessor.is_some() {
@@ -191,7 +194,7 @@ impl Store {
             }
             if address >= begin {
                 if self.tiers.is_none() {
-                    // Its page was given up since.
+                    // Compaction has dropped the page meanwhile.
                     return Err(Interrupt::Again);
                 }
                 let hash = name.hash;
@@ -226,7 +229,7 @@ impl Store {
             self.count_expiring(plan);
         }
         if plan.is_tombstone {
-            // It goes with its page: all of it is garbage from the beginning.
+            // Compaction never copies a tombstone, so it counts as garbage at once.
             self.log.count_dead(address, plan.words());
         }
         if address.offset(self.log.page_words_log2()) == 0 {
@@ -235,7 +238,7 @@ impl Store {
         Ok(address)
     }
 
-    /// Counts a new record, and what it alone leads to, by its expiry.
+    /// Counts the words of a new record and of its pieces under its expiry.
     #[cold]
     fn count_expiring(&self, plan: &Blueprint<'_>) {
         if let Some(tiers) = &self.tiers {
@@ -244,8 +247,8 @@ impl Store {
         }
     }
 
-    /// The words that are dead from now on of a record that goes before it expires, or after: none if
-    /// its expiry has counted them.
+    /// Takes a dying record out of the expiry counts. Returns the words to count as dead: 0 if they
+    /// were counted when the record expired.
     pub(crate) fn newly_dead(&self, expire_at: u64, words: usize) -> usize {
         let is_new =
             self.tiers.as_ref().is_none_or(|tiers| tiers.expiring.remove(expire_at, words));
@@ -261,12 +264,12 @@ impl Store {
         record.abandon();
     }
 
-    /// Links a new record in place of the latched one; `None` if the chain is another by now.
-    /// Either way the latch is given back. With `append`, nobody sees the new record before that
-    /// has succeeded.
+    /// Links a new record in place of the latched one, and releases the latch. Returns `None` if
+    /// the chain has changed. With `append`, readers see the new record only after the append has
+    /// succeeded.
     ///
     /// # Errors
-    /// `NoFrames`; those of `append`, and the latched record lives on.
+    /// `NoFrames`; those of `append`. The old record stays live then.
     pub(crate) fn replace(
         &self,
         found: &Found<'_>,
@@ -275,7 +278,7 @@ impl Store {
         purpose: Purpose,
         append: Option<&Append<'_>>,
     ) -> Attempt<Option<CommitTicket>> {
-        // A head is left out of the new chain: under its latch its own link stays.
+        // If the old record is the head, the new chain skips it. The latch keeps its link stable.
         let is_head = found.head.address() == found.address;
         let behind = if is_head { latched.previous() } else { found.head.address() };
         // The head was read before the address is allocated: the address is greater.
@@ -299,8 +302,8 @@ impl Store {
         Ok(Some(ticket))
     }
 
-    /// Has a new record, latched, published at the head of a chain and appends its change; `None` if
-    /// the chain is another by now.
+    /// Writes a latched record, publishes it at the head of a chain, and logs the change. Returns
+    /// `None` if the chain has changed.
     ///
     /// # Errors
     /// `NoFrames`; those of `append`, and the new record is dead.
@@ -330,7 +333,7 @@ impl Store {
         }
     }
 
-    /// Makes a latched record in memory a tombstone where it is, if that fits.
+    /// Turns a latched record into a tombstone in place. The caller has checked that it fits.
     pub(crate) fn bury(
         &self,
         address: LogicalAddress,
@@ -342,7 +345,7 @@ impl Store {
         physical.count_removed();
     }
 
-    /// Ends a record's life: it is dead to everybody once the latch is given back, then unlinked.
+    /// Marks a record dead while releasing its latch, then unlinks it.
     pub(crate) fn retire(&self, found: &Found<'_>, latched: Latched<'_>, end: End) {
         let previous = latched.previous();
         if !latched.is_tombstone() {
@@ -353,12 +356,12 @@ impl Store {
             self.unlink(found.predecessor, found.address, previous);
         } else if end == End::Removed {
             let next = live_address(previous, self.log.begin());
-            // If it fails, a newer record was linked before it, and the next search unlinks it.
+            // If this fails, the chain has a new head, and a later search unlinks the record.
             let _ = found.slot.exchange(found.head, found.head.with_address(next));
         }
     }
 
-    /// The words of a record that dies, and of what it alone leads to.
+    /// Returns the words that become garbage with a record, its pieces included.
     fn words_that_die(&self, latched: &Latched<'_>) -> usize {
         let mut words = latched.record().size_words();
         if latched.is_long() {
@@ -373,8 +376,8 @@ impl Store {
         }
     }
 
-    /// Counts as dead what a new record of `words` words replaces on disk; if that is not known, about
-    /// as much as itself, or nothing, if the key is taken for a new one.
+    /// Counts the disk record that a new record replaces as dead. If the old record was not read,
+    /// its size is estimated as `words`, or as 0 if the key is guessed to be new.
     pub(crate) fn count_cold_dead(
         &self,
         name: &Name<'_>,
@@ -408,8 +411,8 @@ impl Store {
         physical.count_removed();
     }
 
-    /// Links the first record in memory of a key, before what `previous` says of the chain; `None`
-    /// if the chain is another by now.
+    /// Links a record for a key that has none in memory. The record links to `previous`. Returns
+    /// `None` if the chain has changed.
     ///
     /// # Errors
     /// `NoFrames`; those of `append`.
@@ -437,8 +440,8 @@ impl Store {
         Ok(Some(CommitTicket::NONE))
     }
 
-    /// Links the first record of a key that a search found absent; `None` if the chain is another
-    /// by now.
+    /// Links the first record of a key that a search found absent. Returns `None` if the chain has
+    /// changed.
     ///
     /// # Errors
     /// `NoFrames`, `IndexFull`, `Again`; those of `append`.
@@ -455,7 +458,7 @@ impl Store {
             None => {
                 let made = table.find_or_create(name.hash, Access::Shared, self.log.begin())?;
                 if made.1.address() != LogicalAddress::NULL {
-                    // Somebody else made it, maybe for this key.
+                    // Another thread created the entry, maybe for this key.
                     return Ok(None);
                 }
                 made
@@ -464,7 +467,7 @@ impl Store {
         let place = Place { table, hash: name.hash, slot, head };
         let inserted = self.insert_at(&place, head.address(), plan, Purpose::Write, append);
         if inserted.is_err() && head.address() == LogicalAddress::NULL {
-            // An entry without a record is not left behind.
+            // Do not leave an entry without a record.
             let _ = slot.exchange(head, Entry::FREE);
         }
         inserted
@@ -481,7 +484,7 @@ impl Store {
     }
 }
 
-/// What the index asks when it grows.
+/// Lets the index follow chains when it grows.
 impl Chains for Store {
     fn begin(&self) -> LogicalAddress {
         self.log.begin()
@@ -506,7 +509,7 @@ impl Chains for Store {
     }
 }
 
-/// The address, or null if nothing lives there or behind it.
+/// Returns the address, or null if it lies before `begin`.
 fn live_address(address: LogicalAddress, begin: LogicalAddress) -> LogicalAddress {
     if address < begin { LogicalAddress::NULL } else { address }
 }

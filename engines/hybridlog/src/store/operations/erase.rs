@@ -1,4 +1,8 @@
-//! What a removal leaves: nothing without a disk, else a tombstone, in place of the record or before it.
+//! Removing a key.
+//!
+//! Without a directory, the key's record is marked removed and unlinked. With a directory, a
+//! tombstone must hide older records on disk. A mutable record becomes the tombstone in place.
+//! Otherwise a new tombstone is linked at the head of the chain.
 
 use ferrokit_engine::CommitTicket;
 
@@ -14,18 +18,18 @@ use crate::log::record::{End, Latched};
 use crate::store::cold::answers::ColdKey;
 use crate::store::{Name, Store};
 
-/// What a tombstone is put before.
+/// The cold chain that a new tombstone is linked in front of.
 pub(crate) struct Before<'a> {
     /// The cold part of the chain.
     pub(crate) cold: &'a Cold<'a>,
-    /// What is left of it, where that is known.
+    /// The cold answer's [`link`](ColdKey::link), if there is an answer.
     pub(crate) link: Option<LogicalAddress>,
-    /// What it says of the key, where that is known.
+    /// The cold answer for the key, if it was read.
     pub(crate) old: Option<&'a ColdKey>,
 }
 
-/// Whether a key on disk is among the entries of its keyspace, as it is until it is removed, expired
-/// or not; what is not known is as guessed.
+/// Whether the keyspace's count includes a key on disk. An expired key counts until it is removed.
+/// Returns `guess` without a cold answer.
 pub(crate) fn is_counted(old: Option<&ColdKey>, guess: bool) -> bool {
     old.map_or(guess, |old| old.value.is_some())
 }
@@ -45,7 +49,7 @@ impl Store {
         })
     }
 
-    /// As [`erase`](Self::erase), with `append` to log it; `None` if the chain is another by now.
+    /// As [`erase`](Self::erase), with `append` to log it. Returns `None` if the chain has changed.
     pub(crate) fn erase_logged(
         &self,
         name: &Name<'_>,
@@ -56,7 +60,7 @@ impl Store {
     ) -> Attempt<Option<CommitTicket>> {
         let log_it = || append.map_or(Ok(CommitTicket::NONE), |append| append());
         if latched.is_tombstone() {
-            // What made it one may not have been logged.
+            // The delete that left this tombstone may not have been logged.
             return Ok(Some(log_it()?));
         }
         let is_mutable = self.log.is_mutable(found.address);
@@ -65,7 +69,8 @@ impl Store {
             self.remove(found, latched, physical);
             return Ok(Some(ticket));
         }
-        // Even if nothing older is left: an index that is made from pages goes by what is in them.
+        // A tombstone is needed even without older records: recovery rebuilds index entries from
+        // the pages.
         if is_mutable && latched.fits(0, 0) {
             let ticket = log_it()?;
             self.bury(found.address, latched, physical);
@@ -79,8 +84,9 @@ impl Store {
         Ok(ticket)
     }
 
-    /// Logs the removal of a key that is absent: what made it so may not have been logged, and an
-    /// older put of it may. Its place in the log is that of a record which is linked for as long.
+    /// Logs the delete of an absent key. The log may hold an older put, but not the delete that
+    /// followed it. A temporary tombstone is linked during the append, to order it among the key's
+    /// writes.
     pub(crate) fn log_absence(
         &self,
         site: &Site<'_>,
@@ -91,7 +97,7 @@ impl Store {
                 return Ok(Outcome::unchanged(false));
             };
             if self.tiers.as_ref().is_none_or(|tiers| !tiers.unlogged.may_exist()) {
-                // The log knows. As any write, this one is durable when what came before it is.
+                // No write is unlogged. This delete is durable once the earlier records are.
                 let ticket = CommitTicket::at(journal.log().end().0, site.intent.durability);
                 return Ok(Outcome { existed: false, ticket });
             }
@@ -106,7 +112,7 @@ impl Store {
             let publish = |address| slot.exchange(head, head.with_address(address));
             let linked = self.link(head.address(), &plan, Purpose::Removal, publish, append);
             if linked.is_err() && head.address() == LogicalAddress::NULL {
-                // An entry without a record is not left behind.
+                // Do not leave an entry without a record.
                 let _ = slot.exchange(head, Entry::FREE);
             }
             let Some((new, ticket)) = linked? else { return Err(Interrupt::Again) };
@@ -132,8 +138,8 @@ impl Store {
         })
     }
 
-    /// As [`erase_over`](Self::erase_over), with `append` to log it; `None` if the chain is another
-    /// by now.
+    /// As [`erase_over`](Self::erase_over), with `append` to log it. Returns `None` if the chain
+    /// has changed.
     pub(crate) fn erase_over_logged(
         &self,
         name: &Name<'_>,
@@ -153,8 +159,8 @@ impl Store {
         Ok(ticket)
     }
 
-    /// Removes a latched record that has expired, so that a feed hears of it; then the write begins
-    /// again, with a key that is absent.
+    /// Removes an expired, latched record, so that change feeds see the expiry. The write then
+    /// starts again, and finds the key absent.
     pub(crate) fn expire_first(
         &self,
         site: &Site<'_>,
@@ -167,7 +173,7 @@ impl Store {
         Err(Interrupt::Again)
     }
 
-    /// As [`expire_first`](Self::expire_first), of an expired record on disk.
+    /// As [`expire_first`](Self::expire_first), for an expired record on disk.
     pub(crate) fn expire_cold_first(
         &self,
         site: &Site<'_>,

@@ -1,13 +1,15 @@
-//! Removing expired keys.
+//! Removing the expired keys that operations meet.
 //!
-//! An expired record is absent to everybody at once, stored or not. What an answer has treated as
-//! expired must not return, though the clock may be set back: an operation that is about to give such an
-//! answer removes the key first. The removal is logged under the record's latch as any other, so a change feed
-//! hears of each expiry once, before whatever becomes of the key next. No caller waits for it to be
-//! durable: it is so with the next durable write.
+//! An expired key is absent at once, even while its record is stored. Once an answer has treated a
+//! key as expired, the key must not return, even if the clock is set back. So the operation removes
+//! the key before it answers.
 //!
-//! A read needs no room for that: a removal may use frames that are kept from writes, and if there are
-//! none either, the job does it later ([`ExpiredKeys`]).
+//! The removal is logged under the record's latch, like a delete. A change feed therefore sees each
+//! expiry once, before the key's next change. No caller waits for the removal to be durable; the
+//! next durable write covers it.
+//!
+//! A read never fails for lack of room. Removals may use the frames that are kept from writes. If
+//! there are none, the upkeep job removes the key later ([`ExpiredKeys`]).
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
@@ -30,21 +32,22 @@ use crate::store::tiers::Tiers;
 use crate::store::upkeep::more_if;
 use crate::store::{Name, Store};
 
-/// Keys noted for the job at a time.
+/// The most keys that are queued for the upkeep job.
 const NOTED_MAX: usize = 4096;
-/// Keys that a step of the job removes.
+/// Keys that a step of the upkeep job removes.
 const KEYS_PER_STEP: usize = 64;
 
 /// Expired keys that could not be removed when they were met.
 #[derive(Default)]
 pub(crate) struct ExpiredKeys {
     noted: Mutex<VecDeque<(u64, Box<[u8]>)>>,
-    /// Whether a record with an expiry may be on disk: if not, no write needs to look for one there.
+    /// Whether a record with an expiry may be on disk: if not, no write needs to look for one
+    /// there.
     has_expiries: AtomicBool,
 }
 
 impl ExpiredKeys {
-    /// Notes a key that was met.
+    /// Queues a key, unless the queue is full.
     fn note(&self, physical: u64, key: &[u8]) {
         let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
         if noted.len() < NOTED_MAX {
@@ -81,20 +84,19 @@ pub(crate) struct Expired<'a> {
 }
 
 impl Store {
-    /// Whether somebody listens to changes.
+    /// Whether a change feed is open.
     #[inline]
     pub(crate) fn has_feeds(&self) -> bool {
         self.journal().is_some_and(|journal| journal.core().has_feeds())
     }
 
-    /// Whether a write that tells nothing of the key must know all the same if what it replaces on disk
-    /// has expired.
+    /// Whether even a blind write must read the old record on disk, to report its expiry to feeds.
     #[inline]
     pub(crate) fn reports_expiries(&self) -> bool {
         self.has_feeds() && self.tiers.as_ref().is_some_and(|tiers| tiers.expired.has_expiries())
     }
 
-    /// Takes note of a record's expiry, if it has one.
+    /// Records a record's expiry, if it has one.
     #[inline]
     pub(crate) fn note_expiry(&self, expire_at: u64) {
         if expire_at != 0
@@ -104,7 +106,7 @@ impl Store {
         }
     }
 
-    /// Leaves an expired key that was met to the job.
+    /// Queues an expired key for the upkeep job to remove.
     fn note_expired(&self, physical: u64, key: &[u8]) {
         if let Some(tiers) = &self.tiers {
             tiers.expired.note(physical, key);
@@ -112,10 +114,10 @@ impl Store {
         }
     }
 
-    /// Has a key removed that a read met expired.
+    /// Removes a key that a read found expired, or leaves that to the upkeep job.
     ///
     /// # Errors
-    /// `Again` if it is another by now.
+    /// `Again` if the record has changed; `ReadExpired` if the removal has to wait.
     #[cold]
     pub(crate) fn remove_met(
         &self,
@@ -124,14 +126,15 @@ impl Store {
         name: &Name<'_>,
         remove: impl FnOnce(&Expired<'_>) -> Attempt<Option<CommitTicket>>,
     ) -> Attempt<()> {
-        // While keyspaces are exchanged, the read begins again: the key must be gone before an answer misses it.
+        // During a clear or a swap the read starts again: the key must be removed before an answer
+        // omits it.
         let keyspaces = self.keyspaces.load(guard)?;
         let Some((keyspace, physical)) = keyspaces.named(name.physical) else { return Ok(()) };
         match remove(&Expired { keyspace, physical, name }) {
             Ok(Some(_)) => Ok(()),
             Ok(None) | Err(Interrupt::Again) => Err(Interrupt::Again),
             Err(interrupt) => {
-                // For pages to be written, or the log to catch up.
+                // The removal may have to wait for a flush of pages, or for room in the log.
                 let has_to_wait = match interrupt {
                     Interrupt::NoFrames { .. } => self.tiers.is_some(),
                     Interrupt::Failed(error) => error.kind() == ErrorKind::Busy,
@@ -146,7 +149,7 @@ impl Store {
         }
     }
 
-    /// Removes a key whose record is in memory, if that has expired; `None` if it is another by now.
+    /// Removes a key whose record in memory has expired. Returns `None` if the record has changed.
     pub(crate) fn expire_found(
         &self,
         expired: &Expired<'_>,
@@ -163,7 +166,8 @@ impl Store {
         }
     }
 
-    /// Removes a key whose record is on disk and has expired; `None` if its chain is another by now.
+    /// Removes a key whose record is on disk and has expired. Returns `None` if its chain has
+    /// changed.
     pub(crate) fn expire_cold(
         &self,
         expired: &Expired<'_>,
@@ -177,7 +181,7 @@ impl Store {
         })
     }
 
-    /// Whether a record has expired, whose latch is free.
+    /// Whether a record has expired or is dead. The caller must not hold its latch.
     fn has_expired(&self, record: Record<'_>) -> bool {
         record.latch().is_none_or(|latched| self.is_expired_key(&latched))
     }
@@ -194,13 +198,13 @@ impl Store {
         self.is_expired_key(latched) && self.journal().is_some()
     }
 
-    /// As [`must_log_expiry`](Self::must_log_expiry), of a record on disk.
+    /// As [`must_log_expiry`](Self::must_log_expiry), for a record on disk.
     pub(crate) fn must_log_cold_expiry(&self, answer: &ColdKey) -> bool {
         answer.value.as_ref().is_some_and(|value| self.is_expired(value.expire_at))
             && self.journal().is_some()
     }
 
-    /// Runs `remove` with what appends a key's expiry to the log.
+    /// Calls `remove` with a function that logs the key's expiry, if there is a journal.
     pub(crate) fn with_append_of_expiry<T>(
         &self,
         keyspace: KeyspaceId,
@@ -210,10 +214,10 @@ impl Store {
         let Some(journal) = self.journal() else { return remove(None) };
         let change = Change::Expired { keyspace, key: name.key };
         let has_feeds = self.has_feeds();
-        // Not told of and lost in a crash, it would be told of again.
+        // If a crash lost the record, a feed would report the expiry again.
         let durability = if has_feeds { Durability::Os } else { Durability::Memory };
         let append = || match journal.append(name.hash.0, self.clock.now(), change, durability) {
-            // The key is gone all the same, if not beyond a crash.
+            // The key is removed anyway, though a crash may undo that.
             Err(error) if error.kind() == ErrorKind::OutOfSpace && !has_feeds => {
                 Ok(CommitTicket::NONE)
             }
@@ -288,14 +292,14 @@ impl Store {
     }
 
     /// Removes expired keys that a read has met. A read does not wait for space on the device, and
-    /// does not fail for want of it: the job removes the key later then.
+    /// does not fail for want of it: the upkeep job removes the key later then.
     ///
     /// # Errors
     /// Those of cold reads; `Poisoned`, `Closed`.
     pub(crate) async fn expire_for_read(&self, keys: OwnedKeys) -> Result<()> {
         for (physical, key) in keys {
             if let Some(journal) = self.journal() {
-                // The append meets the same failure.
+                // The error can be ignored: the append reports it again.
                 let _ = journal.log().room_to_free().await;
             }
             let mut answers = ColdAnswers::default();
@@ -327,7 +331,7 @@ impl Store {
         })
     }
 
-    /// Removes some of the keys that operations have left to the job.
+    /// Removes some of the keys that operations have left to the upkeep job.
     pub(crate) fn collect_expired(&self, tiers: &Tiers) -> Result<Progress> {
         for _ in 0..KEYS_PER_STEP {
             let Some((physical, key)) = tiers.expired.take() else { break };

@@ -1,28 +1,29 @@
-//! Values that are too long for a record.
+//! Long values: values that do not fit a record.
 //!
-//! Such a value is cut into *pieces*, each the value of an ordinary record in a space that no keyspace
-//! shows ([`pieces_of`]); the key's own record is *long*: it holds a [`Manifest`] in the place of the
-//! value. So everything that is done with records (flushing, tiers, checkpoints, backups) is done with
-//! long values, too; PostgreSQL keeps its long attributes in the same way (TOAST).
+//! A long value is cut into *pieces*. Each piece is an ordinary record in a hidden physical
+//! keyspace ([`pieces_of`]). The key's own record is *long*: it holds a [`Manifest`] instead of the
+//! value. So flushing, tiers, checkpoints and backups need no special case. PostgreSQL stores long
+//! attributes in the same way (TOAST).
 //!
 //! ```text
-//! record of the key    space s            key k               manifest: id, length, bytes a piece
-//! record of a piece    pieces_of(s)       id, number          bytes | k | length of k (2 bytes)
+//! record of    physical keyspace    key           value
+//! the key      s                    k             manifest: id, length, bytes per piece
+//! a piece      pieces_of(s)         id, number    bytes | k | length of k (2 bytes)
 //! ```
 //!
 //! # Why no reader finds half a value
-//! An id is given once. The pieces are in the log before the record that leads to them is, and a long
-//! record is never written where it is: whatever holds the record (a page, a checkpoint) holds its
-//! pieces. They are not in the log of changes, which has the whole value in one record: a replay cuts
-//! it anew.
+//! Ids are never reused. The pieces are written before the long record, and a long record is never
+//! written in place. So a checkpoint that has the record also has its pieces. The journal has the
+//! whole value in one record instead of the pieces, and a replay cuts it again.
 //!
-//! Nobody removes pieces. Compaction keeps one if its key's record leads to it ([`Store::is_in_use`]),
-//! or if it is of a value that is being written ([`Unlinked`]). A reader that comes too late finds one
-//! missing, and looks at the key again: it has another record by then.
+//! Only compaction drops pieces. It keeps a piece if the key's record refers to it
+//! ([`Store::is_in_use`]), or if the value is still being written ([`Unlinked`]). A reader that
+//! misses a piece looks the key up again, and finds a newer record.
 //!
-//! So that compaction knows how much is dead, a write of a key that may have had a long value looks at
-//! what it replaces, on disk, too; [`LongValues`] remembers the hashes of those keys. They go by what
-//! is counted: should one be lost, pieces stay until something else makes compaction pass.
+//! # Counting garbage
+//! If a key may have a long value, a write reads the old record, even from disk, to count its
+//! pieces as dead. [`LongValues`] keeps the hashes of these keys. If a hash is lost, the pieces
+//! stay until other garbage starts a compaction.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -87,13 +88,13 @@ impl Manifest {
         self.len.div_ceil(self.piece_bytes) as u32
     }
 
-    /// The words of the first `pieces` of its pieces, those of their owner's key left out.
+    /// Returns the words of the first `pieces` pieces, without the owner's key.
     fn words(self, pieces: u32) -> u64 {
         let pieces = u64::from(pieces);
         (pieces * self.piece_bytes).min(self.len).div_ceil(8) + pieces * PIECE_WORDS
     }
 
-    /// The words of the pieces of a long record's value; 0 if it is none.
+    /// Returns the words of a long record's pieces; 0 for any other record.
     pub(crate) fn words_of(stored: Stored<'_>) -> usize {
         let manifest = Some(stored).filter(|it| it.is_long).and_then(|it| Self::decode(it.bytes));
         manifest.map_or(0, |manifest| manifest.words(manifest.pieces()) as usize)
@@ -111,18 +112,18 @@ impl Manifest {
     }
 }
 
-/// Where the ids of long values come from, and which of them no record leads to yet.
+/// Allocates the ids of long values. Tracks the values being written, and the keys that have any.
 #[derive(Debug)]
 pub(crate) struct LongValues {
     next_id: AtomicU64,
     unlinked: Mutex<HashSet<u64>>,
-    /// How many long records each key has, by its space and hash.
+    /// How many long records each key has, by its physical keyspace and hash.
     keys: Mutex<HashMap<(u64, u64), u64>>,
     has_keys: AtomicBool,
 }
 
 impl LongValues {
-    /// Gives ids from a random one on: they are not those of an earlier life.
+    /// `first_id` is random, so that ids do not collide with those from before a restart.
     pub(crate) fn new(first_id: u64) -> Self {
         Self {
             next_id: AtomicU64::new(first_id),
@@ -140,7 +141,8 @@ impl LongValues {
         self.unlinked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What a checkpoint keeps. Keys of other spaces than these, or newer ones, are forgotten.
+    /// Returns the keys for a checkpoint. Forgets those of cleared physical keyspaces: the ones
+    /// that are neither in `keyspaces` nor newer.
     pub(crate) fn keys(&self, keyspaces: &[KeyspaceFacts]) -> Vec<[u64; 3]> {
         let mut keys = self.lock_keys();
         let newest = keyspaces.iter().map(|it| it.id).max();
@@ -151,7 +153,7 @@ impl LongValues {
         keys.iter().map(|((physical, hash), count)| [*physical, *hash, *count]).collect()
     }
 
-    /// Remembers what a checkpoint kept.
+    /// Restores the keys from a checkpoint.
     pub(crate) fn set_keys(&self, keys: &[[u64; 3]]) {
         self.has_keys.store(!keys.is_empty(), Ordering::Relaxed);
         *self.lock_keys() =
@@ -180,10 +182,10 @@ impl LongValues {
     }
 }
 
-/// A long value whose pieces are written; compaction keeps them as long as this lives. To be dropped
-/// after the record that leads to them is linked, or when it is given up.
+/// A guard that keeps compaction from dropping the pieces of a new long value. Drop it after the
+/// key's record is linked, or when the write is abandoned.
 pub(crate) struct Unlinked {
-    /// The space of the key.
+    /// The physical keyspace of the key.
     physical: u64,
     manifest: Manifest,
     encoded: [u8; MANIFEST_BYTES],
@@ -196,17 +198,17 @@ pub(crate) struct Unlinked {
 }
 
 impl Unlinked {
-    /// The space it can be linked in.
+    /// The physical keyspace that the pieces were written for.
     pub(crate) fn physical(&self) -> u64 {
         self.physical
     }
 
-    /// What the key's record is to hold.
+    /// Returns the manifest for the key's record.
     pub(crate) fn stored(&self) -> Stored<'_> {
         Stored { bytes: &self.encoded, is_long: true }
     }
 
-    /// Takes note that a record leads to it.
+    /// Records that the key's record has been linked.
     pub(crate) fn set_linked(&self) {
         self.is_linked.store(true, Ordering::Relaxed);
     }
@@ -238,7 +240,7 @@ impl Store {
         self.long_values.has_key(name)
     }
 
-    /// Takes note that a key has one long record less.
+    /// Records that a key has one long record less.
     #[cold]
     pub(crate) fn uncount_long(&self, name: &Name<'_>) {
         if self.tiers.is_some() {
@@ -255,7 +257,7 @@ impl Store {
     /// Writes the pieces of a value that a key of the keyspace is to have.
     ///
     /// # Errors
-    /// `InvalidArgument` beyond the number of keyspaces; `OutOfSpace`, `Busy`; those of cold reads.
+    /// `InvalidArgument` for an unknown keyspace; `OutOfSpace`, `Busy`; those of cold reads.
     pub(crate) async fn write_pieces(
         &self,
         operation: &'static str,
@@ -295,13 +297,14 @@ impl Store {
             });
             if let Err(error) = put.await {
                 drop(written);
-                // What it took is garbage now.
+                // The pieces written so far are garbage now.
                 self.forget_fruitless_round();
                 return Err(error);
             }
             written.written = number + 1;
         }
-        // Before it is linked. In memory all are found.
+        // Count the key before its record is linked. Without a directory that is not needed: every
+        // write sees the old record.
         if self.tiers.is_some() {
             let counted = (physical, self.name(physical, key).hash.0);
             self.long_values.add_key(counted);
@@ -317,7 +320,7 @@ impl Store {
         let plan = blueprint(&name, piece.into(), 0, piece.len());
         let linked = match self.find(table, &name, Access::Shared)? {
             Lookup::Absent(place) => self.insert(table, place, &name, &plan, None)?,
-            // Of its tag, not of its name, which is new.
+            // The piece's key is new, so the cold records only share its tag.
             Lookup::Cold(cold) => {
                 let previous = cold.head.address();
                 self.insert_at(&cold.place(), previous, &plan, Purpose::Write, None)?
@@ -331,8 +334,8 @@ impl Store {
         linked.map(drop).ok_or(Interrupt::Again)
     }
 
-    /// Writes the pieces of those values of a batch that are too long for a record, or of nearly all if
-    /// they are too much for the memory together; by their places in the batch.
+    /// Writes the pieces of a batch's long values. If the batch is too large for the memory, nearly
+    /// all values count as long. Returns one element for each write of the batch.
     ///
     /// # Errors
     /// As [`write_pieces`](Self::write_pieces).
@@ -357,7 +360,7 @@ impl Store {
 
     /// Whether a batch has values that have to be cut.
     pub(crate) fn has_long_values(&self, batch: &WriteBatch) -> bool {
-        // Nothing in it is longer than all of it.
+        // A shortcut: no value is longer than the whole batch.
         batch.bytes() > self.sizes.record_value_bytes.min(self.sizes.batch_record_bytes)
             && batch.iter().any(|op| {
                 matches!(op, ferrokit_engine::BatchOp::Put { value, .. }
@@ -374,7 +377,7 @@ impl Store {
         }
     }
 
-    /// Puts the value that a copied manifest leads to in its place, behind `start` of `out`.
+    /// If `out[start..]` is a manifest, replaces it with the long value.
     #[inline]
     pub(crate) fn resolve(
         &self,
@@ -393,7 +396,7 @@ impl Store {
         Ok(Copied { value_len: value.len(), is_long: false, ..copied })
     }
 
-    /// The value that a long record leads to; an interrupt that asks for it if it is not known.
+    /// Returns the long value of a manifest. Interrupts with a cold request if it was not read yet.
     #[cold]
     pub(crate) fn whole<'k>(
         &self,
@@ -405,7 +408,7 @@ impl Store {
         match answers.whole(manifest.id) {
             None => Err(Interrupt::Cold(vec![ColdRequest::Whole { physical, manifest }])),
             Some(Some(value)) => Ok(value),
-            // Had it been replaced, this record would not have been found.
+            // A piece is missing, although the key's newest record still refers to it.
             Some(None) => Err(damaged().into()),
         }
     }
@@ -437,7 +440,7 @@ impl Store {
         Ok(())
     }
 
-    /// Appends some pieces to `value`; `false` if one is missing.
+    /// Appends some pieces to `value`. Returns `false` if one is missing.
     async fn read_pieces(
         &self,
         physical: u64,
@@ -466,8 +469,8 @@ impl Store {
         read.await
     }
 
-    /// Whether the value that a piece is of is some key's, or about to become so; an interrupt that asks
-    /// for the key's removal if it has expired. `piece` is the piece's own value.
+    /// Whether a piece belongs to a key's current value, or to a value being written. Interrupts
+    /// with `Expired` if the key must be removed first. `piece` is the value of the piece's record.
     pub(crate) fn is_in_use(
         &self,
         guard: &Guard<'_>,
@@ -477,7 +480,7 @@ impl Store {
     ) -> Attempt<bool> {
         let Some(physical) = owner_of(name.physical) else { return Ok(true) };
         let id = Manifest::id_of(name.key).ok_or_else(damaged)?;
-        // Before the key's record is looked at: what is no longer unlinked then has been linked.
+        // Check this before the key's record: a writer links the record before it removes the id.
         let is_unlinked = self.long_values.lock_unlinked().contains(&id);
         if is_unlinked {
             return Ok(true);
@@ -486,7 +489,7 @@ impl Store {
         let owner = self.name(physical, key);
         let table = self.table_for(&owner, guard)?;
         let leads_here = |stored: &[u8]| Manifest::decode(stored).is_some_and(|it| it.id == id);
-        // A key that has expired goes before its value does: the clock may be set back.
+        // An expired key is removed before its pieces, because the clock may be set back.
         let stays = |expire_at| match self.is_expired(expire_at) {
             true => Err(Interrupt::Expired(vec![(physical, key.into())])),
             false => Ok(true),
@@ -513,13 +516,13 @@ impl Store {
     }
 }
 
-/// The id of the value that a piece is of, and its number, as its key says.
+/// Decodes a piece's key into the value's id and the piece's number.
 pub(crate) fn piece_of(key: &[u8]) -> Option<(u64, u32)> {
     let (id, number) = key.split_first_chunk()?;
     Some((u64::from_le_bytes(*id), u32::from_le_bytes(number.try_into().ok()?)))
 }
 
-/// Puts the value together that a long record's manifest leads to; `read` has the pieces. `None` if one is missing.
+/// Assembles a long value from the pieces that `read` returns. Returns `None` if one is missing.
 ///
 /// # Errors
 /// Those of `read`.
@@ -560,7 +563,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_comes_back_and_nothing_else_is_one() {
+    fn a_manifest_round_trips_and_invalid_ones_are_rejected() {
         let manifest = Manifest { id: 9, len: 1001, piece_bytes: 100 };
         let bytes = manifest.encode();
         assert_eq!(Manifest::decode(&bytes), Some(manifest));
@@ -574,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_is_parted_from_its_owner() {
+    fn a_piece_splits_into_bytes_and_owner_key() {
         assert_eq!(split_owner(b"bytesk\x01\x00"), Some((&b"bytes"[..], &b"k"[..])));
         assert_eq!(split_owner(b"\x00\x00"), Some((&b""[..], &b""[..])));
         for damaged in [&b""[..], b"\x00", b"x\x02\x00"] {

@@ -3,7 +3,8 @@
 //! | module | subject |
 //! |---|---|
 //! | [`chain`] | finding a key's record in its hash chain; linking and unlinking records |
-//! | [`read`], [`read_many`], [`prefetch`] | reading one key, or many; prefetching for later reads |
+//! | [`read`], [`read_many`], [`prefetch`] | reading one key, or many; prefetching for later reads
+//! |
 //! | [`write`](mod@write), [`update`], [`erase`] | put and delete; read-modify-write; tombstones |
 //! | [`batch`] | writes that become visible together |
 //! | [`sweep`] | visiting all keys |
@@ -13,8 +14,8 @@
 //!
 //! # Inlining
 //! The functions that find, read and write a record in memory are `inline(always)`. They return
-//! structs of several words. A real call writes such a struct in pieces and reads it as a whole, and
-//! that load waits for the store buffer.
+//! structs of several words. A real call writes such a struct in pieces and reads it as a whole,
+//! and that load waits for the store buffer.
 
 mod batch;
 pub(crate) mod chain;

@@ -1,4 +1,4 @@
-//! Fetching what operations need into the processor's caches, ahead of them.
+//! Prefetching the buckets and records of keys into the CPU's caches, for later operations.
 
 use ferrokit_engine::KeyspaceId;
 
@@ -6,15 +6,14 @@ use crate::index::table::Access;
 use crate::interrupt::Attempt;
 use crate::store::{Name, Store};
 
-/// Keys of a step: about as many misses as a processor has under way.
+/// The keys of one step: about as many cache misses as a CPU can have outstanding.
 const KEYS_PER_STEP: usize = 16;
 
 impl Store {
-    /// Asks for the buckets of keys, then for the records they lead to, so that the misses of each
-    /// kind overlap.
+    /// Prefetches the keys' buckets, then their records, so that the cache misses overlap.
     pub(crate) fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) {
         for keys in keys.chunks(KEYS_PER_STEP) {
-            // Whatever is in the way: they are prefetched, or not.
+            // Prefetching is only a hint, so interrupts are ignored.
             let _ = self.prefetch_step(keyspace, keys);
         }
     }

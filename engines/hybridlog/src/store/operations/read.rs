@@ -1,4 +1,8 @@
 //! Reading one key.
+//!
+//! A read searches the key's chain, and copies the value without taking a latch. If the chain
+//! continues on disk, the read tries the read cache, and then makes a cold request. The visitor
+//! gets the copy after the thread has left its epoch.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -14,7 +18,7 @@ use crate::log::record::{Copied, Unreadable};
 use crate::store::cold::answers::{ColdAnswers, ColdRequest, ColdValue};
 use crate::store::{Name, Store, shown_expiry};
 
-/// What a read found, and what to wait for before it is shown.
+/// The result of a read, with the ticket of the writes that it may have seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reading {
     /// How many keys were present.
@@ -28,7 +32,7 @@ impl Store {
     /// Reads a key; `visit` gets a copy that no writer touches.
     ///
     /// # Errors
-    /// `InvalidArgument` beyond the number of keyspaces; `Corruption`, `Io`.
+    /// `InvalidArgument` for an unknown keyspace; `Corruption`, `Io`.
     pub(crate) fn get<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -59,7 +63,7 @@ impl Store {
         })
     }
 
-    /// What a reader of a key must wait for; asked after the read.
+    /// Returns the ticket that a reader of the key must wait for. Call it after the read.
     #[inline]
     pub(crate) fn ticket_of(&self, keyspaces: &KeyspaceMap, name: &Name<'_>) -> CommitTicket {
         match self.journal() {
@@ -87,7 +91,8 @@ impl Store {
         }
     }
 
-    /// Appends a copy of what a search found; to go on is to search again.
+    /// Appends the value that a search found to `out`. Returns `Continue` if the caller must search
+    /// again.
     #[inline(always)]
     pub(crate) fn read_found(
         &self,
@@ -118,14 +123,14 @@ impl Store {
                 Ok(Break(None))
             }
             Err(Unreadable::Tombstone) => Ok(Break(None)),
-            // It has a successor, or it is gone.
+            // The record was replaced or removed meanwhile.
             Err(Unreadable::Dead) => Ok(Continue(())),
             Err(Unreadable::Latched) if access == Access::Holder => Ok(Continue(())),
             Err(Unreadable::Latched) => Err(Interrupt::Again),
         }
     }
 
-    /// Appends what is known of a key in a cold part of its chain.
+    /// Appends a cold key's value from the cold answers or the read cache, or makes a cold request.
     fn read_cold(
         &self,
         cold: &Cold<'_>,
@@ -151,7 +156,7 @@ impl Store {
         live.map(|live| self.copy_cold(answers, name.physical, live, out)).transpose()
     }
 
-    /// Appends a value from disk to `out`, all of it.
+    /// Appends a value from disk to `out`. Resolves the manifest of a long value.
     pub(crate) fn copy_cold(
         &self,
         answers: &ColdAnswers,
@@ -167,7 +172,7 @@ impl Store {
     }
 }
 
-/// Shows what was read of one key.
+/// Passes the value, if there is one, to the visitor.
 fn show(
     copied: Option<Copied>,
     ticket: CommitTicket,

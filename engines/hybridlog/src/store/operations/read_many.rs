@@ -1,4 +1,7 @@
-//! Reading many keys at once.
+//! Reading many keys at once, without seeing half of a batch.
+//!
+//! The read is optimistic: it notes each bucket's version, copies the values, and checks the
+//! versions again. After a few failures, or for too many bytes, it latches the buckets instead.
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::Range;
@@ -18,18 +21,17 @@ use crate::primitive::{Ordering, fence};
 use crate::store::cold::answers::ColdAnswers;
 use crate::store::{Name, Store};
 
-/// Bytes of values that are copied before any is shown; more are read under latches instead.
+/// The most bytes that an optimistic read copies. Larger reads latch the buckets.
 const MAX_COPIED_BYTES: usize = 8 << 20;
-/// How often many keys are read without latches before they are taken.
+/// The optimistic reads that are tried before the buckets are latched.
 const OPTIMISTIC_TRIES: u32 = 3;
-/// Keys that are asked for together: a bucket or a record is on its way while as many others are dealt
-/// with. Measured at 5M keys: 16 and 32 are no faster.
+/// The keys that are prefetched together. Measured at 5M keys: 16 and 32 are no faster.
 const GROUP: usize = 8;
 
-/// What the index says of a key.
+/// The result of a key's lookup in the index.
 struct Look<'g> {
     table: &'g Table,
-    /// Of its bucket, before the look.
+    /// The bucket's version before the lookup.
     version: u64,
     entry: Option<(Slot<'g>, Entry)>,
 }
@@ -44,12 +46,12 @@ struct Hit {
 type VisitMany<'a> = dyn FnMut(usize, Lent<'_>) + Send + 'a;
 
 impl Store {
-    /// Reads many keys. Who sees one write of a batch here sees all of them: either no batch was
-    /// applied in the bucket of any key between the look for it and one check of all, after the last
-    /// copy, or the buckets are latched. Single writes in between may be seen or not.
+    /// Reads many keys. A caller that sees one write of a batch sees all of them. Either the
+    /// buckets are latched, or a check after the last copy shows that no batch has changed a bucket
+    /// since its lookup. Concurrent single writes may or may not be seen.
     ///
     /// # Errors
-    /// `InvalidArgument` beyond the number of keyspaces; `Corruption`, `Io`.
+    /// `InvalidArgument` for an unknown keyspace; `Corruption`, `Io`.
     pub(crate) fn get_many<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -82,12 +84,12 @@ impl Store {
         self.attempt("get_many", |guard| self.read_latched(guard, keyspace, keys, answers, visit))
     }
 
-    /// Copies all values; `None` if a batch came in between, or they are too many bytes.
+    /// Copies all values. Returns `None` if a batch came in between, or the values are too large.
     ///
-    /// The keys go through in groups, three at a time (after Chen et al., "Improving Hash Join
-    /// Performance through Prefetching", ICDE 2004): the buckets of one and the records of another are
-    /// on their way to the processor while a third is copied. A group's records are asked for in one go:
-    /// with the work for a key between them, hardly two of the walks through page tables overlapped.
+    /// Groups of keys pass through a pipeline (after Chen et al., "Improving Hash Join Performance
+    /// through Prefetching", ICDE 2004). The buckets of one group and the records of another are
+    /// prefetched while a third is copied. A group's records are prefetched in a tight loop: with
+    /// other work in between, the page table walks hardly overlap.
     fn read_optimistically(
         &self,
         guard: &Guard<'_>,
@@ -127,7 +129,7 @@ impl Store {
                     Err(other) => return Err(other),
                 }
                 if scratch.len() > MAX_COPIED_BYTES {
-                    // Whatever else has to be waited for is asked for all the same.
+                    // Go on, to collect the cold requests of the remaining keys.
                     is_much = true;
                     scratch.clear();
                 }
@@ -142,7 +144,7 @@ impl Store {
         if is_much {
             return Ok(None);
         }
-        // Whatever was read of a batch, its latches or its versions are seen from here on.
+        // If a copy saw a write of a batch, the loads below see that batch's latches or versions.
         fence(Ordering::Acquire);
         let is_consistent = names
             .iter()
@@ -180,7 +182,7 @@ impl Store {
         }
     }
 
-    /// Reads one after the other, no batch being able to come in between.
+    /// Reads the keys under their bucket latches, which keep batches out.
     fn read_latched(
         &self,
         guard: &Guard<'_>,
@@ -194,8 +196,8 @@ impl Store {
         let names: Vec<Name<'_>> = keys.iter().map(|key| self.name(physical, key)).collect();
         let table = self.table_for_all(&names, guard)?;
         let latches = Latches::take(table, names.iter().map(|name| name.hash))?;
-        // A page may be evicted between two looks, and a long value be not known yet: nothing is
-        // shown before all is read.
+        // An evicted page or a long value may still interrupt the attempt. So the visitor is called
+        // only after all keys are read.
         let (mut hits, mut scratch) = (Vec::with_capacity(names.len()), Scratch::take());
         for (index, name) in names.iter().enumerate() {
             let start = scratch.len();
@@ -215,7 +217,7 @@ impl Store {
         tickets.fold(keyspaces.ticket(), CommitTicket::join)
     }
 
-    /// The one table for all keys.
+    /// Returns the table that has the buckets of all keys.
     pub(crate) fn table_for_all<'g>(
         &'g self,
         names: &[Name<'_>],
@@ -236,14 +238,14 @@ fn control_of(table: &Table, name: &Name<'_>) -> Control {
     table.control(table.bucket_of(name.hash.low()))
 }
 
-/// The places of a group among `len` keys; none before the first group and behind the last.
+/// Returns the indexes of a group's keys; empty before the first group and after the last.
 fn places(group: Option<usize>, len: usize) -> Range<usize> {
     let Some(group) = group else { return 0..0 };
     let start = len.min(group * GROUP);
     start..len.min(start + GROUP)
 }
 
-/// Shows what was read of many keys.
+/// Passes the copied values to the visitor.
 fn show_all(hits: &[Hit], values: &[u8], visit: &mut VisitMany<'_>) {
     for hit in hits {
         let value = &values[hit.start..hit.start + hit.copied.value_len];
@@ -288,13 +290,13 @@ mod tests {
     }
 
     #[test]
-    fn a_clear_that_waits_makes_nobody_see_a_key_twice() {
+    fn a_waiting_clear_does_not_make_a_reader_see_a_key_twice() {
         let machine = SimMachine::new(1);
         let config = HybridLogConfig { memory_bytes: 64 << 20, ..HybridLogConfig::default() };
         let config = config.with_pages(None);
         let store = Store::new(&machine.host().env, &config).unwrap();
         let keyspace = KeyspaceId(0);
-        // So much that it is read under latches, one after the other.
+        // Large enough that the read latches the buckets.
         let value = vec![7; 1 << 20];
         let keys: Vec<Vec<u8>> = (0..12_u8).map(|n| vec![n]).collect();
         let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();

@@ -3,8 +3,7 @@
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 
-/// A buffer that grew beyond this is given up after its use: a thread keeps two, beside the configured
-/// memory.
+/// A larger buffer is freed after use: each thread keeps two, outside the configured memory.
 const MAX_KEPT_BYTES: usize = 1 << 20;
 
 thread_local! {
@@ -12,13 +11,13 @@ thread_local! {
     static KEPT: [Cell<Vec<u8>>; 2] = const { [Cell::new(Vec::new()), Cell::new(Vec::new())] };
 }
 
-/// An empty buffer; the thread that drops it keeps it for the next one.
+/// An initially empty buffer. The thread that drops it keeps the allocation for reuse.
 pub(crate) struct Scratch(Vec<u8>);
 
 impl Scratch {
     #[inline]
     pub(crate) fn take() -> Self {
-        // Without the thread's buffers at its end: a new one.
+        // An exiting thread may have lost its buffers already, and gets a new one.
         let kept = KEPT.try_with(|[first, second]| first.replace(second.take()));
         Self(kept.unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! Visiting all keys of a space, bucket by bucket.
+//! Visiting all keys of a keyspace, bucket by bucket.
 //!
 //! The cursor counts with its bits reversed (as Redis' SCAN does): the bucket numbers whose low
 //! bits were visited in a small table are exactly those of the buckets they split into in a larger
@@ -16,26 +16,26 @@ use crate::log::record::{Copied, Record, Unreadable};
 use crate::store::cold::answers::{ColdAnswers, ColdRequest};
 use crate::store::{Name, Store, shown_expiry};
 
-/// Records looked at per entry of the budget, in a space that is sparse among others.
+/// The records examined per entry of the budget. Bounds the work if most are of other keyspaces.
 const RECORDS_PER_ENTRY: usize = 16;
-/// Records looked at, at least.
+/// The lower bound of that limit.
 const RECORDS_MIN: usize = 256;
-/// Empty buckets that take as long as a record.
+/// This many empty buckets cost as much time as one record.
 const BUCKETS_PER_RECORD: usize = 16;
 
 type VisitKey<'a> = dyn FnMut(&[u8], Lent<'_>) + Send + 'a;
 
-/// The report of a part of a sweep.
+/// The result of one call of a sweep.
 pub(crate) struct SweptBuckets {
     /// The cursor to go on from; `None` at the end.
     pub(crate) next: Option<u32>,
     /// Entries visited.
     pub(crate) visited: usize,
-    /// What to wait for before they are shown.
+    /// The ticket of the writes that the sweep may have seen.
     pub(crate) ticket: CommitTicket,
 }
 
-/// A part of a sweep under way.
+/// The state of one call of a sweep, kept between attempts.
 struct Sweep {
     keyspace: KeyspaceId,
     cursor: u32,
@@ -43,10 +43,10 @@ struct Sweep {
     /// Empty buckets that may still be looked into; a record counts as several.
     buckets: usize,
     visited: usize,
-    /// Keys that it missed since they have expired; they are removed before it answers.
+    /// The expired keys that the sweep skipped. It removes them before it answers.
     expired: OwnedKeys,
     is_over: bool,
-    /// What to wait for of exchanges of keyspaces.
+    /// The ticket of the clears and swaps that the sweep has seen.
     ticket: CommitTicket,
 }
 
@@ -61,15 +61,15 @@ struct Met<'g> {
 #[derive(Default)]
 struct Collected {
     bytes: Vec<u8>,
-    /// Where keys lie, and their values.
+    /// The ranges of each key and its value in `bytes`.
     entries: Vec<(Range<usize>, Place)>,
-    /// Keys that have expired, each with its space.
+    /// Keys that have expired, each with its physical keyspace.
     expired: OwnedKeys,
     /// Records that were looked at.
     records: usize,
 }
 
-/// Where a key's value lies; nowhere if the key is absent.
+/// The range of a key's value; `None` if the key is absent.
 type Place = Option<(Range<usize>, Copied)>;
 
 impl Collected {
@@ -84,7 +84,7 @@ impl Collected {
         self.entries.iter().any(|(range, _)| &self.bytes[range.clone()] == key)
     }
 
-    /// Adds a key; `None` if it is there.
+    /// Adds a key, and returns its range. Returns `None` if the key was added before.
     fn add_key(&mut self, append: impl FnOnce(&mut Vec<u8>)) -> Option<Range<usize>> {
         let start = self.bytes.len();
         append(&mut self.bytes);
@@ -101,7 +101,7 @@ impl Store {
     /// Visits about `budget` entries from `cursor` on.
     ///
     /// # Errors
-    /// `InvalidArgument` beyond the number of keyspaces; `Corruption`, `Io`.
+    /// `InvalidArgument` for an unknown keyspace; `Corruption`, `Io`.
     pub(crate) fn sweep<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -161,8 +161,8 @@ impl Store {
         Ok(SweptBuckets { next, visited: sweep.visited, ticket })
     }
 
-    /// Copies the entries of the cursor's bucket; answers the size of the table, and what to wait for
-    /// of exchanges of keyspaces.
+    /// Copies the entries of the cursor's bucket. Returns the size of the table, and the ticket of
+    /// clears and swaps.
     fn collect_bucket(
         &self,
         guard: &Guard<'_>,
@@ -181,7 +181,8 @@ impl Store {
         }
         let (mut requests, mut key) = (Vec::new(), Vec::new());
         for slot in table.slots(bucket) {
-            // Before the entry: what compaction moves from here on is moved behind this look.
+            // Read `begin` before the entry. If compaction moves a record after this, its old
+            // address still counts as part of the chain.
             let begin = self.log.begin();
             let entry = slot.load();
             if entry.is_held() {
@@ -190,8 +191,8 @@ impl Store {
             if entry.tag() == 0 || entry.is_tentative() {
                 continue;
             }
-            // Chains share their ends after a split, and in a shared bucket: what belongs elsewhere is met
-            // there.
+            // Chains share their tails after a split, and in a shared bucket. A record is visited
+            // only through its key's own entry.
             let is_here = |name: &Name<'_>| -> Attempt<bool> {
                 let is_of_bucket = table.bucket_of(name.hash.low()) == bucket;
                 if !is_of_bucket || !control.is_shared() {

@@ -1,4 +1,8 @@
-//! The update of one key: read, change and write under its record's latch.
+//! Read-modify-write of one key.
+//!
+//! For a record in memory, the caller's function runs under the record's latch. For an absent or
+//! cold key, the result is linked only if the chain has not changed. An interrupted attempt calls
+//! the function again.
 
 use ferrokit_engine::{Entry as Lent, Error, Op, UnixMillis, Update};
 
@@ -149,7 +153,7 @@ impl Store {
         }
     }
 
-    /// Shows the present value to `change`. Whether there is one, and what it decided.
+    /// Calls `change` with the current value. Returns whether there was a value, and the decision.
     #[inline(always)]
     fn change_latched(
         &self,
@@ -169,10 +173,11 @@ impl Store {
         Ok((existed, change(present, new)))
     }
 
-    /// What an update made, to be written; an interrupt that asks for its pieces if it is long.
+    /// Prepares an update's result for writing. For a long value, interrupts with a cold request
+    /// until the pieces are written.
     ///
     /// # Errors
-    /// `InvalidArgument` if it is longer than a value may be.
+    /// `InvalidArgument` if the value is too long.
     #[inline(always)]
     fn new_value<'v>(
         &self,

@@ -1,4 +1,9 @@
-//! Put and delete of one key, and what all writes of one have in common.
+//! Put and delete of one key, and the steps that all single-key writes share.
+//!
+//! A put latches the key's record, and overwrites it in place if it is mutable and the value fits.
+//! Otherwise the put links a new record at the head of the chain. The change is logged under the
+//! latch, so the journal has each key's writes in order. An old record on disk is read only if the
+//! write needs it.
 
 use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Op, UnixMillis};
 
@@ -21,15 +26,15 @@ const SHRINK_FACTOR: usize = 4;
 /// Records with no more room than this are not shrunk.
 const SHRINK_MIN_BYTES: usize = 256;
 
-/// What a write is about.
+/// The key and the options of a write.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Intent<'a> {
-    /// For messages.
+    /// The operation's name, for error messages.
     pub(crate) operation: &'static str,
     pub(crate) keyspace: KeyspaceId,
     pub(crate) key: &'a [u8],
     pub(crate) durability: Durability,
-    /// Whether it must be known if the key was present before.
+    /// Whether the caller must learn if the key was present before.
     pub(crate) reports_existed: bool,
 }
 
@@ -42,7 +47,7 @@ impl<'a> Intent<'a> {
     }
 }
 
-/// What a record holds of a value.
+/// The value as its record stores it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Stored<'a> {
     /// The value, or a manifest in its place.
@@ -59,27 +64,27 @@ impl<'a> From<&'a [u8]> for Stored<'a> {
 /// A value to be written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NewValue<'a> {
-    /// All of it, as the log of changes has it.
+    /// The whole value, as the journal stores it.
     pub(crate) whole: &'a [u8],
-    /// What the record is to hold of it.
+    /// The value as its record stores it.
     pub(crate) stored: Stored<'a>,
     /// When it expires; 0 = never.
     pub(crate) expire_at: u64,
 }
 
 impl<'a> NewValue<'a> {
-    /// One that fits a record.
+    /// A value that fits a record.
     pub(crate) fn short(value: &'a [u8], expire_at: u64) -> Self {
         Self { whole: value, stored: value.into(), expire_at }
     }
 
-    /// The record of a key that holds it.
+    /// Describes the record for this value under a key.
     pub(crate) fn blueprint(&self, name: &Name<'a>) -> Blueprint<'a> {
         blueprint(name, self.stored, self.expire_at, self.stored.bytes.len())
     }
 }
 
-/// What a write did.
+/// The result of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Outcome {
     /// Whether the key was present before; a guess unless it was to be reported.
@@ -88,7 +93,8 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    /// The outcome of a write that tried to link a record; `Again` if the chain had changed.
+    /// The outcome of a write that tried to link a record. Returns `Again` if the chain had
+    /// changed.
     pub(super) fn linked(ticket: Option<CommitTicket>, existed: bool) -> Attempt<Self> {
         match ticket {
             Some(ticket) => Ok(Self { existed, ticket }),
@@ -102,7 +108,7 @@ impl Outcome {
     }
 }
 
-/// Where a key is written.
+/// The context of one attempt to write a key.
 pub(crate) struct Site<'g> {
     pub(crate) table: &'g Table,
     pub(crate) name: Name<'g>,
@@ -114,7 +120,7 @@ pub(crate) struct Site<'g> {
 }
 
 impl Site<'_> {
-    /// What is known of the key in a cold part of its chain; an interrupt that asks if nothing is.
+    /// Returns the key's cold answer. Interrupts with a cold request if there is none.
     pub(crate) fn answer_for(&self, cold: &Cold<'_>) -> Attempt<&ColdKey> {
         self.answers
             .key(cold.address, &self.name)
@@ -146,7 +152,7 @@ impl Store {
         })
     }
 
-    /// Stores a value that is longer than a record: first its pieces, then what leads to them.
+    /// Stores a long value: first its pieces, then the key's record.
     #[cold]
     fn put_long<'a>(
         &'a self,
@@ -167,7 +173,7 @@ impl Store {
                     self.write_one(guard, answers, intent, |site| self.put_at(site, value))
                         .map(Some)
                 });
-                // Else the keyspace was exchanged since.
+                // `None`: a clear or a swap came in between, so the pieces must be written again.
                 if let Some(outcome) = put.await? {
                     unlinked.set_linked();
                     return Ok(outcome);
@@ -255,15 +261,14 @@ impl Store {
             }
             (self.is_live(answer), Some(answer.link))
         } else {
-            // If one of its tag is on disk, it is most likely itself.
+            // A blind write. A record on disk with the same tag is most likely of this key.
             let link = site.answers.key(cold.address, &site.name).map(|answer| answer.link);
             (!cold.is_shared(), link)
         };
         self.put_over(site, cold, link, value, existed)
     }
 
-    /// Puts a record before the cold part of a chain; `link` is what is left of it, where that is
-    /// known.
+    /// Links a record in front of a cold chain. `link` is from the cold answer, if there is one.
     pub(crate) fn put_over(
         &self,
         site: &Site<'_>,
@@ -287,7 +292,7 @@ impl Store {
         })
     }
 
-    /// Whether a write has to know what it replaces on disk.
+    /// Whether a write must read the record that it replaces on disk.
     fn must_know(&self, site: &Site<'_>) -> bool {
         site.intent.reports_existed || self.reports_expiries() || self.may_be_long(&site.name)
     }
@@ -325,8 +330,8 @@ impl Store {
         answer.value.as_ref().is_some_and(|value| !self.is_expired(value.expire_at))
     }
 
-    /// Overwrites in place what fits, and moves to the tail what does not, or may not be changed
-    /// any more where it is.
+    /// Overwrites the record in place if it is mutable and the value fits well. Otherwise writes a
+    /// new record to the tail.
     #[inline(always)]
     pub(crate) fn put_latched(
         &self,
@@ -355,7 +360,7 @@ impl Store {
                 }
                 return Ok(Outcome { existed, ticket });
             }
-            // What grew once is likely to grow again.
+            // A value that grew once is likely to grow again.
             let grows = was_counted && !value.stored.is_long && new_len > latched.value_len();
             let slack = if grows { new_len / 100 * self.sizes.slack_percent } else { 0 };
             let plan = value.blueprint(&site.name);
@@ -369,7 +374,7 @@ impl Store {
         Ok(outcome)
     }
 
-    /// Takes note that a record gets another expiry in place.
+    /// Records that a record gets another expiry in place.
     #[inline]
     fn count_other_expiry(&self, latched: &Latched<'_>, expire_at: u64) {
         let old = if latched.is_tombstone() { 0 } else { latched.expire_at() };
@@ -382,7 +387,7 @@ impl Store {
         }
     }
 
-    /// Runs `write` with what appends a put to the log, if it is logged.
+    /// Calls `write` with a function that logs the put, if the write is logged.
     #[inline(always)]
     fn with_append_of_put(
         &self,
@@ -399,7 +404,7 @@ impl Store {
         self.with_append(site, journal, change, write)
     }
 
-    /// Runs `write` with what appends a delete to the log, if it is logged.
+    /// Calls `write` with a function that logs the delete, if the write is logged.
     pub(crate) fn with_append_of_delete<T>(
         &self,
         site: &Site<'_>,
@@ -423,7 +428,7 @@ impl Store {
         write(Some(&append))
     }
 
-    /// The record with room to grow, as far as a record may be long.
+    /// Adds room for the value to grow, unless the record would become too long.
     fn with_slack<'a>(&self, plan: Blueprint<'a>, slack: usize) -> Blueprint<'a> {
         let slackened = Blueprint { capacity: plan.capacity + slack, ..plan };
         if slackened.words() <= self.log.page_words() / 2 { slackened } else { plan }
@@ -445,8 +450,8 @@ impl Store {
     }
 }
 
-/// What a new record is linked to: all of the chain, or what is left of a cold one without the
-/// key's own record.
+/// Returns the address that a new record links to. That is the chain's head, unless the head is the
+/// key's old record on disk, which is skipped.
 pub(crate) fn behind(cold: &Cold<'_>, link: Option<LogicalAddress>) -> LogicalAddress {
     match link {
         Some(link) if cold.head.address() == cold.address => link,

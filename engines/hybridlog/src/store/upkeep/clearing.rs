@@ -1,8 +1,7 @@
-//! What becomes of the records of cleared keyspaces.
+//! Clearing a keyspace, and dropping its pages.
 //!
-//! A clear is a new number for a keyspace, whatever it held. Compaction finds the records that carry
-//! the old one. Where a page and all before it have no others, none of them is looked at: they are
-//! given up together.
+//! A clear only gives the keyspace a new physical keyspace. Compaction later drops the records of
+//! the old one. If the oldest pages hold only such records, they are dropped together, unread.
 
 use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Result};
 
@@ -13,7 +12,7 @@ use crate::store::Store;
 use crate::store::tiers::{Tiers, stalled};
 
 impl Store {
-    /// Gives a keyspace a new, empty space.
+    /// Gives a keyspace a new, empty physical keyspace.
     ///
     /// # Errors
     /// Those of [`Keyspaces::clear`](crate::keyspaces::Keyspaces::clear) and of the log.
@@ -39,21 +38,22 @@ impl Store {
             < self.collect_before_page.load(Ordering::Acquire).min(self.log.tail_page())
     }
 
-    /// The first page that may have a record which a keyspace shows, if pages lie before it.
+    /// Returns the first page that may hold a record of a live keyspace; `None` if it is the oldest
+    /// page.
     fn first_page_in_use(&self) -> Result<Option<u64>> {
         let (begin, tail) = (self.log.begin_page(), self.log.tail_page());
         if self.keyspaces.first_page().min(tail) <= begin {
             return Ok(None);
         }
-        // A thread that is about to write the first record of a keyspace has said so then, or writes it to
-        // a later page.
+        // After this wait, a thread that writes a keyspace's first record has noted its page, or
+        // writes to a later page.
         self.epochs.wait_safe(self.epochs.bump()).map_err(|_| stalled())?;
         let first = self.keyspaces.first_page().min(tail);
         Ok(Some(first).filter(|first| *first > begin))
     }
 
-    /// Gives up the pages of an engine in memory that cleared keyspaces alone have records in; whether
-    /// there were any.
+    /// Drops the oldest pages that hold only records of cleared keyspaces, in an engine without a
+    /// directory. Returns whether there were any.
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
@@ -68,7 +68,7 @@ impl Store {
         Ok(true)
     }
 
-    /// Gives up the pages, on disk or not yet, that cleared keyspaces alone have records in.
+    /// Drops the oldest pages, flushed or not, that hold only records of cleared keyspaces.
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
@@ -78,8 +78,8 @@ impl Store {
         }
         let Some(first) = self.first_page_in_use()? else { return Ok(()) };
         self.log.truncate(first);
-        // A thread that is inside may follow a chain to where the log began before. None of it is read from
-        // disk that never came there.
+        // A thread in an older epoch may follow a chain down to the old `begin`. Wait before
+        // evicting, so that it does not read an unflushed page from disk.
         self.epochs.wait_safe(self.log.set_read_only(first)).map_err(|_| stalled())?;
         tiers.paging.skip_to(first);
         let is_all = self.log.head_page() <= first;
@@ -93,7 +93,7 @@ impl Store {
             tiers.garbage.expired_words.store(0, Ordering::Relaxed);
         }
         self.log.give_back_free(2 * RESERVED_FRAMES);
-        // The files go with it.
+        // The checkpoint removes the segment files.
         tiers.job.checkpoints.add();
         Ok(())
     }

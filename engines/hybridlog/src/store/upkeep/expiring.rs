@@ -1,39 +1,40 @@
-//! [`Expiring`]: how much of what is on disk expires when.
+//! [`Expiring`]: a histogram of record sizes by expiry time.
 //!
-//! What expires on disk is dead without a write that says so. The words of each record with an expiry
-//! are counted by the moment, and taken off again when the record is overwritten or removed before:
-//! when a moment has passed, what is left of its count is dead, and compaction learns of it.
+//! A record that expires becomes garbage without any write. So its words are counted under the
+//! *moment* of its expiry, an interval of about four seconds. They are subtracted if the record is
+//! overwritten or removed earlier. When a moment has passed, its count is added to the garbage that
+//! starts compaction.
 //!
-//! It is an estimate: what was replaced on disk unread stays in its moment's count.
+//! The counts are estimates: a record that a blind write replaces on disk stays counted.
 
 use ferrokit_engine::{Error, ErrorKind};
 
 use crate::primitive::{AtomicU64, Ordering};
 use crate::raw::Words;
 
-/// Bits of an expiry's milliseconds that do not tell moments apart: 4.1 s are one.
+/// A moment lasts 2^12 milliseconds, or 4.1 s.
 const MOMENT_BITS: u32 = 12;
-/// Moments that are counted: 49 days. What expires later is not counted before.
+/// The number of moments: 49 days. Records that expire later are not counted.
 const MOMENTS: u64 = 1 << 20;
-/// A checkpoint keeps so many moments as one, under the number of the first divided by this.
+/// A checkpoint merges this many moments into one count, numbered `moment / MOMENTS_KEPT`.
 const MOMENTS_KEPT: u64 = 16;
 
 /// Words of records by the moment of their expiry.
 pub(crate) struct Expiring {
-    /// By the moment modulo its length: up to 8 MiB, beside the configured memory, of which the system
-    /// gives what is counted in.
+    /// A ring, indexed by moment. It takes up to 8 MiB outside the configured memory; the system
+    /// backs only the parts that are used.
     words: Words,
-    /// 1 as long as anything may be counted.
+    /// 1 while any count may be above zero.
     is_used: AtomicU64,
     /// The first moment that has not been taken.
     next: AtomicU64,
 }
 
 impl Expiring {
-    /// Nothing so far, at a time in milliseconds.
+    /// Creates an empty histogram. `now` is in milliseconds.
     ///
     /// # Errors
-    /// `OutOfSpace` if the system has not the memory.
+    /// `OutOfSpace` if the system does not have the memory.
     pub(crate) fn new(now: u64) -> Result<Self, Error> {
         let words = Words::sparse(MOMENTS as usize).map_err(|error| {
             Error::new(ErrorKind::OutOfSpace, "open", "no memory to count what expires")
@@ -47,7 +48,7 @@ impl Expiring {
         &self.words[(moment % MOMENTS) as usize]
     }
 
-    /// The count that a record's expiry goes to, if there is one for it and it was not taken yet.
+    /// Returns the counter for an expiry; `None` if its moment was taken or is too far ahead.
     fn place(&self, expire_at: u64) -> Option<&AtomicU64> {
         let (moment, next) = (expire_at >> MOMENT_BITS, self.next.load(Ordering::Acquire));
         (expire_at != 0 && (next..next + MOMENTS).contains(&moment)).then(|| self.count_of(moment))
@@ -66,7 +67,7 @@ impl Expiring {
         if self.is_used.swap(0, Ordering::SeqCst) == 0 {
             return false;
         }
-        // Whatever is added from here on sets it again.
+        // A concurrent `add` sets the flag again.
         let next = self.next.load(Ordering::Acquire);
         let is_left = |moment| self.count_of(moment).load(Ordering::Relaxed) > 0;
         let is_counting = (next..next + MOMENTS).any(is_left);
@@ -76,7 +77,7 @@ impl Expiring {
         is_counting
     }
 
-    /// Takes a record off again that is no more; `false` if it was taken for dead already.
+    /// Subtracts a record that has died. Returns `false` if it was already counted as expired.
     pub(crate) fn remove(&self, expire_at: u64, words: usize) -> bool {
         if let Some(count) = self.place(expire_at) {
             let less = |count: u64| Some(count.saturating_sub(words as u64));
@@ -86,11 +87,12 @@ impl Expiring {
         expire_at == 0 || expire_at >> MOMENT_BITS >= self.next.load(Ordering::Acquire)
     }
 
-    /// Takes the words of all records whose moment has passed. By one thread at a time.
+    /// Resets the moments that have passed, and returns their words. One thread at a time may call
+    /// it.
     pub(crate) fn take_past(&self, now: u64) -> u64 {
         let (first, now) = (self.next.load(Ordering::Acquire), now >> MOMENT_BITS);
         if now <= first {
-            // The clock may have been set back: what expires from here on is counted again.
+            // The clock may have been set back. Count expiries from the new time on.
             self.next.store(now, Ordering::Release);
             return 0;
         }
@@ -99,7 +101,7 @@ impl Expiring {
         (first..last).map(|moment| self.count_of(moment).swap(0, Ordering::Relaxed)).sum()
     }
 
-    /// What a checkpoint keeps: moments and their words.
+    /// Returns the counts for a checkpoint: merged moments and their words.
     pub(crate) fn counts(&self) -> Vec<(u64, u64)> {
         let mut kept: Vec<(u64, u64)> = Vec::new();
         if !self.is_counting() {
@@ -118,13 +120,13 @@ impl Expiring {
         kept
     }
 
-    /// Counts what a checkpoint kept.
+    /// Restores the counts from a checkpoint.
     pub(crate) fn set_counts(&self, counts: &[(u64, u64)]) {
-        // As if it were the time of the checkpoint, so that what has passed since is taken.
+        // Go back to the first count, so that `take_past` takes the moments that have passed since.
         let Some((first, _)) = counts.first() else { return };
         self.next.fetch_min(first * MOMENTS_KEPT, Ordering::AcqRel);
         for (number, words) in counts {
-            // The last of its moments: by then all have passed.
+            // Use the last of the merged moments: by then all their records have expired.
             let moment = number * MOMENTS_KEPT + MOMENTS_KEPT - 1;
             self.count_of(moment).fetch_add(*words, Ordering::Relaxed);
         }
@@ -140,7 +142,7 @@ mod tests {
     const MOMENT: u64 = 1 << MOMENT_BITS;
 
     #[test]
-    fn what_is_left_is_dead_once_its_moment_has_passed() {
+    fn remaining_words_are_dead_once_its_moment_has_passed() {
         let expiring = Expiring::new(100 * MOMENT).unwrap();
         expiring.add(0, 1000);
         expiring.add(100 * MOMENT + 5, 10);

@@ -1,8 +1,9 @@
 //! When the index doubles, and which thread begins that.
 //!
-//! Without a directory, the writer that finds the index crowded begins at once. With a directory the
-//! index shares the memory with the pages. The writer then asks the job, which evicts pages first.
-//! Writers and the job migrate the buckets together: see [`index`](crate::index).
+//! Without a directory, the writer that finds the index crowded begins at once. With a directory
+//! the index shares the memory with the pages. The writer then asks the upkeep job, which evicts
+//! pages first. Writers and the upkeep job migrate the buckets together: see
+//! [`index`](crate::index).
 
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ impl IndexGrowth {
 }
 
 impl Store {
-    /// Begins to double the index, or has it done by whoever divides the memory.
+    /// Begins to double the index. With a directory, asks the upkeep job to do so.
     #[cold]
     pub(crate) fn want_growth(&self, guard: &Guard<'_>) {
         if !self.ask_for_growth()
@@ -53,8 +54,8 @@ impl Store {
         }
     }
 
-    /// Asks the job to double the index, once it has made room for it; `false` where there is none
-    /// that divides the memory.
+    /// Asks the upkeep job to free memory and double the index. Returns `false` without a
+    /// directory, and during recovery.
     pub(crate) fn ask_for_growth(&self) -> bool {
         match &self.tiers {
             Some(tiers) if tiers.journal.get().is_some() => {
@@ -72,7 +73,7 @@ impl Store {
     /// Waits until the index has begun to grow.
     ///
     /// # Errors
-    /// What keeps it from growing.
+    /// A failure of the upkeep job; `Poisoned`, `Closed`.
     pub(crate) async fn wait_for_growth(&self) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let before = tiers.job.failure_count();
@@ -94,7 +95,8 @@ impl Store {
         Ok(())
     }
 
-    /// The table that the index is, until that is dropped; `None` while it grows, which is helped.
+    /// Returns the index's table, and a guard that keeps it from growing. If the index is growing,
+    /// migrates some buckets and returns `None`.
     pub(crate) fn try_pause_growth(&self) -> Option<(Arc<Table>, GrowthPause)> {
         let guard = self.epochs.enter();
         let paused = self.index.pause_growth(&guard);
@@ -104,18 +106,18 @@ impl Store {
         paused
     }
 
-    /// Makes room in the index: finishes a growth under way, or begins one; `false` while a
-    /// checkpoint needs the index as it is. The caller is in no epoch.
+    /// Makes room in the index: finishes a growth under way, or begins one. Returns `false` if the
+    /// caller must wait for the upkeep job to begin it. The caller is in no epoch.
     ///
     /// # Errors
-    /// `OutOfSpace` if the system has not the memory.
+    /// `OutOfSpace` if the system does not have the memory.
     pub(crate) fn grow_index(&self) -> Result<bool> {
         {
             let guard = self.epochs.enter();
             if !self.index.is_growing(&guard) {
                 if self.tiers.is_some() && self.journal().is_none() {
-                    // What was once accepted is opened: the log may hold what compaction has made
-                    // room for before the crash, and does so again only later.
+                    // Recovery must take every logged write, even beyond `index_max`. Compaction
+                    // may have made room for these keys before the crash, and does not run yet.
                     self.index.start_growth_beyond(&guard)?;
                     return Ok(true);
                 }

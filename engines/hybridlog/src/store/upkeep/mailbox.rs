@@ -9,7 +9,8 @@ use ferrokit_storage::JobHandle;
 
 use crate::store::durability::backup::BackupQueue;
 
-/// Requests to the upkeep job, and its failures. A caller wakes the job after it has made a request.
+/// Requests to the upkeep job, and its failures. A caller wakes the upkeep job after it has made a
+/// request.
 #[derive(Default)]
 pub(crate) struct Mailbox {
     /// The engine owns the handle.
@@ -24,7 +25,7 @@ pub(crate) struct Mailbox {
     pub(crate) wants_growth: AtomicBool,
     /// Requests for space on the device.
     pub(crate) device_space: Requests,
-    /// The job will not free space soon, so puts need not wait for it.
+    /// The upkeep job will not free space soon, so puts need not wait for it.
     pub(crate) stays_full: AtomicBool,
 }
 
@@ -40,25 +41,26 @@ impl Mailbox {
         let _ = self.handle.set(handle);
     }
 
-    /// Wakes the job.
+    /// Wakes the upkeep job.
     pub(crate) fn wake(&self) {
         if let Some(job) = self.handle.get().and_then(Weak::upgrade) {
             job.wake();
         }
     }
 
-    /// The waker for futures that the job polls.
+    /// The waker for futures that the upkeep job polls.
     pub(crate) fn waker(&self) -> Waker {
         let job = self.handle.get().and_then(Weak::upgrade);
         job.map_or_else(|| Waker::noop().clone(), |job| job.waker())
     }
 
-    /// How often the job has failed.
+    /// How often the upkeep job has failed.
     pub(crate) fn failure_count(&self) -> u64 {
         self.failures().count
     }
 
-    /// Checks that the job has not failed since [`failure_count`](Self::failure_count) was `count`.
+    /// Checks that the upkeep job has not failed since [`failure_count`](Self::failure_count) was
+    /// `count`.
     ///
     /// # Errors
     /// Its last failure.

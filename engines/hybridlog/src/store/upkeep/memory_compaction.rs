@@ -1,10 +1,10 @@
-//! Space in memory: compaction of the oldest page, and what a write does when it is short. With
-//! tiers, pages go to disk instead ([`paging`](super::paging)).
+//! Compaction of an engine without a directory. With a directory, pages go to disk instead
+//! ([`paging`](super::paging)).
 //!
-//! The log frees memory from its old end only. What is still alive in the oldest page is moved to
-//! the tail, then the page is given up. In the background this happens once a configured share of
-//! the pages is dead; a write that finds no room does it itself. A write is refused only when a
-//! whole round over the log frees nothing.
+//! The log frees memory only at its old end. Compaction copies the live records of the oldest page
+//! to the tail, then frees the page. The upkeep job compacts once a configured share of the records
+//! is dead. A write that finds no room compacts on its own thread. It is refused only when a whole
+//! round over the log makes no room.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -28,13 +28,13 @@ use crate::store::operations::write::{Stored, blueprint};
 
 /// Below this many pages there is nothing worth compacting.
 const MIN_PAGES: u64 = 4;
-/// How long a fruitless round stands before time alone (expired records) is a reason to try again.
+/// After a round that freed nothing, another is tried this much later: records may have expired.
 const ROUND_STANDS: Duration = Duration::from_secs(1);
 
-/// What compaction remembers.
+/// The state that is kept between compactions.
 #[derive(Default)]
 pub(crate) struct MemoryCompaction {
-    /// The last round that freed nothing: when it was, and what was known to be dead after it.
+    /// The time of the last round that freed nothing, and the dead words after it.
     fruitless: Option<(Duration, u64)>,
 }
 
@@ -76,7 +76,7 @@ impl Store {
         Ok(())
     }
 
-    /// Lets the next write that is short go through the log again, whatever the last one found.
+    /// Lets the next write that lacks room compact again, even if the last round freed nothing.
     pub(crate) fn forget_fruitless_round(&self) {
         let mut compaction = self.memory_compaction.lock().unwrap_or_else(PoisonError::into_inner);
         compaction.fruitless = None;
@@ -103,7 +103,7 @@ impl Store {
             || (is_low && dead_words >= 2 * self.log.page_words() as u64)
     }
 
-    /// One step of the job: compacts a page if enough is dead.
+    /// One step of the upkeep job: compacts a page if enough is dead.
     pub(super) fn compact_memory(&self) -> Progress {
         if !self.wants_compaction() {
             return Progress::Idle;
@@ -116,8 +116,9 @@ impl Store {
         more_if(is_compacted && self.wants_compaction())
     }
 
-    /// Moves what lives in the oldest page to the tail and gives the page up. `false` if there is
-    /// no closed page, or no room to move to. The caller has `memory_compaction` and is in no epoch.
+    /// Copies the oldest page's live records to the tail, and frees the page. Returns `false` if
+    /// there is no closed page, or no room for the copies. The caller holds `memory_compaction` and
+    /// is in no epoch.
     fn compact(&self, operation: &'static str) -> Result<bool> {
         let stalled = |_| Error::new(ErrorKind::Busy, operation, "an operation does not end");
         let page = self.log.begin_page();
@@ -128,11 +129,11 @@ impl Store {
         let closed = loop {
             match self.log.closed_epoch(page) {
                 Some(epoch) => break epoch,
-                // Whoever opened the next page is about to say so.
+                // The thread that opened the next page is about to publish the epoch.
                 None => backoff.wait(),
             }
         };
-        // All who allocated in the page have written their records.
+        // Wait until all threads that allocated in the page have written their records.
         self.epochs.wait_safe(closed).map_err(stalled)?;
         let log2 = self.log.page_words_log2();
         let (mut key, mut value) = (Vec::new(), Vec::new());
@@ -151,7 +152,8 @@ impl Store {
         Ok(true)
     }
 
-    /// Moves one record if it lives. Its words, 0 at the end of the page; `None` without room.
+    /// Moves a record if it is live. Returns its words, 0 at the end of the page, or `None` without
+    /// room.
     fn compact_record(
         &self,
         address: LogicalAddress,
@@ -168,7 +170,7 @@ impl Store {
                 Err(Interrupt::Expired(mut keys) | Interrupt::ReadExpired(mut keys)) => {
                     self.expire_at_once(&mut keys)?;
                 }
-                // Nothing is on disk.
+                // `Cold` does not occur without a directory.
                 Err(Interrupt::Again | Interrupt::Cold(_)) => backoff.wait(),
                 Err(Interrupt::NoFrames { .. }) => return Ok(None),
                 Err(Interrupt::IndexFull) => {
@@ -193,21 +195,21 @@ impl Store {
         }
         let keyspaces = self.keyspaces.load(guard)?;
         if !keyspaces.has_records_of(record.physical()) {
-            // The index may not even know it any more.
+            // The keyspace was cleared. The index may not even lead to the record any more.
             return Ok(words);
         }
         let name = self.name_of(record, key);
         let table = self.table_for(&name, guard)?;
         let found = match self.find(table, &name, Access::Mover)? {
             Lookup::Found(found) if found.address == address => found,
-            // It died meanwhile, or this search missed it: look at it again.
+            // The record died meanwhile. If the search only missed it, try again.
             _ if record.header().is_dead() => return Ok(words),
             _ => return Err(Interrupt::Again),
         };
         let mut is_in_use = true;
         if owner_of(name.physical).is_some() {
             value.clear();
-            // Nobody writes to a piece.
+            // Pieces are never overwritten, so no latch is needed.
             is_in_use = record.read(value).is_ok()
                 && self.is_in_use(guard, &ColdAnswers::default(), &name, value)?;
         }
@@ -220,7 +222,7 @@ impl Store {
             _ => {
                 value.clear();
                 let copied = latched.copy_value(value);
-                // Room that a value grew to is kept, room it left is not.
+                // Keep the slack, unless the value fills less than half of the room.
                 let room = latched.capacity();
                 let capacity = if copied.value_len * 2 < room { copied.value_len } else { room };
                 let stored = Stored { bytes: value, is_long: copied.is_long };

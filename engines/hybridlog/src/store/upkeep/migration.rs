@@ -1,19 +1,18 @@
-//! Moving segments to the tiers below: work of the engine's one job, a little at a time.
+//! [`Migration`]: the upkeep task that maps new segments, and moves old ones to the object tier.
 //!
-//! ```text
-//! 1. a segment that is wholly before the end of the checkpoint in force is packed and uploaded, a
-//!    page at a time, under a name that no object ever had
-//! 2. the object is durable
-//! 3. PLACES names it, durably
-//! 4. readers are led to it, the local file is removed
-//! ```
-//! What the checkpoint in force has is never written again: whichever of the two is read, it is the
-//! same. A crash before 3 leaves an object that nobody names, deleted once the engine is open; a
-//! crash after it a file that nobody names, removed at opening. Objects of segments before the
-//! beginning of the log are deleted once the checkpoint that says so is in force.
+//! 1. A segment that lies wholly before the end of the current checkpoint is packed and uploaded, a
+//!    page at a time, under a new name.
+//! 2. The object becomes durable.
+//! 3. `PLACES` names the object, durably.
+//! 4. Readers switch to the object, and the local file is removed.
 //!
-//! The job never waits for the object tier: what is under way is polled. If the tier fails, it is
-//! tried again after a while, each time twice as long; until then more than wanted stays on disk.
+//! The pages of the current checkpoint never change, so the file and the object hold the same
+//! records. A crash before step 3 leaves an orphaned object, which is deleted once the engine is
+//! open. A later crash leaves an orphaned file, which recovery removes. An object is deleted once
+//! the current checkpoint begins after its segment.
+//!
+//! The upkeep job polls its requests to the object tier, and never waits for them. Failures are
+//! retried with exponential backoff. Meanwhile the local disk may exceed its limit.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -32,10 +31,10 @@ use crate::disk::place::Objects;
 use crate::store::Store;
 use crate::store::tiers::Tiers;
 
-/// How long a failed request is not tried again: at first, and at most.
+/// The first and the longest delay before a failed request is retried.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LAST: Duration = Duration::from_secs(30);
-/// How long after a checkpoint was asked for another is.
+/// The delay before a request for a checkpoint is repeated.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// The most names of objects that are kept to be deleted.
@@ -62,20 +61,20 @@ pub(super) struct Migration {
     /// A page that compaction reads.
     page: Option<(u64, Op<'static, Vec<u8>>)>,
     pause: Pause,
-    /// When a checkpoint was asked for, and where the one in force ended then.
+    /// When the task last requested a checkpoint, and where the current checkpoint ended then.
     asked: Option<(Duration, u64)>,
 }
 
 /// How far the move of a segment is.
 #[derive(Default)]
 enum Moving {
-    /// The tier was not yet searched for what a crash left there.
+    /// The tier has not been searched for orphaned objects yet.
     #[default]
     Unswept,
-    /// What unfinished uploads left is being removed.
+    /// Unfinished uploads are being removed.
     Clearing(Op<'static, ()>),
     Listing(Op<'static, Vec<ObjectEntry>>),
-    /// None is moved.
+    /// No segment is being moved.
     Idle,
     Packing(Box<Packed>),
     Finishing {
@@ -96,7 +95,7 @@ struct Packed {
     append: Op<'static, ()>,
 }
 
-/// The time in which nothing is tried.
+/// The backoff after a failure.
 #[derive(Default)]
 struct Pause {
     until: Duration,
@@ -182,7 +181,7 @@ impl Migration {
                     }
                     Some(Ok(())) => self.finish_move(tiers, objects, segment, facts),
                     Some(Err(error)) => {
-                        // It may be there.
+                        // The object may exist in spite of the error.
                         self.unneeded.push_back(name);
                         Ok(self.failed(tiers, &error))
                     }
@@ -193,7 +192,7 @@ impl Migration {
 
     fn begin_move(&mut self, store: &Store, tiers: &Tiers, objects: &Objects) -> Result<Progress> {
         let limit = tiers.limits().disk_bytes;
-        // What lies before is being given up.
+        // Segments before `begin` are about to be removed.
         let begin = store.log.begin_page();
         let Some(segment) = tiers.segments.next_to_move(begin, limit) else {
             return Ok(Progress::Idle);
@@ -239,7 +238,7 @@ impl Migration {
         let segments = &tiers.segments;
         let first_kept = self.checkpoint.start;
         if segments.segment_of(first_kept) > packed.segment {
-            // It was given up meanwhile, and so is its object.
+            // The segment was compacted meanwhile, so the upload is dropped.
             return Ok(Progress::More);
         }
         let Some(page) = packed.pages.pop_front() else {
@@ -261,7 +260,7 @@ impl Migration {
                 .and_then(|bytes| packed.packer.page(page, &bytes, damaged));
             match stored {
                 Ok(stored) => packed.append = packed.upload.append(stored),
-                // It stays where it is.
+                // The segment stays on the local disk.
                 Err(error) => return Ok(self.failed(tiers, &error)),
             }
         } else {
@@ -271,7 +270,8 @@ impl Migration {
         Ok(Progress::More)
     }
 
-    /// The records of a page that compaction wants; `None` if they are on their way.
+    /// Returns the records of a page for compaction; `None` until the object tier has delivered
+    /// them.
     ///
     /// # Errors
     /// `Corruption`, `Io` of the local disk.
@@ -300,7 +300,7 @@ impl Migration {
         }
     }
 
-    /// Steps 3 and 4.
+    /// Names the object in `PLACES`, and removes the local file (steps 3 and 4).
     fn finish_move(
         &mut self,
         tiers: &Tiers,
@@ -324,21 +324,21 @@ impl Migration {
         match tiers.segments.write_place(objects, segment, facts) {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::OutOfSpace => {
-                // Nothing was replaced.
+                // `PLACES` was not replaced.
                 self.unneeded.push_back(objects.name(segment, facts.identity));
                 return Ok(self.failed(tiers, &error));
             }
-            // What is named after a crash is unknown.
+            // It is unknown which version of `PLACES` a crash would leave.
             Err(error) => return Err(tiers.set_poison(error)),
         }
         match tiers.segments.leave_disk(segment, packed) {
             Ok(()) => Ok(Progress::More),
-            // It is removed at the next opening.
+            // The next opening removes the local file.
             Err(error) => Ok(self.failed(tiers, &error)),
         }
     }
 
-    /// Deletes objects that nobody needs.
+    /// Advances the deletion of unneeded objects.
     fn delete(&mut self, tiers: &Tiers, objects: &Objects) -> Progress {
         if self.deleting.is_none() {
             let Some(name) = self.unneeded.front() else { return Progress::Idle };
@@ -357,11 +357,11 @@ impl Migration {
         }
     }
 
-    /// Leaves the tier alone for a while.
+    /// Counts a failure, and begins the backoff.
     fn failed(&mut self, tiers: &Tiers, error: &Error) -> Progress {
         tracing::warn!(%error, "segments are not moved; it is tried again");
         if self.unneeded.len() > UNNEEDED_MAX && matches!(self.moving, Moving::Idle) {
-            // They are found again.
+            // The next listing finds these objects again.
             self.unneeded.clear();
             self.moving = Moving::Unswept;
         }
@@ -378,7 +378,7 @@ impl Pause {
         let pause = doubled.min(RETRY_LAST);
         self.until = tiers.host.env.clock.monotonic() + pause;
         let mut sleep = tiers.host.env.timer.sleep(pause);
-        // It wakes the job once it was polled; the next step looks at the clock.
+        // Polling the timer makes it wake the job. The next step checks the clock.
         let waker = tiers.job.waker();
         if sleep.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
             self.sleep = Some(sleep);
@@ -394,7 +394,7 @@ impl Pause {
     }
 }
 
-/// The answer, if it is there; else the job is woken when it is.
+/// Returns the result of `op` if it is ready. Otherwise `op` wakes the upkeep job later.
 fn poll<T>(tiers: &Tiers, op: &mut Op<'static, T>) -> Option<Result<T>> {
     let waker = tiers.job.waker();
     match Pin::new(op).poll(&mut Context::from_waker(&waker)) {

@@ -5,8 +5,8 @@
 //! frame is free. Each step waits for the epoch of the one before it. Most pages in memory stay
 //! mutable; the oldest are flushed ahead of need, and evicted when frames run short.
 //!
-//! What is flushed need not be on the device: after a crash only what a checkpoint covers counts,
-//! and the log has the rest.
+//! A flush does not sync. Recovery uses only the pages of the current checkpoint, and the log has
+//! the later writes.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -23,7 +23,8 @@ use crate::read_cache::ReadCache;
 use crate::store::Store;
 use crate::store::tiers::{Tiers, stalled};
 
-/// The state of paging. Writers ask for frames here. Recovery moves the pages until the job begins.
+/// The state of paging. Writers ask for frames here. Recovery moves the pages until the upkeep job
+/// begins.
 pub(crate) struct Paging {
     /// Pages before this one are in their segments.
     flushed_page: AtomicU64,
@@ -50,7 +51,7 @@ impl Paging {
         self.flushed_page.load(Ordering::Acquire)
     }
 
-    /// Takes pages before `page` for written: they are not needed any more.
+    /// Marks the pages before `page` as flushed, because they are no longer needed.
     pub(crate) fn skip_to(&self, page: u64) {
         self.flushed_page.fetch_max(page, Ordering::AcqRel);
     }
@@ -86,17 +87,17 @@ pub(crate) struct LentFrames {
 impl Drop for LentFrames {
     fn drop(&mut self) {
         self.lent.store(0, Ordering::Release);
-        // The job takes the frames back.
+        // The upkeep job takes the frames back.
         self.job.wake_by_ref();
     }
 }
 
 impl Store {
-    /// Waits until there is room for an ordinary write of `words` words; for a batch that never finds
-    /// as much in the configured memory, beyond it, until the answer is dropped.
+    /// Waits until there is room for an ordinary write of `words` words. A batch that may not fit
+    /// the configured memory borrows extra frames, until it drops the returned guard.
     ///
     /// # Errors
-    /// What keeps pages from being flushed.
+    /// A failure of the upkeep job, such as of a flush; `Poisoned`, `Closed`.
     pub(crate) async fn wait_for_frames(&self, words: u64) -> Result<Option<LentFrames>> {
         let Some(tiers) = &self.tiers else { return Ok(None) };
         let wanted = self.frames_for(words);
@@ -122,13 +123,13 @@ impl Store {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let wanted = self.frames_for(words);
         if wanted + 2 > tiers.config.frames_min() as u64 {
-            // Until the record of the Log is applied.
+            // The frames are lent until this log record is applied.
             tiers.paging.lent_frames.store(wanted, Ordering::Release);
         }
         tiers.paging.wanted_frames.fetch_max(wanted, Ordering::AcqRel);
         match self.move_pages(tiers) {
-            // What the log holds was accepted. It takes more memory than it should, until a removal has
-            // given room.
+            // Recovery must take every logged write. On a full device it exceeds the configured
+            // memory, until deletes have freed space.
             Err(error) if error.kind() == ErrorKind::OutOfSpace => {
                 let frames = self.log.used_frames() as u64 + wanted;
                 tiers.paging.lent_frames.store(frames, Ordering::Release);
@@ -142,12 +143,13 @@ impl Store {
         Err(Error::new(ErrorKind::OutOfSpace, operation, "a batch takes more memory than there is"))
     }
 
-    /// Free frames with which an ordinary write of `words` words finds room.
+    /// Returns how many free frames an ordinary write of `words` words needs.
     fn frames_for(&self, words: u64) -> u64 {
         RESERVED_FRAMES as u64 + words.div_ceil(self.log.page_words() as u64 / 2)
     }
 
-    /// Makes room for what the job writes: on a full device it may take more memory than there should be.
+    /// Frees frames for the upkeep job's writes. On a full device they may exceed the configured
+    /// memory.
     pub(crate) fn free_frames_in_job(&self, tiers: &Tiers) -> Result<()> {
         match self.move_pages(tiers) {
             Err(error) if error.kind() == ErrorKind::OutOfSpace && self.log.free_frames() > 0 => {
@@ -157,7 +159,7 @@ impl Store {
         }
     }
 
-    /// Leaves to the pages what index and read cache do not take.
+    /// Gives the pages the memory that the index and the read cache do not use.
     fn divide_memory(&self, tiers: &Tiers) {
         let index_bytes = {
             let guard = self.epochs.enter();
@@ -169,7 +171,7 @@ impl Store {
         let mut frames = tiers.config.frames_beside(index_bytes + cache_bytes)
             + tiers.paging.lent_frames.load(Ordering::Acquire) as usize;
         if tiers.paging.is_blocked() {
-            // No page can leave. Removals, which give room, go on all the same.
+            // No page can be evicted. Removals free space, so they get frames anyway.
             frames = frames.max(self.log.used_frames() + self.frames_for(1) as usize);
         }
         if frames != self.log.frames_allowed() {
@@ -177,11 +179,11 @@ impl Store {
         }
     }
 
-    /// Flushes pages ahead of need and evicts what frames are needed for.
+    /// Flushes pages ahead of need, and evicts pages until enough frames are free.
     pub(crate) fn move_pages(&self, tiers: &Tiers) -> Result<()> {
         self.divide_memory(tiers);
         let frames = self.log.frames_allowed() as u64;
-        // Kept free; pages that stay mutable as long as frames suffice.
+        // `low_frames` stay free. `mutable_pages` stay mutable unless frames run short.
         let low_frames = RESERVED_FRAMES as u64 + 1 + frames / 16;
         let mutable_pages = (frames - low_frames) * 7 / 8;
         let wanted = tiers.paging.wanted_frames.swap(0, Ordering::AcqRel).max(low_frames);
@@ -191,13 +193,13 @@ impl Store {
         let flush_before = tail.saturating_sub(mutable_pages).max(evict_before);
         let moved = self.evict_before(tiers, flush_before, evict_before);
         if moved.is_err() && tiers.paging.is_blocked() {
-            // Removals get their frames now, before those that wait for them learn of the failure.
+            // Allow the frames for removals now, before waiting writers learn of the failure.
             self.divide_memory(tiers);
         }
         moved
     }
 
-    /// Brings all pages before one into their segments, and lets those before another one go from memory.
+    /// Flushes the pages before `flush_before`, and evicts those before `evict_before`.
     pub(crate) fn evict_before(
         &self,
         tiers: &Tiers,
@@ -227,7 +229,7 @@ impl Store {
         let mut safe = self.log.set_read_only(end);
         for page in first..end {
             let mut backoff = Backoff::default();
-            // Whoever opened the next page is about to say so.
+            // The thread that opened the next page is about to publish the epoch.
             let closed = loop {
                 match self.log.closed_epoch(page) {
                     Some(epoch) => break epoch,
@@ -236,7 +238,7 @@ impl Store {
             };
             safe = safe.max(closed);
         }
-        // All who allocated in the pages have written their records, and nobody changes them.
+        // Wait until all records of the pages are written, and no thread updates them in place.
         self.epochs.wait_safe(safe).map_err(|_| stalled())?;
         for page in first..end {
             let written = self.flush_page(tiers, page);
@@ -249,7 +251,8 @@ impl Store {
         Ok(())
     }
 
-    /// Writes a read-only page to its segment. On a full device it takes its space from the reserve.
+    /// Writes a read-only page to its segment. On a full device it takes its space from the
+    /// reserve.
     fn flush_page(&self, tiers: &Tiers, page: u64) -> Result<()> {
         let start = LogicalAddress::new(page, 0, tiers.page_words_log2);
         let mut _loan = None;

@@ -1,8 +1,8 @@
-//! Removing expired keys that are not asked for.
+//! [`Purge`]: removes expired keys that no operation meets.
 //!
-//! How much expires when is counted ([`expiring`](super::expiring)); what of it is on disk goes with
-//! compaction. In memory the records are gone through, once enough of them has expired, or a while after
-//! any has: so the number of keys follows, and compaction finds the pages dead.
+//! [`expiring`](super::expiring) tells how many words have expired. The purge scans the pages in
+//! memory once enough records have expired, or a while after any has. That keeps the key counts
+//! current, and shows compaction the garbage. Expired records on disk are left to compaction.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -19,9 +19,9 @@ use crate::store::tiers::{Tiers, stalled};
 
 /// How long any expired record may stay in memory.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The memory is gone through at once if this part of it has expired.
+/// A scan begins at once when one part in so many of the memory has expired.
 const PARTS: u64 = 16;
-/// How often the time is looked at while something is to expire.
+/// How often the task wakes while there are records with an expiry.
 const TICK: Duration = Duration::from_secs(5);
 /// Records looked at in a step.
 const RECORDS_PER_STEP: usize = 4096;
@@ -29,16 +29,16 @@ const RECORDS_PER_STEP: usize = 4096;
 /// The task that removes expired records from memory.
 #[derive(Default)]
 pub(super) struct Purge {
-    /// Words that have expired since the memory was gone through last.
+    /// The words that have expired since the last scan began.
     new_words: u64,
     last: Duration,
-    /// What is still to be gone through.
+    /// The addresses that the running scan has not reached yet.
     left: Option<(LogicalAddress, LogicalAddress)>,
     tick: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl Purge {
-    /// Takes note of what has expired, and removes a part of it that is in memory.
+    /// Counts newly expired words as garbage, and scans some records if a scan is due.
     ///
     /// # Errors
     /// Those of the log, and of flushing pages.
@@ -54,7 +54,7 @@ impl Purge {
             if self.new_words == 0 || (!is_much && now.saturating_sub(self.last) < PATIENCE) {
                 return Ok(Progress::Idle);
             }
-            // What was allocated before this is written once everybody inside has left.
+            // All records before `end` are written once the current epoch is safe.
             let end = store.log.tail();
             store.epochs.wait_safe(store.epochs.bump()).map_err(|_| stalled())?;
             (self.new_words, self.last) = (0, now);
@@ -66,10 +66,10 @@ impl Purge {
         Ok(more_if(self.left.is_some()))
     }
 
-    /// Has the job woken when it is time to look again.
+    /// Sets a timer that wakes the upkeep job for the next check.
     fn keep_ticking(&mut self, tiers: &Tiers) {
         if tiers.host.background.is_stepped() {
-            // Simulated time passes by waiting for it.
+            // In a simulation, a pending timer would advance the clock.
             return;
         }
         if let Some(tick) = &mut self.tick {
@@ -91,12 +91,13 @@ impl Purge {
 }
 
 impl Store {
-    /// Words that are not worth looking for at once.
+    /// Up to this many expired words do not justify an immediate scan.
     fn min_purged(&self) -> u64 {
         self.log.page_words() as u64 / 4
     }
 
-    /// Removes the expired ones of some records; from where to go on.
+    /// Scans some records, and removes the expired ones. Returns where to continue; `None` at the
+    /// end.
     fn purge_records(
         &self,
         tiers: &Tiers,
@@ -107,7 +108,7 @@ impl Store {
         let (mut at, mut expired_words) = (from, 0);
         let (mut key, mut expired) = (Vec::new(), Vec::new());
         {
-            // No page is evicted that is looked at.
+            // The epoch keeps the scanned pages in their frames.
             let _guard = self.epochs.enter();
             at = at.max(self.log.head());
             for _ in 0..RECORDS_PER_STEP {
