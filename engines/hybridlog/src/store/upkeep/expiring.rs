@@ -142,7 +142,7 @@ mod tests {
     const MOMENT: u64 = 1 << MOMENT_BITS;
 
     #[test]
-    fn remaining_words_are_dead_once_its_moment_has_passed() {
+    fn remaining_words_are_dead_once_their_moment_has_passed() {
         let expiring = Expiring::new(100 * MOMENT).unwrap();
         expiring.add(0, 1000);
         expiring.add(100 * MOMENT + 5, 10);
