@@ -273,6 +273,7 @@ fn capabilities(config: &HybridLogConfig) -> Capabilities {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for HybridLogEngine {
     fn get_with<'a>(
         &'a self,

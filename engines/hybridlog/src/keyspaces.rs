@@ -15,7 +15,7 @@ use ferrokit_engine::{CommitTicket, Error, ErrorKind, KeyspaceId, Result};
 
 use crate::epoch::{Epochs, Guard, Protected};
 use crate::interrupt::{Attempt, Interrupt};
-use crate::primitive::{AtomicU64, Ordering, OwnLine};
+use crate::primitive::{AtomicU64, CachePadded, Ordering};
 
 /// The limit of physical keyspace ids. A record has 48 bits for the id, and the highest bit marks
 /// the [pieces](pieces_of) of long values.
@@ -61,13 +61,14 @@ impl KeyspaceFacts {
 pub(crate) struct PhysicalKeyspace {
     id: u64,
     first_page: AtomicU64,
-    entries: OwnLine<AtomicU64>,
+    entries: CachePadded<AtomicU64>,
 }
 
 impl PhysicalKeyspace {
     fn new(facts: KeyspaceFacts) -> Arc<Self> {
         let KeyspaceFacts { id, entries, first_page } = facts;
-        let (first_page, entries) = (AtomicU64::new(first_page), OwnLine(AtomicU64::new(entries)));
+        let (first_page, entries) =
+            (AtomicU64::new(first_page), CachePadded(AtomicU64::new(entries)));
         Arc::new(Self { id, first_page, entries })
     }
 
@@ -165,7 +166,7 @@ impl KeyspaceMap {
 pub(crate) struct Keyspaces {
     keyspaces: Protected<KeyspaceMap>,
     /// 1 while operations are paused, or are being paused.
-    gate: OwnLine<AtomicU64>,
+    paused: CachePadded<AtomicU64>,
     /// The next physical keyspace id. Held during a pause, and never taken inside an epoch.
     exchange: Mutex<u64>,
     epochs: Arc<Epochs>,
@@ -184,7 +185,7 @@ impl Keyspaces {
         let keyspaces = KeyspaceMap::new(by_keyspace, CommitTicket::NONE);
         Self {
             keyspaces: Protected::new(keyspaces, Arc::clone(&epochs)),
-            gate: OwnLine(AtomicU64::new(0)),
+            paused: CachePadded(AtomicU64::new(0)),
             exchange: Mutex::new(next_id),
             epochs,
         }
@@ -196,7 +197,7 @@ impl Keyspaces {
     /// `Again` while operations are paused.
     #[inline]
     pub(crate) fn load<'g>(&'g self, guard: &'g Guard<'_>) -> Attempt<&'g KeyspaceMap> {
-        if self.gate.0.load(Ordering::SeqCst) != 0 {
+        if self.paused.0.load(Ordering::SeqCst) != 0 {
             return Err(Interrupt::Again);
         }
         Ok(self.keyspaces.load(guard))
@@ -204,8 +205,8 @@ impl Keyspaces {
 
     /// Returns whether operations are paused.
     #[cfg(test)]
-    pub(crate) fn is_closed(&self) -> bool {
-        self.gate.0.load(Ordering::SeqCst) != 0
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused.0.load(Ordering::SeqCst) != 0
     }
 
     /// Maps a keyspace to a new, empty physical keyspace. Returns whether the old one was ever
@@ -229,7 +230,7 @@ impl Keyspaces {
                 return Err(Error::new(
                     ErrorKind::OutOfSpace,
                     "clear_keyspace",
-                    "all 2^47 space numbers were used; open a new engine",
+                    "all 2^47 physical keyspaces were used; open a new engine",
                 ));
             }
             let place = by_keyspace.get_mut(keyspace.0 as usize).ok_or_else(no_such_keyspace)?;
@@ -287,7 +288,7 @@ impl Keyspaces {
         look: impl FnOnce(Vec<KeyspaceFacts>, u64) -> T,
     ) -> Result<T> {
         let next_id = self.exchange.lock().unwrap_or_else(PoisonError::into_inner);
-        let _gate = self.close(operation)?;
+        let _paused = self.close(operation)?;
         let keyspaces = {
             let guard = self.epochs.enter();
             let keyspaces = &self.keyspaces.load(&guard).by_keyspace;
@@ -301,13 +302,13 @@ impl Keyspaces {
         *self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn close(&self, operation: &'static str) -> Result<ClosedGate<'_>> {
-        let gate = ClosedGate::close(&self.gate.0);
+    fn close(&self, operation: &'static str) -> Result<PauseGuard<'_>> {
+        let paused = PauseGuard::close(&self.paused.0);
         let ended = self.epochs.bump();
         if self.epochs.wait_safe(ended).is_err() {
             return Err(Error::new(ErrorKind::Busy, operation, "an operation does not end"));
         }
-        Ok(gate)
+        Ok(paused)
     }
 
     fn exchange(
@@ -318,7 +319,7 @@ impl Keyspaces {
         changed: impl FnOnce(&[Arc<PhysicalKeyspace>]),
     ) -> Result<CommitTicket> {
         let mut next_id = self.exchange.lock().unwrap_or_else(PoisonError::into_inner);
-        let gate = self.close(operation)?;
+        let paused = self.close(operation)?;
         let (mut by_keyspace, before) = {
             let guard = self.epochs.enter();
             let keyspaces = self.keyspaces.load(&guard);
@@ -330,7 +331,7 @@ impl Keyspaces {
         *next_id = changed_next_id;
         changed(&by_keyspace);
         self.keyspaces.replace(KeyspaceMap::new(by_keyspace, before.join(ticket)));
-        drop(gate);
+        drop(paused);
         Ok(ticket)
     }
 }
@@ -341,16 +342,16 @@ fn is_used(physical: &Arc<PhysicalKeyspace>) -> bool {
 }
 
 /// Keeps operations paused until dropped, so that they also resume after an error.
-struct ClosedGate<'a>(&'a AtomicU64);
+struct PauseGuard<'a>(&'a AtomicU64);
 
-impl<'a> ClosedGate<'a> {
-    fn close(gate: &'a AtomicU64) -> Self {
-        gate.store(1, Ordering::SeqCst);
-        Self(gate)
+impl<'a> PauseGuard<'a> {
+    fn close(paused: &'a AtomicU64) -> Self {
+        paused.store(1, Ordering::SeqCst);
+        Self(paused)
     }
 }
 
-impl Drop for ClosedGate<'_> {
+impl Drop for PauseGuard<'_> {
     fn drop(&mut self) {
         self.0.store(0, Ordering::SeqCst);
     }
@@ -382,13 +383,13 @@ mod tests {
         assert_eq!(id(&inside, 0), 0);
         std::thread::scope(|scope| {
             let swap = scope.spawn(|| keyspaces.swap(KeyspaceId(0), KeyspaceId(1), nothing));
-            while keyspaces.gate.0.load(Ordering::SeqCst) == 0 && !swap.is_finished() {
+            while keyspaces.paused.0.load(Ordering::SeqCst) == 0 && !swap.is_finished() {
                 std::thread::yield_now();
             }
             for _ in 0..1000 {
                 std::thread::yield_now();
                 assert!(!swap.is_finished(), "a thread still uses the old map");
-                assert!(keyspaces.load(&epochs.enter()).is_err(), "the gate is closed");
+                assert!(keyspaces.load(&epochs.enter()).is_err(), "the paused is closed");
             }
             drop(inside);
             swap.join().unwrap().unwrap();

@@ -33,7 +33,7 @@ fn explore(preemptions: usize, model: impl Fn() + Sync + Send + 'static) {
 }
 
 /// Returns tag bits that cover no doubling of a small table, so migration has to read the records.
-fn untold() -> TagBits {
+fn high_tag_bits() -> TagBits {
     TagBits::for_tables_up_to(1 << 32, false)
 }
 
@@ -174,7 +174,7 @@ fn an_exchange_is_not_lost_to_growth() {
         let grower = {
             let tables = Arc::clone(&tables);
             thread::spawn(move || {
-                assert!(migrate_bucket(&tables.0, &tables.1, 0, untold(), &OneKey).unwrap());
+                assert!(migrate_bucket(&tables.0, &tables.1, 0, high_tag_bits(), &OneKey).unwrap());
             })
         };
         // A writer that knows only the old table.

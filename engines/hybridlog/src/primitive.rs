@@ -54,4 +54,4 @@ impl Backoff {
 /// A value alone on its cache line (two, for the prefetcher of adjacent lines).
 #[repr(align(128))]
 #[derive(Debug, Default)]
-pub(crate) struct OwnLine<T>(pub(crate) T);
+pub(crate) struct CachePadded<T>(pub(crate) T);

@@ -22,7 +22,7 @@ use std::io;
 
 use crate::address::LogicalAddress;
 use crate::disk::image::{StoredRecord, read_record};
-use crate::primitive::{AtomicU64, Ordering, OwnLine, fence};
+use crate::primitive::{AtomicU64, CachePadded, Ordering, fence};
 use crate::raw::Words;
 
 /// Entries of a bucket: one cache line.
@@ -45,7 +45,7 @@ pub(crate) struct ReadCache {
     /// `tag(16) | position(48)`; 0 = none.
     index: Words,
     /// The position behind the newest copy.
-    tail: OwnLine<AtomicU64>,
+    tail: CachePadded<AtomicU64>,
 }
 
 impl ReadCache {
@@ -63,7 +63,7 @@ impl ReadCache {
             return Ok(None);
         }
         // Position 0 would make an entry that says "none".
-        let tail = OwnLine(AtomicU64::new(1));
+        let tail = CachePadded(AtomicU64::new(1));
         Ok(Some(Self { ring: Words::zeroed(ring)?, index: Words::zeroed(entries)?, tail }))
     }
 

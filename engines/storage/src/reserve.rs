@@ -1,11 +1,12 @@
 //! [`Reserve`]: space set aside on the device, so that a full one can be emptied.
 //!
-//! To delete something takes some space first: a record in the log, a new manifest, a table without what was
-//! deleted. So a store holds a file of no meaning whose blocks are allocated. Work that frees space may give
-//! parts of it back to the device and use them; all other writes are refused until the file has its size again.
+//! Deleting data takes space first: for a log record, a new manifest, or a table without the deleted
+//! entries. So a store holds a file without content whose blocks are allocated. Work that frees space
+//! may shrink the file and use its blocks. Other writes are refused until the file has its goal size
+//! again: until the reserve is *whole*.
 //!
-//! A crash at any point is harmless: the file has one length or another, and no content. Its name is durable once the
-//! directory is synced, which the opening of a log does.
+//! A crash at any point is harmless, since any length of the file is valid. Its name becomes durable
+//! when the log is opened, which syncs the directory.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,9 +31,9 @@ pub struct Reserve {
     fs: Arc<dyn Fs>,
     directory: String,
     goal_bytes: AtomicU64,
-    /// What the log leaves to other work that frees space.
+    /// The bytes that log records of deletes leave to the engine.
     kept_bytes: AtomicU64,
-    /// Not known to lack anything.
+    /// False while the device counts as full.
     is_whole: AtomicBool,
     /// The number of [`ReserveLoan`]s.
     loans: AtomicU64,
@@ -50,7 +51,7 @@ impl Drop for ReserveLoan {
 }
 
 struct Held {
-    /// Absent where the device had no space for even an empty file.
+    /// `None` if the device had no space for even an empty file.
     file: Option<Arc<dyn File>>,
     bytes: u64,
 }
@@ -102,8 +103,8 @@ impl Reserve {
         self.goal_bytes.fetch_max(bytes, Ordering::Relaxed);
     }
 
-    /// Keeps so much of the reserve for the engine's own work, such as a checkpoint, which lets the log go: records
-    /// of deletes may use the rest.
+    /// Keeps `bytes` of the reserve for the engine's own work, such as a checkpoint. Log records of
+    /// deletes may use the rest.
     pub fn keep_for_engine(&self, bytes: u64) {
         self.kept_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -141,26 +142,26 @@ impl Reserve {
         }
     }
 
-    /// Whether nothing is known to be missing. Otherwise the device is full: writes that free no space are to
-    /// be refused.
+    /// Whether the reserve has its size. If not, the device counts as full, and writes that free no
+    /// space must be refused.
     #[inline]
     pub fn is_whole(&self) -> bool {
         self.is_whole.load(Ordering::Acquire)
     }
 
-    /// The device has no space for what was to be written: other writes are refused until a
-    /// [`refill`](Self::refill) finds some.
+    /// Records that a write found the device full. Other writes are refused until a
+    /// [`refill`](Self::refill) succeeds.
     pub(crate) fn note_full(&self) {
         self.is_whole.store(false, Ordering::Release);
     }
 
-    /// Has the reserve take the size it is to have; whether it has it. Blocks.
+    /// Resizes the reserve to its goal, and returns whether that succeeded. Blocks.
     pub fn refill(&self) -> bool {
         self.refill_after(|| false)
     }
 
     /// As [`refill`](Self::refill), where `make_room` is asked to free some space before the device counts as full;
-    /// it answers whether it did.
+    /// it returns whether it freed any.
     pub(crate) fn refill_after(&self, mut make_room: impl FnMut() -> bool) -> bool {
         let mut held = self.lock();
         if self.loans.load(Ordering::SeqCst) > 0 && held.bytes < self.goal_bytes() {
@@ -175,7 +176,7 @@ impl Reserve {
         if let Err(error) = &filled {
             tracing::debug!(%error, "the reserve of space is not whole");
         }
-        // Another failure says nothing of the space there is.
+        // Other failures do not show that the device is full.
         let is_full = filled.as_ref().is_err_and(|error| error.kind() == ErrorKind::OutOfSpace);
         self.is_whole.store(!is_full, Ordering::Release);
         filled.is_ok()
@@ -197,19 +198,19 @@ impl Reserve {
                 return Err(device_is_full("reserve"));
             }
             if let Err(error) = file.allocate(held.bytes, goal - held.bytes).wait() {
-                // What was found before the space ended is not to be missing elsewhere.
+                // Give back the blocks that the failed allocation took.
                 file.set_len(held.bytes).wait()?;
                 return Err(error);
             }
-            // It is needed most after a restart on a full device.
+            // The reserve is needed most after a restart on a full device.
             file.sync_all().wait()?;
         }
         held.bytes = goal;
         Ok(())
     }
 
-    /// Gives at least `bytes` back to the device, if there are so many, for work that frees space. Whether
-    /// there was anything to give. Blocks.
+    /// Gives at least `bytes` back to the device, if there are so many, for work that frees space.
+    /// Returns whether the reserve had any. Blocks.
     pub fn release(&self, bytes: u64) -> bool {
         self.release_down_to(0, bytes)
     }

@@ -33,7 +33,7 @@ const CURRENT_BYTES_MAX: usize = 128;
 /// The number of scalar fields in [`Facts`].
 const NUMBERS: usize = 17;
 /// The first format that stores the first page of each physical keyspace.
-const SPACES_HAVE_PAGES: u32 = 5;
+const FORMAT_WITH_FIRST_PAGES: u32 = 5;
 /// A marker that shows the byte order of the machine that wrote the file.
 const BYTE_ORDER: u64 = 0x0102_0304_0506_0708;
 /// Follows the last record to replay, in place of a length.
@@ -243,7 +243,7 @@ impl Facts {
         for _ in 0..reader.number()? {
             let (id, entries) = (reader.number()?, reader.number()?);
             let first_page = match reader.format() {
-                ..SPACES_HAVE_PAGES => begin_page,
+                ..FORMAT_WITH_FIRST_PAGES => begin_page,
                 _ => reader.number()?,
             };
             keyspaces.push(KeyspaceFacts { id, entries, first_page });

@@ -205,7 +205,7 @@ mod tests {
     }
 
     /// Returns the physical keyspace of a test key. One of the ids needs a wide record.
-    fn space_of(key: &[u8]) -> u64 {
+    fn physical_of(key: &[u8]) -> u64 {
         if key.starts_with(b"of") { 7 << 32 } else { 7 }
     }
 
@@ -219,7 +219,7 @@ mod tests {
             (b"of a wide one", b"value", 6),
         ] {
             let plan = plan(key, value, expire_at);
-            let plan = Blueprint { physical: space_of(key), ..plan };
+            let plan = Blueprint { physical: physical_of(key), ..plan };
             Record::at(&words[at..]).write_new(&plan, LogicalAddress::NULL, Born::Free);
             starts.push(at);
             at += plan.words();
@@ -246,7 +246,7 @@ mod tests {
             (starts[3], b"of a wide one", b"value"),
         ] {
             let record = read_record(&bytes[at * 8..], start().plus_words(at as u64)).unwrap();
-            assert_eq!((record.key, record.value, record.physical), (key, value, space_of(key)));
+            assert_eq!((record.key, record.value, record.physical), (key, value, physical_of(key)));
             assert!(!record.header.is_removed(), "what was replaced is read as it was");
             let mut out = Vec::new();
             Record::at(&again[at..]).read(&mut out).unwrap();

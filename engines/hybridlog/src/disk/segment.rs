@@ -14,6 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
@@ -25,6 +26,7 @@ use super::image::PageFacts;
 use super::packed::PackedSegment;
 use super::place::{Objects, PLACES, Places};
 use super::tier_counts::{TierCounts, TierSizes};
+use crate::log::Span;
 
 const MAGIC: &[u8; 8] = b"FKHLSEGM";
 const FORMAT: u32 = 1;
@@ -49,6 +51,8 @@ pub(crate) struct Segments {
     /// The object tier, if there is one.
     pub(super) objects: Option<Objects>,
     pub(crate) counts: TierCounts,
+    /// Pages before this one were removed, and may read as zeros.
+    first_page: AtomicU64,
     state: RwLock<State>,
 }
 
@@ -124,6 +128,7 @@ impl Segments {
             layout,
             objects: None,
             counts: TierCounts::default(),
+            first_page: AtomicU64::new(Span::EMPTY.begin),
             state: RwLock::default(),
         }
     }
@@ -233,7 +238,9 @@ impl Segments {
         if header.get(..8) != Some(MAGIC) {
             return Err(corrupt("not a segment"));
         }
-        if header.get(8..12).is_some_and(|format| format > &FORMAT.to_le_bytes()[..]) {
+        let format = u32::from_le_bytes([header[8], header[9], header[10], header[11]]);
+        // A damaged format field must not pass for a newer format.
+        if format > FORMAT && header[40..48] == xxh3_64(&header[..40]).to_le_bytes() {
             return Err(Error::new(
                 ErrorKind::VersionTooNew,
                 "hybridlog.open",
@@ -493,7 +500,30 @@ impl Segments {
         for number in removed {
             self.fs.remove_file(&join(&self.directory, &file_name(number)))?;
         }
-        Ok(())
+        self.punch_before(page)
+    }
+
+    /// Frees the space of the pages before `page` in its own segment, if that is still being
+    /// written. Otherwise a store smaller than a segment could never free any. A complete segment
+    /// stays as it is: it may be mapped, or linked into a backup.
+    fn punch_before(&self, page: u64) -> Result<()> {
+        let segment = self.segment_of(page);
+        let is_new = self.first_page.fetch_max(page, Ordering::SeqCst) < page;
+        let bytes = self.offset_of(page) - HEADER_BYTES;
+        let file = {
+            let state = self.read_state();
+            state.files.get(&segment).filter(|_| !self.is_complete(&state, segment)).cloned()
+        };
+        let Some(file) = file.filter(|_| is_new && bytes > 0) else { return Ok(()) };
+        match file.punch_hole(HEADER_BYTES, bytes).wait() {
+            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(()),
+            punched => punched,
+        }
+    }
+
+    /// Whether a page was removed. A reader asks after its read, which may have returned zeros then.
+    pub(crate) fn is_removed(&self, page: u64) -> bool {
+        page < self.first_page.load(Ordering::SeqCst)
     }
 
     /// Returns the size of each tier.

@@ -22,7 +22,7 @@ use std::sync::{Mutex, PoisonError};
 
 pub(crate) use protected::Protected;
 
-use crate::primitive::{AtomicU64, Backoff, Ordering, OwnLine, fence, full_barrier_after_rmw};
+use crate::primitive::{AtomicU64, Backoff, CachePadded, Ordering, fence, full_barrier_after_rmw};
 
 /// Threads that can be in an epoch at the same moment; more wait for a slot.
 pub(crate) const SLOTS: usize = 256;
@@ -39,11 +39,11 @@ pub(crate) struct Stalled;
 
 /// The epoch table.
 pub(crate) struct Epochs {
-    current: OwnLine<AtomicU64>,
+    current: CachePadded<AtomicU64>,
     /// Per slot: 0 if free, else the epoch its thread entered in.
-    slots: Box<[OwnLine<AtomicU64>]>,
+    slots: Box<[CachePadded<AtomicU64>]>,
     /// The number of actions waiting, to skip the mutex when there are none.
-    waiting: OwnLine<AtomicU64>,
+    waiting: CachePadded<AtomicU64>,
     /// Actions and the epoch that must be safe for each. Its lock is never held while one runs.
     actions: Mutex<Vec<(u64, Action)>>,
 }
@@ -64,9 +64,9 @@ impl Epochs {
     pub(crate) fn new(slots: usize) -> Self {
         assert!(slots.is_power_of_two(), "{slots} slots are no power of two");
         Self {
-            current: OwnLine(AtomicU64::new(1)),
-            slots: (0..slots).map(|_| OwnLine(AtomicU64::new(0))).collect(),
-            waiting: OwnLine(AtomicU64::new(0)),
+            current: CachePadded(AtomicU64::new(1)),
+            slots: (0..slots).map(|_| CachePadded(AtomicU64::new(0))).collect(),
+            waiting: CachePadded(AtomicU64::new(0)),
             actions: Mutex::new(Vec::new()),
         }
     }

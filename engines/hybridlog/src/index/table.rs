@@ -12,7 +12,7 @@ use ferrokit_engine::{Error, ErrorKind};
 use super::entry::{Control, Entry, KeyHash};
 use crate::address::LogicalAddress;
 use crate::interrupt::{Attempt, Interrupt};
-use crate::primitive::{AtomicU64, Ordering, OwnLine, full_barrier_after_rmw};
+use crate::primitive::{AtomicU64, CachePadded, Ordering, full_barrier_after_rmw};
 use crate::raw::{Words, prefetch};
 
 /// Entries of a bucket.
@@ -73,20 +73,20 @@ pub(crate) struct Table {
     primaries: u64,
     overflow_capacity: u64,
     /// Overflow buckets handed out, to operations and to migration.
-    overflow_used: OwnLine<AtomicU64>,
+    overflow_used: CachePadded<AtomicU64>,
     /// Overflow buckets handed out to operations, which may take `operation_limit`.
-    overflow_operations: OwnLine<AtomicU64>,
+    overflow_operations: CachePadded<AtomicU64>,
     operation_limit: u64,
     /// Whether a bucket without a free slot becomes a shared one: the table has no larger
     /// successor.
     may_share: AtomicU64,
-    pub(super) shared_buckets: OwnLine<AtomicU64>,
+    pub(super) shared_buckets: CachePadded<AtomicU64>,
     /// 1 once any bucket was shared.
     pub(super) was_shared: AtomicU64,
     /// The number of buckets migrated to the next table, and the next bucket for helping threads to
     /// migrate.
-    pub(super) migrated: OwnLine<AtomicU64>,
-    pub(super) migration_cursor: OwnLine<AtomicU64>,
+    pub(super) migrated: CachePadded<AtomicU64>,
+    pub(super) migration_cursor: CachePadded<AtomicU64>,
 }
 
 impl Table {
@@ -115,14 +115,14 @@ impl Table {
             words,
             primaries,
             overflow_capacity,
-            overflow_used: OwnLine(AtomicU64::new(0)),
-            overflow_operations: OwnLine(AtomicU64::new(0)),
+            overflow_used: CachePadded(AtomicU64::new(0)),
+            overflow_operations: CachePadded(AtomicU64::new(0)),
             operation_limit,
             may_share: AtomicU64::new(0),
-            shared_buckets: OwnLine(AtomicU64::new(0)),
+            shared_buckets: CachePadded(AtomicU64::new(0)),
             was_shared: AtomicU64::new(0),
-            migrated: OwnLine(AtomicU64::new(0)),
-            migration_cursor: OwnLine(AtomicU64::new(0)),
+            migrated: CachePadded(AtomicU64::new(0)),
+            migration_cursor: CachePadded(AtomicU64::new(0)),
         })
     }
 

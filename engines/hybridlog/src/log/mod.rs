@@ -29,7 +29,7 @@ use self::record::Record;
 use crate::address::LogicalAddress;
 use crate::epoch::Epochs;
 use crate::interrupt::{Attempt, Interrupt};
-use crate::primitive::{AtomicU64, Ordering, OwnLine};
+use crate::primitive::{AtomicU64, CachePadded, Ordering};
 use crate::raw::Words;
 
 /// Frames that only compaction and removals may open. Moving the records of one page takes at most
@@ -62,6 +62,8 @@ struct PageState {
     frame: AtomicU64,
     /// Words of dead records in the page.
     dead_words: AtomicU64,
+    /// The words that stayed empty because a checkpoint closed the page early.
+    unused_words: AtomicU64,
     /// The epoch that ended when the page was closed, or [`NOT_CLOSED`]. Once that epoch is safe,
     /// all records of the page are fully written.
     closed_epoch: AtomicU64,
@@ -81,18 +83,18 @@ pub(crate) struct RecordLog {
     /// Extra frames for a batch that does not fit in `frames`. They are withheld at other times.
     lendable: usize,
     /// `page << 32 | offset in words` of the next record.
-    tail: OwnLine<AtomicU64>,
+    tail: CachePadded<AtomicU64>,
     /// The oldest page that is kept.
-    begin_page: OwnLine<AtomicU64>,
+    begin_page: CachePadded<AtomicU64>,
     /// The oldest page that is in memory.
-    head_page: OwnLine<AtomicU64>,
+    head_page: CachePadded<AtomicU64>,
     /// Records of pages before this one are not changed any more.
-    read_only_page: OwnLine<AtomicU64>,
+    read_only_page: CachePadded<AtomicU64>,
     /// The number of frames that must stay unused, because their memory is not in the record log's
     /// budget.
     withheld: AtomicU64,
     /// The number of free frames that may be used, for a look without the lock.
-    free_count: OwnLine<AtomicU64>,
+    free_count: CachePadded<AtomicU64>,
     /// Free frames; the last one freed is the first one used again. Held while a page is opened.
     free: Mutex<Vec<u64>>,
     epochs: Arc<Epochs>,
@@ -144,12 +146,12 @@ impl RecordLog {
             pages,
             frames,
             lendable,
-            tail: OwnLine(AtomicU64::new(span.tail << OFFSET_BITS)),
-            begin_page: OwnLine(AtomicU64::new(span.begin)),
-            head_page: OwnLine(AtomicU64::new(span.head)),
-            read_only_page: OwnLine(AtomicU64::new(span.tail)),
+            tail: CachePadded(AtomicU64::new(span.tail << OFFSET_BITS)),
+            begin_page: CachePadded(AtomicU64::new(span.begin)),
+            head_page: CachePadded(AtomicU64::new(span.head)),
+            read_only_page: CachePadded(AtomicU64::new(span.tail)),
             withheld: AtomicU64::new(lendable as u64),
-            free_count: OwnLine(AtomicU64::new((free.len() - lendable) as u64)),
+            free_count: CachePadded(AtomicU64::new((free.len() - lendable) as u64)),
             free: Mutex::new(free),
             epochs,
         };
@@ -358,7 +360,7 @@ impl RecordLog {
     /// Opens the page after `full`, unless another thread did.
     #[cold]
     fn open_page(&self, full: u64, words: usize, purpose: Purpose) -> Attempt<()> {
-        let no_space = || Err(Interrupt::NoFrames { words: words as u64 });
+        let no_frames = || Err(Interrupt::NoFrames { words: words as u64 });
         let mut free = self.lock_free();
         if self.tail_page() != full {
             return Ok(());
@@ -372,13 +374,14 @@ impl RecordLog {
         let last_page = (1_u64 << (LogicalAddress::BITS - self.page_words_log2).min(32)) - 1;
         let withheld = self.withheld.load(Ordering::Acquire) as usize;
         if free.len() <= reserved + withheld || page >= last_page {
-            return no_space();
+            return no_frames();
         }
-        let Some(frame) = free.pop() else { return no_space() };
+        let Some(frame) = free.pop() else { return no_frames() };
         self.count_free(&free);
         let state = self.page(page);
         state.frame.store(frame, Ordering::Release);
         state.dead_words.store(0, Ordering::Relaxed);
+        state.unused_words.store(0, Ordering::Relaxed);
         state.closed_epoch.store(NOT_CLOSED, Ordering::Relaxed);
         self.tail.0.store(page << OFFSET_BITS, Ordering::Release);
         // Every allocation in the full page happened in this epoch or an earlier one.
@@ -451,8 +454,17 @@ impl RecordLog {
                 let log2 = self.page_words_log2;
                 let end = LogicalAddress::new(tail >> OFFSET_BITS, offset_of(tail) as u64, log2);
                 Record::write_end_of_page(self.record(end).words());
+                let unused = (self.page_words() - offset_of(tail)) as u64;
+                self.page(tail >> OFFSET_BITS).unused_words.store(unused, Ordering::Relaxed);
             }
         }
+    }
+
+    /// Returns about how many words of records lie in page `first`, which is in memory, and after it.
+    pub(crate) fn words_from(&self, first: u64) -> u64 {
+        let (tail, log2) = (self.tail(), self.page_words_log2);
+        let used = |page| (1 << log2) - self.page(page).unused_words.load(Ordering::Relaxed);
+        (first..tail.page(log2)).map(used).sum::<u64>() + tail.offset(log2) as u64
     }
 
     /// Makes the pages before `page` read-only. Returns an epoch; in-place updates have ended once

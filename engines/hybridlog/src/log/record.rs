@@ -53,7 +53,7 @@ const SIZE: usize = 3;
 const SHORT_WORDS: usize = 2;
 const WIDE_WORDS: usize = 4;
 /// Bytes of the physical keyspace id, before the key of a short record.
-const SPACE_BYTES: usize = 4;
+const PHYSICAL_ID_BYTES: usize = 4;
 /// The longest short record: the length of any value in it fits 16 bits.
 const SHORT_RECORD_WORDS_MAX: usize = u16::MAX as usize / 8;
 
@@ -220,7 +220,7 @@ pub(crate) struct Layout {
 impl Layout {
     #[inline]
     fn short(with_expiry: bool, key_len: usize) -> Self {
-        let key_at = (SHORT_WORDS + usize::from(with_expiry)) * 8 + SPACE_BYTES;
+        let key_at = (SHORT_WORDS + usize::from(with_expiry)) * 8 + PHYSICAL_ID_BYTES;
         Self { key_at, key_len, value_at: key_at + key_len }
     }
 
@@ -379,7 +379,7 @@ impl<'a> Record<'a> {
             set(STATE, (words as u64) << 16 | value.len() as u64);
             let layout = Layout::short(with_expiry, key.len());
             let physical = (blueprint.physical as u32).to_ne_bytes();
-            set(layout.key_at / 8, word_of(physical, [0; SPACE_BYTES]));
+            set(layout.key_at / 8, word_of(physical, [0; PHYSICAL_ID_BYTES]));
             layout
         } else {
             set(STATE, value.len() as u64);
@@ -740,7 +740,7 @@ mod tests {
     }
 
     /// A physical keyspace id that is too large for a short record.
-    const WIDE_SPACE: u64 = 7 << 32;
+    const WIDE_PHYSICAL_ID: u64 = 7 << 32;
 
     fn check(plan: &Blueprint<'_>, is_short: bool) {
         let what = format!("{} and {} bytes", plan.key.len(), plan.value.len());
@@ -789,7 +789,7 @@ mod tests {
                     let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
                     let plan = blueprint(&key, &value, expire_at);
                     check(&plan, true);
-                    check(&Blueprint { physical: WIDE_SPACE, ..plan }, false);
+                    check(&Blueprint { physical: WIDE_PHYSICAL_ID, ..plan }, false);
                 }
             }
         }
@@ -797,7 +797,7 @@ mod tests {
 
     #[test]
     fn oversized_fields_make_a_record_wide() {
-        let limit = SHORT_RECORD_WORDS_MAX * 8 - SHORT_WORDS * 8 - SPACE_BYTES;
+        let limit = SHORT_RECORD_WORDS_MAX * 8 - SHORT_WORDS * 8 - PHYSICAL_ID_BYTES;
         for (key_len, value_len, is_short) in [
             (255, 0, true),
             (256, 0, false),
@@ -817,7 +817,7 @@ mod tests {
 
     #[test]
     fn a_key_differing_in_any_byte_is_another() {
-        for (len, physical) in (0..20).flat_map(|len| [(len, 7), (len, WIDE_SPACE)]) {
+        for (len, physical) in (0..20).flat_map(|len| [(len, 7), (len, WIDE_PHYSICAL_ID)]) {
             let words = words(16);
             let record = Record::at(&words);
             let key: Vec<u8> = (0..len).collect();

@@ -41,7 +41,7 @@ use crate::index::entry::KeyHash;
 use crate::journal::{Change, Journal};
 use crate::keyspaces::Keyspaces;
 use crate::log::{RecordLog, Span};
-use crate::primitive::{AtomicU64, Ordering, OwnLine};
+use crate::primitive::{AtomicU64, CachePadded, Ordering};
 
 pub(crate) use self::operations::read::Reading;
 pub(crate) use self::operations::sweep::SweptBuckets;
@@ -70,7 +70,7 @@ pub(crate) struct Store {
     /// Pages before this one are to be compacted: a keyspace was cleared since they were written.
     collect_before_page: AtomicU64,
     /// 1 while the upkeep job has work and has not been woken for it.
-    upkeep_wanted: OwnLine<AtomicU64>,
+    upkeep_wanted: CachePadded<AtomicU64>,
     pages_compacted: AtomicU64,
     records_moved: AtomicU64,
     /// The state for files and disk tiers; `None` without a directory.
@@ -140,7 +140,7 @@ impl Store {
             long_values: Arc::new(LongValues::new(env.random.next_u64())),
             memory_compaction: Mutex::default(),
             collect_before_page: AtomicU64::new(0),
-            upkeep_wanted: OwnLine(AtomicU64::new(0)),
+            upkeep_wanted: CachePadded(AtomicU64::new(0)),
             pages_compacted: AtomicU64::new(0),
             records_moved: AtomicU64::new(0),
             tiers,

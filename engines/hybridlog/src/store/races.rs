@@ -130,7 +130,7 @@ fn a_sweep_waits_for_the_exchange_it_saw() {
         // When the sweep ends, another exchange is under way.
         let mut visit = |_: &[u8], _: Lent<'_>| {
             scope.spawn(|| store.clear_keyspace(KS, Durability::Memory).unwrap());
-            while !store.keyspaces.is_closed() {
+            while !store.keyspaces.is_paused() {
                 std::thread::yield_now();
             }
         };
@@ -140,4 +140,20 @@ fn a_sweep_waits_for_the_exchange_it_saw() {
     });
     assert_eq!(swept.visited, 1);
     assert!(swept.ticket.synced >= swap.synced, "{:?} against {swap:?}", swept.ticket);
+}
+
+/// The delete finds no entry. A put creates one before the delete is logged.
+#[test]
+fn a_delete_that_is_logged_after_a_put_takes_effect_after_it() {
+    let machine = SimMachine::new(1);
+    let store: &'static Store =
+        Box::leak(Box::new(Store::open(&machine.host(), &config()).unwrap().0));
+    store.put(Intent::plain(KS, b"unlogged"), b"value", None).wait().unwrap();
+    let logged = Intent { durability: Durability::Os, ..Intent::plain(KS, b"the key") };
+    PAUSE.set(Some(Box::new(move || {
+        let put = || store.put(logged, b"value", None).wait().unwrap();
+        std::thread::scope(|scope| drop(scope.spawn(put)));
+    })));
+    assert!(store.delete(logged).wait().unwrap().existed);
+    assert_eq!(read(&machine, store), None, "a replay would lose what readers have seen");
 }

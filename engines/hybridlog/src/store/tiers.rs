@@ -20,7 +20,7 @@ use crate::disk::checkpoint_file::Facts;
 use crate::disk::segment::Segments;
 use crate::journal::Journal;
 use crate::log::RecordLog;
-use crate::primitive::{AtomicU64, Ordering, OwnLine};
+use crate::primitive::{AtomicU64, CachePadded, Ordering};
 use crate::read_cache::ReadCache;
 
 /// A store's files, and the shared state that manages them.
@@ -46,7 +46,7 @@ pub(crate) struct Tiers {
 #[derive(Default)]
 pub(super) struct Garbage {
     /// Of dead records, expired ones included.
-    pub(super) dead_words: OwnLine<AtomicU64>,
+    pub(super) dead_words: CachePadded<AtomicU64>,
     /// Of expired records that neither the purge nor compaction has met.
     pub(super) expired_words: AtomicU64,
 }
@@ -54,7 +54,7 @@ pub(super) struct Garbage {
 /// Counters for the statistics.
 #[derive(Default)]
 pub(super) struct TierCounters {
-    pub(super) read_cache_hits: OwnLine<AtomicU64>,
+    pub(super) read_cache_hits: CachePadded<AtomicU64>,
     pub(super) cold_reads: AtomicU64,
     pub(super) pages_evicted: AtomicU64,
     pub(super) checkpoints: AtomicU64,

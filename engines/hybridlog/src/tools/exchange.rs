@@ -47,12 +47,12 @@ pub(super) fn begin(fs: &dyn Fs, directory: &str) -> Result<String> {
         lost = format!("{LOST}-{number}");
     }
     block_on(replace_file(fs, directory, MENDING, format!("away {lost}").into_bytes()))?;
-    go_on(fs, directory)?;
+    resume(fs, directory)?;
     Ok(lost)
 }
 
 /// Completes an exchange that was begun. Returns whether there was one.
-pub(super) fn go_on(fs: &dyn Fs, directory: &str) -> Result<bool> {
+pub(super) fn resume(fs: &dyn Fs, directory: &str) -> Result<bool> {
     let path = join(directory, MENDING);
     if !fs.exists(&path)? {
         return Ok(false);

@@ -22,7 +22,7 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
-        Err(error) if tells_of_damage(&error) => {
+        Err(error) if is_damage(&error) => {
             damage.push(error);
             Ok(None)
         }
@@ -31,7 +31,7 @@ fn as_damage<T>(result: Result<T>, damage: &mut Vec<Error>) -> Result<Option<T>>
 }
 
 /// Returns whether an error means lost data, as opposed to a lack of permission or memory.
-fn tells_of_damage(error: &Error) -> bool {
+fn is_damage(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Corruption | ErrorKind::NotFound => true,
         ErrorKind::Io => {

@@ -70,7 +70,7 @@ impl Found {
 /// The pages of a store.
 pub(super) struct Pages {
     segments: Segments,
-    known: BTreeMap<u64, PageFacts>,
+    facts_by_page: BTreeMap<u64, PageFacts>,
     page_words_log2: u32,
     /// The page that was read last.
     last: Option<(u64, Arc<Vec<u8>>)>,
@@ -96,11 +96,11 @@ impl Pages {
             config.object.clear();
         }
         let tier = as_damage(open_objects(host, &config, layout), damage)?.unwrap_or_default();
-        let (fs, known) = (Arc::clone(&host.fs), facts.pages.clone());
+        let (fs, facts_by_page) = (Arc::clone(&host.fs), facts.pages.clone());
         let mut lost = |error| as_damage::<()>(Err(error), damage).map(drop);
         let segments =
-            Segments::open_to_read(fs, &directory, layout, known.clone(), tier, &mut lost)?;
-        Ok(Self::new(segments, layout, known))
+            Segments::open_to_read(fs, &directory, layout, facts_by_page.clone(), tier, &mut lost)?;
+        Ok(Self::new(segments, layout, facts_by_page))
     }
 
     /// Opens every page that the segment files may hold, for a store whose checkpoint is lost.
@@ -130,28 +130,34 @@ impl Pages {
             let first = number * layout.pages_per_segment;
             (first..first + layout.pages_per_segment).map(|page| (page, facts))
         };
-        let known: BTreeMap<u64, PageFacts> = numbers.iter().flat_map(pages).collect();
+        let facts_by_page: BTreeMap<u64, PageFacts> = numbers.iter().flat_map(pages).collect();
         let fs = Arc::clone(&host.fs);
         let mut lost = |error| as_damage::<()>(Err(error), damage).map(drop);
         let nowhere = (None, None);
-        let segments =
-            Segments::open_to_read(fs, directory, layout, known.clone(), nowhere, &mut lost)?;
-        Ok(Some(Self::new(segments, layout, known)))
+        let segments = Segments::open_to_read(
+            fs,
+            directory,
+            layout,
+            facts_by_page.clone(),
+            nowhere,
+            &mut lost,
+        )?;
+        Ok(Some(Self::new(segments, layout, facts_by_page)))
     }
 
-    fn new(segments: Segments, layout: Layout, known: BTreeMap<u64, PageFacts>) -> Self {
+    fn new(segments: Segments, layout: Layout, facts_by_page: BTreeMap<u64, PageFacts>) -> Self {
         let page_words_log2 = (layout.page_bytes / 8).trailing_zeros();
-        Self { segments, known, page_words_log2, last: None }
+        Self { segments, facts_by_page, page_words_log2, last: None }
     }
 
     /// Returns the numbers of the pages whose files are there, ascending.
     pub(super) fn numbers(&self) -> Vec<u64> {
-        self.known.keys().copied().filter(|page| self.segments.has(*page)).collect()
+        self.facts_by_page.keys().copied().filter(|page| self.segments.has(*page)).collect()
     }
 
     /// Returns whether the segment of every page is present.
     pub(super) fn has_all(&self) -> bool {
-        self.known.keys().all(|page| self.segments.has(*page))
+        self.facts_by_page.keys().all(|page| self.segments.has(*page))
     }
 
     /// Returns the address of a page's first record.
@@ -178,7 +184,7 @@ impl Pages {
 
     /// Adds what is wrong with the bytes of a page to `damage`.
     pub(super) fn check(&self, page: u64, bytes: &[u8], damage: &mut Vec<Error>) {
-        let facts = self.known.get(&page).copied().unwrap_or_default();
+        let facts = self.facts_by_page.get(&page).copied().unwrap_or_default();
         let is_known = facts.checksum != 0;
         if is_known && PageFacts::of(bytes) == facts {
             return;

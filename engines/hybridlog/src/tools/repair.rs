@@ -71,7 +71,7 @@ pub fn repair(host: &Host, config: &HybridLogConfig) -> Result<Repaired> {
     let (fs, directory) = (&*host.fs, config.directory.as_str());
     let _lock = fs.lock_dir(directory)?;
     let mut repaired = Repaired::default();
-    if exchange::go_on(fs, directory)? {
+    if exchange::resume(fs, directory)? {
         repaired.notes.push("a repair that was cut short is complete now".to_owned());
     }
     repaired.damage = examine(host, config)?.damage;
@@ -108,7 +108,7 @@ impl Salvage<'_> {
         let damage = &mut Vec::new();
         let found = Found::of(self.host, &self.config.directory, damage)?;
         if found.lacks_checkpoint {
-            let note = "the checkpoint in force was lost: deletes, and what a clear removed, may have come undone";
+            let note = "the current checkpoint was lost: deletes, and what a clear removed, may have come undone";
             self.repaired.notes.push(note.to_owned());
         }
         let (pages, names, from) = match &found.beginning {

@@ -21,8 +21,8 @@ use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine, TierLimits};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Background, Fs, Host};
 use model::{
-    Deed, Model, Random, SPACES, Stored, check_plausible, check_same, first_config, is_live, key,
-    replay, vary,
+    Model, Mutation, Random, SPACES, Stored, check_plausible, check_same, first_config, is_live,
+    key, replay, vary,
 };
 
 /// The upkeep job must become idle within this many steps.
@@ -32,7 +32,7 @@ const STEPS_MAX: u64 = 20_000;
 struct History {
     /// That state, and what was done since.
     synced: Model,
-    since_synced: Vec<Deed>,
+    since_synced: Vec<Mutation>,
     /// How many of those writes must survive a process crash.
     os: usize,
     /// Whether any of those writes was not logged. A crash may then keep any subset of them.
@@ -134,9 +134,9 @@ impl World {
     }
 
     /// Records a write that was acknowledged, or whose outcome is unknown.
-    fn did(&mut self, deed: Deed, level: Option<Durability>) {
+    fn did(&mut self, deed: Mutation, level: Option<Durability>) {
         let now = self.now();
-        if let Deed::Keys(changes) = &deed {
+        if let Mutation::Keys(changes) = &deed {
             // Deleting an expired key is like deleting an absent key: nothing durable is written.
             // After a crash the record may be back, invisible to readers, with its expiry not yet
             // reported.
@@ -221,7 +221,7 @@ impl World {
     /// Performs a write, during which the machine may go down.
     fn write<T>(
         &mut self,
-        deed: Deed,
+        deed: Mutation,
         options: &WriteOptions,
         write: impl FnOnce(&Host, &HybridLogEngine) -> Result<T>,
     ) -> Result<Option<T>> {
@@ -250,7 +250,7 @@ impl World {
             options = options.reporting_existed();
         }
         let (old, began) = (self.model.get(space, &name, UnixMillis(0)), self.now());
-        let deed = Deed::Keys(vec![(space, name.clone(), Some(stored.clone()))]);
+        let deed = Mutation::Keys(vec![(space, name.clone(), Some(stored.clone()))]);
         let written = self.write(deed, &options, |host, engine| {
             let keyspace = KeyspaceId(space as u32);
             host.wait(engine.put(keyspace, &name, &stored.0, stored.1, &options))
@@ -264,7 +264,7 @@ impl World {
         let (space, name) = self.name();
         let options = self.options(levels).reporting_existed();
         let (old, began) = (self.model.get(space, &name, UnixMillis(0)), self.now());
-        let deed = Deed::Keys(vec![(space, name.clone(), None)]);
+        let deed = Mutation::Keys(vec![(space, name.clone(), None)]);
         let written = self.write(deed, &options, |host, engine| {
             host.wait(engine.delete(KeyspaceId(space as u32), &name, &options))
         })?;
@@ -296,7 +296,7 @@ impl World {
             Update::Put { expire_at: stored.1 }
         };
         let new = (!removes).then(|| stored.clone());
-        let deed = Deed::Keys(vec![(space, name.clone(), new)]);
+        let deed = Mutation::Keys(vec![(space, name.clone(), new)]);
         self.write(deed, &options, |host, engine| {
             host.wait(engine.update(KeyspaceId(space as u32), &name, &options, &mut change))
         })?;
@@ -323,7 +323,7 @@ impl World {
                 changes.push((space, name, Some(stored)));
             }
         }
-        self.write(Deed::Keys(changes), &options, |host, engine| {
+        self.write(Mutation::Keys(changes), &options, |host, engine| {
             host.wait(engine.write(&batch, &options))
         })?;
         Ok(())
@@ -333,11 +333,11 @@ impl World {
         let options = self.options(levels);
         let (a, b) = (self.random.below(SPACES) as usize, self.random.below(SPACES) as usize);
         if self.random.below(3) == 0 {
-            self.write(Deed::Clear(a), &options, |host, engine| {
+            self.write(Mutation::Clear(a), &options, |host, engine| {
                 host.wait(engine.clear_keyspace(KeyspaceId(a as u32), &options))
             })?;
         } else {
-            self.write(Deed::Swap(a, b), &options, |host, engine| {
+            self.write(Mutation::Swap(a, b), &options, |host, engine| {
                 let (a, b) = (KeyspaceId(a as u32), KeyspaceId(b as u32));
                 host.wait(engine.swap_keyspaces(a, b, &options))
             })?;

@@ -29,7 +29,7 @@ pub(super) type Space = BTreeMap<Vec<u8>, Stored>;
 
 /// What one write does.
 #[derive(Debug, Clone)]
-pub(super) enum Deed {
+pub(super) enum Mutation {
     /// One or more keys at once; `None` removes.
     Keys(Vec<(usize, Vec<u8>, Option<Stored>)>),
     Clear(usize),
@@ -40,9 +40,9 @@ pub(super) enum Deed {
 pub(super) struct Model(pub(super) [Space; SPACES as usize]);
 
 impl Model {
-    pub(super) fn apply(&mut self, deed: &Deed) {
+    pub(super) fn apply(&mut self, deed: &Mutation) {
         match deed {
-            Deed::Keys(changes) => {
+            Mutation::Keys(changes) => {
                 for (space, key, stored) in changes {
                     match stored {
                         Some(stored) => self.0[*space].insert(key.clone(), stored.clone()),
@@ -50,8 +50,8 @@ impl Model {
                     };
                 }
             }
-            Deed::Clear(space) => self.0[*space].clear(),
-            Deed::Swap(a, b) => self.0.swap(*a, *b),
+            Mutation::Clear(space) => self.0[*space].clear(),
+            Mutation::Swap(a, b) => self.0.swap(*a, *b),
         }
     }
 
@@ -154,13 +154,13 @@ pub(super) fn check_same(found: &Model, expected: &Model, what: &str) {
 }
 
 /// Checks that every entry found was written at some time. Which writes survive is not guaranteed.
-pub(super) fn check_plausible(found: &Model, synced: &Model, deeds: &[Deed], now: UnixMillis) {
+pub(super) fn check_plausible(found: &Model, synced: &Model, deeds: &[Mutation], now: UnixMillis) {
     let mut ever: BTreeSet<(&[u8], &Stored)> = BTreeSet::new();
     for space in &synced.0 {
         ever.extend(space.iter().map(|(key, stored)| (key.as_slice(), stored)));
     }
     for deed in deeds {
-        if let Deed::Keys(changes) = deed {
+        if let Mutation::Keys(changes) = deed {
             let put = changes
                 .iter()
                 .filter_map(|(_, key, stored)| Some((key.as_slice(), stored.as_ref()?)));
@@ -172,14 +172,16 @@ pub(super) fn check_plausible(found: &Model, synced: &Model, deeds: &[Deed], now
         assert!(stored.1.is_none_or(|at| at > now));
     }
     // A key that no write touched is unchanged.
-    let exchanged = deeds.iter().any(|deed| !matches!(deed, Deed::Keys(_)));
+    let exchanged = deeds.iter().any(|deed| !matches!(deed, Mutation::Keys(_)));
     if exchanged {
         return;
     }
     let touched: BTreeSet<(usize, &[u8])> = deeds
         .iter()
         .filter_map(|deed| match deed {
-            Deed::Keys(changes) => Some(changes.iter().map(|(space, key, _)| (*space, &key[..]))),
+            Mutation::Keys(changes) => {
+                Some(changes.iter().map(|(space, key, _)| (*space, &key[..])))
+            }
             _ => None,
         })
         .flatten()

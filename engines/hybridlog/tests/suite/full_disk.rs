@@ -4,12 +4,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::support::{KS, MEMORY, OS, config, stat};
 use ferrokit_engine::{ErrorKind, KvEngine, KvEngineExt};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Host;
-use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
 
 const CAPACITY_BYTES: u64 = 8 << 20;
 const VALUE_BYTES: usize = 1500;
@@ -72,9 +73,26 @@ fn a_clear_gives_room() {
     let host = machine.host();
     let engine = HybridLogEngine::open(&host, config()).unwrap();
     fill(&host, &engine);
+    machine.clock().advance(Duration::from_secs(60));
     host.wait(engine.clear_keyspace(KS, &OS)).unwrap();
-    assert!(takes_writes(&host, &engine));
+    host.wait(engine.put(KS, b"at once", b"v", None, &OS)).unwrap();
+    host.settle();
     assert!(machine.used_bytes() < CAPACITY_BYTES / 2, "{}", machine.used_bytes());
+}
+
+#[test]
+fn a_clear_gives_room_although_its_checkpoint_fails_once() {
+    let machine = SimMachine::new(3);
+    machine.set_capacity_bytes(CAPACITY_BYTES);
+    let host = machine.host();
+    let engine = HybridLogEngine::open(&host, config()).unwrap();
+    fill(&host, &engine);
+    machine.set_faults(FaultPlan::new().on(OpKind::Create, "checkpoint-", FaultKind::Error, 1));
+    host.wait(engine.clear_keyspace(KS, &OS)).unwrap();
+    host.settle();
+    machine.clock().advance(Duration::from_secs(2));
+    assert!(takes_writes(&host, &engine));
+    assert!(fill(&host, &engine) > 300);
 }
 
 #[test]
@@ -86,6 +104,17 @@ fn deletes_of_old_keys_give_room() {
 #[test]
 fn deletes_of_new_keys_give_room() {
     let config = HybridLogConfig { segment_bytes: 512 << 10, ..config() };
+    deletes_give_room(config, |keys| (keys / 2..keys, 0..keys / 2));
+}
+
+#[test]
+fn deletes_give_room_in_a_store_smaller_than_a_segment() {
+    let config = HybridLogConfig {
+        segment_bytes: 64 << 20,
+        page_bytes: 16 << 10,
+        memory_bytes: 1 << 20,
+        ..config()
+    };
     deletes_give_room(config, |keys| (keys / 2..keys, 0..keys / 2));
 }
 

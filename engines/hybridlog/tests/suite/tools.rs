@@ -193,3 +193,14 @@ fn a_repair_that_is_cut_short_is_completed() {
     }
     assert!(cuts > 5);
 }
+
+#[test]
+fn a_damaged_format_field_is_damage_and_not_a_newer_format() {
+    let machine = SimMachine::new(9);
+    store(&machine);
+    let host = machine.crash(CrashMode::ProcessKill).host();
+    let names = host.fs.list("data").unwrap();
+    let segment = names.iter().rfind(|entry| entry.name.starts_with("segment-")).unwrap();
+    flip(&host, &format!("data/{}", segment.name), 9);
+    assert!(!verify(&host, &config()).unwrap().damage.is_empty());
+}

@@ -244,7 +244,7 @@ impl Log {
             } else if !is_done && durability > Durability::Memory {
                 self.commits.wake_soon();
             }
-            if self.shared.needs_attention() {
+            if self.shared.is_mapper_due() {
                 self.mapper.wake();
             }
         }

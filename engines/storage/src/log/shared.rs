@@ -31,7 +31,7 @@ const OVERFILL_TIMES: u64 = 8;
 pub(super) const SHORT_WRITE_BYTES_MAX: usize = 64 << 10;
 
 /// The bytes written between two runs of the [`Mapper`](super::tail::Mapper).
-const STRETCH_BYTES: u64 = 128 << 10;
+const MAPPER_INTERVAL_BYTES: u64 = 128 << 10;
 
 /// Segments grow by this factor up to their full size, so that a small store has a small log.
 const SEGMENT_GROWTH: u64 = 4;
@@ -149,7 +149,7 @@ pub(super) struct Shared {
     poison: OnceLock<Error>,
     /// Set while appended records cannot be written for lack of space. Some file systems need new
     /// space even to write to allocated blocks.
-    stall: Obstacle,
+    stall: TemporaryError,
     reserve: Arc<Reserve>,
     /// The position that [`note_synced`](Self::note_synced) last wrote.
     synced_noted: AtomicU64,
@@ -160,12 +160,12 @@ pub(super) struct Shared {
 
 /// A temporary error that can be checked without a lock while it is not set.
 #[derive(Default)]
-struct Obstacle {
+struct TemporaryError {
     is_set: AtomicBool,
     error: Mutex<Option<Error>>,
 }
 
-impl Obstacle {
+impl TemporaryError {
     fn get(&self) -> Option<Error> {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
@@ -190,7 +190,7 @@ struct Positions {
     /// The highest position for which a sync was requested.
     sync_asked: AtomicU64,
     /// The written position at which the mapper runs next.
-    attend_at: AtomicU64,
+    mapper_due_at: AtomicU64,
 }
 
 #[derive(Default)]
@@ -240,12 +240,14 @@ impl Shared {
                 synced: AtomicU64::new(end),
                 sync_asked: AtomicU64::new(end),
                 // A log with few writes is not worth mapping.
-                attend_at: AtomicU64::new(recovered.current.half().min(end + STRETCH_BYTES)),
+                mapper_due_at: AtomicU64::new(
+                    recovered.current.half().min(end + MAPPER_INTERVAL_BYTES),
+                ),
             },
             opened_at: end,
             commit_takes_long: AtomicBool::new(false),
             poison: OnceLock::new(),
-            stall: Obstacle::default(),
+            stall: TemporaryError::default(),
             reserve: Arc::clone(&recovered.reserve),
             synced_noted: AtomicU64::new(recovered.current.synced_noted),
             is_abandoned: AtomicBool::new(false),
@@ -289,11 +291,11 @@ impl Shared {
         let buffer = self.buffer();
         let (segment, written) = (buffer.current.clone(), self.durable(Durability::Os));
         let half = segment.half();
-        let next = written + STRETCH_BYTES;
+        let next = written + MAPPER_INTERVAL_BYTES;
         let next = if written < half { next.min(half) } else { next };
         // Under the lock, so that this cannot overwrite a new segment's request for an immediate
         // run.
-        self.positions.attend_at.store(next, Ordering::Relaxed);
+        self.positions.mapper_due_at.store(next, Ordering::Relaxed);
         (segment, written)
     }
 
@@ -316,8 +318,8 @@ impl Shared {
     }
 
     /// Whether the mapper is due to run.
-    pub(super) fn needs_attention(&self) -> bool {
-        self.durable(Durability::Os) >= self.positions.attend_at.load(Ordering::Relaxed)
+    pub(super) fn is_mapper_due(&self) -> bool {
+        self.durable(Durability::Os) >= self.positions.mapper_due_at.load(Ordering::Relaxed)
     }
 
     pub(super) fn durable(&self, level: Durability) -> u64 {
@@ -746,7 +748,7 @@ impl Shared {
             let mut buffer = self.buffer();
             buffer.planned.pop_front();
             buffer.current = segment.clone();
-            self.positions.attend_at.store(0, Ordering::Relaxed);
+            self.positions.mapper_due_at.store(0, Ordering::Relaxed);
             std::mem::take(&mut buffer.tail)
         };
         drop(before);

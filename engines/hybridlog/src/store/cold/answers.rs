@@ -176,7 +176,7 @@ impl ColdAnswers {
     }
 
     /// Adds a long value.
-    pub(crate) fn add_whole(&mut self, id: u64, value: Option<Vec<u8>>) {
+    pub(crate) fn add_long_value(&mut self, id: u64, value: Option<Vec<u8>>) {
         // Counts as used, so that the next attempt still finds it.
         let whole = Whole { value, was_used: AtomicBool::new(true) };
         self.0.get_or_insert_default().wholes.insert(id, whole);

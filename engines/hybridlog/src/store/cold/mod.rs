@@ -31,7 +31,7 @@ enum Fetched {
 
 /// How bytes come from a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum How {
+enum ReadMode {
     /// On the calling thread, which has nothing else to wait for.
     Now,
     /// Asynchronously, so that reads overlap.
@@ -39,7 +39,7 @@ enum How {
 }
 
 /// A record read that has been started.
-enum Coming {
+enum StartedRead {
     /// From the read cache.
     Here(Vec<u8>),
     /// Its first `len` bytes are being read.
@@ -50,19 +50,19 @@ enum Coming {
 
 impl Tiers {
     /// Begins to read the record at `address`.
-    fn begin_read(&self, address: LogicalAddress, how: How) -> Coming {
+    fn begin_read(&self, address: LogicalAddress, how: ReadMode) -> StartedRead {
         if let Some(cache) = &self.read_cache
             && let Some(bytes) = cache.get(address, |_, bytes| bytes.to_vec())
         {
             self.counters.read_cache_hits.0.fetch_add(1, Ordering::Relaxed);
-            return Coming::Here(bytes);
+            return StartedRead::Here(bytes);
         }
         let offset = address.offset(self.page_words_log2) as u64 * 8;
         let left = (1_u64 << self.page_words_log2) * 8 - offset;
         let len = left.min(FIRST_READ_BYTES as u64) as usize;
         match self.read_bytes(address, len, how) {
-            Some(first) => Coming::Begun { len, first },
-            None => Coming::Gone,
+            Some(first) => StartedRead::Begun { len, first },
+            None => StartedRead::Gone,
         }
     }
 
@@ -71,13 +71,13 @@ impl Tiers {
         &self,
         address: LogicalAddress,
         len: usize,
-        how: How,
+        how: ReadMode,
     ) -> Option<Op<'static, Vec<u8>>> {
         let page = address.page(self.page_words_log2);
         let offset = address.offset(self.page_words_log2) as u64 * 8;
         match how {
-            How::Now => self.segments.read_now(page, offset, len).map(Op::from),
-            How::Await => self.segments.read(page, offset, len),
+            ReadMode::Now => self.segments.read_now(page, offset, len).map(Op::from),
+            ReadMode::Await => self.segments.read(page, offset, len),
         }
     }
 
@@ -85,15 +85,19 @@ impl Tiers {
     async fn finish_read(
         &self,
         address: LogicalAddress,
-        coming: Coming,
-        how: How,
+        started: StartedRead,
+        how: ReadMode,
     ) -> Result<Fetched> {
-        let (len, first) = match coming {
-            Coming::Gone => return Ok(Fetched::Gone),
-            Coming::Here(bytes) => return Ok(Fetched::Record { bytes, is_cached: true }),
-            Coming::Begun { len, first } => (len, first),
+        let (len, first) = match started {
+            StartedRead::Gone => return Ok(Fetched::Gone),
+            StartedRead::Here(bytes) => return Ok(Fetched::Record { bytes, is_cached: true }),
+            StartedRead::Begun { len, first } => (len, first),
         };
+        let is_removed = || self.segments.is_removed(address.page(self.page_words_log2));
         let mut bytes = first.await?;
+        if is_removed() {
+            return Ok(Fetched::Gone);
+        }
         let left = ((1 << self.page_words_log2) - address.offset(self.page_words_log2)) * 8;
         let wanted = image::checked_bytes(&bytes)
             .filter(|wanted| *wanted <= left)
@@ -105,6 +109,9 @@ impl Tiers {
                 return Ok(Fetched::Gone);
             };
             bytes = whole.await?;
+            if is_removed() {
+                return Ok(Fetched::Gone);
+            }
         }
         self.counters.cold_reads.fetch_add(1, Ordering::Relaxed);
         Ok(Fetched::Record { bytes, is_cached: false })
@@ -139,7 +146,7 @@ impl Store {
             match request {
                 ColdRequest::Key { .. } | ColdRequest::Chain { .. } => records.push(request),
                 ColdRequest::Whole { physical, manifest } => {
-                    self.read_whole(physical, manifest, answers).await?
+                    self.read_long_value(physical, manifest, answers).await?
                 }
                 ColdRequest::Pieces { keyspace, key, value } => {
                     let written = self.write_pieces(operation, keyspace, &key, &value).await?;
@@ -160,7 +167,7 @@ impl Store {
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
-        let how = if requests.len() == 1 && may_block() { How::Now } else { How::Await };
+        let how = if requests.len() == 1 && may_block() { ReadMode::Now } else { ReadMode::Await };
         let mut requests = requests.into_iter();
         while requests.len() > 0 {
             // Start all first reads before waiting for any.
@@ -169,7 +176,7 @@ impl Store {
                     ColdRequest::Key { start, .. } | ColdRequest::Chain { start, .. } => {
                         tiers.begin_read(start, how)
                     }
-                    ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => Coming::Gone,
+                    ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => StartedRead::Gone,
                 };
                 (request, read)
             });
@@ -181,8 +188,8 @@ impl Store {
     async fn finish_reads(
         &self,
         tiers: &Tiers,
-        begun: Vec<(ColdRequest, Coming)>,
-        how: How,
+        begun: Vec<(ColdRequest, StartedRead)>,
+        how: ReadMode,
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         for (request, first) in begun {
@@ -255,10 +262,10 @@ impl Store {
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         let Chain { start, begin, first, how } = chain;
-        let (mut address, mut coming) = (start, first);
+        let (mut address, mut started) = (start, first);
         while address >= begin {
             let Fetched::Record { bytes, is_cached } =
-                tiers.finish_read(address, coming, how).await?
+                tiers.finish_read(address, started, how).await?
             else {
                 return Ok(());
             };
@@ -281,7 +288,8 @@ impl Store {
                 return Ok(());
             }
             address = previous;
-            coming = if address >= begin { tiers.begin_read(address, how) } else { Coming::Gone };
+            started =
+                if address >= begin { tiers.begin_read(address, how) } else { StartedRead::Gone };
         }
         // If `begin` has moved, compaction may have copied the record to the tail, unseen by this
         // search.
@@ -299,10 +307,10 @@ impl Store {
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         let Chain { start, begin, first, how } = chain;
-        let (mut address, mut coming) = (start, first);
+        let (mut address, mut started) = (start, first);
         let mut records = Vec::new();
         while address >= begin {
-            let Fetched::Record { bytes, .. } = tiers.finish_read(address, coming, how).await?
+            let Fetched::Record { bytes, .. } = tiers.finish_read(address, started, how).await?
             else {
                 return Ok(());
             };
@@ -315,7 +323,8 @@ impl Store {
                 });
             }
             address = record.header.previous();
-            coming = if address >= begin { tiers.begin_read(address, how) } else { Coming::Gone };
+            started =
+                if address >= begin { tiers.begin_read(address, how) } else { StartedRead::Gone };
         }
         if self.log.begin() == begin {
             answers.add_chain(start, records);
@@ -328,8 +337,8 @@ impl Store {
 struct Chain {
     start: LogicalAddress,
     begin: LogicalAddress,
-    first: Coming,
-    how: How,
+    first: StartedRead,
+    how: ReadMode,
 }
 
 /// Returns the record's value; `None` for a tombstone.

@@ -181,23 +181,23 @@ impl Backups {
         &mut self,
         disk: DiskStore<'_>,
         checkpointer: &mut Checkpointer,
-    ) -> Progress {
+    ) -> Result<Progress> {
         let queue = &disk.tiers.job.backups;
         if self.running.is_none() {
             let request = queue.lock().pop_front();
             self.running = request.map(|request| RunningBackup { request, stage: Stage::New });
         }
-        let Some(running) = &mut self.running else { return Progress::Idle };
+        let Some(running) = &mut self.running else { return Ok(Progress::Idle) };
         if is_waited_for(&running.request) {
             match running.step(disk, checkpointer) {
                 Ok(Progress::Finished) => {}
-                Ok(progress) => return progress,
+                Ok(progress) => return Ok(progress),
                 Err(error) => running.request.answer(Err(error)),
             }
         }
         self.running = None;
-        checkpointer.unpin();
-        more_if(!queue.lock().is_empty())
+        checkpointer.unpin(disk.tiers)?;
+        Ok(more_if(!queue.lock().is_empty()))
     }
 }
 

@@ -226,6 +226,7 @@ impl RunningCheckpoint {
         };
         if store.keyspaces.while_paused("checkpoint", close)?.is_err() {
             disk.tiers.paging.want_frame();
+            store.free_frames_in_job(disk.tiers)?;
             return Ok(Phase::CloseTail);
         }
         // The copy leads only to pages before E. Records of a grown index will lie after them.

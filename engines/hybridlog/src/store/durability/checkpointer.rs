@@ -14,12 +14,13 @@ use ferrokit_storage::{LogPosition, Progress, ReserveLoan};
 
 use super::checkpoint::{Checkpoint, RunningCheckpoint};
 use crate::disk::checkpoint_file::{file_name, index_name};
+use crate::log::Span;
 use crate::primitive::Ordering;
 use crate::store::Store;
 use crate::store::tiers::Tiers;
 use crate::store::upkeep::{DiskStore, more_if};
 
-/// A checkpoint that found the device full is tried again after this time.
+/// A checkpoint that has failed is tried again after this time.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The current checkpoint, and the one that is being taken.
@@ -32,7 +33,7 @@ pub(crate) struct Checkpointer {
     begun_request: u64,
     /// How many checkpoints have completed or failed.
     ended: u64,
-    /// When the last checkpoint found the device full, unless one has completed since.
+    /// When the last checkpoint failed, unless one has completed since.
     failed_at: Option<Duration>,
     /// Space from the reserve for a checkpoint that found the device full.
     loan: Option<ReserveLoan>,
@@ -68,7 +69,17 @@ impl Checkpointer {
     /// Whether a checkpoint now would free more of the log than it adds in other files.
     pub(crate) fn would_free_log(&self, disk: DiskStore<'_>) -> bool {
         let cost_bytes = rewritten_index_bytes(disk.store) + disk.tiers.config.page_bytes;
-        disk.journal.uncovered_bytes() >= cost_bytes && !self.is_pausing(disk.store)
+        disk.journal.uncovered_bytes() >= cost_bytes
+    }
+
+    /// Whether the current checkpoint still holds pages that were compacted or cleared.
+    pub(crate) fn would_free_pages(&self, disk: DiskStore<'_>) -> bool {
+        disk.store.log.begin_page() > self.pages().start.max(Span::EMPTY.begin)
+    }
+
+    /// Whether no checkpoint is pending, and the last one did not fail a moment ago.
+    pub(crate) fn is_ready(&self, disk: DiskStore<'_>) -> bool {
+        !self.is_busy(disk.tiers) && !self.is_pausing(disk.store)
     }
 
     /// Returns the current checkpoint, and keeps its segments until [`unpin`](Self::unpin).
@@ -77,8 +88,12 @@ impl Checkpointer {
         self.current.clone()
     }
 
-    pub(super) fn unpin(&mut self) {
-        self.pinned_page = None;
+    /// Removes the segments that only the backup needed.
+    pub(super) fn unpin(&mut self, tiers: &Tiers) -> Result<()> {
+        match self.pinned_page.take() {
+            Some(_) => tiers.segments.remove_before(self.pages().start),
+            None => Ok(()),
+        }
     }
 
     /// Begins a checkpoint if one is due, and does a part of the running one.
@@ -121,10 +136,10 @@ impl Checkpointer {
     }
 
     fn is_due(&self, disk: DiskStore<'_>) -> bool {
-        let has_space_again = self.failed_at.is_some()
+        let is_retry_due = self.failed_at.is_some()
             && !self.is_pausing(disk.store)
             && disk.journal.log().reserve().is_whole();
-        self.is_busy(disk.tiers) || disk.journal.is_checkpoint_due() || has_space_again
+        self.is_busy(disk.tiers) || disk.journal.is_checkpoint_due() || is_retry_due
     }
 
     fn is_pausing(&self, store: &Store) -> bool {
@@ -172,7 +187,7 @@ impl Checkpointer {
             return Ok(Progress::More);
         }
         self.ended += 1;
-        self.failed_at = is_full.then(|| disk.store.clock.monotonic());
+        self.failed_at = Some(disk.store.clock.monotonic());
         if self.is_busy(disk.tiers) {
             disk.tiers.job.wake();
         }

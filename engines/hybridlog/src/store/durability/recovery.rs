@@ -43,22 +43,22 @@ pub(crate) const LOG_DIRECTORY: &str = "log";
 /// The bytes that a log record may take beyond those of its batch.
 const LOG_RECORD_SPARE_BYTES: usize = 4096;
 /// From this many bytes of pages on, recovery uses up to `THREADS_MAX` threads.
-const SHARED_FROM_BYTES: u64 = 32 << 20;
+const PARALLEL_FROM_BYTES: u64 = 32 << 20;
 const THREADS_MAX: usize = 8;
 
 /// The state of a store before its log is replayed.
-struct Beginning {
+struct InitialState {
     /// The configuration, with the store's actual page size.
     config: HybridLogConfig,
     facts: Facts,
     table: Table,
     segments: Segments,
     /// The current checkpoint, if there is one.
-    checkpoint: Option<Begun>,
+    checkpoint: Option<LoadedCheckpoint>,
 }
 
 /// The checkpoint that an opening begins from.
-struct Begun {
+struct LoadedCheckpoint {
     number: u64,
     index_file: IndexFile,
     records: Records,
@@ -89,7 +89,7 @@ impl Store {
             Some(current) => begin_from(host, config, current)?,
             None => begin_anew(host, config)?,
         };
-        let Beginning { config, facts, table, segments, checkpoint } = beginning;
+        let InitialState { config, facts, table, segments, checkpoint } = beginning;
         let config = &config;
         let epochs = Arc::new(Epochs::new(SLOTS));
         // A quarter of the frames stays free for new writes.
@@ -121,7 +121,7 @@ impl Store {
         store.index.allow_sharing(&store.epochs.enter());
         let current = checkpoint.as_ref().map(|it| (it.number, it.index_file));
         let log = store.replay(host, config, &facts, checkpoint.map(|it| it.records))?;
-        store.remove_leavings(current.map(|(number, index)| (number, index.number)))?;
+        store.remove_orphaned_files(current.map(|(number, index)| (number, index.number)))?;
         let journal = Journal::new(DurableCore::new(log, directory_lock), facts.replay_from);
         // Counted from the last checkpoint, not from the end of the log. Otherwise a store that is
         // often killed would never take a checkpoint.
@@ -154,7 +154,7 @@ impl Store {
         work: impl Fn(u64) -> Result<()> + Sync,
     ) -> Result<()> {
         let bytes = pages.end.saturating_sub(pages.start) * self.log.page_words() as u64 * 8;
-        let threads = match bytes >= SHARED_FROM_BYTES {
+        let threads = match bytes >= PARALLEL_FROM_BYTES {
             true => std::thread::available_parallelism().map_or(1, |it| it.get().min(THREADS_MAX)),
             false => 1,
         };
@@ -293,7 +293,7 @@ impl Store {
     }
 
     /// Removes the files that do not belong to the current checkpoint.
-    fn remove_leavings(&self, kept: Option<(u64, u64)>) -> Result<()> {
+    fn remove_orphaned_files(&self, kept: Option<(u64, u64)>) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let (fs, directory) = (&tiers.host.fs, tiers.config.directory.as_str());
         let segments = tiers.segments.numbers();
@@ -389,7 +389,7 @@ fn has_data(fs: &Arc<dyn Fs>, directory: &str) -> Result<bool> {
     }))
 }
 
-fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result<Beginning> {
+fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result<InitialState> {
     let (fs, directory) = (&host.fs, config.directory.as_str());
     let (facts, records) = Facts::open(&**fs, directory, current.number)?;
     let config = config.clone().with_pages(Some(facts.page_bytes));
@@ -428,8 +428,8 @@ fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result
     };
     let tier = open_objects(host, &config, layout)?;
     let segments = Segments::open(Arc::clone(fs), directory, layout, facts.pages.clone(), tier)?;
-    let checkpoint = Some(Begun { number: current.number, index_file, records });
-    Ok(Beginning { config, facts, table, segments, checkpoint })
+    let checkpoint = Some(LoadedCheckpoint { number: current.number, index_file, records });
+    Ok(InitialState { config, facts, table, segments, checkpoint })
 }
 
 /// Opens the object tier, if one is configured, and reads which segments it holds.
@@ -456,7 +456,7 @@ pub(crate) fn open_objects(
     Ok((Some(objects), places))
 }
 
-fn begin_anew(host: &Host, config: &HybridLogConfig) -> Result<Beginning> {
+fn begin_anew(host: &Host, config: &HybridLogConfig) -> Result<InitialState> {
     let config = config.clone().with_pages(None);
     let (fs, directory) = (&host.fs, config.directory.as_str());
     let engine = host.env.random.next_u64();
@@ -469,5 +469,5 @@ fn begin_anew(host: &Host, config: &HybridLogConfig) -> Result<Beginning> {
     // the log has shown which is the case.
     let (objects, _) = open_objects(host, &config, layout)?;
     let segments = Segments::new(Arc::clone(fs), directory, layout).with_objects(objects);
-    Ok(Beginning { config, facts, table: Table::new(primaries, 0)?, segments, checkpoint: None })
+    Ok(InitialState { config, facts, table: Table::new(primaries, 0)?, segments, checkpoint: None })
 }

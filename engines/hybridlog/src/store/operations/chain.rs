@@ -109,9 +109,9 @@ impl Store {
         name: &Name<'_>,
         access: Access,
     ) -> Attempt<Lookup<'g>> {
-        let Some((slot, head)) = entry else { return Ok(Lookup::Absent(None)) };
         #[cfg(all(test, not(loom)))]
         crate::store::races::pause();
+        let Some((slot, head)) = entry else { return Ok(Lookup::Absent(None)) };
         match self.found_at_head(slot, head, name) {
             Some(found) => Ok(Lookup::Found(found)),
             None => self.find_in_chain(table, name, access),
@@ -340,7 +340,7 @@ impl Store {
         mut latched: Latched<'_>,
         physical: &PhysicalKeyspace,
     ) {
-        self.log.count_dead(address, self.words_that_die(&latched));
+        self.log.count_dead(address, self.garbage_words(&latched));
         latched.bury();
         physical.count_removed();
     }
@@ -349,7 +349,7 @@ impl Store {
     pub(crate) fn retire(&self, found: &Found<'_>, latched: Latched<'_>, end: End) {
         let previous = latched.previous();
         if !latched.is_tombstone() {
-            self.log.count_dead(found.address, self.words_that_die(&latched));
+            self.log.count_dead(found.address, self.garbage_words(&latched));
         }
         latched.end(end);
         if found.predecessor.is_some() {
@@ -362,7 +362,7 @@ impl Store {
     }
 
     /// Returns the words that become garbage with a record, its pieces included.
-    fn words_that_die(&self, latched: &Latched<'_>) -> usize {
+    fn garbage_words(&self, latched: &Latched<'_>) -> usize {
         let mut words = latched.record().size_words();
         if latched.is_long() {
             let (mut key, mut manifest) = (Vec::new(), Vec::with_capacity(MANIFEST_BYTES));
@@ -453,17 +453,7 @@ impl Store {
         plan: &Blueprint<'_>,
         append: Option<&Append<'_>>,
     ) -> Attempt<Option<CommitTicket>> {
-        let (slot, head) = match place {
-            Some(place) => place,
-            None => {
-                let made = table.find_or_create(name.hash, Access::Shared, self.log.begin())?;
-                if made.1.address() != LogicalAddress::NULL {
-                    // Another thread created the entry, maybe for this key.
-                    return Ok(None);
-                }
-                made
-            }
-        };
+        let (slot, head) = self.entry_for_absent(table, place, name)?;
         let place = Place { table, hash: name.hash, slot, head };
         let inserted = self.insert_at(&place, head.address(), plan, Purpose::Write, append);
         if inserted.is_err() && head.address() == LogicalAddress::NULL {
@@ -471,6 +461,29 @@ impl Store {
             let _ = slot.exchange(head, Entry::FREE);
         }
         inserted
+    }
+
+    /// Returns the index entry for a key that a search found absent, and creates it if the search
+    /// found no `place`.
+    ///
+    /// # Errors
+    /// `Again` if another thread has created the entry since, maybe for this key.
+    #[inline]
+    pub(crate) fn entry_for_absent<'g>(
+        &self,
+        table: &'g Table,
+        place: Option<(Slot<'g>, Entry)>,
+        name: &Name<'_>,
+    ) -> Attempt<(Slot<'g>, Entry)> {
+        if let Some(place) = place {
+            return Ok(place);
+        }
+        let (slot, head) = table.find_or_create(name.hash, Access::Shared, self.log.begin())?;
+        if head.address() == LogicalAddress::NULL {
+            Ok((slot, head))
+        } else {
+            Err(Interrupt::Again)
+        }
     }
 
     /// The table for a key, or an interrupt if its bucket is being migrated.

@@ -7,10 +7,10 @@
 use ferrokit_engine::CommitTicket;
 
 use super::chain::{Append, Cold, Found};
-use super::write::{Outcome, Site, behind, tombstone};
+use super::write::{Outcome, WriteTarget, behind, tombstone};
 use crate::address::LogicalAddress;
 use crate::index::entry::Entry;
-use crate::index::table::{Access, Slot};
+use crate::index::table::Slot;
 use crate::interrupt::{Attempt, Interrupt};
 use crate::keyspaces::PhysicalKeyspace;
 use crate::log::Purpose;
@@ -38,13 +38,14 @@ impl Store {
     /// Removes a latched record's key: the record itself if there is no disk, else by a tombstone.
     pub(crate) fn erase(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         found: &Found<'_>,
         latched: Latched<'_>,
         existed: bool,
     ) -> Attempt<Outcome> {
-        self.with_append_of_delete(site, |append| {
-            let ticket = self.erase_logged(&site.name, site.physical, found, latched, append)?;
+        self.with_append_of_delete(target, |append| {
+            let ticket =
+                self.erase_logged(&target.name, target.physical, found, latched, append)?;
             Outcome::linked(ticket, existed)
         })
     }
@@ -89,26 +90,20 @@ impl Store {
     /// writes.
     pub(crate) fn log_absence(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         place: Option<(Slot<'_>, Entry)>,
     ) -> Attempt<Outcome> {
-        self.with_append_of_delete(site, |append| {
-            let (Some(append), Some(journal)) = (append, site.journal) else {
+        self.with_append_of_delete(target, |append| {
+            let (Some(append), Some(journal)) = (append, target.journal) else {
                 return Ok(Outcome::unchanged(false));
             };
             if self.tiers.as_ref().is_none_or(|tiers| !tiers.unlogged.may_exist()) {
                 // No write is unlogged. This delete is durable once the earlier records are.
-                let ticket = CommitTicket::at(journal.log().end().0, site.intent.durability);
+                let ticket = CommitTicket::at(journal.log().end().0, target.intent.durability);
                 return Ok(Outcome { existed: false, ticket });
             }
-            let (slot, head) = match place {
-                Some(place) => place,
-                None => {
-                    let begin = self.log.begin();
-                    site.table.find_or_create(site.name.hash, Access::Shared, begin)?
-                }
-            };
-            let plan = tombstone(&site.name);
+            let (slot, head) = self.entry_for_absent(target.table, place, &target.name)?;
+            let plan = tombstone(&target.name);
             let publish = |address| slot.exchange(head, head.with_address(address));
             let linked = self.link(head.address(), &plan, Purpose::Removal, publish, append);
             if linked.is_err() && head.address() == LogicalAddress::NULL {
@@ -124,16 +119,16 @@ impl Store {
     /// Puts a tombstone before the cold part of a chain.
     pub(crate) fn erase_over(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         cold: &Cold<'_>,
         link: Option<LogicalAddress>,
         existed: bool,
     ) -> Attempt<Outcome> {
-        self.with_append_of_delete(site, |append| {
-            let name = &site.name;
-            let old = site.answers.key(cold.address, name);
+        self.with_append_of_delete(target, |append| {
+            let name = &target.name;
+            let old = target.answers.key(cold.address, name);
             let before = Before { cold, link, old };
-            let ticket = self.erase_over_logged(name, site.physical, &before, append)?;
+            let ticket = self.erase_over_logged(name, target.physical, &before, append)?;
             Outcome::linked(ticket, existed)
         })
     }
@@ -163,12 +158,12 @@ impl Store {
     /// starts again, and finds the key absent.
     pub(crate) fn expire_first(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         found: &Found<'_>,
         latched: Latched<'_>,
     ) -> Attempt<Outcome> {
-        self.with_append_of_expiry(site.intent.keyspace, &site.name, |append| {
-            self.erase_logged(&site.name, site.physical, found, latched, append)
+        self.with_append_of_expiry(target.intent.keyspace, &target.name, |append| {
+            self.erase_logged(&target.name, target.physical, found, latched, append)
         })?;
         Err(Interrupt::Again)
     }
@@ -176,14 +171,14 @@ impl Store {
     /// As [`expire_first`](Self::expire_first), for an expired record on disk.
     pub(crate) fn expire_cold_first(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         cold: &Cold<'_>,
         link: LogicalAddress,
     ) -> Attempt<Outcome> {
-        self.with_append_of_expiry(site.intent.keyspace, &site.name, |append| {
-            let old = site.answers.key(cold.address, &site.name);
+        self.with_append_of_expiry(target.intent.keyspace, &target.name, |append| {
+            let old = target.answers.key(cold.address, &target.name);
             let before = Before { cold, link: Some(link), old };
-            self.erase_over_logged(&site.name, site.physical, &before, append)
+            self.erase_over_logged(&target.name, target.physical, &before, append)
         })?;
         Err(Interrupt::Again)
     }

@@ -119,7 +119,7 @@ impl Store {
     /// # Errors
     /// `Again` if the record has changed; `ReadExpired` if the removal has to wait.
     #[cold]
-    pub(crate) fn remove_met(
+    pub(crate) fn remove_expired_on_read(
         &self,
         guard: &Guard<'_>,
         answers: &ColdAnswers,

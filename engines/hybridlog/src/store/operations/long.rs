@@ -53,7 +53,7 @@ const PIECE_WORDS: u64 = 7;
 /// Pieces that are read at a time.
 const PIECES_AT_A_TIME: u32 = 8;
 /// In a batch whose values would take too much memory together, those longer than this are cut.
-const APART_MIN_BYTES: usize = 64;
+const CUT_MIN_BYTES: usize = 64;
 
 /// Where a long value is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -216,7 +216,7 @@ impl Unlinked {
 
 impl std::fmt::Debug for Unlinked {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Unlinked").field("space", &self.physical).finish_non_exhaustive()
+        f.debug_struct("Unlinked").field("physical", &self.physical).finish_non_exhaustive()
     }
 }
 
@@ -371,7 +371,7 @@ impl Store {
     /// The longest value of a batch that is not cut.
     fn longest_in(&self, batch: &WriteBatch) -> usize {
         if batch.bytes() > self.sizes.batch_record_bytes {
-            APART_MIN_BYTES
+            CUT_MIN_BYTES
         } else {
             self.sizes.record_value_bytes
         }
@@ -417,7 +417,7 @@ impl Store {
     ///
     /// # Errors
     /// `Corruption`, `Io`; `OutOfSpace` if there is no memory for it.
-    pub(crate) async fn read_whole(
+    pub(crate) async fn read_long_value(
         &self,
         physical: u64,
         manifest: Manifest,
@@ -430,13 +430,13 @@ impl Store {
         while number < manifest.pieces() {
             let end = (number + PIECES_AT_A_TIME).min(manifest.pieces());
             if !self.read_pieces(physical, manifest, number..end, &mut value).await? {
-                answers.add_whole(manifest.id, None);
+                answers.add_long_value(manifest.id, None);
                 return Ok(());
             }
             number = end;
         }
         let is_whole = value.len() as u64 == manifest.len;
-        answers.add_whole(manifest.id, Some(value).filter(|_| is_whole));
+        answers.add_long_value(manifest.id, Some(value).filter(|_| is_whole));
         Ok(())
     }
 

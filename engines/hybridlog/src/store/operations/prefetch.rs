@@ -24,9 +24,9 @@ impl Store {
         let table = &self.index.tables(&guard).current;
         let mut names: [Option<Name<'_>>; KEYS_PER_STEP] = [None; KEYS_PER_STEP];
         for (name, key) in names.iter_mut().zip(keys) {
-            let answers = self.name(physical, key);
-            table.prefetch(answers.hash);
-            *name = Some(answers);
+            let hashed = self.name(physical, key);
+            table.prefetch(hashed.hash);
+            *name = Some(hashed);
         }
         for name in names.iter().flatten() {
             if let Ok(Some((_, entry))) = table.find(name.hash, Access::Mover) {

@@ -117,7 +117,7 @@ impl Store {
                 .map(|read| Break(Some(read))),
             Ok(_) => {
                 out.truncate(start);
-                self.remove_met(guard, answers, name, |removal| {
+                self.remove_expired_on_read(guard, answers, name, |removal| {
                     self.expire_found(removal, &found)
                 })?;
                 Ok(Break(None))
@@ -149,7 +149,7 @@ impl Store {
         };
         let live = answer.value.as_ref().filter(|it| !self.is_expired(it.expire_at));
         if answer.value.is_some() && live.is_none() {
-            self.remove_met(guard, answers, name, |removal| {
+            self.remove_expired_on_read(guard, answers, name, |removal| {
                 self.expire_cold(removal, cold, answer)
             })?;
         }

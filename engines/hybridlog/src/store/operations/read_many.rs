@@ -76,7 +76,7 @@ impl Store {
                 self.read_optimistically(guard, keyspace, keys, answers, &mut scratch, &mut hits)
             })?;
             if let Some(ticket) = read {
-                show_all(&hits, &scratch, visit);
+                visit_all(&hits, &scratch, visit);
                 return Ok(Reading { found: hits.len(), ticket });
             }
         }
@@ -205,7 +205,7 @@ impl Store {
             hits.extend(read.map(|copied| Hit { index, start, copied }));
         }
         drop(latches);
-        show_all(&hits, &scratch, visit);
+        visit_all(&hits, &scratch, visit);
         Ok(Reading { found: hits.len(), ticket: self.ticket_of_all(keyspaces, &names) })
     }
 
@@ -246,7 +246,7 @@ fn places(group: Option<usize>, len: usize) -> Range<usize> {
 }
 
 /// Passes the copied values to the visitor.
-fn show_all(hits: &[Hit], values: &[u8], visit: &mut VisitMany<'_>) {
+fn visit_all(hits: &[Hit], values: &[u8], visit: &mut VisitMany<'_>) {
     for hit in hits {
         let value = &values[hit.start..hit.start + hit.copied.value_len];
         visit(hit.index, lent(value, hit.copied));
@@ -312,7 +312,7 @@ mod tests {
                 if seen.iter().all(|times| *times == 0) {
                     scope
                         .spawn(|| store.clear_keyspace(KeyspaceId(1), Durability::Memory).unwrap());
-                    while !store.keyspaces.is_closed() {
+                    while !store.keyspaces.is_paused() {
                         std::thread::yield_now();
                     }
                 }

@@ -51,7 +51,7 @@ struct Sweep {
 }
 
 /// A record that a sweep meets.
-struct Met<'g> {
+struct SweptRecord<'g> {
     table: &'g Table,
     record: Record<'g>,
     physical: u64,
@@ -207,7 +207,7 @@ impl Store {
                 let record = self.log.record(address);
                 collected.records += 1;
                 if record.physical() == physical && is_here(&self.name_of(record, &mut key))? {
-                    let met = Met { table, record, physical };
+                    let met = SweptRecord { table, record, physical };
                     self.collect_record(met, guard, answers, collected)?;
                 }
                 address = record.header().previous();
@@ -258,12 +258,12 @@ impl Store {
 
     fn collect_record(
         &self,
-        met: Met<'_>,
+        met: SweptRecord<'_>,
         guard: &Guard<'_>,
         answers: &ColdAnswers,
         collected: &mut Collected,
     ) -> Attempt<()> {
-        let Met { table, record, physical } = met;
+        let SweptRecord { table, record, physical } = met;
         let header = record.header();
         if header.is_dead() && !header.is_replaced() {
             return Ok(());

@@ -8,7 +8,7 @@ use ferrokit_engine::{Entry as Lent, Error, Op, UnixMillis, Update};
 
 use super::chain::{Cold, Lookup};
 use super::scratch::Scratch;
-use super::write::{Intent, NewValue, Outcome, Site};
+use super::write::{Intent, NewValue, Outcome, WriteTarget};
 use crate::index::entry::Entry;
 use crate::index::table::{Access, Slot};
 use crate::interrupt::{Attempt, Interrupt};
@@ -32,8 +32,8 @@ impl Store {
     ) -> Op<'a, Outcome> {
         self.run(intent.operation, move |guard, answers| {
             let mut new = Scratch::take();
-            self.write_one(guard, answers, intent, |site| {
-                self.update_at(site, max_value_bytes, &mut new, change)
+            self.write_one(guard, answers, intent, |target| {
+                self.update_at(target, max_value_bytes, &mut new, change)
             })
         })
     }
@@ -41,7 +41,7 @@ impl Store {
     #[inline(always)]
     fn update_at(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         max_value_bytes: usize,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
@@ -52,9 +52,9 @@ impl Store {
             puts = matches!(update, Update::Put { expire_at } if !self.is_past(expire_at));
             update
         };
-        let outcome = self.change_at(site, max_value_bytes, new, &mut change)?;
+        let outcome = self.change_at(target, max_value_bytes, new, &mut change)?;
         if puts && self.is_long(new.len()) {
-            site.answers.set_linked();
+            target.answers.set_linked();
         }
         Ok(outcome)
     }
@@ -62,34 +62,34 @@ impl Store {
     #[inline(always)]
     fn change_at(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         max_value_bytes: usize,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
     ) -> Attempt<Outcome> {
         new.clear();
-        let found = match self.find(site.table, &site.name, Access::Shared)? {
+        let found = match self.find(target.table, &target.name, Access::Shared)? {
             Lookup::Found(found) => found,
             Lookup::Absent(place) => {
-                return self.change_absent(site, place, max_value_bytes, new, change);
+                return self.change_absent(target, place, max_value_bytes, new, change);
             }
             Lookup::Cold(cold) => {
-                return self.change_cold(site, &cold, max_value_bytes, new, change);
+                return self.change_cold(target, &cold, max_value_bytes, new, change);
             }
         };
         let Some(latched) = found.record.latch() else { return Err(Interrupt::Again) };
         if self.must_log_expiry(&latched) {
-            return self.expire_first(site, &found, latched);
+            return self.expire_first(target, &found, latched);
         }
-        let (existed, update) = self.change_latched(site, &latched, new, change)?;
+        let (existed, update) = self.change_latched(target, &latched, new, change)?;
         match update {
             Update::Keep if existed => Ok(Outcome::unchanged(true)),
             Update::Put { expire_at } if !self.is_past(expire_at) => {
-                let value = self.new_value(site, max_value_bytes, new, expire_at)?;
-                self.put_latched(site, &found, latched, value)
+                let value = self.new_value(target, max_value_bytes, new, expire_at)?;
+                self.put_latched(target, &found, latched, value)
             }
             Update::Keep | Update::Put { .. } | Update::Delete => {
-                self.erase(site, &found, latched, existed)
+                self.erase(target, &found, latched, existed)
             }
         }
     }
@@ -97,7 +97,7 @@ impl Store {
     #[inline(never)]
     fn change_absent(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         place: Option<(Slot<'_>, Entry)>,
         max_value_bytes: usize,
         new: &mut Vec<u8>,
@@ -105,33 +105,33 @@ impl Store {
     ) -> Attempt<Outcome> {
         match change(None, new) {
             Update::Put { expire_at } if !self.is_past(expire_at) => {
-                let value = self.new_value(site, max_value_bytes, new, expire_at)?;
-                self.put_first(site, place, value)
+                let value = self.new_value(target, max_value_bytes, new, expire_at)?;
+                self.put_first(target, place, value)
             }
             Update::Keep => Ok(Outcome::unchanged(false)),
-            Update::Put { .. } | Update::Delete => self.log_absence(site, place),
+            Update::Put { .. } | Update::Delete => self.log_absence(target, place),
         }
     }
 
     #[inline(never)]
     fn change_cold(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         cold: &Cold<'_>,
         max_value_bytes: usize,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
     ) -> Attempt<Outcome> {
-        let answer = site.answer_for(cold)?;
+        let answer = target.answer_for(cold)?;
         if self.must_log_cold_expiry(answer) {
-            return self.expire_cold_first(site, cold, answer.link);
+            return self.expire_cold_first(target, cold, answer.link);
         }
         let existed = self.is_live(answer);
         let present = match answer.value.as_ref().filter(|_| existed) {
             None => None,
             Some(it) => Some(Lent {
                 value: match it.is_long {
-                    true => self.whole(site.answers, site.name.physical, &it.value)?,
+                    true => self.whole(target.answers, target.name.physical, &it.value)?,
                     false => &it.value,
                 },
                 expire_at: shown_expiry(it.expire_at),
@@ -140,15 +140,15 @@ impl Store {
         };
         match change(present, new) {
             Update::Put { expire_at } if !self.is_past(expire_at) => {
-                let value = self.new_value(site, max_value_bytes, new, expire_at)?;
-                self.put_over(site, cold, Some(answer.link), value, existed)
+                let value = self.new_value(target, max_value_bytes, new, expire_at)?;
+                self.put_over(target, cold, Some(answer.link), value, existed)
             }
             Update::Keep => Ok(Outcome::unchanged(existed)),
             Update::Put { .. } | Update::Delete if existed => {
-                self.erase_over(site, cold, Some(answer.link), true)
+                self.erase_over(target, cold, Some(answer.link), true)
             }
             Update::Put { .. } | Update::Delete => {
-                self.log_absence(site, Some((cold.slot, cold.head)))
+                self.log_absence(target, Some((cold.slot, cold.head)))
             }
         }
     }
@@ -157,7 +157,7 @@ impl Store {
     #[inline(always)]
     fn change_latched(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         latched: &Latched<'_>,
         new: &mut Vec<u8>,
         change: &mut ChangeValue<'_>,
@@ -166,7 +166,7 @@ impl Store {
         let mut copied = latched.copy_value(&mut old);
         let existed = !latched.is_tombstone() && !self.is_expired(copied.expire_at);
         if existed {
-            copied = self.resolve(site.answers, site.name.physical, copied, &mut old, 0)?;
+            copied = self.resolve(target.answers, target.name.physical, copied, &mut old, 0)?;
         }
         let expire_at = shown_expiry(copied.expire_at);
         let present = existed.then_some(Lent { value: &old, expire_at, sequence: None });
@@ -181,26 +181,26 @@ impl Store {
     #[inline(always)]
     fn new_value<'v>(
         &self,
-        site: &Site<'v>,
+        target: &WriteTarget<'v>,
         max_value_bytes: usize,
         new: &'v mut Vec<u8>,
         expire_at: Option<UnixMillis>,
     ) -> Attempt<NewValue<'v>> {
         if new.len() > max_value_bytes {
             let message = format!("value bytes: {}, the limit is {max_value_bytes}", new.len());
-            return Err(Error::invalid(site.intent.operation, message)
-                .with_key(site.name.key)
+            return Err(Error::invalid(target.intent.operation, message)
+                .with_key(target.name.key)
                 .into());
         }
         let expire_at = expire_at.map_or(0, |at| at.0);
         if !self.is_long(new.len()) {
             return Ok(NewValue::short(new, expire_at));
         }
-        match site.answers.written(site.name.physical, new) {
+        match target.answers.written(target.name.physical, new) {
             Some(unlinked) => Ok(NewValue { whole: new, stored: unlinked.stored(), expire_at }),
             None => Err(Interrupt::Cold(vec![ColdRequest::Pieces {
-                keyspace: site.intent.keyspace,
-                key: site.name.key.into(),
+                keyspace: target.intent.keyspace,
+                key: target.name.key.into(),
                 value: std::mem::take(new),
             }])),
         }

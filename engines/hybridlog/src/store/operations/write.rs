@@ -109,7 +109,7 @@ impl Outcome {
 }
 
 /// The context of one attempt to write a key.
-pub(crate) struct Site<'g> {
+pub(crate) struct WriteTarget<'g> {
     pub(crate) table: &'g Table,
     pub(crate) name: Name<'g>,
     pub(crate) physical: &'g PhysicalKeyspace,
@@ -119,7 +119,7 @@ pub(crate) struct Site<'g> {
     pub(crate) intent: Intent<'g>,
 }
 
-impl Site<'_> {
+impl WriteTarget<'_> {
     /// Returns the key's cold answer. Interrupts with a cold request if there is none.
     pub(crate) fn answer_for(&self, cold: &Cold<'_>) -> Attempt<&ColdKey> {
         self.answers
@@ -148,7 +148,7 @@ impl Store {
         }
         let value = NewValue::short(value, expire_at);
         self.run(intent.operation, move |guard, answers| {
-            self.write_one(guard, answers, intent, |site| self.put_at(site, value))
+            self.write_one(guard, answers, intent, |target| self.put_at(target, value))
         })
     }
 
@@ -170,7 +170,7 @@ impl Store {
                     if self.keyspaces.load(guard)?.of(keyspace)?.id() != physical {
                         return Ok(None);
                     }
-                    self.write_one(guard, answers, intent, |site| self.put_at(site, value))
+                    self.write_one(guard, answers, intent, |target| self.put_at(target, value))
                         .map(Some)
                 });
                 // `None`: a clear or a swap came in between, so the pieces must be written again.
@@ -188,7 +188,7 @@ impl Store {
     /// As [`put`](Self::put).
     pub(crate) fn delete<'a>(&'a self, intent: Intent<'a>) -> Op<'a, Outcome> {
         self.run(intent.operation, move |guard, answers| {
-            self.write_one(guard, answers, intent, |site| self.delete_at(site))
+            self.write_one(guard, answers, intent, |target| self.delete_at(target))
         })
     }
 
@@ -199,7 +199,7 @@ impl Store {
         guard: &Guard<'_>,
         answers: &ColdAnswers,
         intent: Intent<'_>,
-        write: impl FnOnce(&Site<'_>) -> Attempt<Outcome>,
+        write: impl FnOnce(&WriteTarget<'_>) -> Attempt<Outcome>,
     ) -> Attempt<Outcome> {
         let keyspaces = self.keyspaces.load(guard)?;
         let physical = keyspaces.of(intent.keyspace)?;
@@ -207,8 +207,8 @@ impl Store {
         let name = self.name(physical.id(), intent.key);
         let table = self.table_for(&name, guard)?;
         let journal = self.logging(intent.durability);
-        let site = Site { table, name, physical, answers, journal, intent };
-        let outcome = write(&site)?;
+        let target = WriteTarget { table, name, physical, answers, journal, intent };
+        let outcome = write(&target)?;
         self.help_index(guard);
         if !intent.reports_existed {
             return Ok(outcome);
@@ -219,17 +219,17 @@ impl Store {
     }
 
     #[inline(always)]
-    fn put_at(&self, site: &Site<'_>, value: NewValue<'_>) -> Attempt<Outcome> {
-        let found = match self.find(site.table, &site.name, Access::Shared)? {
+    fn put_at(&self, target: &WriteTarget<'_>, value: NewValue<'_>) -> Attempt<Outcome> {
+        let found = match self.find(target.table, &target.name, Access::Shared)? {
             Lookup::Found(found) => found,
-            Lookup::Absent(place) => return self.put_first(site, place, value),
-            Lookup::Cold(cold) => return self.put_cold(site, &cold, value),
+            Lookup::Absent(place) => return self.put_first(target, place, value),
+            Lookup::Cold(cold) => return self.put_cold(target, &cold, value),
         };
         match found.record.latch() {
             Some(latched) if self.must_log_expiry(&latched) => {
-                self.expire_first(site, &found, latched)
+                self.expire_first(target, &found, latched)
             }
-            Some(latched) => self.put_latched(site, &found, latched, value),
+            Some(latched) => self.put_latched(target, &found, latched, value),
             None => Err(Interrupt::Again),
         }
     }
@@ -238,54 +238,59 @@ impl Store {
     #[inline(never)]
     pub(crate) fn put_first(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         place: Option<(Slot<'_>, Entry)>,
         value: NewValue<'_>,
     ) -> Attempt<Outcome> {
-        self.with_append_of_put(site, value, |append| {
-            let plan = value.blueprint(&site.name);
-            let ticket = self.insert(site.table, place, &site.name, &plan, append)?;
+        self.with_append_of_put(target, value, |append| {
+            let plan = value.blueprint(&target.name);
+            let ticket = self.insert(target.table, place, &target.name, &plan, append)?;
             if ticket.is_some() {
-                site.physical.count_added();
+                target.physical.count_added();
             }
             Outcome::linked(ticket, false)
         })
     }
 
     #[inline(never)]
-    fn put_cold(&self, site: &Site<'_>, cold: &Cold<'_>, value: NewValue<'_>) -> Attempt<Outcome> {
-        let (existed, link) = if self.must_know(site) {
-            let answer = site.answer_for(cold)?;
+    fn put_cold(
+        &self,
+        target: &WriteTarget<'_>,
+        cold: &Cold<'_>,
+        value: NewValue<'_>,
+    ) -> Attempt<Outcome> {
+        let (existed, link) = if self.needs_old_record(target) {
+            let answer = target.answer_for(cold)?;
             if self.must_log_cold_expiry(answer) {
-                return self.expire_cold_first(site, cold, answer.link);
+                return self.expire_cold_first(target, cold, answer.link);
             }
             (self.is_live(answer), Some(answer.link))
         } else {
             // A blind write. A record on disk with the same tag is most likely of this key.
-            let link = site.answers.key(cold.address, &site.name).map(|answer| answer.link);
+            let link = target.answers.key(cold.address, &target.name).map(|answer| answer.link);
             (!cold.is_shared(), link)
         };
-        self.put_over(site, cold, link, value, existed)
+        self.put_over(target, cold, link, value, existed)
     }
 
     /// Links a record in front of a cold chain. `link` is from the cold answer, if there is one.
     pub(crate) fn put_over(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         cold: &Cold<'_>,
         link: Option<LogicalAddress>,
         value: NewValue<'_>,
         existed: bool,
     ) -> Attempt<Outcome> {
         let previous = behind(cold, link);
-        self.with_append_of_put(site, value, |append| {
-            let plan = value.blueprint(&site.name);
+        self.with_append_of_put(target, value, |append| {
+            let plan = value.blueprint(&target.name);
             let ticket = self.insert_at(&cold.place(), previous, &plan, Purpose::Write, append)?;
             if ticket.is_some() {
-                let old = site.answers.key(cold.address, &site.name);
-                self.count_cold_dead(&site.name, old, cold.is_shared(), plan.words());
+                let old = target.answers.key(cold.address, &target.name);
+                self.count_cold_dead(&target.name, old, cold.is_shared(), plan.words());
                 if !is_counted(old, !cold.is_shared()) {
-                    site.physical.count_added();
+                    target.physical.count_added();
                 }
             }
             Outcome::linked(ticket, existed)
@@ -293,35 +298,35 @@ impl Store {
     }
 
     /// Whether a write must read the record that it replaces on disk.
-    fn must_know(&self, site: &Site<'_>) -> bool {
-        site.intent.reports_existed || self.reports_expiries() || self.may_be_long(&site.name)
+    fn needs_old_record(&self, target: &WriteTarget<'_>) -> bool {
+        target.intent.reports_existed || self.reports_expiries() || self.may_be_long(&target.name)
     }
 
-    fn delete_at(&self, site: &Site<'_>) -> Attempt<Outcome> {
-        match self.find(site.table, &site.name, Access::Shared)? {
+    fn delete_at(&self, target: &WriteTarget<'_>) -> Attempt<Outcome> {
+        match self.find(target.table, &target.name, Access::Shared)? {
             Lookup::Found(found) => {
                 let Some(latched) = found.record.latch() else { return Err(Interrupt::Again) };
                 if self.must_log_expiry(&latched) {
-                    return self.expire_first(site, &found, latched);
+                    return self.expire_first(target, &found, latched);
                 }
                 let existed = !latched.is_tombstone() && !self.is_expired(latched.expire_at());
-                self.erase(site, &found, latched, existed)
+                self.erase(target, &found, latched, existed)
             }
-            Lookup::Absent(place) => self.log_absence(site, place),
+            Lookup::Absent(place) => self.log_absence(target, place),
             Lookup::Cold(cold) => {
-                let (existed, link) = if self.must_know(site) {
-                    let answer = site.answer_for(&cold)?;
+                let (existed, link) = if self.needs_old_record(target) {
+                    let answer = target.answer_for(&cold)?;
                     if self.must_log_cold_expiry(answer) {
-                        return self.expire_cold_first(site, &cold, answer.link);
+                        return self.expire_cold_first(target, &cold, answer.link);
                     }
                     if answer.value.is_none() {
-                        return self.log_absence(site, Some((cold.slot, cold.head)));
+                        return self.log_absence(target, Some((cold.slot, cold.head)));
                     }
                     (self.is_live(answer), Some(answer.link))
                 } else {
                     (true, None)
                 };
-                self.erase_over(site, &cold, link, existed)
+                self.erase_over(target, &cold, link, existed)
             }
         }
     }
@@ -335,7 +340,7 @@ impl Store {
     #[inline(always)]
     pub(crate) fn put_latched(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         found: &Found<'_>,
         mut latched: Latched<'_>,
         value: NewValue<'_>,
@@ -343,7 +348,7 @@ impl Store {
         let (new_len, expire_at) = (value.stored.bytes.len(), value.expire_at);
         let was_counted = !latched.is_tombstone();
         let existed = was_counted && !self.is_expired(latched.expire_at());
-        let outcome = self.with_append_of_put(site, value, |append| -> Attempt<Outcome> {
+        let outcome = self.with_append_of_put(target, value, |append| -> Attempt<Outcome> {
             let room = latched.capacity();
             let wastes_room = room > SHRINK_MIN_BYTES && new_len < room / SHRINK_FACTOR;
             if !wastes_room
@@ -363,13 +368,13 @@ impl Store {
             // A value that grew once is likely to grow again.
             let grows = was_counted && !value.stored.is_long && new_len > latched.value_len();
             let slack = if grows { new_len / 100 * self.sizes.slack_percent } else { 0 };
-            let plan = value.blueprint(&site.name);
+            let plan = value.blueprint(&target.name);
             let plan = self.with_slack(plan, slack);
             let ticket = self.replace(found, latched, &plan, Purpose::Write, append)?;
             Outcome::linked(ticket, existed)
         })?;
         if !was_counted {
-            site.physical.count_added();
+            target.physical.count_added();
         }
         Ok(outcome)
     }
@@ -391,39 +396,39 @@ impl Store {
     #[inline(always)]
     fn with_append_of_put(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         value: NewValue<'_>,
         write: impl FnOnce(Option<&Append<'_>>) -> Attempt<Outcome>,
     ) -> Attempt<Outcome> {
         self.check_device_space()?;
         let NewValue { whole: value, expire_at, .. } = value;
         self.note_expiry(expire_at);
-        let Some(journal) = site.journal else { return write(None) };
-        let (keyspace, key) = (site.intent.keyspace, site.name.key);
+        let Some(journal) = target.journal else { return write(None) };
+        let (keyspace, key) = (target.intent.keyspace, target.name.key);
         let change = Change::Put { keyspace, key, value, expire_at: shown_expiry(expire_at) };
-        self.with_append(site, journal, change, write)
+        self.with_append(target, journal, change, write)
     }
 
     /// Calls `write` with a function that logs the delete, if the write is logged.
     pub(crate) fn with_append_of_delete<T>(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         write: impl FnOnce(Option<&Append<'_>>) -> T,
     ) -> T {
-        let Some(journal) = site.journal else { return write(None) };
-        let change = Change::Delete { keyspace: site.intent.keyspace, key: site.name.key };
-        self.with_append(site, journal, change, write)
+        let Some(journal) = target.journal else { return write(None) };
+        let change = Change::Delete { keyspace: target.intent.keyspace, key: target.name.key };
+        self.with_append(target, journal, change, write)
     }
 
     #[inline(always)]
     fn with_append<T>(
         &self,
-        site: &Site<'_>,
+        target: &WriteTarget<'_>,
         journal: &Journal,
         change: Change<'_>,
         write: impl FnOnce(Option<&Append<'_>>) -> T,
     ) -> T {
-        let (hash, durability) = (site.name.hash.0, site.intent.durability);
+        let (hash, durability) = (target.name.hash.0, target.intent.durability);
         let append = || journal.append(hash, change.time(self.clock.now()), change, durability);
         write(Some(&append))
     }

@@ -27,6 +27,9 @@ impl Store {
         if was_used {
             // Its records are not counted as dead: they are found by going through all pages.
             self.collect_before_page.fetch_max(self.log.tail_page() + 1, Ordering::AcqRel);
+            if let Some(tiers) = &self.tiers {
+                tiers.job.stays_full.store(false, Ordering::Release);
+            }
             self.want_upkeep();
         }
         Ok(ticket)
@@ -69,14 +72,15 @@ impl Store {
     }
 
     /// Drops the oldest pages, flushed or not, that hold only records of cleared keyspaces.
+    /// Returns whether there were any.
     ///
     /// # Errors
     /// `Busy` if an operation does not end.
-    pub(crate) fn drop_cleared_pages(&self, tiers: &Tiers) -> Result<()> {
+    pub(crate) fn drop_cleared_pages(&self, tiers: &Tiers) -> Result<bool> {
         if !self.has_cleared_pages() {
-            return Ok(());
+            return Ok(false);
         }
-        let Some(first) = self.first_page_in_use()? else { return Ok(()) };
+        let Some(first) = self.first_page_in_use()? else { return Ok(false) };
         self.log.truncate(first);
         // A thread in an older epoch may follow a chain down to the old `begin`. Wait before
         // evicting, so that it does not read an unflushed page from disk.
@@ -95,6 +99,6 @@ impl Store {
         self.log.give_back_free(2 * RESERVED_FRAMES);
         // The checkpoint removes the segment files.
         tiers.job.checkpoints.add();
-        Ok(())
+        Ok(true)
     }
 }

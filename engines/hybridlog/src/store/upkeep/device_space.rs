@@ -80,15 +80,11 @@ impl DeviceSpace {
         self.short_since.is_some()
     }
 
-    /// Adjusts the reserve, and asks for a checkpoint if the log has to give way.
+    /// Adjusts the reserve, and finds out whether space is short.
     ///
     /// # Errors
     /// Those of trimming the log.
-    pub(super) fn step(
-        &mut self,
-        disk: DiskStore<'_>,
-        checkpointer: &Checkpointer,
-    ) -> Result<Progress> {
+    pub(super) fn step(&mut self, disk: DiskStore<'_>, checkpointer: &Checkpointer) -> Result<()> {
         let requests = &disk.tiers.job.device_space;
         let has_new_waiters = self.waiting_since.is_none() && !requests.is_served(requests.last());
         if has_new_waiters {
@@ -99,26 +95,19 @@ impl DeviceSpace {
             disk.journal.trim()?;
         }
         self.resize_reserve(disk);
-        let wants_checkpoint = (has_new_waiters || self.is_short())
-            && !checkpointer.is_busy(disk.tiers)
-            && checkpointer.would_free_log(disk)
-            && disk.has_space_for(disk.unflushed_bytes());
-        if wants_checkpoint {
-            disk.tiers.job.checkpoints.add();
-        }
-        Ok(more_if(wants_checkpoint))
+        Ok(())
     }
 
     /// Gives the reserve the size that the store needs now. Blocks.
     pub(super) fn resize_reserve(&mut self, disk: DiskStore<'_>) {
         let (log, needs) = (disk.journal.log(), Needs::of(disk));
         let (reserve, total) = (log.reserve(), needs.total());
-        let has_free = |bytes| reserve.free_bytes().is_none_or(|free| free >= bytes);
-        if !reserve.is_whole() || !has_free(total) {
+        let free_bytes = || reserve.free_bytes().unwrap_or(u64::MAX);
+        if !reserve.is_whole() || self.is_short() {
             reserve.set_goal(total);
         } else if !(total..=total + total / 2).contains(&reserve.goal_bytes()) {
             // Growing takes a sync, so the reserve grows in steps.
-            reserve.set_goal(total + total / 4);
+            reserve.set_goal(total + total.min(free_bytes()) / 4);
         }
         // Deletes leave the job its part, if the job can finish with it. Otherwise they may have
         // it: a clear is the way out then.
@@ -126,7 +115,7 @@ impl DeviceSpace {
         let kept = parts.into_iter().find(|bytes| disk.has_space_for(*bytes));
         reserve.keep_for_engine(kept.unwrap_or(0));
         log.refill_reserve();
-        let is_short = !reserve.is_whole() || !has_free(disk.tiers.config.page_bytes);
+        let is_short = !reserve.is_whole() || free_bytes() < disk.tiers.config.page_bytes;
         let now = disk.store.clock.monotonic();
         self.short_since = is_short.then(|| self.short_since.unwrap_or(now));
     }
@@ -138,13 +127,33 @@ impl DeviceSpace {
         disk: DiskStore<'_>,
         checkpointer: &Checkpointer,
     ) -> bool {
-        let DiskStore { store, tiers, .. } = disk;
-        let frees_file =
-            || store.log.tail_page() >= tiers.segments.pages_around(store.log.begin_page()).end;
         !self.is_short()
-            || !checkpointer.is_busy(tiers)
-                && frees_file()
-                && disk.has_space_for(Needs::of(disk).checkpoint + tiers.config.page_bytes)
+            || !checkpointer.is_busy(disk.tiers)
+                && disk.has_space_for(Needs::of(disk).checkpoint + disk.oldest_page_bytes())
+    }
+
+    /// Asks for a checkpoint if space is needed, and the checkpoint frees some. Compacted pages are
+    /// a reason only once compaction has stopped.
+    pub(super) fn request_checkpoint(
+        &self,
+        disk: DiskStore<'_>,
+        checkpointer: &Checkpointer,
+        compaction: Progress,
+    ) -> Progress {
+        let is_wanted = (self.is_short() || self.waiting_since == Some(checkpointer.ended()))
+            && checkpointer.is_ready(disk)
+            && (checkpointer.would_free_log(disk)
+                || compaction == Progress::Idle && checkpointer.would_free_pages(disk))
+            && disk.has_space_for(disk.unflushed_bytes());
+        if is_wanted {
+            disk.tiers.job.checkpoints.add();
+        }
+        more_if(is_wanted)
+    }
+
+    /// Makes writes wait again, however long space has been short: a clear is about to free some.
+    pub(super) fn renew_patience(&mut self) {
+        self.short_since = None;
     }
 
     /// Lets waiting writers try again, unless the job is about to free space for them.
@@ -187,11 +196,15 @@ impl DiskStore<'_> {
         self.journal.log().reserve().has_with_free(bytes)
     }
 
+    /// The most that compacting the oldest page can copy.
+    fn oldest_page_bytes(self) -> u64 {
+        let facts = self.tiers.segments.facts(self.store.log.begin_page());
+        facts.map_or(self.tiers.config.page_bytes, |facts| facts.used_bytes.into())
+    }
+
     /// The bytes of records that are only in memory.
     fn unflushed_bytes(self) -> u64 {
-        let (tail, log2) = (self.store.log.tail(), self.tiers.page_words_log2);
-        let pages = tail.page(log2).saturating_sub(self.tiers.paging.flushed_page());
-        ((pages << log2) + tail.offset(log2) as u64) * 8
+        self.store.log.words_from(self.tiers.paging.flushed_page()) * 8
     }
 }
 

@@ -1,8 +1,8 @@
-//! Compaction of what is on disk, so that it follows the live data: the records of the oldest page
-//! that are still their keys' newest move to the tail, then the log begins after it.
+//! [`DiskCompaction`]: keeps the space on disk close to that of the live data.
 //!
-//! A segment's file goes once a checkpoint that begins after it is in force: until then an older
-//! checkpoint, or a reader who came before, may lead into it.
+//! It reads the oldest page, and copies each record that is still the newest of its key to the tail.
+//! Then the record log begins after that page. The space is freed by the next checkpoint: until then
+//! the current one may refer to the page.
 
 use ferrokit_engine::Result;
 use ferrokit_storage::Progress;
@@ -23,7 +23,7 @@ use crate::store::operations::long::Manifest;
 use crate::store::operations::write::{Stored, blueprint};
 use crate::store::tiers::Tiers;
 
-/// Pages on disk below which there is nothing worth compacting.
+/// A store with fewer pages is compacted only when space is short.
 const MIN_PAGES: u64 = 4;
 
 /// The task that compacts the disk. It works in *rounds*: a round goes through the pages that
@@ -34,16 +34,16 @@ pub(super) struct DiskCompaction {
     last_page: u64,
     /// Whether much of the page that was compacted last was dead.
     is_worth_it: bool,
-    dead: NotMet,
-    expired: NotMet,
+    dead: UnmetWords,
+    expired: UnmetWords,
 }
 
-/// Words that were counted at the beginning of a round, less those that were met since.
+/// The estimate of garbage words at the beginning of a round, less the words met since.
 #[derive(Debug, Default)]
-struct NotMet(u64);
+struct UnmetWords(u64);
 
-impl NotMet {
-    /// Takes words that were met off a count; at the end of a round also those that never were.
+impl UnmetWords {
+    /// Subtracts the words met from an estimate; at the end of a round also those never met.
     fn note(&mut self, count: &AtomicU64, met: u64, is_over: bool) {
         self.0 = self.0.saturating_sub(met);
         let gone = if is_over { met + self.0 } else { met };
@@ -70,7 +70,7 @@ impl DiskCompaction {
         }
         let page = store.log.begin_page();
         if page >= store.log.head_page() {
-            // Until then a key may be put into its tombstone there, behind this look at it.
+            // While the page is mutable, a put could revive a tombstone that compaction has passed.
             store.evict_before(tiers, page + 1, page + 1)?;
         }
         let Some(bytes) = migration.page_to_compact(tiers, page)? else {
@@ -119,12 +119,13 @@ impl DiskCompaction {
         let mut garbage_percent = store.sizes.garbage_percent;
         if is_short {
             garbage_percent = garbage_percent.min(GARBAGE_PERCENT_WHEN_SHORT);
-            // A segment that is compacted in part frees nothing yet.
-            if begin > tiers.segments.pages_around(begin).start.max(Span::EMPTY.begin) {
+            // A complete segment frees nothing until all of it is compacted.
+            let segment = tiers.segments.pages_around(begin);
+            if tail >= segment.end && begin > segment.start.max(Span::EMPTY.begin) {
                 return true;
             }
         }
-        if tail < begin + MIN_PAGES {
+        if tail < begin + if is_short { 1 } else { MIN_PAGES } {
             return false;
         }
         let limit = ((tail - begin) << tiers.page_words_log2) / 100 * garbage_percent;
@@ -141,15 +142,15 @@ impl DiskCompaction {
 }
 
 impl Store {
-    /// Moves a record of the oldest page to the tail if its key has no newer one and has not expired;
-    /// whether it did.
+    /// Moves a record of the oldest page to the tail if its key has no newer one and has not expired.
+    /// Returns whether it was moved.
     fn keep(
         &self,
         tiers: &Tiers,
         record: &StoredRecord<'_>,
         address: LogicalAddress,
     ) -> Result<bool> {
-        // Behind a tombstone there is nothing left to hide.
+        // A tombstone in the oldest page has no older record to hide.
         if record.header.is_removed() || record.header.is_tombstone() {
             return Ok(false);
         }
@@ -180,7 +181,7 @@ impl Store {
         let cold = match self.find(table, &name, Access::Mover)? {
             Lookup::Cold(cold) => cold,
             Lookup::Absent(_) => return Ok(false),
-            // One that is latched may yet fail.
+            // The write of a newer record may still fail while that is latched.
             Lookup::Found(found) => {
                 return found.record.latch().map(|_| false).ok_or(Interrupt::Again);
             }

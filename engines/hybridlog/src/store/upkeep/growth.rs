@@ -77,6 +77,8 @@ impl Store {
     pub(crate) async fn wait_for_growth(&self) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let before = tiers.job.failure_count();
+        // The job may have gone to sleep on a failure since the growth was requested.
+        tiers.job.wake();
         let look = || match tiers.job.wants_growth.load(Ordering::Acquire) {
             true => tiers.job.check_failure_since(before).map(|()| None),
             false => Ok(Some(())),

@@ -29,7 +29,7 @@ use crate::store::operations::write::{Stored, blueprint};
 /// Below this many pages there is nothing worth compacting.
 const MIN_PAGES: u64 = 4;
 /// After a round that freed nothing, another is tried this much later: records may have expired.
-const ROUND_STANDS: Duration = Duration::from_secs(1);
+const ROUND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The state that is kept between compactions.
 #[derive(Default)]
@@ -59,7 +59,7 @@ impl Store {
         if let Some((at, dead_words)) = compaction.fruitless {
             let has_new_garbage = self.log.dead_words() >= dead_words + words.max(page_words)
                 || self.has_cleared_pages()
-                || self.clock.monotonic() >= at + ROUND_STANDS;
+                || self.clock.monotonic() >= at + ROUND_RETRY_DELAY;
             if !has_new_garbage {
                 return Err(full());
             }

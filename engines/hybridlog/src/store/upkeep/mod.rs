@@ -130,25 +130,26 @@ impl DiskTasks {
         };
         journal.core().check_healthy()?;
         // A running checkpoint may refer to cleared pages.
-        if !checkpointer.is_running() {
-            store.drop_cleared_pages(tiers)?;
+        if !checkpointer.is_running() && store.drop_cleared_pages(tiers)? {
+            space.renew_patience();
         }
         unless_full(store.move_pages(tiers).map(|()| Progress::Idle))?;
         store.grow_if_wanted(tiers)?;
         let progress = any_more([
             unless_full(checkpointer.step(disk))?,
-            backups.step(disk, checkpointer),
+            backups.step(disk, checkpointer)?,
             unless_full(store.collect_expired(tiers))?,
             unless_full(purge.step(store, tiers))?,
             migration.step(store, tiers, checkpointer.pages())?,
-            space.step(disk, checkpointer)?,
         ]);
+        space.step(disk, checkpointer)?;
         let compacted = match space.allows_compaction(disk, checkpointer) {
-            true => compaction.step(disk, migration, space.is_short())?,
+            true => unless_full(compaction.step(disk, migration, space.is_short()))?,
             false => Progress::Idle,
         };
+        let requested = space.request_checkpoint(disk, checkpointer, compacted);
         space.answer_writers(disk, checkpointer, compacted);
-        Ok(any_more([progress, compacted]))
+        Ok(any_more([progress, compacted, requested]))
     }
 }
 
