@@ -1,7 +1,9 @@
 //! The engine contract: [`KvRead`] and [`KvEngine`].
 //!
-//! Both traits are object-safe and have no default methods. So a wrapper that forgets to forward a
-//! method does not compile. [`KvEngineExt`](crate::KvEngineExt) has convenience methods.
+//! Both traits are object-safe, and their methods are required. So a wrapper that forgets to forward
+//! a method does not compile. Only the hint [`KvRead::prefetch`] has a default body, which released
+//! engines rely on; a wrapper guards against it with `#[deny(clippy::missing_trait_methods)]`.
+//! [`KvEngineExt`](crate::KvEngineExt) has convenience methods.
 //!
 //! # Visitors
 //! Reads pass values to a visitor instead of returning them, so that a value is copied only once,
@@ -102,7 +104,9 @@ pub trait KvRead: Send + Sync {
     ///
     /// Returns whether the engine prefetches at all, whatever the keys. If not, callers can omit
     /// the call.
-    fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool;
+    fn prefetch(&self, _keyspace: KeyspaceId, _keys: &[&[u8]]) -> bool {
+        false
+    }
 
     /// Visits about `budget` entries of a keyspace, in an order that depends on the engine.
     ///

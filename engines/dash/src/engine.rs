@@ -146,6 +146,7 @@ fn ready<'a, T>(check: Result<()>, run: impl FnOnce() -> Result<T>) -> Op<'a, T>
     Op::Ready(check.and_then(|()| run()))
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for DashEngine {
     fn get_with<'a>(
         &'a self,

@@ -99,6 +99,7 @@ impl Drop for LogMapEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for LogMapEngine {
     fn get_with<'a>(
         &'a self,

@@ -64,6 +64,7 @@ impl Drop for LsmEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for LsmEngine {
     fn get_with<'a>(
         &'a self,

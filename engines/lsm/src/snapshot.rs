@@ -129,6 +129,7 @@ impl Snapshot for LsmSnapshot {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for LsmSnapshot {
     fn get_with<'a>(
         &'a self,

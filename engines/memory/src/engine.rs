@@ -164,6 +164,7 @@ impl MemoryEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for MemoryEngine {
     fn get_with<'a>(
         &'a self,

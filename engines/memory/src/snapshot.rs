@@ -54,6 +54,7 @@ impl MemorySnapshot {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for MemorySnapshot {
     fn get_with<'a>(
         &'a self,

@@ -285,6 +285,7 @@ fn observed(range: &KeyRange, rest: Option<&KeyRange>, direction: Direction) -> 
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for MemoryTransaction {
     fn get_with<'a>(
         &'a self,

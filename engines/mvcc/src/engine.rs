@@ -197,6 +197,7 @@ pub(crate) fn start_checked<'a, T>(
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for Mvcc {
     fn get_with<'a>(
         &'a self,

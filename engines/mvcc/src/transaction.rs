@@ -229,6 +229,7 @@ impl MvccTransaction {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for MvccTransaction {
     fn get_with<'a>(
         &'a self,

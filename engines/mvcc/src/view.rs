@@ -204,6 +204,7 @@ fn missing(key: &[u8]) -> Error {
 /// between.
 pub(crate) struct MvccSnapshot(View);
 
+#[deny(clippy::missing_trait_methods)]
 impl KvRead for MvccSnapshot {
     fn get_with<'a>(
         &'a self,
