@@ -21,7 +21,7 @@ struct Command {
     /// The reply that says that it took effect.
     reply: Reply,
     after: Vec<(String, Option<Entry>)>,
-    /// It only frees space: no device is too full for it.
+    /// It only frees space: the reserve has room for it on a full device.
     frees: bool,
 }
 
@@ -167,7 +167,9 @@ impl<'w> Client<'w> {
                 commands.push(command);
             }
         }
-        let may_refuse = self.world.is_full.load(Ordering::SeqCst);
+        let frees = commands.iter().all(|command| command.frees);
+        let excuse = if frees { &self.world.is_starved } else { &self.world.is_full };
+        let may_refuse = excuse.load(Ordering::SeqCst);
         let connection = self.connection.as_mut().unwrap();
         let requests: Vec<_> = commands.iter().map(|command| command.words.clone()).collect();
         let mut outcome = connection.send(&requests);
@@ -178,8 +180,8 @@ impl<'w> Client<'w> {
             };
             match reply {
                 Ok(Reply::Refused(why)) => {
-                    let may_refuse = may_refuse || self.world.is_full.load(Ordering::SeqCst);
-                    assert!(may_refuse && !command.frees, "{:.2?}: {why}", command.words);
+                    let may_refuse = may_refuse || excuse.load(Ordering::SeqCst);
+                    assert!(may_refuse, "{:.2?}: {why}", command.words);
                     self.unresolved.push(command);
                 }
                 Ok(reply) => {
@@ -196,7 +198,7 @@ impl<'w> Client<'w> {
         outcome
     }
 
-    /// SET NX with an expiry: a lock that is given to nobody else before its time is over.
+    /// SET NX with an expiry: a lock that is given to no other client before its time is over.
     fn take_lease(&mut self) -> Result<()> {
         let (key, value) = (self.key("lease", OTHER_KEYS), self.random.next().to_string());
         let lasts_ms = [300, 3000, 600_000][self.random.below(3) as usize];

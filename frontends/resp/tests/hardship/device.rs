@@ -49,7 +49,8 @@ impl Device {
     /// Takes all the room that is left.
     #[expect(clippy::disallowed_methods, reason = "a real device for a real process")]
     pub(crate) fn fill(&self) {
-        let mut file = File::create(self.directory.join("ballast")).unwrap();
+        let ballast = self.directory.join("ballast");
+        let mut file = File::options().create(true).append(true).open(ballast).unwrap();
         for block in [BLOCK, 4096] {
             while file.write_all(&vec![0; block]).is_ok() {}
         }

@@ -49,6 +49,9 @@ struct World {
     port: AtomicU64,
     /// The device has no room, or had none a moment ago: writes may be refused.
     is_full: AtomicBool,
+    /// Space is taken as soon as the store frees it, that of its reserve too: even deletes may be
+    /// refused.
+    is_starved: AtomicBool,
     is_over: AtomicBool,
     /// Held for reading by a client during an exchange, for writing while the clock jumps.
     clock: RwLock<ServerClock>,
@@ -70,6 +73,7 @@ impl World {
             directory,
             port: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
+            is_starved: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
             clock: RwLock::default(),
         }
@@ -190,8 +194,15 @@ fn disturb(
         5 | 6 if device.is_real() => {
             counts.full += 1;
             world.is_full.store(true, Ordering::SeqCst);
+            let is_starved = random.below(2) == 0;
+            world.is_starved.store(is_starved, Ordering::SeqCst);
             device.fill();
-            world.sleep_ms(500 + random.below(2000));
+            for _ in 0..50 + random.below(200) {
+                world.sleep_ms(10);
+                if is_starved {
+                    device.fill();
+                }
+            }
             if random.below(2) == 0 {
                 server.kill();
                 *server = ServerProcess::start(world, engine);
@@ -200,6 +211,7 @@ fn disturb(
             device.make_room();
             expect_writes(world);
             world.is_full.store(false, Ordering::SeqCst);
+            world.is_starved.store(false, Ordering::SeqCst);
         }
         5..9 => {
             counts.jumps += 1;
