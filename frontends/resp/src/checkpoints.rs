@@ -83,12 +83,13 @@ impl CheckpointPaths {
         file.read_at(0, REDIS_DUMP_START.len()).await.is_ok_and(|start| start == REDIS_DUMP_START)
     }
 
-    /// Begins a checkpoint. Returns the directory to write it to.
-    pub(crate) async fn begin(&self, fs: &dyn Fs) -> Result<String> {
+    /// Begins a checkpoint. Returns the directory to write it to, and a lock that keeps other
+    /// servers from discarding it.
+    pub(crate) async fn begin(&self, fs: &dyn Fs) -> Result<(String, Box<dyn DirLock>)> {
         remove(fs, &self.new)?;
         fs.create_dir_all(&self.new)?;
         mark(fs, &self.new).await?;
-        Ok(join(&self.new, UNFINISHED_NAME))
+        Ok((join(&self.new, UNFINISHED_NAME), fs.lock_dir(&self.new)?))
     }
 
     /// Gives the complete checkpoint its name. A crash in between leaves the last checkpoint as
@@ -107,6 +108,16 @@ impl CheckpointPaths {
         }
         self.discard(fs)?;
         remove(fs, &self.old)
+    }
+
+    /// Removes the files of a save that failed or was killed: they may be what fills the device.
+    /// Does nothing if they are the directory `engine`.
+    pub(crate) fn discard_unfinished(&self, fs: &dyn Fs, engine: Option<&Path>) {
+        if self.check_new_apart_from(engine).is_ok()
+            && let Err(error) = self.discard(fs)
+        {
+            tracing::warn!(%error, "an unfinished checkpoint could not be removed");
+        }
     }
 
     /// Removes the checkpoint that was begun.

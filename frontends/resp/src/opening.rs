@@ -73,9 +73,9 @@ pub(crate) fn open(shared: &Shared, demands_durability: bool) -> Result<()> {
     let (fs, url) = (shared.host.fs.as_ref(), shared.settings.engine.to_text());
     // The last checkpoint may be the very directory to open.
     let directory = directory_of(&url);
-    if let Err(error) =
-        CheckpointPaths::new(&shared.settings).restore_name(fs, directory.as_deref())
-    {
+    let paths = CheckpointPaths::new(&shared.settings);
+    paths.discard_unfinished(fs, directory.as_deref());
+    if let Err(error) = paths.restore_name(fs, directory.as_deref()) {
         tracing::warn!(%error, "the last checkpoint does not get its name back");
     }
     let engine = ferrokit_engines::open(&shared.host, &url)?;

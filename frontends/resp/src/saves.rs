@@ -336,8 +336,11 @@ impl Saves {
             paths.restore_name(fs, engine_directory)?;
             paths.check_replaceable(fs)?;
         }
-        let new = paths.begin(fs).await?;
-        checkpoint.checkpoint(&new).await?;
+        let written = async {
+            let (new, _lock) = paths.begin(fs).await?;
+            checkpoint.checkpoint(&new).await
+        };
+        written.await.inspect_err(|_| paths.discard_unfinished(fs, engine_directory))?;
         match purpose {
             Purpose::Rewrite => paths.discard(fs),
             Purpose::Save | Purpose::Sync => paths.publish(fs).await,

@@ -129,3 +129,18 @@ fn a_full_device_is_reported_until_there_is_space() {
     client.check("SET k w", "+OK\r\n");
     server.shutdown().unwrap();
 }
+
+#[test]
+fn a_failed_save_leaves_no_files() {
+    let machine = SimMachine::new(12);
+    let (server, fs) = (start(&machine, AppendFsync::Always), machine.host().fs);
+    let mut client = Client::connect(server.port());
+    client.check("SET k v", "+OK\r\n");
+    let fault = FaultPlan::new().on(OpKind::Create, "checkpoint.new/data/", FaultKind::NoSpace, 1);
+    machine.set_faults(fault);
+    let Value::Error(error) = client.ask("SAVE") else { panic!("it was saved") };
+    let (_, file) = error.split_once('(').unwrap();
+    let (unfinished, _) = file.split_once("/data/").unwrap();
+    assert!(unfinished.ends_with("checkpoint.new"), "{error}");
+    assert!(!fs.exists(unfinished).unwrap());
+}

@@ -374,3 +374,15 @@ fn the_last_checkpoint_gets_its_name_back() {
     refused(&mut client);
     saving.restored().client().check("GET k", "$1\r\nv\r\n");
 }
+
+#[test]
+fn a_start_removes_the_files_of_a_save_that_was_killed() {
+    let saving = Saving::start(&[]);
+    let unfinished = format!("{}.new", saving.checkpoint());
+    make_directory(&format!("{unfinished}/data"), "table");
+    saving.beside("memory:", &[]).client().check("SET k v", OK);
+    assert!(exists(&unfinished), "without the marker file it is not the server's");
+    make_directory(&unfinished, "FERROKIT_CHECKPOINT");
+    saving.beside("memory:", &[]).client().check("SET k v", OK);
+    assert!(!exists(&unfinished));
+}
