@@ -97,8 +97,8 @@ fn fill(host: &Host, config: LsmConfig) -> Result<()> {
 
 /// Keeps the files of the engine, and checks that the fuzz targets' readers take them.
 ///
-/// Log and manifest do not depend on the variant, so the first one's suffice. Names tell the version of the format:
-/// seeds of earlier ones stay.
+/// Log and manifest do not depend on the variant, so the first one's suffice. Names tell the
+/// version of the format: seeds of earlier ones stay.
 fn keep_files(host: &Host, name: &str) -> Result<()> {
     let is_first = name == "plain";
     let mut paths = Vec::new();

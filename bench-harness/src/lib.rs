@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`cli`] | the command line, to which other binaries can add adapters |
 //! | [`subject`] | opens the engine to be measured: ferrokit's or an [`Adapter`]'s |
-//! | [`peer`] | a foreign engine behind the contract |
+//! | [`peer`] | a foreign engine behind the engine API |
 //! | [`workload`] | the workloads: YCSB A to F, fills, reads, scans, commits, production-like mixes |
 //! | [`distribution`] | how often which record is accessed |
 //! | [`dataset`] | keys and values, generated from a seed and checked when they are read |

@@ -14,7 +14,8 @@ use crate::workload::{Shape, Workload};
 /// The version of the schema.
 pub const SCHEMA: u32 = 1;
 
-/// One line, to be written; [`report::input`](crate::report::input) reads them, and those of servers.
+/// One line of the JSON output. [`report::input`](crate::report::input) reads these lines, and
+/// those of server runs.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "record", rename_all = "lowercase")]
 pub enum Record {

@@ -1,9 +1,10 @@
 //! The engine contract: [`KvRead`] and [`KvEngine`].
 //!
-//! Both traits are object-safe, and their methods are required. So a wrapper that forgets to forward
-//! a method does not compile. Only the hint [`KvRead::prefetch`] has a default body, which released
-//! engines rely on; a wrapper guards against it with `#[deny(clippy::missing_trait_methods)]`.
-//! [`KvEngineExt`](crate::KvEngineExt) has convenience methods.
+//! Both traits are object-safe, and their methods are required. So a wrapper that forgets to
+//! forward a method does not compile. Only the hint [`KvRead::prefetch`] has a default body, which
+//! released engines rely on; a wrapper guards against it with
+//! `#[deny(clippy::missing_trait_methods)]`. [`KvEngineExt`](crate::KvEngineExt) has convenience
+//! methods.
 //!
 //! # Visitors
 //! Reads pass values to a visitor instead of returning them, so that a value is copied only once,

@@ -1,4 +1,4 @@
-//! The small types of the contract: keyspaces, sequence numbers, time, entries, updates.
+//! The small types of the engine API: keyspaces, sequence numbers, time, entries, updates.
 
 use std::fmt;
 

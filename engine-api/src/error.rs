@@ -1,4 +1,4 @@
-//! [`Error`]: the error type of the contract, with kind, operation, context and source.
+//! [`Error`]: the error type of the engine API, with kind, operation, context and source.
 
 use std::borrow::Cow;
 use std::fmt;

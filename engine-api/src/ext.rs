@@ -1,4 +1,4 @@
-//! [`KvEngineExt`]: convenience methods over the contract.
+//! [`KvEngineExt`]: convenience methods over the engine API.
 
 use std::future::Future;
 

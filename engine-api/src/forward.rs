@@ -1,4 +1,4 @@
-//! Implements the contract for `Arc<E>` if `E` is an engine.
+//! Implements the engine API for `Arc<E>` if `E` is an engine.
 
 #![deny(clippy::missing_trait_methods)]
 

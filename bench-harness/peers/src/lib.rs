@@ -1,4 +1,4 @@
-//! Foreign engines behind ferrokit's contract, to compare with.
+//! Foreign engines behind ferrokit's engine API, to compare with.
 //!
 //! | URL | engine | options |
 //! |---|---|---|

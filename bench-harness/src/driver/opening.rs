@@ -22,7 +22,7 @@ use crate::workload::Shape;
 const READY: &str = "ready";
 
 /// Opens repeatedly what another process has loaded. The engine of one opening is gone before the
-/// next one. After a crash, the next opening starts from an empty directory, because it would
+/// next one. After a crash, the next open starts from an empty directory, because it would
 /// otherwise open what the earlier ones have left.
 pub(super) fn run(
     env: &Env,

@@ -19,7 +19,7 @@ pub(super) struct Overview<'a> {
     pub(super) baseline: usize,
     /// The heading of the first column.
     pub(super) head: &'static str,
-    /// The figure's unit, behind the figure.
+    /// The figure's unit, after the figure.
     pub(super) unit: &'static str,
     /// The rows.
     pub(super) rows: Vec<OverviewRow>,

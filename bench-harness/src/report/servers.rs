@@ -1,4 +1,4 @@
-//! The part about servers: throughput, latency, and throughput by processor time.
+//! The report's section on servers: throughput, latency, and throughput by processor time.
 
 use super::bars::{Bar, Bars};
 use super::data::{Engine, Moment, Report, Spread, note_engine, ratio_of};
@@ -14,7 +14,7 @@ use crate::ratio::median;
 pub(super) struct ServerLoad {
     /// The command that they are sent.
     pub(super) workload: String,
-    /// Everything else.
+    /// Connections, pipeline depth, data set and the other parameters of the load.
     pub(super) parameters: ServerParameters,
     /// One per server, in the servers' order.
     pub(super) series: Vec<ServerSeries>,
@@ -58,7 +58,7 @@ impl ServerLoad {
         (servers, drives)
     }
 
-    /// What tells it from others with its command.
+    /// Returns a label that distinguishes this load from others with the same command.
     pub(super) fn words(&self) -> String {
         let ServerParameters { connections, pipeline, .. } = self.parameters;
         let depth = match pipeline {

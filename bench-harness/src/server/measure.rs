@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Answers how many operations it did.
+    /// Returns how many operations it did.
     fn warm_up(&self, clients: &mut [Client<'_>]) -> Result<u64> {
         let operations = (self.plan.operations / 10).min(WARMUP_OPERATIONS_MAX);
         self.in_threads(clients, operations, |_| Pace::Closed)?;

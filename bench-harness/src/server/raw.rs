@@ -21,8 +21,8 @@ pub(super) fn process_cpu_ns(pid: Pid) -> io::Result<u64> {
         return Err(io::Error::from_raw_os_error(status));
     }
     let mut time = MaybeUninit::<libc::timespec>::uninit();
-    // SAFETY: clock_gettime writes one whole timespec to a pointer to room for one, which this is; a
-    // smaller one would be written beyond its end.
+    // SAFETY: clock_gettime writes one whole timespec to a pointer to room for one, which this is;
+    // a smaller one would be written beyond its end.
     if unsafe { libc::clock_gettime(clock, time.as_mut_ptr()) } != 0 {
         return Err(io::Error::last_os_error());
     }
@@ -41,9 +41,9 @@ pub(super) fn die_with_parent(command: &mut Command) {
         // The parent may have ended before.
         if getppid() == Some(parent) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
     };
-    // SAFETY: between fork and exec only what is async-signal-safe may run, since another thread may
-    // have held a lock when the process was forked. The closure makes two system calls directly and
-    // allocates nothing (an `io::Error` of an errno or a kind is no allocation); a lock of the
+    // SAFETY: between fork and exec only what is async-signal-safe may run, since another thread
+    // may have held a lock when the process was forked. The closure makes two system calls directly
+    // and allocates nothing (an `io::Error` of an errno or a kind is no allocation); a lock of the
     // allocator taken here could hang the child.
     unsafe { command.pre_exec(before_exec) };
 }

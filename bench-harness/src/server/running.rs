@@ -2,7 +2,8 @@
 //!
 //! The process has a process group of its own, so that Ctrl-C reaches only this program. If this
 //! program is killed, the kernel kills the server. Dropping a `RunningServer` kills the group and
-//! removes the directory. [`RunningServer::stop`] ends the server orderly, and checks how it ended.
+//! removes the directory. [`RunningServer::stop`] sends SIGTERM to the server, and checks how it
+//! ended.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -41,7 +42,7 @@ const READY_LINE: &str = "ready to accept connections port=";
 pub struct RunningServer {
     env: Env,
     /// The server's process, which leads its process group. It is waited for only after the group
-    /// was killed. Until then no other process can get its number.
+    /// was killed. Until then no other process can get its process id.
     child: Child,
     name: String,
     directory: PathBuf,
@@ -52,7 +53,8 @@ impl RunningServer {
     /// Starts a server in `directory`, which is not there yet, and waits until it is ready.
     ///
     /// # Errors
-    /// `Io` with the end of its log if it does not become ready; `Closed` on a stop.
+    /// `Io` with the end of its log if it does not become ready; `Closed` if `stop` interrupts the
+    /// wait.
     pub fn start(
         env: &Env,
         subject: &Subject,
@@ -144,7 +146,7 @@ impl RunningServer {
         self.address
     }
 
-    /// What it has cost so far.
+    /// The resources that the server has used so far.
     ///
     /// # Errors
     /// Those of the operating system.
@@ -179,7 +181,8 @@ impl RunningServer {
         Err(self.explained(error))
     }
 
-    /// Adds the server's name and the end of its log to an error. A stop needs no explanation.
+    /// Adds the server's name and the end of its log to an error. `Closed`, which means that the
+    /// benchmark was interrupted, is returned unchanged.
     pub fn explained(&self, error: Error) -> Error {
         if error.kind() == ErrorKind::Closed {
             return error;
@@ -219,7 +222,7 @@ impl RunningServer {
 
 impl Drop for RunningServer {
     fn drop(&mut self) {
-        // After the child was waited for, its number may belong to another process.
+        // After the child was waited for, its process id may belong to another process.
         if self.has_ended().is_ok() {
             self.kill_group();
             let _ = self.child.wait();

@@ -504,7 +504,7 @@ impl KvEngine for HybridLogEngine {
             // This call also finishes an earlier close that was cancelled or is still running.
             let checkpointed = match core.is_closed() {
                 true => Ok(()),
-                // A last checkpoint saves the next opening the replay.
+                // A last checkpoint saves the next open the replay.
                 false => self.store.take_last_checkpoint().await,
             };
             let job = self.lock_upkeep().take();

@@ -5,7 +5,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`config`] | [`HybridLogConfig`]: sizes, and how a URL names them |
-//! | [`engine`] | [`HybridLogEngine`]: the contract |
+//! | [`engine`] | [`HybridLogEngine`], which implements `KvEngine` |
 //! | `changes` | its change feed |
 //! | `store` | the operations; moving pages, checkpoints, recovery |
 //! | `index` | cache-line buckets, two-phase insert, growth, batch latches |
@@ -18,12 +18,12 @@
 //! | `address`, `interrupt` | record addresses; why an attempt stops |
 //! | `primitive`, `raw` | atomics; raw memory |
 //!
-//! Without a directory:
+//! Without a data directory (memory only):
 //! - Every operation is ready at once.
 //! - Writes are at most [`Durability::Memory`](ferrokit_engine::Durability::Memory).
 //! - A write that would exceed the configured memory is refused with `OutOfSpace`.
 //!
-//! With a directory:
+//! With a data directory:
 //! - Writes are as durable as the caller asks.
 //! - Data beyond the configured memory go to disk. An operation that needs them is pending.
 //!

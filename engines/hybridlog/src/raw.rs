@@ -192,7 +192,7 @@ pub(crate) fn append_bytes(words: &[AtomicU64], skipped: usize, len: usize, out:
     };
     for word in words {
         let bytes = word.load(Ordering::Relaxed).to_ne_bytes();
-        // SAFETY: each word has its eight bytes of the room, one behind the other (arrays of bytes
+        // SAFETY: each word has its eight bytes of the room, one after the other (arrays of bytes
         // need no alignment). With less room it would write beyond the allocation.
         end = unsafe {
             end.write(bytes);

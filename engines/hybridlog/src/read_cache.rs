@@ -30,7 +30,7 @@ const BUCKET_ENTRIES: u64 = 8;
 /// Words of the ring for each entry of the index: few records are shorter.
 const WORDS_PER_ENTRY: usize = 10;
 const POSITION_BITS: u32 = 48;
-/// A record takes at most this part of the ring.
+/// A record takes at most `1 / RECORD_PARTS` of the ring.
 const RECORD_PARTS: usize = 32;
 /// The first word of a copy has the record's address in this many low bits, and its length in words
 /// in the rest.
@@ -44,7 +44,7 @@ pub(crate) struct ReadCache {
     ring: Words,
     /// `tag(16) | position(48)`; 0 = none.
     index: Words,
-    /// The position behind the newest copy.
+    /// The position after the newest copy.
     tail: CachePadded<AtomicU64>,
 }
 
@@ -53,7 +53,7 @@ impl ReadCache {
     /// if that is too little to be of use.
     ///
     /// # Errors
-    /// Those of the system.
+    /// The operating system's error if the memory cannot be allocated.
     pub(crate) fn new(bytes: u64) -> io::Result<Option<Self>> {
         let words = (bytes / 8) as usize;
         let entries =

@@ -62,7 +62,7 @@ fn segments_move_to_a_store_by_url_and_are_read_from_there() {
             let failed = (0..keys).filter_map(|n| block_on(engine.get(KS, &key(n))).err());
             assert!(failed.filter(|error| error.kind() == ErrorKind::Corruption).count() > 100);
         }
-        // Where the last checkpoint is old, an opening reads segments that went there since.
+        // Where the last checkpoint is old, recovery reads segments that went there since.
         Err(error) => assert_eq!(error.kind(), ErrorKind::Corruption, "{error}"),
     }
     host.fs.remove_dir_all(&root).unwrap();

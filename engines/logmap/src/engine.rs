@@ -1,4 +1,12 @@
-//! [`LogMapEngine`]: the contract over the store.
+//! [`LogMapEngine`]: implements [`KvEngine`] on top of the `Store`.
+//!
+//! An operation has up to four steps:
+//! 1. It checks its arguments against the limits in `CAPABILITIES`.
+//! 2. A write waits until the log's buffer has room.
+//! 3. The store does the work and returns a [`CommitTicket`]: the log position that must be durable
+//!    before the result may be relied on.
+//! 4. `DurableCore::answer` waits for the ticket or hands it to the caller, as `options.completion`
+//!    asks.
 
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
@@ -16,6 +24,7 @@ use crate::record::HEADER_BYTES;
 use crate::rewrite::{Phase, Rewriter};
 use crate::store::Store;
 
+/// The features and limits of this engine.
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     ordered: true,
     exact_len: true,
@@ -23,20 +32,20 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     ..Capabilities::minimal("logmap")
 };
 
-/// A sorted map in memory whose log is its only file.
+/// A sorted map in memory, made durable by a write-ahead log.
 ///
-/// Dropping it without [`close`](KvEngine::close) is a crash of the process as far as durability goes.
+/// Dropping it without [`close`](KvEngine::close) may lose the same writes as a process crash.
 pub struct LogMapEngine {
     store: Arc<Store>,
     rewriter: Arc<JobHandle>,
 }
 
 impl LogMapEngine {
-    /// Opens the engine in the configured directory, or begins one. Blocks while it reads the log.
+    /// Opens or creates the engine in the configured directory. Blocks while it replays the log.
     ///
     /// # Errors
-    /// `Locked` if it is open elsewhere, `Corruption` (with file and offset), `VersionTooNew`, `InvalidArgument`
-    /// for a directory of another engine, `Io`, `OutOfSpace`.
+    /// `Locked` if it is open elsewhere, `Corruption` (with file and offset), `VersionTooNew`,
+    /// `InvalidArgument` for a directory of another engine, `Io`, `OutOfSpace`.
     pub fn open(host: &Host, config: &LogMapConfig) -> Result<Arc<Self>> {
         let record_bytes_max =
             CAPABILITIES.max_batch_bytes + CAPABILITIES.max_batch_ops * HEADER_BYTES;
@@ -48,18 +57,20 @@ impl LogMapEngine {
             phase: Phase::Resting,
         };
         let rewriter = Arc::new(host.background.register("logmap-rewrite", Box::new(job))?);
-        // It is set once.
+        // Cannot fail: this is the only place that sets the handle.
         let _: std::result::Result<(), Weak<JobHandle>> =
             store.rewriter.set(Arc::downgrade(&rewriter));
         Ok(Arc::new(Self { store, rewriter }))
     }
 
+    /// Checks that the engine is open and that keyspace and key are valid. Writes use it too.
     fn check_read(&self, operation: &'static str, keyspace: KeyspaceId, key: &[u8]) -> Result<()> {
         self.store.core.check_open(operation)?;
         CAPABILITIES.check_key(operation, keyspace, key)
     }
 
-    /// A write once its arguments are `checked` and the log has room.
+    /// Runs `write` once the log has room. Fails at once if `checked`, the result of the argument
+    /// checks, is an error. `write` returns whether the key existed, and its ticket.
     fn write_when_ready<'a>(
         &'a self,
         checked: Result<()>,
@@ -136,8 +147,8 @@ impl KvRead for LogMapEngine {
         false
     }
 
-    /// The cursor is the greatest key at the beginning, with its length, and the last key passed: a sweep ends
-    /// although keys are added behind it.
+    /// Visits keys in order, up to the key that was the greatest when the sweep began. So a sweep
+    /// ends even if greater keys keep being added.
     fn sweep<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -168,6 +179,7 @@ impl KvRead for LogMapEngine {
     }
 }
 
+/// Encodes the remaining range of a sweep: `greatest_key_len(4) greatest_key last_visited_key`.
 fn encode_cursor(rest: &KeyRange) -> Option<SweepCursor> {
     let (Bound::Excluded(passed), Bound::Included(greatest)) = (&rest.start, &rest.end) else {
         return None;
@@ -253,7 +265,8 @@ impl KvEngine for LogMapEngine {
     ) -> Op<'a, Written> {
         let checked = self.check_read("update", keyspace, key);
         let options = options.reporting_existed();
-        // It may delete. On a full device the log refuses a put.
+        // The update may be a delete, so it is admitted on a full device. If it turns out to be a
+        // put, the log refuses the append.
         self.write_when_ready(checked, SpaceEffect::Frees, &options, move |store| {
             store.update(keyspace, key, options.durability, change)
         })

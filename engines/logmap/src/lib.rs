@@ -1,16 +1,19 @@
-//! The smallest durable engine: a sorted map in memory whose log is its only file.
+//! The smallest durable engine: a sorted map in memory, made durable by a write-ahead log.
 //!
-//! It is complete, and made to be read and copied: what every durable engine needs comes from
-//! [`DurableCore`](ferrokit_storage::DurableCore), and the rest is here.
+//! A write appends to the log and then changes the map. A read uses only the map. Recovery replays
+//! the log. A background job rewrites the log when most of it is obsolete.
+//!
+//! The engine is complete, and meant to be read and copied. The parts that every durable engine
+//! needs come from [`DurableCore`](ferrokit_storage::DurableCore).
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`config`] | the options |
-//! | `record` | the bytes of a change in the log |
+//! | `record` | the format of log records |
 //! | `tables` | the data: a sorted map for each keyspace |
 //! | `store` | reading and writing: tables, log and expiry together |
-//! | `rewrite` | keeping the log about as long as the data |
-//! | `engine` | the contract |
+//! | `rewrite` | log compaction |
+//! | `engine` | the implementation of [`KvEngine`](ferrokit_engine::KvEngine) |
 
 #![forbid(unsafe_code)]
 

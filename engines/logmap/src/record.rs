@@ -1,11 +1,11 @@
-//! The bytes of a change in the log.
+//! The format of log records. Field sizes are in bytes.
 //!
 //! ```text
 //! record = change*          applied as a whole: a batch is one record
 //! change = kind(1) keyspace(4) other(4) expire_at(8) key_len(4) value_len(4) key value
 //! ```
-//! Numbers are little-endian. `other` is the second keyspace of a swap, and 0 otherwise; an `expire_at` of 0 is
-//! none. The log has checksums of its own.
+//! Numbers are little-endian. `other` is the second keyspace of a swap, and 0 otherwise. An
+//! `expire_at` of 0 means no expiry. A record needs no checksum, because the log adds one.
 
 use ferrokit_engine::{Change, KeyspaceId, UnixMillis};
 
@@ -13,7 +13,7 @@ const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const CLEAR: u8 = 3;
 const SWAP: u8 = 4;
-/// Bytes of a change beside its key and value.
+/// The size of an encoded change without its key and value.
 pub(crate) const HEADER_BYTES: usize = 25;
 
 /// Adds a change to a record.
@@ -43,7 +43,7 @@ pub(crate) fn encode(change: &Change<'_>, record: &mut Vec<u8>) {
     record.extend_from_slice(value);
 }
 
-/// The changes of a record; `None` if it is none of this engine's.
+/// Returns the changes in a record, or `None` if the record is malformed.
 pub(crate) fn decode(mut record: &[u8]) -> Option<Vec<Change<'_>>> {
     let mut changes = Vec::new();
     while !record.is_empty() {

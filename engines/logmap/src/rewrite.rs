@@ -1,7 +1,12 @@
-//! Keeping the log about as long as the data.
+//! Log compaction: a background job keeps the log's length proportional to the live data.
 //!
-//! Once the log is more than twice as long, a job writes every entry again at its end, in steps, and then cuts off
-//! what lies before. A file, `BEGIN`, says where the log begins, so that an opening notices if a part is missing:
+//! When the log is more than twice as long as the data, the job:
+//! 1. takes the log's current end as its new beginning;
+//! 2. appends every older live entry again, in short steps between other operations;
+//! 3. waits until these copies are synced;
+//! 4. stores the new beginning in the file `BEGIN`, and trims the log before it.
+//!
+//! Recovery replays the log from the position in `BEGIN`, and so notices if a part is missing.
 //!
 //! ```text
 //! BEGIN = position(8) xxh3 of these 8 bytes(8)
@@ -20,11 +25,12 @@ use crate::record;
 use crate::store::{State, Store};
 
 const BEGIN: &str = "BEGIN";
-/// The most entries that a step passes, and about the bytes that it writes: it holds the lock for that long.
+/// The most entries that a step visits. A step holds the store's lock, so it must be short.
 const STEP_ENTRIES: usize = 1024;
+/// A step ends once its record has reached this size.
 const STEP_BYTES: usize = 64 << 10;
 
-/// Where the log begins; `None` in a new store.
+/// Reads the log's beginning from `BEGIN`. Returns `None` for a new store.
 pub(crate) fn read_begin(host: &Host, directory: &str) -> Result<Option<LogPosition>> {
     let path = join(directory, BEGIN);
     let bytes = match host.wait(Op::pending(read_file(&*host.fs, &path, 64))) {
@@ -38,6 +44,7 @@ pub(crate) fn read_begin(host: &Host, directory: &str) -> Result<Option<LogPosit
     Ok(Some(LogPosition(u64::from_le_bytes(*position.ok_or_else(damaged)?))))
 }
 
+/// Replaces `BEGIN` atomically and durably.
 pub(crate) fn write_begin(host: &Host, directory: &str, begin: LogPosition) -> Result<()> {
     let position = begin.0.to_le_bytes();
     let bytes = [position, xxh3_64(&position).to_le_bytes()].concat();
@@ -45,7 +52,8 @@ pub(crate) fn write_begin(host: &Host, directory: &str, begin: LogPosition) -> R
 }
 
 impl Store {
-    /// Whether the log is to be rewritten. Its first and last file are not counted: only whole ones are cut off.
+    /// Whether the log needs a rewrite. Allows two extra segments, the first and the last, because
+    /// only whole segments can be trimmed.
     pub(crate) fn is_log_long(&self, state: &State) -> bool {
         let log = self.core.log();
         log.end().0 - log.first().0 > 2 * (state.tables.bytes() + self.log_segment_bytes)
@@ -61,19 +69,20 @@ pub(crate) struct Rewriter {
 }
 
 pub(crate) enum Phase {
+    /// No rewrite is running.
     Resting,
-    /// Entries that the log has before `begin` are written again.
+    /// Entries that were logged before `begin` are being appended again.
     Writing {
         begin: LogPosition,
+        /// The keyspaces that remain. The last one is in progress.
         keyspaces: Vec<KeyspaceId>,
+        /// The last key visited in that keyspace.
         passed: Option<Box<[u8]>>,
+        /// The value of `Tables::swaps` when this pass began.
         swaps: u64,
     },
-    /// All of them are; once they are durable, what lies before `begin` goes.
-    Syncing {
-        begin: LogPosition,
-        synced: Op<'static, ()>,
-    },
+    /// All entries are copied. Once the copies are durable, the log is trimmed before `begin`.
+    Syncing { begin: LogPosition, synced: Op<'static, ()> },
 }
 
 impl Job for Rewriter {
@@ -81,7 +90,7 @@ impl Job for Rewriter {
         let Some(store) = self.store.upgrade() else { return Progress::Finished };
         self.step(&store).unwrap_or_else(|error| {
             self.phase = Phase::Resting;
-            // The next write has it tried again.
+            // The next write starts another attempt.
             store.lock().is_rewriting = false;
             tracing::warn!(%error, "the log could not be rewritten, and stays long");
             Progress::Idle
@@ -107,7 +116,7 @@ impl Rewriter {
             Phase::Writing { begin, keyspaces, passed, swaps } => {
                 let state = &mut *store.lock();
                 if *swaps != state.tables.swaps {
-                    // Entries may have come to where the job has been.
+                    // A swap may have moved uncopied entries into a visited keyspace. Start over.
                     (*swaps, *passed) = (state.tables.swaps, None);
                     *keyspaces = state.tables.keyspaces();
                 }
@@ -140,8 +149,8 @@ impl Rewriter {
     }
 }
 
-/// Writes some entries behind a key again, those that the log has before `begin`. The last key that it came to;
-/// `None` at the end of the keyspace.
+/// One step of a rewrite: visits entries after the key `passed`, and appends those that were logged
+/// before `begin`. Returns the last key visited, or `None` at the end of the keyspace.
 fn write_again(
     store: &Store,
     state: &mut State,
@@ -163,7 +172,8 @@ fn write_again(
         }
     }
     if let (Some(last), false) = (&last, record.is_empty()) {
-        // It frees space in the end. Readers wait for the record that an entry had before, not for this one.
+        // A rewrite eventually frees space, so it may use the reserve of a full device. Readers do
+        // not wait for this copy, only for an entry's original record.
         let effect = SpaceEffect::Frees;
         let at = store.core.append(&[&record], Durability::Synced, effect)?.start;
         let written = table.range_mut((behind, Bound::Included(last.clone())));

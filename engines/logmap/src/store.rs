@@ -1,10 +1,15 @@
-//! [`Store`]: reading and writing.
+//! [`Store`]: reads and writes on the tables and the log.
 //!
-//! Everything happens under one lock. A write appends its record to the log there, and then changes the tables:
-//! so the log has the changes in the order in which they took effect, and an opening that replays it has the same
-//! tables. Nobody waits for a device under the lock.
+//! Every operation runs under one lock. A write appends its record to the log and then changes the
+//! tables. So the log has the changes in the order in which they took effect, and recovery rebuilds
+//! the same tables.
 //!
-//! An entry that an operation finds expired is removed, so that it does not return when the clock steps back.
+//! No thread waits for the device under the lock. Instead, an operation returns a [`CommitTicket`]:
+//! the log position that its caller waits for afterwards. A read returns a ticket too, because it
+//! may have seen a write that is not durable yet.
+//!
+//! An operation that finds an expired entry removes it, so that the entry cannot reappear when the
+//! clock steps back.
 
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -28,9 +33,9 @@ use crate::tables::{Stored, Tables};
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) tables: Tables,
-    /// What readers of any key wait for: the last change of whole keyspaces.
+    /// The ticket of all clears and swaps so far. Every read waits for it.
     keyspaces_changed: CommitTicket,
-    /// Whether the job that rewrites the log knows that it is long.
+    /// Whether a log rewrite is requested or running.
     pub(crate) is_rewriting: bool,
 }
 
@@ -39,17 +44,18 @@ pub(crate) struct Store {
     clock: Arc<dyn Clock>,
     pub(crate) log_segment_bytes: u64,
     state: Mutex<State>,
-    /// Rewrites the log; the engine owns the handle.
+    /// The job that rewrites the log. The engine owns the handle.
     pub(crate) rewriter: OnceLock<Weak<JobHandle>>,
 }
 
 impl Store {
+    /// Locks the directory, and rebuilds the tables by replaying the log.
     pub(crate) fn open(
         host: &Host,
         config: &LogMapConfig,
         max_record_bytes: usize,
     ) -> Result<Self> {
-        // The process may change its own directory.
+        // The process may change its working directory later.
         let directory = host.fs.absolute(&config.directory)?;
         identity::check_engine(&*host.fs, &directory, "logmap")?;
         host.fs.create_dir_all(&directory)?;
@@ -91,7 +97,7 @@ impl Store {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes changes take effect together; what to wait for until they are durable.
+    /// Logs `changes` as one record and applies them. Returns the record's ticket.
     pub(crate) fn commit(
         &self,
         state: &mut State,
@@ -103,8 +109,8 @@ impl Store {
         changes.iter().for_each(|change| record::encode(change, &mut record));
         let frees_space = !changes.iter().any(|change| matches!(change, Change::Put { .. }));
         let effect = if frees_space { SpaceEffect::Frees } else { SpaceEffect::Takes };
-        // A write at `Memory` is in the log, too, where nobody waits for it: so an opening finds all writes up to
-        // some moment.
+        // A write at durability `Memory` is logged too, although its caller does not wait for the
+        // log. So recovery always yields a prefix of all writes.
         let appended = self.core.append(&[&record], durability, effect)?;
         let ticket = appended.ticket(durability);
         for change in changes {
@@ -130,12 +136,12 @@ impl Store {
         Ok(ticket)
     }
 
-    /// What a reader of a key has to wait for.
+    /// Returns the ticket that a reader of `key` must wait for.
     fn ticket_of(&self, state: &State, key: &[u8]) -> CommitTicket {
         self.core.pending().ticket(xxh3_64(key)).join(state.keyspaces_changed)
     }
 
-    /// The entry of a key that has not expired.
+    /// Returns the entry of `key`. An expired entry is removed instead.
     fn find<'s>(
         &self,
         state: &'s mut State,
@@ -153,14 +159,14 @@ impl Store {
         let changes: Vec<Change<'_>> =
             keys.iter().map(|key| Change::Expired { keyspace, key }).collect();
         if !changes.is_empty() && self.commit(state, &changes, Durability::Memory).is_err() {
-            // The log is full, or has failed. To this process they are absent all the same.
+            // The log is full or has failed. Remove the entries from memory anyway.
             for change in &changes {
                 state.tables.apply(change, LogPosition::default());
             }
         }
     }
 
-    /// Visits the entries of keys, by their indexes.
+    /// Calls `visit` for each key that exists, with its index in `keys` and its entry.
     pub(crate) fn get(
         &self,
         keyspace: KeyspaceId,
@@ -218,7 +224,7 @@ impl Store {
         scanned
     }
 
-    /// All keys that a keyspace has now.
+    /// Returns the range up to the greatest key that the keyspace has now.
     pub(crate) fn whole_range(&self, keyspace: KeyspaceId) -> KeyRange {
         let state = self.lock();
         let greatest = state.tables.table(keyspace).and_then(|table| table.last_key_value());
@@ -227,15 +233,15 @@ impl Store {
         KeyRange { start: Bound::Unbounded, end }
     }
 
-    /// The number of entries of a keyspace.
+    /// Returns the number of entries in a keyspace, and the ticket to wait for.
     pub(crate) fn len(&self, keyspace: KeyspaceId) -> (u64, CommitTicket) {
         let state = self.lock();
         let entries = state.tables.table(keyspace).map_or(0, |table| table.len() as u64);
         (entries, self.core.pending().ticket_all().join(state.keyspaces_changed))
     }
 
-    /// Changes one key as `change` says, which gets the present entry and room for a new value. Whether there was
-    /// an entry.
+    /// Atomic read-modify-write of one key. `change` gets the current entry and a buffer for the
+    /// new value. Returns whether the key existed, and the ticket to wait for.
     pub(crate) fn update(
         &self,
         keyspace: KeyspaceId,
@@ -254,13 +260,14 @@ impl Store {
             Update::Put { expire_at } if !Entry::is_expired_at(expire_at, self.clock.now()) => {
                 Change::Put { keyspace, key, value: &value, expire_at }
             }
-            // What has expired already is no entry.
+            // A put that has already expired acts as a delete.
             Update::Put { .. } | Update::Delete if existed => Change::Delete { keyspace, key },
             _ => return Ok((existed, saw)),
         };
         Ok((existed, self.commit(state, &[change], durability)?.join(saw)))
     }
 
+    /// Applies a batch atomically. A put that has already expired acts as a delete.
     pub(crate) fn write(&self, batch: &WriteBatch, durability: Durability) -> Result<CommitTicket> {
         if batch.is_empty() {
             return Ok(CommitTicket::NONE);
@@ -282,7 +289,7 @@ impl Store {
         self.commit(&mut self.lock(), &changes, durability)
     }
 
-    /// Clears or swaps keyspaces. A write of that kind tells of no existence.
+    /// Clears or swaps keyspaces. Returns the same pair as `update`, with "existed" always false.
     pub(crate) fn change_keyspaces(
         &self,
         change: &Change<'_>,

@@ -11,7 +11,7 @@ use crate::record::HEADER_BYTES;
 pub(crate) struct Stored {
     pub(crate) value: Box<[u8]>,
     pub(crate) expire_at: Option<UnixMillis>,
-    /// Where the log has it.
+    /// The position of the newest log record that holds this entry.
     pub(crate) at: LogPosition,
 }
 
@@ -26,8 +26,9 @@ pub(crate) type Table = BTreeMap<Box<[u8]>, Stored>;
 #[derive(Default)]
 pub(crate) struct Tables {
     tables: HashMap<KeyspaceId, Table>,
+    /// The encoded size of each keyspace's entries.
     bytes: HashMap<KeyspaceId, u64>,
-    /// How often whole keyspaces have changed their place.
+    /// The number of keyspace swaps. A log rewrite restarts its pass when this changes.
     pub(crate) swaps: u64,
 }
 
@@ -48,7 +49,7 @@ impl Tables {
         self.tables.keys().copied().collect()
     }
 
-    /// What the log would take if it held each entry once.
+    /// Returns the size of the live data: the encoded size of all entries.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.values().sum()
     }
@@ -57,8 +58,8 @@ impl Tables {
         self.table(keyspace)?.get(key)
     }
 
-    /// Applies a change that the log has at a position. Answers a table that was cleared: to drop it takes a while,
-    /// and is better done without the lock.
+    /// Applies a change that was logged at position `at`. A clear returns the removed table.
+    /// Dropping a large table is slow, so a caller may prefer to release the lock first.
     pub(crate) fn apply(&mut self, change: &Change<'_>, at: LogPosition) -> Option<Table> {
         match *change {
             Change::Put { keyspace, key, value, expire_at } => {

@@ -1,4 +1,4 @@
-//! The suite over the engine.
+//! Runs the conformance suite on logmap.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ impl EngineFactory for LogMap {
     fn open(&self, host: &Host, directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
         let mut config = LogMapConfig::new(directory);
         if options.is_tiny() {
-            // So that every case rewrites the log.
+            // Small segments make every case rewrite the log.
             config.log_segment_bytes = 4096;
         }
         Ok(LogMapEngine::open(host, &config)?)

@@ -1,4 +1,4 @@
-//! The log stays about as long as the data.
+//! Tests that log compaction bounds the log's length and loses no live entry.
 
 use ferrokit_engine::{Durability, KeyspaceId, KvEngine, KvEngineExt, WriteOptions};
 use ferrokit_logmap::{LogMapConfig, LogMapEngine};
@@ -17,7 +17,7 @@ fn overwritten_entries_leave_the_log_and_others_stay() {
         let host = machine.host();
         let engine = LogMapEngine::open(&host, &config).unwrap();
         if round == 0 {
-            // Written once: it has to be carried along.
+            // These keys are written only once, so every rewrite must copy them.
             for key in 0..100_u32 {
                 host.wait(engine.set(b, &key.to_le_bytes(), &[7; 50])).unwrap();
             }
@@ -27,7 +27,7 @@ fn overwritten_entries_leave_the_log_and_others_stay() {
             let key = (written % 50).to_le_bytes();
             host.wait(engine.put(a, &key, &written.to_le_bytes(), None, &OS)).unwrap();
             if written.is_multiple_of(1500) {
-                // The job may be under way.
+                // Swap keyspaces while a rewrite may be running.
                 host.wait(engine.swap_keyspaces(a, b, &OS)).unwrap();
                 host.wait(engine.swap_keyspaces(a, b, &OS)).unwrap();
             }
@@ -35,7 +35,7 @@ fn overwritten_entries_leave_the_log_and_others_stay() {
         }
         host.settle();
         let log: u64 = host.fs.list("data/log").unwrap().len() as u64 * SEGMENT_BYTES;
-        // 50 and 100 entries; and files that the log keeps for its next segments.
+        // The bound covers the 150 live entries and the log's spare segment files.
         assert!(log < 8 * SEGMENT_BYTES, "{log} bytes after {written} writes");
         host.wait(engine.sync(Durability::Synced)).unwrap();
         drop(engine);

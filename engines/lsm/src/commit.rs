@@ -1,8 +1,8 @@
 //! How a write enters the tree, once it has been [admitted](crate::admission):
 //!
 //! 1. **Place**: under the write lock it gets its sequences, and its record enters the log.
-//! 2. **Insert**: its versions go into the active memtable, after the ticket that their readers wait
-//!    for.
+//! 2. **Insert**: its versions go into the active memtable, after the ticket that their readers
+//!    wait for.
 //! 3. **Publish**: its sequence becomes visible, after those of the writes before it. It has taken
 //!    effect.
 //!

@@ -16,7 +16,7 @@ use crate::snapshot::SnapshotPoint;
 use crate::tree::{Tree, WriterState};
 use crate::view::View;
 
-/// After this many entries the counting scan starts again from where it stands.
+/// After this many entries the counting scan is renewed at its current position.
 const ENTRIES_AT_A_TIME: usize = 1 << 20;
 
 /// A write whose effect on the counts is unknown. The entries in its ranges have to be counted in a

@@ -1,5 +1,5 @@
 //! A durable, ordered key-value engine: a log-structured merge-tree (O'Neil et al., 1996) that
-//! implements ferrokit's contract.
+//! implements ferrokit's engine API.
 //!
 //! **A write** is appended to the log and inserted into the memtable. A full memtable is sealed and
 //! flushed into a table on level 0. Compactions merge the tables of a level into the next one.
@@ -13,7 +13,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`config`] | [`LsmConfig`], the options |
-//! | `engine` | [`LsmEngine`], which implements the contract |
+//! | `engine` | [`LsmEngine`], which implements the engine API |
 //! | `tree` | the state that all parts share, and the order of locks |
 //! | `writes`, `admission`, `write_throttle` | write operations, and when they may begin |
 //! | `commit`, `visible`, `wal` | how a write enters the log and the memtable, and becomes visible |

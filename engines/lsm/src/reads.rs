@@ -1,4 +1,4 @@
-//! The read operations of the contract, for the engine and its snapshots.
+//! The read operations of the engine API, for the engine and its snapshots.
 
 use std::ops::Bound;
 use std::sync::Arc;

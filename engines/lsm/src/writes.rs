@@ -1,9 +1,10 @@
-//! The write operations of the contract.
+//! The write operations of the engine API.
 //!
 //! A blind write goes straight to the log and the memtable. Some writes depend on what is stored:
 //! updates, and writes that report or count existence. They read the key under the write lock if a
 //! memtable has it. A version in the tables was read before, outside the lock; it is still current
-//! if [`View::table_epoch`] is the same. So writes to hot keys, which are in memtables, never retry.
+//! if [`View::table_epoch`] is the same. So writes to hot keys, which are in memtables, never
+//! retry.
 
 use std::cell::Cell;
 use std::collections::HashMap;

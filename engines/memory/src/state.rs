@@ -357,7 +357,7 @@ impl State {
     }
 
     /// Removes expired records. While the change log is full they stay, and are marked as expired
-    /// for ever.
+    /// forever.
     fn expire(&mut self, keyspace: KeyspaceId, keys: &[Key], now: UnixMillis) -> Vec<Waker> {
         let mut wakers = Vec::new();
         for key in keys {

@@ -1,4 +1,4 @@
-//! What the memory engine has beyond the contract: its checkpoint files, and its limits.
+//! What the memory engine has beyond the engine API: its checkpoint files, and its limits.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -22,7 +22,7 @@ pub(crate) struct View {
     pub(crate) reader: Reader,
     pub(crate) map: Arc<KeyspaceMap>,
     pub(crate) opened_at: UnixMillis,
-    /// How many dead keys had been found when the view was opened.
+    /// How many expired ("dead") keys had been found when the view was opened.
     found_dead: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Operations whose callers drop them midway. The inner engine applies writes only when the test says so.
+//! Operations whose callers drop them midway. The inner engine applies writes only when the test
+//! says so.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -15,7 +16,8 @@ use ferrokit_storage::sim::SimMachine;
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const WRITE: WriteOptions = WriteOptions::with_durability(Durability::Memory);
 
-/// An engine whose puts and batches wait in a queue until [`Slow::flush`], even if their callers drop them.
+/// An engine whose puts and batches wait in a queue until [`Slow::flush`], even if their callers
+/// drop them.
 struct Slow {
     inner: Arc<MemoryEngine>,
     queue: Mutex<Queue>,
@@ -33,7 +35,8 @@ struct Queue {
 }
 
 impl Slow {
-    /// Applies the queued writes, the last first, so that only the wrapper's locks keep their order.
+    /// Applies the queued writes, the last first, so that only the wrapper's locks keep their
+    /// order.
     fn flush(&self) -> usize {
         let (waiting, wakers) = {
             let mut queue = self.queue.lock().unwrap();

@@ -1,4 +1,5 @@
-//! Snapshots and transactions: what they read, when they conflict, and what they leave in the store.
+//! Snapshots and transactions: what they read, when they conflict, and what they leave in the
+//! store.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -597,8 +598,8 @@ fn step(
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
-    /// Histories of small transactions. A committed `Serializable` transaction must have read what it would read at its
-    /// commit; a `Snapshot` transaction what there was when it began.
+    /// Histories of small transactions. A committed `Serializable` transaction must have read what
+    /// it would read at its commit; a `Snapshot` transaction what there was when it began.
     #[test]
     fn committed_histories_are_what_their_isolation_says(steps in steps(), pick in 0..4usize) {
         let isolation = [Isolation::Snapshot, Isolation::Serializable][pick % 2];

@@ -1,12 +1,12 @@
 //! [`Reserve`]: space set aside on the device, so that a full one can be emptied.
 //!
-//! Deleting data takes space first: for a log record, a new manifest, or a table without the deleted
-//! entries. So a store holds a file without content whose blocks are allocated. Work that frees space
-//! may shrink the file and use its blocks. Other writes are refused until the file has its goal size
-//! again: until the reserve is *whole*.
+//! Deleting data takes space first: for a log record, a new manifest, or a table without the
+//! deleted entries. So a store holds a file without content whose blocks are allocated. Work that
+//! frees space may shrink the file and use its blocks. Other writes are refused until the file has
+//! its goal size again: until the reserve is *whole*.
 //!
-//! A crash at any point is harmless, since any length of the file is valid. Its name becomes durable
-//! when the log is opened, which syncs the directory.
+//! A crash at any point is harmless, since any length of the file is valid. Its name becomes
+//! durable when the log is opened, which syncs the directory.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -57,8 +57,8 @@ struct Held {
 }
 
 impl Reserve {
-    /// The reserve in a directory, which exists. A device without space is no error: the reserve is not
-    /// [whole](Self::is_whole) then. Blocks.
+    /// Opens the reserve in an existing directory. A full device is not an error: the reserve is
+    /// then not [whole](Self::is_whole). Blocks.
     ///
     /// # Errors
     /// `Io`.
@@ -92,8 +92,8 @@ impl Reserve {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets how much is to be set aside, at least [`RESERVE_BYTES_MIN`]. The next [`refill`](Self::refill)
-    /// allocates it.
+    /// Sets how much is to be set aside, at least [`RESERVE_BYTES_MIN`]. The next
+    /// [`refill`](Self::refill) allocates it.
     pub fn set_goal(&self, bytes: u64) {
         self.goal_bytes.store(bytes.max(RESERVE_BYTES_MIN), Ordering::Relaxed);
     }
@@ -160,8 +160,8 @@ impl Reserve {
         self.refill_after(|| false)
     }
 
-    /// As [`refill`](Self::refill), where `make_room` is asked to free some space before the device counts as full;
-    /// it returns whether it freed any.
+    /// As [`refill`](Self::refill), but calls `make_room` before the device counts as full.
+    /// `make_room` returns whether it freed any space.
     pub(crate) fn refill_after(&self, mut make_room: impl FnMut() -> bool) -> bool {
         let mut held = self.lock();
         if self.loans.load(Ordering::SeqCst) > 0 && held.bytes < self.goal_bytes() {
@@ -239,8 +239,8 @@ impl Reserve {
         released.is_ok()
     }
 
-    /// Does work that frees space. Where it finds none, part of the reserve is given back and the work done
-    /// again. Blocks.
+    /// Runs work that frees space. If the work runs out of space, releases part of the reserve and
+    /// runs the work again. Blocks.
     ///
     /// # Errors
     /// Those of `work`.
@@ -248,7 +248,8 @@ impl Reserve {
         self.with_room_down_to(0, work)
     }
 
-    /// As [`with_room`](Self::with_room), for records of the log: a part is [kept](Self::keep_for_engine).
+    /// As [`with_room`](Self::with_room), for records of the log: a part is
+    /// [kept](Self::keep_for_engine).
     ///
     /// # Errors
     /// Those of `work`.

@@ -1,6 +1,7 @@
 //! A queue of jobs in the order of their keys, processed by several workers, on smol.
 //!
-//! Each job is a key of its own, so that no value is rewritten. The worker that removes the key has the job.
+//! Each job is a key of its own, so that no value is rewritten. The worker that removes the key has
+//! the job.
 //!
 //!     cargo run --example queue -- lsm:./queue
 

@@ -8,7 +8,7 @@ const STARS_MAX: usize = 1000;
 /// The search goes back to the last `*` only, so the work is at most the product of the lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut p, mut t, mut stars) = (0, 0, 0);
-    // After a star: the position in the pattern behind it, and the position in the text up to which
+    // After a star: the position in the pattern after it, and the position in the text up to which
     // it matches.
     let mut star: Option<(usize, usize)> = None;
     while t < text.len() {

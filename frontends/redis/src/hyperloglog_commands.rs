@@ -168,7 +168,8 @@ impl Db<'_> {
     /// Reads the HyperLogLog of a key. `None` if the key is absent.
     ///
     /// # Errors
-    /// `WRONG_TYPE`, those of a string that is no HyperLogLog, those of `look`; the engine's errors.
+    /// `WRONG_TYPE`, those of a string that is no HyperLogLog, those of `look`; the engine's
+    /// errors.
     pub async fn pf_look<T: Send>(
         &mut self,
         key: &[u8],

@@ -2,9 +2,9 @@
 //!
 //! # Pushes
 //! Messages, invalidations and lines for MONITOR are appended to the client's *outbox*. The
-//! connection's task moves them behind the replies whenever no reply is half written. The outbox is
-//! an empty vector until the first push. A client that lets more wait than its class allows is cut
-//! off.
+//! connection's task moves them to the end of the reply buffer whenever no reply is half written.
+//! The outbox is an empty vector until the first push. A client with more unsent output than its
+//! class allows is cut off.
 //!
 //! The protocol of a push is read and changed under the lock of the outbox. So no push in the old
 //! protocol follows the reply to HELLO.

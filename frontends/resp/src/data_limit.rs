@@ -1,11 +1,12 @@
 //! [`DataLimit`]: `maxmemory`, the most that data may take, and what happens there.
 //!
 //! What counts is the engine's own figure `data_bytes`, where it has one; for an engine that keeps
-//! its entries in allocated memory, what the process has allocated. The figure of an engine is asked
-//! for a few times a second, and whenever a command would be refused by it.
+//! its entries in allocated memory, what the process has allocated. The figure of an engine is
+//! asked for a few times a second, and whenever a command would be refused by it.
 //!
-//! An engine may give the space of deleted keys back long after they were deleted. So that deletions
-//! make room at once, as in Redis, its figure is corrected by how many keys are left: see [`DataSize`].
+//! An engine may give the space of deleted keys back long after they were deleted. So that
+//! deletions make room at once, as in Redis, its figure is corrected by how many keys are left: see
+//! [`DataSize`].
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,15 +23,15 @@ use crate::shared::Shared;
 /// Others have their turn after so much of an eviction without an end.
 const SLICE: Duration = Duration::from_micros(500);
 
-/// So many times as much as a command may is evicted when the limit has changed, or for a tenth of a
-/// second.
+/// The eviction budget after a change of the limit, and for each tenth of a second, as a multiple
+/// of one command's budget.
 const EVICTIONS_AT_ONCE_MAX: usize = 64;
 
 /// The same while the policy finds no key to evict.
 const SEARCHES_AT_ONCE_MAX: usize = 8;
 
-/// Commands that are refused have the engine asked for its figure, which takes one part of the time in so
-/// many.
+/// A refused command asks the engine for its size again, but only after a pause this many times as
+/// long as the last query took.
 const MEASURING_PART: u32 = 10;
 
 /// Pages of an engine in memory count as a whole while they are being filled or emptied.
@@ -64,8 +65,8 @@ struct DataSize {
 }
 
 impl DataSize {
-    /// What was stored since is added. Keys that are gone are taken to have been of mean size, until
-    /// the engine's figure tells more.
+    /// What was stored since is added. Keys that are gone are taken to have been of mean size,
+    /// until the engine's figure tells more.
     fn next(self, stored_bytes: u64, keys: Option<u64>) -> Self {
         let added = stored_bytes.saturating_sub(self.stored_bytes);
         let mut bytes = (self.bytes + added).min(stored_bytes);
@@ -236,8 +237,8 @@ impl Shared {
         self.evict_for_a_while(tally).await
     }
 
-    /// Evicts keys until the data is within its limit, or for as long as a command may; false if the
-    /// policy finds none.
+    /// Evicts keys until the data is within its limit or one command's budget is spent. Returns
+    /// false if the policy finds no key.
     async fn evict_for_a_while(&self, tally: &mut Tally) -> Result<bool, Refusal> {
         let policy = self.settings.maxmemory_policy.get();
         let samples = usize::try_from(self.settings.maxmemory_samples.get()).unwrap_or(1);

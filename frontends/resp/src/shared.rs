@@ -248,8 +248,8 @@ impl Shared {
     /// Makes writes as durable as `appendonly` and `appendfsync` say.
     ///
     /// With `appendonly no`, an engine that keeps data still logs its writes, but replies do not
-    /// wait for the log. So the data survives an orderly end, and `appendonly yes` needs no copy of
-    /// it. Nothing is logged if `save` is empty as well.
+    /// wait for the log. So the data survives a clean shutdown, and `appendonly yes` needs no copy
+    /// of it. Nothing is logged if `save` is empty as well.
     ///
     /// # Errors
     /// `Unsupported` if the engine cannot give that durability.

@@ -1,4 +1,4 @@
-//! Expiry: an expired entry is absent at once and for ever, and no older version appears. The group
+//! Expiry: an expired entry is absent at once and forever, and no older version appears. The group
 //! `clock` has the cases with a wrong clock.
 
 use super::prelude::*;

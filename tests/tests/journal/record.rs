@@ -1,5 +1,7 @@
-//! The bytes of a record: `length(4) | crc32c(4) | payload`. The payload is `stamp(8) | synced(8) |
-//! kind(1) | writes`.
+//! The log record format of the small engine that the conformance suite is tested with.
+//!
+//! A record is `length(4) | crc32c(4) | payload`.
+//! The payload is `stamp(8) | synced(8) | is_end(1) | writes`.
 
 use ferrokit_engine::{Change, KeyspaceId, UnixMillis};
 

@@ -288,7 +288,7 @@ impl Segments {
     /// Reads a segment from the object tier from now on, and removes its file. Blocks.
     ///
     /// # Errors
-    /// `Io`; the file is removed at the next opening.
+    /// `Io`; the file is removed at the next open.
     pub(crate) fn leave_disk(&self, segment: u64, packed: Arc<PackedSegment>) -> Result<()> {
         {
             let mut state = self.write_state();

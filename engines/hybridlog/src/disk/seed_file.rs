@@ -25,7 +25,7 @@ fn decode(bytes: &[u8]) -> Option<u64> {
 /// returns it. A damaged file is replaced, since the data do not depend on the seed.
 ///
 /// # Errors
-/// `Io`. A full device is not an error: the next opening draws another seed.
+/// `Io`. A full device is not an error: the next open draws another seed.
 pub(crate) fn keep(fs: &dyn Fs, directory: &str, drawn: u64) -> Result<u64> {
     let path = join(directory, NAME);
     if fs.exists(&path)? {

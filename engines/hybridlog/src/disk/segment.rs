@@ -477,7 +477,7 @@ impl Segments {
     /// Blocks.
     ///
     /// # Errors
-    /// `Io`; the file is removed at the next opening.
+    /// `Io`; the file is removed at the next open.
     pub(crate) fn remove_before(&self, page: u64) -> Result<()> {
         let first_kept = self.segment_of(page);
         let removed: Vec<u64> = {
@@ -521,7 +521,8 @@ impl Segments {
         }
     }
 
-    /// Whether a page was removed. A reader asks after its read, which may have returned zeros then.
+    /// Whether a page was removed. A reader asks after its read, which may have returned zeros
+    /// then.
     pub(crate) fn is_removed(&self, page: u64) -> bool {
         page < self.first_page.load(Ordering::SeqCst)
     }

@@ -1,4 +1,7 @@
-//! [`Latches`]: the latches of all buckets that a batch touches.
+//! [`Latches`]: the latches of all hash index buckets that a write batch touches.
+//!
+//! The batch also *holds* the index entries of its keys: it marks them so that no other thread can
+//! change them.
 
 use super::entry::{Entry, KeyHash};
 use super::table::{Slot, Table};
@@ -22,7 +25,8 @@ pub(crate) struct Latches<'t> {
 }
 
 impl<'t> Latches<'t> {
-    /// Latches the buckets of `hashes`, which are settled in `table`.
+    /// Latches the buckets of `hashes`. If the index is growing, these buckets must already be
+    /// migrated to `table`.
     ///
     /// # Errors
     /// `Again` if a bucket stays latched for too long, or was migrated.
@@ -64,7 +68,7 @@ impl Drop for Latches<'_> {
     fn drop(&mut self) {
         for slot in &self.held {
             let entry = slot.load().released();
-            // An entry whose record never came is a free slot again.
+            // An entry that never got a record is a free slot again.
             let empty = entry.address() == crate::address::LogicalAddress::NULL;
             slot.store_held(if empty { Entry::FREE } else { entry });
         }

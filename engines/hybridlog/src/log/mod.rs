@@ -460,7 +460,8 @@ impl RecordLog {
         }
     }
 
-    /// Returns about how many words of records lie in page `first`, which is in memory, and after it.
+    /// Returns about how many words of records lie in page `first`, which is in memory, and after
+    /// it.
     pub(crate) fn words_from(&self, first: u64) -> u64 {
         let (tail, log2) = (self.tail(), self.page_words_log2);
         let used = |page| (1 << log2) - self.page(page).unused_words.load(Ordering::Relaxed);

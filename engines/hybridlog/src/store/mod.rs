@@ -7,7 +7,7 @@
 //! | [`upkeep`] | the upkeep job: paging, compaction, expiry, the object tier, a full device |
 //! | [`durability`] | checkpoints, backups, recovery |
 //! | [`retry`] | the loop of attempts that every operation runs in |
-//! | [`tiers`] | the state that exists only with a directory |
+//! | [`tiers`] | the state that exists only with a data directory |
 //!
 //! # Lock order
 //! Bucket latches (ascending), then the record latch. `memory_compaction` and the keyspaces'

@@ -1,4 +1,4 @@
-//! [`Tiers`]: the part of a store that exists only with a directory.
+//! [`Tiers`]: the part of a store that exists only with a data directory.
 //!
 //! Operations and the upkeep job share it. State that only the upkeep job uses is in
 //! [`Upkeep`](super::upkeep::Upkeep).

@@ -1,6 +1,6 @@
 //! All features at once, on a machine that is stepped: tiny pages, every tier, the read cache, an
 //! index that grows, checkpoints of both kinds, backups that take the place of their origin, change
-//! feeds, expiry, keyspaces, crashes of every kind, and sizes that change at each opening. A model
+//! feeds, expiry, keyspaces, crashes of every kind, and sizes that change at each open. A model
 //! checks every answer, and what a crash leaves.
 //!
 //! `FERROKIT_EVERYTHING_SEEDS` sets the number of seeds to run, or a range `a..b` of seeds.

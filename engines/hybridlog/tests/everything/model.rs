@@ -90,7 +90,7 @@ pub(super) fn first_config(random: &mut Random) -> HybridLogConfig {
     }
 }
 
-/// Randomizes the options that may change between openings.
+/// Randomizes the options that may change between restarts.
 pub(super) fn vary(config: &mut HybridLogConfig, random: &mut Random) {
     config.memory_bytes = PAGE * random.of(&[16, 17, 24, 32, 64]);
     config.page_bytes = random.of(&[PAGE, 0]);

@@ -87,7 +87,7 @@ fn a_failed_removal_leaves_the_checkpoint_in_force() {
         }
     }
     assert!(current(&machine).starts_with("checkpoint-0000000000000002"));
-    // The third removes checkpoint-2, the one in force, and meets a full disk: no crash is needed.
+    // The third removes checkpoint-2, the current one, and meets a full disk: no crash is needed.
     machine.set_faults(FaultPlan::new().on(
         OpKind::Create,
         "checkpoint-",
@@ -378,7 +378,8 @@ fn pages_are_as_they_were_whatever_the_memory() {
     assert!(error.to_string().contains("was written with"), "{error}");
 }
 
-/// A device without space for `CURRENT`: the older checkpoint stays in force, and writes go on.
+/// A device without space for `CURRENT`: the older checkpoint remains the current one, and writes
+/// go on.
 #[test]
 fn a_checkpoint_that_cannot_be_named_is_taken_again() {
     for kind in [OpKind::Create, OpKind::Write, OpKind::Sync, OpKind::Rename] {

@@ -1,4 +1,5 @@
-//! A device that is full: reads and removals go on, the store opens, and what is removed gives room.
+//! A device that is full: reads and removals go on, the store opens, and what is removed gives
+//! room.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -78,7 +78,7 @@ fn what_left_memory_is_read_written_and_swept() {
     let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
     let found = host.wait(engine.get_many(KS, &keys)).unwrap();
     assert_eq!(found.iter().filter(|value| value.is_some()).count(), keys.len() - 2);
-    // Every key that is there is swept, once here where nobody else writes.
+    // Without concurrent writes, a sweep visits every key exactly once.
     let (mut cursor, mut swept) = (SweepCursor::start(), Vec::new());
     loop {
         let mut visit = |key: &[u8], _: ferrokit_engine::Entry<'_>| swept.push(key.to_vec());

@@ -1,4 +1,4 @@
-//! A small engine with a directory, for tests whose data exceed its memory.
+//! A small engine with a data directory, for tests whose data exceed its memory.
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 

@@ -5,9 +5,9 @@
 //! region = (header(8) | block | padding to 64 bytes)*
 //! header = bytes of the block(4) | uses(4)
 //! ```
-//! A slot points into a region only if the region has noted it. Before a region frees its memory,
-//! it clears all these slots; then the memory is kept until every thread that was pinned by then
-//! has unpinned (epoch-based reclamation: Fraser, "Practical lock-freedom", 2004). So a pinned
+//! A slot points into a region only if the region has recorded the slot. Before a region frees its
+//! memory, it clears all these slots; then the memory is kept until every thread that was pinned by
+//! then has unpinned (epoch-based reclamation: Fraser, "Practical lock-freedom", 2004). So a pinned
 //! thread may read whatever a slot points to.
 
 #![expect(unsafe_code, reason = "blocks are lent without reference counts")]
@@ -188,7 +188,7 @@ impl Region {
             share.live_bytes += bytes;
         }
         self.blocks.push(CachedBlock { table: table as u32, position, at: at as u32 });
-        // The block was noted first, so that `drop` finds every slot that points here. Release:
+        // The block was recorded first, so that `drop` finds every slot that points here. Release:
         // header and block are visible to a reader of the slot.
         slot.0.store(header.as_ptr(), Ordering::Release);
         true

@@ -1,4 +1,4 @@
-//! Merges tables: writes the versions that some reader can still see into new ones.
+//! The merge of a compaction: writes the versions that a reader can still see into new tables.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -29,7 +29,8 @@ pub type Line<'a> = dyn FnMut(&str) -> Result<()> + 'a;
 /// Prints a part of the tree in `directory`, line by line. Changes nothing. Blocks.
 ///
 /// # Errors
-/// Those of `line`; `Locked` if it is open, `NotFound` if there is no such thing, `Corruption`, `VersionTooNew`, `Io`.
+/// Those of `line`; `Locked` if the store is open, `NotFound` if there is no such thing,
+/// `Corruption`, `VersionTooNew`, `Io`.
 pub fn dump(host: &Host, directory: &str, what: Dump, line: &mut Line<'_>) -> Result<()> {
     let _lock = lock_to_read(host, directory)?;
     let state = read_current(&*host.fs, directory);

@@ -77,8 +77,8 @@ impl fmt::Display for Repaired {
 /// directory. Blocks.
 ///
 /// # Errors
-/// `Locked` if it is open, `NotFound` if there is none, `VersionTooNew`, `InvalidArgument` for options that cannot
-/// work, `Io`, `OutOfSpace`. The tree is as it was then.
+/// `Locked` if the store is open, `NotFound` if there is no store, `VersionTooNew`,
+/// `InvalidArgument` for options that cannot work, `Io`, `OutOfSpace`. The tree is as it was then.
 pub fn repair(host: &Host, config: &LsmConfig) -> Result<Repaired> {
     config.validate()?;
     let directory = config.directory.as_str();

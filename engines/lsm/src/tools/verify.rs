@@ -51,7 +51,8 @@ impl fmt::Display for Verified {
 /// Blocks.
 ///
 /// # Errors
-/// `Locked` if it is open, `NotFound` if there is none, `VersionTooNew`, `Io` of the directory itself.
+/// `Locked` if the store is open, `NotFound` if there is no store, `VersionTooNew`, `Io` of the
+/// directory itself.
 pub fn verify(host: &Host, directory: &str) -> Result<Verified> {
     let _lock = lock_to_read(host, directory)?;
     let mut verified = Verified::default();

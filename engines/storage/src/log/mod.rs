@@ -1,4 +1,4 @@
-//! The one logical [`Log`] of an engine: a segmented, checksummed record log with group commit.
+//! [`Log`], an engine's write-ahead log: a segmented, checksummed record log with group commit.
 //!
 //! Writers append to a buffer and never wait for a device. A job, the *mapper*, keeps the end of
 //! the segment mapped where possible. An append at durability `Os` then copies its record into the
@@ -26,8 +26,8 @@
 //! - After a failed write or sync no position advances any more.
 //!
 //! The bytes are described in `docs/design.md`. Lock order: the committer, then trimming, then the
-//! handover, then buffer, then segments, then waiters. The first three are held across I/O, the
-//! buffer during a copy into mapped pages.
+//! handover (the switch to a new segment), then buffer, then segments, then waiters. The first
+//! three are held across I/O, the buffer during a copy into mapped pages.
 
 mod check;
 mod commit;
@@ -103,7 +103,7 @@ impl LogConfig {
     }
 }
 
-/// A byte offset in the log. It grows for ever, across segments and openings.
+/// A byte offset in the log. It grows monotonically, across segments and restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LogPosition(pub u64);
 
@@ -290,8 +290,8 @@ impl Log {
         self.shared.reserve()
     }
 
-    /// Brings the [reserve](Self::reserve) to its goal. Files that the log keeps for later segments
-    /// give way to it. Blocks.
+    /// Brings the [reserve](Self::reserve) to its goal size. Files that the log keeps for later
+    /// segments are deleted if it needs their space. Blocks.
     pub fn refill_reserve(&self) {
         self.shared.refill_reserve();
     }
@@ -399,7 +399,7 @@ impl Log {
     }
 
     /// Refuses further appends, and completes when everything appended is on the device, with a
-    /// record that proves it to the next opening.
+    /// record that proves it to the next open.
     ///
     /// # Errors
     /// Those of [`committed`](Self::committed).

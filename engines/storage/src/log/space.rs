@@ -1,8 +1,8 @@
 //! How the log gets files for its segments on a device that is nearly full, or full.
 //!
-//! A segment takes only a small part of the free space, so segments get shorter as the device fills.
-//! When not even a short one fits, the log refuses ordinary records. Records that free space go into
-//! short segments made from the [`Reserve`](crate::Reserve).
+//! A segment takes only a small part of the free space, so segments get shorter as the device
+//! fills. When not even a short one fits, the log refuses ordinary records. Records that free space
+//! go into short segments made from the [`Reserve`](crate::Reserve).
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 

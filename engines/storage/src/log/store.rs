@@ -117,7 +117,7 @@ impl Store {
         }
     }
 
-    /// Removes a file that holds nothing; if that fails, the next opening tries again.
+    /// Removes a file that holds nothing; if that fails, the next open tries again.
     pub(super) fn discard_spare(&self, spare: &Spare) {
         if let Err(error) = self.fs.remove_file(&spare.path) {
             tracing::debug!(%error, "a spare log segment could not be removed");

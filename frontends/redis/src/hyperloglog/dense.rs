@@ -1,4 +1,5 @@
-//! Dense registers: six bits each, packed from the lowest bit of the first byte on.
+//! The dense encoding of HyperLogLog registers: six bits each, packed from the lowest bit of the
+//! first byte on.
 
 use super::Histogram;
 

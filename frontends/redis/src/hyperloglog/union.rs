@@ -35,7 +35,7 @@ impl Union {
         })
     }
 
-    /// Estimates how many distinct elements were added to any of them.
+    /// Estimates how many distinct elements were added to any of the HyperLogLogs.
     pub fn count(&self) -> u64 {
         let mut histogram = [0; 64];
         for number in &self.registers {
@@ -44,7 +44,7 @@ impl Union {
         estimate::cardinality(&histogram)
     }
 
-    /// Merges the union into `target`, which becomes dense if one of them is.
+    /// Merges the union into `target`, which becomes dense if any added HyperLogLog is dense.
     ///
     /// # Errors
     /// [`HyperLogLogError::Corrupted`].

@@ -28,7 +28,7 @@ fn fill(store: &Store, numbers: std::ops::Range<u32>) -> BTreeSet<String> {
     keys
 }
 
-/// One step. Its keys are added to `keys`.
+/// Runs one SCAN step from cursor `from`, and adds its keys to `keys`. Returns the next cursor.
 fn step(store: &Store, from: u64, count: usize, keys: &mut BTreeSet<String>) -> u64 {
     let mut tally = Tally::default();
     let mut visit = |key: &[u8], _: Entry<'_>| {
@@ -40,7 +40,7 @@ fn step(store: &Store, from: u64, count: usize, keys: &mut BTreeSet<String>) -> 
     next
 }
 
-/// All steps from a number on. Returns how many there were.
+/// Scans from cursor `from` to the end. Returns the number of steps.
 fn rest(store: &Store, mut from: u64, count: usize, keys: &mut BTreeSet<String>) -> usize {
     for steps in 1.. {
         from = step(store, from, count, keys);

@@ -1,5 +1,5 @@
-//! CONFIG: shows and changes parameters. A value that it shows is in force, and a value that it
-//! sets takes effect.
+//! CONFIG: shows and changes parameters. CONFIG GET shows the values that the server really uses,
+//! and a value that CONFIG SET accepts takes effect.
 
 use ferrokit_redis::glob;
 

@@ -157,7 +157,8 @@ fn writes_bits(args: Command<'_>) -> bool {
     index != args.len()
 }
 
-/// Where the key stands that a SORT stores into: behind the last STORE that is no argument of another option.
+/// Returns the index of SORT's destination key. It follows the last STORE that is not an argument
+/// of another option.
 fn sort_destination(args: Command<'_>) -> Option<usize> {
     let (mut index, mut destination) = (2, None);
     while let Some(option) = args.get(index) {

@@ -1,4 +1,5 @@
-//! [`LatencyMonitor`]: events that took longer than a threshold, by their kind.
+//! [`LatencyMonitor`]: events that took longer than a threshold, grouped by kind, for the LATENCY
+//! command.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,7 +23,7 @@ pub(crate) struct Series {
     pub(crate) longest_millis: u64,
 }
 
-/// Slow events by their kind.
+/// Slow events grouped by kind, for the LATENCY command.
 #[derive(Default)]
 pub(crate) struct LatencyMonitor(Mutex<BTreeMap<&'static str, Series>>);
 

@@ -139,7 +139,7 @@ fn an_engine_that_frees_space_later_refuses_to_evict() {
     assert!(refused, "10 MB went into a limit of 1 MB");
 }
 
-/// A lower limit holds from the reply on, though nobody writes anything.
+/// A lower limit is enforced before the reply, even if no client writes.
 #[test]
 fn a_lower_limit_evicts_at_once() {
     let server =

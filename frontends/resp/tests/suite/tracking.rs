@@ -389,7 +389,7 @@ fn events_of_keys_are_published_as_far_as_they_are_asked_for() {
     one.check("PUBLISH end .", ":1\r\n");
     let by_key = "__keyspace@2__:k";
     expect(&[(by_key, "new"), (by_key, "set"), (by_key, "keymiss"), ("end", ".")]);
-    // A parameter that is given at the start is in force from the start.
+    // A parameter that is given at startup takes effect at once.
     let server = TestServer::with("memory:", |config| {
         config.set("notify-keyspace-events", "Ex").unwrap();
     });

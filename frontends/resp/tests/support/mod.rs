@@ -347,7 +347,7 @@ impl ChildServer {
         self.child.wait().unwrap();
     }
 
-    /// Waits for an orderly end.
+    /// Waits for a clean shutdown.
     #[track_caller]
     pub(crate) fn expect_success(mut self) {
         until("the server ends", || self.child.try_wait().unwrap().is_some());

@@ -10,10 +10,10 @@
 //! 6. `CURRENT` names the checkpoint.
 //! ```
 //! The pause stands for the version shift of CPR (Prasaad et al., SIGMOD 2019). It needs no phases,
-//! because the log has the writes around it. Every write before the pause is in a page before E, and
-//! the copy of the index leads there. Every later write may be in the copy in part, and is in the log
-//! from W on. A log record says what a key is, not how it changed. So a replay from W turns the copy
-//! into the state at C, and then into the state at the end of the log.
+//! because the log has the writes around it. Every write before the pause is in a page before E,
+//! and the copy of the index leads there. Every later write may be in the copy in part, and is in
+//! the log from W on. A log record says what a key is, not how it changed. So a replay from W turns
+//! the copy into the state at C, and then into the state at the end of the log.
 //!
 //! Most checkpoints are *incremental*: they name an older copy of the index, and
 //! [`recovery`](super::recovery) adds the records of the pages written since.

@@ -1,8 +1,8 @@
-//! [`Checkpointer`]: the task that decides when a [checkpoint](super::checkpoint) is taken, runs it,
-//! and removes the files that it makes obsolete.
+//! [`Checkpointer`]: the task that decides when a [checkpoint](super::checkpoint) is taken, runs
+//! it, and removes the files that it makes obsolete.
 //!
-//! A checkpoint is taken when the log has grown by the configured bytes, or on request: for a backup,
-//! at closing, after compaction has emptied a segment, and when space is short.
+//! A checkpoint is taken when the log has grown by the configured bytes, or on request: for a
+//! backup, at closing, after compaction has emptied a segment, and when space is short.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -147,7 +147,7 @@ impl Checkpointer {
     }
 
     /// Takes a published checkpoint as the current one, and removes the files that only the older
-    /// one needed. If that fails, the next opening removes them.
+    /// one needed. If that fails, the next open removes them.
     fn make_current(&mut self, disk: DiskStore<'_>, checkpoint: Checkpoint) -> Result<()> {
         let DiskStore { tiers, journal, .. } = disk;
         let checkpoint = Arc::new(checkpoint);
@@ -229,7 +229,7 @@ fn rewritten_index_bytes(store: &Store) -> u64 {
 }
 
 /// Removes the files of a failed checkpoint. If that fails too, the next checkpoint replaces them,
-/// or the next opening removes them.
+/// or the next open removes them.
 fn discard(tiers: &Tiers, number: u64) {
     for name in [index_name(number), file_name(number)] {
         let path = join(&tiers.config.directory, &name);

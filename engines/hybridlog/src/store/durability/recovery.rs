@@ -57,7 +57,7 @@ struct InitialState {
     checkpoint: Option<LoadedCheckpoint>,
 }
 
-/// The checkpoint that an opening begins from.
+/// The checkpoint that recovery begins from.
 struct LoadedCheckpoint {
     number: u64,
     index_file: IndexFile,

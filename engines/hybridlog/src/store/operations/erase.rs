@@ -1,8 +1,11 @@
 //! Removing a key.
 //!
-//! Without a directory, the key's record is marked removed and unlinked. With a directory, a
-//! tombstone must hide older records on disk. A mutable record becomes the tombstone in place.
-//! Otherwise a new tombstone is linked at the head of the chain.
+//! An engine that is only in memory marks the key's record removed, and unlinks it from its hash
+//! chain. An engine with files needs a tombstone to hide older records on disk. A mutable record
+//! becomes the tombstone in place. Otherwise a new tombstone is linked at the head of the chain.
+//!
+//! The *cold* part of a chain is the part on disk. A *cold answer* is what an earlier attempt of
+//! the operation had read from there.
 
 use ferrokit_engine::CommitTicket;
 

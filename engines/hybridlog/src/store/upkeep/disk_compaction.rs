@@ -1,8 +1,8 @@
 //! [`DiskCompaction`]: keeps the space on disk close to that of the live data.
 //!
-//! It reads the oldest page, and copies each record that is still the newest of its key to the tail.
-//! Then the record log begins after that page. The space is freed by the next checkpoint: until then
-//! the current one may refer to the page.
+//! It reads the oldest page, and copies each record that is still the newest of its key to the
+//! tail. Then the record log begins after that page. The space is freed by the next checkpoint:
+//! until then the current one may refer to the page.
 
 use ferrokit_engine::Result;
 use ferrokit_storage::Progress;
@@ -142,8 +142,8 @@ impl DiskCompaction {
 }
 
 impl Store {
-    /// Moves a record of the oldest page to the tail if its key has no newer one and has not expired.
-    /// Returns whether it was moved.
+    /// Moves a record of the oldest page to the tail if its key has no newer one and has not
+    /// expired. Returns whether it was moved.
     fn keep(
         &self,
         tiers: &Tiers,

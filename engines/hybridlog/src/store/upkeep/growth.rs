@@ -1,8 +1,8 @@
 //! When the index doubles, and which thread begins that.
 //!
-//! Without a directory, the writer that finds the index crowded begins at once. With a directory
-//! the index shares the memory with the pages. The writer then asks the upkeep job, which evicts
-//! pages first. Writers and the upkeep job migrate the buckets together: see
+//! Without a data directory, the writer that finds the index crowded begins at once. With a data
+//! directory the index shares the memory with the pages. The writer then asks the upkeep job, which
+//! evicts pages first. Writers and the upkeep job migrate the buckets together: see
 //! [`index`](crate::index).
 
 use std::sync::Arc;

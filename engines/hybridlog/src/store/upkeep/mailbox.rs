@@ -18,7 +18,7 @@ pub(crate) struct Mailbox {
     failures: Mutex<Failures>,
     /// Requests for a checkpoint.
     pub(crate) checkpoints: Requests,
-    /// The engine is closing, so the next checkpoint is to make the next opening quick.
+    /// The engine is closing, so the next checkpoint is to make the next open quick.
     pub(crate) is_closing: AtomicBool,
     pub(crate) backups: BackupQueue,
     /// The index is to be doubled.

@@ -1,5 +1,5 @@
-//! Compaction of an engine without a directory. With a directory, pages go to disk instead
-//! ([`paging`](super::paging)).
+//! Compaction of an engine without a data directory. With a data directory, pages go to disk
+//! instead ([`paging`](super::paging)).
 //!
 //! The log frees memory only at its old end. Compaction copies the live records of the oldest page
 //! to the tail, then frees the page. The upkeep job compacts once a configured share of the records

@@ -333,7 +333,7 @@ impl Migration {
         }
         match tiers.segments.leave_disk(segment, packed) {
             Ok(()) => Ok(Progress::More),
-            // The next opening removes the local file.
+            // The next open removes the local file.
             Err(error) => Ok(self.failed(tiers, &error)),
         }
     }

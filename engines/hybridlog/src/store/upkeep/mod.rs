@@ -8,7 +8,7 @@
 //! |---|---|
 //! | [`growth`] | doubling the index |
 //! | [`clearing`] | dropping the pages of cleared keyspaces |
-//! | [`memory_compaction`] | reclaiming memory, in an engine without a directory |
+//! | [`memory_compaction`] | reclaiming memory, in an engine without a data directory |
 //! | [`paging`] | flushing pages to disk, and evicting them from memory |
 //! | [`durability`](super::durability) | checkpoints and backups |
 //! | [`purge`], [`expiring`] | removing expired keys that no operation meets; how much expires when |

@@ -3,8 +3,8 @@
 //! ```text
 //! name:type         an argument: key, string, integer, double, pattern, unix-time
 //! name=TOKEN        a word to be written as it is
-//! name:type=TOKEN   an argument behind such a word
-//! name(a|b)         one of these, name{a b} all of these; also behind =TOKEN
+//! name:type=TOKEN   an argument after such a word
+//! name(a|b)         one of these, name{a b} all of these; also after =TOKEN
 //! ```
 //!
 //! After it may follow, in this order:
