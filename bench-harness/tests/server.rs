@@ -182,7 +182,7 @@ fn ferrokit_server() -> PathBuf {
     let bench = Path::new(env!("CARGO_BIN_EXE_ferrokit-bench"));
     let profile_directory = bench.parent().unwrap();
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["test", "-q", "--workspace", "--no-run", "--test", "commands", "--target-dir"]);
+    cargo.args(["test", "-q", "--workspace", "--no-run", "--test", "data_limit", "--target-dir"]);
     cargo.arg(profile_directory.parent().unwrap());
     if profile_directory.ends_with("release") {
         cargo.arg("--release");

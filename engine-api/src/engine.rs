@@ -148,7 +148,8 @@ pub trait KvEngine: KvRead {
         options: &WriteOptions,
     ) -> Op<'a, Written>;
 
-    /// Removes `key`. Removing an absent key is not an error.
+    /// Removes `key`. Removing an absent key is not an error, and may act as a read: the absence is
+    /// then only as durable as the write that caused it.
     ///
     /// # Errors
     /// As [`put`](Self::put).

@@ -74,7 +74,7 @@ const ENGINES: &[EngineInfo] = &[
     #[cfg(feature = "logmap")]
     EngineInfo {
         name: "logmap",
-        description: "a sorted map in memory whose log is its only file: the smallest durable engine, to be copied",
+        description: "a sorted map in memory that is stored as a log: the smallest durable engine, to be copied",
         example: "logmap:./data",
         open: Open::Engine(|url| {
             use ferrokit_logmap::{LogMapConfig, LogMapEngine};

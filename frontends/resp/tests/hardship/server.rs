@@ -52,7 +52,7 @@ impl ServerProcess {
         self.child.wait().unwrap();
     }
 
-    /// As SIGTERM: an orderly end.
+    /// As SIGTERM: a clean shutdown.
     pub(crate) fn stop(&mut self) {
         writeln!(self.orders, "stop").unwrap();
         self.line_with("stopped");

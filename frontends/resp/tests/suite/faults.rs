@@ -136,7 +136,7 @@ fn a_failed_save_leaves_no_files() {
     let (server, fs) = (start(&machine, AppendFsync::Always), machine.host().fs);
     let mut client = Client::connect(server.port());
     client.check("SET k v", "+OK\r\n");
-    let fault = FaultPlan::new().on(OpKind::Create, "checkpoint.new/data/", FaultKind::NoSpace, 1);
+    let fault = FaultPlan::new().on(OpKind::Create, "checkpoint.new/data/", FaultKind::Error, 1);
     machine.set_faults(fault);
     let Value::Error(error) = client.ask("SAVE") else { panic!("it was saved") };
     let (_, file) = error.split_once('(').unwrap();

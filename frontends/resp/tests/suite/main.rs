@@ -9,7 +9,6 @@ mod blocking;
 mod client_memory;
 mod clients;
 mod commands;
-mod data_limit;
 mod faults;
 mod hostile;
 mod introspection;

@@ -1,10 +1,13 @@
 //! `maxmemory`: writes are refused there, or keys are evicted, by every policy.
 
+mod support;
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::support::{ChildServer, Client, TestServer, Value, info_field, request};
+use support::{ChildServer, Client, TestServer, Value, info_field, request};
 
-/// What is allocated is the whole process': one test at a time.
+/// Allocated memory is counted for the whole process. So these tests have a program of their own,
+/// and run one at a time.
 static ALONE: Mutex<()> = Mutex::new(());
 
 fn alone() -> MutexGuard<'static, ()> {
@@ -133,7 +136,7 @@ fn an_engine_that_frees_space_later_refuses_to_evict() {
     assert!(matches!(&reply, Value::Error(text) if text.contains("noeviction")), "{reply:?}");
     client.check("CONFIG SET maxmemory 1000000", "+OK\r\n");
     let refused = (0..50).any(|round| {
-        crate::support::sleep(100);
+        support::sleep(100);
         fill(&mut client, &format!("r{round}:"), 2000).is_some()
     });
     assert!(refused, "10 MB went into a limit of 1 MB");
@@ -206,18 +209,14 @@ fn deletions_make_room_for_writes() {
         };
         let batches = fill(&mut client, "a");
         client.check("FLUSHALL", "+OK\r\n");
-        crate::support::until("there is room", || {
-            client.ask("SET k v") == Value::Text("OK".to_owned())
-        });
+        support::until("there is room", || client.ask("SET k v") == Value::Text("OK".to_owned()));
         let again = fill(&mut client, "b");
         assert!(again >= batches / 4, "{engine}: {again} batches after FLUSHALL, {batches} before");
         for batch in 0..again {
             let names: Vec<String> = (0..100).map(|number| format!("b{batch}:{number}")).collect();
             client.ask(&format!("DEL {}", names.join(" ")));
         }
-        crate::support::until("there is room", || {
-            client.ask("SET k v") == Value::Text("OK".to_owned())
-        });
+        support::until("there is room", || client.ask("SET k v") == Value::Text("OK".to_owned()));
     }
 }
 
@@ -249,5 +248,5 @@ fn a_search_without_result_blocks_no_other_client() {
     client.check("EXISTS volatile", ":0\r\n");
     // One that may go now makes room.
     client.ask("EXPIRE k0:0 1000");
-    crate::support::until("it is evicted", || client.ask("EXISTS k0:0") == Value::Integer(0));
+    support::until("it is evicted", || client.ask("EXISTS k0:0") == Value::Integer(0));
 }
