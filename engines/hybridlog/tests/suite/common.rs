@@ -1,6 +1,6 @@
 //! What the tests share: tiny engines on a simulated machine.
 
-#![allow(dead_code, reason = "each test binary uses its part")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::HashMap;
 use std::sync::Arc;

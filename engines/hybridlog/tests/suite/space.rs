@@ -1,7 +1,5 @@
 //! Memory stays within its budget: dead space comes back, and only live data is ever refused.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use crate::common::{KS, WRITE, get, get_many, open, put, stat, sweep, tiny};
 use ferrokit_engine::{Advice, ErrorKind, KeyspaceId, KvEngine};
 

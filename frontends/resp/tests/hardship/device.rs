@@ -47,7 +47,6 @@ impl Device {
     }
 
     /// Takes all the room that is left.
-    #[expect(clippy::disallowed_methods, reason = "a real device for a real process")]
     pub(crate) fn fill(&self) {
         let ballast = self.directory.join("ballast");
         let mut file = File::options().create(true).append(true).open(ballast).unwrap();
