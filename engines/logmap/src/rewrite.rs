@@ -80,6 +80,8 @@ pub(crate) enum Phase {
         passed: Option<Box<[u8]>>,
         /// The value of `Tables::swaps` when this pass began.
         swaps: u64,
+        /// Completes when the log has room for the next step.
+        room: Op<'static, ()>,
     },
     /// All entries are copied. Once the copies are durable, the log is trimmed before `begin`.
     Syncing { begin: LogPosition, synced: Op<'static, ()> },
@@ -111,9 +113,13 @@ impl Rewriter {
                     keyspaces: state.tables.keyspaces(),
                     passed: None,
                     swaps: state.tables.swaps,
+                    room: store.core.room(SpaceEffect::Frees),
                 };
             }
-            Phase::Writing { begin, keyspaces, passed, swaps } => {
+            Phase::Writing { begin, keyspaces, passed, swaps, room } => {
+                if poll(store, room)?.is_pending() {
+                    return Ok(Progress::Idle);
+                }
                 let state = &mut *store.lock();
                 if *swaps != state.tables.swaps {
                     // A swap may have moved uncopied entries into a visited keyspace. Start over.
@@ -127,16 +133,14 @@ impl Rewriter {
                     return Ok(Progress::More);
                 };
                 *passed = write_again(store, state, keyspace, passed.take(), *begin)?;
+                *room = store.core.room(SpaceEffect::Frees);
                 if passed.is_none() {
                     keyspaces.pop();
                 }
             }
             Phase::Syncing { begin, synced } => {
-                let waker = store.rewriter.get().and_then(Weak::upgrade).map(|job| job.waker());
-                let Some(waker) = waker else { return Ok(Progress::Finished) };
-                match std::pin::Pin::new(synced).poll(&mut Context::from_waker(&waker)) {
-                    Poll::Pending => return Ok(Progress::Idle),
-                    Poll::Ready(synced) => synced?,
+                if poll(store, synced)?.is_pending() {
+                    return Ok(Progress::Idle);
                 }
                 write_begin(&self.host, &self.directory, *begin)?;
                 store.core.log().trim(*begin)?;
@@ -147,6 +151,12 @@ impl Rewriter {
         }
         Ok(Progress::More)
     }
+}
+
+/// Polls `op` without waiting. If it is pending, the job is woken when it completes.
+fn poll(store: &Store, op: &mut Op<'static, ()>) -> Poll<Result<()>> {
+    let Some(job) = store.rewriter.get().and_then(Weak::upgrade) else { return Poll::Pending };
+    std::pin::Pin::new(op).poll(&mut Context::from_waker(&job.waker()))
 }
 
 /// One step of a rewrite: visits entries after the key `passed`, and appends those that were logged

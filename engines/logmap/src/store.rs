@@ -27,7 +27,10 @@ use crate::config::LogMapConfig;
 use crate::engine::CAPABILITIES;
 use crate::record;
 use crate::rewrite::{read_begin, write_begin};
-use crate::tables::{Stored, Tables};
+use crate::tables::{Stored, Table, Tables};
+
+/// A chunk of a scan ends after this many expired entries, because it holds the lock.
+const SCAN_EXPIRED_MAX: usize = 1024;
 
 /// What the lock guards.
 #[derive(Default)]
@@ -97,13 +100,14 @@ impl Store {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Logs `changes` as one record and applies them. Returns the record's ticket.
+    /// Logs `changes` as one record and applies them. Returns the record's ticket, and the table
+    /// that a clear removed.
     pub(crate) fn commit(
         &self,
         state: &mut State,
         changes: &[Change<'_>],
         durability: Durability,
-    ) -> Result<CommitTicket> {
+    ) -> Result<(CommitTicket, Option<Table>)> {
         self.core.check_healthy()?;
         let mut record = Vec::new();
         changes.iter().for_each(|change| record::encode(change, &mut record));
@@ -113,6 +117,7 @@ impl Store {
         // log. So recovery always yields a prefix of all writes.
         let appended = self.core.append(&[&record], durability, effect)?;
         let ticket = appended.ticket(durability);
+        let mut cleared = None;
         for change in changes {
             match change {
                 Change::Clear { .. } | Change::Swap { .. } => {
@@ -125,7 +130,7 @@ impl Store {
                 }
                 Change::DeleteRange { .. } => {}
             }
-            state.tables.apply(change, appended.start);
+            cleared = state.tables.apply(change, appended.start);
         }
         if !state.is_rewriting && self.is_log_long(state) {
             state.is_rewriting = true;
@@ -133,7 +138,7 @@ impl Store {
                 job.wake();
             }
         }
-        Ok(ticket)
+        Ok((ticket, cleared))
     }
 
     /// Returns the ticket that a reader of `key` must wait for.
@@ -209,12 +214,15 @@ impl Store {
             for (key, stored) in std::iter::from_fn(next) {
                 if Entry::is_expired_at(stored.expire_at, now) {
                     expired.push(key.clone());
-                    continue;
+                } else {
+                    visit(key, stored.entry());
+                    scanned.visited += 1;
+                    bytes += key.len() + stored.value.len();
                 }
-                visit(key, stored.entry());
-                scanned.visited += 1;
-                bytes += key.len() + stored.value.len();
-                if scanned.visited >= limits.entries || bytes >= limits.bytes {
+                if scanned.visited >= limits.entries
+                    || bytes >= limits.bytes
+                    || expired.len() >= SCAN_EXPIRED_MAX
+                {
                     scanned.rest = Some(range.after(key, direction));
                     break;
                 }
@@ -264,7 +272,7 @@ impl Store {
             Update::Put { .. } | Update::Delete if existed => Change::Delete { keyspace, key },
             _ => return Ok((existed, saw)),
         };
-        Ok((existed, self.commit(state, &[change], durability)?.join(saw)))
+        Ok((existed, self.commit(state, &[change], durability)?.0.join(saw)))
     }
 
     /// Applies a batch atomically. A put that has already expired acts as a delete.
@@ -286,7 +294,7 @@ impl Store {
                 }
             });
         }
-        self.commit(&mut self.lock(), &changes, durability)
+        Ok(self.commit(&mut self.lock(), &changes, durability)?.0)
     }
 
     /// Clears or swaps keyspaces. Returns the same pair as `update`, with "existed" always false.
@@ -295,6 +303,10 @@ impl Store {
         change: &Change<'_>,
         durability: Durability,
     ) -> Result<(bool, CommitTicket)> {
-        Ok((false, self.commit(&mut self.lock(), std::slice::from_ref(change), durability)?))
+        let (ticket, cleared) =
+            self.commit(&mut self.lock(), std::slice::from_ref(change), durability)?;
+        // Dropping a large table is slow. The lock is free by now.
+        drop(cleared);
+        Ok((false, ticket))
     }
 }
