@@ -140,7 +140,8 @@ pub struct Scanned {
 /// Range scans in both directions, in chunks.
 pub trait Ordered: Send + Sync {
     /// Visits the entries of `range` in key order or backwards, up to `limits`. Each chunk is
-    /// consistent in itself. Scan a snapshot if several chunks must be consistent.
+    /// consistent in itself. Scan a snapshot if several chunks must be consistent. A chunk may
+    /// end early, even empty: only [`Scanned::rest`] tells whether the range is finished.
     ///
     /// # Errors
     /// As [`KvRead::get_with`](crate::KvRead::get_with).

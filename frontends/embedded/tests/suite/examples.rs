@@ -46,8 +46,8 @@ fn the_counters_example_runs() {
 #[test]
 fn one_application_runs_on_every_engine() {
     with_directory("engine_swap", |directory| {
-        for (_, url) in URLS {
-            let url = url.replace("lsm:data", &format!("lsm:{directory}"));
+        for (name, url) in URLS {
+            let url = url.replace(":data", &format!(":{directory}/{name}"));
             block_on(engine_swap::run(&url)).unwrap();
         }
     });
