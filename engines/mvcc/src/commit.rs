@@ -14,7 +14,7 @@ use ferrokit_engine::{
 
 use crate::core::{Core, NewestVersion, RunToEnd};
 use crate::garbage::{DeadKey, OldVersion};
-use crate::keyspaces::{PhysicalKeyspace, inner_keyspace};
+use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace, inner_keyspace};
 use crate::operation_lock::SharedGuard;
 use crate::oracle::{Allocated, Commit, CommitRequest, LastCommit, Reader};
 use crate::record::{HISTORY, Header, Timestamp, version_key};
@@ -78,15 +78,20 @@ impl Core {
         }
         self.check_version_room(operation).await?;
         drop(context.reader.take());
+        let mut is_unreserved = false;
         let commit = loop {
             let request = CommitRequest {
+                is_unreserved,
                 has_replaced: context.newest.is_some(),
                 unchanged: &context.unchanged,
                 written: &written,
             };
             match self.oracle.allocate(&request) {
                 Allocated::Commit(commit) => break commit,
-                Allocated::Reserve => self.reserve().await?,
+                Allocated::Reserve => {
+                    let only_removes = key_writes.iter().all(|write| write.value.is_none());
+                    is_unreserved = !self.try_reserve(only_removes && !is_unreserved).await?;
+                }
                 Allocated::Conflict => return Err(conflict(operation)),
                 Allocated::ReadReplaced => {
                     let targets: Vec<_> = key_writes.iter().map(KeyWrite::target).collect();
@@ -101,7 +106,16 @@ impl Core {
         let ticket = RunToEnd::new(self, apply).await?;
         self.collect(key_writes.len() + COLLECT_EXTRA).await;
         let ticket = self.complete(options.completion, ticket).await?;
-        Ok(Written { existed: None, sequence: Some(timestamp.sequence()), ticket })
+        let sequence = (!is_unreserved).then(|| timestamp.sequence());
+        Ok(Written { existed: None, sequence, ticket })
+    }
+
+    /// Reserves timestamps. Returns `false` if the device is full and the caller `may_do_without`.
+    async fn try_reserve(self: &Arc<Self>, may_do_without: bool) -> Result<bool> {
+        match self.reserve().await {
+            Err(error) if may_do_without && error.kind() == ErrorKind::OutOfSpace => Ok(false),
+            reserved => reserved.map(|()| true),
+        }
     }
 
     /// Refuses to keep more versions than allowed.
@@ -324,11 +338,15 @@ impl Core {
     ) -> Result<Written> {
         let exclusive = self.operation_lock.lock_exclusive(|| self.poll_detached()).await;
         self.check_writable(operation, &options)?;
-        let request = CommitRequest { has_replaced: true, unchanged: &[], written: &[] };
+        let mut is_unreserved = false;
         let commit = loop {
+            let request =
+                CommitRequest { has_replaced: true, is_unreserved, unchanged: &[], written: &[] };
             match self.oracle.allocate(&request) {
                 Allocated::Commit(commit) => break commit,
-                _ => self.reserve().await?,
+                _ => {
+                    is_unreserved = !self.try_reserve(swap_with.is_none() && !is_unreserved).await?
+                }
             }
         };
         let timestamp = commit.timestamp;
@@ -345,15 +363,20 @@ impl Core {
         };
         let core = Arc::clone(self);
         let logged = self.logged(options.durability);
+        let may_clear_in_place = swap_with.is_none() && !commit.has_view_before(timestamp);
         let change = async move {
-            let result = core.write_inner(&batch, &logged).await;
-            match &result {
-                Ok(ticket) => {
-                    core.keyspaces.replace(next);
-                    commit.applied(*ticket);
-                }
-                // The store may hold the new map although memory keeps the old one.
-                Err(error) => core.poison(error),
+            // Without reserved timestamps the store may lack the geometry that a map needs.
+            let result = match is_unreserved && may_clear_in_place {
+                true => core.clear_in_place(keyspace, &logged).await,
+                false => match core.store_map(next, &batch, &logged).await {
+                    Err(error) if may_clear_in_place && error.kind() == ErrorKind::OutOfSpace => {
+                        core.clear_in_place(keyspace, &logged).await
+                    }
+                    stored => stored,
+                },
+            };
+            if let Ok(ticket) = result {
+                commit.applied(ticket);
             }
             drop((commit, exclusive));
             result
@@ -361,7 +384,36 @@ impl Core {
         let ticket = RunToEnd::new(self, change).await?;
         self.empty_retired_keyspaces().await;
         let ticket = self.complete(options.completion, ticket).await?;
-        Ok(Written { existed: None, sequence: Some(timestamp.sequence()), ticket })
+        let sequence = (!is_unreserved).then(|| timestamp.sequence());
+        Ok(Written { existed: None, sequence, ticket })
+    }
+
+    /// Writes the `batch` that stores a new map, and makes that map the current one.
+    async fn store_map(
+        &self,
+        next: KeyspaceMap,
+        batch: &WriteBatch,
+        options: &WriteOptions,
+    ) -> Result<CommitTicket> {
+        let result = self.write_inner(batch, options).await;
+        match &result {
+            Ok(_) => self.keyspaces.replace(next),
+            // A write that was refused for want of space has no effect.
+            Err(error) if error.kind() == ErrorKind::OutOfSpace => {}
+            // The store may hold the new map although memory keeps the old one.
+            Err(error) => self.poison(error),
+        }
+        result
+    }
+
+    /// Empties a keyspace without a new map, which a full device refuses. No view may be open.
+    async fn clear_in_place(
+        &self,
+        keyspace: KeyspaceId,
+        options: &WriteOptions,
+    ) -> Result<CommitTicket> {
+        let inner = self.physical(keyspace).inner_keyspace();
+        Ok(self.inner.clear_keyspace(inner, options).await?.ticket)
     }
 }
 

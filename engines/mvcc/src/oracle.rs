@@ -43,6 +43,9 @@ struct Views {
 pub(crate) struct CommitRequest<'a> {
     /// Whether the caller has read the versions that it replaces. It must have if a view is open.
     pub(crate) has_replaced: bool,
+    /// The commit only removes keys, and the device has no room to reserve timestamps. Without an
+    /// open view it stores no timestamp, so it may have one that the next run uses again.
+    pub(crate) is_unreserved: bool,
     /// Physical keyspaces that must not have been written after the timestamp beside each.
     pub(crate) unchanged: &'a [(Arc<LastCommit>, Timestamp)],
     /// The physical keyspaces that the commit writes.
@@ -145,7 +148,8 @@ impl Oracle {
     pub(crate) fn allocate(self: &Arc<Self>, request: &CommitRequest<'_>) -> Allocated {
         use std::sync::atomic::Ordering::Relaxed;
         let mut state = self.state();
-        if state.last >= state.reserved {
+        let may_exceed = request.is_unreserved && state.views.is_empty() && state.last.0 < u64::MAX;
+        if state.last >= state.reserved && !may_exceed {
             return Allocated::Reserve;
         }
         if !state.views.is_empty() && !request.has_replaced {
