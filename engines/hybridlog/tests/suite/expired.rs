@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ferrokit_engine::{Durability, KeyspaceId, KvEngine, KvEngineExt, WriteOptions};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
-use ferrokit_storage::sim::SimMachine;
+use ferrokit_storage::sim::{CrashMode, SimMachine};
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const OS: WriteOptions = WriteOptions::with_durability(Durability::Os);
@@ -92,4 +92,35 @@ fn cleared_keyspaces_give_back_disk_memory_and_index() {
         assert_eq!(host.wait(engine.get(KeyspaceId(1), &1_u64.to_be_bytes())).unwrap(), None);
         assert_eq!(host.wait(engine.keyspace_len(KS)).unwrap().entries, u64::from(others));
     }
+}
+
+/// Recovery finds the put, so the log must also tell of the removal.
+#[test]
+fn a_key_that_compaction_found_expired_does_not_return_after_a_crash() {
+    use crate::support::{config, stat};
+
+    let config = HybridLogConfig { segment_bytes: 64 << 20, checkpoint_bytes: 1 << 30, ..config() };
+    let machine = SimMachine::new(9);
+    let host = machine.host();
+    let engine = HybridLogEngine::open(&host, config.clone()).unwrap();
+    let write_others = || {
+        for n in 0..1000_u32 {
+            host.wait(engine.put(KS, &n.to_le_bytes(), &[7; 300], None, &OS)).unwrap();
+        }
+        host.settle();
+    };
+    let now = host.env.clock.now();
+    host.wait(engine.put(KS, b"lease", b"held", Some(now.plus(1000)), &OS)).unwrap();
+    write_others();
+    machine.clock().set_wall(now.plus(2000));
+    write_others();
+    assert!(stat(&engine, "pages_compacted") > 0);
+    assert_eq!(host.wait(engine.get(KS, b"lease")).unwrap(), None);
+    host.wait(engine.put(KS, b"durable", b"write", None, &OS)).unwrap();
+    drop(engine);
+    let machine = machine.crash(CrashMode::ProcessKill);
+    machine.clock().set_wall(now);
+    let host = machine.host();
+    let engine = HybridLogEngine::open(&host, config).unwrap();
+    assert_eq!(host.wait(engine.get(KS, b"lease")).unwrap(), None);
 }

@@ -34,6 +34,11 @@ pub(crate) struct Client<'w> {
     model: Model,
     /// Commands that were refused, or whose replies were lost: each took effect whole or not at all.
     unresolved: Vec<Command>,
+    /// Entries that were answered as expired. Their removal is durable only with the next durable
+    /// write, so a crash before it may bring them back.
+    removed: Model,
+    /// The log of this server process may have had no room for removals.
+    was_starved: bool,
     written: u64,
 }
 
@@ -46,6 +51,8 @@ impl<'w> Client<'w> {
             connection: None,
             model: Model::new(),
             unresolved: Vec::new(),
+            removed: Model::new(),
+            was_starved: false,
             written: 0,
         }
     }
@@ -54,16 +61,24 @@ impl<'w> Client<'w> {
     pub(crate) fn run(mut self) -> u64 {
         while !self.world.is_over.load(Ordering::SeqCst) {
             if self.take_turn().is_err() {
-                self.connection = None;
+                self.note_crash();
             }
         }
         while self.check_listing().is_err() {
-            self.connection = None;
+            self.note_crash();
         }
         self.written
     }
 
+    fn note_crash(&mut self) {
+        (self.connection, self.was_starved) = (None, false);
+        for (key, entry) in std::mem::take(&mut self.removed) {
+            self.model.entry(key).or_insert(entry);
+        }
+    }
+
     fn take_turn(&mut self) -> Result<()> {
+        self.was_starved |= self.world.is_starved.load(Ordering::SeqCst);
         if self.connection.is_none() {
             match self.world.connect() {
                 Ok(connection) => self.connection = Some(connection),
@@ -187,6 +202,9 @@ impl<'w> Client<'w> {
                 Ok(reply) => {
                     assert_eq!(reply, command.reply, "{:.2?}", command.words);
                     self.written += 1;
+                    if !frees && !self.was_starved {
+                        self.removed.clear();
+                    }
                     apply(&mut self.model, command.after);
                 }
                 Err(error) => {
@@ -277,7 +295,7 @@ impl<'w> Client<'w> {
     /// What was answered as absent must stay so.
     fn forget_absent(&mut self, keys: &[String], seen: &[Option<String>]) {
         for (key, _) in keys.iter().zip(seen).filter(|(_, seen)| seen.is_none()) {
-            self.model.remove(key);
+            self.removed.extend(self.model.remove_entry(key));
         }
     }
 

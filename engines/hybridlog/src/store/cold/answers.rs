@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ferrokit_engine::KeyspaceId;
 
 use crate::address::LogicalAddress;
+use crate::disk::image::StoredRecord;
 use crate::store::Name;
 use crate::store::operations::chain::Cold;
 use crate::store::operations::long::{Manifest, Unlinked};
@@ -79,6 +80,15 @@ pub(crate) struct ColdValue {
 }
 
 impl ColdValue {
+    /// Returns the record's value; `None` for a tombstone.
+    pub(crate) fn of(record: &StoredRecord<'_>) -> Option<Self> {
+        (!record.header.is_tombstone()).then(|| Self {
+            value: record.value.to_vec(),
+            expire_at: record.expire_at,
+            is_long: record.header.is_long(),
+        })
+    }
+
     /// The words of its record.
     pub(crate) fn words(&self, name: &Name<'_>) -> usize {
         blueprint(name, self.stored(), self.expire_at, self.value.len()).words()

@@ -283,7 +283,7 @@ impl Store {
                 let link = if address == start { previous } else { start };
                 answers.add_key(
                     start,
-                    ColdKey { physical, key, address, value: value(&record), link },
+                    ColdKey { physical, key, address, value: ColdValue::of(&record), link },
                 );
                 return Ok(());
             }
@@ -319,7 +319,7 @@ impl Store {
                 records.push(ChainRecord {
                     physical: record.physical,
                     key: record.key.to_vec(),
-                    value: value(&record),
+                    value: ColdValue::of(&record),
                 });
             }
             address = record.header.previous();
@@ -339,13 +339,4 @@ struct Chain {
     begin: LogicalAddress,
     first: StartedRead,
     how: ReadMode,
-}
-
-/// Returns the record's value; `None` for a tombstone.
-fn value(record: &StoredRecord<'_>) -> Option<ColdValue> {
-    (!record.header.is_tombstone()).then(|| ColdValue {
-        value: record.value.to_vec(),
-        expire_at: record.expire_at,
-        is_long: record.header.is_long(),
-    })
 }

@@ -78,9 +78,9 @@ impl ExpiredKeys {
 
 /// An expired key, to be removed.
 pub(crate) struct Expired<'a> {
-    keyspace: KeyspaceId,
-    physical: &'a PhysicalKeyspace,
-    name: &'a Name<'a>,
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) physical: &'a PhysicalKeyspace,
+    pub(crate) name: &'a Name<'a>,
 }
 
 impl Store {

@@ -17,9 +17,9 @@ use crate::interrupt::{Attempt, Interrupt};
 use crate::log::{Purpose, Span};
 use crate::primitive::{AtomicU64, Ordering};
 use crate::store::Store;
-use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest, ColdValue};
 use crate::store::operations::chain::Lookup;
-use crate::store::operations::long::Manifest;
+use crate::store::operations::expiry::Expired;
 use crate::store::operations::write::{Stored, blueprint};
 use crate::store::tiers::Tiers;
 
@@ -154,10 +154,6 @@ impl Store {
         if record.header.is_removed() || record.header.is_tombstone() {
             return Ok(false);
         }
-        if self.is_expired(record.expire_at) && self.has_feeds() {
-            self.expire_in_job(tiers, record.physical, record.key)?;
-            return Ok(false);
-        }
         self.run_in_job(tiers, "compaction", |guard, answers| {
             if !self.keyspaces.load(guard)?.has_records_of(record.physical) {
                 return Ok(false);
@@ -195,17 +191,18 @@ impl Store {
             }
         }
         if self.is_expired(record.expire_at) {
-            if let Some(physical) = self.keyspaces.load(guard)?.by_id(record.physical) {
-                physical.count_removed();
-            }
-            let stored = Stored { bytes: record.value, is_long: record.header.is_long() };
-            let (words, pieces) = (record.size_bytes / 8, Manifest::words_of(stored));
-            if self.newly_dead(record.expire_at, words + pieces) > 0 {
-                // The record goes with its page.
-                self.count_cold_dead_words(pieces);
-            }
-            if stored.is_long {
-                self.uncount_long(&name);
+            // The removal is logged. Otherwise recovery would bring the record back, and a clock
+            // that was set back would show it.
+            let old = ColdKey {
+                physical: record.physical,
+                key: record.key.into(),
+                address,
+                value: ColdValue::of(record),
+                link: cold.address,
+            };
+            if let Some((keyspace, physical)) = self.keyspaces.load(guard)?.named(record.physical) {
+                let expired = Expired { keyspace, physical, name: &name };
+                self.expire_cold(&expired, &cold, &old)?.ok_or(Interrupt::Again)?;
             }
             return Ok(false);
         }
