@@ -95,14 +95,11 @@ const ENTRY_BYTES: usize = 64;
 
 /// `MEMORY USAGE key [SAMPLES count]`.
 pub(super) async fn usage(cx: &mut Context<'_>) -> Outcome {
-    match cx.args.len() {
-        3 => {}
-        5 if cx.args.at(3).eq_ignore_ascii_case(b"samples") => {
-            if cx.integer(4)? < 0 {
-                return Err(Refusal::SYNTAX);
-            }
+    for at in (3..cx.args.len()).step_by(2) {
+        let is_samples = cx.args.at(at).eq_ignore_ascii_case(b"samples") && at + 1 < cx.args.len();
+        if !is_samples || cx.integer(at + 1)? < 0 {
+            return Err(Refusal::SYNTAX);
         }
-        _ => return Err(Refusal::SYNTAX),
     }
     let key = cx.args.at(2);
     match cx.db.key_info(key).await? {
@@ -120,25 +117,67 @@ async fn count_keys(cx: &mut Context<'_>) -> Result<u64, Refusal> {
     Ok(keys)
 }
 
+/// How the used bytes divide into data and overhead, for INFO and MEMORY STATS.
+#[derive(Clone, Copy)]
+pub(super) struct MemoryUsage {
+    pub(super) used: u64,
+    pub(super) startup: u64,
+    pub(super) clients: u64,
+    pub(super) overhead: u64,
+    pub(super) dataset: u64,
+}
+
+impl MemoryUsage {
+    pub(super) fn of(cx: &Context<'_>) -> Self {
+        let (used, startup) = (cx.shared.data_bytes(), cx.shared.startup_bytes);
+        let clients = cx.shared.clients.memory_bytes() as u64;
+        let overhead = (startup + clients).min(used);
+        Self { used, startup, clients, overhead, dataset: used - overhead }
+    }
+
+    /// The share of the data in the bytes that were added since the start.
+    pub(super) fn dataset_percent(self) -> f64 {
+        100.0 * ratio(self.dataset, self.used.saturating_sub(self.startup)).min(1.0)
+    }
+}
+
+/// `part` divided by `whole`; 0 if `whole` is 0.
+pub(super) fn ratio(part: u64, whole: u64) -> f64 {
+    if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
+}
+
 /// MEMORY STATS: the figures of Redis that have a meaning here.
 pub(super) async fn stats(cx: &mut Context<'_>) -> Outcome {
     let (memory, keys) = (ProcessMemory::now(), count_keys(cx).await?);
+    let usage = MemoryUsage::of(cx);
     let figures = [
         ("peak.allocated", memory.peak_bytes),
         ("total.allocated", memory.resident_bytes),
         ("replication.backlog", 0),
         ("clients.slaves", 0),
-        ("clients.normal", cx.shared.clients.memory_bytes() as u64),
+        ("clients.normal", usage.clients),
         ("cluster.links", 0),
         ("lua.caches", 0),
         ("functions.caches", 0),
         ("keys.count", keys),
         ("keys.bytes-per-key", memory.resident_bytes.checked_div(keys).unwrap_or(0)),
+        ("startup.allocated", usage.startup),
+        ("overhead.total", usage.overhead),
+        ("dataset.bytes", usage.dataset),
     ];
-    cx.reply.map(figures.len());
+    let ratios = [
+        ("dataset.percentage", usage.dataset_percent()),
+        ("peak.percentage", 100.0 * ratio(usage.used, memory.peak_bytes)),
+        ("fragmentation", ratio(memory.resident_bytes, usage.used)),
+    ];
+    cx.reply.map(figures.len() + ratios.len());
     for (name, value) in figures {
         cx.reply.bulk(name.as_bytes());
         cx.reply.integer(i64::try_from(value).unwrap_or(i64::MAX));
+    }
+    for (name, value) in ratios {
+        cx.reply.bulk(name.as_bytes());
+        cx.reply.double(value);
     }
     Ok(())
 }

@@ -168,6 +168,14 @@ impl Reply {
         }
     }
 
+    /// A floating-point number other than NaN. RESP2 sends it as a string.
+    pub fn double(&mut self, number: f64) {
+        match self.protocol {
+            Protocol::Resp2 => self.bulk(format!("{number:?}").as_bytes()),
+            Protocol::Resp3 => self.raw(format!(",{number:?}\r\n").as_bytes()),
+        }
+    }
+
     /// A text for people, which RESP3 marks as such.
     pub fn verbatim(&mut self, text: &str) {
         if self.protocol == Protocol::Resp2 {

@@ -429,3 +429,16 @@ fn rates_are_those_of_the_last_second() {
             && field(&stats, "instantaneous_output_kbps") != "0.00"
     });
 }
+
+#[test]
+fn memory_stats_has_the_ratios_that_clients_parse() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let Value::Array(stats) = client.ask("MEMORY STATS") else { panic!("no array") };
+    for name in ["dataset.percentage", "peak.percentage", "fragmentation"] {
+        let pair = stats.chunks(2).find(|pair| pair[0].text() == name).unwrap();
+        assert!(pair[1].text().parse::<f64>().unwrap().is_finite(), "{name}");
+    }
+    client.check("MEMORY USAGE k SAMPLES 1 SAMPLES 2", "$-1\r\n");
+    client.check("MEMORY USAGE k SAMPLES x 1", "-ERR value is not an integer or out of range\r\n");
+}

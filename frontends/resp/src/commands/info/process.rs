@@ -5,6 +5,7 @@ use super::super::connection::REDIS_VERSION;
 use super::Text;
 use crate::allocator::allocated_bytes;
 use crate::client::flag;
+use crate::commands::memory::{MemoryUsage, ratio};
 use crate::measurements::{ProcessMemory, ProcessTime, system_memory_bytes};
 use crate::supervisor::SOCKET_VARIABLE;
 
@@ -57,19 +58,11 @@ pub(super) fn clients(cx: &Context<'_>, out: &mut Text) {
     out.field("total_blocking_keys_on_nokey", 0);
 }
 
-/// `part` divided by `whole`; 0 if `whole` is 0.
-fn ratio(part: u64, whole: u64) -> f64 {
-    if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
-}
-
 pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     let (memory, settings) = (ProcessMemory::now(), &cx.shared.settings);
-    let (used, allocated) = (cx.shared.data_bytes(), allocated_bytes());
-    let (resident, peak) = (memory.resident_bytes, memory.peak_bytes);
-    let startup = cx.shared.startup_bytes;
-    let clients = cx.shared.clients.memory_bytes() as u64;
-    let overhead = (startup + clients).min(used);
-    let dataset = used - overhead;
+    let usage = MemoryUsage::of(cx);
+    let MemoryUsage { used, startup, clients, overhead, dataset } = usage;
+    let (allocated, resident, peak) = (allocated_bytes(), memory.resident_bytes, memory.peak_bytes);
     out.section("Memory");
     out.bytes("used_memory", used);
     out.bytes("used_memory_rss", resident);
@@ -78,8 +71,7 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("used_memory_overhead", overhead);
     out.field("used_memory_startup", startup);
     out.field("used_memory_dataset", dataset);
-    let dataset_part = ratio(dataset, used.saturating_sub(startup)).min(1.0);
-    out.field("used_memory_dataset_perc", format_args!("{:.2}%", 100.0 * dataset_part));
+    out.field("used_memory_dataset_perc", format_args!("{:.2}%", usage.dataset_percent()));
     out.field("allocator_allocated", allocated);
     out.field("allocator_active", resident);
     out.field("allocator_resident", resident);
