@@ -4,6 +4,8 @@
 use std::ops::Bound;
 
 use crate::batch::WriteBatch;
+use crate::edit::{EditEffect, Splices};
+use crate::edit_batch::EditBatch;
 use crate::entry::KeyspaceId;
 use crate::error::{Error, Result};
 use crate::options::Durability;
@@ -167,14 +169,68 @@ impl Capabilities {
         if batch.len() > self.max_batch_ops {
             return Err(too_large(operation, "batch writes", batch.len(), self.max_batch_ops));
         }
-        if batch.bytes() > self.max_batch_bytes {
-            return Err(too_large(operation, "batch bytes", batch.bytes(), self.max_batch_bytes));
-        }
+        self.check_batch_bytes(operation, batch.bytes())?;
         for op in batch.iter() {
             self.check_key(operation, op.keyspace(), op.key())?;
             if let crate::BatchOp::Put { key, value, .. } = op {
                 self.check_value(operation, key, value)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Returns what splices do to a value of `value_len` bytes. Refuses them if one makes the value
+    /// grow beyond the limit.
+    ///
+    /// # Errors
+    /// `InvalidArgument`.
+    #[inline]
+    pub fn check_edit(
+        &self,
+        operation: &'static str,
+        key: &[u8],
+        splices: Splices<'_>,
+        value_len: usize,
+    ) -> Result<EditEffect> {
+        let (effect, limit) = (splices.effect(value_len), self.max_value_bytes);
+        if effect.len_max > limit.max(value_len) {
+            return Err(too_large(operation, "value bytes", effect.len_max, limit).with_key(key));
+        }
+        Ok(effect)
+    }
+
+    /// Refuses a batch with edits, as far as that is possible without the edited values. The engine
+    /// then checks each [edit](Self::check_edit), and the [sum](Self::check_batch_bytes).
+    ///
+    /// # Errors
+    /// `InvalidArgument`.
+    pub fn check_edit_batch(&self, operation: &'static str, batch: &EditBatch) -> Result<()> {
+        self.check_batch(operation, &batch.writes)?;
+        let writes = batch.writes.len() + batch.edits().len();
+        if writes > self.max_batch_ops {
+            return Err(too_large(operation, "batch writes", writes, self.max_batch_ops));
+        }
+        let mut edited: Vec<_> = batch.edits().map(|edit| (edit.keyspace, edit.key)).collect();
+        edited.iter().try_for_each(|(keyspace, key)| self.check_key(operation, *keyspace, key))?;
+        edited.sort_unstable();
+        let mut written = batch.writes.iter().map(|op| (op.keyspace(), op.key()));
+        let repeated = edited.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0]);
+        match repeated.or_else(|| written.find(|name| edited.binary_search(name).is_ok())) {
+            Some((_, key)) => {
+                Err(Error::invalid(operation, "an edited key occurs twice in the batch")
+                    .with_key(key))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses a batch whose keys and values take so many bytes, if that is beyond the limit.
+    ///
+    /// # Errors
+    /// `InvalidArgument`.
+    pub fn check_batch_bytes(&self, operation: &'static str, bytes: usize) -> Result<()> {
+        if bytes > self.max_batch_bytes {
+            return Err(too_large(operation, "batch bytes", bytes, self.max_batch_bytes));
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! The change feed: reads the engine's log from a position on.
 
+use crate::deltas::{DeltaFeed, WholeValues};
 use crate::entry::{KeyspaceId, Sequence, UnixMillis};
 use crate::op::Op;
 
@@ -79,11 +80,23 @@ pub trait Changes: Send + Sync {
     /// While a feed is open, the log after its position is not trimmed. Writes at
     /// [`Durability::Memory`](crate::Durability::Memory) are logged only while a feed is open.
     ///
+    /// This feed reports whole values. While it is open, the engine logs each
+    /// [edit](crate::KvEngine::edit) as a put.
+    ///
     /// # Errors
     /// `NotFound` if `from` was trimmed, or if the feed meets entries that were
     /// [ingested](crate::Bulk::ingest) past the log: read the whole state again, and continue from
-    /// its position. `InvalidArgument` if `from` is after the end of the log; `Closed`.
+    /// its position. The same if the feed meets an edit that was logged before it was opened.
+    /// `InvalidArgument` if `from` is after the end of the log; `Closed`.
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>>;
+
+    /// Opens a feed as [`subscribe`](Self::subscribe) does, but one that carries edits.
+    ///
+    /// # Errors
+    /// As [`subscribe`](Self::subscribe), except for edits.
+    fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
+        self.subscribe(from).map(|feed| Box::new(WholeValues(feed)) as Box<dyn DeltaFeed>)
+    }
 }
 
 /// An open change feed. It delivers every change once, in order, and only those that are durable

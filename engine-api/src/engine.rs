@@ -1,10 +1,9 @@
 //! The engine contract: [`KvRead`] and [`KvEngine`].
 //!
-//! Both traits are object-safe, and their methods are required. So a wrapper that forgets to
-//! forward a method does not compile. Only the hint [`KvRead::prefetch`] has a default body, which
-//! released engines rely on; a wrapper guards against it with
-//! `#[deny(clippy::missing_trait_methods)]`. [`KvEngineExt`](crate::KvEngineExt) has convenience
-//! methods.
+//! Both traits are object-safe. Most methods are required, so a wrapper that forgets one does not
+//! compile. A few have default bodies, which released engines rely on; a wrapper guards against
+//! them with `#[deny(clippy::missing_trait_methods)]`. [`KvEngineExt`](crate::KvEngineExt) has
+//! convenience methods.
 //!
 //! # Visitors
 //! Reads pass values to a visitor instead of returning them, so that a value is copied only once,
@@ -20,12 +19,17 @@ use crate::bulk::Bulk;
 use crate::capabilities::Capabilities;
 use crate::changes::Changes;
 use crate::checkpoint::Checkpoint;
+use crate::edit::Edit;
+use crate::edit_batch::EditBatches;
 use crate::entry::{Entry, KeyspaceId, UnixMillis, Update};
+use crate::fallback;
+use crate::inventory::Inventory;
 use crate::op::Op;
 use crate::options::{
     CommitTicket, Durability, KeyspaceLen, ReadOptions, Seen, WriteOptions, Written,
 };
 use crate::ordered::Ordered;
+use crate::parts::{Parts, Span};
 use crate::snapshot::Snapshots;
 use crate::stats::Stats;
 use crate::transaction::Transactions;
@@ -131,8 +135,27 @@ pub trait KvRead: Send + Sync {
     fn as_ordered(&self) -> Option<&dyn Ordered>;
 }
 
+/// The pure function of an [`edit`](KvEngine::edit).
+pub type EditValue<'a> = dyn FnMut(Option<Parts<'_>>, &mut Edit) -> Update + Send + 'a;
+
 /// A storage engine.
 pub trait KvEngine: KvRead {
+    /// Reads parts of one value at one moment; `visit` is called if the key is present. Without
+    /// spans it gets only the length and the metadata.
+    ///
+    /// # Errors
+    /// As [`KvRead::get_with`].
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        fallback::get_parts_with(self, keyspace, key, spans, options, visit)
+    }
+
     /// Stores `value` under `key` until `expire_at`. If that time has passed, the key is removed.
     ///
     /// # Errors
@@ -173,6 +196,25 @@ pub trait KvEngine: KvRead {
         options: &WriteOptions,
         change: &'a mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a),
     ) -> Op<'a, Written>;
+
+    /// An [`update`](Self::update) of parts of a value. `change` gets the spans of the current
+    /// value and an empty [`Edit`]. If it returns [`Update::Put`], the edited value is stored. An
+    /// absent key is edited as an empty value.
+    ///
+    /// What the engine cannot edit in place, it copies. The results are the same.
+    ///
+    /// # Errors
+    /// As [`update`](Self::update); `InvalidArgument` if any splice makes the value too long.
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        fallback::edit(self, keyspace, key, spans, options, change)
+    }
 
     /// Writes a batch. It becomes visible at once, and is durable as a whole or not at all.
     ///
@@ -247,4 +289,14 @@ pub trait KvEngine: KvRead {
 
     /// Returns transactions, if the engine has them.
     fn as_transactions(&self) -> Option<&dyn Transactions>;
+
+    /// Returns batches with edits, if the engine has them.
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        None
+    }
+
+    /// Returns what a data limit needs, if the engine has it.
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        None
+    }
 }

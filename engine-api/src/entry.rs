@@ -55,12 +55,12 @@ impl Entry<'_> {
     }
 }
 
-/// The decision of an [`update`](crate::KvEngine::update).
+/// The decision of an [`update`](crate::KvEngine::update) or an [`edit`](crate::KvEngine::edit).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Update {
     /// The entry does not change.
     Keep,
-    /// The bytes in the buffer are stored, with this expiry.
+    /// The new value is stored, with this expiry.
     Put {
         /// When the new entry expires, if ever.
         expire_at: Option<UnixMillis>,

@@ -48,6 +48,17 @@ impl<E: KvRead + ?Sized> KvRead for Arc<E> {
 }
 
 impl<E: KvEngine + ?Sized> KvEngine for Arc<E> {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        (**self).get_parts_with(keyspace, key, spans, options, visit)
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -76,6 +87,17 @@ impl<E: KvEngine + ?Sized> KvEngine for Arc<E> {
         change: &'a mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a),
     ) -> Op<'a, Written> {
         (**self).update(keyspace, key, options, change)
+    }
+
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        (**self).edit(keyspace, key, spans, options, change)
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
@@ -137,5 +159,13 @@ impl<E: KvEngine + ?Sized> KvEngine for Arc<E> {
 
     fn as_transactions(&self) -> Option<&dyn Transactions> {
         (**self).as_transactions()
+    }
+
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        (**self).as_edit_batches()
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        (**self).as_inventory()
     }
 }

@@ -11,6 +11,9 @@
 //! | [`op`] | [`Op`], a result that is ready or pending |
 //! | [`options`] | durability, completion, read and write options, [`CommitTicket`] |
 //! | [`batch`] | [`WriteBatch`] |
+//! | [`parts`], [`edit`], [`edit_batch`], [`deltas`] | reading and changing parts of values |
+//! | [`inventory`] | data limits and eviction |
+//! | [`fallback`] | operations that an engine can build from its others |
 //! | [`ordered`], [`bulk`], [`snapshot`], [`checkpoint`], [`changes`], [`transaction`] | the extension traits |
 //! | [`capabilities`], [`stats`] | what an engine can do, its limits and its figures |
 //! | [`env`](mod@env) | clock, timer, randomness and threads |
@@ -27,15 +30,21 @@ pub mod bulk;
 pub mod capabilities;
 pub mod changes;
 pub mod checkpoint;
+pub mod deltas;
+pub mod edit;
+pub mod edit_batch;
 pub mod engine;
 pub mod entry;
 pub mod env;
 pub mod error;
 pub mod ext;
+pub mod fallback;
 mod forward;
+pub mod inventory;
 pub mod op;
 pub mod options;
 pub mod ordered;
+pub mod parts;
 pub mod snapshot;
 pub mod stats;
 pub mod transaction;
@@ -46,18 +55,23 @@ pub use bulk::{Bulk, Ingest};
 pub use capabilities::{Capabilities, Tier};
 pub use changes::{Change, ChangeBatch, ChangeFeed, ChangePosition, Changes};
 pub use checkpoint::{Checkpoint, CheckpointInfo};
-pub use engine::{KvEngine, KvRead, SweepCursor, Swept};
+pub use deltas::{Delta, DeltaBatch, DeltaFeed};
+pub use edit::{Edit, EditEffect, Splice, Splices};
+pub use edit_batch::{EditBatch, EditBatches, KeyEdit};
+pub use engine::{EditValue, KvEngine, KvRead, SweepCursor, Swept};
 pub use entry::{Entry, KeyspaceId, Sequence, UnixMillis, Update};
 #[allow(deprecated, reason = "programs may still use it")]
 pub use env::ExpiryClock;
 pub use env::{Clock, Env, Random, Spawner, Timer};
 pub use error::{Advice, Error, ErrorKind, Result};
 pub use ext::KvEngineExt;
+pub use inventory::{Candidate, Inventory, Usage, VisitCandidate};
 pub use op::{Op, WaitsAlone, block_on, may_block};
 pub use options::{
     CommitTicket, Completion, Durability, KeyspaceLen, ReadOptions, Seen, WriteOptions, Written,
 };
 pub use ordered::{Direction, KeyRange, Ordered, ScanLimits, Scanned};
+pub use parts::{Offset, Parts, Span};
 pub use snapshot::{Snapshot, Snapshots};
 pub use stats::{Stat, Stats};
 pub use transaction::{Isolation, Savepoint, Transaction, TransactionOptions, Transactions};

@@ -50,6 +50,16 @@ impl<'a, T> Op<'a, T> {
         Self::Pending(Box::pin(future))
     }
 
+    /// Runs a future until it has to wait. The result is ready if it does not.
+    pub fn start(future: impl Future<Output = Result<T>> + Send + 'a) -> Self {
+        let mut future = Box::pin(future);
+        // The caller's first poll replaces this waker.
+        match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => Self::Ready(result),
+            Poll::Pending => Self::Pending(future),
+        }
+    }
+
     /// Returns whether the result is ready.
     #[inline]
     pub const fn is_ready(&self) -> bool {

@@ -58,6 +58,8 @@ pub struct DurableCore {
 struct LogReaders {
     all: AtomicU64,
     feeds: AtomicU64,
+    /// The feeds that cannot report edits.
+    whole_value_feeds: AtomicU64,
 }
 
 /// A guard that makes every write enter the log, whatever its durability.
@@ -70,11 +72,16 @@ impl Drop for EveryWriteLogged {
 }
 
 /// A guard that makes every write enter the log, including the removal of expired entries.
-pub struct OpenFeed(EveryWriteLogged);
+pub struct OpenFeed {
+    logged: EveryWriteLogged,
+    needs_whole_values: bool,
+}
 
 impl Drop for OpenFeed {
     fn drop(&mut self) {
-        self.0.0.feeds.fetch_sub(1, Ordering::SeqCst);
+        let readers = &self.logged.0;
+        readers.feeds.fetch_sub(1, Ordering::SeqCst);
+        readers.whole_value_feeds.fetch_sub(u64::from(self.needs_whole_values), Ordering::SeqCst);
     }
 }
 
@@ -149,8 +156,22 @@ impl DurableCore {
     /// As [`log_every_write`](Self::log_every_write), for a change feed, which also reports expired
     /// entries.
     pub fn open_feed(&self) -> OpenFeed {
+        self.readers.whole_value_feeds.fetch_add(1, Ordering::SeqCst);
+        let mut feed = self.open_delta_feed();
+        feed.needs_whole_values = true;
+        feed
+    }
+
+    /// As [`open_feed`](Self::open_feed), for a feed that can report edits.
+    pub fn open_delta_feed(&self) -> OpenFeed {
         self.readers.feeds.fetch_add(1, Ordering::SeqCst);
-        OpenFeed(self.log_every_write())
+        OpenFeed { logged: self.log_every_write(), needs_whole_values: false }
+    }
+
+    /// Returns whether an open feed needs each edit to be logged as a put.
+    #[inline]
+    pub fn logs_whole_values(&self) -> bool {
+        self.readers.whole_value_feeds.load(Ordering::Acquire) != 0
     }
 
     /// Returns whether a change feed is open.

@@ -55,7 +55,7 @@ pub use dir_lock::LOCK_FILE_NAME;
 pub use durable::{DurableCore, EveryWriteLogged, OpenFeed, SpaceEffect};
 pub use fs::{BootId, DirEntry, DirLock, File, Fs, Mapping, OpenMode, ThreadIo};
 pub use host::{Host, IoBackend};
-pub use log::{Appended, Log, LogCheck, LogConfig, LogFeed, LogPosition, LogReader};
+pub use log::{Appended, Log, LogCheck, LogConfig, LogDeltaFeed, LogFeed, LogPosition, LogReader};
 pub use notify::Notify;
 pub use object::ObjectTier;
 pub use pending_commits::PendingCommits;

@@ -1,18 +1,23 @@
-//! [`LogFeed`]: the change feed of an engine whose log is a [`Log`](super::Log).
+//! [`LogFeed`] and [`LogDeltaFeed`]: the feeds of an engine whose log is a [`Log`](super::Log).
 
-use ferrokit_engine::{Change, ChangeBatch, ChangeFeed, ChangePosition, Op, Result, Sequence};
+use ferrokit_engine::{
+    Change, ChangeBatch, ChangeFeed, ChangePosition, Delta, DeltaBatch, DeltaFeed, Op, Result,
+    Sequence,
+};
 
 use super::{Appended, LogPosition, LogReader};
 
 /// Decodes a record into its sequence number, if the engine numbers writes, and its changes.
 pub type Decode = for<'b> fn(Appended, &'b [u8]) -> Result<(Option<Sequence>, Vec<Change<'b>>)>;
 
+/// As [`Decode`], for records that may have edits.
+pub type DecodeDeltas =
+    for<'b> fn(Appended, &'b [u8]) -> Result<(Option<Sequence>, Vec<Delta<'b>>)>;
+
 /// A change feed that decodes an engine's log record by record. It prevents trimming of unread
 /// records, and keeps the guard `hold` alive.
 pub struct LogFeed<H> {
-    reader: LogReader,
-    /// The position after the last visited batch.
-    position: LogPosition,
+    records: Records,
     decode: Decode,
     _hold: H,
 }
@@ -20,7 +25,7 @@ pub struct LogFeed<H> {
 impl<H> LogFeed<H> {
     /// Creates a feed that starts at the position of `reader`.
     pub fn new(reader: LogReader, decode: Decode, hold: H) -> Self {
-        Self { position: reader.position(), reader, decode, _hold: hold }
+        Self { records: Records { position: reader.position(), reader }, decode, _hold: hold }
     }
 }
 
@@ -30,26 +35,74 @@ impl<H: Send> ChangeFeed for LogFeed<H> {
         budget_bytes: usize,
         visit: &'a mut (dyn FnMut(&ChangeBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
-        Op::pending(async move {
-            let before = self.position;
-            // The reader skips the log's internal records, so a call may visit nothing.
-            loop {
-                let (position, decode) = (&mut self.position, self.decode);
-                let mut visit_record = |at: Appended, bytes: &[u8]| {
-                    let (sequence, changes) = decode(at, bytes)?;
-                    visit(&ChangeBatch { next: at.end.into(), sequence, changes: &changes });
-                    *position = at.end;
-                    Ok(())
-                };
-                self.reader.next(budget_bytes, &mut visit_record).await?;
-                if self.position != before {
-                    return Ok(self.position.into());
-                }
-            }
-        })
+        let decode = self.decode;
+        Op::pending(self.records.next(budget_bytes, move |at, bytes| {
+            let (sequence, changes) = decode(at, bytes)?;
+            visit(&ChangeBatch { next: at.end.into(), sequence, changes: &changes });
+            Ok(())
+        }))
     }
 
     fn position(&self) -> ChangePosition {
-        self.position.into()
+        self.records.position.into()
+    }
+}
+
+/// A [`LogFeed`] that carries edits.
+pub struct LogDeltaFeed<H> {
+    records: Records,
+    decode: DecodeDeltas,
+    _hold: H,
+}
+
+impl<H> LogDeltaFeed<H> {
+    /// Creates a feed that starts at the position of `reader`.
+    pub fn new(reader: LogReader, decode: DecodeDeltas, hold: H) -> Self {
+        Self { records: Records { position: reader.position(), reader }, decode, _hold: hold }
+    }
+}
+
+impl<H: Send> DeltaFeed for LogDeltaFeed<H> {
+    fn next_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut (dyn FnMut(&DeltaBatch<'_>) + Send + 'a),
+    ) -> Op<'a, ChangePosition> {
+        let decode = self.decode;
+        Op::pending(self.records.next(budget_bytes, move |at, bytes| {
+            let (sequence, deltas) = decode(at, bytes)?;
+            visit(&DeltaBatch { next: at.end.into(), sequence, deltas: &deltas });
+            Ok(())
+        }))
+    }
+
+    fn position(&self) -> ChangePosition {
+        self.records.position.into()
+    }
+}
+
+/// The records that a feed has not visited.
+struct Records {
+    reader: LogReader,
+    /// The position after the last visited record.
+    position: LogPosition,
+}
+
+impl Records {
+    /// Visits at least one record.
+    async fn next(
+        &mut self,
+        budget_bytes: usize,
+        mut visit: impl FnMut(Appended, &[u8]) -> Result<()> + Send,
+    ) -> Result<ChangePosition> {
+        let before = self.position;
+        // The reader skips the log's internal records, so a call may visit nothing.
+        while self.position == before {
+            let position = &mut self.position;
+            let mut visit =
+                |at: Appended, bytes: &[u8]| visit(at, bytes).map(|()| *position = at.end);
+            self.reader.next(budget_bytes, &mut visit).await?;
+        }
+        Ok(self.position.into())
     }
 }

@@ -53,7 +53,7 @@ use ferrokit_engine::{
 };
 
 pub use check::LogCheck;
-pub use feed::{Decode, LogFeed};
+pub use feed::{Decode, DecodeDeltas, LogDeltaFeed, LogFeed};
 pub use reader::LogReader;
 pub use recovery::fuzz_segment;
 

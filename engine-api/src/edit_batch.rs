@@ -1,0 +1,86 @@
+//! [`EditBatch`]: edits of several keys, with puts and deletes, that take effect together.
+
+use crate::batch::WriteBatch;
+use crate::edit::{Edit, Splices};
+use crate::entry::{KeyspaceId, UnixMillis};
+use crate::error::{Error, ErrorKind};
+use crate::op::Op;
+use crate::options::{WriteOptions, Written};
+
+/// Writes batches that have edits.
+pub trait EditBatches: Send + Sync {
+    /// Writes a batch as [`KvEngine::write`](crate::KvEngine::write) does.
+    ///
+    /// # Errors
+    /// As `write`. `NotFound` if an edited key is absent: an edit is made for a certain value.
+    /// `InvalidArgument` if an edited key occurs twice, or if the batch would be beyond a limit
+    /// with the edited values written whole. After these two, nothing has taken effect.
+    fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written>;
+}
+
+/// An edit of a key that is present.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KeyEdit<'a> {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The key.
+    pub key: &'a [u8],
+    /// The change of the value.
+    pub splices: Splices<'a>,
+    /// The expiry after the edit, if any.
+    pub expire_at: Option<UnixMillis>,
+}
+
+impl KeyEdit<'_> {
+    /// Returns the error of a batch that finds this key absent.
+    pub fn absent(&self) -> Error {
+        Error::new(ErrorKind::NotFound, "write_edits", "an edited key is absent").with_key(self.key)
+    }
+}
+
+#[derive(Debug, Clone)]
+struct OwnedKeyEdit {
+    keyspace: KeyspaceId,
+    key: Box<[u8]>,
+    edit: Edit,
+    expire_at: Option<UnixMillis>,
+}
+
+/// A [`WriteBatch`], and edits of other keys.
+#[derive(Debug, Clone, Default)]
+pub struct EditBatch {
+    /// The puts and deletes.
+    pub writes: WriteBatch,
+    edits: Vec<OwnedKeyEdit>,
+}
+
+impl EditBatch {
+    /// Returns an empty batch.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds an edit, after which the key expires at `expire_at`. If that time has passed, the key
+    /// is removed.
+    pub fn edit(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        splices: Splices<'_>,
+        expire_at: Option<UnixMillis>,
+    ) -> &mut Self {
+        let (key, edit) = (key.into(), splices.into());
+        self.edits.push(OwnedKeyEdit { keyspace, key, edit, expire_at });
+        self
+    }
+
+    /// Returns the edits, in the order they were added.
+    pub fn edits(&self) -> impl ExactSizeIterator<Item = KeyEdit<'_>> + Clone {
+        self.edits.iter().map(|owned| KeyEdit {
+            keyspace: owned.keyspace,
+            key: &owned.key,
+            splices: owned.edit.splices(),
+            expire_at: owned.expire_at,
+        })
+    }
+}
