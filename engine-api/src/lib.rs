@@ -12,7 +12,7 @@
 //! | [`options`] | durability, completion, read and write options, [`CommitTicket`] |
 //! | [`batch`] | [`WriteBatch`] |
 //! | [`parts`], [`edit`], [`edit_batch`], [`deltas`] | reading and changing parts of values |
-//! | [`inventory`] | data limits and eviction |
+//! | [`inventory`], [`eviction`] | data limits and eviction |
 //! | [`fallback`] | operations that an engine can build from its others |
 //! | [`ordered`], [`bulk`], [`snapshot`], [`checkpoint`], [`changes`], [`transaction`] | the extension traits |
 //! | [`capabilities`], [`stats`] | what an engine can do, its limits and its figures |
@@ -37,6 +37,7 @@ pub mod engine;
 pub mod entry;
 pub mod env;
 pub mod error;
+pub mod eviction;
 pub mod ext;
 pub mod fallback;
 mod forward;
@@ -64,6 +65,7 @@ pub use entry::{Entry, KeyspaceId, Sequence, UnixMillis, Update};
 pub use env::ExpiryClock;
 pub use env::{Clock, Env, Random, Spawner, Timer};
 pub use error::{Advice, Error, ErrorKind, Result};
+pub use eviction::{DataLimit, EvictionPolicy, Limited};
 pub use ext::KvEngineExt;
 pub use inventory::{Candidate, Inventory, Usage, VisitCandidate};
 pub use op::{Op, WaitsAlone, block_on, may_block};

@@ -4,6 +4,9 @@
 //! [`open`] opens one: `lsm:./data?memory=1GiB`, `memory:`, `mvcc+hybridlog:`. [`open_at`] takes
 //! the path as a separate argument.
 //!
+//! Every engine also takes the options of a [`DataLimit`]:
+//! `hybridlog:./cache?data_limit=10GiB&eviction=allkeys-lfu`.
+//!
 //! A directory belongs to the engine and the wrapper that it was first opened with. Others refuse
 //! it.
 
@@ -14,7 +17,7 @@ mod directory;
 use std::path::Path;
 use std::sync::Arc;
 
-use ferrokit_engine::{EngineUrl, Error, KvEngine, Result};
+use ferrokit_engine::{DataLimit, EngineUrl, Error, KvEngine, Limited, Result};
 use ferrokit_storage::Host;
 use ferrokit_storage::identity::Identity;
 
@@ -172,6 +175,7 @@ pub fn open_parsed(host: &Host, url: &EngineUrl) -> Result<Arc<dyn KvEngine>> {
             Open::Engine(_) => return Err(unknown("wrapper", name)),
         },
     };
+    let limit = DataLimit::from_url(&url)?;
     // Check the whole URL before anything is written.
     let open_engine = prepare_engine(&url)?;
     let identity = Identity::new(url.wrapper(), url.engine());
@@ -187,7 +191,12 @@ pub fn open_parsed(host: &Host, url: &EngineUrl) -> Result<Arc<dyn KvEngine>> {
     };
     let confirmed = wrapped.and_then(|wrapped| {
         directory.map_or(Ok(()), |directory| directory.confirm(&*opened))?;
-        Ok(wrapped)
+        match limit {
+            Some(limit) => {
+                Ok(host.wait(Limited::new(wrapped, limit, &host.env))? as Arc<dyn KvEngine>)
+            }
+            None => Ok(wrapped),
+        }
     });
     if confirmed.is_err()
         && let Err(error) = host.wait(opened.close())

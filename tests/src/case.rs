@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-use ferrokit_engine::{Capabilities, Durability, Isolation};
+use ferrokit_engine::{Durability, Isolation};
 
 use crate::factory::EngineFactory;
-use crate::lab::{Lab, Machine};
+use crate::lab::{Lab, Machine, Offers};
 
 /// A named check.
 #[derive(Debug, Clone, Copy)]
@@ -64,6 +64,10 @@ pub enum Need {
     SystemClock,
     /// A simulated machine.
     Simulated,
+    /// Edits that the engine implements itself, with batches.
+    Edits,
+    /// An inventory.
+    Inventory,
     /// The absence of a capability. The case checks that it is refused cleanly.
     No(&'static Need),
 }
@@ -74,8 +78,9 @@ impl Need {
         self,
         factory: &dyn EngineFactory,
         machine: Machine,
-        facts: &Capabilities,
+        offers: &Offers,
     ) -> Option<String> {
+        let facts = &offers.capabilities;
         let is_there = match self {
             Self::Batches => facts.max_batch_ops > 0,
             Self::Ordered => facts.ordered,
@@ -92,8 +97,10 @@ impl Need {
             Self::Synced => factory.durable() && facts.strongest_durability == Durability::Synced,
             Self::SystemClock => factory.expires_by_system_clock(),
             Self::Simulated => machine == Machine::Sim,
+            Self::Edits => offers.edit_batches,
+            Self::Inventory => offers.inventory,
             Self::No(need) => {
-                return match need.missing(factory, machine, facts) {
+                return match need.missing(factory, machine, offers) {
                     None => Some(format!("it has {need:?}, other cases use it")),
                     Some(_) => None,
                 };
@@ -109,7 +116,7 @@ impl Need {
 }
 
 /// Why a case does not run: a missing need, or an exclusion by the factory.
-fn obstacle(lab: &Lab, group: &Group, case: &Case, facts: &Capabilities) -> Option<String> {
+fn obstacle(lab: &Lab, group: &Group, case: &Case, facts: &Offers) -> Option<String> {
     let (factory, machine) = (lab.factory(), lab.machine());
     let missing = case.needs.iter().find_map(|need| need.missing(factory, machine, facts));
     missing.or_else(|| {
@@ -134,7 +141,7 @@ pub fn run_case<F: EngineFactory>(factory: F, machine: Machine, group: &'static 
         // The summary prints the reason once for all cases.
         return;
     }
-    let facts = lab.capabilities();
+    let facts = lab.offers();
     if let Some(reason) = obstacle(&lab, group, case, &facts) {
         println!("skipped: {}: {reason}", lab.title());
         return;
@@ -150,7 +157,7 @@ pub fn summarize<F: EngineFactory>(factory: F, machine: Machine, groups: &[&'sta
         let cases: usize = groups.iter().map(|group| group.cases.len()).sum();
         return say(&format!("{}: all {cases} cases skipped: {reason}", lab.title()));
     }
-    let facts = lab.capabilities();
+    let facts = lab.offers();
     let mut skipped = Vec::new();
     let mut total = 0;
     for group in groups {
@@ -163,7 +170,7 @@ pub fn summarize<F: EngineFactory>(factory: F, machine: Machine, groups: &[&'sta
     }
     say(&format!(
         "{} on {machine:?}: {} of {total} cases apply, {} skipped{}{}",
-        facts.engine,
+        facts.capabilities.engine,
         total - skipped.len(),
         skipped.len(),
         if skipped.is_empty() { "" } else { ":\n" },
@@ -226,7 +233,7 @@ pub fn check_case<F: EngineFactory>(
     let case = group.cases.iter().find(|case| case.name == name).ok_or("no such case")?;
     let lab = Lab::new(Arc::new(factory), machine, format!("{}::{name}", group.name));
     lab.check_machine()?;
-    let facts = lab.capabilities();
+    let facts = lab.offers();
     match obstacle(&lab, group, case, &facts) {
         Some(reason) => Err(format!("skipped: {reason}")),
         None => run_on_thread(lab, case.run).map_err(|panic| match panic.downcast::<String>() {
@@ -303,6 +310,8 @@ pub(crate) mod needs {
     pub(crate) const Synced: Need = Need::Synced;
     pub(crate) const SystemClock: Need = Need::SystemClock;
     pub(crate) const Simulated: Need = Need::Simulated;
+    pub(crate) const Edits: Need = Need::Edits;
+    pub(crate) const Inventory: Need = Need::Inventory;
     pub(crate) const NotOrdered: Need = Need::No(&Need::Ordered);
     pub(crate) const NotBulk: Need = Need::No(&Need::Bulk);
     pub(crate) const NotSnapshots: Need = Need::No(&Need::Snapshots);

@@ -31,6 +31,13 @@ pub struct Lab {
     seed: u64,
 }
 
+/// An engine's capabilities, and the extensions that they do not list.
+pub(crate) struct Offers {
+    pub(crate) capabilities: Capabilities,
+    pub(crate) edit_batches: bool,
+    pub(crate) inventory: bool,
+}
+
 impl Lab {
     /// A lab for the case called `title`.
     pub fn new(factory: Arc<dyn EngineFactory>, machine: Machine, title: String) -> Self {
@@ -87,10 +94,18 @@ impl Lab {
 
     /// The engine's capabilities.
     pub fn capabilities(&self) -> Capabilities {
+        self.offers().capabilities
+    }
+
+    pub(crate) fn offers(&self) -> Offers {
         let mut world = self.open();
-        let facts = world.capabilities().clone();
+        let offers = Offers {
+            capabilities: world.capabilities().clone(),
+            edit_batches: world.engine().as_edit_batches().is_some(),
+            inventory: world.engine().as_inventory().is_some(),
+        };
         world.close();
-        facts
+        offers
     }
 
     /// Opens an engine on a new machine. Jobs run in steps if the machine is simulated.

@@ -41,6 +41,7 @@ pub mod lab;
 pub mod linearizability;
 pub mod metamorphic;
 pub mod model;
+mod parts;
 mod random;
 pub mod world;
 
@@ -66,7 +67,7 @@ macro_rules! suite {
         $crate::suite!($name, $factory, on: $machine, groups: [
             point, batch, update, sweep, keyspace, scan, bulk, snapshot, ttl, clock, durability, checkpoint,
             changes, transactions, limits, errors, cancellation, concurrency, lifecycle,
-            model, crash, faults, linearizability, metamorphic,
+            edits, eviction, model, crash, faults, linearizability, metamorphic,
         ]);
     };
     ($name:ident, $factory:expr, on: $machine:ident, groups: [$($group:ident),* $(,)?]) => {
@@ -142,6 +143,12 @@ macro_rules! suite {
     };
     (@group lifecycle, $factory:expr, $machine:expr) => {
         mod lifecycle { use super::*; $crate::__suite_lifecycle!($factory, $machine); }
+    };
+    (@group edits, $factory:expr, $machine:expr) => {
+        mod edits { use super::*; $crate::__suite_edits!($factory, $machine); }
+    };
+    (@group eviction, $factory:expr, $machine:expr) => {
+        mod eviction { use super::*; $crate::__suite_eviction!($factory, $machine); }
     };
     (@group model, $factory:expr, $machine:expr) => {
         mod model { use super::*; $crate::__suite_model!($factory, $machine); }

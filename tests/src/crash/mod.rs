@@ -50,7 +50,7 @@ fn cut_at(lab: &Lab, workload: &Workload, place: u64) -> (World, Acknowledged) {
 }
 
 fn check_cuts(lab: &Lab, modes: impl Fn(u64) -> Vec<CrashMode>, level: Durability) {
-    let workload = Workload::new(lab.seed(), &lab.capabilities());
+    let workload = Workload::new(lab.seed(), &lab.offers());
     let world = lab.open();
     let first = world.sim().io_count();
     workload.run(&world);
@@ -97,7 +97,7 @@ fn a_death_of_the_process_at_every_io(lab: &Lab) {
 }
 
 fn a_power_cut_during_recovery(lab: &Lab) {
-    let workload = Workload::new(lab.seed() ^ 1, &lab.capabilities());
+    let workload = Workload::new(lab.seed() ^ 1, &lab.offers());
     let world = lab.open();
     let first = world.sim().io_count();
     workload.run(&world);
@@ -131,7 +131,7 @@ fn a_power_cut_during_recovery(lab: &Lab) {
 }
 
 fn a_power_cut_while_closing(lab: &Lab) {
-    let workload = Workload::new(lab.seed() ^ 2, &lab.capabilities());
+    let workload = Workload::new(lab.seed() ^ 2, &lab.offers());
     for cut in 0..30 {
         let mut world = lab.open();
         let acknowledged = workload.run(&world);

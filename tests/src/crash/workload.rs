@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use ferrokit_engine::{
-    Capabilities, Durability, Entry, KeyRange, KeyspaceId, Op, Update, WriteBatch, WriteOptions,
-    Written,
+    Durability, Edit, EditBatch, Entry, KeyRange, KeyspaceId, Op, Parts, Update, WriteBatch,
+    WriteOptions, Written,
 };
 
+use crate::lab::Offers;
+use crate::parts::{edited, random_edit};
 use crate::random::Rng;
 use crate::world::{Contents, World, key, poll_once, value};
 
@@ -20,6 +22,8 @@ enum Write {
     Delete { keyspace: u32, n: usize },
     Batch(Vec<(u32, usize, Option<usize>)>),
     Append { keyspace: u32, n: usize },
+    Edit { keyspace: u32, n: usize, edit: Edit },
+    EditBatch(EditBatch),
     DeleteRange { keyspace: u32, from: usize, to: usize },
     Clear { keyspace: u32 },
     Swap,
@@ -61,15 +65,17 @@ const ITEMS: usize = 170;
 const KEYS: usize = 20;
 
 impl Workload {
-    pub(crate) fn new(seed: u64, facts: &Capabilities) -> Self {
+    pub(crate) fn new(seed: u64, offers: &Offers) -> Self {
+        let facts = &offers.capabilities;
         let mut rng = Rng::new(seed);
         let keyspaces = facts.max_keyspaces.min(2);
         let has_memory_keyspace = facts.max_keyspaces > MEMORY.0;
-        let mut items = Vec::new();
-        for _ in 0..ITEMS {
+        let (mut items, mut states) = (Vec::<Item>::new(), vec![State::default()]);
+        for index in 0..ITEMS {
+            let mut state = states[index].clone();
             let keyspace = rng.below(keyspaces as usize) as u32;
             let n = rng.below(KEYS);
-            let write = match rng.below(24) {
+            let write = match rng.below(30) {
                 0..=8 => Write::Put { keyspace, n, len: rng.below(250) },
                 9..=12 => Write::Delete { keyspace, n },
                 13..=16 => Write::Batch(
@@ -85,17 +91,24 @@ impl Workload {
                 20 if rng.one_in(3) => Write::Clear { keyspace },
                 21 if keyspaces == 2 => Write::Swap,
                 22 => Write::Sync,
-                23 if has_memory_keyspace => Write::Memory { n },
+                // After an unlogged write, an engine may log whole values instead of edits.
+                23 if has_memory_keyspace && index > ITEMS / 2 => Write::Memory { n },
+                24 if offers.edit_batches => Write::EditBatch(edits_of(&state[0], &mut rng)),
+                24.. => {
+                    let len = state[keyspace as usize].get(&key(n)).map_or(200, Vec::len);
+                    Write::Edit { keyspace, n, edit: random_edit(&mut rng, len, 300) }
+                }
                 _ => Write::Put { keyspace, n, len: rng.below(60) },
             };
             let strongest = facts.strongest_durability;
             let level = if rng.one_in(2) { strongest } else { strongest.min(Durability::Os) };
-            items.push(Item { write, level, pipelined: rng.one_in(3) });
-        }
-        let mut states = vec![State::default()];
-        for (index, item) in items.iter().enumerate() {
-            let mut state = states.last().cloned().unwrap_or_default();
-            apply(&mut state, index, &item.write);
+            // An edit may have to wait for a read, so an overlapping write could overtake it.
+            let is_edit = matches!(write, Write::Edit { .. } | Write::EditBatch(_));
+            if let Some(before) = items.last_mut() {
+                before.pipelined &= !is_edit;
+            }
+            apply(&mut state, index, &write);
+            items.push(Item { write, level, pipelined: rng.one_in(3) && !is_edit });
             states.push(state);
         }
         Self { items, states, has_memory_keyspace }
@@ -270,6 +283,15 @@ fn difference(found: &State, expected: &State) -> String {
     format!("{differing:#?}")
 }
 
+/// Edits of a few keys of the first keyspace.
+fn edits_of(contents: &Contents, rng: &mut Rng) -> EditBatch {
+    let mut batch = EditBatch::new();
+    for (key, value) in contents.iter().step_by(4) {
+        batch.edit(KeyspaceId(0), key, random_edit(rng, value.len(), 300).splices(), None);
+    }
+    batch
+}
+
 fn appended(old: &[u8], index: usize) -> Vec<u8> {
     let mut new = old[..old.len().min(300)].to_vec();
     new.extend_from_slice(format!("+{index}").as_bytes());
@@ -303,6 +325,16 @@ fn apply(state: &mut State, index: usize, write: &Write) {
         Write::Append { keyspace, n } => {
             let old = state[*keyspace as usize].get(&key(*n)).cloned().unwrap_or_default();
             state[*keyspace as usize].insert(key(*n), appended(&old, index));
+        }
+        Write::Edit { keyspace, n, edit } => {
+            let value = state[*keyspace as usize].entry(key(*n)).or_default();
+            *value = edited(value, edit);
+        }
+        Write::EditBatch(batch) => {
+            for edit in batch.edits() {
+                let value = edited(&state[0][edit.key], &edit.splices.into());
+                state[0].insert(edit.key.to_vec(), value);
+            }
         }
         Write::DeleteRange { keyspace, from, to } => {
             let range = KeyRange::half_open(&key(*from), &key(*to));
@@ -342,7 +374,9 @@ impl Prepared {
                 prepared.key = key(*n);
                 prepared.value = value(index, *len);
             }
-            Write::Delete { n, .. } | Write::Append { n, .. } => prepared.key = key(*n),
+            Write::Delete { n, .. } | Write::Append { n, .. } | Write::Edit { n, .. } => {
+                prepared.key = key(*n)
+            }
             Write::Memory { n } => {
                 prepared.key = key(*n);
                 prepared.value = value(index, 20);
@@ -362,7 +396,7 @@ impl Prepared {
             Write::DeleteRange { from, to, .. } => {
                 prepared.range = KeyRange::half_open(&key(*from), &key(*to));
             }
-            Write::Clear { .. } | Write::Swap | Write::Sync => {}
+            Write::EditBatch(_) | Write::Clear { .. } | Write::Swap | Write::Sync => {}
         }
         prepared
     }
@@ -384,6 +418,16 @@ impl Prepared {
             }
             Write::Append { keyspace, .. } => {
                 engine.update(KeyspaceId(*keyspace), &self.key, options, change)
+            }
+            Write::Edit { keyspace, edit, .. } => Op::start(async move {
+                let mut change = |_: Option<Parts<'_>>, out: &mut Edit| {
+                    out.extend(edit.splices());
+                    Update::Put { expire_at: None }
+                };
+                engine.edit(KeyspaceId(*keyspace), &self.key, &[], options, &mut change).await
+            }),
+            Write::EditBatch(batch) => {
+                engine.as_edit_batches().expect("it is offered").write_edits(batch, options)
             }
             Write::Batch(_) => engine.write(&self.batch, options),
             Write::DeleteRange { keyspace, .. } => {

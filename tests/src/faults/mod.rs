@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferrokit_engine::{Durability, ErrorKind, KeyRange, WriteBatch, WriteOptions};
+use ferrokit_engine::{Durability, ErrorKind, KeyRange, Span, Update, WriteBatch, WriteOptions};
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind};
 
 use crate::case::group;
 use crate::lab::Lab;
+use crate::parts::{edited, random_edit};
 use crate::random::Rng;
 use crate::world::{KS, World, key, try_read_entry, try_scan_all, try_sweep_all, value};
 
@@ -87,7 +88,8 @@ fn workload(world: &mut World, possible: &mut Possible, seed: u64, what: &str) {
     for round in 0..90 {
         let n = rng.below(KEYS);
         match rng.below(10) {
-            0..=3 => put(world, possible, n, round, 20 + rng.below(300), what),
+            0 => edit(world, possible, &mut rng, n % 4, what),
+            1..=3 => put(world, possible, n, round, 20 + rng.below(300), what),
             4 => delete(world, possible, n, what),
             5 => batch(world, possible, &mut rng, round, what),
             6 => read(world, possible, n, what),
@@ -113,6 +115,25 @@ fn put(world: &World, possible: &mut Possible, n: usize, round: usize, len: usiz
     if let Err(error) = result {
         is_clear(&error, what);
         possible.errors += 1;
+    }
+}
+
+fn edit(world: &World, possible: &mut Possible, rng: &mut Rng, n: usize, what: &str) {
+    let (op_key, edit) = (key(n), random_edit(rng, 300, 300));
+    let put = Update::Put { expire_at: None };
+    let result = world.try_edit((KS, &op_key), &[Span::ALL], &edit, put, &SYNCED);
+    // A failed edit may have taken effect on any of the possible values.
+    let olds = match &result {
+        Ok(offered) => BTreeSet::from([offered.as_ref().map(|seen| seen.parts.concat())]),
+        Err(error) => {
+            is_clear(error, what);
+            possible.errors += 1;
+            possible.values[&op_key].clone()
+        }
+    };
+    for old in olds {
+        possible.check(&op_key, old.as_deref(), what);
+        possible.wrote(&op_key, Some(edited(&old.unwrap_or_default(), &edit)), result.is_ok());
     }
 }
 
@@ -143,8 +164,13 @@ fn batch(world: &World, possible: &mut Possible, rng: &mut Rng, round: usize, wh
 }
 
 fn read(world: &World, possible: &mut Possible, n: usize, what: &str) {
-    match try_read_entry(world, world.engine(), KS, &key(n)) {
-        Ok(entry) => possible.check(&key(n), entry.as_ref().map(|e| e.value.as_slice()), what),
+    let halves = [Span::at(0, 25), Span::at(25, usize::MAX)];
+    let found = match n % 2 {
+        0 => world.try_parts(KS, &key(n), &halves).map(|seen| Some(seen?.parts.concat())),
+        _ => try_read_entry(world, world.engine(), KS, &key(n)).map(|entry| Some(entry?.value)),
+    };
+    match found {
+        Ok(value) => possible.check(&key(n), value.as_deref(), what),
         Err(error) => {
             is_clear(&error, what);
             possible.errors += 1;
@@ -341,6 +367,7 @@ fn io_that_fails_at_random(lab: &Lab) {
         for n in 0..60 {
             match rng.below(4) {
                 0 => read(&world, &mut possible, rng.below(KEYS), &what),
+                2 => edit(&world, &mut possible, &mut rng, n % KEYS, &what),
                 1 => batch(&world, &mut possible, &mut rng, n, &what),
                 _ => put(&world, &mut possible, rng.below(KEYS), n, rng.below(400), &what),
             }

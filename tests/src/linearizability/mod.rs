@@ -1,6 +1,7 @@
 //! Records concurrent operations, and checks that they are linearizable. The checker is
 //! porcupine-rs: the algorithm of Wing and Gong with Lowe's improvements, one register per key.
 
+mod edits;
 mod history;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ group! { linearizability, __suite_linearizability:
     updates_of_one_key,
     batches_and_batched_reads,
     everything_mixed,
+    edits_and_partial_reads,
 }
 
 /// The mix of a recorded workload, in chances out of 100.
@@ -128,20 +130,31 @@ fn step(
 
 /// Records the mix on several threads, and checks the history.
 fn record_and_check(lab: &Lab, mix: Mix, churn: bool) {
+    check_steps(lab, mix.operations, churn, &|world, recorder, rng| {
+        let options = world.write_options().reporting_existed();
+        step(world, world.engine(), &options, recorder, rng, &mix);
+    });
+}
+
+/// Runs so many steps on several threads, and checks the history that they record.
+fn check_steps(
+    lab: &Lab,
+    steps: usize,
+    churn: bool,
+    step: &(dyn Fn(&World, &mut Recorder<'_>, &mut Rng) + Sync),
+) {
     let world = lab.open_threaded();
-    let engine = world.handle();
-    let options = world.write_options().reporting_existed();
     let history = History::new();
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let (world, engine, history, done) = (&world, &engine, &history, &done);
+        let (world, history, done) = (&world, &history, &done);
         let workers: Vec<_> = (0..THREADS)
             .map(|thread| {
                 scope.spawn(move || {
                     let mut rng = Rng::new(lab.seed() ^ (thread as u64) << 40);
                     let mut recorder = history.recorder(thread);
-                    for _ in 0..mix.operations / THREADS {
-                        step(world, &**engine, &options, &mut recorder, &mut rng, &mix);
+                    for _ in 0..steps / THREADS {
+                        step(world, &mut recorder, &mut rng);
                     }
                 })
             })
@@ -199,6 +212,10 @@ fn everything_mixed(lab: &Lab) {
     let mix =
         Mix { keys: 8, put: 20, delete: 10, update: 15, batch: 10, get_many: 10, operations: 8000 };
     record_and_check(lab, mix, false);
+}
+
+fn edits_and_partial_reads(lab: &Lab) {
+    check_steps(lab, if lab.is_soak() { 20_000 } else { 600 }, lab.is_soak(), &edits::step);
 }
 
 /// A history that a correct register allows, except for one error in its middle.

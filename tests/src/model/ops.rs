@@ -52,6 +52,20 @@ pub(crate) enum Step {
         key: usize,
         kind: UpdateKind,
     },
+    Edit {
+        keyspace: usize,
+        key: usize,
+        seed: u64,
+    },
+    EditBatch {
+        deleted: usize,
+        seed: u64,
+    },
+    GetParts {
+        keyspace: usize,
+        key: usize,
+        seed: u64,
+    },
     Clear {
         keyspace: usize,
     },
@@ -163,6 +177,24 @@ fn common_step() -> Vec<(u32, BoxedStrategy<Step>)> {
             6,
             (keyspace(), 0..KEYS, update_kind())
                 .prop_map(|(keyspace, key, kind)| Step::Update { keyspace, key, kind })
+                .boxed(),
+        ),
+        (
+            10,
+            (keyspace(), 0..KEYS / 3, any::<u64>())
+                .prop_map(|(keyspace, key, seed)| Step::Edit { keyspace, key, seed })
+                .boxed(),
+        ),
+        (
+            2,
+            (0..KEYS, any::<u64>())
+                .prop_map(|(deleted, seed)| Step::EditBatch { deleted, seed })
+                .boxed(),
+        ),
+        (
+            4,
+            (keyspace(), 0..KEYS / 2, any::<u64>())
+                .prop_map(|(keyspace, key, seed)| Step::GetParts { keyspace, key, seed })
                 .boxed(),
         ),
         (1, keyspace().prop_map(|keyspace| Step::Clear { keyspace }).boxed()),

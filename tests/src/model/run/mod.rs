@@ -1,5 +1,7 @@
 //! [`Run`]: runs a sequence on an engine and on the reference, and compares each step.
 
+mod edits;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -92,6 +94,9 @@ impl Run {
             Step::Write { keyspace, change, synced } => self.write(*keyspace, change, *synced),
             Step::Batch { changes, synced } => self.batch(changes, *synced),
             Step::Update { keyspace, key, kind } => self.update(*keyspace, *key, *kind),
+            Step::Edit { keyspace, key, seed } => self.edit(*keyspace, *key, *seed),
+            Step::EditBatch { deleted, seed } => self.edit_batch(*deleted, *seed),
+            Step::GetParts { keyspace, key, seed } => self.get_parts(*keyspace, *key, *seed),
             Step::Clear { keyspace } => self.clear(*keyspace),
             Step::DeleteRange { keyspace, from, to, synced } => {
                 self.delete_range(*keyspace, *from, *to, *synced)

@@ -1,0 +1,64 @@
+//! The transactions of a [`Limited`] engine. A commit that stores values makes room first.
+
+use std::sync::Arc;
+
+use super::{Limited, Shared, lacks};
+use crate::*;
+
+impl Transactions for Limited {
+    fn begin(&self, options: &TransactionOptions) -> Op<'_, Box<dyn Transaction>> {
+        let Some(transactions) = self.0.engine.as_transactions() else {
+            return Op::err(lacks("transactions"));
+        };
+        let shared = Arc::clone(&self.0);
+        transactions.begin(options).map(|inner| {
+            Box::new(LimitedTransaction { inner, shared, stored: Vec::new() })
+                as Box<dyn Transaction>
+        })
+    }
+}
+
+struct LimitedTransaction {
+    inner: Box<dyn Transaction>,
+    shared: Arc<Shared>,
+    stored: Vec<(KeyspaceId, Box<[u8]>)>,
+}
+
+impl Transaction for LimitedTransaction {
+    fn put(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        value: &[u8],
+        expire_at: Option<UnixMillis>,
+    ) -> Result<()> {
+        self.inner.put(keyspace, key, value, expire_at)?;
+        self.stored.push((keyspace, key.into()));
+        Ok(())
+    }
+
+    fn delete(&mut self, keyspace: KeyspaceId, key: &[u8]) -> Result<()> {
+        self.inner.delete(keyspace, key)
+    }
+
+    fn savepoint(&mut self) -> Savepoint {
+        self.inner.savepoint()
+    }
+
+    fn rollback_to(&mut self, savepoint: Savepoint) -> Result<()> {
+        self.inner.rollback_to(savepoint)
+    }
+
+    fn commit(self: Box<Self>, options: &WriteOptions) -> Op<'static, Written> {
+        let (Self { inner, shared, stored }, options) = (*self, *options);
+        Op::start(async move {
+            if !stored.is_empty() && !shared.make_room(options.durability).await? {
+                return Err(shared.refusal());
+            }
+            stored.iter().for_each(|(keyspace, key)| shared.note_use(*keyspace, key));
+            inner.commit(&options).await
+        })
+    }
+}
+
+super::engine::reads_that_note_uses!(LimitedTransaction, this => (this.shared, this.inner));
