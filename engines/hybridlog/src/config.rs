@@ -351,9 +351,9 @@ impl HybridLogConfig {
         self.page_bytes as usize / 2 - self.max_key_bytes() - 64
     }
 
-    /// Returns the size of the pieces of a long value. With a short key, five pieces fill 15/16 of
+    /// Returns the longest piece of a long value. With a short key, five pieces fill 15/16 of
     /// a page.
-    pub(crate) fn piece_bytes(&self) -> usize {
+    pub(crate) fn piece_bytes_max(&self) -> usize {
         self.page_bytes as usize / 16 * 3
     }
 

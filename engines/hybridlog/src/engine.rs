@@ -7,17 +7,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use ferrokit_engine::{
-    Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Completion, Durability, Entry, Error,
-    ErrorKind, KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op, Ordered, ReadOptions, Result, Seen,
-    Snapshots, Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, WriteBatch,
-    WriteOptions, Written,
+    Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Completion, Durability, EditBatch,
+    EditBatches, EditValue, Entry, Error, ErrorKind, Inventory, KeyspaceId, KeyspaceLen, KvEngine,
+    KvRead, Op, Ordered, Parts, ReadOptions, Result, Seen, Snapshots, Span, Stats, SweepCursor,
+    Swept, Transactions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
 };
 use ferrokit_storage::{Host, JobHandle, Progress};
 
 use crate::config::HybridLogConfig;
 use crate::store::upkeep::Upkeep;
 use crate::store::upkeep::migration::TierLimits;
-use crate::store::{Intent, Outcome, Reading, Store, SweptBuckets};
+use crate::store::{BatchWrite, Intent, Outcome, Reading, Store, SweptBuckets};
 
 /// A FASTER-style engine: a latch-free hash index over a record log that is updated in place.
 ///
@@ -217,6 +217,23 @@ impl HybridLogEngine {
         }
     }
 
+    /// Runs a batch whose limits were checked.
+    fn write_batch<'a>(
+        &'a self,
+        batch: Result<BatchWrite<'a>>,
+        options: &WriteOptions,
+    ) -> Op<'a, Written> {
+        let (durability, reports_existed) = (options.durability, options.report_existed);
+        match self.check_write("write", KeyspaceId::DEFAULT, b"", options).and(batch) {
+            Ok(batch) => {
+                let write =
+                    move || self.store.write(BatchWrite { durability, reports_existed, ..batch });
+                self.written(self.with_room(durability, write), options)
+            }
+            Err(error) => Op::err(error),
+        }
+    }
+
     /// Runs a clear or a swap of keyspaces.
     fn change_keyspaces<'a>(
         &'a self,
@@ -346,7 +363,22 @@ impl KvRead for HybridLogEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvEngine for HybridLogEngine {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        match self.check_read("get_parts", keyspace, key) {
+            Ok(()) => self.seen(self.store.get_parts(keyspace, key, spans, visit), options),
+            Err(error) => Op::err(error),
+        }
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -398,18 +430,28 @@ impl KvEngine for HybridLogEngine {
         self.written(update, options)
     }
 
-    fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
-        let checked = self
-            .check_open("write")
-            .and_then(|()| self.capabilities.check_durability("write", options.durability))
-            .and_then(|()| self.capabilities.check_batch("write", batch))
-            .and_then(|()| self.check_poison());
-        if let Err(error) = checked {
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        if let Err(error) = self.check_write("edit", keyspace, key, options) {
             return Op::err(error);
         }
-        let (durability, reports_existed) = (options.durability, options.report_existed);
-        let write = move || self.store.write(batch, durability, reports_existed);
-        self.written(self.with_room(durability, write), options)
+        let options = &options.reporting_existed();
+        let intent = intent("edit", keyspace, key, options);
+        let edit = self.with_room(options.durability, move || {
+            self.store.edit(intent, &self.capabilities, spans, change)
+        });
+        self.written(edit, options)
+    }
+
+    fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
+        let checked = self.capabilities.check_batch("write", batch);
+        self.write_batch(checked.map(|()| BatchWrite::of(batch)), options)
     }
 
     fn committed(&self, ticket: CommitTicket) -> Op<'_, ()> {
@@ -539,6 +581,25 @@ impl KvEngine for HybridLogEngine {
 
     fn as_transactions(&self) -> Option<&dyn Transactions> {
         None
+    }
+
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        Some(self)
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        Some(self)
+    }
+}
+
+impl EditBatches for HybridLogEngine {
+    fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
+        let edits = Some((batch, &self.capabilities));
+        let checked = self.capabilities.check_edit_batch("write_edits", batch);
+        self.write_batch(
+            checked.map(|()| BatchWrite { edits, ..BatchWrite::of(&batch.writes) }),
+            options,
+        )
     }
 }
 

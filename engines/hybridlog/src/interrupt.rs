@@ -30,6 +30,11 @@ pub(crate) enum Interrupt {
     /// A read found these keys expired, and could not remove them at once. They must be removed
     /// before it answers, because the clock may step back.
     ReadExpired(OwnedKeys),
+    /// Another operation is replacing the long value that the attempt wants to edit.
+    Claimed {
+        /// The id of the value.
+        id: u64,
+    },
     /// Space ran out. The operation fails with this error unless the upkeep job frees some.
     OutOfSpace(Error),
     /// The operation has failed.
@@ -37,6 +42,15 @@ pub(crate) enum Interrupt {
 }
 
 impl Interrupt {
+    /// If frames were lacking, asks for so many more words: those that the next attempt may have to
+    /// write again.
+    pub(crate) fn needing(self, more_words: u64) -> Self {
+        match self {
+            Self::NoFrames { words } => Self::NoFrames { words: words + more_words },
+            other => other,
+        }
+    }
+
     /// Returns the error for a caller that cannot wait.
     pub(crate) fn into_error(self, operation: &'static str) -> Error {
         match self {
@@ -57,3 +71,28 @@ impl From<Error> for Interrupt {
 
 /// The result of an attempt.
 pub(crate) type Attempt<T> = Result<T, Interrupt>;
+
+/// The cold requests of several steps of an attempt. They are served together, so their waits
+/// overlap.
+#[derive(Default)]
+pub(crate) struct Gathered(Vec<ColdRequest>);
+
+impl Gathered {
+    /// Returns a step's result, or `None` if it has cold requests.
+    #[inline]
+    pub(crate) fn add<T>(&mut self, step: Attempt<T>) -> Attempt<Option<T>> {
+        match step {
+            Err(Interrupt::Cold(requests)) => {
+                self.0.extend(requests);
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    /// Interrupts the attempt if any step has cold requests.
+    #[inline]
+    pub(crate) fn finish(self) -> Attempt<()> {
+        if self.0.is_empty() { Ok(()) } else { Err(Interrupt::Cold(self.0)) }
+    }
+}

@@ -8,6 +8,7 @@
 //!        | 3 keyspace(4)                                                   a clear
 //!        | 4 keyspace(4) keyspace(4)                                       a swap
 //!        | 5 keyspace(4) key_len(4) key                                    an expiry
+//!        | 6 keyspace(4) key_len(4) edit_len(4) expire_at(8) key splices   an edit
 //! ```
 //! Numbers are little-endian. A record is replayed as a whole, and a batch is one record.
 //!
@@ -19,7 +20,8 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    BatchOp, CommitTicket, Durability, Error, KeyspaceId, Result, UnixMillis, WriteBatch,
+    BatchOp, CommitTicket, Delta, Durability, Error, KeyEdit, KeyspaceId, Result, Splices,
+    UnixMillis,
 };
 use ferrokit_storage::{DurableCore, Log, LogPosition, SpaceEffect};
 
@@ -31,6 +33,7 @@ const DELETE: u8 = 2;
 const CLEAR: u8 = 3;
 const SWAP: u8 = 4;
 const EXPIRED: u8 = 5;
+const EDIT: u8 = 6;
 /// Bytes of a record before its changes.
 const HEADER_BYTES: usize = 13;
 /// Bytes of a put beside its key and value: no change takes more.
@@ -66,19 +69,22 @@ pub(crate) enum Change<'a> {
         keyspace: KeyspaceId,
         key: &'a [u8],
     },
+    Edit(KeyEdit<'a>),
 }
 
-impl<'a> From<Change<'a>> for ferrokit_engine::Change<'a> {
+impl<'a> From<Change<'a>> for Delta<'a> {
     fn from(change: Change<'a>) -> Self {
-        match change {
+        use ferrokit_engine::Change as Shown;
+        Self::Change(match change {
             Change::Put { keyspace, key, value, expire_at } => {
-                Self::Put { keyspace, key, value, expire_at }
+                Shown::Put { keyspace, key, value, expire_at }
             }
-            Change::Delete { keyspace, key } => Self::Delete { keyspace, key },
-            Change::Clear { keyspace } => Self::Clear { keyspace },
-            Change::Swap { a, b } => Self::Swap { a, b },
-            Change::Expired { keyspace, key } => Self::Expired { keyspace, key },
-        }
+            Change::Delete { keyspace, key } => Shown::Delete { keyspace, key },
+            Change::Clear { keyspace } => Shown::Clear { keyspace },
+            Change::Swap { a, b } => Shown::Swap { a, b },
+            Change::Expired { keyspace, key } => Shown::Expired { keyspace, key },
+            Change::Edit(edit) => return Self::Edit(edit),
+        })
     }
 }
 
@@ -112,7 +118,7 @@ impl<'a> Change<'a> {
 
     /// Returns whether the change can free space. Such a change is accepted on a full device.
     fn frees_space(self) -> bool {
-        !matches!(self, Self::Put { .. })
+        !matches!(self, Self::Put { .. } | Self::Edit(_))
     }
 
     /// Returns the effect of the change at `time`: a put that had already expired is a delete.
@@ -135,14 +141,21 @@ impl<'a> Change<'a> {
         };
         // Keys and values are checked against limits far below 4 GiB.
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes();
-        let (key, value): (&[u8], &[u8]) = match self {
-            Self::Put { keyspace, key, value, expire_at } => {
-                push(&[PUT]);
+        let mut with_value =
+            |tag, keyspace: KeyspaceId, key, value, expire_at: Option<UnixMillis>| {
+                push(&[tag]);
                 push(&keyspace.0.to_le_bytes());
                 push(&length(key));
                 push(&length(value));
                 push(&expire_at.map_or(0, |at| at.0).to_le_bytes());
                 (key, value)
+            };
+        let (key, value): (&[u8], &[u8]) = match self {
+            Self::Put { keyspace, key, value, expire_at } => {
+                with_value(PUT, keyspace, key, value, expire_at)
+            }
+            Self::Edit(KeyEdit { keyspace, key, splices, expire_at }) => {
+                with_value(EDIT, keyspace, key, splices.as_bytes(), expire_at)
             }
             Self::Delete { keyspace, key } | Self::Expired { keyspace, key } => {
                 push(&[if matches!(self, Self::Delete { .. }) { DELETE } else { EXPIRED }]);
@@ -164,11 +177,6 @@ impl<'a> Change<'a> {
         };
         (fixed, len, key, value)
     }
-}
-
-/// Returns whether a batch only removes.
-fn frees_space(batch: &WriteBatch) -> bool {
-    batch.iter().all(|op| matches!(op, BatchOp::Delete { .. }))
 }
 
 /// Returns the effect of a write on device space.
@@ -283,22 +291,27 @@ impl Journal {
     ///
     /// # Errors
     /// Those of [`Log::append`].
-    pub(crate) fn append_batch(
+    pub(crate) fn append_batch<'c>(
         &self,
         hashes: impl Iterator<Item = u64>,
         time: UnixMillis,
-        batch: &WriteBatch,
+        changes: impl Iterator<Item = Change<'c>>,
         durability: Durability,
     ) -> Result<CommitTicket> {
-        let mut record = Vec::with_capacity(overhead_bytes(batch.len()) + batch.bytes());
-        record.extend_from_slice(&header(time, batch.len()));
-        for op in batch.iter() {
-            let (fixed, len, key, value) = Change::from(op).parts();
+        let mut frees_space = true;
+        let parts =
+            changes.inspect(|change| frees_space &= change.frees_space()).map(Change::parts);
+        let parts: Vec<_> = parts.collect();
+        let bytes: usize =
+            parts.iter().map(|(_, len, key, value)| len + key.len() + value.len()).sum();
+        let mut record = Vec::with_capacity(HEADER_BYTES + bytes);
+        record.extend_from_slice(&header(time, parts.len()));
+        for (fixed, len, key, value) in parts {
             record.extend_from_slice(&fixed[..len]);
             record.extend_from_slice(key);
             record.extend_from_slice(value);
         }
-        let effect = effect_of(frees_space(batch));
+        let effect = effect_of(frees_space);
         let ticket = self.core.append(&[&record], durability, effect)?.ticket(durability);
         for hash in hashes {
             self.core.pending().note(hash, ticket);
@@ -372,11 +385,19 @@ impl<'a> Input<'a> {
         let tag = self.take(1)?[0];
         let keyspace = KeyspaceId(self.u32()?);
         Some(match tag {
-            PUT => {
+            PUT | EDIT => {
                 let (key_len, value_len) = (self.u32()? as usize, self.u32()? as usize);
                 let expire_at = Some(self.u64()?).filter(|at| *at != 0).map(UnixMillis);
                 let (key, value) = (self.take(key_len)?, self.take(value_len)?);
-                Change::Put { keyspace, key, value, expire_at }
+                if tag == PUT {
+                    return Some(Change::Put { keyspace, key, value, expire_at });
+                }
+                Change::Edit(KeyEdit {
+                    keyspace,
+                    key,
+                    splices: Splices::from_bytes(value)?,
+                    expire_at,
+                })
             }
             DELETE => {
                 let key_len = self.u32()? as usize;
@@ -411,6 +432,12 @@ mod tests {
             Change::Clear { keyspace: KeyspaceId(3) },
             Change::Swap { a: KeyspaceId(0), b: KeyspaceId(1) },
             Change::Expired { keyspace: KeyspaceId(2), key: b"x" },
+            Change::Edit(KeyEdit {
+                keyspace: KeyspaceId(1),
+                key: b"k",
+                splices: Splices::from_bytes(b"\x01\x00\x01v").unwrap(),
+                expire_at: None,
+            }),
         ];
         let mut bytes = header(UnixMillis(99), changes.len()).to_vec();
         for change in changes {

@@ -11,7 +11,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use ferrokit_engine::{CommitTicket, Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_engine::{CommitTicket, Error, ErrorKind, KeyspaceId, Result, Usage};
 
 use crate::epoch::{Epochs, Guard, Protected};
 use crate::interrupt::{Attempt, Interrupt};
@@ -57,19 +57,47 @@ impl KeyspaceFacts {
     }
 }
 
+/// A [`Usage`] that threads add to.
+#[derive(Default)]
+pub(crate) struct UsageCounter {
+    entries: AtomicU64,
+    bytes: AtomicU64,
+}
+
+impl UsageCounter {
+    #[inline]
+    pub(crate) fn add(&self, entries: i64, bytes: i64) {
+        if entries != 0 {
+            self.entries.fetch_add(entries.cast_unsigned(), Ordering::Relaxed);
+        }
+        self.bytes.fetch_add(bytes.cast_unsigned(), Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn get(&self) -> Usage {
+        Usage { entries: not_negative(&self.entries), bytes: not_negative(&self.bytes) }
+    }
+}
+
+/// A key's removal may be counted before its insertion, so a count can briefly be negative.
+#[inline]
+fn not_negative(count: &AtomicU64) -> u64 {
+    u64::try_from(count.load(Ordering::Relaxed).cast_signed()).unwrap_or(0)
+}
+
 /// The id and the counters of the records that a keyspace maps to.
 pub(crate) struct PhysicalKeyspace {
     id: u64,
     first_page: AtomicU64,
-    entries: CachePadded<AtomicU64>,
+    /// The number of keys, and the keyspace's part of the census.
+    counts: CachePadded<(AtomicU64, UsageCounter)>,
 }
 
 impl PhysicalKeyspace {
     fn new(facts: KeyspaceFacts) -> Arc<Self> {
         let KeyspaceFacts { id, entries, first_page } = facts;
-        let (first_page, entries) =
-            (AtomicU64::new(first_page), CachePadded(AtomicU64::new(entries)));
-        Arc::new(Self { id, first_page, entries })
+        let counts = CachePadded((AtomicU64::new(entries), UsageCounter::default()));
+        Arc::new(Self { id, first_page: AtomicU64::new(first_page), counts })
     }
 
     fn facts(&self) -> KeyspaceFacts {
@@ -94,20 +122,23 @@ impl PhysicalKeyspace {
     /// Counts an added key.
     #[inline]
     pub(crate) fn count_added(&self) {
-        self.entries.0.fetch_add(1, Ordering::Relaxed);
+        self.counts.0.0.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a removed key.
     #[inline]
     pub(crate) fn count_removed(&self) {
-        self.entries.0.fetch_sub(1, Ordering::Relaxed);
+        self.counts.0.0.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Returns the number of keys, expired ones that are still stored included.
     pub(crate) fn entries(&self) -> u64 {
-        // A key's removal may be counted before its insertion, so the count can briefly be
-        // negative.
-        u64::try_from(self.entries.0.load(Ordering::Relaxed).cast_signed()).unwrap_or(0)
+        not_negative(&self.counts.0.0)
+    }
+
+    #[inline]
+    pub(crate) fn usage(&self) -> &UsageCounter {
+        &self.counts.0.1
     }
 }
 
@@ -203,6 +234,11 @@ impl Keyspaces {
         Ok(self.keyspaces.load(guard))
     }
 
+    /// Returns the map to the thread that has paused the operations.
+    pub(crate) fn load_paused<'g>(&'g self, guard: &'g Guard<'_>) -> &'g KeyspaceMap {
+        self.keyspaces.load(guard)
+    }
+
     /// Returns whether operations are paused.
     #[cfg(test)]
     pub(crate) fn is_paused(&self) -> bool {
@@ -295,11 +331,6 @@ impl Keyspaces {
             keyspaces.iter().map(|physical| physical.facts()).collect()
         };
         Ok(look(keyspaces, *next_id))
-    }
-
-    /// Returns an id greater than that of every physical keyspace so far.
-    pub(crate) fn next_physical(&self) -> u64 {
-        *self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn close(&self, operation: &'static str) -> Result<PauseGuard<'_>> {

@@ -125,6 +125,7 @@ fn a_reader_never_sees_half_of_an_overwrite() {
             value: &[1; 8],
             expire_at: 1,
             capacity: 16,
+            has_room_for_expiry: false,
             is_tombstone: false,
             is_long: false,
         };
@@ -285,6 +286,7 @@ fn write_record(log: &RecordLog, byte: u8) -> LogicalAddress {
         value: &value,
         expire_at: 0,
         capacity: 8,
+        has_room_for_expiry: false,
         is_tombstone: false,
         is_long: false,
     };

@@ -39,7 +39,7 @@ impl EngineFactory for HybridLogFactory {
     }
 }
 
-suite!(hybridlog, HybridLogFactory, groups: [point, batch, update, sweep, keyspace, scan, ttl, clock]);
+suite!(hybridlog, HybridLogFactory, groups: [point, batch, update, sweep, keyspace, scan, ttl, clock, edits, eviction, model, linearizability]);
 suite!(
     hybridlog_threads,
     HybridLogFactory,

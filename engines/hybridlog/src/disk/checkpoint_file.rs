@@ -80,8 +80,8 @@ pub(crate) struct Facts {
     pub(crate) end_page: u64,
     /// The journal position where replay starts.
     pub(crate) replay_from: LogPosition,
-    /// The journal must reach this position. It then has every write that the checkpoint may hold
-    /// only in part.
+    /// The journal must reach this position. Up to format 5 it lies after `replay_from`, and the
+    /// checkpoint may hold parts of the writes in between.
     pub(crate) log_end: LogPosition,
     /// When the checkpoint was taken.
     pub(crate) time: UnixMillis,
@@ -301,14 +301,6 @@ impl Facts {
     }
 }
 
-/// Adds a record of the journal to a backup.
-///
-/// # Errors
-/// `Io`, `OutOfSpace`.
-pub(crate) fn add_record(writer: &mut Writer, record: &[u8]) -> Result<()> {
-    writer.blob(record)
-}
-
 /// Ends the records of a backup.
 ///
 /// # Errors
@@ -317,7 +309,7 @@ pub(crate) fn end_records(writer: &mut Writer) -> Result<()> {
     writer.number(NO_RECORD)
 }
 
-/// Reads the journal records of a backup in order. Blocks.
+/// Reads the journal records that a backup of format 5 or older may have. Blocks.
 pub(crate) struct Records {
     reader: Reader,
     has_more: bool,
@@ -479,7 +471,7 @@ mod tests {
         let facts = Facts { has_records: true, ..facts() };
         let mut writer = facts.write(&*fs, "", 13).unwrap();
         for record in [&b"one"[..], b"", b"three and more"] {
-            add_record(&mut writer, record).unwrap();
+            writer.blob(record).unwrap();
         }
         end_records(&mut writer).unwrap();
         writer.finish().unwrap();

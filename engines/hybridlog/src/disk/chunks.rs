@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The format version of these files and of the pages they describe. Version 3 has only wide
 /// records. Up to version 4, no index bucket is shared.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
 const OLDEST_FORMAT: u32 = 3;
 const HEADER_BYTES: usize = 16;
 const CHUNK_HEADER_BYTES: usize = 12;
@@ -96,6 +96,7 @@ impl Writer {
     ///
     /// # Errors
     /// `Io`, `OutOfSpace`.
+    #[cfg(test)]
     pub(crate) fn blob(&mut self, bytes: &[u8]) -> Result<()> {
         self.number(bytes.len() as u64)?;
         self.bytes(bytes)?;

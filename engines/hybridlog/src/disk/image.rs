@@ -199,6 +199,7 @@ mod tests {
             value,
             expire_at,
             capacity: 40,
+            has_room_for_expiry: false,
             is_tombstone: false,
             is_long: false,
         }

@@ -547,6 +547,7 @@ mod tests {
             value,
             expire_at: 0,
             capacity: 0,
+            has_room_for_expiry: false,
             is_tombstone: false,
             is_long: false,
         };

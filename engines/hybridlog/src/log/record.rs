@@ -34,10 +34,12 @@
 //! - A writer sets the latch bit, issues a release fence, writes, stores the next version, and
 //!   clears the latch bit with release order.
 //! - A reader checks the latch bit, loads the state, copies, issues an acquire fence, and checks
-//!   the latch bit and the state again.
+//!   the flags and the state again.
 //!
 //! If the copy has any word of a later write, the fences ensure that the second check sees that
 //! write's latch bit or its version.
+
+use ferrokit_engine::Span;
 
 use crate::address::LogicalAddress;
 use crate::primitive::{AtomicU64, Backoff, Ordering, fence};
@@ -65,6 +67,8 @@ const LINE_WORDS: usize = 8;
 /// The hardware prefetcher takes over for a longer record. A shorter record brings its neighbour
 /// along.
 const PREFETCHED_LINES: usize = 3;
+/// How many records a scan prefetches ahead.
+const SCAN_AHEAD: usize = 8;
 
 /// Returns the number of words that hold `bytes`.
 #[inline]
@@ -250,6 +254,8 @@ pub(crate) struct Blueprint<'a> {
     pub(crate) value: &'a [u8],
     /// The expiry time; 0 = never.
     pub(crate) expire_at: u64,
+    /// Whether the record can get an expiry in place, even if it has none yet.
+    pub(crate) has_room_for_expiry: bool,
     /// Bytes the value may grow to in place.
     pub(crate) capacity: usize,
     /// Whether the record says that the key is absent.
@@ -285,8 +291,13 @@ impl Blueprint<'_> {
     }
 
     #[inline]
+    fn with_expiry(&self) -> bool {
+        self.expire_at != 0 || self.has_room_for_expiry
+    }
+
+    #[inline]
     fn words_behind(&self, layout: fn(bool, usize) -> Layout) -> usize {
-        let value_at = layout(self.expire_at != 0, self.key.len()).value_at;
+        let value_at = layout(self.with_expiry(), self.key.len()).value_at;
         words_of(value_at + self.capacity.max(self.value.len()))
     }
 }
@@ -337,6 +348,14 @@ impl<'a> Record<'a> {
         }
     }
 
+    /// Prefetches for a scan of the page, guessing that the next records have the size of this one.
+    #[inline]
+    pub(crate) fn prefetch_later_records(&self) {
+        if let Some(word) = self.words.get(self.size_words() * SCAN_AHEAD) {
+            prefetch(word);
+        }
+    }
+
     /// Returns the words from the beginning of the record to the end of its page.
     pub(crate) fn words(&self) -> &'a [AtomicU64] {
         self.words
@@ -367,7 +386,7 @@ impl<'a> Record<'a> {
         previous: LogicalAddress,
         born: Born,
     ) {
-        let (key, value, with_expiry) = (blueprint.key, blueprint.value, blueprint.expire_at != 0);
+        let (key, value, with_expiry) = (blueprint.key, blueprint.value, blueprint.with_expiry());
         let flag = |is_set: bool, flag: u64| if is_set { flag } else { 0 };
         let mut flags = flag(with_expiry, Header::WITH_EXPIRY)
             | flag(blueprint.is_tombstone, Header::TOMBSTONE)
@@ -471,46 +490,69 @@ impl<'a> Record<'a> {
     /// another.
     #[inline(always)]
     pub(crate) fn read(&self, out: &mut Vec<u8>) -> Result<Copied, Unreadable> {
-        match self.try_read(out) {
-            Err(Unreadable::Latched) => self.read_between_writes(out),
-            result => result,
-        }
+        self.read_with(out, |header, state, out| self.copy(header, state, out))
     }
 
-    /// Tries the read once. Returns `Latched` if a writer interfered.
+    /// As [`read`](Self::read), but copies only [some spans](copied_spans).
+    #[inline]
+    pub(crate) fn read_spans(
+        &self,
+        spans: &[Span],
+        out: &mut Vec<u8>,
+    ) -> Result<Copied, Unreadable> {
+        self.read_with(out, |header, state, out| self.copy_spans(header, state, spans, out))
+    }
+
     #[inline(always)]
-    fn try_read(&self, out: &mut Vec<u8>) -> Result<Copied, Unreadable> {
-        let header = self.header();
-        if header.is_dead() {
-            return Err(Unreadable::Dead);
+    fn read_with(
+        &self,
+        out: &mut Vec<u8>,
+        copy: impl Fn(Header, u64, &mut Vec<u8>) -> Copied,
+    ) -> Result<Copied, Unreadable> {
+        let mut backoff = Backoff::default();
+        loop {
+            let (header, start) = (self.header(), out.len());
+            if header.is_dead() {
+                return Err(Unreadable::Dead);
+            }
+            if !header.is_latched() {
+                let state = self.words[STATE].load(Ordering::Acquire);
+                let copied = copy(header, state, out);
+                fence(Ordering::Acquire);
+                // A whole write may lie between the first two loads, so the flags are compared, too.
+                let flags = Header::LATCHED | Header::TOMBSTONE | Header::LONG;
+                let is_torn = (self.header().0 ^ header.0) & flags != 0
+                    || self.words[STATE].load(Ordering::Relaxed) != state;
+                if !is_torn && !header.is_tombstone() {
+                    return Ok(copied);
+                }
+                out.truncate(start);
+                if !is_torn {
+                    return Err(Unreadable::Tombstone);
+                }
+            }
+            if backoff.waits() >= MAX_READ_WAITS {
+                return Err(Unreadable::Latched);
+            }
+            backoff.wait();
         }
-        if header.is_latched() {
-            return Err(Unreadable::Latched);
-        }
-        let start = out.len();
-        let state = self.words[STATE].load(Ordering::Acquire);
-        let copied = self.copy(header, state, out);
-        fence(Ordering::Acquire);
-        let is_latched = Header(self.words[HEADER].load(Ordering::Acquire)).is_latched();
-        let is_torn = is_latched || self.words[STATE].load(Ordering::Relaxed) != state;
-        if !is_torn && !header.is_tombstone() {
-            return Ok(copied);
-        }
-        out.truncate(start);
-        Err(if is_torn { Unreadable::Latched } else { Unreadable::Tombstone })
     }
 
-    #[cold]
-    fn read_between_writes(&self, out: &mut Vec<u8>) -> Result<Copied, Unreadable> {
-        let mut backoff = Backoff::default();
-        while backoff.waits() < MAX_READ_WAITS {
-            backoff.wait();
-            match self.try_read(out) {
-                Err(Unreadable::Latched) => {}
-                result => return result,
-            }
+    #[inline]
+    fn copy_spans(&self, header: Header, state: u64, spans: &[Span], out: &mut Vec<u8>) -> Copied {
+        let (value_len, value_at) = (header.value_len(state), self.layout(header).value_at);
+        for range in copied_spans(spans, value_len).iter().map(|span| span.within(value_len)) {
+            let at = value_at + range.start;
+            append_bytes(&self.words[at / 8..], at % 8, range.len(), out);
         }
-        Err(Unreadable::Latched)
+        Copied { value_len, expire_at: self.expire_at(header), is_long: header.is_long() }
+    }
+
+    /// Returns whether the value has this length, and the record has a version left. The caller
+    /// keeps other threads from editing it.
+    pub(crate) fn takes_edits_of(&self, value_len: usize) -> bool {
+        let state = self.word(STATE);
+        self.header().value_len(state) == value_len && state >> 32 != u64::from(u32::MAX)
     }
 
     #[inline(always)]
@@ -605,6 +647,15 @@ impl<'a> Latched<'a> {
         self.record.copy(self.header, self.state(), out)
     }
 
+    /// Appends [some spans](copied_spans) of the value to `out`.
+    pub(crate) fn copy_spans(&self, spans: &[Span], out: &mut Vec<u8>) -> Copied {
+        self.record.copy_spans(self.header, self.state(), spans, out)
+    }
+
+    pub(crate) fn key_len(&self) -> usize {
+        self.record.layout(self.header).key_len
+    }
+
     /// Returns the length in bytes to which the value can grow in place.
     pub(crate) fn capacity(&self) -> usize {
         self.record.size_words() * 8 - self.record.layout(self.header).value_at
@@ -636,18 +687,47 @@ impl<'a> Latched<'a> {
         self.record.words[STATE].load(Ordering::Relaxed)
     }
 
-    fn version(&self) -> u64 {
+    /// Returns a number that changes with each write in place.
+    pub(crate) fn version(&self) -> u64 {
         self.state() >> 32
     }
 
-    /// Overwrites the value and the expiry in place. They must [fit](Self::fits). The record must
-    /// not be a long one, because its pieces would then be newer than the record.
-    pub(crate) fn overwrite(&mut self, value: &[u8], expire_at: u64) {
-        debug_assert!(self.fits(value.len(), expire_at), "what does not fit is not overwritten");
-        debug_assert!(!self.is_long(), "a long record is replaced");
+    /// Begins an edit: gives the record its next version and an expiry, and fills the value up to
+    /// `len` with zeros. They must [fit](Self::fits).
+    pub(crate) fn lengthen(&mut self, len: usize, expire_at: u64) {
+        const ZEROS: [u8; 256] = [0; 256];
+        debug_assert!(self.fits(len, expire_at) && len >= self.value_len());
+        for at in (self.value_len()..len).step_by(ZEROS.len()) {
+            self.write(at, &ZEROS[..ZEROS.len().min(len - at)]);
+        }
+        self.set_expiry(expire_at);
+        self.set_state(len);
+    }
+
+    /// Overwrites bytes of the value, after [`lengthen`](Self::lengthen).
+    pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
+        debug_assert!(offset + bytes.len() <= self.capacity());
+        let (words, at) = (self.record.words, self.record.layout(self.header).value_at + offset);
+        let end = at + bytes.len();
+        // `store_bytes` clears the rest of its last word.
+        let last = self.record.word(end / 8).to_ne_bytes();
+        store_bytes(words, at, bytes);
+        if !end.is_multiple_of(8) {
+            store_bytes(words, end, &last[end % 8..]);
+        }
+    }
+
+    fn set_expiry(&self, expire_at: u64) {
         if let Some(word) = self.header.expiry_word() {
             self.record.words[word].store(expire_at, Ordering::Relaxed);
         }
+    }
+
+    /// Overwrites the value and the expiry in place. They must [fit](Self::fits). A long record
+    /// stays long, so its new value must be a manifest.
+    pub(crate) fn overwrite(&mut self, value: &[u8], expire_at: u64) {
+        debug_assert!(self.fits(value.len(), expire_at), "what does not fit is not overwritten");
+        self.set_expiry(expire_at);
         store_bytes(self.record.words, self.record.layout(self.header).value_at, value);
         self.set_state(value.len());
         self.header.0 &= !Header::TOMBSTONE;
@@ -679,6 +759,19 @@ impl Drop for Latched<'_> {
     fn drop(&mut self) {
         self.record.words[HEADER].store(self.header.0, Ordering::Release);
     }
+}
+
+/// Returns the bytes of all spans of a value together.
+#[inline]
+pub(crate) fn packed_len(spans: &[Span], value_len: usize) -> usize {
+    spans.iter().fold(0, |sum, span| sum.saturating_add(span.within(value_len).len()))
+}
+
+/// Returns the spans that a read copies, one after the other. For spans that overlap much it copies
+/// the whole value instead, which bounds the copy.
+#[inline]
+pub(crate) fn copied_spans(spans: &[Span], value_len: usize) -> &[Span] {
+    if packed_len(spans, value_len) <= value_len { spans } else { &[Span::ALL] }
 }
 
 /// Returns whether `words` hold `bytes`, ignoring the padding of the last word.
@@ -720,157 +813,4 @@ fn store_bytes(words: &[AtomicU64], at: usize, bytes: &[u8]) {
 
 #[cfg(test)]
 #[cfg(not(loom))]
-mod tests {
-    use super::*;
-
-    fn words(count: usize) -> Vec<AtomicU64> {
-        (0..count).map(|_| AtomicU64::new(0)).collect()
-    }
-
-    fn blueprint<'a>(key: &'a [u8], value: &'a [u8], expire_at: u64) -> Blueprint<'a> {
-        Blueprint {
-            physical: 7,
-            key,
-            value,
-            expire_at,
-            capacity: value.len(),
-            is_tombstone: false,
-            is_long: false,
-        }
-    }
-
-    /// A physical keyspace id that is too large for a short record.
-    const WIDE_PHYSICAL_ID: u64 = 7 << 32;
-
-    fn check(plan: &Blueprint<'_>, is_short: bool) {
-        let what = format!("{} and {} bytes", plan.key.len(), plan.value.len());
-        let words = words(plan.words());
-        let record = Record::at(&words);
-        record.write_new(plan, LogicalAddress::NULL, Born::Free);
-        assert_eq!(record.header().is_short(), is_short, "{what}");
-        assert_eq!(
-            (record.size_words(), record.physical()),
-            (plan.words(), plan.physical),
-            "{what}"
-        );
-        assert!(record.is_of(plan.physical, plan.key), "{what}");
-        assert!(
-            !record.is_of(plan.physical + 1, plan.key)
-                && !record.is_of(plan.physical ^ 1 << 33, plan.key)
-        );
-        let longer = [plan.key, &[0]].concat();
-        assert!(!record.is_of(plan.physical, &longer), "padding is no part of a key: {what}");
-        let (mut key_out, mut out) = (Vec::new(), b"x".to_vec());
-        record.copy_key(&mut key_out);
-        assert_eq!(key_out, plan.key);
-        let value_len = plan.value.len();
-        let copied = Copied { value_len, expire_at: plan.expire_at, is_long: false };
-        assert_eq!(record.read(&mut out), Ok(copied), "{what}");
-        assert_eq!(&out[1..], plan.value);
-        let mut latched = record.latch().unwrap();
-        assert!((value_len..value_len + 8).contains(&latched.capacity()), "{what}");
-        let other = vec![b'w'; value_len];
-        latched.overwrite(&other, plan.expire_at);
-        drop(latched);
-        out.clear();
-        assert_eq!(record.read(&mut out), Ok(copied), "{what}");
-        assert_eq!(out, other);
-        assert!(record.is_of(plan.physical, plan.key), "an update leaves the key alone: {what}");
-        assert_eq!(record.size_words(), plan.words());
-    }
-
-    #[test]
-    fn a_record_gives_back_what_was_written() {
-        // Miri takes a quarter of a second for each record: there, one length of each kind.
-        let step = if cfg!(miri) { 9 } else { 1 };
-        for key_len in (0..20).step_by(step) {
-            for value_len in (0..20).step_by(step) {
-                for expire_at in [0, 5] {
-                    let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
-                    let plan = blueprint(&key, &value, expire_at);
-                    check(&plan, true);
-                    check(&Blueprint { physical: WIDE_PHYSICAL_ID, ..plan }, false);
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn oversized_fields_make_a_record_wide() {
-        let limit = SHORT_RECORD_WORDS_MAX * 8 - SHORT_WORDS * 8 - PHYSICAL_ID_BYTES;
-        for (key_len, value_len, is_short) in [
-            (255, 0, true),
-            (256, 0, false),
-            (255, limit - 255, true),
-            (255, limit - 254, false),
-            (1, 70_000, false),
-            (60_000, 70_000, false),
-        ] {
-            if cfg!(miri) && value_len == 70_000 {
-                // Under Miri this case takes minutes and adds no coverage.
-                continue;
-            }
-            let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
-            check(&blueprint(&key, &value, 0), is_short);
-        }
-    }
-
-    #[test]
-    fn a_key_differing_in_any_byte_is_another() {
-        for (len, physical) in (0..20).flat_map(|len| [(len, 7), (len, WIDE_PHYSICAL_ID)]) {
-            let words = words(16);
-            let record = Record::at(&words);
-            let key: Vec<u8> = (0..len).collect();
-            let plan = Blueprint { physical, ..blueprint(&key, b"value", 0) };
-            record.write_new(&plan, LogicalAddress::NULL, Born::Free);
-            for at in 0..key.len() {
-                let mut other = key.clone();
-                other[at] ^= 1;
-                assert!(!record.is_of(physical, &other));
-            }
-        }
-    }
-
-    #[test]
-    fn a_value_grows_into_its_slack_and_no_further() {
-        let words = words(16);
-        let record = Record::at(&words);
-        // Physical keyspace id, key and 19 bytes of room fill three words.
-        let plan = Blueprint { capacity: 16, ..blueprint(b"k", b"v", 0) };
-        record.write_new(&plan, LogicalAddress::NULL, Born::Free);
-        let mut latched = record.latch().unwrap();
-        assert!(latched.fits(19, 0));
-        latched.overwrite(&[1; 19], 0);
-        assert!(!latched.fits(20, 0), "no room");
-        assert!(!latched.fits(1, 5), "no expiry word");
-        drop(latched);
-        let mut out = Vec::new();
-        assert_eq!(
-            record.read(&mut out),
-            Ok(Copied { value_len: 19, expire_at: 0, is_long: false })
-        );
-        assert_eq!(out, [1; 19]);
-    }
-
-    #[test]
-    fn the_last_version_is_never_used_up() {
-        let words = words(8);
-        let record = Record::at(&words);
-        record.write_new(&blueprint(b"k", b"v", 0), LogicalAddress::NULL, Born::Free);
-        words[STATE].fetch_or(u64::from(u32::MAX) << 32, Ordering::Relaxed);
-        assert!(!record.latch().unwrap().fits(1, 0));
-    }
-
-    #[test]
-    fn a_latched_record_is_not_read_and_a_dead_one_not_latched() {
-        let words = words(8);
-        let record = Record::at(&words);
-        record.write_new(&blueprint(b"k", b"v", 0), LogicalAddress::NULL, Born::Free);
-        let latched = record.latch().unwrap();
-        assert_eq!(record.read(&mut Vec::new()), Err(Unreadable::Latched));
-        latched.end(End::Removed);
-        assert!(record.latch().is_none());
-        assert_eq!(record.read(&mut Vec::new()), Err(Unreadable::Dead));
-        assert!(!record.unlink(LogicalAddress::NULL, LogicalAddress::NULL), "the dead stay put");
-    }
-}
+mod tests;

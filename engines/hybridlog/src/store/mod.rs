@@ -6,16 +6,19 @@
 //! | [`cold`] | reading records that are not in memory |
 //! | [`upkeep`] | the upkeep job: paging, compaction, expiry, the object tier, a full device |
 //! | [`durability`] | checkpoints, backups, recovery |
+//! | [`inventory`] | counting the entries, and offering them for eviction |
 //! | [`retry`] | the loop of attempts that every operation runs in |
 //! | [`tiers`] | the state that exists only with a data directory |
 //!
 //! # Lock order
-//! Bucket latches (ascending), then the record latch. `memory_compaction` and the keyspaces'
+//! Bucket latches (ascending), then a key's record latch, then those of its pieces.
+//! `memory_compaction` and the keyspaces'
 //! `exchange` are taken outside any epoch and latch. The record log's `free` and the index's
 //! `growth` are innermost.
 
 pub(crate) mod cold;
 pub(crate) mod durability;
+mod inventory;
 pub(crate) mod operations;
 #[cfg(all(test, not(loom)))]
 mod races;
@@ -31,9 +34,11 @@ use ferrokit_engine::{
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use self::inventory::census::Census;
 use self::operations::long::LongValues;
 use self::tiers::Tiers;
 use self::upkeep::memory_compaction::MemoryCompaction;
+use crate::address::LogicalAddress;
 use crate::config::{BUCKET_BYTES, HybridLogConfig};
 use crate::epoch::{Epochs, SLOTS};
 use crate::index::HashIndex;
@@ -43,6 +48,7 @@ use crate::keyspaces::Keyspaces;
 use crate::log::{RecordLog, Span};
 use crate::primitive::{AtomicU64, CachePadded, Ordering};
 
+pub(crate) use self::operations::batch::BatchWrite;
 pub(crate) use self::operations::read::Reading;
 pub(crate) use self::operations::sweep::SweptBuckets;
 pub(crate) use self::operations::write::{Intent, Outcome};
@@ -63,7 +69,14 @@ pub(crate) struct Store {
     keyspaces: Keyspaces,
     clock: Arc<dyn Clock>,
     hash_seed: u64,
+    /// A random number for this opening of the store.
+    instance: u64,
+    /// The end of the records that the opening took from the disk.
+    opened_at: LogicalAddress,
     sizes: Sizes,
+    /// The share of garbage from which on pages are compacted.
+    garbage_percent: AtomicU64,
+    census: Census,
     long_values: Arc<LongValues>,
     /// Held by the thread that compacts the memory: the upkeep job, or a writer.
     memory_compaction: Mutex<MemoryCompaction>,
@@ -80,11 +93,10 @@ pub(crate) struct Store {
 /// Sizes that follow from the configuration.
 struct Sizes {
     slack_percent: usize,
-    garbage_percent: u64,
     max_key_bytes: usize,
-    /// The longest value that fits a record. Longer values are cut into pieces of `piece_bytes`.
+    /// The longest value that fits a record. Longer values are cut into pieces.
     record_value_bytes: usize,
-    piece_bytes: usize,
+    piece_bytes_max: usize,
     /// In a batch with more bytes than this, all but the shortest values are cut into pieces.
     batch_record_bytes: usize,
 }
@@ -93,10 +105,9 @@ impl Sizes {
     fn of(config: &HybridLogConfig) -> Self {
         Self {
             slack_percent: config.slack_percent as usize,
-            garbage_percent: u64::from(config.garbage_percent),
             max_key_bytes: config.max_key_bytes(),
             record_value_bytes: config.record_value_bytes(),
-            piece_bytes: config.piece_bytes(),
+            piece_bytes_max: config.piece_bytes_max(),
             batch_record_bytes: config.batch_record_bytes(),
         }
     }
@@ -130,14 +141,19 @@ impl Store {
         let page_words_log2 = config.page_words_log2();
         let frames = (config.frames(), config.frames_to_lend());
         let log = RecordLog::new(frames, page_words_log2, Arc::clone(&epochs), span)?;
+        let instance = env.random.next_u64();
         Ok(Self {
+            instance,
+            opened_at: log.tail(),
+            garbage_percent: AtomicU64::new(u64::from(config.garbage_percent)),
+            census: Census::default(),
             index,
             log: Arc::new(log),
             keyspaces,
             clock: Arc::clone(&env.clock),
             hash_seed,
             sizes: Sizes::of(config),
-            long_values: Arc::new(LongValues::new(env.random.next_u64())),
+            long_values: Arc::new(LongValues::new(instance)),
             memory_compaction: Mutex::default(),
             collect_before_page: AtomicU64::new(0),
             upkeep_wanted: CachePadded(AtomicU64::new(0)),

@@ -94,6 +94,10 @@ impl Store {
             Interrupt::Cold(requests) => {
                 self.serve_requests(operation, requests, &mut retries.answers).await
             }
+            Interrupt::Claimed { id } => {
+                self.long_values.readers.wait_while_claimed(id).await;
+                Ok(())
+            }
             Interrupt::Expired(keys) => self.expire_for_write(keys).await,
             Interrupt::ReadExpired(keys) => {
                 retries.answers.note_expiry_tried(&keys);

@@ -4,11 +4,12 @@
 //! replays the journal. Once the new store is durable, it replaces the damaged store
 //! ([`exchange`]), whose files are kept. Until then the damaged store is unchanged.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
 
 use ferrokit_engine::{
-    Durability, Error, KeyspaceId, KvEngine, Result, UnixMillis, WriteBatch, WriteOptions,
+    Durability, Edit, Error, KeyEdit, KeyspaceId, KvEngine, Parts, Result, Splices, UnixMillis,
+    WriteOptions,
 };
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Host, Log, LogPosition};
@@ -23,6 +24,7 @@ use crate::engine::HybridLogEngine;
 use crate::journal::{self, Change};
 use crate::keyspaces::owner_of;
 use crate::store::durability::recovery::{LOG_DIRECTORY, max_log_record_bytes};
+use crate::store::durability::replay::repeated;
 use crate::store::operations::long;
 
 const WRITE: WriteOptions = WriteOptions::with_durability(Durability::Memory);
@@ -82,7 +84,14 @@ pub fn repair(host: &Host, config: &HybridLogConfig) -> Result<Repaired> {
     fs.remove_dir_all(&mended)?;
     let new = HybridLogConfig { directory: mended, ..config.clone() };
     let engine = HybridLogEngine::open(host, new)?;
-    let mut salvage = Salvage { host, config, engine: &engine, repaired };
+    let mut salvage = Salvage {
+        host,
+        config,
+        engine: &engine,
+        repaired,
+        edited: HashSet::new(),
+        held_back: HashMap::new(),
+    };
     salvage.run()?;
     repaired = salvage.repaired;
     host.wait(engine.close())?;
@@ -97,6 +106,10 @@ struct Salvage<'a> {
     config: &'a HybridLogConfig,
     engine: &'a HybridLogEngine,
     repaired: Repaired,
+    /// The keys that the journal edits, in any keyspace.
+    edited: HashSet<Vec<u8>>,
+    /// The expiries of these keys. They are set last, because an edit may lift one that has passed.
+    held_back: HashMap<KeyspaceId, HashMap<Vec<u8>, Option<UnixMillis>>>,
 }
 
 /// Maps physical keyspace ids to keyspaces.
@@ -128,6 +141,14 @@ impl Salvage<'_> {
             }
             None => (None, Names::new(), LogPosition(0)),
         };
+        self.for_each_logged(from, |salvage, at, bytes| {
+            for change in journal::decode(at, bytes).map_or(Vec::new(), |record| record.changes) {
+                if let Change::Edit(edit) = change {
+                    salvage.edited.insert(edit.key.to_vec());
+                }
+            }
+            Ok(())
+        })?;
         if let Some(pages) = pages {
             self.pages(pages, names)?;
         }
@@ -139,19 +160,38 @@ impl Salvage<'_> {
                 self.log_record(beginning.facts.replay_from, &bytes)?;
             }
         }
+        self.for_each_logged(from, Self::log_record)?;
+        for (&keyspace, expiries) in &self.held_back {
+            for (key, &expire_at) in expiries {
+                self.edit(KeyEdit { keyspace, key, splices: Splices::default(), expire_at })?;
+            }
+        }
+        if !self.edited.is_empty() {
+            let note = "edits were repeated: where a key has lost a record or its checkpoint, its value may mix several versions";
+            self.repaired.notes.push(note.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Visits the readable records of the journal.
+    fn for_each_logged(
+        &mut self,
+        from: LogPosition,
+        visit: fn(&mut Self, LogPosition, &[u8]) -> Result<()>,
+    ) -> Result<()> {
         let log = join(&self.config.directory, LOG_DIRECTORY);
         if self.host.fs.exists(&log)? {
             // `Log::check` also visits the records before `from` in the same file.
             Log::check(self.host, &log, from, &mut |at, bytes| match at.start < from {
                 true => Ok(()),
-                false => self.log_record(at.start, bytes),
+                false => visit(self, at.start, bytes),
             })?;
         }
         Ok(())
     }
 
     fn pages(&mut self, mut pages: Pages, names: Names) -> Result<()> {
-        let mut pieces: HashMap<(u64, u32), (u64, usize)> = HashMap::new();
+        let pieces = newest_pieces(&mut pages)?;
         let damage = &mut Vec::new();
         let mut is_whole = pages.has_all();
         for page in pages.numbers() {
@@ -160,17 +200,11 @@ impl Salvage<'_> {
                 continue;
             };
             for part in parts(&bytes, pages.start_of(page)) {
-                let Part::Record(at, record) = part else {
+                let Part::Record(_, record) = part else {
                     is_whole = false;
                     continue;
                 };
                 if record.header.is_removed() {
-                    continue;
-                }
-                if owner_of(record.physical).is_some() {
-                    if let Some(piece) = long::piece_of(record.key) {
-                        pieces.insert(piece, (page, at));
-                    }
                     continue;
                 }
                 let Some(&keyspace) = names.get(&record.physical) else { continue };
@@ -209,14 +243,11 @@ impl Salvage<'_> {
         value: &[u8],
     ) -> Result<()> {
         let expire_at = (record.expire_at != 0).then_some(UnixMillis(record.expire_at));
-        let written = match record.header.is_tombstone() {
-            true => self.host.wait(self.engine.delete(keyspace, record.key, &WRITE)),
-            false => {
-                self.host.wait(self.engine.put(keyspace, record.key, value, expire_at, &WRITE))
-            }
-        };
         self.repaired.records += 1;
-        written.map(drop)
+        self.apply(match record.header.is_tombstone() {
+            true => Change::Delete { keyspace, key: record.key },
+            false => Change::Put { keyspace, key: record.key, value, expire_at },
+        })
     }
 
     /// Guesses the keyspace of each physical keyspace that has records, when no checkpoint has the
@@ -253,25 +284,72 @@ impl Salvage<'_> {
     fn log_record(&mut self, at: LogPosition, bytes: &[u8]) -> Result<()> {
         let Ok(record) = journal::decode(at, bytes) else { return Ok(()) };
         self.repaired.records += 1;
-        let mut batch = WriteBatch::new();
-        for change in &record.changes {
-            match change.made_at(record.time) {
-                Change::Put { keyspace, key, value, expire_at } => {
-                    batch.put(keyspace, key, value, expire_at);
-                }
-                Change::Delete { keyspace, key } | Change::Expired { keyspace, key } => {
-                    batch.delete(keyspace, key);
-                }
-                Change::Clear { keyspace } => {
-                    return self.host.wait(self.engine.clear_keyspace(keyspace, &WRITE)).map(drop);
-                }
-                Change::Swap { a, b } => {
-                    return self.host.wait(self.engine.swap_keyspaces(a, b, &WRITE)).map(drop);
-                }
+        record.changes.iter().try_for_each(|change| self.apply(change.made_at(record.time)))
+    }
+
+    fn apply(&mut self, change: Change<'_>) -> Result<()> {
+        let write = match change {
+            Change::Put { keyspace, key, value, expire_at } => {
+                let expire_at = self.hold_back(keyspace, key, expire_at);
+                self.engine.put(keyspace, key, value, expire_at, &WRITE)
+            }
+            Change::Edit(edit) => {
+                let expire_at = self.hold_back(edit.keyspace, edit.key, edit.expire_at);
+                return self.edit(KeyEdit { expire_at, ..edit });
+            }
+            Change::Delete { keyspace, key } | Change::Expired { keyspace, key } => {
+                self.engine.delete(keyspace, key, &WRITE)
+            }
+            Change::Clear { keyspace } => self.engine.clear_keyspace(keyspace, &WRITE),
+            Change::Swap { a, b } => {
+                let moved = [(b, self.held_back.remove(&a)), (a, self.held_back.remove(&b))];
+                self.held_back.extend(moved.into_iter().filter_map(|(to, it)| Some((to, it?))));
+                self.engine.swap_keyspaces(a, b, &WRITE)
+            }
+        };
+        self.host.wait(write).map(drop)
+    }
+
+    /// Returns the expiry that a key is written with for now.
+    fn hold_back(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        expire_at: Option<UnixMillis>,
+    ) -> Option<UnixMillis> {
+        if !self.edited.contains(key) {
+            return expire_at;
+        }
+        self.held_back.entry(keyspace).or_default().insert(key.to_vec(), expire_at);
+        None
+    }
+
+    fn edit(&self, edit: KeyEdit<'_>) -> Result<()> {
+        let mut repeat = |old: Option<Parts<'_>>, new: &mut Edit| repeated(edit, old, new);
+        self.host
+            .wait(self.engine.edit(edit.keyspace, edit.key, &[], &WRITE, &mut repeat))
+            .map(drop)
+    }
+}
+
+/// The page and the offset of pieces, by their value's id and their number.
+type Pieces = HashMap<(u64, u32), (u64, usize)>;
+
+/// Edits and compaction move pieces past their key's record, so all are found beforehand.
+fn newest_pieces(pages: &mut Pages) -> Result<Pieces> {
+    let mut pieces = Pieces::new();
+    for page in pages.numbers() {
+        let Some(bytes) = pages.read(page, &mut Vec::new())? else { continue };
+        for part in parts(&bytes, pages.start_of(page)) {
+            if let Part::Record(at, record) = part
+                && owner_of(record.physical).is_some()
+                && !record.header.is_removed()
+            {
+                pieces.extend(long::piece_of(record.key).map(|piece| (piece, (page, at))));
             }
         }
-        self.host.wait(self.engine.write(&batch, &WRITE)).map(drop)
     }
+    Ok(pieces)
 }
 
 /// Returns the value of the piece that lies at an offset in a page.

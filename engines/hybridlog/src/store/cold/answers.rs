@@ -13,8 +13,10 @@ use ferrokit_engine::KeyspaceId;
 
 use crate::address::LogicalAddress;
 use crate::disk::image::StoredRecord;
+use crate::log::record::Copied;
 use crate::store::Name;
 use crate::store::operations::chain::Cold;
+use crate::store::operations::long::readers::Subscription;
 use crate::store::operations::long::{Manifest, Unlinked};
 use crate::store::operations::write::{Stored, blueprint};
 
@@ -94,6 +96,10 @@ impl ColdValue {
         blueprint(name, self.stored(), self.expire_at, self.value.len()).words()
     }
 
+    pub(crate) fn copied(&self) -> Copied {
+        Copied { value_len: self.value.len(), expire_at: self.expire_at, is_long: self.is_long }
+    }
+
     pub(crate) fn stored(&self) -> Stored<'_> {
         Stored { bytes: &self.value, is_long: self.is_long }
     }
@@ -122,25 +128,29 @@ pub(crate) struct ChainRecord {
     pub(crate) value: Option<ColdValue>,
 }
 
-/// A long value, and whether an attempt has looked at it since others were added.
-#[derive(Debug)]
-struct Whole {
-    value: Option<Vec<u8>>,
+/// The copy of a long value, and whether an attempt has looked at it since others were added.
+struct LongCopy {
+    subscription: Subscription,
+    /// `None` if a piece is missing.
+    bytes: Option<Vec<u8>>,
     was_used: AtomicBool,
 }
 
+/// A long value, and its pieces.
+type NewLongValue = (Vec<u8>, Unlinked);
+
 /// The answers to an operation's cold requests. Empty for most operations.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct ColdAnswers(Option<Box<Answers>>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Answers {
     keys: HashMap<LogicalAddress, Vec<ColdKey>>,
     chains: HashMap<LogicalAddress, Vec<ChainRecord>>,
-    /// Long values by id. A value is `None` if one of its pieces is missing.
-    wholes: HashMap<u64, Whole>,
-    /// The long value whose pieces were written last.
-    written: Option<(Vec<u8>, Unlinked)>,
+    /// Long values by id.
+    long_copies: HashMap<u64, LongCopy>,
+    /// The last long value whose pieces were written for each key.
+    written: HashMap<(KeyspaceId, Box<[u8]>), NewLongValue>,
     /// Expired keys, with their physical keyspaces, that the operation has tried to remove. If such
     /// a key is still there, its removal found no room.
     expiry_tried: HashSet<(u64, Box<[u8]>)>,
@@ -158,43 +168,60 @@ impl ColdAnswers {
         self.0.as_ref()?.chains.get(&start).map(Vec::as_slice)
     }
 
-    /// Returns a long value: `None` if it was not read yet, `Some(None)` if a piece is missing.
-    pub(crate) fn whole(&self, id: u64) -> Option<Option<&[u8]>> {
-        let whole = self.0.as_ref()?.wholes.get(&id)?;
-        whole.was_used.store(true, Ordering::Relaxed);
-        Some(whole.value.as_deref())
+    /// Returns the copy of a long value, if it was read. It has no bytes if a piece is missing.
+    pub(crate) fn long_copy(&self, id: u64) -> Option<(&Subscription, Option<&[u8]>)> {
+        let copy = self.0.as_ref()?.long_copies.get(&id)?;
+        copy.was_used.store(true, Ordering::Relaxed);
+        Some((&copy.subscription, copy.bytes.as_deref()))
+    }
+
+    /// Adds the copy of a long value.
+    pub(crate) fn add_long_copy(
+        &mut self,
+        id: u64,
+        subscription: Subscription,
+        bytes: Option<Vec<u8>>,
+    ) {
+        // Counts as used, so that the next attempt still finds it.
+        let copy = LongCopy { subscription, bytes, was_used: AtomicBool::new(true) };
+        self.0.get_or_insert_default().long_copies.insert(id, copy);
+    }
+
+    /// Drops the copy of a long value, and returns its subscription.
+    pub(crate) fn take_subscription(&mut self, id: u64) -> Option<Subscription> {
+        Some(self.0.as_mut()?.long_copies.remove(&id)?.subscription)
+    }
+
+    /// Returns the subscriptions of all long values that were read.
+    pub(crate) fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        self.0.iter().flat_map(|it| it.long_copies.values()).map(|copy| &copy.subscription)
+    }
+
+    /// Whether edits of other operations wait for this one.
+    pub(crate) fn has_claims(&self) -> bool {
+        self.subscriptions().any(Subscription::is_claim)
     }
 
     /// Forgets the long values that the last attempt had no use for: they were replaced since.
     pub(crate) fn forget_unused(&mut self) {
         if let Some(answers) = &mut self.0 {
-            answers.wholes.retain(|_, whole| std::mem::take(whole.was_used.get_mut()));
+            answers.long_copies.retain(|_, copy| std::mem::take(copy.was_used.get_mut()));
         }
     }
 
-    /// The pieces of a value that is to be linked in `physical`, if they are written.
-    pub(crate) fn written(&self, physical: u64, value: &[u8]) -> Option<&Unlinked> {
-        let (written, unlinked) = self.0.as_ref()?.written.as_ref()?;
-        (unlinked.physical() == physical && written == value).then_some(unlinked)
-    }
-
-    /// Records that the value whose pieces were written is linked.
-    pub(crate) fn set_linked(&self) {
-        if let Some((_, unlinked)) = self.0.as_ref().and_then(|it| it.written.as_ref()) {
-            unlinked.set_linked();
-        }
-    }
-
-    /// Adds a long value.
-    pub(crate) fn add_long_value(&mut self, id: u64, value: Option<Vec<u8>>) {
-        // Counts as used, so that the next attempt still finds it.
-        let whole = Whole { value, was_used: AtomicBool::new(true) };
-        self.0.get_or_insert_default().wholes.insert(id, whole);
+    /// Returns the last long value whose pieces were written for a key.
+    pub(crate) fn written(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&NewLongValue> {
+        self.0.as_ref()?.written.get(&(keyspace, key.into()))
     }
 
     /// Adds a value whose pieces were written.
-    pub(crate) fn add_written(&mut self, value: Vec<u8>, unlinked: Unlinked) {
-        self.0.get_or_insert_default().written = Some((value, unlinked));
+    pub(crate) fn add_written(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: Box<[u8]>,
+        value: NewLongValue,
+    ) {
+        self.0.get_or_insert_default().written.insert((keyspace, key), value);
     }
 
     /// Records that the operation tries to remove these expired keys.

@@ -15,11 +15,14 @@ use crate::keyspaces::owner_of;
 use crate::log::record::Copied;
 use crate::primitive::Ordering;
 use crate::store::operations::chain::Cold;
+use crate::store::operations::long::PIECE_BYTES;
 use crate::store::tiers::Tiers;
 use crate::store::{Name, Store};
 
 /// The size of the first read. Most records are shorter; a longer record takes a second read.
 const FIRST_READ_BYTES: usize = 1024;
+/// More pieces than these at a time are not cached: a whole long value would displace too much.
+const CACHED_PIECES_MAX: usize = 3;
 /// The most concurrent record reads of one operation.
 const READS_AT_A_TIME: usize = 1024;
 
@@ -51,6 +54,11 @@ enum StartedRead {
 impl Tiers {
     /// Begins to read the record at `address`.
     fn begin_read(&self, address: LogicalAddress, how: ReadMode) -> StartedRead {
+        self.begin_read_of(address, FIRST_READ_BYTES, how)
+    }
+
+    /// Begins to read the record at `address`, which probably has at most `len` bytes.
+    fn begin_read_of(&self, address: LogicalAddress, len: usize, how: ReadMode) -> StartedRead {
         if let Some(cache) = &self.read_cache
             && let Some(bytes) = cache.get(address, |_, bytes| bytes.to_vec())
         {
@@ -59,7 +67,7 @@ impl Tiers {
         }
         let offset = address.offset(self.page_words_log2) as u64 * 8;
         let left = (1_u64 << self.page_words_log2) * 8 - offset;
-        let len = left.min(FIRST_READ_BYTES as u64) as usize;
+        let len = left.min(len as u64) as usize;
         match self.read_bytes(address, len, how) {
             Some(first) => StartedRead::Begun { len, first },
             None => StartedRead::Gone,
@@ -117,7 +125,7 @@ impl Tiers {
         Ok(Fetched::Record { bytes, is_cached: false })
     }
 
-    fn damaged(&self, address: LogicalAddress) -> ferrokit_engine::Error {
+    pub(super) fn damaged(&self, address: LogicalAddress) -> ferrokit_engine::Error {
         let (page, offset) =
             (address.page(self.page_words_log2), address.offset(self.page_words_log2));
         self.segments.corruption(page, offset as u64 * 8, "a record does not match its checksum")
@@ -140,7 +148,10 @@ impl Store {
         requests: Vec<ColdRequest>,
         answers: &mut ColdAnswers,
     ) -> Result<()> {
-        answers.forget_unused();
+        // An attempt that stopped at a cold record may not have reached its long values.
+        if requests.iter().any(|request| matches!(request, ColdRequest::Whole { .. })) {
+            answers.forget_unused();
+        }
         let mut records = Vec::with_capacity(requests.len());
         for request in requests {
             match request {
@@ -150,7 +161,7 @@ impl Store {
                 }
                 ColdRequest::Pieces { keyspace, key, value } => {
                     let written = self.write_pieces(operation, keyspace, &key, &value).await?;
-                    answers.add_written(value, written);
+                    answers.add_written(keyspace, key, (value, written));
                 }
             }
         }
@@ -173,6 +184,9 @@ impl Store {
             // Start all first reads before waiting for any.
             let begun = requests.by_ref().take(READS_AT_A_TIME).map(|request| {
                 let read = match request {
+                    ColdRequest::Key { start, physical, .. } if owner_of(physical).is_some() => {
+                        tiers.begin_read_of(start, PIECE_BYTES + FIRST_READ_BYTES, how)
+                    }
                     ColdRequest::Key { start, .. } | ColdRequest::Chain { start, .. } => {
                         tiers.begin_read(start, how)
                     }
@@ -192,14 +206,15 @@ impl Store {
         how: ReadMode,
         answers: &mut ColdAnswers,
     ) -> Result<()> {
+        let caches_pieces = begun.len() <= CACHED_PIECES_MAX;
         for (request, first) in begun {
             match request {
                 ColdRequest::Key { start, begin, physical, key } => {
-                    let chain = Chain { start, begin, first, how };
+                    let chain = Chain { start, begin, first, how, caches_pieces };
                     self.read_key(tiers, chain, physical, key, answers).await?;
                 }
                 ColdRequest::Chain { start, begin } => {
-                    let chain = Chain { start, begin, first, how };
+                    let chain = Chain { start, begin, first, how, caches_pieces };
                     self.read_chain(tiers, chain, answers).await?;
                 }
                 // `serve_requests` handles these.
@@ -261,7 +276,7 @@ impl Store {
         key: Box<[u8]>,
         answers: &mut ColdAnswers,
     ) -> Result<()> {
-        let Chain { start, begin, first, how } = chain;
+        let Chain { start, begin, first, how, caches_pieces } = chain;
         let (mut address, mut started) = (start, first);
         while address >= begin {
             let Fetched::Record { bytes, is_cached } =
@@ -271,9 +286,8 @@ impl Store {
             };
             let record = tiers.parse(address, &bytes)?;
             let previous = record.header.previous();
-            // Pieces are not cached: a part of a long value is of no use.
             if !is_cached
-                && owner_of(record.physical).is_none()
+                && (caches_pieces || owner_of(record.physical).is_none())
                 && tiers.read_cache.as_ref().is_some_and(|it| it.insert(address, &bytes))
             {
                 // The cache has grown, so the pages must give up memory.
@@ -306,7 +320,7 @@ impl Store {
         chain: Chain,
         answers: &mut ColdAnswers,
     ) -> Result<()> {
-        let Chain { start, begin, first, how } = chain;
+        let Chain { start, begin, first, how, .. } = chain;
         let (mut address, mut started) = (start, first);
         let mut records = Vec::new();
         while address >= begin {
@@ -339,4 +353,5 @@ struct Chain {
     begin: LogicalAddress,
     first: StartedRead,
     how: ReadMode,
+    caches_pieces: bool,
 }

@@ -1,16 +1,14 @@
 //! Online backup: a checkpoint in a directory of its own.
 //!
 //! ```text
-//! 1. Take a checkpoint that begins after the request. Retain the log from its position W, and
-//!    keep its segments.
+//! 1. Take a checkpoint that begins after the request. Keep its segments.
 //! 2. Hard-link the index file and the full segments, or copy them if that fails. Copy the
 //!    segment of the last page, since both engines go on writing to it.
-//! 3. Write the checkpoint's facts, then the log records from W to C. No other log is needed.
+//! 3. Write the checkpoint's facts. No log is needed.
 //! 4. Sync all files.
 //! 5. Write CURRENT.
 //! ```
-//! W and C are the log positions at which the [checkpoint](super::checkpoint) began and ended. An
-//! unfinished backup has neither `CURRENT` nor a log, so opening it fails. The upkeep job makes
+//! An unfinished backup has neither `CURRENT` nor a log, so opening it fails. The upkeep job makes
 //! backups, one after the other, a bounded part at a time.
 
 use std::collections::VecDeque;
@@ -21,15 +19,12 @@ use std::task::{Context, Poll};
 
 use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Op, Result, block_on};
 use ferrokit_storage::atomic_file::join;
-use ferrokit_storage::{
-    Appended, File, LogPosition, LogReader, OpenMode, Progress, identity, replace_file,
-};
+use ferrokit_storage::{File, OpenMode, Progress, identity, replace_file};
 
 use super::checkpoint::Checkpoint;
 use super::checkpointer::Checkpointer;
 use super::syncs::Syncs;
-use crate::disk::checkpoint_file::{CURRENT, Current, Facts, add_record, end_records, index_name};
-use crate::disk::chunks::Writer;
+use crate::disk::checkpoint_file::{CURRENT, Current, Facts, end_records, index_name};
 use crate::engine::HybridLogEngine;
 use crate::store::Store;
 use crate::store::tiers::Tiers;
@@ -93,7 +88,7 @@ struct Copying {
     index: Option<FileCopy>,
     segments: VecDeque<u64>,
     pages: Option<PagesCopy>,
-    records: Option<RecordsCopy>,
+    lacks_facts: bool,
     syncs: Syncs,
     info: CheckpointInfo,
 }
@@ -112,14 +107,6 @@ struct FileCopy {
     to: Arc<dyn File>,
     at: u64,
     len: u64,
-}
-
-/// Copies the log records from W to C into the checkpoint file, after the facts.
-struct RecordsCopy {
-    reader: LogReader,
-    /// None before the first step.
-    writer: Option<Writer>,
-    end: LogPosition,
 }
 
 impl ferrokit_engine::Checkpoint for HybridLogEngine {
@@ -215,7 +202,7 @@ impl RunningBackup {
                     return Ok(Progress::Idle);
                 }
                 let Some(checkpoint) = checkpointer.pin() else { return Ok(Progress::Idle) };
-                self.stage = Stage::Copying(Box::new(begin_copying(disk, directory, checkpoint)?));
+                self.stage = Stage::Copying(Box::new(begin_copying(tiers, directory, checkpoint)?));
             }
             Stage::Copying(copying) => {
                 let progress = copying.step(tiers, directory)?;
@@ -242,27 +229,20 @@ fn is_waited_for(request: &Arc<Request>) -> bool {
     Arc::strong_count(request) > 1
 }
 
-fn begin_copying(
-    disk: DiskStore<'_>,
-    directory: &str,
-    checkpoint: Arc<Checkpoint>,
-) -> Result<Copying> {
-    let DiskStore { tiers, journal, .. } = disk;
+fn begin_copying(tiers: &Tiers, directory: &str, checkpoint: Arc<Checkpoint>) -> Result<Copying> {
     let facts = &checkpoint.facts;
-    let reader = journal.log().retain(Some(facts.replay_from))?;
     let info = CheckpointInfo { sequence: None, bytes: 0, written_bytes: 0, files: 2 };
     let segments = (facts.begin_page..facts.end_page).map(|page| tiers.segments.segment_of(page));
     let mut segments: VecDeque<u64> = segments.collect();
     segments.make_contiguous().sort_unstable();
     let mut last = None;
     segments.retain(|segment| last.replace(*segment) != Some(*segment));
-    let records = RecordsCopy { reader, writer: None, end: facts.log_end };
     let mut copying = Copying {
         checkpoint,
         index: None,
         segments,
         pages: None,
-        records: Some(records),
+        lacks_facts: true,
         syncs: Syncs::default(),
         info,
     };
@@ -308,13 +288,15 @@ impl Copying {
             }
         } else if let Some(segment) = self.segments.pop_front() {
             self.begin_segment(tiers, directory, segment)?;
-        } else if let Some(records) = &mut self.records {
-            if let Some((file, len)) = records.step(tiers, directory, &self.checkpoint)? {
-                self.info.bytes += len;
-                self.info.written_bytes += len;
-                self.syncs.push(file.sync_all());
-                self.records = None;
-            }
+        } else if std::mem::take(&mut self.lacks_facts) {
+            // An empty list of records marks a backup, which opens without a log.
+            let facts = Facts { has_records: true, ..self.checkpoint.facts.clone() };
+            let mut writer = facts.write(&*tiers.host.fs, directory, self.checkpoint.number)?;
+            end_records(&mut writer)?;
+            let (file, len) = writer.finish()?;
+            self.info.bytes += len;
+            self.info.written_bytes += len;
+            self.syncs.push(file.sync_all());
         } else {
             let synced = self.syncs.poll(&tiers.job.waker())?;
             return Ok(if synced.is_ready() { Progress::Finished } else { Progress::Idle });
@@ -387,41 +369,5 @@ impl FileCopy {
         self.to.write_at(self.at, bytes).wait()?;
         self.at += len;
         Ok(self.at < self.len)
-    }
-}
-
-impl RecordsCopy {
-    /// Copies a part. Returns the file and its length when all records are written.
-    fn step(
-        &mut self,
-        tiers: &Tiers,
-        directory: &str,
-        Checkpoint { number, facts, .. }: &Checkpoint,
-    ) -> Result<Option<(Arc<dyn File>, u64)>> {
-        let mut writer = match self.writer.take() {
-            Some(writer) => writer,
-            None => {
-                // An engine that opens the backup begins its own log at C.
-                let facts =
-                    Facts { replay_from: facts.log_end, has_records: true, ..facts.clone() };
-                facts.write(&*tiers.host.fs, directory, *number)?
-            }
-        };
-        if self.reader.position() >= self.end {
-            end_records(&mut writer)?;
-            return writer.finish().map(Some);
-        }
-        let (end, mut failed) = (self.end, Ok(()));
-        let mut visit = |at: Appended, bytes: &[u8]| {
-            if at.end <= end && failed.is_ok() {
-                failed = add_record(&mut writer, bytes);
-            }
-            Ok(())
-        };
-        // These records are committed, so this waits only for the device.
-        block_on(self.reader.next(COPIED_PER_STEP as usize, &mut visit))?;
-        failed?;
-        self.writer = Some(writer);
-        Ok(None)
     }
 }

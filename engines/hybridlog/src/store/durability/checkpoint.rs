@@ -1,19 +1,17 @@
 //! [`RunningCheckpoint`]: takes a checkpoint while operations go on.
 //!
 //! ```text
-//! 1. Operations pause. The log position W and the physical keyspaces are noted. From here on every
-//!    write is logged, whatever its durability.
+//! 1. Operations pause. The tail page S is noted.
 //! 2. The index is copied word by word while it is in use, unless an older copy will do.
-//! 3. The tail page is closed. The pages before the new tail, E, become read-only and are flushed.
-//! 4. The log position C is noted. Writes at `Memory` need not be logged any more.
+//! 3. Operations pause again. The log position W and the physical keyspaces are noted. The tail
+//!    page is closed, and the pages before the new tail, E, become read-only.
+//! 4. These pages are flushed, and the facts are written.
 //! 5. The log, the segments and the checkpoint's files are synced.
 //! 6. `CURRENT` names the checkpoint.
 //! ```
-//! The pause stands for the version shift of CPR (Prasaad et al., SIGMOD 2019). It needs no phases,
-//! because the log has the writes around it. Every write before the pause is in a page before E,
-//! and the copy of the index leads there. Every later write may be in the copy in part, and is in
-//! the log from W on. A log record says what a key is, not how it changed. So a replay from W turns
-//! the copy into the state at C, and then into the state at the end of the log.
+//! The second pause stands for the version shift of CPR (Prasaad et al., SIGMOD 2019). The pages
+//! before E have every write before W, and nothing of a later one. So a replay from W applies each
+//! edit exactly once.
 //!
 //! Most checkpoints are *incremental*: they name an older copy of the index, and
 //! [`recovery`](super::recovery) adds the records of the pages written since.
@@ -24,7 +22,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Op, Result, block_on};
-use ferrokit_storage::{EveryWriteLogged, Progress, replace_file};
+use ferrokit_storage::{Progress, replace_file};
 
 use super::syncs::Syncs;
 use crate::disk::checkpoint_file::{CURRENT, Current, Facts, IndexShape};
@@ -68,7 +66,7 @@ pub(super) struct IndexFile {
     pub(super) bytes: u64,
     /// Every record linked since the copying began is in this page or a later one.
     pub(super) scan_from: u64,
-    /// Whether it may have shared buckets. Recovery adds no records of pages to those.
+    /// Whether it may have shared buckets. Recovery has to copy the later records of those.
     pub(super) is_shared: bool,
 }
 
@@ -98,8 +96,6 @@ pub(super) struct RunningCheckpoint {
     phase: Phase,
     /// Held from step 1 until the tail page is closed.
     growth_pause: Option<GrowthPause>,
-    /// Held from step 1 to step 4.
-    every_write_logged: Option<EveryWriteLogged>,
     syncs: Syncs,
 }
 
@@ -127,20 +123,13 @@ impl RunningCheckpoint {
         current: Option<&Checkpoint>,
         (table, growth_pause): (Arc<Table>, GrowthPause),
     ) -> Result<Self> {
-        let DiskStore { store, tiers, journal } = disk;
-        let (facts, tail_page, logged) =
-            store.keyspaces.while_paused("checkpoint", |keyspaces, _| {
-                let logged = journal.core().log_every_write();
-                tiers.unlogged.begin_checkpoint();
-                let facts = Facts {
-                    replay_from: journal.log().end(),
-                    time: store.clock.now(),
-                    keyspaces,
-                    begin_page: store.log.begin_page(),
-                    ..Facts::empty(tiers.segments.layout(), store.hash_seed, store.index.tag_bits())
-                };
-                (facts, store.log.tail_page(), logged)
-            })?;
+        let DiskStore { store, tiers, .. } = disk;
+        // In the pause, no record is allocated and not yet linked.
+        let tail_page = store.while_paused("checkpoint", || store.log.tail_page())?;
+        let facts = Facts {
+            begin_page: store.log.begin_page(),
+            ..Facts::empty(tiers.segments.layout(), store.hash_seed, store.index.tag_bits())
+        };
         let number = Checkpoint::number_after(current);
         let (index, phase) = match current.map(|current| current.index) {
             Some(index) if index.is_reusable(tiers, &table, tail_page) => (index, Phase::CloseTail),
@@ -166,7 +155,6 @@ impl RunningCheckpoint {
             checkpoint: Checkpoint { number, facts, index },
             phase,
             growth_pause: Some(growth_pause),
-            every_write_logged: Some(logged),
             syncs: Syncs::default(),
         })
     }
@@ -211,17 +199,17 @@ impl RunningCheckpoint {
         Ok(Phase::CloseTail)
     }
 
-    /// The beginning of step 3. Operations pause again, so that the entries counted are exactly
-    /// those of the pages before E. Later entries are counted when they are replayed.
+    /// Step 3.
     fn close_tail(&mut self, disk: DiskStore<'_>) -> Result<Phase> {
         let (store, facts) = (disk.store, &mut self.checkpoint.facts);
-        let close = |now: Vec<KeyspaceFacts>, _| -> Attempt<()> {
+        let close = |keyspaces: Vec<KeyspaceFacts>, next_physical| -> Attempt<()> {
             facts.end_page = store.log.close_tail()?;
             store.log.set_read_only(facts.end_page);
-            for keyspace in &mut facts.keyspaces {
-                // If the keyspace was cleared since step 1, the replay clears it again.
-                *keyspace = *now.iter().find(|it| it.id == keyspace.id).unwrap_or(keyspace);
-            }
+            disk.tiers.unlogged.begin_checkpoint();
+            (facts.replay_from, facts.time) = (disk.journal.log().end(), store.clock.now());
+            facts.log_end = facts.replay_from;
+            facts.long_keys = store.long_values.keys(&keyspaces);
+            (facts.keyspaces, facts.next_physical) = (keyspaces, next_physical);
             Ok(())
         };
         if store.keyspaces.while_paused("checkpoint", close)?.is_err() {
@@ -234,7 +222,7 @@ impl RunningCheckpoint {
         Ok(Phase::Flush)
     }
 
-    /// A part of the flush of step 3. After the last part: step 4, and the beginning of step 5.
+    /// A part of step 4. After the last part, step 5 begins.
     fn flush(&mut self, disk: DiskStore<'_>) -> Result<Phase> {
         let DiskStore { store, tiers, journal } = disk;
         let (flushed, end_page) = (tiers.paging.flushed_page(), self.checkpoint.facts.end_page);
@@ -256,16 +244,12 @@ impl RunningCheckpoint {
         Ok(Phase::Sync { log, segments })
     }
 
-    /// Step 4.
+    /// Adds the facts of the pages, and the estimates.
     fn complete_facts(&mut self, disk: DiskStore<'_>) {
-        let DiskStore { store, tiers, journal } = disk;
+        let DiskStore { store, tiers, .. } = disk;
         let Checkpoint { facts, index, .. } = &mut self.checkpoint;
-        facts.log_end = journal.log().end();
-        facts.next_physical = store.keyspaces.next_physical();
-        self.every_write_logged = None;
         let (begin, end) = (facts.begin_page, facts.end_page);
         facts.pages = BTreeMap::from_iter(tiers.segments.facts_between(begin, end));
-        facts.long_keys = store.long_values.keys(&facts.keyspaces);
         facts.expiring = tiers.expiring.counts();
         facts.has_expiries = tiers.expired.has_expiries();
         facts.dead_words =

@@ -8,5 +8,6 @@ pub(crate) mod backup;
 pub(crate) mod checkpoint;
 pub(crate) mod checkpointer;
 pub(crate) mod recovery;
+pub(crate) mod replay;
 mod syncs;
 pub(crate) mod unlogged;

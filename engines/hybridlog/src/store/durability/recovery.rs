@@ -4,10 +4,11 @@
 //! adds the records that are newer than the index's copy. Then it replays the log, and removes the
 //! files that the checkpoint does not need.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use ferrokit_engine::{Durability, Error, ErrorKind, Op, Result, WriteBatch};
+use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::object::open_tier;
 use ferrokit_storage::{
@@ -29,13 +30,16 @@ use crate::index::HashIndex;
 use crate::index::entry::TagBits;
 use crate::index::table::{Access, Table};
 use crate::interrupt::Interrupt;
-use crate::journal::{self, Change, Journal};
+use crate::journal::{self, Journal};
 use crate::keyspaces::{KeyspaceFacts, Keyspaces};
-use crate::log::Span;
+use crate::log::record::Blueprint;
+use crate::log::{Purpose, Span};
 use crate::primitive::Ordering;
+use crate::store::Store;
+use crate::store::operations::chain::Lookup;
+use crate::store::operations::write::{Stored, blueprint};
 use crate::store::tiers::Tiers;
 use crate::store::upkeep::Upkeep;
-use crate::store::{Intent, Store};
 use crate::tools::exchange;
 
 /// The log's subdirectory in the engine's directory.
@@ -45,6 +49,9 @@ const LOG_RECORD_SPARE_BYTES: usize = 4096;
 /// From this many bytes of pages on, recovery uses up to `THREADS_MAX` threads.
 const PARALLEL_FROM_BYTES: u64 = 32 << 20;
 const THREADS_MAX: usize = 8;
+
+/// The addresses of records that the index does not lead to, by page.
+type Unindexed = BTreeMap<u64, Vec<LogicalAddress>>;
 
 /// The state of a store before its log is replayed.
 struct InitialState {
@@ -113,14 +120,18 @@ impl Store {
         store.long_values.set_keys(&facts.long_keys);
         store.collect_before_page.store(facts.collect_before_page, Ordering::Relaxed);
         store.load_pages(head, facts.end_page)?;
-        if checkpoint.is_some() {
-            // Needed even if the checkpoint has its own index: writes went on while the index was
-            // copied, and the keys were counted after that.
-            store.index_pages(facts.scan_from.max(facts.begin_page)..facts.end_page)?;
-        }
+        // Needed even if the checkpoint has its own index: writes went on while that was copied.
+        let unindexed = match checkpoint {
+            Some(_) => store.index_pages(facts.scan_from.max(facts.begin_page)..facts.end_page)?,
+            None => Unindexed::new(),
+        };
         store.index.allow_sharing(&store.epochs.enter());
+        store.copy_to_tail(unindexed)?;
         let current = checkpoint.as_ref().map(|it| (it.number, it.index_file));
         let log = store.replay(host, config, &facts, checkpoint.map(|it| it.records))?;
+        if let Some(tiers) = &store.tiers {
+            tiers.paging.take_lent_back();
+        }
         store.remove_orphaned_files(current.map(|(number, index)| (number, index.number)))?;
         let journal = Journal::new(DurableCore::new(log, directory_lock), facts.replay_from);
         // Counted from the last checkpoint, not from the end of the log. Otherwise a store that is
@@ -185,9 +196,11 @@ impl Store {
     ///
     /// Records were linked at the head of their chain in address order, so the highest address
     /// becomes the entry. Records marked removed had no effect, and are skipped. See
-    /// `docs/design.md`, "Incremental checkpoints".
-    fn index_pages(&self, pages: Range<u64>) -> Result<()> {
-        let Some(tiers) = &self.tiers else { return Ok(()) };
+    /// `docs/design.md`, "Incremental checkpoints". Returns the records of shared buckets: the
+    /// pages do not tell which entry led to those.
+    fn index_pages(&self, pages: Range<u64>) -> Result<Unindexed> {
+        let Some(tiers) = &self.tiers else { return Ok(Unindexed::new()) };
+        let unindexed = Mutex::new(Unindexed::new());
         self.for_each_page(pages, |page| {
             let bytes = tiers.segments.read_page(page)?;
             let mut at = 0;
@@ -205,8 +218,9 @@ impl Store {
                 let linked = self.attempt("hybridlog.open", |guard| {
                     let table = self.table_for(&name, guard)?;
                     if table.is_shared(name.hash) {
-                        // An index with shared buckets is the checkpoint's own. The log has the
-                        // later writes.
+                        let mut unindexed =
+                            unindexed.lock().unwrap_or_else(PoisonError::into_inner);
+                        unindexed.entry(page).or_default().push(address);
                         return Ok(());
                     }
                     let begin = self.log.begin();
@@ -221,7 +235,40 @@ impl Store {
                 linked.map_err(|interrupt| interrupt.into_error("hybridlog.open"))?;
             }
             Ok(())
-        })
+        })?;
+        Ok(unindexed.into_inner().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Links a copy of each record, in their order. The checkpoint has counted their keys already.
+    fn copy_to_tail(&self, records: Unindexed) -> Result<()> {
+        let Some(tiers) = &self.tiers else { return Ok(()) };
+        for (page, addresses) in records {
+            let bytes = tiers.segments.read_page(page)?;
+            for address in addresses {
+                let at = address.offset(tiers.page_words_log2) * 8;
+                let record =
+                    read_record(&bytes[at..], address).ok_or_else(|| tiers.damaged(address))?;
+                let name = self.name(record.physical, record.key);
+                let stored = Stored { bytes: record.value, is_long: record.header.is_long() };
+                let is_tombstone = record.header.is_tombstone();
+                let plan =
+                    Blueprint { is_tombstone, ..blueprint(&name, stored, record.expire_at, 0) };
+                let linked = self.attempt("hybridlog.open", |guard| {
+                    let table = self.table_for(&name, guard)?;
+                    let place = match self.find(table, &name, Access::Shared)? {
+                        Lookup::Found(found) => {
+                            let latched = found.record.latch().ok_or(Interrupt::Again)?;
+                            return self.relocate(&found, latched, &plan, Purpose::Write);
+                        }
+                        Lookup::Cold(cold) => Some((cold.slot, cold.head)),
+                        Lookup::Absent(place) => place,
+                    };
+                    self.insert(table, place, &name, &plan, None)?.map(drop).ok_or(Interrupt::Again)
+                });
+                linked.map_err(|interrupt| interrupt.into_error("hybridlog.open"))?;
+            }
+        }
+        Ok(())
     }
 
     fn replay(
@@ -257,11 +304,8 @@ impl Store {
             max_record_bytes: max_log_record_bytes(),
             ..LogConfig::default()
         };
-        let apply = |at: LogPosition, bytes: &[u8]| {
-            let record = journal::decode(at, bytes)?;
-            let changes = record.changes.iter().map(|change| change.made_at(record.time));
-            self.apply(&changes.collect::<Vec<_>>())
-        };
+        let apply =
+            |at: LogPosition, bytes: &[u8]| self.replay_record(&journal::decode(at, bytes)?);
         if let Some(mut records) = records {
             let mut bytes = Vec::new();
             while records.next(log_config.max_record_bytes, &mut bytes)? {
@@ -310,68 +354,6 @@ impl Store {
             }
         }
         Ok(())
-    }
-
-    /// Applies the changes of a record.
-    fn apply(&self, changes: &[Change<'_>]) -> Result<()> {
-        // Blocking is safe: replayed writes need not report old values, and free frames themselves.
-        let now = |op: Op<'_, crate::store::Outcome>| op.wait().map(drop);
-        let intent = |keyspace, key| Intent {
-            operation: "hybridlog.replay",
-            keyspace,
-            key,
-            durability: Durability::Memory,
-            reports_existed: false,
-        };
-        for change in changes {
-            if let Change::Put { key, .. } = change
-                && key.len() > self.sizes.max_key_bytes
-            {
-                return Err(Error::invalid(
-                    "hybridlog.open",
-                    "page: the log has keys for larger pages than these",
-                ));
-            }
-        }
-        if let [change] = changes {
-            return match *change {
-                Change::Put { keyspace, key, value, expire_at } => {
-                    now(self.put(intent(keyspace, key), value, expire_at))
-                }
-                Change::Delete { keyspace, key } | Change::Expired { keyspace, key } => {
-                    now(self.delete(intent(keyspace, key)))
-                }
-                Change::Clear { keyspace } => {
-                    self.clear_keyspace(keyspace, Durability::Memory).map(drop)
-                }
-                Change::Swap { a, b } => self.swap_keyspaces(a, b, Durability::Memory).map(drop),
-            };
-        }
-        let mut batch = WriteBatch::new();
-        for change in changes {
-            match *change {
-                Change::Put { keyspace, key, value, expire_at } => {
-                    batch.put(keyspace, key, value, expire_at);
-                }
-                Change::Delete { keyspace, key } | Change::Expired { keyspace, key } => {
-                    batch.delete(keyspace, key);
-                }
-                Change::Clear { .. } | Change::Swap { .. } => {
-                    // A clear or a swap always has a log record of its own.
-                    return Err(Error::corruption(
-                        "hybridlog.replay",
-                        "a change of keyspaces among others",
-                        "log",
-                        0,
-                    ));
-                }
-            }
-        }
-        let written = now(self.write(&batch, Durability::Memory, false));
-        if let Some(tiers) = &self.tiers {
-            tiers.paging.take_lent_back();
-        }
-        written
     }
 }
 

@@ -1,7 +1,8 @@
 //! [`UnloggedWrites`]: whether a crash would undo a write at `Durability::Memory`.
 //!
 //! A durable delete of an absent key normally needs no log record. It does if an unlogged delete
-//! may have removed the key: a replay would bring an older put back.
+//! may have removed the key: a replay would bring an older put back. And an edit is logged as a put
+//! then, because a replay might not have the value that was edited.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -7,21 +7,27 @@
 //!    visible yet.
 //! 4. It links the new records, and releases the latches.
 //!
+//! [Edits](super::edit) are prepared before step 1, latched in step 2, and applied in step 4.
+//!
 //! Readers that begin meanwhile wait at the latches. Readers that began earlier see the keys as
 //! they were before the batch, or finish after it.
 
-use ferrokit_engine::{BatchOp, CommitTicket, Durability, Op, Result, WriteBatch};
+use ferrokit_engine::{
+    BatchOp, Capabilities, CommitTicket, Durability, EditBatch, KeyEdit, Op, Result, WriteBatch,
+};
 
 use super::chain::{Found, Lookup};
+use super::edit::PreparedEdit;
 use super::erase::is_counted;
 use super::long::Unlinked;
-use super::write::{NewValue, Outcome, tombstone};
+use super::write::{Intent, NewValue, Outcome, tombstone};
 use crate::address::LogicalAddress;
 use crate::epoch::Guard;
 use crate::index::entry::Entry;
 use crate::index::latches::Latches;
 use crate::index::table::{Access, Slot, Table};
-use crate::interrupt::{Attempt, Interrupt};
+use crate::interrupt::{Attempt, Gathered, Interrupt};
+use crate::journal::Change;
 use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
 use crate::log::Purpose;
 use crate::log::record::{Born, End, Latched, Record};
@@ -72,51 +78,59 @@ impl Old<'_> {
     }
 }
 
+/// A batch and its options.
+#[derive(Clone, Copy)]
+pub(crate) struct BatchWrite<'a> {
+    pub(crate) writes: &'a WriteBatch,
+    /// The batch that has `writes` and edits, and the limits of the edited values.
+    pub(crate) edits: Option<(&'a EditBatch, &'a Capabilities)>,
+    pub(crate) durability: Durability,
+    /// Whether the outcome must tell if any key was present before.
+    pub(crate) reports_existed: bool,
+}
+
+impl<'a> BatchWrite<'a> {
+    /// A batch without edits, at `Memory`.
+    pub(crate) fn of(writes: &'a WriteBatch) -> Self {
+        Self { writes, edits: None, durability: Durability::Memory, reports_existed: false }
+    }
+
+    fn edits(&self) -> impl Iterator<Item = KeyEdit<'a>> + use<'a> {
+        self.edits.into_iter().flat_map(|(batch, _)| batch.edits())
+    }
+}
+
 impl Store {
-    /// Applies a batch. With `reports_existed`, the outcome tells whether any key was present
-    /// before.
+    /// Applies a batch.
     ///
     /// # Errors
-    /// `InvalidArgument`, `OutOfSpace`, `Busy`; those of the log and of cold reads. Nothing of the
-    /// batch took effect then.
-    pub(crate) fn write<'a>(
-        &'a self,
-        batch: &'a WriteBatch,
-        durability: Durability,
-        reports_existed: bool,
-    ) -> Op<'a, Outcome> {
-        if batch.is_empty() {
+    /// `InvalidArgument`, `NotFound`, `OutOfSpace`, `Busy`; those of the log and of cold reads.
+    /// Nothing of the batch took effect then.
+    pub(crate) fn write<'a>(&'a self, batch: BatchWrite<'a>) -> Op<'a, Outcome> {
+        if batch.writes.is_empty() && batch.edits().next().is_none() {
             return Op::ok(Outcome { existed: false, ticket: CommitTicket::NONE });
         }
-        if self.has_long_values(batch) {
-            return self.write_long(batch, durability, reports_existed);
+        if self.has_long_values(batch.writes) {
+            return self.write_long(batch);
         }
-        self.run("write", move |guard, answers| {
-            self.write_batch(guard, answers, batch, &[], durability, reports_existed)
-        })
+        self.run("write", move |guard, answers| self.write_batch(guard, answers, batch, &[]))
     }
 
     /// Applies a batch with long values: writes their pieces first, then the batch.
     #[cold]
-    fn write_long<'a>(
-        &'a self,
-        batch: &'a WriteBatch,
-        durability: Durability,
-        reports_existed: bool,
-    ) -> Op<'a, Outcome> {
+    fn write_long<'a>(&'a self, batch: BatchWrite<'a>) -> Op<'a, Outcome> {
         Op::pending(async move {
             loop {
-                let pieces = self.write_pieces_of(batch).await?;
+                let pieces = self.write_pieces_of(batch.writes).await?;
                 let write = self.run("write", |guard, answers| {
                     let keyspaces = self.keyspaces.load(guard)?;
-                    for (op, pieces) in batch.iter().zip(&pieces) {
+                    for (op, pieces) in batch.writes.iter().zip(&pieces) {
                         let physical = keyspaces.of(op.keyspace())?.id();
                         if pieces.as_ref().is_some_and(|it| it.physical() != physical) {
                             return Ok(None);
                         }
                     }
-                    self.write_batch(guard, answers, batch, &pieces, durability, reports_existed)
-                        .map(Some)
+                    self.write_batch(guard, answers, batch, &pieces).map(Some)
                 });
                 // `None`: a clear or a swap came in between, so the pieces must be written again.
                 if let Some(outcome) = write.await? {
@@ -130,14 +144,48 @@ impl Store {
         &self,
         guard: &Guard<'_>,
         answers: &ColdAnswers,
-        batch: &WriteBatch,
+        batch: BatchWrite<'_>,
         pieces: &[Option<Unlinked>],
-        durability: Durability,
-        reports_existed: bool,
     ) -> Attempt<Outcome> {
         let keyspaces = self.keyspaces.load(guard)?;
-        let plan = self.plan(batch, pieces, keyspaces)?;
-        let names: Vec<Name<'_>> = plan.iter().map(|write| write.name).collect();
+        let plan = self.plan(batch.writes, pieces, keyspaces)?;
+        let Some((_, limits)) = batch.edits else {
+            return self.commit_batch(guard, answers, batch, &plan, &[]);
+        };
+        let (operation, durability) = ("write_edits", batch.durability);
+        let target = |KeyEdit { keyspace, key, .. }| {
+            let intent = Intent { operation, keyspace, key, durability, reports_existed: true };
+            self.target(guard, keyspaces, answers, intent)
+        };
+        let targets: Vec<_> = batch.edits().map(target).collect::<Attempt<_>>()?;
+        let (mut edits, mut gathered) = (Vec::with_capacity(targets.len()), Gathered::default());
+        // While the batch waits for frames, the prepared records may become read-only again.
+        let (mut bytes, mut again_words) = (batch.writes.bytes(), 0);
+        for (target, edit) in targets.iter().zip(batch.edits()) {
+            let prepared = gathered.add(self.prepare_batched_edit(guard, target, limits, edit));
+            let Some(prepared) = prepared.map_err(|it| it.needing(again_words))? else { continue };
+            bytes += edit.key.len() + prepared.new_len;
+            limits.check_batch_bytes(operation, bytes)?;
+            again_words += if self.tiers.is_some() { prepared.words() } else { 0 };
+            edits.push(prepared);
+        }
+        gathered.finish()?;
+        self.commit_batch(guard, answers, batch, &plan, &edits)
+            .map_err(|it| it.needing(again_words))
+    }
+
+    fn commit_batch(
+        &self,
+        guard: &Guard<'_>,
+        answers: &ColdAnswers,
+        batch: BatchWrite<'_>,
+        plan: &[Planned<'_>],
+        edits: &[PreparedEdit<'_>],
+    ) -> Attempt<Outcome> {
+        let BatchWrite { durability, reports_existed, .. } = batch;
+        let keyspaces = self.keyspaces.load(guard)?;
+        let names = plan.iter().map(|write| write.name).chain(edits.iter().map(|edit| edit.name));
+        let names: Vec<Name<'_>> = names.collect();
         let table = self.table_for_all(&names, guard)?;
         let puts = plan.iter().filter(|write| write.put.is_some()).count();
         if puts > 0 {
@@ -148,18 +196,25 @@ impl Store {
             return Err(Interrupt::IndexFull);
         }
         let mut latches = Latches::take(table, names.iter().map(|name| name.hash))?;
-        let prepared = self.prepare(table, &plan, &mut latches)?;
-        let appended = self.latch_all(table, &plan, answers, reports_existed).and_then(|olds| {
+        let prepared = self.prepare(table, plan, &mut latches)?;
+        let appended = self.latch_all(table, plan, answers, reports_existed).and_then(|olds| {
+            let latched_edits: Vec<_> =
+                edits.iter().map(|edit| self.latch_edit(edit)).collect::<Attempt<_>>()?;
             let ticket = match self.logging(durability) {
                 None => CommitTicket::NONE,
                 Some(journal) => {
                     let hashes = names.iter().map(|name| name.hash.0);
-                    journal.append_batch(hashes, self.clock.now(), batch, durability)?
+                    let changes = batch
+                        .writes
+                        .iter()
+                        .map(Change::from)
+                        .chain(edits.iter().map(PreparedEdit::change));
+                    journal.append_batch(hashes, self.clock.now(), changes, durability)?
                 }
             };
-            Ok((olds, ticket))
+            Ok((olds, latched_edits, ticket))
         });
-        let (olds, ticket) = match appended {
+        let (olds, latched_edits, ticket) = match appended {
             Ok(appended) => appended,
             Err(interrupt) => {
                 self.abandon_all(prepared);
@@ -167,7 +222,8 @@ impl Store {
             }
         };
         latches.mark_changed();
-        let existed = self.apply_batch(&plan, prepared, olds, keyspaces);
+        let existed = self.apply_batch(plan, prepared, olds, keyspaces) || !edits.is_empty();
+        latched_edits.into_iter().for_each(|edit| self.apply_edit(edit));
         plan.iter().filter_map(|write| write.pieces).for_each(Unlinked::set_linked);
         drop(latches);
         self.help_index(guard);
@@ -323,6 +379,7 @@ impl Store {
                         if answer.is_none()
                             && (reports_existed
                                 || reports_expiries
+                                || self.census.is_on()
                                 || self.may_be_long(&write.name))
                         {
                             requests.push(ColdRequest::key(&cold, &write.name));
@@ -388,6 +445,14 @@ impl Store {
         let was_counted = old.is_counted(write.put.is_some());
         match (prepared, old) {
             (Some(new), old) => {
+                let counted = match &old {
+                    Old::Nothing => None,
+                    Old::Record(found, latched) => self.census.of_latched(found.address, latched),
+                    Old::Cold { answer, .. } => self.census.of_cold(*answer),
+                };
+                let put =
+                    write.put.and_then(|value| self.census.of_new(&value.blueprint(&write.name)));
+                self.census.exchange(physical, counted, put);
                 self.link_held(&new);
                 match old {
                     Old::Nothing => {}

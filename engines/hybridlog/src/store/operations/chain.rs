@@ -12,7 +12,7 @@
 
 use ferrokit_engine::{CommitTicket, Result};
 
-use super::long::{MANIFEST_BYTES, Manifest};
+use super::long::Manifest;
 use super::scratch::Scratch;
 use super::write::Stored;
 use crate::address::LogicalAddress;
@@ -210,7 +210,8 @@ impl Store {
         dead: LogicalAddress,
         next: LogicalAddress,
     ) {
-        if let Some(predecessor) = predecessor {
+        // A read-only page may belong to a checkpoint, in which the dead record is still live.
+        if let Some(predecessor) = predecessor.filter(|address| self.log.is_mutable(*address)) {
             self.log.record(predecessor).unlink(dead, next);
         }
     }
@@ -302,6 +303,32 @@ impl Store {
         Ok(Some(ticket))
     }
 
+    /// Links a new record with the same value in place of the latched one. The pieces of a long
+    /// value stay in use.
+    ///
+    /// # Errors
+    /// `NoFrames`; `Again` if the chain has changed.
+    pub(crate) fn relocate(
+        &self,
+        found: &Found<'_>,
+        latched: Latched<'_>,
+        plan: &Blueprint<'_>,
+        purpose: Purpose,
+    ) -> Attempt<()> {
+        let previous = latched.previous();
+        let is_head = found.head.address() == found.address;
+        let behind = if is_head { previous } else { found.head.address() };
+        let address = self.write_record(plan, behind, purpose, Born::Free)?;
+        if !found.slot.exchange(found.head, found.head.with_address(address)) {
+            self.abandon_record(address);
+            return Err(Interrupt::Again);
+        }
+        self.log.count_dead(found.address, found.record.size_words());
+        latched.end(End::Replaced);
+        self.unlink(found.predecessor, found.address, previous);
+        Ok(())
+    }
+
     /// Writes a latched record, publishes it at the head of a chain, and logs the change. Returns
     /// `None` if the chain has changed.
     ///
@@ -341,6 +368,7 @@ impl Store {
         physical: &PhysicalKeyspace,
     ) {
         self.log.count_dead(address, self.garbage_words(&latched));
+        self.census.exchange(physical, self.census.of_latched(address, &latched), None);
         latched.bury();
         physical.count_removed();
     }
@@ -365,10 +393,8 @@ impl Store {
     fn garbage_words(&self, latched: &Latched<'_>) -> usize {
         let mut words = latched.record().size_words();
         if latched.is_long() {
-            let (mut key, mut manifest) = (Vec::new(), Vec::with_capacity(MANIFEST_BYTES));
-            self.uncount_long(&self.name_of(latched.record(), &mut key));
-            latched.copy_value(&mut manifest);
-            words += Manifest::words_of(Stored { bytes: &manifest, is_long: true });
+            self.uncount_long(&self.name_of(latched.record(), &mut Vec::new()));
+            words += Manifest::words_behind(latched);
         }
         match latched.expire_at() {
             0 => words,
@@ -407,6 +433,7 @@ impl Store {
         latched: Latched<'_>,
         physical: &PhysicalKeyspace,
     ) {
+        self.census.exchange(physical, self.census.of_latched(found.address, &latched), None);
         self.retire(found, latched, End::Removed);
         physical.count_removed();
     }

@@ -80,9 +80,10 @@ impl Store {
             self.bury(found.address, latched, physical);
             return Ok(Some(ticket));
         }
-        let plan = tombstone(name);
+        let (plan, counted) = (tombstone(name), self.census.of_latched(found.address, &latched));
         let ticket = self.replace(found, latched, &plan, Purpose::Removal, append)?;
         if ticket.is_some() {
+            self.census.exchange(physical, counted, None);
             physical.count_removed();
         }
         Ok(ticket)
@@ -150,6 +151,7 @@ impl Store {
         let ticket = self.insert_at(&cold.place(), previous, &plan, Purpose::Removal, append)?;
         if ticket.is_some() {
             self.count_cold_dead(name, old, false, plan.words());
+            self.census.exchange(physical, self.census.of_cold(old), None);
             if is_counted(old, true) {
                 physical.count_removed();
             }

@@ -3,8 +3,8 @@
 //! | module | subject |
 //! |---|---|
 //! | [`chain`] | finding a key's record in its hash chain; linking and unlinking records |
-//! | [`read`], [`read_many`], [`prefetch`] | reading one key, or many; prefetching for later reads
-//! |
+//! | [`read`], [`read_many`], [`prefetch`] | reading one key, or many; prefetching |
+//! | [`parts`], [`edit`] | reading and changing parts of a value |
 //! | [`write`](mod@write), [`update`], [`erase`] | put and delete; read-modify-write; tombstones |
 //! | [`batch`] | writes that become visible together |
 //! | [`sweep`] | visiting all keys |
@@ -17,11 +17,13 @@
 //! structs of several words. A real call writes such a struct in pieces and reads it as a whole,
 //! and that load waits for the store buffer.
 
-mod batch;
+pub(crate) mod batch;
 pub(crate) mod chain;
+mod edit;
 mod erase;
 pub(crate) mod expiry;
 pub(crate) mod long;
+mod parts;
 mod prefetch;
 pub(crate) mod read;
 mod read_many;

@@ -108,7 +108,9 @@ impl Store {
             Lookup::Found(found) => found,
             Lookup::Absent(_) => return Ok(Break(None)),
             Lookup::Cold(cold) => {
-                return self.read_cold(&cold, name, guard, answers, out).map(Break);
+                let stored = self.read_cold(&cold, name, guard, answers, out)?;
+                let resolve = |copied| self.resolve(answers, name.physical, copied, out, start);
+                return stored.map(resolve).transpose().map(Break);
             }
         };
         match found.record.read(out) {
@@ -130,8 +132,9 @@ impl Store {
         }
     }
 
-    /// Appends a cold key's value from the cold answers or the read cache, or makes a cold request.
-    fn read_cold(
+    /// Appends a cold key's value or manifest from the cold answers or the read cache, or makes a
+    /// cold request.
+    pub(super) fn read_cold(
         &self,
         cold: &Cold<'_>,
         name: &Name<'_>,
@@ -139,13 +142,9 @@ impl Store {
         answers: &ColdAnswers,
         out: &mut Vec<u8>,
     ) -> Attempt<Option<Copied>> {
-        let start = out.len();
         let Some(answer) = answers.key(cold.address, name) else {
-            if let Some(cached) = self.read_cached(cold, name, out) {
-                let resolve = |copied| self.resolve(answers, name.physical, copied, out, start);
-                return cached.map(resolve).transpose();
-            }
-            return Err(Interrupt::Cold(vec![ColdRequest::key(cold, name)]));
+            let request = || Interrupt::Cold(vec![ColdRequest::key(cold, name)]);
+            return self.read_cached(cold, name, out).ok_or_else(request);
         };
         let live = answer.value.as_ref().filter(|it| !self.is_expired(it.expire_at));
         if answer.value.is_some() && live.is_none() {
@@ -153,7 +152,7 @@ impl Store {
                 self.expire_cold(removal, cold, answer)
             })?;
         }
-        live.map(|live| self.copy_cold(answers, name.physical, live, out)).transpose()
+        Ok(live.inspect(|live| out.extend_from_slice(&live.value)).map(ColdValue::copied))
     }
 
     /// Appends a value from disk to `out`. Resolves the manifest of a long value.
@@ -164,11 +163,9 @@ impl Store {
         cold: &ColdValue,
         out: &mut Vec<u8>,
     ) -> Attempt<Copied> {
-        let ColdValue { value, expire_at, is_long } = cold;
         let start = out.len();
-        out.extend_from_slice(value);
-        let copied = Copied { value_len: value.len(), expire_at: *expire_at, is_long: *is_long };
-        self.resolve(answers, physical, copied, out, start)
+        out.extend_from_slice(&cold.value);
+        self.resolve(answers, physical, cold.copied(), out, start)
     }
 }
 

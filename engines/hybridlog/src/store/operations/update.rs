@@ -7,13 +7,13 @@
 use ferrokit_engine::{Entry as Lent, Error, Op, UnixMillis, Update};
 
 use super::chain::{Cold, Lookup};
+use super::read::lent;
 use super::scratch::Scratch;
 use super::write::{Intent, NewValue, Outcome, WriteTarget};
 use crate::index::entry::Entry;
 use crate::index::table::{Access, Slot};
 use crate::interrupt::{Attempt, Interrupt};
 use crate::log::record::Latched;
-use crate::store::cold::answers::ColdRequest;
 use crate::store::{Store, shown_expiry};
 
 /// The pure function of an update.
@@ -39,7 +39,7 @@ impl Store {
     }
 
     #[inline(always)]
-    fn update_at(
+    pub(super) fn update_at(
         &self,
         target: &WriteTarget<'_>,
         max_value_bytes: usize,
@@ -53,8 +53,12 @@ impl Store {
             update
         };
         let outcome = self.change_at(target, max_value_bytes, new, &mut change)?;
-        if puts && self.is_long(new.len()) {
-            target.answers.set_linked();
+        if puts
+            && self.is_long(new.len())
+            && let Some((_, pieces)) =
+                target.answers.written(target.intent.keyspace, target.name.key)
+        {
+            pieces.set_linked();
         }
         Ok(outcome)
     }
@@ -127,18 +131,10 @@ impl Store {
             return self.expire_cold_first(target, cold, answer.link);
         }
         let existed = self.is_live(answer);
-        let present = match answer.value.as_ref().filter(|_| existed) {
-            None => None,
-            Some(it) => Some(Lent {
-                value: match it.is_long {
-                    true => self.whole(target.answers, target.name.physical, &it.value)?,
-                    false => &it.value,
-                },
-                expire_at: shown_expiry(it.expire_at),
-                sequence: None,
-            }),
-        };
-        match change(present, new) {
+        let (mut old, live) = (Scratch::take(), answer.value.as_ref().filter(|_| existed));
+        let copied =
+            live.map(|it| self.copy_cold(target.answers, target.name.physical, it, &mut old));
+        match change(copied.transpose()?.map(|copied| lent(&old, copied)), new) {
             Update::Put { expire_at } if !self.is_past(expire_at) => {
                 let value = self.new_value(target, max_value_bytes, new, expire_at)?;
                 self.put_over(target, cold, Some(answer.link), value, existed)
@@ -196,13 +192,7 @@ impl Store {
         if !self.is_long(new.len()) {
             return Ok(NewValue::short(new, expire_at));
         }
-        match target.answers.written(target.name.physical, new) {
-            Some(unlinked) => Ok(NewValue { whole: new, stored: unlinked.stored(), expire_at }),
-            None => Err(Interrupt::Cold(vec![ColdRequest::Pieces {
-                keyspace: target.intent.keyspace,
-                key: target.name.key.into(),
-                value: std::mem::take(new),
-            }])),
-        }
+        let stored = target.pieces_for(new)?.stored();
+        Ok(NewValue { whole: new, stored, expire_at })
     }
 }

@@ -9,13 +9,15 @@ use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Op, UnixMillis};
 
 use super::chain::{Append, Cold, Found, Lookup};
 use super::erase::is_counted;
+use super::long::Unlinked;
+use super::long::readers::Subscription;
 use crate::address::LogicalAddress;
 use crate::epoch::Guard;
 use crate::index::entry::Entry;
 use crate::index::table::{Access, Slot, Table};
 use crate::interrupt::{Attempt, Interrupt};
 use crate::journal::{Change, Journal};
-use crate::keyspaces::PhysicalKeyspace;
+use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
 use crate::log::Purpose;
 use crate::log::record::{Blueprint, Latched};
 use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
@@ -119,7 +121,26 @@ pub(crate) struct WriteTarget<'g> {
     pub(crate) intent: Intent<'g>,
 }
 
-impl WriteTarget<'_> {
+impl<'g> WriteTarget<'g> {
+    /// Returns the pieces of the key's new long value. If they are not written yet, it takes the
+    /// value for a cold request, and claims the old value.
+    #[cold]
+    pub(crate) fn pieces_for(&self, value: &mut Vec<u8>) -> Attempt<&'g Unlinked> {
+        let Intent { keyspace, key, .. } = self.intent;
+        match self.answers.written(keyspace, key) {
+            Some((written, pieces))
+                if pieces.physical() == self.name.physical && written == value =>
+            {
+                Ok(pieces)
+            }
+            _ => {
+                self.answers.subscriptions().for_each(Subscription::claim);
+                let (key, value) = (key.into(), std::mem::take(value));
+                Err(Interrupt::Cold(vec![ColdRequest::Pieces { keyspace, key, value }]))
+            }
+        }
+    }
+
     /// Returns the key's cold answer. Interrupts with a cold request if there is none.
     pub(crate) fn answer_for(&self, cold: &Cold<'_>) -> Attempt<&ColdKey> {
         self.answers
@@ -202,20 +223,31 @@ impl Store {
         write: impl FnOnce(&WriteTarget<'_>) -> Attempt<Outcome>,
     ) -> Attempt<Outcome> {
         let keyspaces = self.keyspaces.load(guard)?;
-        let physical = keyspaces.of(intent.keyspace)?;
-        physical.note_written(|| self.log.tail_page());
-        let name = self.name(physical.id(), intent.key);
-        let table = self.table_for(&name, guard)?;
-        let journal = self.logging(intent.durability);
-        let target = WriteTarget { table, name, physical, answers, journal, intent };
+        let target = self.target(guard, keyspaces, answers, intent)?;
         let outcome = write(&target)?;
         self.help_index(guard);
         if !intent.reports_existed {
             return Ok(outcome);
         }
         // The answer shows an earlier write, so it has to wait until that is durable.
-        let ticket = outcome.ticket.join(self.ticket_of(keyspaces, &name));
+        let ticket = outcome.ticket.join(self.ticket_of(keyspaces, &target.name));
         Ok(Outcome { ticket, ..outcome })
+    }
+
+    #[inline(always)]
+    pub(super) fn target<'g>(
+        &'g self,
+        guard: &'g Guard<'_>,
+        keyspaces: &'g KeyspaceMap,
+        answers: &'g ColdAnswers,
+        intent: Intent<'g>,
+    ) -> Attempt<WriteTarget<'g>> {
+        let physical = keyspaces.of(intent.keyspace)?;
+        physical.note_written(|| self.log.tail_page());
+        let name = self.name(physical.id(), intent.key);
+        let table = self.table_for(&name, guard)?;
+        let journal = self.logging(intent.durability);
+        Ok(WriteTarget { table, name, physical, answers, journal, intent })
     }
 
     #[inline(always)]
@@ -246,6 +278,7 @@ impl Store {
             let plan = value.blueprint(&target.name);
             let ticket = self.insert(target.table, place, &target.name, &plan, append)?;
             if ticket.is_some() {
+                self.census.exchange(target.physical, None, self.census.of_new(&plan));
                 target.physical.count_added();
             }
             Outcome::linked(ticket, false)
@@ -289,6 +322,11 @@ impl Store {
             if ticket.is_some() {
                 let old = target.answers.key(cold.address, &target.name);
                 self.count_cold_dead(&target.name, old, cold.is_shared(), plan.words());
+                self.census.exchange(
+                    target.physical,
+                    self.census.of_cold(old),
+                    self.census.of_new(&plan),
+                );
                 if !is_counted(old, !cold.is_shared()) {
                     target.physical.count_added();
                 }
@@ -299,7 +337,10 @@ impl Store {
 
     /// Whether a write must read the record that it replaces on disk.
     fn needs_old_record(&self, target: &WriteTarget<'_>) -> bool {
-        target.intent.reports_existed || self.reports_expiries() || self.may_be_long(&target.name)
+        target.intent.reports_existed
+            || self.census.is_on()
+            || self.reports_expiries()
+            || self.may_be_long(&target.name)
     }
 
     fn delete_at(&self, target: &WriteTarget<'_>) -> Attempt<Outcome> {
@@ -349,6 +390,7 @@ impl Store {
         let was_counted = !latched.is_tombstone();
         let existed = was_counted && !self.is_expired(latched.expire_at());
         let outcome = self.with_append_of_put(target, value, |append| -> Attempt<Outcome> {
+            let counted = self.census.of_latched(found.address, &latched);
             let room = latched.capacity();
             let wastes_room = room > SHRINK_MIN_BYTES && new_len < room / SHRINK_FACTOR;
             if !wastes_room
@@ -360,6 +402,8 @@ impl Store {
                 let ticket = append.map_or(Ok(CommitTicket::NONE), |append| append())?;
                 self.count_other_expiry(&latched, expire_at);
                 latched.overwrite(value.whole, expire_at);
+                let new = self.census.of_latched(found.address, &latched);
+                self.census.exchange(target.physical, counted, new);
                 if !was_counted {
                     self.log.uncount_dead(found.address, found.record.size_words());
                 }
@@ -371,6 +415,9 @@ impl Store {
             let plan = value.blueprint(&target.name);
             let plan = self.with_slack(plan, slack);
             let ticket = self.replace(found, latched, &plan, Purpose::Write, append)?;
+            if ticket.is_some() {
+                self.census.exchange(target.physical, counted, self.census.of_new(&plan));
+            }
             Outcome::linked(ticket, existed)
         })?;
         if !was_counted {
@@ -434,7 +481,7 @@ impl Store {
     }
 
     /// Adds room for the value to grow, unless the record would become too long.
-    fn with_slack<'a>(&self, plan: Blueprint<'a>, slack: usize) -> Blueprint<'a> {
+    pub(super) fn with_slack<'a>(&self, plan: Blueprint<'a>, slack: usize) -> Blueprint<'a> {
         let slackened = Blueprint { capacity: plan.capacity + slack, ..plan };
         if slackened.words() <= self.log.page_words() / 2 { slackened } else { plan }
     }
@@ -477,6 +524,7 @@ pub(crate) fn blueprint<'a>(
         value: value.bytes,
         expire_at,
         capacity,
+        has_room_for_expiry: false,
         is_tombstone: false,
         is_long: value.is_long,
     }

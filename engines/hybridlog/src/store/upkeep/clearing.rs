@@ -21,7 +21,12 @@ impl Store {
         keyspace: KeyspaceId,
         durability: Durability,
     ) -> Result<CommitTicket> {
-        let append = || self.append_exchange(Change::Clear { keyspace }, durability);
+        let append = || {
+            let ticket = self.append_exchange(Change::Clear { keyspace }, durability)?;
+            self.census
+                .drop_keyspace(self.keyspaces.load_paused(&self.epochs.enter()).of(keyspace)?);
+            Ok(ticket)
+        };
         let (was_used, ticket) =
             self.keyspaces.clear(keyspace, append, || self.index.begin_anew())?;
         if was_used {

@@ -116,7 +116,7 @@ impl DiskCompaction {
     fn is_due(&self, disk: DiskStore<'_>, is_short: bool) -> bool {
         let DiskStore { store, tiers, .. } = disk;
         let (begin, tail) = (store.log.begin_page(), store.log.tail_page());
-        let mut garbage_percent = store.sizes.garbage_percent;
+        let mut garbage_percent = store.garbage_percent.load(Ordering::Relaxed);
         if is_short {
             garbage_percent = garbage_percent.min(GARBAGE_PERCENT_WHEN_SHORT);
             // A complete segment frees nothing until all of it is compacted.
@@ -208,10 +208,17 @@ impl Store {
         }
         let stored = Stored { bytes: record.value, is_long: record.header.is_long() };
         let plan = blueprint(&name, stored, record.expire_at, record.value.len());
+        let keyspaces = self.keyspaces.load(guard)?;
         let previous = cold.head.address();
         match self.insert_at(&cold.place(), previous, &plan, Purpose::Compaction, None)? {
             None => Err(Interrupt::Again),
             Some(_) => {
+                if self.census.is_on()
+                    && !self.census.counts(address)
+                    && let Some(physical) = keyspaces.by_id(record.physical)
+                {
+                    self.census.exchange(physical, None, self.census.of_new(&plan));
+                }
                 self.records_moved.fetch_add(1, Ordering::Relaxed);
                 Ok(true)
             }

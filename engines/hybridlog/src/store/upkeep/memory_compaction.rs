@@ -99,7 +99,8 @@ impl Store {
         let dead_words = self.log.dead_words();
         let is_low = self.log.free_frames() <= RESERVED_FRAMES + 1 + self.log.frames() / 16;
         self.has_cleared_pages()
-            || dead_words > used_words / 100 * self.sizes.garbage_percent
+            || dead_words > used_words / 100 * self.garbage_percent.load(Ordering::Relaxed)
+            || self.log.dead_words_of(self.log.begin_page()) > self.log.page_words() as u64 / 8 * 7
             || (is_low && dead_words >= 2 * self.log.page_words() as u64)
     }
 
@@ -170,8 +171,10 @@ impl Store {
                 Err(Interrupt::Expired(mut keys) | Interrupt::ReadExpired(mut keys)) => {
                     self.expire_at_once(&mut keys)?;
                 }
-                // `Cold` does not occur without a directory.
-                Err(Interrupt::Again | Interrupt::Cold(_)) => backoff.wait(),
+                // Only `Again` occurs here.
+                Err(Interrupt::Again | Interrupt::Cold(_) | Interrupt::Claimed { .. }) => {
+                    backoff.wait()
+                }
                 Err(Interrupt::NoFrames { .. }) => return Ok(None),
                 Err(Interrupt::IndexFull) => {
                     self.grow_index()?;
@@ -209,9 +212,9 @@ impl Store {
         let mut is_in_use = true;
         if owner_of(name.physical).is_some() {
             value.clear();
-            // Pieces are never overwritten, so no latch is needed.
-            is_in_use = record.read(value).is_ok()
-                && self.is_in_use(guard, &ColdAnswers::default(), &name, value)?;
+            // The piece is not latched yet, because its key's latch comes first.
+            record.read(value).map_err(|_| Interrupt::Again)?;
+            is_in_use = self.is_in_use(guard, &ColdAnswers::default(), &name, value)?;
         }
         let Some(latched) = record.latch() else { return Ok(words) };
         match keyspaces.by_id(name.physical) {
@@ -219,7 +222,7 @@ impl Store {
             Some(physical) if self.is_expired(latched.expire_at()) => {
                 self.remove(&found, latched, physical);
             }
-            _ => {
+            physical => {
                 value.clear();
                 let copied = latched.copy_value(value);
                 // Keep the slack, unless the value fills less than half of the room.
@@ -227,9 +230,9 @@ impl Store {
                 let capacity = if copied.value_len * 2 < room { copied.value_len } else { room };
                 let stored = Stored { bytes: value, is_long: copied.is_long };
                 let plan = blueprint(&name, stored, copied.expire_at, capacity);
-                let moved = self.replace(&found, latched, &plan, Purpose::Compaction, None)?;
-                if moved.is_none() {
-                    return Err(Interrupt::Again);
+                self.relocate(&found, latched, &plan, Purpose::Compaction)?;
+                if let Some(physical) = physical.filter(|_| !self.census.counts(address)) {
+                    self.census.exchange(physical, None, self.census.of_new(&plan));
                 }
                 self.records_moved.fetch_add(1, Ordering::Relaxed);
             }

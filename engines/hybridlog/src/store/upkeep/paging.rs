@@ -61,7 +61,7 @@ impl Paging {
         self.wanted_frames.fetch_max(RESERVED_FRAMES as u64 + 1, Ordering::AcqRel);
     }
 
-    /// Takes back the frames that a replayed batch had.
+    /// Takes back the frames that the replay had.
     pub(crate) fn take_lent_back(&self) {
         self.lent_frames.store(0, Ordering::Release);
     }
@@ -123,7 +123,7 @@ impl Store {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let wanted = self.frames_for(words);
         if wanted + 2 > tiers.config.frames_min() as u64 {
-            // The frames are lent until this log record is applied.
+            // The frames are lent until the replay ends.
             tiers.paging.lent_frames.store(wanted, Ordering::Release);
         }
         tiers.paging.wanted_frames.fetch_max(wanted, Ordering::AcqRel);

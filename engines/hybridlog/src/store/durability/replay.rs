@@ -1,0 +1,60 @@
+//! Applying the records of the journal during [recovery](super::recovery).
+
+use ferrokit_engine::{
+    Capabilities, Durability, Edit, Error, KeyEdit, KeyspaceId, Parts, Result, Update,
+};
+
+use crate::config::MAX_BATCH_BYTES;
+use crate::journal::{Change, JournalRecord};
+use crate::store::{Intent, Store};
+
+/// The limits of any configuration: the journal may have been written with more memory.
+const LIMITS: Capabilities = Capabilities {
+    max_value_bytes: MAX_BATCH_BYTES as usize,
+    ..Capabilities::minimal("hybridlog")
+};
+
+fn intent(keyspace: KeyspaceId, key: &[u8]) -> Intent<'_> {
+    let (operation, durability) = ("hybridlog.replay", Durability::Memory);
+    Intent { operation, keyspace, key, durability, reports_existed: false }
+}
+
+impl Store {
+    /// Applies the changes of a record one by one: no other thread has the store yet. Blocking is
+    /// safe, because replayed writes free frames themselves.
+    pub(super) fn replay_record(&self, record: &JournalRecord<'_>) -> Result<()> {
+        record.changes.iter().try_for_each(|change| self.replay_change(change.made_at(record.time)))
+    }
+
+    fn replay_change(&self, change: Change<'_>) -> Result<()> {
+        match change {
+            Change::Put { key, .. } if key.len() > self.sizes.max_key_bytes => Err(Error::invalid(
+                "hybridlog.open",
+                "page: the log has keys for larger pages than these",
+            )),
+            Change::Put { keyspace, key, value, expire_at } => {
+                self.put(intent(keyspace, key), value, expire_at).wait().map(drop)
+            }
+            Change::Delete { keyspace, key } | Change::Expired { keyspace, key } => {
+                self.delete(intent(keyspace, key)).wait().map(drop)
+            }
+            Change::Edit(edit) => {
+                let mut repeat = |old: Option<Parts<'_>>, new: &mut Edit| repeated(edit, old, new);
+                self.edit(intent(edit.keyspace, edit.key), &LIMITS, &[], &mut repeat)
+                    .wait()
+                    .map(drop)
+            }
+            Change::Clear { keyspace } => {
+                self.clear_keyspace(keyspace, Durability::Memory).map(drop)
+            }
+            Change::Swap { a, b } => self.swap_keyspaces(a, b, Durability::Memory).map(drop),
+        }
+    }
+}
+
+/// The function of an edit that repeats a logged one. An absent key stays absent: the splices alone
+/// would make a value that was never written.
+pub(crate) fn repeated(edit: KeyEdit<'_>, old: Option<Parts<'_>>, new: &mut Edit) -> Update {
+    new.extend(edit.splices);
+    old.map_or(Update::Keep, |_| Update::Put { expire_at: edit.expire_at })
+}

@@ -1,0 +1,154 @@
+//! Reading parts of a value.
+//!
+//! A value in one record is read as in [`read`](super::read), but only the spans are copied. The
+//! pieces of a long value are read under the latch of the key's record, which every edit takes. A
+//! record on disk has no latch. But an edit moves it to memory first, which changes its index
+//! entry.
+
+use ferrokit_engine::{KeyspaceId, Op, Parts, Span};
+
+use super::chain::{Cold, Lookup};
+use super::long::{Manifest, damaged};
+use super::read::{Reading, lent};
+use super::scratch::Scratch;
+use crate::epoch::Guard;
+use crate::index::table::Access;
+use crate::interrupt::{Attempt, Interrupt};
+use crate::log::record::{Copied, Latched, Unreadable, copied_spans, packed_len};
+use crate::store::cold::answers::ColdAnswers;
+use crate::store::{Name, Store};
+
+/// More bytes of a long value than these are taken from a copy of the whole, so that the key's
+/// latch is held only briefly.
+const LATCHED_BYTES_MAX: usize = 4 << 20;
+
+/// One attempt to read spans of a key.
+pub(super) struct PartsRead<'a> {
+    pub(super) guard: &'a Guard<'a>,
+    pub(super) answers: &'a ColdAnswers,
+    pub(super) name: &'a Name<'a>,
+    pub(super) spans: &'a [Span],
+}
+
+impl PartsRead<'_> {
+    fn copy(&self, value: &[u8], out: &mut Vec<u8>) {
+        for span in copied_spans(self.spans, value.len()) {
+            out.extend_from_slice(&value[span.within(value.len())]);
+        }
+    }
+}
+
+/// Lends what a read of `spans` has copied.
+pub(super) fn lent_parts<'a>(bytes: &'a [u8], copied: Copied, spans: &'a [Span]) -> Parts<'a> {
+    match packed_len(spans, copied.value_len) <= copied.value_len {
+        true => Parts::packed(lent(bytes, copied), spans, copied.value_len),
+        false => Parts::of(lent(bytes, copied), spans),
+    }
+}
+
+impl Store {
+    /// Reads spans of a key; `visit` gets a copy that no writer touches.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub(crate) fn get_parts<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Reading> {
+        self.retry("get_parts", move |answers| {
+            let mut bytes = Scratch::take();
+            let (copied, ticket) = self.attempt("get_parts", |guard| {
+                bytes.clear();
+                let keyspaces = self.keyspaces.load(guard)?;
+                let name = &self.name(keyspaces.of(keyspace)?.id(), key);
+                let copied =
+                    self.read_parts(&PartsRead { guard, answers, name, spans }, &mut bytes)?;
+                Ok((copied, self.ticket_of(keyspaces, name)))
+            })?;
+            if let Some(copied) = copied {
+                visit(lent_parts(&bytes, copied, spans));
+            }
+            Ok(Reading { found: usize::from(copied.is_some()), ticket })
+        })
+    }
+
+    #[inline(always)]
+    fn read_parts(&self, read: &PartsRead<'_>, out: &mut Vec<u8>) -> Attempt<Option<Copied>> {
+        let PartsRead { guard, answers, name, spans } = *read;
+        let found = match self.find(self.table_for(name, guard)?, name, Access::Shared)? {
+            Lookup::Found(found) => found,
+            Lookup::Absent(_) => return Ok(None),
+            Lookup::Cold(cold) => {
+                let mut stored = Scratch::take();
+                let copied = self.read_cold(&cold, name, guard, answers, &mut stored)?;
+                return copied.map(|it| self.cold_parts(read, &cold, &stored, it, out)).transpose();
+            }
+        };
+        let copied = if found.record.header().is_long() {
+            let latched = found.record.latch().filter(Latched::is_long).ok_or(Interrupt::Again)?;
+            self.latched_parts(read, &latched, out)?
+        } else {
+            match found.record.read_spans(spans, out) {
+                Ok(copied) => copied,
+                Err(Unreadable::Tombstone) => return Ok(None),
+                Err(Unreadable::Dead | Unreadable::Latched) => return Err(Interrupt::Again),
+            }
+        };
+        if !self.is_expired(copied.expire_at) {
+            return Ok(Some(copied));
+        }
+        self.remove_expired_on_read(guard, answers, name, |it| self.expire_found(it, &found))?;
+        Ok(None)
+    }
+
+    /// Copies the spans of a key whose record is latched.
+    pub(super) fn latched_parts(
+        &self,
+        read: &PartsRead<'_>,
+        latched: &Latched<'_>,
+        out: &mut Vec<u8>,
+    ) -> Attempt<Copied> {
+        match Manifest::of(latched)? {
+            None => Ok(latched.copy_spans(read.spans, out)),
+            Some(manifest) => self.long_parts(read, manifest, latched.expire_at(), out),
+        }
+    }
+
+    /// Copies the spans of a key whose record is on disk, and holds `stored`.
+    pub(super) fn cold_parts(
+        &self,
+        read: &PartsRead<'_>,
+        cold: &Cold<'_>,
+        stored: &[u8],
+        copied: Copied,
+        out: &mut Vec<u8>,
+    ) -> Attempt<Copied> {
+        if !copied.is_long {
+            read.copy(stored, out);
+            return Ok(copied);
+        }
+        let copied = self.long_parts(read, Manifest::parse(stored)?, copied.expire_at, out);
+        // Even a missing piece is no error if the key has changed meanwhile.
+        if cold.slot.load() == cold.head { copied } else { Err(Interrupt::Again) }
+    }
+
+    fn long_parts(
+        &self,
+        read: &PartsRead<'_>,
+        manifest: Manifest,
+        expire_at: u64,
+        out: &mut Vec<u8>,
+    ) -> Attempt<Copied> {
+        let PartsRead { guard, answers, name, spans } = *read;
+        let ranges = spans.iter().map(|span| span.within(manifest.len));
+        if packed_len(spans, manifest.len) > manifest.len.min(LATCHED_BYTES_MAX) {
+            read.copy(&self.whole(answers, name.physical, manifest)?.0, out);
+        } else if !self.read_pieces(guard, answers, name.physical, manifest, ranges, out)? {
+            return Err(damaged().into());
+        }
+        Ok(Copied { value_len: manifest.len, expire_at, is_long: false })
+    }
+}
