@@ -10,10 +10,11 @@ use std::cmp::Reverse;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{AccessTable, EvictionPolicy, FrequencyOptions, mixed};
-use crate::engine::SweepCursor;
+use crate::engine::{KvEngine, SweepCursor};
 use crate::entry::{Entry, KeyspaceId, UnixMillis};
 use crate::error::Result;
-use crate::inventory::{Candidate, Inventory};
+use crate::fallback;
+use crate::inventory::Candidate;
 
 /// The entries that one step walks over.
 const STEP_ENTRIES: usize = 256;
@@ -126,15 +127,11 @@ struct Met {
 }
 
 impl VictimSearch {
-    /// Takes a bounded step.
+    /// Takes a bounded step. An engine without an inventory is swept.
     ///
     /// # Errors
-    /// Those of [`Inventory::walk`].
-    pub async fn step(
-        &self,
-        inventory: &dyn Inventory,
-        ranking: &Ranking<'_>,
-    ) -> Result<SearchStep> {
+    /// Those of [`Inventory::walk`](crate::Inventory::walk). The next step begins a new round.
+    pub async fn step(&self, engine: &dyn KvEngine, ranking: &Ranking<'_>) -> Result<SearchStep> {
         let (cursor, rounds) = {
             let mut state = self.lock();
             if let Some(step) = state.step_without_walk(ranking) {
@@ -150,7 +147,14 @@ impl VictimSearch {
                 met.push(Met { keyspace, key_end: keys.len(), hash, expire_at });
             }
         };
-        let next = inventory.walk(&cursor, STEP_ENTRIES, &mut visit).await?;
+        let walk = match engine.as_inventory() {
+            Some(inventory) => inventory.walk(&cursor, STEP_ENTRIES, &mut visit),
+            None => {
+                let first = |from: KeyspaceId| Some(from).filter(|it| it.0 < ranking.keyspaces);
+                fallback::walk(engine, first, &cursor, STEP_ENTRIES, &mut visit)
+            }
+        };
+        let next = walk.await.inspect_err(|_| self.lock().round = Round::default())?;
         if let Some(accesses) = ranking.accesses.filter(|_| ranking.policy.goes_by_use()) {
             accesses.prefetch(met.iter().map(|met| met.hash));
         }

@@ -1,16 +1,21 @@
 //! Commands on the bits of strings: SETBIT, BITCOUNT, BITOP, BITFIELD and others. The algorithms
 //! are in [`bits`].
 
-use ferrokit_engine::Entry;
+use std::ops::Range;
+
+use ferrokit_engine::{Entry, Span};
 
 use crate::bits::{self, BitOperation, BitRange, BitsError, Combination, FieldProgram, Written};
 use crate::db::{Db, ManyVisitor};
 use crate::events::Event;
 use crate::refusal::{Refusal, Result};
-use crate::strings::{Edit, StringEntry};
+use crate::string_parts::{StringEdit, StringParts};
+use crate::strings::StringEntry;
 use crate::value::StringWriter;
 
 const SET_BIT: Event = Event::string("setbit");
+/// A BITFIELD with fields in more places than these reads all bytes between them.
+const FIELD_SPANS_MAX: usize = 256;
 
 /// Combines strings as they are visited.
 struct BitOpVisitor {
@@ -47,23 +52,21 @@ impl Db<'_> {
     /// `WRONG_TYPE`, an offset beyond the longest string; the engine's errors.
     pub async fn set_bit(&mut self, key: &[u8], offset: u64, bit: bool) -> Result<bool> {
         let bytes_max = self.store().string_bytes_max();
-        let (before, is_changed) = self
-            .edit_string(key, |current, out| {
-                let bytes = current.unwrap_or_default();
-                let before = bits::get(bytes, offset);
-                let len = bits::len_with(bytes.len(), offset);
-                if len == bytes.len() && before == bit {
-                    return Ok(Edit::Keep((before, false)));
-                }
-                if len > bytes_max {
-                    return Err(BitsError::Offset.into());
-                }
-                out.extend(bytes);
-                out.resize(len);
-                bits::set(out.bytes(), offset, bit);
-                Ok(Edit::Put((before, true)))
-            })
-            .await?;
+        let at = bits::len_with(0, offset) - 1;
+        let set = |string: StringParts<'_>, edit: &mut StringEdit<'_>| {
+            let mut byte = [string.get(at..at + 1).first().copied().unwrap_or(0)];
+            let before = bits::get(&byte, offset % 8);
+            if at < string.len() && before == bit {
+                return Ok((before, false));
+            }
+            if string.len().max(at + 1) > bytes_max {
+                return Err(BitsError::Offset.into());
+            }
+            bits::set(&mut byte, offset % 8, bit);
+            edit.write(at, &byte);
+            Ok((before, true))
+        };
+        let (before, is_changed) = self.write_string_parts(key, &[Span::at(at, 1)], set).await?;
         if is_changed {
             self.happened(SET_BIT, key);
         }
@@ -75,9 +78,9 @@ impl Db<'_> {
     /// # Errors
     /// `WRONG_TYPE`; the engine's errors.
     pub async fn get_bit(&mut self, key: &[u8], offset: u64) -> Result<bool> {
-        let mut bit = false;
-        self.get(key, |bytes| bit = bits::get(bytes, offset)).await?;
-        Ok(bit)
+        let at = bits::len_with(0, offset) - 1;
+        let get = |string: StringParts<'_>| bits::get(string.get(at..at + 1), offset % 8);
+        self.read_string_parts(key, &[Span::at(at, 1)], get).await
     }
 
     /// BITCOUNT. An absent key has no ones.
@@ -85,9 +88,9 @@ impl Db<'_> {
     /// # Errors
     /// `WRONG_TYPE`; the engine's errors.
     pub async fn bit_count(&mut self, key: &[u8], range: BitRange) -> Result<u64> {
-        let mut count = 0;
-        self.get(key, |bytes| count = bits::count(bytes, range)).await?;
-        Ok(count)
+        let count =
+            |string: StringParts<'_>| bits::count_in(string.len(), |it| string.get(it), range);
+        self.read_string_parts(key, &[range.span()], count).await
     }
 
     /// BITPOS. An absent key has only zeros.
@@ -100,9 +103,11 @@ impl Db<'_> {
         bit: bool,
         range: BitRange,
     ) -> Result<Option<u64>> {
-        let mut found = None;
-        let is_there = self.get(key, |bytes| found = bits::position(bytes, bit, range)).await?;
-        Ok(if is_there || bit { found } else { Some(0) })
+        let find = |string: StringParts<'_>| match string.exists() {
+            true => bits::position_in(string.len(), |it| string.get(it), bit, range),
+            false => (!bit).then_some(0),
+        };
+        self.read_string_parts(key, &[range.span()], find).await
     }
 
     /// BITOP: returns the length of the result. An empty result removes the destination.
@@ -163,37 +168,51 @@ impl Db<'_> {
         answers: &mut Vec<Option<i64>>,
     ) -> Result<()> {
         let (from, bytes_max) = (answers.len(), self.store().string_bytes_max());
-        if program.only_reads() {
-            let mut read = |bytes: &[u8]| {
-                answers.truncate(from);
-                answers.extend(program.read(bytes).map(Some));
-            };
-            if !self.get(key, &mut read).await? {
-                read(b"");
+        let (ranges, compacted) = program.compacted();
+        let spans: Vec<Span> = match &ranges[..] {
+            [first, .., last] if ranges.len() > FIELD_SPANS_MAX => {
+                vec![Span::at(first.start, last.end - first.start)]
             }
-            return Ok(());
+            few => few.iter().map(|range| Span::at(range.start, range.len())).collect(),
+        };
+        if program.only_reads() {
+            let read = |string: StringParts<'_>| {
+                answers.extend(compacted.read(&gathered(string, &ranges)).map(Some))
+            };
+            return self.read_string_parts(key, &spans, read).await;
         }
-        let is_changed = self
-            .edit_string(key, |current, out| {
-                answers.truncate(from);
-                let bytes = current.unwrap_or_default();
-                let len = program.len_after(bytes.len());
-                if program.last_begin().is_some_and(|byte| byte >= bytes_max as u64) {
-                    return Err(BitsError::Offset.into());
+        let run = |string: StringParts<'_>, edit: &mut StringEdit<'_>| {
+            answers.truncate(from);
+            if program.last_begin().is_some_and(|byte| byte >= bytes_max as u64) {
+                return Err(BitsError::Offset.into());
+            }
+            let (len, mut bytes) = (program.len_after(string.len()), gathered(string, &ranges));
+            let written = compacted.run(&mut bytes, answers);
+            let mut rest = &bytes[..];
+            // Fields that are only read may lie beyond the new end.
+            for range in ranges.iter().take_while(|range| range.start < len) {
+                let new = &rest[..range.end.min(len) - range.start];
+                if new != string.get(range.clone()) {
+                    edit.write(range.start, new);
                 }
-                out.extend(bytes);
-                out.resize(len);
-                let written = program.run(out.bytes(), answers);
-                let has_grown = len > bytes.len();
-                let is_changed =
-                    written == Written::Changed || has_grown && written == Written::Same;
-                let is_put = has_grown || is_changed;
-                Ok(if is_put { Edit::Put(is_changed) } else { Edit::Keep(is_changed) })
-            })
-            .await?;
-        if is_changed {
+                rest = &rest[range.len()..];
+            }
+            Ok(written == Written::Changed || len > string.len() && written == Written::Same)
+        };
+        if self.write_string_parts(key, &spans, run).await? {
             self.happened(SET_BIT, key);
         }
         Ok(())
     }
+}
+
+/// Returns ranges of a string, one after the other. Beyond its end they have zeros.
+fn gathered(string: StringParts<'_>, ranges: &[Range<usize>]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for range in ranges {
+        let end = bytes.len() + range.len();
+        bytes.extend_from_slice(string.get(range.clone()));
+        bytes.resize(end, 0);
+    }
+    bytes
 }

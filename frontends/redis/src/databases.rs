@@ -85,9 +85,9 @@ impl Db<'_> {
     /// changed. Only keys that exist before or after count.
     async fn touch_watched(&mut self, keyspace: KeyspaceId, by: Option<KeyspaceId>) -> Result<()> {
         for key in self.store().stripes.watched_keys(keyspace) {
-            let mut is_affected = self.at(keyspace).peek(&key, &mut |_| {}).await?;
+            let mut is_affected = self.at(keyspace).has(&key).await?;
             if let Some(by) = by {
-                is_affected |= self.at(by).peek(&key, &mut |_| {}).await?;
+                is_affected |= self.at(by).has(&key).await?;
             }
             if is_affected {
                 self.store().stripes.touch(keyspace, &key);

@@ -9,7 +9,8 @@
 //! A key that is too long for the engine is absent, and cannot be written.
 
 use ferrokit_engine::{
-    CommitTicket, Durability, Entry, KeyspaceId, ReadOptions, UnixMillis, Update, WriteOptions,
+    CommitTicket, Durability, Entry, KeyspaceId, Parts, ReadOptions, Span, UnixMillis, Update,
+    WriteOptions,
 };
 
 use crate::events::{ClientId, Event, EventClass, Interest};
@@ -44,6 +45,31 @@ impl Tally {
 /// What an [`update`](Db::update) does to an entry; see
 /// [`KvEngine::update`](ferrokit_engine::KvEngine::update).
 pub type Change<'a> = dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a;
+
+/// What the function of an update or an edit has decided.
+#[derive(Clone, Copy)]
+pub(crate) struct Decision {
+    pub(crate) existed: bool,
+    pub(crate) update: Update,
+}
+
+impl Decision {
+    pub(crate) const NONE: Self = Self { existed: false, update: Update::Keep };
+
+    pub(crate) fn is_new(self) -> bool {
+        !self.existed && matches!(self.update, Update::Put { .. })
+    }
+
+    pub(crate) fn changes(self) -> bool {
+        self.is_new() || self.existed && self.update != Update::Keep
+    }
+}
+
+/// The entry of a value of which [`Span::ALL`] was requested.
+pub(crate) fn whole(parts: Parts<'_>) -> Entry<'_> {
+    let value = parts.span(Span::ALL).unwrap_or_default();
+    Entry { value, expire_at: parts.expire_at, sequence: parts.sequence }
+}
 
 /// One caller's view of one database.
 pub struct Db<'s> {
@@ -135,14 +161,12 @@ impl<'s> Db<'s> {
         }
     }
 
-    /// Records an access, and returns the key's hash.
+    /// Records an access of a key that is present.
     #[inline]
-    pub(crate) fn touch(&self, key: &[u8]) -> KeyHash {
-        let hash = KeyHash::of(self.keyspace, key);
+    pub(crate) fn touch(&self, key: &[u8]) {
         if self.notes_accesses {
-            self.store.note_access(hash);
+            self.store.note_access(KeyHash::of(self.keyspace, key));
         }
-        hash
     }
 
     /// Reads the entry of a key in its stored form, and returns whether the key exists. Does not
@@ -156,8 +180,11 @@ impl<'s> Db<'s> {
         key: &'a [u8],
         visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
     ) -> Result<bool> {
-        self.touch(key);
-        self.peek(key, visit).await
+        let is_there = self.peek(key, visit).await?;
+        if is_there {
+            self.touch(key);
+        }
+        Ok(is_there)
     }
 
     /// Like [`read`](Self::read), but does not count as an access.
@@ -170,11 +197,9 @@ impl<'s> Db<'s> {
         key: &'a [u8],
         visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
     ) -> Result<bool> {
-        if let Some(overlay) = self.overlay.as_deref()
-            && let Some(known) = overlay.get(self.keyspace, key)
-        {
-            let entry = known.entry(self.store.now());
-            return Ok(entry.map(visit).is_some());
+        if self.pending(key).is_some() {
+            let mut visit = |parts: Parts<'_>| visit(whole(parts));
+            return Box::pin(self.peek_pending(key, &[Span::ALL], &mut visit)).await;
         }
         if self.store.is_too_long(key) {
             return Ok(false);
@@ -229,7 +254,7 @@ impl<'s> Db<'s> {
         let hash = KeyHash::of(self.keyspace, key);
         self.store.note_access(hash);
         if self.overlay.is_some() {
-            let existed = if asks { Some(self.peek(key, &mut |_| {}).await?) } else { None };
+            let existed = if asks { Some(self.has(key).await?) } else { None };
             if let Some(overlay) = self.overlay.as_deref_mut() {
                 overlay.put(self.keyspace, key, stored, expire_at);
             }
@@ -263,8 +288,10 @@ impl<'s> Db<'s> {
     /// # Errors
     /// The engine's errors.
     pub async fn remove(&mut self, key: &[u8]) -> Result<bool> {
+        let hash = KeyHash::of(self.keyspace, key);
+        self.store.forget_accesses(hash);
         if self.overlay.is_some() {
-            let existed = self.peek(key, &mut |_| {}).await?;
+            let existed = self.has(key).await?;
             if existed && let Some(overlay) = self.overlay.as_deref_mut() {
                 overlay.delete(self.keyspace, key);
             }
@@ -273,7 +300,6 @@ impl<'s> Db<'s> {
         if self.store.is_too_long(key) {
             return Ok(false);
         }
-        let hash = KeyHash::of(self.keyspace, key);
         let mut write = self.store.stripes.write(self.keyspace, key, hash).await;
         let options = self.write_options().reporting_existed();
         let deleted = self.store.engine().delete(self.keyspace, key, &options);
@@ -309,24 +335,13 @@ impl<'s> Db<'s> {
         is_new: &'a mut bool,
     ) -> Result<bool> {
         if self.store.is_too_long(key) {
-            return match change(None, &mut Vec::new()) {
-                Update::Keep | Update::Delete => Ok(false),
-                Update::Put { .. } => Err(self.store.too_long(key)),
-            };
+            return self.refuse_too_long(key, change(None, &mut Vec::new()));
         }
-        let hash = self.touch(key);
-        let (mut is_kept, mut new_expiry) = (false, None);
+        let (hash, mut decision) = (KeyHash::of(self.keyspace, key), Decision::NONE);
         let mut noting = |entry: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            let update = change(entry, out);
+            decision = Decision { existed: entry.is_some(), update: change(entry, out) };
             note_bytes(out.len());
-            let is_put = matches!(update, Update::Put { .. });
-            is_kept = !is_put && (update == Update::Keep || entry.is_none());
-            *is_new = is_put && entry.is_none();
-            new_expiry = match update {
-                Update::Put { expire_at } => expire_at,
-                Update::Keep | Update::Delete => None,
-            };
-            update
+            decision.update
         };
         if self.overlay.is_some() {
             self.update_inside(key, &mut noting).await?;
@@ -337,17 +352,41 @@ impl<'s> Db<'s> {
             let updated = engine.update(self.keyspace, key, &options, &mut noting);
             let written = write.answer(updated).await?;
             self.tally.join(written.ticket);
-            if let Some(at) = new_expiry {
-                self.note_expiry(&mut write, key, at);
-            }
-            if is_kept {
-                write.unmodified();
-            }
+            self.finish_write(write, key, decision);
         }
-        if *is_new && !self.notes_accesses {
+        self.note_decision(hash, decision);
+        *is_new = decision.is_new();
+        Ok(decision.changes())
+    }
+
+    /// Answers an update of a key that is too long to exist.
+    pub(crate) fn refuse_too_long(&self, key: &[u8], update: Update) -> Result<bool> {
+        match update {
+            Update::Keep | Update::Delete => Ok(false),
+            Update::Put { .. } => Err(self.store.too_long(key)),
+        }
+    }
+
+    /// Releases the lock of an update outside a transaction.
+    #[inline]
+    pub(crate) fn finish_write(&self, mut write: KeyWrite<'_>, key: &[u8], decision: Decision) {
+        if let Update::Put { expire_at: Some(at) } = decision.update {
+            self.note_expiry(&mut write, key, at);
+        }
+        if !decision.changes() {
+            write.unmodified();
+        }
+    }
+
+    /// Records the access of an update. A new key has a new age, whichever client has written it.
+    #[inline]
+    pub(crate) fn note_decision(&self, hash: KeyHash, decision: Decision) {
+        let touches = decision.existed && self.notes_accesses;
+        if touches && decision.update == Update::Delete {
+            self.store.forget_accesses(hash);
+        } else if touches || decision.is_new() {
             self.store.note_access(hash);
         }
-        Ok(!is_kept)
     }
 
     async fn update_inside(&mut self, key: &[u8], change: &mut Change<'_>) -> Result<()> {

@@ -67,7 +67,7 @@ impl Db<'_> {
 
     async fn restore_expired(&mut self, key: &[u8], replaces: bool) -> Result<bool> {
         if !replaces {
-            return Ok(!self.peek(key, &mut |_| {}).await?);
+            return Ok(!self.has(key).await?);
         }
         if self.remove(key).await? {
             self.happened(Event::generic("del"), key);

@@ -344,10 +344,7 @@ impl Store {
         key: &[u8],
     ) -> Result<Option<Option<UnixMillis>>> {
         let mut tally = Tally::default();
-        let mut db = self.db(keyspace, ClientId::default(), &mut tally);
-        let mut expire_at = None;
-        let is_there = db.peek(key, &mut |entry: Entry<'_>| expire_at = entry.expire_at).await?;
-        Ok(is_there.then_some(expire_at))
+        self.db(keyspace, ClientId::default(), &mut tally).peek_expiry(key).await
     }
 
     /// Whether notifications of expired keys are due. The cycle sends them within a tenth of a

@@ -1,6 +1,8 @@
 //! Commands on keys of any type: DEL, EXISTS, RENAME, COPY, EXPIRE and others.
 
-use ferrokit_engine::{Entry, KeyspaceId, UnixMillis, Update};
+use std::time::Duration;
+
+use ferrokit_engine::{Edit, Entry, KeyspaceId, Parts, Span, UnixMillis, Update};
 
 use crate::db::{Db, ManyVisitor};
 use crate::events::Event;
@@ -10,6 +12,8 @@ use crate::transaction::KeySet;
 use crate::value::{Type, Value};
 
 const DEL: Event = Event::generic("del");
+/// The start of a value, which tells its type and its encoding.
+const HEAD: Span = Span::at(0, 64);
 
 /// The conditions under which EXPIRE changes an expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -103,6 +107,14 @@ impl Db<'_> {
         let mut counting = CountingVisitor(0);
         let mut quiet = self.at(self.keyspace);
         quiet.set_touching(touches);
+        if let [key] = keys {
+            let is_there = quiet.has(key).await?;
+            if is_there {
+                quiet.touch(key);
+            }
+            quiet.looked_up(key, is_there);
+            return Ok(usize::from(is_there));
+        }
         quiet.look_up_many(keys, &mut counting).await?;
         Ok(counting.0.min(keys.len()))
     }
@@ -113,37 +125,39 @@ impl Db<'_> {
     /// The engine's errors.
     pub async fn key_info(&mut self, key: &[u8]) -> Result<Option<KeyInfo>> {
         let mut info = None;
-        let mut visit = |entry: Entry<'_>| {
-            let value = Value::decode(entry.value);
+        let mut visit = |parts: Parts<'_>| {
+            let value = Value::decode(parts.span(HEAD).unwrap_or_default());
             info = Some(KeyInfo {
                 kind: value.kind(),
                 encoding: value.encoding(),
-                expire_at: entry.expire_at,
-                value_bytes: entry.value.len(),
+                expire_at: parts.expire_at,
+                value_bytes: parts.value_len(),
             });
         };
-        self.peek(key, &mut visit).await?;
+        self.peek_parts(key, &[HEAD], &mut visit).await?;
         Ok(info)
     }
 
     /// Seconds since the last access of an existing key. It is an estimate, and never too high.
     pub fn idle_secs(&self, key: &[u8]) -> u32 {
-        let store = self.store();
-        store.accesses.idle_secs(KeyHash::of(self.keyspace, key), store.second())
+        let Some(accesses) = &self.store.accesses else { return 0 };
+        u32::try_from(accesses.idle_time(KeyHash::of(self.keyspace, key).0).as_secs())
+            .unwrap_or(u32::MAX)
     }
 
     /// The logarithmic access counter of a key, if accesses are counted.
     pub fn frequency(&self, key: &[u8]) -> Option<u8> {
         let store = self.store();
         let options = store.frequency_counting()?;
-        Some(store.accesses.frequency(KeyHash::of(self.keyspace, key), store.second(), options))
+        Some(store.accesses.as_ref()?.frequency(KeyHash::of(self.keyspace, key).0, options))
     }
 
     /// Sets a key's idle time and access counter (RESTORE).
     pub fn set_access(&self, key: &[u8], idle_secs: u32, frequency: Option<u8>) {
-        let store = self.store();
-        let second = store.second().wrapping_sub(idle_secs);
-        store.accesses.set(KeyHash::of(self.keyspace, key), second, frequency);
+        if let Some(accesses) = &self.store.accesses {
+            let idle = Duration::from_secs(idle_secs.into());
+            accesses.set(KeyHash::of(self.keyspace, key).0, idle, frequency);
+        }
     }
 
     /// EXPIRE and its variants: returns whether the expiry was changed. A time in the past removes
@@ -158,19 +172,14 @@ impl Db<'_> {
         conditions: ExpireConditions,
     ) -> Result<bool> {
         let now = self.store().now();
-        let mut is_set = false;
-        let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            is_set = current.is_some_and(|entry| conditions.hold(entry.expire_at, at));
-            match current {
-                Some(_) if is_set && at <= now => Update::Delete,
-                Some(entry) if is_set => {
-                    out.extend_from_slice(entry.value);
-                    Update::Put { expire_at: Some(at) }
-                }
-                _ => Update::Keep,
-            }
+        let mut change = |current: Option<Parts<'_>>, _: &mut Edit| match current
+            .filter(|parts| conditions.hold(parts.expire_at, at))
+        {
+            Some(_) if at <= now => Update::Delete,
+            Some(_) => Update::Put { expire_at: Some(at) },
+            None => Update::Keep,
         };
-        self.update(key, &mut change).await?;
+        let is_set = self.edit(key, &[], &mut change).await?;
         if is_set {
             self.happened(if at <= now { DEL } else { Event::generic("expire") }, key);
         }
@@ -182,16 +191,13 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn persist(&mut self, key: &[u8]) -> Result<bool> {
-        let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| match current
-            .filter(|entry| entry.expire_at.is_some())
+        let mut change = |current: Option<Parts<'_>>, _: &mut Edit| match current
+            .and_then(|parts| parts.expire_at)
         {
-            Some(entry) => {
-                out.extend_from_slice(entry.value);
-                Update::Put { expire_at: None }
-            }
+            Some(_) => Update::Put { expire_at: None },
             None => Update::Keep,
         };
-        let had_expiry = self.update(key, &mut change).await?;
+        let had_expiry = self.edit(key, &[], &mut change).await?;
         if had_expiry {
             self.happened(Event::generic("persist"), key);
         }
@@ -203,10 +209,9 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn expire_time(&mut self, key: &[u8]) -> Result<Option<Option<UnixMillis>>> {
-        let mut expire_at = None;
-        let is_there = self.peek(key, &mut |entry: Entry<'_>| expire_at = entry.expire_at).await?;
-        self.looked_up(key, is_there);
-        Ok(is_there.then_some(expire_at))
+        let expiry = self.peek_expiry(key).await?;
+        self.looked_up(key, expiry.is_some());
+        Ok(expiry)
     }
 
     async fn copy_out(&mut self, key: &[u8]) -> Result<Option<Copied>> {
@@ -229,7 +234,7 @@ impl Db<'_> {
         if from == to {
             return Ok(!only_if_absent);
         }
-        if only_if_absent && db.peek(to, &mut |_| {}).await? {
+        if only_if_absent && db.has(to).await? {
             return Ok(false);
         }
         db.put_as_new(to, &copied.value, copied.expire_at).await?;
@@ -263,7 +268,7 @@ impl Db<'_> {
             return Ok(false);
         };
         let mut destination = db.at(to_keyspace);
-        if !replaces && destination.peek(to, &mut |_| {}).await? {
+        if !replaces && destination.has(to).await? {
             return Ok(false);
         }
         destination.put_as_new(to, &copied.value, copied.expire_at).await?;
@@ -282,7 +287,7 @@ impl Db<'_> {
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
         let Some(copied) = db.copy_out(key).await? else { return Ok(false) };
-        if db.at(keyspace).peek(key, &mut |_| {}).await? {
+        if db.at(keyspace).has(key).await? {
             return Ok(false);
         }
         let mut destination = db.at(keyspace);

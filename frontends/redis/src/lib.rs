@@ -6,6 +6,7 @@
 //! | [`store`] | [`Store`]: an engine with databases, locks, watches and an observer |
 //! | [`db`] | [`Db`]: one caller's view of one database, and the basic operations |
 //! | [`strings`], [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
+//! | `parts`, `string_parts` | reads and edits of parts of values, and of strings |
 //! | [`rewrite`] | atomic changes of a string by a caller's own function |
 //! | `read_many` | consistent reads of several keys |
 //! | `scan_cursors` | SCAN, with cursors that stay valid |
@@ -49,11 +50,13 @@ pub mod keys;
 pub mod lcs;
 mod named_locks;
 pub mod pace;
+mod parts;
 mod read_many;
 pub mod refusal;
 pub mod rewrite;
 mod scan_cursors;
 pub mod store;
+mod string_parts;
 pub mod strings;
 mod stripes;
 pub mod transaction;

@@ -74,11 +74,11 @@ impl Db<'_> {
                 note_work(keys.len());
                 self.store.pause().await;
             }
-            keys.iter().for_each(|key| {
-                self.touch(key);
-            });
             let first = part * KEYS_PER_READ;
-            let mut visit = |index: usize, entry: Entry<'_>| visitor.visit(first + index, entry);
+            let mut visit = |index: usize, entry: Entry<'_>| {
+                self.touch(keys[index]);
+                visitor.visit(first + index, entry);
+            };
             let seen = engine.get_many_with(self.keyspace, keys, &options, &mut visit).await?;
             self.tally.join(seen.ticket);
             found += seen.found;

@@ -6,20 +6,19 @@ use std::sync::atomic::{AtomicU8, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use ferrokit_engine::eviction::{AccessTable, FrequencyOptions, VictimSearch};
 use ferrokit_engine::{
     CommitTicket, Durability, Env, Error, KeyspaceId, KvEngine, SweepCursor, UnixMillis,
     WriteOptions,
 };
 
-use crate::access::{AccessTable, FrequencyOptions};
 use crate::db::{Db, Tally};
 use crate::events::{ClientId, Event, Interest, Observer};
-use crate::eviction::Eviction;
 use crate::expiry::ExpirySchedule;
 use crate::pace;
 use crate::refusal::{Refusal, Result};
 use crate::scan_cursors::ScanCursors;
-use crate::stripes::{KeyHash, Stripes};
+use crate::stripes::Stripes;
 
 /// The number of databases, if the engine has as many keyspaces.
 pub const DATABASES: u32 = 16;
@@ -37,12 +36,10 @@ pub struct Store {
     env: Env,
     databases: u32,
     pub(crate) stripes: Stripes,
-    pub(crate) accesses: AccessTable,
+    pub(crate) accesses: Option<AccessTable>,
     pub(crate) expiry_schedule: ExpirySchedule,
-    pub(crate) eviction: Eviction,
+    pub(crate) victims: VictimSearch,
     opened_at: Duration,
-    /// Seconds since the store was opened, plus one. [`tick`](Self::tick) updates it.
-    second: AtomicU32,
     durability: AtomicU8,
     key_bytes_max: usize,
     string_bytes_max: AtomicUsize,
@@ -65,16 +62,16 @@ impl Store {
     /// A store over `engine`. Writes have the engine's strongest durability until
     /// [`set_durability`](Self::set_durability) changes it.
     pub fn new(engine: Arc<dyn KvEngine>, env: &Env) -> Self {
-        Self::with(engine, env, AccessTable::new())
+        Self::with(engine, env, Some(AccessTable::default()))
     }
 
     /// Like [`new`](Self::new), for a frontend that does not evict keys or report their idle times.
     /// Accesses are not recorded.
     pub fn without_accesses(engine: Arc<dyn KvEngine>, env: &Env) -> Self {
-        Self::with(engine, env, AccessTable::default())
+        Self::with(engine, env, None)
     }
 
-    fn with(engine: Arc<dyn KvEngine>, env: &Env, accesses: AccessTable) -> Self {
+    fn with(engine: Arc<dyn KvEngine>, env: &Env, accesses: Option<AccessTable>) -> Self {
         let capabilities = engine.capabilities();
         let durability = capabilities.strongest_durability;
         let string_bytes_max = longest_string(capabilities.max_value_bytes);
@@ -83,13 +80,12 @@ impl Store {
         Self {
             databases,
             expiry_schedule: ExpirySchedule::new(databases),
-            eviction: Eviction::default(),
+            victims: VictimSearch::default(),
             engine,
             env: env.clone(),
             stripes: Stripes::new(),
             accesses,
             opened_at: env.clock.monotonic(),
-            second: AtomicU32::new(1),
             durability: AtomicU8::new(durability as u8),
             key_bytes_max,
             string_bytes_max: AtomicUsize::new(string_bytes_max),
@@ -158,15 +154,12 @@ impl Store {
         self.env.clock.now()
     }
 
-    /// Updates the time of accesses. Call it about once a second.
+    /// Updates the time of accesses. Call it at least once a second. Eviction cannot tell the
+    /// accesses between two calls apart.
     pub fn tick(&self) {
-        let since = self.env.clock.monotonic().saturating_sub(self.opened_at).as_secs();
-        self.second.store((since as u32).wrapping_add(1), Ordering::Relaxed);
-    }
-
-    #[inline]
-    pub(crate) fn second(&self) -> u32 {
-        self.second.load(Ordering::Relaxed)
+        if let Some(accesses) = &self.accesses {
+            accesses.tick(self.env.clock.monotonic().saturating_sub(self.opened_at));
+        }
     }
 
     /// Sets the durability of later writes.
@@ -269,17 +262,6 @@ impl Store {
                 log_factor: bits >> 16 & 0x7FFF,
                 decay_minutes: bits & 0xFFFF,
             }),
-        }
-    }
-
-    #[inline]
-    pub(crate) fn note_access(&self, hash: KeyHash) {
-        match self.frequency_counting() {
-            None => self.accesses.note(hash, self.second()),
-            Some(options) => {
-                let random = self.env.random.next_u64();
-                self.accesses.count(hash, self.second(), random, options);
-            }
         }
     }
 

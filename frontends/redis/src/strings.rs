@@ -1,12 +1,14 @@
 //! Commands on strings: GET, SET and others.
 
-use ferrokit_engine::{Entry, UnixMillis, Update};
+use ferrokit_engine::{Entry, Parts, Span, UnixMillis, Update};
 
 use crate::db::Db;
+use crate::db::whole;
 use crate::decimal::{self, Number};
 use crate::events::Event;
 use crate::integer::{parse_integer, push_integer};
 use crate::refusal::{Refusal, Result};
+use crate::string_parts::write_differences;
 use crate::value::{StringWriter, Value, encode_string};
 
 const SET: Event = Event::string("set");
@@ -229,9 +231,9 @@ impl Db<'_> {
         let now = self.store().now();
         let mut outcome = Ok(false);
         let mut event = None;
-        let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
+        let mut change = |current: Option<Parts<'_>>, _: &mut ferrokit_engine::Edit| {
             event = None;
-            let before = match current.map(StringEntry::of).transpose() {
+            let before = match current.map(whole).map(StringEntry::of).transpose() {
                 Ok(before) => before,
                 Err(refusal) => {
                     outcome = Err(refusal);
@@ -240,7 +242,7 @@ impl Db<'_> {
             };
             visit(before.map(|before| before.bytes));
             outcome = Ok(before.is_some());
-            let (Some(entry), Some(before)) = (current, before) else { return Update::Keep };
+            let Some(before) = before else { return Update::Keep };
             let expire_at = expiry.applied_to(before.expire_at);
             if expire_at == before.expire_at && !matches!(expiry, Expiry::At(_)) {
                 return Update::Keep;
@@ -250,10 +252,9 @@ impl Db<'_> {
                 return Update::Delete;
             }
             event = Some(if expire_at.is_some() { EXPIRE } else { PERSIST });
-            out.extend_from_slice(entry.value);
             Update::Put { expire_at }
         };
-        self.update(key, &mut change).await?;
+        self.edit(key, &[Span::ALL], &mut change).await?;
         let is_there = outcome?;
         self.looked_up(key, is_there);
         if let Some(event) = event {
@@ -274,8 +275,9 @@ impl Db<'_> {
         mut edit: impl FnMut(Option<&[u8]>, &mut StringWriter<'_>) -> Result<Edit<T>> + Send,
     ) -> Result<T> {
         let mut outcome = None;
-        let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            let mut writer = StringWriter::new(out, true);
+        let mut change = |current: Option<Parts<'_>>, splices: &mut ferrokit_engine::Edit| {
+            let (current, mut out) = (current.map(whole), Vec::new());
+            let mut writer = StringWriter::new(&mut out, true);
             let edited = current.map(StringEntry::of).transpose().and_then(|before| {
                 let bytes = before.map(|before| before.bytes);
                 Ok((edit(bytes, &mut writer)?, before.and_then(|before| before.expire_at)))
@@ -283,95 +285,18 @@ impl Db<'_> {
             writer.finish();
             let (answer, update) = match edited {
                 Ok((Edit::Keep(answer), _)) => (Ok(answer), Update::Keep),
-                Ok((Edit::Put(answer), expire_at)) => (Ok(answer), Update::Put { expire_at }),
+                Ok((Edit::Put(answer), expire_at)) => {
+                    write_differences(splices, current.map_or(&[], |entry| entry.value), &out);
+                    (Ok(answer), Update::Put { expire_at })
+                }
                 Ok((Edit::Delete(answer), _)) => (Ok(answer), Update::Delete),
                 Err(refusal) => (Err(refusal), Update::Keep),
             };
             outcome = Some(answer);
             update
         };
-        self.update(key, &mut change).await?;
-        outcome.unwrap_or_else(|| Err(Refusal::text("ERR the engine did not look at the key")))
-    }
-
-    /// APPEND: returns the new length.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`, `TOO_LONG`; the engine's errors.
-    pub async fn append(&mut self, key: &[u8], suffix: &[u8]) -> Result<usize> {
-        let limit = self.store().string_bytes_max();
-        let len = self
-            .edit_string(key, |before, out| {
-                if before.is_none() {
-                    out.begin_new();
-                }
-                let before = before.unwrap_or_default();
-                if before.len() + suffix.len() > limit {
-                    return Err(Refusal::TOO_LONG);
-                }
-                out.extend(before);
-                out.extend(suffix);
-                Ok(Edit::Put(out.len()))
-            })
-            .await?;
-        self.happened(Event::string("append"), key);
-        Ok(len)
-    }
-
-    /// SETRANGE: returns the new length. An empty `bytes` changes nothing.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`, `TOO_LONG`; the engine's errors.
-    pub async fn set_range(&mut self, key: &[u8], offset: usize, bytes: &[u8]) -> Result<usize> {
-        let limit = self.store().string_bytes_max();
-        let (len, is_changed) = self
-            .edit_string(key, |before, out| {
-                let before = before.unwrap_or_default();
-                if bytes.is_empty() {
-                    return Ok(Edit::Keep((before.len(), false)));
-                }
-                let end = offset.checked_add(bytes.len()).filter(|end| *end <= limit);
-                let end = end.ok_or(Refusal::TOO_LONG)?;
-                out.extend(before);
-                out.resize(end.max(before.len()));
-                if let Some(place) = out.bytes().get_mut(offset..end) {
-                    place.copy_from_slice(bytes);
-                }
-                Ok(Edit::Put((out.len(), true)))
-            })
-            .await?;
-        if is_changed {
-            self.happened(Event::string("setrange"), key);
-        }
-        Ok(len)
-    }
-
-    /// STRLEN. An absent key has length 0.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`; the engine's errors.
-    pub async fn strlen(&mut self, key: &[u8]) -> Result<usize> {
-        let mut len = 0;
-        self.get(key, |bytes| len = bytes.len()).await?;
-        Ok(len)
-    }
-
-    /// GETRANGE: passes the bytes from `start` to `end` to `visit`. Both are included, and negative
-    /// ones count from the end. An absent key is an empty string.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`; the engine's errors.
-    pub async fn get_range(
-        &mut self,
-        key: &[u8],
-        start: i64,
-        end: i64,
-        mut visit: impl FnMut(&[u8]) + Send,
-    ) -> Result<()> {
-        if !self.get(key, |bytes| visit(range(bytes, start, end))).await? {
-            visit(b"");
-        }
-        Ok(())
+        self.edit(key, &[Span::ALL], &mut change).await?;
+        outcome.unwrap_or(Err(Refusal::NOT_LOOKED_AT))
     }
 
     /// INCRBY and its variants: returns the sum.
@@ -437,7 +362,7 @@ impl Db<'_> {
         if only_if_absent {
             for (key, _) in pairs {
                 db.store.pause().await;
-                if db.peek(key, &mut |_| {}).await? {
+                if db.has(key).await? {
                     return Ok(false);
                 }
             }
@@ -452,44 +377,5 @@ impl Db<'_> {
         }
         self.commit(scope).await?;
         Ok(true)
-    }
-}
-
-/// The bytes from `start` to `end`, both included; negative ones count from the end.
-fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
-    let len = i64::try_from(value.len()).unwrap_or(i64::MAX);
-    if start < 0 && end < 0 && start > end {
-        return b"";
-    }
-    let from_end = |index: i64| if index < 0 { index.saturating_add(len).max(0) } else { index };
-    let (start, end) = (from_end(start), from_end(end).min(len - 1));
-    if start > end {
-        return b"";
-    }
-    let start = usize::try_from(start).unwrap_or(usize::MAX);
-    let end = usize::try_from(end).unwrap_or(usize::MAX);
-    value.get(start..=end).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::range;
-
-    #[test]
-    fn ranges_count_from_either_end() {
-        for (start, end, expected) in [
-            (0, 3, "This"),
-            (-3, -1, "ing"),
-            (0, -1, "This is a string"),
-            (10, 100, "string"),
-            (5, 3, ""),
-            (-1, -3, ""),
-            (-100, 1, "Th"),
-            (i64::MIN, i64::MAX, "This is a string"),
-        ] {
-            assert_eq!(range(b"This is a string", start, end), expected.as_bytes());
-        }
-        assert_eq!(range(b"", 0, -1), b"");
-        assert_eq!(range(b"", i64::MIN, i64::MIN), b"");
     }
 }

@@ -10,7 +10,7 @@
 
 use std::collections::HashMap;
 
-use ferrokit_engine::{Durability, Entry, KeyspaceId, UnixMillis, WriteBatch, WriteOptions};
+use ferrokit_engine::{Durability, Edit, EditBatch, KeyspaceId, UnixMillis, WriteOptions};
 
 use crate::claims::{Claim, Claimed};
 use crate::db::Tally;
@@ -20,28 +20,29 @@ use crate::refusal::Result;
 use crate::store::Store;
 
 /// The last state that a transaction has given to a key.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PendingWrite {
     keyspace: KeyspaceId,
     key: Box<[u8]>,
-    /// `None`: deleted.
-    value: Option<Vec<u8>>,
-    expire_at: Option<UnixMillis>,
+    /// The whole value, if the transaction has it. Without a value or an edit, the key is deleted.
+    pub(crate) value: Option<Vec<u8>>,
+    /// What the commit writes instead of the value.
+    pub(crate) edit: Option<PendingEdit>,
+    pub(crate) expire_at: Option<UnixMillis>,
     stamp: WriteStamp,
+}
+
+/// The edits of a value that the engine holds.
+#[derive(Debug)]
+pub(crate) struct PendingEdit {
+    pub(crate) edit: Edit,
+    /// The length of the edited value.
+    pub(crate) len: usize,
 }
 
 /// Identifies one write among all writes of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct WriteStamp(u64);
-
-impl PendingWrite {
-    /// The entry that a read at `now` gets.
-    pub(crate) fn entry(&self, now: UnixMillis) -> Option<Entry<'_>> {
-        let value = self.value.as_deref()?;
-        let is_gone = Entry::is_expired_at(self.expire_at, now);
-        (!is_gone).then_some(Entry { value, expire_at: self.expire_at, sequence: None })
-    }
-}
 
 /// The writes of a transaction that are not committed yet.
 #[derive(Debug, Default)]
@@ -69,18 +70,13 @@ impl Overlay {
         value: &[u8],
         expire_at: Option<UnixMillis>,
     ) {
-        let (value, stamp) = (Some(value.to_vec()), self.next_stamp());
-        self.set(PendingWrite { keyspace, key: key.into(), value, expire_at, stamp });
+        let pending = self.write_to(keyspace, key);
+        (pending.value, pending.edit, pending.expire_at) = (Some(value.to_vec()), None, expire_at);
     }
 
     pub(crate) fn delete(&mut self, keyspace: KeyspaceId, key: &[u8]) {
-        let (key, stamp) = (key.into(), self.next_stamp());
-        self.set(PendingWrite { keyspace, key, value: None, expire_at: None, stamp });
-    }
-
-    fn next_stamp(&mut self) -> WriteStamp {
-        self.last_write.0 += 1;
-        self.last_write
+        let pending = self.write_to(keyspace, key);
+        (pending.value, pending.edit, pending.expire_at) = (None, None, None);
     }
 
     /// The write that gave a key its state. `None` if this transaction has not written the key, or
@@ -89,13 +85,20 @@ impl Overlay {
         self.get(keyspace, key).map(|overlaid| overlaid.stamp)
     }
 
-    fn set(&mut self, overlaid: PendingWrite) {
-        let next = self.entries.len();
-        let place = *self.places.entry((overlaid.keyspace, overlaid.key.clone())).or_insert(next);
-        match self.entries.get_mut(place) {
-            Some(entry) => *entry = overlaid,
-            None => self.entries.push(overlaid),
-        }
+    /// Returns the state of a key for the next write to change.
+    pub(crate) fn write_to(&mut self, keyspace: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
+        let place = *self.places.entry((keyspace, key.into())).or_insert_with(|| {
+            self.entries.push(PendingWrite {
+                keyspace,
+                key: key.into(),
+                ..PendingWrite::default()
+            });
+            self.entries.len() - 1
+        });
+        self.last_write.0 += 1;
+        let pending = &mut self.entries[place];
+        pending.stamp = self.last_write;
+        pending
     }
 
     pub(crate) fn note_event(&mut self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
@@ -113,20 +116,25 @@ impl Overlay {
         if !self.entries.is_empty() {
             let keys = self.entries.iter().map(|entry| (entry.keyspace, &*entry.key));
             let _under_way = store.stripes.write_batch(keys);
-            let mut batch = WriteBatch::new();
+            let mut batch = EditBatch::new();
             for entry in &self.entries {
-                match &entry.value {
-                    Some(value) => {
-                        batch.put(entry.keyspace, &entry.key, value, entry.expire_at);
+                let PendingWrite { keyspace, ref key, expire_at, .. } = *entry;
+                match (&entry.edit, &entry.value) {
+                    (Some(pending), _) => {
+                        _ = batch.edit(keyspace, key, pending.edit.splices(), expire_at)
                     }
-                    None => {
-                        batch.delete(entry.keyspace, &entry.key);
-                    }
+                    (None, Some(value)) => _ = batch.writes.put(keyspace, key, value, expire_at),
+                    (None, None) => _ = batch.writes.delete(keyspace, key),
                 }
                 // Touch the watches first: even if the write fails, it may have taken effect.
                 store.stripes.touch(entry.keyspace, &entry.key);
             }
-            let written = store.engine().write(&batch, options).await?;
+            // The overlay has edits only if the engine takes them.
+            let written = match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0)
+            {
+                Some(batches) => batches.write_edits(&batch, options).await?,
+                None => store.engine().write(&batch.writes, options).await?,
+            };
             tally.join(written.ticket);
             for entry in self.entries.drain(..) {
                 store.tell_modified(entry.keyspace, &entry.key, client);

@@ -15,8 +15,8 @@ use crate::integer::parse_integer;
 
 /// The first byte value that is a mark.
 pub const FIRST_MARK: u8 = 0xF8;
-const EDITED: u8 = 0xFE;
-const ESCAPED: u8 = 0xFF;
+pub(crate) const EDITED: u8 = 0xFE;
+pub(crate) const ESCAPED: u8 = 0xFF;
 /// Up to this length Redis stores a string inside its object (`embstr`).
 const EMBEDDED_BYTES_MAX: usize = 44;
 

@@ -67,10 +67,8 @@ impl Store {
     ) -> Result<()> {
         let Place::Vacant(place) = list.keys.entry((keyspace, key.into())) else { return Ok(()) };
         let locked = Transaction::begin(self, KeySet::of([(keyspace, key)])).await;
-        let mut expire_at = None;
-        let mut visit = |entry: Entry<'_>| expire_at = entry.expire_at;
         let mut db = self.db(keyspace, ClientId::default(), tally);
-        db.peek(key, &mut visit).await?;
+        let expire_at = db.peek_expiry(key).await?.flatten();
         self.stripes.watch(keyspace, key, &list.flag);
         place.insert(expire_at);
         list.bytes += key.len() * 2 + WATCH_BYTES;

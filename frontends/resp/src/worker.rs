@@ -255,7 +255,6 @@ async fn run_housekeeping(worker: Rc<Worker>) {
             end_stalled_clients(&worker, shared.uptime());
         }
         if worker.index == 0 {
-            shared.store.tick();
             shared.sync_if_due().await;
             shared.probe_device_space().await;
             if !is_paused && !shared.is_loading() {
@@ -283,7 +282,7 @@ async fn run_expiry(worker: Rc<Worker>) {
             tracing::debug!(%refusal, "a step of the expiry cycle failed");
         }
         if !shared.is_loading() {
-            shared.measure_data();
+            shared.store.tick();
             let mut tally = Tally::default();
             shared.evict_surplus(&mut tally).await;
             worker.stats().add(&tally);

@@ -128,18 +128,19 @@ fn volatile_policies_spare_keys_without_an_expiry() {
 }
 
 #[test]
-fn an_engine_that_frees_space_later_refuses_to_evict() {
+fn every_engine_evicts_and_keeps_the_keys_in_use() {
     let _alone = alone();
-    let server = TestServer::on("lsm:{}");
-    let mut client = server.client();
-    let reply = client.ask("CONFIG SET maxmemory-policy allkeys-lru");
-    assert!(matches!(&reply, Value::Error(text) if text.contains("noeviction")), "{reply:?}");
-    client.check("CONFIG SET maxmemory 1000000", "+OK\r\n");
-    let refused = (0..50).any(|round| {
-        support::sleep(100);
-        fill(&mut client, &format!("r{round}:"), 2000).is_some()
-    });
-    assert!(refused, "10 MB went into a limit of 1 MB");
+    for engine in ["hybridlog:", "hybridlog:{}", "lsm:{}", "dash:", "logmap:{}", "mvcc+lsm:{}"] {
+        let server = TestServer::on(engine);
+        let mut client = server.client();
+        client.check("CONFIG SET maxmemory 100kb maxmemory-policy allkeys-lfu", "+OK\r\n");
+        client.check("SET in-use 1", "+OK\r\n");
+        client.check("GET in-use", "$1\r\n1\r\n");
+        assert_eq!(fill(&mut client, "k", 1200), None, "{engine}");
+        let (used, left) = (used_bytes(&mut client), client.scan("COUNT 1000").len());
+        assert!(used < 110 << 10 && (200..500).contains(&left), "{engine}: {left} keys, {used} B");
+        assert_eq!(client.ask("EXISTS in-use").integer(), 1, "{engine}");
+    }
 }
 
 /// A lower limit is enforced before the reply, even if no client writes.

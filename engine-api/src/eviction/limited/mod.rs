@@ -139,7 +139,7 @@ impl Shared {
                 return Ok(false);
             }
             let ranking = self.ranking();
-            match self.search.step(inventory, &ranking).await? {
+            match self.search.step(&*self.engine, &ranking).await? {
                 SearchStep::Found(victim) => self.evict(&victim, &ranking, durability).await?,
                 SearchStep::Searching if self.limit.tolerates(inventory.usage().bytes) => break,
                 SearchStep::Searching => {}

@@ -1,5 +1,7 @@
 //! BITFIELD: [`FieldProgram`] reads and writes integers of any width at any bit of a string.
 
+use std::ops::Range;
+
 use super::{BitsError, len_with, parse_field_offset};
 use crate::integer::parse_integer;
 
@@ -217,6 +219,29 @@ impl FieldProgram {
     /// The length a string of `len` bytes has afterwards.
     pub fn len_after(&self, len: usize) -> usize {
         self.last_written_bit.map_or(len, |bit| len_with(len, bit))
+    }
+
+    /// Returns the ranges of bytes that hold the fields, in order. Also returns the program for a
+    /// string that consists of these ranges only.
+    pub(crate) fn compacted(&self) -> (Vec<Range<usize>>, Self) {
+        let mut steps = self.steps.clone();
+        let mut by_offset: Vec<&mut Step> = steps.iter_mut().collect();
+        by_offset.sort_unstable_by_key(|step| step.offset);
+        let (mut ranges, mut skipped) = (Vec::<Range<usize>>::new(), 0);
+        for step in by_offset {
+            let bytes = len_with(0, step.offset) - 1..len_with(0, step.last_bit());
+            match ranges.last_mut() {
+                Some(last) if bytes.start <= last.end => last.end = last.end.max(bytes.end),
+                last => {
+                    skipped += bytes.start - last.map_or(0, |last| last.end);
+                    ranges.push(bytes);
+                }
+            }
+            step.offset -= skipped as u64 * 8;
+        }
+        let mut program = Self::default();
+        steps.into_iter().for_each(|step| program.push(step));
+        (ranges, program)
     }
 
     /// The answers of a program that [only reads](Self::only_reads).

@@ -11,6 +11,7 @@ mod range;
 pub use combine::{BitOperation, Combination};
 pub use field::{FieldProgram, Written};
 pub use range::{BitRange, RangeUnit, count, position};
+pub(crate) use range::{count_in, position_in};
 
 use std::fmt;
 

@@ -1,6 +1,11 @@
 //! BITCOUNT and BITPOS over a part of a string: [`count()`] and [`position()`].
 
+use std::ops::Range;
+
+use ferrokit_engine::Span;
+
 use super::BitsError;
+use crate::string_parts::span_between;
 
 /// The unit of a range's ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -43,6 +48,12 @@ impl BitRange {
     /// All of a string.
     pub const ALL: Self = Self { start: 0, end: None, unit: RangeUnit::Byte };
 
+    /// The bytes that hold the range. A range before the string stands for its first byte instead.
+    pub(crate) fn span(self) -> Span {
+        let shift = if self.unit == RangeUnit::Bit { 3 } else { 0 };
+        span_between(self.start >> shift, self.end.unwrap_or(-1) >> shift)
+    }
+
     /// The bits of the range in a string of `len` bytes: the first, and the one after the last.
     fn resolve(self, len: usize) -> Option<(u64, u64)> {
         let bytes = i64::try_from(len).ok()?;
@@ -64,13 +75,22 @@ impl BitRange {
 
 /// The number of ones in a part of a string.
 pub fn count(value: &[u8], range: BitRange) -> u64 {
+    count_in(value.len(), |bytes| &value[bytes], range)
+}
+
+/// As [`count`], for a string of `len` bytes whose parts `get` returns.
+pub(crate) fn count_in<'a>(
+    len: usize,
+    get: impl FnOnce(Range<usize>) -> &'a [u8],
+    range: BitRange,
+) -> u64 {
     // As in Redis: a range such as -1 to -5 is empty, even if both ends would be 0 in a short
     // string.
     if range.start < 0 && range.end.is_some_and(|end| end < 0 && range.start > end) {
         return 0;
     }
-    let Some((start, end)) = range.resolve(value.len()) else { return 0 };
-    let part = bytes_of(value, start, end);
+    let Some((start, end)) = range.resolve(len) else { return 0 };
+    let part = get(bytes_of(start, end));
     let ones = ones(part);
     let (before, after) = margins(start, end);
     let in_margins = part.first().map_or(0, |byte| (byte & before).count_ones())
@@ -82,8 +102,18 @@ pub fn count(value: &[u8], range: BitRange) -> u64 {
 ///
 /// If the range has no end, a zero is also found directly after the string.
 pub fn position(value: &[u8], bit: bool, range: BitRange) -> Option<u64> {
-    let (start, end) = range.resolve(value.len())?;
-    let part = bytes_of(value, start, end);
+    position_in(value.len(), |bytes| &value[bytes], bit, range)
+}
+
+/// As [`position`], for a string of `len` bytes whose parts `get` returns.
+pub(crate) fn position_in<'a>(
+    len: usize,
+    get: impl FnOnce(Range<usize>) -> &'a [u8],
+    bit: bool,
+    range: BitRange,
+) -> Option<u64> {
+    let (start, end) = range.resolve(len)?;
+    let part = get(bytes_of(start, end));
     let (before, _) = margins(start, end);
     let skipped = if bit { 0x00 } else { 0xff };
     // Bits before the range must not match.
@@ -108,10 +138,8 @@ pub fn position(value: &[u8], bit: bool, range: BitRange) -> Option<u64> {
 }
 
 /// The bytes that hold the bits from `start` to before `end`.
-fn bytes_of(value: &[u8], start: u64, end: u64) -> &[u8] {
-    let first = usize::try_from(start / 8).unwrap_or(usize::MAX);
-    let after = usize::try_from(end.div_ceil(8)).unwrap_or(usize::MAX);
-    value.get(first..after).unwrap_or_default()
+fn bytes_of(start: u64, end: u64) -> Range<usize> {
+    (start / 8) as usize..end.div_ceil(8) as usize
 }
 
 /// Masks for the bits of the first byte before `start`, and for those of the last byte from `end`

@@ -106,7 +106,7 @@ settings! {
     /// Seconds connections get to end when the server stops.
     "shutdown-timeout" Change::AtOnce, shutdown_timeout: Number = Number::new(10, 0, INT);
 
-    /// The most that data may take in memory; 0: no limit.
+    /// The most that data may take, in memory and on disk; 0: no limit.
     "maxmemory" Change::Applied(change::data_limit), maxmemory: Memory = Memory::new(0, 0, u64::MAX);
     /// What is evicted at maxmemory.
     "maxmemory-policy" Change::Applied(change::data_limit), maxmemory_policy: Choice<EvictionPolicy> = Choice::new(7);
@@ -120,7 +120,7 @@ settings! {
         Number::new(10, 0, 100);
     /// How slowly the access counters of the LFU policies grow.
     "lfu-log-factor" Change::Applied(change::data_limit), lfu_log_factor: Number = Number::new(10, 0, INT);
-    /// Minutes after which the access counters of the LFU policies are halved.
+    /// Minutes after which the access counters of the LFU policies fall by one.
     "lfu-decay-time" Change::Applied(change::data_limit), lfu_decay_time: Number = Number::new(1, 0, INT);
     /// The largest sparse HyperLogLog.
     "hll-sparse-max-bytes" Change::Applied(change::sketch_limit), hll_sparse_max_bytes: Memory =

@@ -1,0 +1,255 @@
+//! The operations of a [`Db`] on parts of stored values.
+//!
+//! Inside a transaction, the overlay keeps the edits of a large value and not its bytes. A read
+//! takes the parts from the engine, and writes the edits over them.
+
+use std::ops::Range;
+
+use ferrokit_engine::{
+    Edit, EditValue, Entry, Error, ErrorKind, Parts, ReadOptions, Span, UnixMillis, Update,
+};
+
+use crate::db::{Db, Decision};
+use crate::pace::note_bytes;
+use crate::refusal::{Refusal, Result};
+use crate::stripes::KeyHash;
+use crate::transaction::{PendingEdit, PendingWrite};
+
+/// A transaction copies values up to this length.
+const COPIED_BYTES_MAX: usize = 256;
+/// A transaction also copies a value that expires this soon, because its edits would need the value
+/// at the commit.
+const EXPIRY_MARGIN_MILLIS: u64 = 60_000;
+
+type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
+
+impl Db<'_> {
+    /// Reads spans of a key in its stored form, and returns whether the key exists. Counts neither
+    /// as an access nor as a hit or a miss.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    #[inline]
+    pub async fn peek_parts(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        visit: &mut VisitParts<'_>,
+    ) -> Result<bool> {
+        if self.pending(key).is_some() {
+            return Box::pin(self.peek_pending(key, spans, visit)).await;
+        }
+        self.peek_stored(key, spans, visit).await
+    }
+
+    /// Returns whether a key exists, without reading its value.
+    pub(crate) async fn has(&mut self, key: &[u8]) -> Result<bool> {
+        self.peek_parts(key, &[], &mut |_| {}).await
+    }
+
+    /// Returns the expiry of a key, without reading its value. `None` if the key is absent.
+    pub(crate) async fn peek_expiry(&mut self, key: &[u8]) -> Result<Option<Option<UnixMillis>>> {
+        let mut expiry = None;
+        self.peek_parts(key, &[], &mut |parts| expiry = Some(parts.expire_at)).await?;
+        Ok(expiry)
+    }
+
+    /// Like [`update`](Self::update), for parts of the stored form; see
+    /// [`KvEngine::edit`](ferrokit_engine::KvEngine::edit).
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn edit(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        change: &mut EditValue<'_>,
+    ) -> Result<bool> {
+        if self.store.is_too_long(key) {
+            return self.refuse_too_long(key, change(None, &mut Edit::new()));
+        }
+        let (hash, mut decision) = (KeyHash::of(self.keyspace, key), Decision::NONE);
+        let mut noting = |current: Option<Parts<'_>>, edit: &mut Edit| {
+            decision = Decision { existed: current.is_some(), update: change(current, edit) };
+            note_bytes(edit.splices().as_bytes().len());
+            decision.update
+        };
+        if self.overlay.is_some() {
+            while !Box::pin(self.edit_inside(key, spans, &mut noting)).await? {}
+        } else {
+            let mut write = self.store.stripes.write(self.keyspace, key, hash).await;
+            let options = self.write_options();
+            let edited = self.store.engine().edit(self.keyspace, key, spans, &options, &mut noting);
+            self.tally.join(write.answer(edited).await?.ticket);
+            self.finish_write(write, key, decision);
+        }
+        self.note_decision(hash, decision);
+        if decision.is_new() {
+            self.notify(crate::Event::NEW, key);
+        }
+        Ok(decision.changes())
+    }
+
+    #[inline]
+    pub(crate) fn pending(&self, key: &[u8]) -> Option<&PendingWrite> {
+        self.overlay.as_deref()?.get(self.keyspace, key)
+    }
+
+    #[inline]
+    async fn peek_stored(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        visit: &mut VisitParts<'_>,
+    ) -> Result<bool> {
+        if self.store.is_too_long(key) {
+            return Ok(false);
+        }
+        let read = self.store.engine().get_parts_with(
+            self.keyspace,
+            key,
+            spans,
+            &ReadOptions::APPLIED,
+            visit,
+        );
+        let seen = read.await?;
+        self.tally.join(seen.ticket);
+        Ok(seen.found > 0)
+    }
+
+    /// Reads a key that the transaction has written.
+    pub(crate) async fn peek_pending(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        visit: &mut VisitParts<'_>,
+    ) -> Result<bool> {
+        let now = self.store.now();
+        let pending = self.pending(key).filter(|it| !Entry::is_expired_at(it.expire_at, now));
+        let Some(pending) = pending else { return Ok(false) };
+        let entry = |value| Entry { value, expire_at: pending.expire_at, sequence: None };
+        match (&pending.value, &pending.edit) {
+            (None, None) => return Ok(false),
+            (Some(value), _) => visit(Parts::of(entry(value), spans)),
+            (None, Some(PendingEdit { edit, len })) => {
+                let ranges: Vec<_> = spans.iter().map(|span| span.within(*len)).collect();
+                let stored: Vec<_> = ranges.iter().map(|it| Span::at(it.start, it.len())).collect();
+                let mut packed = Vec::new();
+                let mut copy = |old: Parts<'_>| {
+                    ranges
+                        .iter()
+                        .for_each(|range| push_edited(&mut packed, old, edit, range.clone()))
+                };
+                let read = self.store.engine().get_parts_with(
+                    self.keyspace,
+                    key,
+                    &stored,
+                    &ReadOptions::APPLIED,
+                    &mut copy,
+                );
+                // The first edit has read the key, so the tally has its ticket.
+                if read.await?.found == 0 {
+                    return Err(vanished(key));
+                }
+                visit(Parts::packed(entry(&packed), spans, *len));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns `false` if the edit must be decided again.
+    async fn edit_inside(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        change: &mut EditValue<'_>,
+    ) -> Result<bool> {
+        let (mut edit, mut update, mut old) = (Edit::new(), Update::Keep, None);
+        let mut decide = |parts: Parts<'_>| {
+            old = Some((parts.value_len(), parts.expire_at));
+            update = change(Some(parts), &mut edit);
+        };
+        if !self.peek_parts(key, spans, &mut decide).await? {
+            update = change(None, &mut edit);
+        }
+        match (update, self.overlay.as_deref_mut()) {
+            (Update::Put { expire_at }, _) => {
+                return self.keep_edit(key, old, &edit, expire_at).await;
+            }
+            (Update::Delete, Some(overlay)) if old.is_some() => overlay.delete(self.keyspace, key),
+            _ => {}
+        }
+        Ok(true)
+    }
+
+    /// Adds an edit to the overlay. `old` has the length and the expiry of a key that is present.
+    /// Returns `false` if the key has expired since.
+    async fn keep_edit(
+        &mut self,
+        key: &[u8],
+        old: Option<(usize, Option<UnixMillis>)>,
+        edit: &Edit,
+        expire_at: Option<UnixMillis>,
+    ) -> Result<bool> {
+        let (engine, (len, old_expiry)) = (self.store.engine(), old.unwrap_or_default());
+        let effect = engine.capabilities().check_edit("edit", key, edit.splices(), len)?;
+        let pending = self.pending(key).filter(|_| old.is_some());
+        let commits_edit = match pending {
+            Some(pending) => pending.edit.is_some(),
+            None => {
+                len > COPIED_BYTES_MAX
+                    && engine.as_edit_batches().is_some()
+                    && !Entry::is_expired_at(
+                        old_expiry,
+                        self.store.now().plus(EXPIRY_MARGIN_MILLIS),
+                    )
+            }
+        };
+        // Each read goes through all edits so far. From some number on, one copy is cheaper.
+        let edit_bytes = pending
+            .and_then(|it| it.edit.as_ref())
+            .map_or(0, |it| it.edit.splices().as_bytes().len());
+        let needs_value = !commits_edit || !effect.only_writes || edit_bytes > len.isqrt();
+        let mut value = None;
+        if needs_value && pending.is_none_or(|pending| pending.value.is_none()) {
+            let copy = value.insert(Vec::new());
+            let mut visit = |parts: Parts<'_>| {
+                copy.extend_from_slice(parts.span(Span::ALL).unwrap_or_default())
+            };
+            if old.is_some() && !self.peek_parts(key, &[Span::ALL], &mut visit).await? {
+                return Ok(false);
+            }
+        }
+        let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(true) };
+        let pending = overlay.write_to(self.keyspace, key);
+        pending.expire_at = expire_at;
+        pending.value = value.or(pending.value.take());
+        pending.value.iter_mut().for_each(|value| edit.splices().apply(value));
+        let mut all = pending.edit.take().map(|it| it.edit).unwrap_or_default();
+        pending.edit = commits_edit.then(|| {
+            all.extend(edit.splices());
+            PendingEdit { edit: all, len: effect.len }
+        });
+        Ok(true)
+    }
+}
+
+/// Appends a range of a value after an edit that only writes.
+fn push_edited(out: &mut Vec<u8>, old: Parts<'_>, edit: &Edit, range: Range<usize>) {
+    let at = out.len();
+    out.extend_from_slice(old.get(range.clone()).unwrap_or_default());
+    out.resize(at + range.len(), 0);
+    for splice in edit.splices().iter() {
+        let start = splice.offset.max(range.start);
+        let end = (splice.offset + splice.inserted.len()).min(range.end);
+        if start < end {
+            let bytes = &splice.inserted[start - splice.offset..end - splice.offset];
+            out[at + start - range.start..][..bytes.len()].copy_from_slice(bytes);
+        }
+    }
+}
+
+fn vanished(key: &[u8]) -> Refusal {
+    let why = "a key has expired or was evicted while the transaction was editing it";
+    Error::new(ErrorKind::NotFound, "transaction", why).with_key(key).into()
+}

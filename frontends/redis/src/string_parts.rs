@@ -1,0 +1,251 @@
+//! Reads and writes of parts of strings: STRLEN, GETRANGE, SETRANGE, APPEND, and the steps that
+//! the commands on bits share.
+//!
+//! A string may be stored behind a [mark](crate::value). So each operation also reads the first
+//! byte, and asks for one byte more than it needs.
+
+use std::ops::Range;
+
+use ferrokit_engine::{Edit, Offset, Parts, Span, Update};
+use smallvec::SmallVec;
+
+use crate::db::Db;
+use crate::events::Event;
+use crate::refusal::{Refusal, Result};
+use crate::value::{EDITED, ESCAPED, FIRST_MARK};
+
+/// A longer string gets no mark when it is edited. That would move all its bytes, and its encoding
+/// is `raw` anyway.
+const MARKED_BYTES_MAX: usize = 1024;
+
+/// The requested parts of a string. An absent key has those of an empty string.
+#[derive(Clone, Copy)]
+pub(crate) struct StringParts<'a> {
+    parts: Option<Parts<'a>>,
+    mark: Option<u8>,
+}
+
+impl<'a> StringParts<'a> {
+    fn of(stored: Option<Parts<'a>>) -> Result<Self> {
+        let first = stored.and_then(|parts| parts.get(0..1)?.first().copied());
+        match first.filter(|byte| *byte >= FIRST_MARK) {
+            None => Ok(Self { parts: stored, mark: None }),
+            mark @ Some(EDITED | ESCAPED) => {
+                Ok(Self { parts: stored.map(|it| it.behind(1)), mark })
+            }
+            Some(_) => Err(Refusal::WRONG_TYPE),
+        }
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.parts.is_some()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.parts.map_or(0, |parts| parts.value_len())
+    }
+
+    /// Returns a range within one of the requested spans, as far as the string reaches.
+    pub(crate) fn get(&self, range: Range<usize>) -> &'a [u8] {
+        let bytes = self.parts.map_or(Some(&[][..]), |parts| parts.get(range));
+        debug_assert!(bytes.is_some(), "the range was not requested");
+        bytes.unwrap_or_default()
+    }
+}
+
+/// The writes to a string. Without any, the key stays as it is.
+pub(crate) struct StringEdit<'a> {
+    edit: &'a mut Edit,
+    mark: Option<u8>,
+    /// Whether a write marks the string as edited.
+    marks: bool,
+}
+
+impl StringEdit<'_> {
+    /// Writes `bytes` from `offset` on. A shorter string is filled up with zeros.
+    pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
+        let mark = match self.mark {
+            _ if self.marks => Some(EDITED),
+            None if offset == 0 && bytes.first() >= Some(&FIRST_MARK) => Some(ESCAPED),
+            mark => mark,
+        };
+        if mark != self.mark {
+            self.edit.splice(0, usize::from(self.mark.is_some()), mark.as_slice());
+            self.mark = mark;
+        }
+        self.edit.write(offset + usize::from(mark.is_some()), bytes);
+    }
+}
+
+/// Returns the spans of the stored form that hold these spans of the string, with a mark or
+/// without. They also hold the string's first byte.
+fn stored_spans(spans: &[Span]) -> SmallVec<[Span; 2]> {
+    let widened = spans.iter().map(|span| Span { start: span.start, end: span.behind(1).end });
+    std::iter::once(Span::at(0, 2)).chain(widened).collect()
+}
+
+/// Returns the span from byte `first` to byte `last`. Negative ones count from the end.
+pub(crate) fn span_between(first: i64, last: i64) -> Span {
+    let offset = |index: i64, after: usize| {
+        let bytes = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
+        if index < 0 {
+            Offset::FromEnd(bytes - after)
+        } else {
+            Offset::FromStart(bytes.saturating_add(after))
+        }
+    };
+    Span { start: offset(first, 0), end: offset(last, 1) }
+}
+
+impl Db<'_> {
+    /// Passes spans of a string to `look` once, and returns its answer.
+    #[inline]
+    pub(crate) async fn read_string_parts<T: Send>(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        mut look: impl FnMut(StringParts<'_>) -> T + Send,
+    ) -> Result<T> {
+        let mut answer = None;
+        let mut visit =
+            |parts: Parts<'_>| answer = Some(StringParts::of(Some(parts)).map(&mut look));
+        let is_there = self.peek_parts(key, &stored_spans(spans), &mut visit).await?;
+        if is_there {
+            self.touch(key);
+        }
+        self.looked_up(key, is_there);
+        answer.unwrap_or_else(|| StringParts::of(None).map(look))
+    }
+
+    /// Writes into a string in one atomic step, and keeps its expiry. `write` may run more than
+    /// once; the last run counts. Nothing changes if it fails.
+    #[inline]
+    pub(crate) async fn write_string_parts<T: Send>(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        mut write: impl FnMut(StringParts<'_>, &mut StringEdit<'_>) -> Result<T> + Send,
+    ) -> Result<T> {
+        let mut answer = Err(Refusal::NOT_LOOKED_AT);
+        let mut change = |stored: Option<Parts<'_>>, edit: &mut Edit| {
+            answer = StringParts::of(stored).and_then(|string| {
+                let (mark, marks) = (string.mark, string.len() <= MARKED_BYTES_MAX);
+                write(string, &mut StringEdit { edit, mark, marks })
+            });
+            if answer.is_err() || edit.splices().as_bytes().is_empty() {
+                return Update::Keep;
+            }
+            Update::Put { expire_at: stored.and_then(|parts| parts.expire_at) }
+        };
+        self.edit(key, &stored_spans(spans), &mut change).await?;
+        answer
+    }
+
+    /// APPEND: returns the new length.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`, `TOO_LONG`; the engine's errors.
+    pub async fn append(&mut self, key: &[u8], suffix: &[u8]) -> Result<usize> {
+        let limit = self.store().string_bytes_max();
+        let append = |string: StringParts<'_>, edit: &mut StringEdit<'_>| {
+            // A new key has the encoding that SET would give it.
+            edit.marks &= string.exists();
+            edit.write(string.len(), suffix);
+            Some(string.len() + suffix.len()).filter(|len| *len <= limit).ok_or(Refusal::TOO_LONG)
+        };
+        let len = self.write_string_parts(key, &[], append).await?;
+        self.happened(Event::string("append"), key);
+        Ok(len)
+    }
+
+    /// SETRANGE: returns the new length. An empty `bytes` changes nothing.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`, `TOO_LONG`; the engine's errors.
+    pub async fn set_range(&mut self, key: &[u8], offset: usize, bytes: &[u8]) -> Result<usize> {
+        let limit = self.store().string_bytes_max();
+        let write = |string: StringParts<'_>, edit: &mut StringEdit<'_>| {
+            if bytes.is_empty() {
+                return Ok(string.len());
+            }
+            let end = offset.checked_add(bytes.len()).filter(|end| *end <= limit);
+            let end = end.ok_or(Refusal::TOO_LONG)?;
+            edit.write(offset, bytes);
+            Ok(end.max(string.len()))
+        };
+        let len = self.write_string_parts(key, &[], write).await?;
+        if !bytes.is_empty() {
+            self.happened(Event::string("setrange"), key);
+        }
+        Ok(len)
+    }
+
+    /// STRLEN. An absent key has length 0.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub async fn strlen(&mut self, key: &[u8]) -> Result<usize> {
+        self.read_string_parts(key, &[], |string| string.len()).await
+    }
+
+    /// GETRANGE: passes the bytes from `start` to `end` to `visit`. Both are included, and negative
+    /// ones count from the end. An absent key is an empty string.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub async fn get_range(
+        &mut self,
+        key: &[u8],
+        start: i64,
+        end: i64,
+        mut visit: impl FnMut(&[u8]) + Send,
+    ) -> Result<()> {
+        let look = |string: StringParts<'_>| visit(string.get(range(string.len(), start, end)));
+        self.read_string_parts(key, &[span_between(start, end)], look).await
+    }
+}
+
+/// The bytes that GETRANGE returns of a string of this length.
+fn range(len: usize, start: i64, end: i64) -> Range<usize> {
+    let range = span_between(start, end).within(len);
+    // As in Redis, an end before the string stands for its first byte, unless the two are reversed.
+    let is_reversed = start < 0 && end < 0 && start > end;
+    if range == (0..0) && !is_reversed { 0..len.min(1) } else { range }
+}
+
+/// Adds the splices that turn `old` into `new`: only the differences, if their lengths are equal.
+pub(crate) fn write_differences(edit: &mut Edit, old: &[u8], new: &[u8]) {
+    const CHUNK_BYTES: usize = 32;
+    if old.len() != new.len() {
+        edit.splice(0, old.len(), new);
+        return;
+    }
+    for (number, (old, new)) in old.chunks(CHUNK_BYTES).zip(new.chunks(CHUNK_BYTES)).enumerate() {
+        if old != new {
+            edit.write(number * CHUNK_BYTES, new);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::range;
+
+    #[test]
+    fn ranges_count_from_either_end() {
+        for (start, end, expected) in [
+            (0, 3, "This"),
+            (-3, -1, "ing"),
+            (0, -1, "This is a string"),
+            (10, 100, "string"),
+            (5, 3, ""),
+            (-1, -3, ""),
+            (-100, 1, "Th"),
+            (i64::MIN, i64::MAX, "This is a string"),
+        ] {
+            assert_eq!(range(b"This is a string", start, end), expected.as_bytes());
+        }
+        assert_eq!(range(b"", 0, -1), b"");
+        assert_eq!(range(b"", i64::MIN, i64::MIN), b"");
+    }
+}
