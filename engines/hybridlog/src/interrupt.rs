@@ -30,7 +30,7 @@ pub(crate) enum Interrupt {
     /// A read found these keys expired, and could not remove them at once. They must be removed
     /// before it answers, because the clock may step back.
     ReadExpired(OwnedKeys),
-    /// Another operation is replacing the long value that the attempt wants to edit.
+    /// Another operation has claimed the long value that the attempt wants to edit.
     Claimed {
         /// The id of the value.
         id: u64,

@@ -115,21 +115,48 @@ fn keys_that_share_an_entry_stay_where_they_are_looked_for() {
     });
 }
 
+fn record_of_ones() -> Arc<Vec<AtomicU64>> {
+    let words: Arc<Vec<AtomicU64>> = Arc::new((0..8).map(|_| AtomicU64::new(0)).collect());
+    let plan = Blueprint {
+        physical: 1,
+        key: b"k",
+        value: &[1; 8],
+        expire_at: 1,
+        capacity: 16,
+        has_room_for_expiry: false,
+        is_tombstone: false,
+        is_long: false,
+    };
+    Record::at(&words).write_new(&plan, LogicalAddress::NULL, Born::Free);
+    words
+}
+
+#[test]
+fn a_reader_sees_neither_half_of_an_edit_nor_a_tombstone_as_a_value() {
+    explore(3, || {
+        let words = record_of_ones();
+        let writer = {
+            let words = Arc::clone(&words);
+            thread::spawn(move || {
+                let mut latched = Record::at(&words).latch().unwrap();
+                latched.lengthen(8, 1);
+                latched.write(0, &[2; 8]);
+                drop(latched);
+                Record::at(&words).latch().unwrap().bury();
+            })
+        };
+        let mut value = Vec::new();
+        if Record::at(&words).read(&mut value).is_ok() {
+            assert!(value == [1; 8] || value == [2; 8], "{value:?}");
+        }
+        writer.join().unwrap();
+    });
+}
+
 #[test]
 fn a_reader_never_sees_half_of_an_overwrite() {
     explore(4, || {
-        let words: Arc<Vec<AtomicU64>> = Arc::new((0..8).map(|_| AtomicU64::new(0)).collect());
-        let plan = Blueprint {
-            physical: 1,
-            key: b"k",
-            value: &[1; 8],
-            expire_at: 1,
-            capacity: 16,
-            has_room_for_expiry: false,
-            is_tombstone: false,
-            is_long: false,
-        };
-        Record::at(&words).write_new(&plan, LogicalAddress::NULL, Born::Free);
+        let words = record_of_ones();
         let writer = {
             let words = Arc::clone(&words);
             thread::spawn(move || {

@@ -5,9 +5,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use ferrokit_engine::{KeyspaceId, KvEngine, KvEngineExt, UnixMillis, WriteOptions};
+use ferrokit_engine::{
+    Edit, KeyspaceId, KvEngine, KvEngineExt, Parts, UnixMillis, Update, WriteOptions,
+};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
-use ferrokit_storage::sim::SimMachine;
+use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Host, OpenMode};
 
 const KEYS: u64 = 150;
@@ -34,19 +36,39 @@ fn entry(n: u64) -> (KeyspaceId, Vec<u8>, Vec<u8>, Option<UnixMillis>) {
     (KeyspaceId((n % 2) as u32), key.into_bytes(), value.into_bytes(), expire_at)
 }
 
-/// A backup of the entries in `backup`.
-fn write(host: &Host) {
+/// Writes the entries to `backup`. Some values get their ends by edits in the pages, and their
+/// beginnings by edits in the journal.
+fn write(machine: &SimMachine) -> Host {
+    let host = &machine.host();
     let engine = HybridLogEngine::open(host, config("data")).unwrap();
     let options = WriteOptions::default();
     for n in 0..KEYS {
         let (keyspace, key, value, expire_at) = entry(n);
-        host.wait(engine.put(keyspace, &key, &value, expire_at, &options)).unwrap();
+        let middle = if value.len() > 1000 { &value[10..3000] } else { &value };
+        host.wait(engine.put(keyspace, &key, middle, expire_at, &options)).unwrap();
+        if value.len() > 1000 {
+            insert(host, &engine, n, 2990, &value[3000..5000]);
+            insert(host, &engine, n, 4990, &value[5000..]);
+        }
         if n % 5 == 0 {
             host.wait(engine.delete(keyspace, &key, &options)).unwrap();
         }
     }
     host.wait(engine.as_checkpoint().unwrap().checkpoint("backup")).unwrap();
-    host.wait(engine.close()).unwrap();
+    let engine = HybridLogEngine::open(host, config("backup")).unwrap();
+    for n in (0..KEYS).filter(|n| entry(*n).2.len() > 1000) {
+        insert(host, &engine, n, 0, &entry(n).2[..10]);
+    }
+    machine.crash(CrashMode::ProcessKill).host()
+}
+
+fn insert(host: &Host, engine: &HybridLogEngine, n: u64, offset: usize, bytes: &[u8]) {
+    let (keyspace, key, _, expire_at) = entry(n);
+    let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+        edit.splice(offset, 0, bytes);
+        Update::Put { expire_at }
+    };
+    host.wait(engine.edit(keyspace, &key, &[], &WriteOptions::default(), &mut change)).unwrap();
 }
 
 /// Opens the backup, and goes on in the present format.
@@ -59,6 +81,19 @@ fn check(host: &Host) {
             let found = found.map(|entry| (entry.value, entry.expire_at));
             assert_eq!(found, (n % 5 != 0).then_some((value, expire_at)), "{n}, turn {turn}");
         }
+        // An edit takes pieces of any format.
+        insert(host, &engine, 7, entry(7).2.len(), b"end");
+        assert!(
+            host.wait(engine.get(KeyspaceId(1), &entry(7).1)).unwrap().unwrap().ends_with(b"7 end")
+        );
+        host.wait(engine.put(
+            KeyspaceId(1),
+            &entry(7).1,
+            &entry(7).2,
+            entry(7).3,
+            &WriteOptions::default(),
+        ))
+        .unwrap();
         // Half of the keys move to records of the present format.
         for n in (0..KEYS).filter(|n| n % 5 != 0 && n % 2 == turn % 2) {
             let (keyspace, key, value, expire_at) = entry(n);
@@ -82,7 +117,7 @@ macro_rules! fixture {
 /// Opens a backup out of these files.
 fn check_fixture(files: &[(&str, &[u8])]) {
     let host = SimMachine::new(1).host();
-    host.fs.create_dir_all("backup").unwrap();
+    host.fs.create_dir_all("backup/log").unwrap();
     for (name, bytes) in files {
         let file = host.fs.open(&format!("backup/{name}"), OpenMode::CreateNew).unwrap();
         host.wait(file.write_at(0, bytes.to_vec())).unwrap();
@@ -108,16 +143,39 @@ fn version_4_is_read() {
     ));
 }
 
+/// Version 5 has no edits.
+#[test]
+fn version_5_is_read() {
+    check_fixture(&fixture!(
+        "v5": "CURRENT", "checkpoint-0000000000000001", "index-0000000000000001",
+        "segment-0000000000000000", "segment-0000000000000001", "segment-0000000000000002",
+    ));
+}
+
+#[test]
+fn version_6_is_read() {
+    check_fixture(&fixture!(
+        "v6": "CURRENT", "checkpoint-0000000000000001", "index-0000000000000001",
+        "segment-0000000000000000", "segment-0000000000000001", "segment-0000000000000002",
+        "log/log-000000000000a060.log",
+    ));
+}
+
 #[expect(clippy::disallowed_methods, reason = "a fixture is written to the real disk")]
 #[test]
 fn the_present_format_is_read() {
-    let host = SimMachine::new(1).host();
-    write(&host);
+    let host = write(&SimMachine::new(1));
     if let Ok(directory) = std::env::var("FERROKIT_FIXTURE") {
-        for entry in host.fs.list("backup").unwrap().into_iter().filter(|entry| !entry.is_dir) {
-            let file = host.fs.open(&format!("backup/{}", entry.name), OpenMode::Read).unwrap();
-            let bytes = host.wait(file.read_at(0, entry.bytes as usize)).unwrap();
-            std::fs::write(format!("{directory}/{}", entry.name), bytes).unwrap();
+        for part in ["", "/log"] {
+            std::fs::create_dir_all(format!("{directory}{part}")).unwrap();
+            for entry in
+                host.fs.list(&format!("backup{part}")).unwrap().iter().filter(|it| !it.is_dir)
+            {
+                let file =
+                    host.fs.open(&format!("backup{part}/{}", entry.name), OpenMode::Read).unwrap();
+                let bytes = host.wait(file.read_at(0, entry.bytes as usize)).unwrap();
+                std::fs::write(format!("{directory}{part}/{}", entry.name), bytes).unwrap();
+            }
         }
     }
     check(&host);

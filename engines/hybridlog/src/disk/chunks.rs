@@ -12,7 +12,8 @@ use ferrokit_storage::{File, Fs, OpenMode};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The format version of these files and of the pages they describe. Version 3 has only wide
-/// records. Up to version 4, no index bucket is shared.
+/// records. Up to version 4, no index bucket is shared. From version 6 on, a long value's last
+/// piece may be filled up, and the journal may have edits.
 const FORMAT: u32 = 6;
 const OLDEST_FORMAT: u32 = 3;
 const HEADER_BYTES: usize = 16;

@@ -13,8 +13,8 @@
 //! again from the current tables.
 //!
 //! # Lock order
-//! A thread that holds a latch never takes `growth`. Bucket latches are taken in ascending order
-//! within one table, before record latches.
+//! Bucket latches are taken in ascending order within one table, before record latches. The holder
+//! of `growth` waits for no latch.
 
 pub(crate) mod entry;
 pub(crate) mod latches;

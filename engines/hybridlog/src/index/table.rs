@@ -499,7 +499,7 @@ impl Table {
 
     /// Keeps one entry per tag in each bucket. An image may have two, if one slot was freed and
     /// another claimed during the copy. Either may be dropped: a record that only one of them
-    /// reaches was written or removed during the copy, and the replay repeats that change.
+    /// reaches was written or removed during the copy, and recovery adds it from the pages.
     fn drop_duplicates(&self) {
         let mut seen = Vec::new();
         for bucket in 0..self.primaries {

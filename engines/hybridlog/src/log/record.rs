@@ -548,11 +548,11 @@ impl<'a> Record<'a> {
         Copied { value_len, expire_at: self.expire_at(header), is_long: header.is_long() }
     }
 
-    /// Returns whether the value has this length, and the record has a version left. The caller
-    /// keeps other threads from editing it.
+    /// Returns whether the value is at least this long, and the record has a version left. The
+    /// caller keeps other threads from editing it.
     pub(crate) fn takes_edits_of(&self, value_len: usize) -> bool {
         let state = self.word(STATE);
-        self.header().value_len(state) == value_len && state >> 32 != u64::from(u32::MAX)
+        self.header().value_len(state) >= value_len && state >> 32 != u64::from(u32::MAX)
     }
 
     #[inline(always)]

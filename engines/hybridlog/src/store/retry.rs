@@ -87,6 +87,8 @@ impl Store {
         match interrupt {
             Interrupt::Again => Ok(()),
             Interrupt::NoFrames { words } => {
+                // A loan that is too small would keep the operation from taking a larger one.
+                retries.frames.take_if(|loan| !loan.covers(words));
                 retries.frames = self.wait_for_frames(words).await?.or(retries.frames.take());
                 Ok(())
             }

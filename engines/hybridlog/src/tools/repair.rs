@@ -232,6 +232,10 @@ impl Salvage<'_> {
         if !is_whole {
             let note = "records are lost: their keys have older values, or none; deletes among them are undone";
             self.repaired.notes.push(note.to_owned());
+            if !pieces.is_empty() {
+                let note = "a long value that was edited may have older bytes in some parts";
+                self.repaired.notes.push(note.to_owned());
+            }
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ mod changes;
 mod common;
 mod concurrency;
 mod damage;
+mod edits;
 mod expired;
 mod failures;
 mod full_disk;

@@ -245,3 +245,20 @@ fn a_refused_long_value_leaves_other_keys_intact() {
     put(&engine, b"again", &vec![4; longest]);
     assert!(get(&engine, KS, b"kept").unwrap() == vec![1; longest]);
 }
+
+#[test]
+fn a_cache_gives_the_space_of_evicted_keys_back() {
+    use ferrokit_engine::{DataLimit, EvictionPolicy, Limited};
+    let host = ferrokit_storage::sim::SimMachine::new(1).host();
+    let config =
+        ferrokit_hybridlog::HybridLogConfig { garbage_percent: 80, ..crate::support::config() };
+    let engine = ferrokit_hybridlog::HybridLogEngine::open(&host, config).unwrap();
+    let limit = DataLimit { bytes: 300_000, policy: EvictionPolicy::AllKeysLfu };
+    let cache = host.wait(Limited::new(engine.clone(), limit, &host.env)).unwrap();
+    for n in 0..4000_u32 {
+        host.wait(cache.put(KS, &n.to_le_bytes(), &[1; 300], None, &crate::support::OS)).unwrap();
+    }
+    host.settle();
+    let bytes = stat(&engine, "disk_bytes");
+    assert!(bytes < limit.bytes * 3 / 2, "{bytes} bytes on disk");
+}

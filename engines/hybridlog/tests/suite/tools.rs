@@ -204,3 +204,29 @@ fn a_damaged_format_field_is_damage_and_not_a_newer_format() {
     flip(&host, &format!("data/{}", segment.name), 9);
     assert!(!verify(&host, &config()).unwrap().damage.is_empty());
 }
+
+#[test]
+fn a_repair_keeps_the_edits_of_the_pages_and_of_the_journal() {
+    let machine = SimMachine::new(9);
+    let host = machine.host();
+    let mut engine = HybridLogEngine::open(&host, config()).unwrap();
+    let soon = host.env.clock.now().plus(100_000);
+    host.wait(engine.put(KS, b"long", &[0; 5000], None, &OS)).unwrap();
+    host.wait(engine.put(KS, b"lifted", &[0; 5000], Some(soon), &OS)).unwrap();
+    let mut change = ferrokit_engine::Edit::new();
+    change.write(4999, b"xy");
+    for key in [&b"long"[..], b"lifted"] {
+        host.wait(engine.close()).unwrap();
+        engine = HybridLogEngine::open(&host, config()).unwrap();
+        crate::edits::edit(&host, &engine, key, &change, &SYNCED);
+    }
+    let machine = machine.crash(CrashMode::ProcessKill);
+    let host = machine.host();
+    machine.clock().set_wall(soon);
+    flip(&host, &files(&host, "index-")[0], 100);
+    assert!(repair(&host, &config()).unwrap().lost.is_some());
+    let engine = HybridLogEngine::open(&host, config()).unwrap();
+    for key in [&b"long"[..], b"lifted"] {
+        assert!(host.wait(engine.get(KS, key)).unwrap() == Some([&[0; 4999][..], b"xy"].concat()));
+    }
+}

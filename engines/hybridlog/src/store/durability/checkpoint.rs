@@ -203,6 +203,8 @@ impl RunningCheckpoint {
     fn close_tail(&mut self, disk: DiskStore<'_>) -> Result<Phase> {
         let (store, facts) = (disk.store, &mut self.checkpoint.facts);
         let close = |keyspaces: Vec<KeyspaceFacts>, next_physical| -> Attempt<()> {
+            // A scan of the pages waits for this epoch, and so for the page's end marker.
+            let _guard = store.epochs.enter();
             facts.end_page = store.log.close_tail()?;
             store.log.set_read_only(facts.end_page);
             disk.tiers.unlogged.begin_checkpoint();

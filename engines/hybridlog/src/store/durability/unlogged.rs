@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Whether there are writes that are neither in the log nor in the current checkpoint.
 #[derive(Default)]
 pub(crate) struct UnloggedWrites {
-    /// There was an unlogged write since the last checkpoint began.
+    /// There was an unlogged write after the position of the last checkpoint.
     since_checkpoint: AtomicBool,
     /// There was an unlogged write before a checkpoint that has not completed.
     before_checkpoint: AtomicBool,
@@ -30,7 +30,7 @@ impl UnloggedWrites {
             || self.before_checkpoint.load(Ordering::SeqCst)
     }
 
-    /// A checkpoint begins, while operations are paused. It will contain all writes so far.
+    /// A checkpoint takes its position, while operations are paused. It contains all writes so far.
     pub(super) fn begin_checkpoint(&self) {
         let noted = self.since_checkpoint.load(Ordering::SeqCst);
         self.before_checkpoint.fetch_or(noted, Ordering::SeqCst);

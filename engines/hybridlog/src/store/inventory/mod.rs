@@ -27,7 +27,7 @@ use crate::primitive::Ordering;
 
 /// The records of one step. Operations pause for about 0.1 ms while so many are counted.
 const STEP_RECORDS: usize = 512;
-/// Once keys are evicted, compaction begins at this much garbage. So the space that the store takes
+/// From the first walk on, compaction begins at this much garbage. So the space that a cache takes
 /// stays near its limit.
 const GARBAGE_PERCENT_WHEN_EVICTING: u64 = 25;
 

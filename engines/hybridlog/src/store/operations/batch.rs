@@ -158,14 +158,20 @@ impl Store {
             self.target(guard, keyspaces, answers, intent)
         };
         let targets: Vec<_> = batch.edits().map(target).collect::<Attempt<_>>()?;
+        // The limits are checked before any value is moved or copied.
+        let (mut bytes, mut gathered) = (batch.writes.bytes(), Gathered::default());
+        for (target, edit) in targets.iter().zip(batch.edits()) {
+            bytes +=
+                edit.key.len() + gathered.add(self.edited_len(target, limits, edit))?.unwrap_or(0);
+            limits.check_batch_bytes(operation, bytes)?;
+        }
+        gathered.finish()?;
         let (mut edits, mut gathered) = (Vec::with_capacity(targets.len()), Gathered::default());
         // While the batch waits for frames, the prepared records may become read-only again.
-        let (mut bytes, mut again_words) = (batch.writes.bytes(), 0);
+        let mut again_words = 0;
         for (target, edit) in targets.iter().zip(batch.edits()) {
             let prepared = gathered.add(self.prepare_batched_edit(guard, target, limits, edit));
             let Some(prepared) = prepared.map_err(|it| it.needing(again_words))? else { continue };
-            bytes += edit.key.len() + prepared.new_len;
-            limits.check_batch_bytes(operation, bytes)?;
             again_words += if self.tiers.is_some() { prepared.words() } else { 0 };
             edits.push(prepared);
         }
@@ -308,29 +314,25 @@ impl Store {
         latches: &mut Latches<'t>,
     ) -> Attempt<Option<Prepared<'t>>> {
         let hash = write.name.hash;
-        let ((slot, tag), plan) = match write.put {
-            Some(value) => {
-                let held = loop {
-                    let found = table.find_or_create(hash, Access::Holder, self.log.begin())?;
-                    if let Some(held) = hold(found, latches) {
-                        break held;
-                    }
-                };
-                (held, value.blueprint(&write.name))
+        // With a journal even the delete of an absent key holds an entry. Otherwise a put that is
+        // under way could be logged before the batch, and take effect after it.
+        let (slot, tag) = loop {
+            let found = match write.put.is_some() || self.journal().is_some() {
+                true => Some(table.find_or_create(hash, Access::Holder, self.log.begin())?),
+                false => table.find(hash, Access::Holder)?,
+            };
+            let Some(found) = found else { return Ok(None) };
+            if let Some(held) = hold(found, latches) {
+                break held;
             }
-            None => {
-                let held = loop {
-                    let Some(found) = table.find(hash, Access::Holder)? else { return Ok(None) };
-                    if let Some(held) = hold(found, latches) {
-                        break held;
-                    }
-                };
-                if self.tiers.is_none() {
-                    return Ok(None);
-                }
-                // An older record of the key may be on disk.
-                (held, tombstone(&write.name))
+        };
+        let plan = match write.put {
+            Some(value) => value.blueprint(&write.name),
+            None if self.tiers.is_none() || slot.load().address() == LogicalAddress::NULL => {
+                return Ok(None);
             }
+            // An older record of the key may be on disk.
+            None => tombstone(&write.name),
         };
         // The held head cannot change, so the new address is greater.
         let address = self.write_record(&plan, LogicalAddress::NULL, Purpose::Write, Born::Free)?;
@@ -467,12 +469,6 @@ impl Store {
                     (false, true) => physical.count_added(),
                     (true, false) => physical.count_removed(),
                     _ => {}
-                }
-            }
-            // A writer that was already under way has linked the key since.
-            (None, Old::Record(found, latched)) if self.tiers.is_some() && latched.fits(0, 0) => {
-                if !latched.is_tombstone() {
-                    self.bury(found.address, latched, physical);
                 }
             }
             (None, Old::Record(found, latched)) => self.remove(&found, latched, physical),

@@ -63,11 +63,15 @@ impl Store {
         append: Option<&Append<'_>>,
     ) -> Attempt<Option<CommitTicket>> {
         let log_it = || append.map_or(Ok(CommitTicket::NONE), |append| append());
-        if latched.is_tombstone() {
-            // The delete that left this tombstone may not have been logged.
-            return Ok(Some(log_it()?));
-        }
         let is_mutable = self.log.is_mutable(found.address);
+        if latched.is_tombstone() {
+            // The delete that left this tombstone may not have been logged. The latch orders the
+            // new one only in a mutable page: after an eviction, writers do not take it.
+            return match is_mutable || append.is_none() {
+                true => Ok(Some(log_it()?)),
+                false => self.replace(found, latched, &tombstone(name), Purpose::Removal, append),
+            };
+        }
         if self.tiers.is_none() {
             let ticket = log_it()?;
             self.remove(found, latched, physical);

@@ -1,13 +1,13 @@
 //! Reading parts of a value.
 //!
 //! A value in one record is read as in [`read`](super::read), but only the spans are copied. The
-//! pieces of a long value are read under the latch of the key's record, which every edit takes. A
-//! record on disk has no latch. But an edit moves it to memory first, which changes its index
-//! entry.
+//! pieces of a long value are read under the latch of the key's record, which keeps edits away
+//! while that record is in memory. A record on disk has no latch. But an edit moves it to memory
+//! first, which changes its index entry.
 
 use ferrokit_engine::{KeyspaceId, Op, Parts, Span};
 
-use super::chain::{Cold, Lookup};
+use super::chain::{Cold, Found, Lookup};
 use super::long::{Manifest, damaged};
 use super::read::{Reading, lent};
 use super::scratch::Scratch;
@@ -89,7 +89,7 @@ impl Store {
         };
         let copied = if found.record.header().is_long() {
             let latched = found.record.latch().filter(Latched::is_long).ok_or(Interrupt::Again)?;
-            self.latched_parts(read, &latched, out)?
+            self.latched_parts(read, &found, &latched, out)?
         } else {
             match found.record.read_spans(spans, out) {
                 Ok(copied) => copied,
@@ -108,13 +108,16 @@ impl Store {
     pub(super) fn latched_parts(
         &self,
         read: &PartsRead<'_>,
+        found: &Found<'_>,
         latched: &Latched<'_>,
         out: &mut Vec<u8>,
     ) -> Attempt<Copied> {
-        match Manifest::of(latched)? {
-            None => Ok(latched.copy_spans(read.spans, out)),
-            Some(manifest) => self.long_parts(read, manifest, latched.expire_at(), out),
-        }
+        let Some(manifest) = Manifest::of(latched)? else {
+            return Ok(latched.copy_spans(read.spans, out));
+        };
+        let copied = self.long_parts(read, manifest, latched.expire_at(), out);
+        // Once the page is evicted, an editor takes the record from the disk, without this latch.
+        if found.address >= self.log.head() { copied } else { Err(Interrupt::Again) }
     }
 
     /// Copies the spans of a key whose record is on disk, and holds `stored`.

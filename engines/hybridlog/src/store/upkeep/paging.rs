@@ -67,10 +67,10 @@ impl Paging {
     }
 
     /// Lends `frames` frames; `None` while another batch has some.
-    fn lend_frames(&self, frames: u64, job: Waker) -> Option<LentFrames> {
+    fn lend_frames(&self, frames: u64, words: u64, job: Waker) -> Option<LentFrames> {
         let taken =
             self.lent_frames.compare_exchange(0, frames, Ordering::AcqRel, Ordering::Acquire);
-        taken.is_ok().then(|| LentFrames { lent: Arc::clone(&self.lent_frames), job })
+        taken.is_ok().then(|| LentFrames { lent: Arc::clone(&self.lent_frames), words, job })
     }
 
     fn is_blocked(&self) -> bool {
@@ -81,7 +81,15 @@ impl Paging {
 /// Frames beyond the configured memory, until this is dropped.
 pub(crate) struct LentFrames {
     lent: Arc<AtomicU64>,
+    words: u64,
     job: Waker,
+}
+
+impl LentFrames {
+    /// Whether the frames were lent for at least so many words.
+    pub(crate) fn covers(&self, words: u64) -> bool {
+        words <= self.words
+    }
 }
 
 impl Drop for LentFrames {
@@ -101,6 +109,9 @@ impl Store {
     pub(crate) async fn wait_for_frames(&self, words: u64) -> Result<Option<LentFrames>> {
         let Some(tiers) = &self.tiers else { return Ok(None) };
         let wanted = self.frames_for(words);
+        if wanted + 2 > (tiers.config.frames() + tiers.config.frames_to_lend()) as u64 {
+            return Err(too_large("write"));
+        }
         let before = tiers.job.failure_count();
         let mut lent = None;
         let look = || {
@@ -109,7 +120,7 @@ impl Store {
             }
             tiers.job.check_failure_since(before)?;
             if lent.is_none() && wanted + 2 > tiers.config.frames_min() as u64 {
-                lent = tiers.paging.lend_frames(wanted, tiers.job.waker());
+                lent = tiers.paging.lend_frames(wanted, words, tiers.job.waker());
             }
             tiers.paging.wanted_frames.fetch_max(wanted, Ordering::AcqRel);
             tiers.job.wake();
@@ -140,7 +151,7 @@ impl Store {
         if self.log.has_room(words) {
             return Ok(());
         }
-        Err(Error::new(ErrorKind::OutOfSpace, operation, "a batch takes more memory than there is"))
+        Err(too_large(operation))
     }
 
     /// Returns how many free frames an ordinary write of `words` words needs.
@@ -265,4 +276,8 @@ impl Store {
             }
         }
     }
+}
+
+fn too_large(operation: &'static str) -> Error {
+    Error::new(ErrorKind::OutOfSpace, operation, "a batch takes more memory than there is")
 }

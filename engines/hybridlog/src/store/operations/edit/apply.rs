@@ -104,6 +104,7 @@ fn edit_record(record: &mut Latched<'_>, splices: Splices<'_>, expire_at: u64) {
 /// Pieces have zeros beyond the value's end, so a gap before a write needs no filling.
 fn edit_pieces(pieces: &mut [(u32, Latched<'_>)], manifest: Manifest, splices: Splices<'_>) {
     for (_, piece) in &mut *pieces {
+        // The next version tells readers that the piece changes.
         piece.lengthen(piece.value_len(), 0);
     }
     for splice in splices.iter() {

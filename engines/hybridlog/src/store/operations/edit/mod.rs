@@ -1,6 +1,6 @@
 //! Edits: changes of parts of a value.
 //!
-//! Every edit is made in place, in three steps:
+//! An edit of an absent key is a put. Any other changes the key's record in place, in three steps:
 //!
 //! 1. [`prepare`] moves the records that the edit touches to the tail, unless they are mutable and
 //!    have room. That changes no value, so it is not logged and may be interrupted at any point.
@@ -90,7 +90,9 @@ impl Store {
     ) -> Attempt<Outcome> {
         let (mut bytes, mut edit) = (Scratch::take(), Edit::new());
         let copied = match &present {
-            Present::InMemory(_, latched) => self.latched_parts(read, latched, &mut bytes)?,
+            Present::InMemory(found, latched) => {
+                self.latched_parts(read, found, latched, &mut bytes)?
+            }
             Present::OnDisk(cold, _, old) => {
                 self.cold_parts(read, cold, &old.value, old.copied(), &mut bytes)?
             }

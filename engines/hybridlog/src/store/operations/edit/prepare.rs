@@ -27,7 +27,7 @@ const UNCUT_PIECES_MAX: usize = 4;
 /// An edit whose records are mutable and have room.
 pub(crate) struct PreparedEdit<'g> {
     pub(crate) name: Name<'g>,
-    pub(crate) new_len: usize,
+    pub(super) new_len: usize,
     pub(super) edit: KeyEdit<'g>,
     pub(super) physical: &'g PhysicalKeyspace,
     pub(super) found: Found<'g>,
@@ -64,7 +64,9 @@ impl PreparedEdit<'_> {
     /// Returns the words that have to be mutable together.
     pub(crate) fn words(&self) -> u64 {
         let pieces = match &self.way {
-            Way::InPieces(manifest, pieces) => pieces.len() * manifest.piece_bytes / 8,
+            Way::InPieces(manifest, pieces) => {
+                pieces.len() * manifest.piece_bytes.min(2 * self.new_len) / 8
+            }
             _ => 0,
         };
         (self.found.record.size_words() + pieces) as u64
@@ -85,6 +87,17 @@ impl Present<'_> {
 }
 
 impl Store {
+    /// Returns the length that an edit of a batch would give to its value.
+    pub(crate) fn edited_len(
+        &self,
+        target: &WriteTarget<'_>,
+        limits: &Capabilities,
+        edit: KeyEdit<'_>,
+    ) -> Attempt<usize> {
+        let (len, _) = self.find_present(target)?.ok_or_else(|| edit.absent())?.shape()?;
+        Ok(limits.check_edit(target.intent.operation, edit.key, edit.splices, len)?.len)
+    }
+
     /// Prepares an edit of a batch. Its record is not latched meanwhile.
     pub(crate) fn prepare_batched_edit<'g>(
         &'g self,
@@ -112,8 +125,11 @@ impl Store {
     ) -> Attempt<Option<(PreparedEdit<'g>, Latched<'g>)>> {
         let (len, manifest) = present.shape()?;
         let effect = limits.check_edit(target.intent.operation, edit.key, edit.splices, len)?;
-        self.check_device_space()?;
-        let room = if manifest.is_some() { 0 } else { effect.len };
+        let is_removal = self.is_past(edit.expire_at);
+        if !is_removal {
+            self.check_device_space()?;
+        }
+        let room = if manifest.is_some() || is_removal { 0 } else { effect.len };
         let expire_at = edit.expire_at.map_or(0, |at| at.0);
         let (found, latched) = match present {
             Present::InMemory(found, latched)
@@ -133,7 +149,7 @@ impl Store {
             Ok(value)
         };
         let way = match manifest {
-            _ if self.is_past(edit.expire_at) => Way::Removal,
+            _ if is_removal => Way::Removal,
             None => Way::InRecord,
             // An operation with a claim never waits for one, so no two wait for each other.
             Some(Manifest { id, .. })
@@ -142,9 +158,10 @@ impl Store {
                 return Err(Interrupt::Claimed { id });
             }
             Some(manifest) => match self.touched_pieces(manifest, edit.splices, effect) {
-                Some(pieces) => {
-                    Way::InPieces(manifest, self.prepare_pieces(guard, target, manifest, pieces)?)
-                }
+                Some(pieces) => Way::InPieces(
+                    manifest,
+                    self.prepare_pieces(guard, target, manifest, effect.len, pieces)?,
+                ),
                 None => Way::NewPieces(target.pieces_for(&mut edited_value()?)?),
             },
         };
@@ -261,18 +278,19 @@ impl Store {
         (pieces.len() * manifest.piece_bytes <= self.log.page_words() * 8).then_some(pieces)
     }
 
-    /// Makes the pieces mutable and of full length, and fills in their addresses.
+    /// Makes the pieces mutable and long enough, and fills in their addresses.
     fn prepare_pieces(
         &self,
         guard: &Guard<'_>,
         target: &WriteTarget<'_>,
         manifest: Manifest,
+        new_len: usize,
         mut pieces: Vec<(u32, LogicalAddress)>,
     ) -> Attempt<Vec<(u32, LogicalAddress)>> {
         let words = (pieces.len() * manifest.piece_bytes / 8) as u64;
         let mut gathered = Gathered::default();
         for (number, address) in &mut pieces {
-            let prepared = self.prepare_piece(guard, target, manifest, *number);
+            let prepared = self.prepare_piece(guard, target, manifest, new_len, *number);
             *address = gathered.add(prepared).map_err(|it| it.needing(words))?.unwrap_or(*address);
         }
         gathered.finish().map(|()| pieces)
@@ -283,17 +301,19 @@ impl Store {
         guard: &Guard<'_>,
         target: &WriteTarget<'_>,
         manifest: Manifest,
+        new_len: usize,
         number: u32,
     ) -> Attempt<LogicalAddress> {
         let (key, owner) = (manifest.key(number), target.name.key);
         let name = self.name(pieces_of(target.name.physical), &key);
-        let is_added = number >= manifest.pieces();
+        let (is_added, edited) =
+            (number >= manifest.pieces(), Manifest { len: new_len, ..manifest });
         loop {
             let mut piece = Vec::new();
             let old = match self.find(self.table_for(&name, guard)?, &name, Access::Shared)? {
                 Lookup::Found(found)
                     if self.log.is_mutable(found.address)
-                        && found.record.takes_edits_of(manifest.full_piece_len(owner)) =>
+                        && found.record.takes_edits_of(edited.record_len(number, owner)) =>
                 {
                     return Ok(found.address);
                 }
@@ -304,7 +324,7 @@ impl Store {
                 }
                 // An interrupted edit may have left this piece on disk. It has only zeros, too.
                 Lookup::Absent(_) | Lookup::Cold(_) if is_added => {
-                    self.put_piece(guard, &name, &manifest.filled_up(piece, owner))?;
+                    self.put_piece(guard, &name, &edited.filled_up(number, piece, owner))?;
                     continue;
                 }
                 Lookup::Absent(_) => return Err(damaged().into()),
@@ -316,7 +336,7 @@ impl Store {
                     Present::OnDisk(cold, answer, old)
                 }
             };
-            let piece = manifest.filled_up(piece, owner);
+            let piece = edited.filled_up(number, piece, owner);
             self.move_record_of(&name, old, &blueprint(&name, piece[..].into(), 0, 0))?;
         }
     }

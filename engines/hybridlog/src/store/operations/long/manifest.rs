@@ -81,17 +81,24 @@ impl Manifest {
         })
     }
 
-    /// Returns the length of the record's value for a piece of full length.
-    pub(crate) fn full_piece_len(self, owner: &[u8]) -> usize {
-        self.piece_bytes + owner.len() + 2
+    /// Returns how many bytes of the value a piece holds.
+    fn bytes_in(self, number: u32) -> usize {
+        self.len.saturating_sub(number as usize * self.piece_bytes).min(self.piece_bytes)
     }
 
-    /// Fills the value of a piece's record, or an empty one, up to full length with zeros.
-    pub(crate) fn filled_up(self, mut piece: Vec<u8>, owner: &[u8]) -> Vec<u8> {
-        piece.truncate(split_owner(&piece).map_or(0, |(bytes, _)| bytes.len()));
-        piece.reserve_exact(self.full_piece_len(owner).saturating_sub(piece.len()));
-        piece.resize(self.piece_bytes, 0);
-        push_owner(&mut piece, owner);
+    /// Returns the least length of the value of a piece's record.
+    pub(crate) fn record_len(self, number: u32, owner: &[u8]) -> usize {
+        self.bytes_in(number) + owner.len() + 2
+    }
+
+    /// Fills the value of a piece's record, or an empty one, up with zeros if it is too short. It
+    /// gets room for the value to double, so that appends rarely move it.
+    pub(crate) fn filled_up(self, number: u32, mut piece: Vec<u8>, owner: &[u8]) -> Vec<u8> {
+        if piece.len() < self.record_len(number, owner) {
+            piece.truncate(split_owner(&piece).map_or(0, |(bytes, _)| bytes.len()));
+            piece.resize(self.piece_bytes.min(2 * self.len), 0);
+            push_owner(&mut piece, owner);
+        }
         piece
     }
 

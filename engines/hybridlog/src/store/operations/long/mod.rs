@@ -1,4 +1,7 @@
-//! Long values: values that do not fit a record.
+//! Long values: values that are stored apart from their key's record.
+//!
+//! A value becomes long if it does not fit a record. A large batch or an edit cuts shorter ones,
+//! too, and no edit makes a long value an ordinary one again.
 //!
 //! A long value is cut into *pieces*. Each piece is an ordinary record in a hidden physical
 //! keyspace ([`pieces_of`]). The key's own record is *long*: it holds a [`Manifest`] instead of the

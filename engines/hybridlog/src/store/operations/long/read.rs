@@ -1,6 +1,7 @@
 //! Reading a long value from its pieces, whole or in parts.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
@@ -102,12 +103,17 @@ impl Store {
         ranges: impl Iterator<Item = Range<usize>>,
         out: &mut Vec<u8>,
     ) -> Attempt<bool> {
-        let mut gathered = Gathered::default();
+        let (mut gathered, mut requested) = (Gathered::default(), BTreeSet::new());
         for (number, within) in ranges.flat_map(|range| manifest.pieces_in(range)) {
+            if requested.contains(&number) {
+                continue;
+            }
             let (key, end) = (manifest.key(number), out.len() + within.len());
             let name = self.name(pieces_of(physical), &key);
             let read = gathered.add(self.read_piece(guard, answers, &name, within, out))?;
-            if read.is_some() && out.len() != end {
+            if read.is_none() {
+                requested.insert(number);
+            } else if out.len() != end {
                 return Ok(false);
             }
         }
