@@ -47,8 +47,8 @@ pub trait Inventory: Send + Sync {
     /// space most cheaply. Returns the cursor to continue from, or `None` at the end of the round.
     ///
     /// A round ends even under constant writes. It visits each entry that is neither written nor
-    /// moved meanwhile. It either visits or removes expired entries. It may also visit entries that
-    /// have been replaced or removed, so a caller checks each one as it evicts it.
+    /// moved meanwhile. It either visits or removes expired entries. An entry may have changed by
+    /// the time it is visited, so a caller checks it again as it evicts it.
     ///
     /// # Errors
     /// As [`KvRead::sweep`](crate::KvRead::sweep).

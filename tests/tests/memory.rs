@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_conformance::{EngineFactory, Options, suite};
-use ferrokit_engine::{KvEngine, Result};
+use ferrokit_engine::{DataLimit, EvictionPolicy, KvEngine, Limited, Result};
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
 use ferrokit_storage::Host;
 
@@ -35,3 +35,31 @@ impl EngineFactory for MemoryFactory {
 suite!(memory, MemoryFactory);
 suite!(memory_threads, MemoryFactory, on: Threads);
 suite!(memory_uring, MemoryFactory, on: Uring);
+
+/// Below its limit, a limited engine keeps the whole contract.
+struct LimitedFactory;
+
+impl EngineFactory for LimitedFactory {
+    fn name(&self) -> &'static str {
+        "limited"
+    }
+
+    fn open(&self, host: &Host, directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
+        let limit = DataLimit { bytes: 1 << 40, policy: EvictionPolicy::AllKeysLfu };
+        Ok(host.wait(Limited::new(
+            MemoryFactory.open(host, directory, options)?,
+            limit,
+            &host.env,
+        ))?)
+    }
+
+    fn durable(&self) -> bool {
+        false
+    }
+
+    fn expires_by_system_clock(&self) -> bool {
+        true
+    }
+}
+
+suite!(limited, LimitedFactory, groups: [point, batch, update, bulk, transactions, errors, model]);

@@ -135,8 +135,8 @@ impl AccessTable {
         }
     }
 
-    /// Returns the time since a key's last use. For a key that the table has forgotten, this is a
-    /// lower bound.
+    /// Returns the time since a key's last use. For a key that the table has forgotten, this is an
+    /// estimate.
     pub fn idle_time(&self, hash: u64) -> Duration {
         let time = |slot: &AtomicU64| (slot.load(Relaxed) & TIME_MAX).max(TIME_START);
         let last = self.last_use(hash).or_else(|| self.bucket(hash).0.iter().map(time).min());

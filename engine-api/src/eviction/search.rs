@@ -20,8 +20,8 @@ use crate::inventory::Candidate;
 const STEP_ENTRIES: usize = 256;
 /// The ranks that are kept of a round.
 const SAMPLED_MAX: usize = 512;
-/// In a large store, a round that has found no victim sets a threshold after each so many keys.
-const SURVEYED_MAX: u64 = 1 << 20;
+/// In a large store, the first round sets a threshold after so many steps.
+const SURVEY_STEPS_MAX: u64 = 1024;
 
 /// How keys are ranked.
 #[derive(Clone, Copy)]
@@ -111,6 +111,7 @@ struct State {
 #[derive(Debug, Default)]
 struct Round {
     cursor: SweepCursor,
+    steps: u64,
     is_over: bool,
     has_evicted: bool,
     /// A uniform sample of the `ranked` keys (Vitter's algorithm R).
@@ -193,6 +194,8 @@ impl State {
         while let Some(victim) = self.victims.pop() {
             // A key that was used since it was met gets a second chance.
             if Some(ranking.rank(victim.hash, victim.expire_at, self.rounds)) <= self.threshold {
+                // The caller finds an expired key absent, and its look removes it.
+                self.round.has_evicted |= Entry::is_expired_at(victim.expire_at, ranking.now);
                 return Some(SearchStep::Found(victim));
             }
         }
@@ -200,7 +203,8 @@ impl State {
             return None;
         }
         let has_tried_all = self.threshold.map_or(self.round.ranked == 0, |rank| rank == u64::MAX);
-        if has_tried_all && !self.round.has_evicted {
+        // One round is no proof: it may have begun long ago, and ends before the newer keys.
+        if has_tried_all && !self.round.has_evicted && self.fruitless_rounds > 0 {
             self.restart(ranking.policy);
             return Some(SearchStep::Exhausted);
         }
@@ -226,11 +230,12 @@ impl State {
             }
             if !(is_victim && ranking.new_keys_rank_highest()) {
                 self.round.sample(rank, hash);
-                if !self.round.has_evicted && self.round.ranked.is_multiple_of(SURVEYED_MAX) {
-                    self.set_threshold(ranking);
-                }
             }
             key_start = key_end;
+        }
+        self.round.steps += 1;
+        if self.threshold.is_none() && self.round.steps >= SURVEY_STEPS_MAX {
+            self.set_threshold(ranking);
         }
         // Among equal ranks, the engine's order decides.
         self.victims.reverse();

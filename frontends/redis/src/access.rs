@@ -1,7 +1,7 @@
 //! When and how often keys were accessed. OBJECT IDLETIME, OBJECT FREQ and the eviction policies
 //! use it.
 //!
-//! The store's [`AccessTable`] holds the 32,768 latest keys until it is told to
+//! The store's [`AccessTable`] holds up to 32,768 keys until it is told to
 //! [reserve](Store::reserve_accesses) more.
 
 #[cfg(doc)]

@@ -5,7 +5,7 @@
 
 pub use ferrokit_engine::EvictionPolicy;
 use ferrokit_engine::eviction::{Ranking, SearchStep, Victim};
-use ferrokit_engine::{Edit, Parts, Update};
+use ferrokit_engine::{Edit, KeyspaceId, Parts, Update};
 
 use crate::db::Tally;
 use crate::events::{ClientId, Event, EventClass};
@@ -58,6 +58,11 @@ impl Store {
         samples: usize,
         tally: &mut Tally,
     ) -> Result<EvictionStep> {
+        // The expiry cycle clears a database's flag while it begins a round.
+        let has_expiries = |id| self.may_expire(id) || self.expiry_figures(id).keys > 0;
+        if policy.is_volatile() && !(0..self.databases()).map(KeyspaceId).any(has_expiries) {
+            return Ok(EvictionStep::Exhausted);
+        }
         let ranking = Ranking {
             policy,
             samples,

@@ -138,7 +138,7 @@ impl Db<'_> {
         Ok(info)
     }
 
-    /// Seconds since the last access of an existing key. It is an estimate, and never too high.
+    /// Seconds since the last access of an existing key. It may be an estimate.
     pub fn idle_secs(&self, key: &[u8]) -> u32 {
         let Some(accesses) = &self.store.accesses else { return 0 };
         u32::try_from(accesses.idle_time(KeyHash::of(self.keyspace, key).0).as_secs())

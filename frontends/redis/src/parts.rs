@@ -157,7 +157,7 @@ impl Db<'_> {
         Ok(true)
     }
 
-    /// Returns `false` if the edit must be decided again.
+    /// Returns `false` if the key has expired between two reads, so that nothing was done.
     async fn edit_inside(
         &mut self,
         key: &[u8],
@@ -206,12 +206,12 @@ impl Db<'_> {
             }
         };
         // Each read goes through all edits so far. From some number on, one copy is cheaper.
-        let edit_bytes = pending
-            .and_then(|it| it.edit.as_ref())
-            .map_or(0, |it| it.edit.splices().as_bytes().len());
-        let needs_value = !commits_edit || !effect.only_writes || edit_bytes > len.isqrt();
+        let splices = || {
+            pending.and_then(|it| it.edit.as_ref()).map_or(0, |it| it.edit.splices().iter().count())
+        };
+        let needs_value = || !commits_edit || !effect.only_writes || splices() > len.isqrt() / 8;
         let mut value = None;
-        if needs_value && pending.is_none_or(|pending| pending.value.is_none()) {
+        if pending.is_none_or(|pending| pending.value.is_none()) && needs_value() {
             let copy = value.insert(Vec::new());
             let mut visit = |parts: Parts<'_>| {
                 copy.extend_from_slice(parts.span(Span::ALL).unwrap_or_default())

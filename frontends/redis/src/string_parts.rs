@@ -229,7 +229,9 @@ pub(crate) fn write_differences(edit: &mut Edit, old: &[u8], new: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use super::range;
+    fn range(value: &[u8], start: i64, end: i64) -> &[u8] {
+        &value[super::range(value.len(), start, end)]
+    }
 
     #[test]
     fn ranges_count_from_either_end() {
@@ -241,6 +243,7 @@ mod tests {
             (5, 3, ""),
             (-1, -3, ""),
             (-100, 1, "Th"),
+            (0, -100, "T"),
             (i64::MIN, i64::MAX, "This is a string"),
         ] {
             assert_eq!(range(b"This is a string", start, end), expected.as_bytes());

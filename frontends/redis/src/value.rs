@@ -8,7 +8,7 @@
 //! |---|---|
 //! | below `0xF8` | none: the byte is the first one of a string |
 //! | `0xF8` ... `0xFC` | list, hash, set, sorted set, stream (`docs/collections.md`) |
-//! | `0xFE` | a string that was built by edits; its encoding is `raw` |
+//! | `0xFE` | a string that was edited while it was short; its encoding is `raw` |
 //! | `0xFF` | a string that begins with a byte of `0xF8` or above |
 
 use crate::integer::parse_integer;
@@ -58,7 +58,7 @@ pub enum Value<'a> {
     String {
         /// The bytes of the string.
         bytes: &'a [u8],
-        /// Whether commands such as APPEND, SETRANGE or SETBIT have built it.
+        /// Whether commands such as APPEND, SETRANGE or SETBIT have changed it while it was short.
         is_edited: bool,
     },
     /// A value of another type.

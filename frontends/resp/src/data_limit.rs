@@ -1,8 +1,8 @@
 //! [`DataLimit`]: `maxmemory`, the most that data may take, and what happens there.
 //!
 //! What counts is the engine's [usage](Inventory::usage) in all its tiers. An engine that keeps its
-//! entries in allocated memory has no statistic `data_bytes`. There all that the process has
-//! allocated counts, as in Redis.
+//! entries in allocated memory is known by its lack of the statistic `data_bytes`. There all that
+//! the process has allocated counts, as in Redis.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -39,6 +39,17 @@ fn eviction_time_max(tenacity: i64) -> Option<Duration> {
         _ => return None,
     };
     Some(Duration::from_micros(micros.unsigned_abs()))
+}
+
+/// Why keys are evicted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Evicting {
+    /// For no command.
+    Idly,
+    /// Before a command that needs no memory.
+    ForRead,
+    /// Before a command that needs memory.
+    ForWrite,
 }
 
 /// The state of the limit.
@@ -90,9 +101,22 @@ impl Shared {
     }
 
     /// Makes the settings of the limit take effect.
-    pub(crate) fn apply_data_limit(&self) {
+    pub(crate) fn apply_data_limit(&self) -> Result<(), &'static str> {
         let policy = self.settings.maxmemory_policy.get();
-        let counts_usage = self.engine.stats().get("data_bytes").is_some();
+        let stats = self.engine.stats();
+        if stats.get("data_limit_bytes").is_some() {
+            // The engine's evictions would not reach watches, notifications and client-side caches.
+            return Err(
+                "the server takes maxmemory and maxmemory-policy instead of the engine's data_limit",
+            );
+        }
+        let counts_usage = stats.get("data_bytes").is_some();
+        if counts_usage
+            && self.settings.maxmemory.get() != 0
+            && self.engine.as_inventory().is_none()
+        {
+            return Err("this engine does not count its data");
+        }
         self.data_limit.counts_usage.store(counts_usage, Ordering::Relaxed);
         let options = ferrokit_redis::FrequencyOptions {
             log_factor: u32::try_from(self.settings.lfu_log_factor.get()).unwrap_or(u32::MAX),
@@ -100,6 +124,7 @@ impl Shared {
         };
         self.store.set_frequency_counting(policy.counts_frequencies().then_some(options));
         self.data_limit.is_exhausted.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Whether the data is within its limit.
@@ -129,7 +154,7 @@ impl Shared {
             if self.is_within_data_limit() {
                 return;
             }
-            match self.evict_for_a_while(false, tally).await {
+            match self.evict_for_a_while(Evicting::Idly, tally).await {
                 Ok(true) => {}
                 // The next look, a tenth of a second later, begins another search.
                 Ok(false) => return,
@@ -151,21 +176,22 @@ impl Shared {
     /// # Errors
     /// Those of the engine.
     #[cold]
-    pub(crate) async fn make_room(&self, tally: &mut Tally) -> Result<bool, Refusal> {
+    pub(crate) async fn make_room(
+        &self,
+        needs_memory: bool,
+        tally: &mut Tally,
+    ) -> Result<bool, Refusal> {
         let evicts = self.settings.maxmemory_policy.get() != EvictionPolicy::NoEviction;
         if !evicts || self.is_exhausted() {
             return Ok(false);
         }
-        self.evict_for_a_while(true, tally).await
+        let why = if needs_memory { Evicting::ForWrite } else { Evicting::ForRead };
+        self.evict_for_a_while(why, tally).await
     }
 
     /// Evicts keys until the data is within its limit or one command's budget is spent. Returns
-    /// false if the policy finds no key. A command that awaits it leaves a long search to later ones.
-    async fn evict_for_a_while(
-        &self,
-        is_awaited: bool,
-        tally: &mut Tally,
-    ) -> Result<bool, Refusal> {
+    /// false if the policy finds no key. A command leaves a long search to later ones.
+    async fn evict_for_a_while(&self, why: Evicting, tally: &mut Tally) -> Result<bool, Refusal> {
         let policy = self.settings.maxmemory_policy.get();
         let samples = usize::try_from(self.settings.maxmemory_samples.get()).unwrap_or(1);
         let clock = &self.host.env.clock;
@@ -173,14 +199,19 @@ impl Shared {
         let limit = ferrokit_engine::DataLimit { bytes: self.settings.maxmemory.get(), policy };
         // Most commands evict one key, and need no clock.
         let mut slice_ends = None;
+        // A write waits for one victim at least, so that a slow search cannot let the data grow.
+        let mut may_stop = why != Evicting::ForWrite;
         loop {
             match self.store.evict_step(policy, samples, tally).await? {
                 EvictionStep::Evicted => {
+                    may_stop = true;
                     self.data_limit.evicted.fetch_add(1, Ordering::Relaxed);
                     self.data_limit.is_exhausted.store(false, Ordering::Relaxed);
                 }
                 EvictionStep::Searching
-                    if is_awaited && time_max.is_some() && limit.tolerates(self.data_bytes()) =>
+                    if why != Evicting::Idly
+                        && time_max.is_some()
+                        && limit.tolerates(self.data_bytes()) =>
                 {
                     return Ok(true);
                 }
@@ -197,7 +228,7 @@ impl Shared {
             if now >= *slice_ends.get_or_insert(now.saturating_add(time_max.unwrap_or(SLICE))) {
                 // Even at the end of its budget: the next command of a pipeline would have a new one.
                 tokio::task::yield_now().await;
-                if time_max.is_some() {
+                if time_max.is_some() && may_stop {
                     return Ok(true);
                 }
                 slice_ends = None;

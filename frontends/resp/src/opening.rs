@@ -112,7 +112,7 @@ impl Shared {
             self.apply_durability()?;
             self.apply_string_limit();
             self.apply_sketch_limit();
-            self.apply_data_limit();
+            self.apply_data_limit().map_err(|why| Error::invalid("--maxmemory", why))?;
             self.publish_key_events();
             self.set_special(special::LOADING, false);
             Ok(())

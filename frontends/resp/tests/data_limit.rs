@@ -143,6 +143,19 @@ fn every_engine_evicts_and_keeps_the_keys_in_use() {
     }
 }
 
+#[test]
+fn a_transaction_may_lower_the_limit_below_its_own_keys() {
+    let _alone = alone();
+    let server = TestServer::on("hybridlog:");
+    let mut client = server.client();
+    client.check("SET k v", "+OK\r\n");
+    client.check_in_multi("MULTI", "+OK\r\n");
+    client.check_in_multi("GET k", "+QUEUED\r\n");
+    client.check_in_multi("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru", "+QUEUED\r\n");
+    client.check("EXEC", "*2\r\n$1\r\nv\r\n+OK\r\n");
+    support::until("it is evicted", || client.ask("EXISTS k") == Value::Integer(0));
+}
+
 /// A lower limit is enforced before the reply, even if no client writes.
 #[test]
 fn a_lower_limit_evicts_at_once() {

@@ -1,7 +1,7 @@
 //! The inventory, and the data limits that stand on it.
 
 use ferrokit_engine::{
-    Candidate, Change, ChangeBatch, DataLimit, Edit, EvictionPolicy, Inventory, Limited,
+    Candidate, Change, ChangeBatch, DataLimit, Edit, EditBatch, EvictionPolicy, Inventory, Limited,
     TransactionOptions, Usage,
 };
 use ferrokit_storage::sim::CrashMode;
@@ -18,6 +18,7 @@ group! { eviction, __suite_eviction:
     each_policy_holds_the_limit_and_spares_its_keys: Inventory | Simulated,
     a_key_that_has_lost_its_expiry_is_not_evicted: Inventory,
     expired_entries_make_room: Inventory,
+    a_batch_does_not_evict_the_key_that_it_edits: Inventory | Edits,
     an_evicted_key_stays_away: Inventory | Synced | Simulated,
     an_eviction_is_in_the_feed: Inventory | Changes,
 }
@@ -241,6 +242,15 @@ fn expired_entries_make_room(lab: &Lab) {
         world.host().settle();
     }
     assert_eq!(world.contents(KS).len(), ROOM / 2);
+}
+
+fn a_batch_does_not_evict_the_key_that_it_edits(lab: &Lab) {
+    let (world, _) = full(lab, EvictionPolicy::VolatileTtl, |n| Some(HOUR_MILLIS * (1 + n as u64)));
+    world.put(b"beyond the limit", &value(0, 500));
+    world
+        .try_write_edits(EditBatch::new().edit(KS, &key(0), Edit::new().resize(1).splices(), None))
+        .unwrap();
+    assert!(world.get(&key(0)).is_some() && world.contents(KS).len() < ROOM);
 }
 
 fn an_evicted_key_stays_away(lab: &Lab) {

@@ -426,6 +426,49 @@ impl KvEngine for JournalEngine {
         }
     }
 
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        let options = *options;
+        Op::start(async move {
+            let mut wrong = None;
+            let mut faulty = |mut current: Option<Parts<'_>>, edit: &mut Edit| {
+                if let Some(parts) = current.as_mut().filter(|_| self.has(Fault::LastingKeyEvicted))
+                {
+                    parts.expire_at = Some(UnixMillis(u64::MAX));
+                }
+                let update = change(current, edit);
+                if let (true, Some(old), Update::Put { expire_at }) =
+                    (self.has(Fault::WrongEditLogged), current, update)
+                {
+                    let mut value = old.span(Span::ALL).unwrap_or_default().to_vec();
+                    for it in edit.splices().iter() {
+                        Edit::new()
+                            .splice(it.offset + 1, it.removed, it.inserted)
+                            .splices()
+                            .apply(&mut value);
+                    }
+                    wrong = Some(Write::Put { keyspace, key: key.to_vec(), value, expire_at });
+                }
+                update
+            };
+            let spans = if self.has(Fault::WrongEditLogged) { &[Span::ALL] } else { spans };
+            let written = fallback::edit(self, keyspace, key, spans, &options, &mut faulty).await?;
+            let Some(wrong) = wrong else { return Ok(written) };
+            let ticket = self.store.append(&mut self.store.state(), &[wrong], options.durability);
+            self.written(written.existed, ticket, &options).await
+        })
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        self.store.memory.as_inventory()
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
         match self.write_batch(batch, options) {
             Ok(ticket) => self.written(None, ticket, options),

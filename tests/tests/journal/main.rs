@@ -55,6 +55,10 @@ enum Fault {
     ExistedWrong,
     /// A batched read reads each key at a different moment.
     BatchedReadTorn,
+    /// The log gets an edit with the wrong offsets.
+    WrongEditLogged,
+    /// An eviction takes a key without an expiry for one that has an expiry.
+    LastingKeyEvicted,
 }
 
 /// Opens the engine, with or without a fault.

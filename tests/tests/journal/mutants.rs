@@ -68,6 +68,11 @@ mutants! {
         crash::a_power_cut_at_every_io;
     a_wrong_existed_is_found: ExistedWrong by
         point::existence_is_told_when_asked, model::random_sequences;
+    a_wrongly_logged_edit_is_found: WrongEditLogged by
+        edits::each_edit_is_replayed_once, model::random_sequences_with_reopening,
+        crash::a_death_of_the_process_at_every_io;
+    a_wrong_eviction_is_found: LastingKeyEvicted by
+        eviction::a_key_that_has_lost_its_expiry_is_not_evicted;
     a_torn_batched_read_is_found: BatchedReadTorn by
         concurrency::a_batch_is_seen_whole_by_get_many;
 }

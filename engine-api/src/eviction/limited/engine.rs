@@ -142,6 +142,9 @@ impl KvEngine for Limited {
         key: &'a [u8],
         options: &WriteOptions,
     ) -> Op<'a, Written> {
+        if let Some(accesses) = &self.0.accesses {
+            accesses.forget(super::hash(keyspace, key));
+        }
         self.0.engine.delete(keyspace, key, options)
     }
 
@@ -177,12 +180,15 @@ impl KvEngine for Limited {
         Op::start(async move {
             let (has_room, mut wanted) =
                 (self.0.make_room(options.durability).await?, Update::Keep);
+            let mut fits = has_room;
             let mut change = |current: Option<Parts<'_>>, edit: &mut Edit| {
                 wanted = change(current, edit);
-                allowed(wanted, has_room)
+                let len = current.map(|parts| parts.value_len());
+                fits = has_room || len.is_some_and(|len| edit.splices().effect(len).len <= len);
+                allowed(wanted, fits)
             };
             let written = self.0.engine.edit(keyspace, key, spans, &options, &mut change).await?;
-            self.0.updated(keyspace, key, has_room, wanted, written)
+            self.0.updated(keyspace, key, fits, wanted, written)
         })
     }
 
@@ -277,12 +283,14 @@ impl EditBatches for Limited {
         if batch.edits().len() == 0 {
             return self.write(&batch.writes, options);
         }
-        // The uses come first, so that the batch does not evict the keys that it edits.
-        batch.edits().for_each(|edit| self.0.note_use(edit.keyspace, edit.key));
         let options = *options;
-        self.0.with_room(options.durability, move || {
+        Op::start(async move {
+            if !self.0.make_room_for(options.durability, batch).await? {
+                return Err(self.0.refusal());
+            }
+            batch.edits().for_each(|edit| self.0.note_use(edit.keyspace, edit.key));
             puts(&batch.writes).for_each(|put| self.0.note_use(put.keyspace(), put.key()));
-            inner.write_edits(batch, &options)
+            inner.write_edits(batch, &options).await
         })
     }
 }

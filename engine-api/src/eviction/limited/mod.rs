@@ -7,7 +7,7 @@ mod transaction;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -15,14 +15,16 @@ use super::{
     AccessTable, EvictionPolicy, FrequencyOptions, Ranking, SearchStep, Victim, VictimSearch,
 };
 use crate::{
-    Durability, Edit, EngineUrl, Env, Error, ErrorKind, Inventory, KeyspaceId, KvEngine, Op, Parts,
-    Result, Update, WriteOptions,
+    Durability, Edit, EditBatch, EngineUrl, Env, Error, ErrorKind, Inventory, KeyspaceId, KvEngine,
+    Op, Parts, Result, Update, WriteOptions,
 };
 
 /// One key in so many is a victim: the default of Redis' `maxmemory-samples`.
 const SAMPLES: usize = 5;
 /// A write lets other tasks run after so many steps of an eviction.
 const STEPS_PER_TURN: u32 = 8;
+/// The pause after a search that found no victim.
+const EXHAUSTED_MILLIS: u64 = 1000;
 
 /// How much an engine may hold, and what happens there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +61,8 @@ impl DataLimit {
 ///
 /// A write that stores a value first evicts keys until the usage is within the limit. If the policy
 /// finds none, it fails with `OutOfSpace`. So the usage exceeds the limit only by the latest writes,
-/// and by what a search [tolerates](DataLimit::tolerates). Reads and deletes always work.
+/// and by what a search [tolerates](DataLimit::tolerates). An ingestion counts as one write. Reads,
+/// deletes, and edits that do not lengthen a value always work.
 pub struct Limited(Arc<Shared>);
 
 /// What an engine shares with its transactions.
@@ -70,8 +73,9 @@ struct Shared {
     opened_at: Duration,
     accesses: Option<AccessTable>,
     search: VictimSearch,
-    /// Set from a search that found no victim until the next write. Refusals need no search then.
-    is_exhausted: AtomicBool,
+    /// After a search without a victim, writes are refused without another until this millisecond
+    /// of the monotonic clock. A write that finds room sets it to 0.
+    exhausted_until: AtomicU64,
     evicted: AtomicU64,
 }
 
@@ -88,7 +92,7 @@ impl Limited {
             opened_at: env.clock.monotonic(),
             accesses: limit.policy.goes_by_use().then(AccessTable::default),
             search: VictimSearch::default(),
-            is_exhausted: AtomicBool::new(false),
+            exhausted_until: AtomicU64::new(0),
             evicted: AtomicU64::new(0),
         };
         while !shared.inventory()?.count().await? {
@@ -128,6 +132,11 @@ impl Shared {
 
     /// Evicts keys until a write may go on. Returns `false` if the policy finds none.
     async fn make_room(&self, durability: Durability) -> Result<bool> {
+        self.make_room_for(durability, &EditBatch::new()).await
+    }
+
+    /// As [`make_room`](Self::make_room), but spares the keys that a batch edits.
+    async fn make_room_for(&self, durability: Durability, batch: &EditBatch) -> Result<bool> {
         let inventory = self.inventory()?;
         inventory.count().await?;
         if let Some(accesses) = &self.accesses {
@@ -135,25 +144,34 @@ impl Shared {
         }
         let mut steps = 0_u32;
         while inventory.usage().bytes > self.limit.bytes {
-            if self.is_exhausted.load(Relaxed) {
+            if self.millis() < self.exhausted_until.load(Relaxed) {
                 return Ok(false);
             }
             let ranking = self.ranking();
             match self.search.step(&*self.engine, &ranking).await? {
+                SearchStep::Found(Victim { keyspace, key, .. })
+                    if batch.edits().any(|edit| (edit.keyspace, edit.key) == (keyspace, &key)) => {}
                 SearchStep::Found(victim) => self.evict(&victim, &ranking, durability).await?,
                 SearchStep::Searching if self.limit.tolerates(inventory.usage().bytes) => break,
                 SearchStep::Searching => {}
-                SearchStep::Exhausted => self.is_exhausted.store(true, Relaxed),
+                SearchStep::Exhausted => {
+                    self.exhausted_until.store(self.millis() + EXHAUSTED_MILLIS, Relaxed);
+                    return Ok(false);
+                }
             }
             steps = (steps + 1) % STEPS_PER_TURN;
             if steps == 0 {
                 give_way().await;
             }
         }
-        if self.is_exhausted.load(Relaxed) {
-            self.is_exhausted.store(false, Relaxed);
+        if self.exhausted_until.load(Relaxed) != 0 {
+            self.exhausted_until.store(0, Relaxed);
         }
         Ok(true)
+    }
+
+    fn millis(&self) -> u64 {
+        self.env.clock.monotonic().as_millis() as u64
     }
 
     fn ranking(&self) -> Ranking<'_> {

@@ -3,5 +3,6 @@
 mod events;
 mod listing;
 mod locks;
+mod parts;
 mod store;
 mod strings_as_structures;

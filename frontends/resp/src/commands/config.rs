@@ -153,8 +153,10 @@ pub(super) async fn set(cx: &mut Context<'_>) -> Outcome {
         .settings
         .change(cx.shared, &changes)
         .map_err(|Refused { name, problem }| failed(&name, &problem))?;
-    // A lower limit is enforced at once.
-    if changes.iter().any(|(row, _)| matches!(row.name, "maxmemory" | "maxmemory-policy")) {
+    // A lower limit is enforced at once. Not inside EXEC, which may hold the locks of the victims.
+    if cx.session.special & crate::session::special::EXECUTING == 0
+        && changes.iter().any(|(row, _)| matches!(row.name, "maxmemory" | "maxmemory-policy"))
+    {
         cx.shared.evict_surplus(cx.db.tally()).await;
     }
     cx.reply.ok();

@@ -181,15 +181,16 @@ async fn run(cx: &mut Context<'_>) {
 /// it needs memory.
 #[cold]
 async fn make_room(cx: &mut Context<'_>) -> Outcome {
+    let needs_memory = transactions::needs_memory(cx);
     // Boxed, since it would make every connection larger.
-    let has_room = Box::pin(cx.shared.make_room(cx.db.tally())).await;
+    let has_room = Box::pin(cx.shared.make_room(needs_memory, cx.db.tally())).await;
     let client = &cx.session.client;
     if client.has_pushes() && cx.session.special & session_special::REPLIES == 0 {
         // Invalidations of evicted keys come before the reply, which may show such a key again.
         client.take_pushes(cx.reply);
         cx.session.has_pushed = true;
     }
-    if !transactions::needs_memory(cx) || has_room? {
+    if !needs_memory || has_room? {
         return Ok(());
     }
     Err(Refusal::text("OOM command not allowed when used memory > 'maxmemory'."))

@@ -114,8 +114,7 @@ pub(super) fn data_limit(shared: &Shared) -> Result<(), Problem> {
     if shared.is_loading() {
         return Ok(());
     }
-    shared.apply_data_limit();
-    Ok(())
+    shared.apply_data_limit().map_err(Problem::from)
 }
 
 pub(super) fn client_limit(shared: &Shared) -> Result<(), Problem> {
