@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use ferrokit_engine::{
-    Change, ChangeBatch, ChangeFeed, ChangePosition, Error, ErrorKind, KeyspaceId, Op, Result,
-    Sequence, UnixMillis,
+    Change, ChangeBatch, ChangeFeed, ChangePosition, Delta, DeltaBatch, DeltaFeed, Edit, Error,
+    ErrorKind, KeyEdit, KeyspaceId, Op, Result, Sequence, UnixMillis,
 };
 
 use crate::state::Shared;
@@ -19,7 +19,7 @@ use crate::state::Shared;
 /// Bytes counted for a change beyond its key and value.
 const CHANGE_OVERHEAD_BYTES: usize = 64;
 
-/// A change that owns its bytes; [`Change`] says what each means.
+/// A change that owns its bytes; [`Delta`] says what each means.
 #[derive(Debug)]
 enum OwnedChange {
     Put { keyspace: KeyspaceId, key: Box<[u8]>, value: Box<[u8]>, expire_at: Option<UnixMillis> },
@@ -28,11 +28,18 @@ enum OwnedChange {
     Expired { keyspace: KeyspaceId, key: Box<[u8]> },
     Clear { keyspace: KeyspaceId },
     Swap { a: KeyspaceId, b: KeyspaceId },
+    Edit { keyspace: KeyspaceId, key: Box<[u8]>, edit: Edit, expire_at: Option<UnixMillis> },
 }
 
 impl OwnedChange {
-    fn new(change: &Change<'_>) -> Self {
-        match *change {
+    fn new(delta: &Delta<'_>) -> Self {
+        let change = match *delta {
+            Delta::Change(change) => change,
+            Delta::Edit(KeyEdit { keyspace, key, splices, expire_at }) => {
+                return Self::Edit { keyspace, key: key.into(), edit: splices.into(), expire_at };
+            }
+        };
+        match change {
             Change::Put { keyspace, key, value, expire_at } => {
                 Self::Put { keyspace, key: key.into(), value: value.into(), expire_at }
             }
@@ -46,8 +53,8 @@ impl OwnedChange {
         }
     }
 
-    fn lend(&self) -> Change<'_> {
-        match self {
+    fn lend(&self) -> Delta<'_> {
+        Delta::Change(match self {
             Self::Put { keyspace, key, value, expire_at } => {
                 Change::Put { keyspace: *keyspace, key, value, expire_at: *expire_at }
             }
@@ -58,7 +65,11 @@ impl OwnedChange {
             Self::Expired { keyspace, key } => Change::Expired { keyspace: *keyspace, key },
             Self::Clear { keyspace } => Change::Clear { keyspace: *keyspace },
             Self::Swap { a, b } => Change::Swap { a: *a, b: *b },
-        }
+            Self::Edit { keyspace, key, edit, expire_at } => {
+                let (keyspace, splices, expire_at) = (*keyspace, edit.splices(), *expire_at);
+                return Delta::Edit(KeyEdit { keyspace, key, splices, expire_at });
+            }
+        })
     }
 }
 
@@ -70,8 +81,16 @@ struct OwnedBatch {
     bytes: usize,
 }
 
+/// How a feed reports an edit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FeedKind {
+    WholeValues,
+    Deltas,
+}
+
 #[derive(Debug)]
 struct FeedSlot {
+    kind: FeedKind,
     position: u64,
     waker: Option<Waker>,
 }
@@ -109,12 +128,17 @@ impl ChangeLog {
         self.feeds.len()
     }
 
+    /// Whether an open feed needs each edit to be logged as a put.
+    pub(crate) fn needs_whole_values(&self) -> bool {
+        self.feeds.values().any(|feed| feed.kind == FeedKind::WholeValues)
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Whether a batch of `changes` fits. An empty log accepts a batch of any size.
-    pub(crate) fn has_room(&self, changes: &[Change<'_>]) -> bool {
+    pub(crate) fn has_room(&self, changes: &[Delta<'_>]) -> bool {
         self.batches.is_empty()
             || self.feeds.is_empty()
             || self.bytes.saturating_add(batch_bytes(changes)) <= self.max_bytes
@@ -123,7 +147,7 @@ impl ChangeLog {
     /// Appends a batch. Returns the wakers of waiting feeds, to be woken after the lock is
     /// released.
     #[must_use]
-    pub(crate) fn push(&mut self, changes: &[Change<'_>], sequence: Sequence) -> Vec<Waker> {
+    pub(crate) fn push(&mut self, changes: &[Delta<'_>], sequence: Sequence) -> Vec<Waker> {
         if self.feeds.is_empty() {
             self.first += 1;
             return Vec::new();
@@ -141,7 +165,11 @@ impl ChangeLog {
     }
 
     /// Opens a feed. Returns its number and position.
-    pub(crate) fn subscribe(&mut self, from: Option<ChangePosition>) -> Result<(u64, u64)> {
+    pub(crate) fn subscribe(
+        &mut self,
+        from: Option<ChangePosition>,
+        kind: FeedKind,
+    ) -> Result<(u64, u64)> {
         let position = from.map_or(self.end(), |from| from.0);
         if position < self.first {
             return Err(Error::new(
@@ -158,7 +186,7 @@ impl ChangeLog {
         }
         let feed = self.next_feed;
         self.next_feed += 1;
-        self.feeds.insert(feed, FeedSlot { position, waker: None });
+        self.feeds.insert(feed, FeedSlot { kind, position, waker: None });
         Ok((feed, position))
     }
 
@@ -201,13 +229,16 @@ impl ChangeLog {
     }
 }
 
-fn batch_bytes(changes: &[Change<'_>]) -> usize {
+fn batch_bytes(changes: &[Delta<'_>]) -> usize {
     changes.iter().fold(0, |bytes: usize, change| {
         let payload = match change {
-            Change::Put { key, value, .. } => key.len() + value.len(),
-            Change::Delete { key, .. } | Change::Expired { key, .. } => key.len(),
-            Change::DeleteRange { from, to, .. } => from.len() + to.map_or(0, <[u8]>::len),
-            Change::Clear { .. } | Change::Swap { .. } => 0,
+            Delta::Edit(edit) => edit.key.len() + edit.splices.as_bytes().len(),
+            Delta::Change(Change::Put { key, value, .. }) => key.len() + value.len(),
+            Delta::Change(Change::Delete { key, .. } | Change::Expired { key, .. }) => key.len(),
+            Delta::Change(Change::DeleteRange { from, to, .. }) => {
+                from.len() + to.map_or(0, <[u8]>::len)
+            }
+            Delta::Change(Change::Clear { .. } | Change::Swap { .. }) => 0,
         };
         bytes.saturating_add(CHANGE_OVERHEAD_BYTES + payload)
     })
@@ -229,7 +260,7 @@ impl MemoryFeed {
     fn try_next(
         &mut self,
         budget_bytes: usize,
-        visit: &mut (dyn FnMut(&ChangeBatch<'_>) + Send + '_),
+        visit: &mut impl FnMut(&DeltaBatch<'_>) -> Result<()>,
         waker: Option<&Waker>,
     ) -> Option<Result<ChangePosition>> {
         let batches = {
@@ -246,17 +277,49 @@ impl MemoryFeed {
             }
             batches
         };
-        for batch in &batches {
-            self.position += 1;
-            let changes: Vec<Change<'_>> = batch.changes.iter().map(OwnedChange::lend).collect();
-            visit(&ChangeBatch {
-                next: ChangePosition(self.position),
-                sequence: Some(batch.sequence),
-                changes: &changes,
-            });
-        }
+        let visited = batches.iter().try_for_each(|batch| {
+            let deltas: Vec<_> = batch.changes.iter().map(OwnedChange::lend).collect();
+            let next = ChangePosition(self.position + 1);
+            visit(&DeltaBatch { next, sequence: Some(batch.sequence), deltas: &deltas })?;
+            self.position = next.0;
+            Ok(())
+        });
         self.shared.state().log.advance(self.feed, self.position);
-        Some(Ok(ChangePosition(self.position)))
+        Some(visited.map(|()| ChangePosition(self.position)))
+    }
+
+    /// Visits at least one batch.
+    fn next<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        mut visit: impl FnMut(&DeltaBatch<'_>) -> Result<()> + Send + 'a,
+    ) -> Op<'a, ChangePosition> {
+        if let Some(result) = self.try_next(budget_bytes, &mut visit, None) {
+            return Op::Ready(result);
+        }
+        Op::pending(poll_fn(move |cx| {
+            match self.try_next(budget_bytes, &mut visit, Some(cx.waker())) {
+                Some(result) => Poll::Ready(result),
+                None => Poll::Pending,
+            }
+        }))
+    }
+}
+
+impl DeltaFeed for MemoryFeed {
+    fn next_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut (dyn FnMut(&DeltaBatch<'_>) + Send + 'a),
+    ) -> Op<'a, ChangePosition> {
+        self.next(budget_bytes, |batch| {
+            visit(batch);
+            Ok(())
+        })
+    }
+
+    fn position(&self) -> ChangePosition {
+        ChangePosition(self.position)
     }
 }
 
@@ -266,13 +329,12 @@ impl ChangeFeed for MemoryFeed {
         budget_bytes: usize,
         visit: &'a mut (dyn FnMut(&ChangeBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
-        if let Some(result) = self.try_next(budget_bytes, visit, None) {
-            return Op::Ready(result);
-        }
-        Op::pending(poll_fn(move |cx| match self.try_next(budget_bytes, visit, Some(cx.waker())) {
-            Some(result) => Poll::Ready(result),
-            None => Poll::Pending,
-        }))
+        self.next(budget_bytes, |batch| {
+            let changes = batch.deltas.iter().map(|delta| delta.into_change());
+            let changes = changes.collect::<Result<Vec<_>>>()?;
+            visit(&ChangeBatch { next: batch.next, sequence: batch.sequence, changes: &changes });
+            Ok(())
+        })
     }
 
     fn position(&self) -> ChangePosition {

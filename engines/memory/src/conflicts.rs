@@ -64,12 +64,7 @@ impl Conflicts {
         }
         match *change {
             Change::Put { keyspace, key, .. } | Change::Delete { keyspace, key } => {
-                if self.tracked >= self.max_tracked {
-                    self.forget();
-                    self.floor = sequence;
-                }
-                let old = self.keys.entry(keyspace).or_default().insert(Arc::from(key), sequence);
-                self.tracked += usize::from(old.is_none());
+                self.note_key(keyspace, key, sequence);
             }
             Change::Clear { keyspace } => {
                 self.keyspaces.insert(keyspace, sequence);
@@ -81,6 +76,19 @@ impl Conflicts {
             // The removed keys are recorded one by one.
             Change::DeleteRange { .. } | Change::Expired { .. } => {}
         }
+    }
+
+    /// Records a write of one key.
+    pub(crate) fn note_key(&mut self, keyspace: KeyspaceId, key: &[u8], sequence: Sequence) {
+        if self.open.is_empty() {
+            return;
+        }
+        if self.tracked >= self.max_tracked {
+            self.forget();
+            self.floor = sequence;
+        }
+        let old = self.keys.entry(keyspace).or_default().insert(Arc::from(key), sequence);
+        self.tracked += usize::from(old.is_none());
     }
 
     /// Whether a transaction that began at `began` can no longer be validated.

@@ -4,22 +4,26 @@ use std::sync::Arc;
 
 use ferrokit_engine::{
     Bulk, Capabilities, Change, ChangeFeed, ChangePosition, Changes, Checkpoint, CheckpointInfo,
-    CommitTicket, Direction, Durability, Entry, Ingest, KeyRange, KeyspaceId, KeyspaceLen,
-    KvEngine, KvRead, Op, Ordered, ReadOptions, Result, ScanLimits, Scanned, Seen, Snapshot,
-    Snapshots, Stats, SweepCursor, Swept, Transaction, TransactionOptions, Transactions,
-    UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    CommitTicket, Delta, DeltaFeed, Direction, Durability, EditBatch, EditBatches, EditValue,
+    Entry, Ingest, Inventory, KeyRange, KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op, Ordered,
+    Parts, ReadOptions, Result, ScanLimits, Scanned, Seen, Snapshot, Snapshots, Span, Stats,
+    SweepCursor, Swept, Transaction, TransactionOptions, Transactions, UnixMillis, Update, Usage,
+    VisitCandidate, WriteBatch, WriteOptions, Written, fallback,
 };
 use ferrokit_storage::Host;
 
-use crate::changes::MemoryFeed;
+use crate::changes::{FeedKind, MemoryFeed};
 use crate::checkpoint;
 use crate::config::MemoryConfig;
 use crate::ingest::MemoryIngest;
 use crate::read::{live_range, scan_chunk, sweep_chunk, sweep_range};
 use crate::recovery;
 use crate::snapshot::MemorySnapshot;
-use crate::state::{CAPABILITIES, Shared, wake};
+use crate::state::{CAPABILITIES, Committed, Shared, State, wake};
 use crate::transaction::MemoryTransaction;
+
+/// A step of a walk ends after it has removed this many expired records.
+const WALK_EXPIRED_MAX: usize = 512;
 
 /// The ordered in-memory engine. See the crate's documentation.
 pub struct MemoryEngine {
@@ -47,7 +51,7 @@ impl MemoryEngine {
         &self,
         operation: &'static str,
         options: &WriteOptions,
-        changes: &[Change<'_>],
+        changes: &[Delta<'_>],
         existed_key: Option<(KeyspaceId, &[u8])>,
     ) -> Result<Written> {
         CAPABILITIES.check_durability(operation, options.durability)?;
@@ -130,27 +134,46 @@ impl MemoryEngine {
         change: &mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + '_),
     ) -> Result<Written> {
         CAPABILITIES.check_key("update", keyspace, key)?;
-        CAPABILITIES.check_durability("update", options.durability)?;
-        let mut state = self.shared.open_state("update")?;
+        self.modify("update", options, [(keyspace, key)], |state, now| {
+            let current = state.entry(keyspace, key, now);
+            let existed = Some(current.is_some());
+            let mut value = Vec::new();
+            let change = match change(current, &mut value) {
+                Update::Keep => None,
+                Update::Delete => Some(Change::Delete { keyspace, key }),
+                Update::Put { expire_at } => {
+                    CAPABILITIES.check_value("update", key, &value)?;
+                    Some(Change::Put { keyspace, key, value: &value, expire_at })
+                }
+            };
+            Ok((existed, state.commit("update", change.map(Delta::Change).as_slice(), now)?))
+        })
+    }
+
+    /// Runs a write that reads `keys`, after those that have expired were removed.
+    fn modify<'k>(
+        &self,
+        operation: &'static str,
+        options: &WriteOptions,
+        keys: impl IntoIterator<Item = (KeyspaceId, &'k [u8])>,
+        write: impl FnOnce(&mut State, UnixMillis) -> Result<(Option<bool>, Committed)>,
+    ) -> Result<Written> {
+        CAPABILITIES.check_durability(operation, options.durability)?;
+        let mut state = self.shared.open_state(operation)?;
         let now = self.now();
-        let wakers = state.expire_keys(keyspace, &[key], now);
-        let current = state.entry(keyspace, key, now);
-        let existed = Some(current.is_some());
-        let mut value = Vec::new();
-        let changes: &[Change<'_>] = match change(current, &mut value) {
-            Update::Keep => &[],
-            Update::Delete => &[Change::Delete { keyspace, key }],
-            Update::Put { expire_at } => {
-                CAPABILITIES.check_value("update", key, &value)?;
-                &[Change::Put { keyspace, key, value: &value, expire_at }]
-            }
-        };
-        let committed = state.commit("update", changes, now);
+        let expire = |(keyspace, key)| state.expire_keys(keyspace, &[key], now);
+        let wakers = keys.into_iter().flat_map(expire).collect();
+        let committed = write(&mut state, now);
         drop(state);
         wake(wakers);
-        let committed = committed?;
+        let (existed, committed) = committed?;
         wake(committed.wakers);
         Ok(Written { existed, sequence: committed.sequence, ticket: CommitTicket::NONE })
+    }
+
+    fn open_feed(&self, from: Option<ChangePosition>, kind: FeedKind) -> Result<MemoryFeed> {
+        let (feed, position) = self.shared.open_state("subscribe")?.log.subscribe(from, kind)?;
+        Ok(MemoryFeed::new(Arc::clone(&self.shared), feed, position))
     }
 
     fn len(&self, keyspace: KeyspaceId) -> Result<KeyspaceLen> {
@@ -206,7 +229,19 @@ impl KvRead for MemoryEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvEngine for MemoryEngine {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        _options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        self.read_one(keyspace, key, &mut |entry| visit(Parts::of(entry, spans))).into()
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -220,7 +255,7 @@ impl KvEngine for MemoryEngine {
             .and_then(|()| CAPABILITIES.check_value("put", key, value))
             .and_then(|()| {
                 let change = Change::Put { keyspace, key, value, expire_at };
-                self.commit("put", options, &[change], Some((keyspace, key)))
+                self.commit("put", options, &[Delta::Change(change)], Some((keyspace, key)))
             })
             .into()
     }
@@ -235,7 +270,7 @@ impl KvEngine for MemoryEngine {
             .check_key("delete", keyspace, key)
             .and_then(|()| {
                 let change = Change::Delete { keyspace, key };
-                self.commit("delete", options, &[change], Some((keyspace, key)))
+                self.commit("delete", options, &[Delta::Change(change)], Some((keyspace, key)))
             })
             .into()
     }
@@ -250,11 +285,26 @@ impl KvEngine for MemoryEngine {
         self.update_one(keyspace, key, options, change).into()
     }
 
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        let edit = |state: &mut State, now| state.edit(keyspace, key, spans, change, now);
+        CAPABILITIES
+            .check_key("edit", keyspace, key)
+            .and_then(|()| self.modify("edit", options, [(keyspace, key)], edit))
+            .into()
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
         CAPABILITIES
             .check_batch("write", batch)
             .and_then(|()| {
-                let changes: Vec<Change<'_>> = batch.iter().map(change_of).collect();
+                let changes: Vec<_> = batch.iter().map(delta_of).collect();
                 self.commit("write", options, &changes, None)
             })
             .into()
@@ -275,7 +325,12 @@ impl KvEngine for MemoryEngine {
         CAPABILITIES
             .check_key("clear_keyspace", keyspace, &[])
             .and_then(|()| {
-                self.commit("clear_keyspace", options, &[Change::Clear { keyspace }], None)
+                self.commit(
+                    "clear_keyspace",
+                    options,
+                    &[Delta::Change(Change::Clear { keyspace })],
+                    None,
+                )
             })
             .into()
     }
@@ -289,7 +344,14 @@ impl KvEngine for MemoryEngine {
         CAPABILITIES
             .check_key("swap_keyspaces", a, &[])
             .and_then(|()| CAPABILITIES.check_key("swap_keyspaces", b, &[]))
-            .and_then(|()| self.commit("swap_keyspaces", options, &[Change::Swap { a, b }], None))
+            .and_then(|()| {
+                self.commit(
+                    "swap_keyspaces",
+                    options,
+                    &[Delta::Change(Change::Swap { a, b })],
+                    None,
+                )
+            })
             .into()
     }
 
@@ -338,18 +400,26 @@ impl KvEngine for MemoryEngine {
         Some(self)
     }
 
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        Some(self)
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        Some(self)
+    }
+
     fn as_transactions(&self) -> Option<&dyn Transactions> {
         Some(self)
     }
 }
 
-fn change_of(op: ferrokit_engine::BatchOp<'_>) -> Change<'_> {
-    match op {
+pub(crate) fn delta_of(op: ferrokit_engine::BatchOp<'_>) -> Delta<'_> {
+    Delta::Change(match op {
         ferrokit_engine::BatchOp::Put { keyspace, key, value, expire_at } => {
             Change::Put { keyspace, key, value, expire_at }
         }
         ferrokit_engine::BatchOp::Delete { keyspace, key } => Change::Delete { keyspace, key },
-    }
+    })
 }
 
 impl Ordered for MemoryEngine {
@@ -395,7 +465,7 @@ impl Bulk for MemoryEngine {
             .and_then(|()| {
                 let (from, to) = range.to_half_open();
                 let change = Change::DeleteRange { keyspace, from: &from, to: to.as_deref() };
-                self.commit("delete_range", options, &[change], None)
+                self.commit("delete_range", options, &[Delta::Change(change)], None)
             })
             .into()
     }
@@ -445,12 +515,56 @@ impl Changes for MemoryEngine {
     }
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
-        let open = || {
-            let (feed, position) = self.shared.open_state("subscribe")?.log.subscribe(from)?;
-            let feed = MemoryFeed::new(Arc::clone(&self.shared), feed, position);
-            Ok(Box::new(feed) as Box<dyn ChangeFeed>)
+        Op::Ready(self.open_feed(from, FeedKind::WholeValues).map(|feed| Box::new(feed) as _))
+    }
+
+    fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
+        Op::Ready(self.open_feed(from, FeedKind::Deltas).map(|feed| Box::new(feed) as _))
+    }
+}
+
+impl EditBatches for MemoryEngine {
+    fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
+        let keys = batch.edits().map(|edit| (edit.keyspace, edit.key));
+        let write = |state: &mut State, now| Ok((None, state.write_edits(batch, now)?));
+        CAPABILITIES
+            .check_edit_batch("write_edits", batch)
+            .and_then(|()| self.modify("write_edits", options, keys, write))
+            .into()
+    }
+}
+
+impl Inventory for MemoryEngine {
+    fn count(&self) -> Op<'_, bool> {
+        self.shared.check_open("count").map(|()| true).into()
+    }
+
+    fn usage(&self) -> Usage {
+        self.shared.state().usage
+    }
+
+    fn walk<'a>(
+        &'a self,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        visit: &'a mut VisitCandidate<'a>,
+    ) -> Op<'a, Option<SweepCursor>> {
+        let mut state = match self.shared.open_state("walk") {
+            Ok(state) => state,
+            Err(error) => return Op::err(error),
         };
-        open().into()
+        // A sweep removes all expired records at once, which could take long.
+        let before = state.expired_collected;
+        let wakers = state.expire_some(WALK_EXPIRED_MAX, self.now());
+        let may_have_more = state.expired_collected - before == WALK_EXPIRED_MAX as u64;
+        drop(state);
+        wake(wakers);
+        if may_have_more {
+            return Op::ok(Some(cursor.clone()));
+        }
+        let first_used =
+            |from| self.shared.state().keyspaces().map(|(id, _)| id).find(|id| *id >= from);
+        fallback::walk(self, first_used, cursor, budget, visit)
     }
 }
 

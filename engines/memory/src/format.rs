@@ -138,7 +138,7 @@ pub(crate) fn decode_records(
         let sequence = Sequence(reader.u64()?);
         let expire_at = UnixMillis(reader.u64()?);
         let key = Arc::from(reader.bytes(key_bytes)?);
-        let value = Arc::from(reader.bytes(value_bytes)?);
+        let value = reader.bytes(value_bytes)?.into();
         let expire_at = match flags {
             0 => None,
             FLAG_EXPIRES => Some(expire_at),

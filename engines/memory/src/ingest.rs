@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Change, CommitTicket, Error, Ingest, KeyspaceId, Op, Result, UnixMillis, Written,
+    Change, CommitTicket, Delta, Error, Ingest, KeyspaceId, Op, Result, UnixMillis, Written,
 };
 
 use crate::state::{CAPABILITIES, Shared, wake};
@@ -43,7 +43,7 @@ impl MemoryIngest {
             value,
             expire_at: *expire_at,
         });
-        let changes: Vec<Change<'_>> = changes.collect();
+        let changes: Vec<_> = changes.map(Delta::Change).collect();
         let mut state = self.shared.open_state("ingest.finish")?;
         let committed = state.commit("ingest.finish", &changes, self.shared.clock.now())?;
         drop(state);

@@ -7,6 +7,7 @@
 //! | `engine` | [`MemoryEngine`]: the engine contract |
 //! | `state` | all state behind the one lock, and the function that applies all writes |
 //! | `table` | the records of one keyspace, ordered, with their expiries |
+//! | `edits`, `value` | edits, and values that change in place |
 //! | `read` | point reads, scans and sweeps, for tables, snapshots and transactions |
 //! | `snapshot`, `transaction`, `conflicts` | snapshots, optimistic transactions and their validation |
 //! | `ingest` | ingestion of sorted entries |
@@ -28,6 +29,7 @@ mod changes;
 mod checkpoint;
 mod config;
 mod conflicts;
+mod edits;
 mod engine;
 mod format;
 mod ingest;
@@ -37,6 +39,7 @@ mod snapshot;
 mod state;
 mod table;
 mod transaction;
+mod value;
 
 pub use config::MemoryConfig;
 pub use engine::MemoryEngine;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use ferrokit_engine::{
-    Capabilities, Change, Clock, Durability, Entry, Error, ErrorKind, Isolation, KeyspaceId,
-    Result, Sequence, Tier, UnixMillis,
+    Capabilities, Change, Clock, Delta, Durability, Entry, Error, ErrorKind, Isolation, KeyEdit,
+    KeyspaceId, Result, Sequence, Tier, UnixMillis, Usage,
 };
 
 use crate::changes::ChangeLog;
@@ -150,6 +150,8 @@ pub(crate) fn wake(wakers: Vec<Waker>) {
 /// The tables, and the data that depend on writes to them.
 pub(crate) struct State {
     tables: BTreeMap<KeyspaceId, Table>,
+    /// The sum over all tables.
+    pub(crate) usage: Usage,
     pub(crate) last_sequence: Sequence,
     pub(crate) log: ChangeLog,
     pub(crate) conflicts: Conflicts,
@@ -170,8 +172,13 @@ impl State {
         tables: BTreeMap<KeyspaceId, Table>,
         last_sequence: Sequence,
     ) -> Self {
+        let usage = Usage {
+            entries: tables.values().map(|table| table.usage().entries).sum(),
+            bytes: tables.values().map(|table| table.usage().bytes).sum(),
+        };
         Self {
             tables,
+            usage,
             last_sequence,
             log: ChangeLog::new(config.change_log_bytes),
             conflicts: Conflicts::new(config.max_tracked_keys),
@@ -211,19 +218,20 @@ impl State {
         self.tables.iter().map(|(keyspace, table)| (*keyspace, table))
     }
 
-    /// Applies all `changes` atomically. Every write goes through this function.
+    /// Applies all `deltas` atomically. Every write goes through this function.
     ///
     /// A put that has already expired is a delete. A delete of an absent key changes nothing.
+    /// An edit must be [checked](crate::edits).
     ///
     /// # Errors
     /// `Busy` if the change log has no room. Nothing has changed then.
     pub(crate) fn commit(
         &mut self,
         operation: &'static str,
-        changes: &[Change<'_>],
+        deltas: &[Delta<'_>],
         now: UnixMillis,
     ) -> Result<Committed> {
-        if !self.log.has_room(changes) {
+        if !self.log.has_room(deltas) {
             return Err(Error::new(
                 ErrorKind::Busy,
                 operation,
@@ -231,7 +239,8 @@ impl State {
             ));
         }
         let mut wakers = Vec::new();
-        for change in changes {
+        for delta in deltas {
+            let Delta::Change(change) = delta else { continue };
             // An expired record that is about to be replaced must report its expiry first.
             if let Change::Put { keyspace, key, .. } | Change::Delete { keyspace, key } = *change
                 && self.is_expired(keyspace, key, now)
@@ -244,24 +253,29 @@ impl State {
                 }
             }
         }
-        let mut effective = Vec::with_capacity(changes.len());
-        for change in changes {
-            let change = match *change {
-                Change::Put { keyspace, key, expire_at, .. }
+        let mut effective = Vec::with_capacity(deltas.len());
+        for delta in deltas {
+            let change = match *delta {
+                Delta::Change(Change::Put { keyspace, key, expire_at, .. })
+                | Delta::Edit(KeyEdit { keyspace, key, expire_at, .. })
                     if Entry::is_expired_at(expire_at, now) =>
                 {
                     Change::Delete { keyspace, key }
                 }
-                change => change,
+                Delta::Change(change) => change,
+                Delta::Edit(edit) => {
+                    self.apply_edit(&edit);
+                    effective.push(*delta);
+                    continue;
+                }
             };
             let keys = self.keys_of(&change);
             if self.apply(&change) {
                 self.conflicts.note(&change, self.last_sequence);
                 for (keyspace, key) in &keys {
-                    let delete = Change::Delete { keyspace: *keyspace, key };
-                    self.conflicts.note(&delete, self.last_sequence);
+                    self.conflicts.note_key(*keyspace, key, self.last_sequence);
                 }
-                effective.push(change);
+                effective.push(Delta::Change(change));
             }
         }
         if effective.is_empty() {
@@ -285,26 +299,26 @@ impl State {
         let sequence = Sequence(self.last_sequence.0 + 1);
         match *change {
             Change::Put { keyspace, key, value, expire_at } => {
-                let record = Record { value: Arc::from(value), expire_at, sequence };
-                self.tables.entry(keyspace).or_default().insert(Arc::from(key), record);
+                let record = Record { value: value.into(), expire_at, sequence };
+                self.change_table(keyspace, |table| table.insert(Arc::from(key), record));
             }
             Change::Delete { keyspace, key } | Change::Expired { keyspace, key } => {
-                let removed = self.tables.get_mut(&keyspace).and_then(|table| table.remove(key));
-                if removed.is_none() {
+                let has_table = self.tables.contains_key(&keyspace);
+                if !has_table || self.change_table(keyspace, |table| table.remove(key)).is_none() {
                     return false;
                 }
             }
             Change::DeleteRange { keyspace, .. } => {
                 let keys = self.keys_of(change);
-                let Some(table) = self.tables.get_mut(&keyspace) else { return false };
                 for (_, key) in &keys {
-                    table.remove(key);
+                    self.change_table(keyspace, |table| table.remove(key));
                 }
                 if keys.is_empty() {
                     return false;
                 }
             }
             Change::Clear { keyspace } => {
+                self.change_table(keyspace, std::mem::take);
                 self.tables.remove(&keyspace);
             }
             Change::Swap { a, b } => {
@@ -315,6 +329,23 @@ impl State {
         }
         self.last_sequence = sequence;
         true
+    }
+
+    fn apply_edit(&mut self, edit: &KeyEdit<'_>) {
+        let sequence = Sequence(self.last_sequence.0 + 1);
+        self.change_table(edit.keyspace, |table| table.edit(edit, sequence));
+        self.conflicts.note_key(edit.keyspace, edit.key, sequence);
+        self.last_sequence = sequence;
+    }
+
+    /// Changes a table, and keeps the usage current.
+    fn change_table<R>(&mut self, keyspace: KeyspaceId, change: impl FnOnce(&mut Table) -> R) -> R {
+        let table = self.tables.entry(keyspace).or_default();
+        let before = table.usage();
+        let result = change(table);
+        self.usage.entries = self.usage.entries - before.entries + table.usage().entries;
+        self.usage.bytes = self.usage.bytes - before.bytes + table.usage().bytes;
+        result
     }
 
     fn is_expired(&self, keyspace: KeyspaceId, key: &[u8], now: UnixMillis) -> bool {
@@ -328,7 +359,7 @@ impl State {
         let change = Change::Expired { keyspace, key };
         self.apply(&change);
         self.expired_collected += 1;
-        self.log.push(&[change], self.last_sequence)
+        self.log.push(&[Delta::Change(change)], self.last_sequence)
     }
 
     /// Called first by an operation on some keys. It removes those that have expired, so that they
@@ -356,6 +387,16 @@ impl State {
         self.expire(keyspace, &expired, now)
     }
 
+    /// Removes up to `most` expired records of any keyspaces.
+    #[must_use]
+    pub(crate) fn expire_some(&mut self, most: usize, now: UnixMillis) -> Vec<Waker> {
+        let expired = self.keyspaces().flat_map(|(keyspace, table)| {
+            table.expired(now).map(move |key| (keyspace, Arc::clone(key)))
+        });
+        let expired: Vec<_> = expired.take(most).collect();
+        expired.into_iter().flat_map(|(keyspace, key)| self.expire(keyspace, &[key], now)).collect()
+    }
+
     /// Removes expired records. While the change log is full they stay, and are marked as expired
     /// forever.
     fn expire(&mut self, keyspace: KeyspaceId, keys: &[Key], now: UnixMillis) -> Vec<Waker> {
@@ -363,7 +404,7 @@ impl State {
         for key in keys {
             if !self.is_expired(keyspace, key, now) {
                 // The key was listed twice.
-            } else if self.log.has_room(&[Change::Expired { keyspace, key }]) {
+            } else if self.log.has_room(&[Delta::Change(Change::Expired { keyspace, key })]) {
                 wakers.append(&mut self.collect(keyspace, key));
             } else if let Some(table) = self.tables.get_mut(&keyspace) {
                 table.expire_for_good(key);

@@ -3,7 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ferrokit_engine::{Entry, Sequence, UnixMillis};
+use ferrokit_engine::{Entry, KeyEdit, Sequence, UnixMillis, Usage};
+
+use crate::value::Value;
+
+/// About the memory that an entry takes beside its key and value: its share of a map's node, and
+/// two allocations.
+const ENTRY_OVERHEAD_BYTES: usize = 144;
 
 /// Keys and values are reference-counted, so that copying a map for a snapshot copies no bytes.
 pub(crate) type Key = Arc<[u8]>;
@@ -14,7 +20,7 @@ pub(crate) type Records = BTreeMap<Key, Record>;
 /// A stored value.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
-    pub(crate) value: Arc<[u8]>,
+    pub(crate) value: Value,
     pub(crate) expire_at: Option<UnixMillis>,
     pub(crate) sequence: Sequence,
 }
@@ -36,6 +42,8 @@ impl Record {
 pub(crate) struct Table {
     records: Arc<Records>,
     expiries: BTreeSet<(UnixMillis, Key)>,
+    /// The bytes of all keys and values.
+    bytes: usize,
 }
 
 impl Table {
@@ -51,8 +59,10 @@ impl Table {
         if let Some(at) = record.expire_at {
             self.expiries.insert((at, Arc::clone(&key)));
         }
+        self.bytes += key.len() + record.value.len();
         let new_expiry = record.expire_at;
         let old = Arc::make_mut(&mut self.records).insert(Arc::clone(&key), record);
+        self.bytes -= old.as_ref().map_or(0, |old| key.len() + old.value.len());
         if let Some(at) = old.and_then(|old| old.expire_at)
             && new_expiry != Some(at)
         {
@@ -62,10 +72,26 @@ impl Table {
 
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Record> {
         let (key, record) = Arc::make_mut(&mut self.records).remove_entry(key)?;
+        self.bytes -= key.len() + record.value.len();
         if let Some(at) = record.expire_at {
             self.expiries.remove(&(at, key));
         }
         Some(record)
+    }
+
+    /// Edits the record of a key, if there is one.
+    pub(crate) fn edit(&mut self, edit: &KeyEdit<'_>, sequence: Sequence) {
+        let Some(Record { mut value, .. }) = self.remove(edit.key) else { return };
+        value.edit(edit.splices);
+        self.insert(edit.key.into(), Record { value, expire_at: edit.expire_at, sequence });
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        let entries = self.records.len();
+        Usage {
+            entries: entries as u64,
+            bytes: (self.bytes + entries * ENTRY_OVERHEAD_BYTES) as u64,
+        }
     }
 
     /// The keys that have expired at `now`, the earliest first.
@@ -88,7 +114,7 @@ mod tests {
 
     fn record(expire_at: Option<u64>) -> Record {
         let expire_at = expire_at.map(UnixMillis);
-        Record { value: Arc::from(&b"v"[..]), expire_at, sequence: Sequence(1) }
+        Record { value: b"v"[..].into(), expire_at, sequence: Sequence(1) }
     }
 
     #[test]

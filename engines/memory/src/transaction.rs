@@ -7,9 +7,9 @@ use std::ops::Bound;
 use std::sync::{Mutex, PoisonError};
 
 use ferrokit_engine::{
-    Change, CommitTicket, Direction, Entry, Error, ErrorKind, Isolation, KeyRange, KeyspaceId,
-    KvRead, Op, Ordered, ReadOptions, Result, Savepoint, ScanLimits, Scanned, Seen, Sequence,
-    SweepCursor, Swept, Transaction, UnixMillis, WriteOptions, Written,
+    Change, CommitTicket, Delta, Direction, Entry, Error, ErrorKind, Isolation, KeyRange,
+    KeyspaceId, KvRead, Op, Ordered, ReadOptions, Result, Savepoint, ScanLimits, Scanned, Seen,
+    Sequence, SweepCursor, Swept, Transaction, UnixMillis, WriteOptions, Written,
 };
 
 use crate::read::{bounds, live, live_range, scan_chunk, sweep_chunk, sweep_range};
@@ -216,7 +216,7 @@ impl MemoryTransaction {
             return Ok(Written::default());
         }
         self.validate(&state)?;
-        let changes: Vec<Change<'_>> = self.writes.iter().map(change_of).collect();
+        let changes: Vec<_> = self.writes.iter().map(change_of).map(Delta::Change).collect();
         let committed = state.commit("commit", &changes, shared.clock.now())?;
         drop(state);
         wake(committed.wakers);

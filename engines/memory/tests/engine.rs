@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Change, ChangeBatch, ChangePosition, Changes, Checkpoint, Durability, ErrorKind, Isolation,
-    KeyspaceId, KvEngine, KvEngineExt, Snapshots, Transactions, UnixMillis, WriteBatch,
-    WriteOptions,
+    Change, ChangeBatch, ChangePosition, Changes, Checkpoint, Durability, Edit, Entry, ErrorKind,
+    Inventory, Isolation, KeyspaceId, KvEngine, KvEngineExt, KvRead, Parts, ReadOptions, Snapshots,
+    SweepCursor, Transactions, UnixMillis, Update, WriteBatch, WriteOptions,
 };
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
 use ferrokit_storage::sim::SimMachine;
@@ -176,4 +176,43 @@ fn a_checkpoint_at_the_end_of_all_sequences_is_refused() {
     host.wait(file.write_at(0, bytes)).unwrap();
     let error = MemoryEngine::open(&host, from_checkpoint("end")).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Corruption);
+}
+
+#[test]
+fn an_edit_copies_only_a_value_that_a_snapshot_shares() {
+    let host = SimMachine::new(1).host();
+    let engine = open(&host, MemoryConfig::default());
+    let address_after_edit = |byte: u8| {
+        let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+            edit.write(999, &[byte]);
+            Update::Put { expire_at: None }
+        };
+        engine.edit(KS, b"k", &[], &MEMORY, &mut change).wait().unwrap();
+        let mut address = 0;
+        let mut visit = |entry: Entry<'_>| address = entry.value.as_ptr().addr();
+        engine.get_with(KS, b"k", &ReadOptions::APPLIED, &mut visit).wait().unwrap();
+        address
+    };
+    let [_, second, third] = [1, 2, 3].map(address_after_edit);
+    assert_eq!(second, third);
+    let snapshot = engine.snapshot().wait().unwrap();
+    assert_ne!(address_after_edit(4), third);
+    let mut visit = |entry: Entry<'_>| assert_eq!(entry.value[999], 3);
+    assert_eq!(
+        snapshot.get_with(KS, b"k", &ReadOptions::APPLIED, &mut visit).wait().unwrap().found,
+        1
+    );
+}
+
+#[test]
+fn a_walk_removes_expired_records_in_steps() {
+    let machine = SimMachine::new(1);
+    let engine = open(&machine.host(), MemoryConfig::default());
+    let soon = machine.host().env.clock.now().plus(10);
+    for n in 0..600_u32 {
+        engine.put(KS, &n.to_le_bytes(), b"", Some(soon), &MEMORY).wait().unwrap();
+    }
+    machine.clock().set_wall(soon);
+    engine.walk(&SweepCursor::start(), 1, &mut |_| {}).wait().unwrap();
+    assert!((1..600).contains(&engine.usage().entries));
 }
