@@ -13,9 +13,10 @@ use std::sync::{Arc, Weak};
 
 use ferrokit_engine::{
     BatchOp, Bulk, Capabilities, Change, Changes, Checkpoint, CommitTicket, Direction, Durability,
-    Entry, Error, KeyRange, KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op, Ordered, ReadOptions,
-    Result, ScanLimits, Scanned, Seen, Snapshots, Stats, SweepCursor, Swept, Transactions,
-    UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    EditBatch, EditBatches, EditValue, Entry, Error, Inventory, KeyRange, KeyspaceId, KeyspaceLen,
+    KvEngine, KvRead, Op, Ordered, Parts, ReadOptions, Result, ScanLimits, Scanned, Seen,
+    Snapshots, Span, Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, Usage,
+    VisitCandidate, WriteBatch, WriteOptions, Written, fallback,
 };
 use ferrokit_storage::{Host, JobHandle, SpaceEffect};
 
@@ -221,7 +222,23 @@ impl Ordered for LogMapEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvEngine for LogMapEngine {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        if let Err(error) = self.check_read("get_parts", keyspace, key) {
+            return Op::err(error);
+        }
+        let seen = self.store.get(keyspace, &[key], &mut |_, entry| visit(Parts::of(entry, spans)));
+        self.store.core.answer(options.completion, seen.ticket, |ticket| Seen { ticket, ..seen })
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -269,6 +286,21 @@ impl KvEngine for LogMapEngine {
         // put, the log refuses the append.
         self.write_when_ready(checked, SpaceEffect::Frees, &options, move |store| {
             store.update(keyspace, key, options.durability, change)
+        })
+    }
+
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        let checked = self.check_read("edit", keyspace, key);
+        let options = options.reporting_existed();
+        self.write_when_ready(checked, SpaceEffect::Frees, &options, move |store| {
+            store.edit(keyspace, key, spans, options.durability, change)
         })
     }
 
@@ -363,7 +395,54 @@ impl KvEngine for LogMapEngine {
         None
     }
 
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        Some(self)
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        Some(self)
+    }
+
     fn as_transactions(&self) -> Option<&dyn Transactions> {
         None
+    }
+}
+
+impl EditBatches for LogMapEngine {
+    fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
+        if batch.edits().len() == 0 {
+            return self.write(&batch.writes, options);
+        }
+        let checked = self.store.core.check_open("write_edits");
+        let checked = checked.and_then(|()| CAPABILITIES.check_edit_batch("write_edits", batch));
+        let options = WriteOptions { report_existed: false, ..*options };
+        self.write_when_ready(checked, SpaceEffect::Takes, &options, move |store| {
+            Ok((false, store.write_edits(batch, options.durability)?))
+        })
+    }
+}
+
+impl Inventory for LogMapEngine {
+    /// The tables always know their size, so there is nothing to count.
+    fn count(&self) -> Op<'_, bool> {
+        self.store.core.check_open("count").map(|()| true).into()
+    }
+
+    fn usage(&self) -> Usage {
+        self.store.lock().tables.usage()
+    }
+
+    fn walk<'a>(
+        &'a self,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        visit: &'a mut VisitCandidate<'a>,
+    ) -> Op<'a, Option<SweepCursor>> {
+        if let Err(error) = self.store.core.check_open("walk") {
+            return Op::err(error);
+        }
+        let keyspaces = self.store.lock().tables.keyspaces();
+        let first_used = |from| keyspaces.into_iter().filter(|id| *id >= from).min();
+        fallback::walk(self, first_used, cursor, budget, visit)
     }
 }

@@ -12,12 +12,14 @@
 //! | `record` | the format of log records |
 //! | `tables` | the data: a sorted map for each keyspace |
 //! | `store` | reading and writing: tables, log and expiry together |
+//! | `edits` | changes of parts of a value, and why their replay is right |
 //! | `rewrite` | log compaction |
 //! | `engine` | the implementation of [`KvEngine`](ferrokit_engine::KvEngine) |
 
 #![forbid(unsafe_code)]
 
 pub mod config;
+mod edits;
 mod engine;
 mod record;
 mod rewrite;

@@ -16,7 +16,9 @@ use std::ops::Bound;
 use std::sync::Weak;
 use std::task::{Context, Poll};
 
-use ferrokit_engine::{Change, CommitTicket, Durability, Error, ErrorKind, KeyspaceId, Op, Result};
+use ferrokit_engine::{
+    Change, CommitTicket, Delta, Durability, Error, ErrorKind, KeyspaceId, Op, Result,
+};
 use ferrokit_storage::atomic_file::{join, read_file, replace_file};
 use ferrokit_storage::{Host, Job, LogPosition, Progress, SpaceEffect};
 use xxhash_rust::xxh3::xxh3_64;
@@ -174,7 +176,8 @@ fn write_again(
     for (key, stored) in table.range((behind.clone(), Bound::Unbounded)).take(STEP_ENTRIES) {
         if stored.at < begin {
             let (value, expire_at) = (&stored.value, stored.expire_at);
-            record::encode(&Change::Put { keyspace, key, value, expire_at }, &mut record);
+            let put = Change::Put { keyspace, key, value, expire_at };
+            record::encode(&Delta::Change(put), &mut record);
         }
         last = Some(key.clone());
         if record.len() >= STEP_BYTES {

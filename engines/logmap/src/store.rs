@@ -15,8 +15,8 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use ferrokit_engine::{
-    BatchOp, Change, Clock, CommitTicket, Direction, Durability, Entry, Error, KeyRange,
-    KeyspaceId, Result, ScanLimits, Scanned, Seen, Update, WriteBatch,
+    BatchOp, Change, Clock, CommitTicket, Delta, Direction, Durability, Entry, Error, KeyEdit,
+    KeyRange, KeyspaceId, Result, ScanLimits, Scanned, Seen, UnixMillis, Update, WriteBatch,
 };
 use ferrokit_storage::{
     DurableCore, Host, JobHandle, Log, LogConfig, LogPosition, SpaceEffect, identity,
@@ -24,6 +24,7 @@ use ferrokit_storage::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::LogMapConfig;
+use crate::edits::edited_len;
 use crate::engine::CAPABILITIES;
 use crate::record;
 use crate::rewrite::{read_begin, write_begin};
@@ -44,7 +45,7 @@ pub(crate) struct State {
 
 pub(crate) struct Store {
     pub(crate) core: DurableCore,
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) log_segment_bytes: u64,
     state: Mutex<State>,
     /// The job that rewrites the log. The engine owns the handle.
@@ -78,11 +79,14 @@ impl Store {
             }
         };
         let log = Log::open(host, &log_directory, log_config, begin, &mut |at, bytes| {
-            let Some(changes) = record::decode(bytes) else {
-                let message = "the record is none of this engine";
-                return Err(Error::corruption("logmap.open", message, &log_directory, at.start.0));
-            };
+            let corrupt = |what| Error::corruption("logmap.open", what, &log_directory, at.start.0);
+            let changes = record::decode(bytes)
+                .ok_or_else(|| corrupt("the record is none of this engine"))?;
             for change in &changes {
+                if let Delta::Edit(edit) = change {
+                    edited_len("logmap.open", &state.tables, edit)
+                        .map_err(|_| corrupt("an edit makes a value too long"))?;
+                }
                 state.tables.apply(change, at.start);
             }
             Ok(())
@@ -105,13 +109,15 @@ impl Store {
     pub(crate) fn commit(
         &self,
         state: &mut State,
-        changes: &[Change<'_>],
+        changes: &[Delta<'_>],
         durability: Durability,
     ) -> Result<(CommitTicket, Option<Table>)> {
         self.core.check_healthy()?;
         let mut record = Vec::new();
         changes.iter().for_each(|change| record::encode(change, &mut record));
-        let frees_space = !changes.iter().any(|change| matches!(change, Change::Put { .. }));
+        let frees_space = !changes
+            .iter()
+            .any(|change| matches!(change, Delta::Change(Change::Put { .. }) | Delta::Edit(_)));
         let effect = if frees_space { SpaceEffect::Frees } else { SpaceEffect::Takes };
         // A write at durability `Memory` is logged too, although its caller does not wait for the
         // log. So recovery always yields a prefix of all writes.
@@ -120,15 +126,18 @@ impl Store {
         let mut cleared = None;
         for change in changes {
             match change {
-                Change::Clear { .. } | Change::Swap { .. } => {
+                Delta::Change(Change::Clear { .. } | Change::Swap { .. }) => {
                     state.keyspaces_changed = state.keyspaces_changed.join(ticket);
                 }
-                Change::Put { key, .. }
-                | Change::Delete { key, .. }
-                | Change::Expired { key, .. } => {
+                Delta::Edit(KeyEdit { key, .. })
+                | Delta::Change(
+                    Change::Put { key, .. }
+                    | Change::Delete { key, .. }
+                    | Change::Expired { key, .. },
+                ) => {
                     self.core.pending().note(xxh3_64(key), ticket);
                 }
-                Change::DeleteRange { .. } => {}
+                Delta::Change(Change::DeleteRange { .. }) => {}
             }
             cleared = state.tables.apply(change, appended.start);
         }
@@ -142,12 +151,12 @@ impl Store {
     }
 
     /// Returns the ticket that a reader of `key` must wait for.
-    fn ticket_of(&self, state: &State, key: &[u8]) -> CommitTicket {
+    pub(crate) fn ticket_of(&self, state: &State, key: &[u8]) -> CommitTicket {
         self.core.pending().ticket(xxh3_64(key)).join(state.keyspaces_changed)
     }
 
     /// Returns the entry of `key`. An expired entry is removed instead.
-    fn find<'s>(
+    pub(crate) fn find<'s>(
         &self,
         state: &'s mut State,
         keyspace: KeyspaceId,
@@ -161,8 +170,8 @@ impl Store {
     }
 
     fn remove_expired(&self, state: &mut State, keyspace: KeyspaceId, keys: &[Box<[u8]>]) {
-        let changes: Vec<Change<'_>> =
-            keys.iter().map(|key| Change::Expired { keyspace, key }).collect();
+        let changes: Vec<_> =
+            keys.iter().map(|key| Delta::Change(Change::Expired { keyspace, key })).collect();
         if !changes.is_empty() && self.commit(state, &changes, Durability::Memory).is_err() {
             // The log is full or has failed. Remove the entries from memory anyway.
             for change in &changes {
@@ -272,28 +281,16 @@ impl Store {
             Update::Put { .. } | Update::Delete if existed => Change::Delete { keyspace, key },
             _ => return Ok((existed, saw)),
         };
-        Ok((existed, self.commit(state, &[change], durability)?.0.join(saw)))
+        Ok((existed, self.commit(state, &[Delta::Change(change)], durability)?.0.join(saw)))
     }
 
-    /// Applies a batch atomically. A put that has already expired acts as a delete.
+    /// Applies a batch atomically.
     pub(crate) fn write(&self, batch: &WriteBatch, durability: Durability) -> Result<CommitTicket> {
         if batch.is_empty() {
             return Ok(CommitTicket::NONE);
         }
         let now = self.clock.now();
-        let mut changes = Vec::with_capacity(batch.len());
-        for op in batch.iter() {
-            changes.push(match op {
-                BatchOp::Put { keyspace, key, value, expire_at }
-                    if !Entry::is_expired_at(expire_at, now) =>
-                {
-                    Change::Put { keyspace, key, value, expire_at }
-                }
-                BatchOp::Put { keyspace, key, .. } | BatchOp::Delete { keyspace, key } => {
-                    Change::Delete { keyspace, key }
-                }
-            });
-        }
+        let changes: Vec<_> = batch.iter().map(|op| delta_of(op, now)).collect();
         Ok(self.commit(&mut self.lock(), &changes, durability)?.0)
     }
 
@@ -304,9 +301,23 @@ impl Store {
         durability: Durability,
     ) -> Result<(bool, CommitTicket)> {
         let (ticket, cleared) =
-            self.commit(&mut self.lock(), std::slice::from_ref(change), durability)?;
+            self.commit(&mut self.lock(), &[Delta::Change(*change)], durability)?;
         // Dropping a large table is slow. The lock is free by now.
         drop(cleared);
         Ok((false, ticket))
     }
+}
+
+/// Returns the change that a write makes. A put that has already expired acts as a delete.
+pub(crate) fn delta_of(op: BatchOp<'_>, now: UnixMillis) -> Delta<'_> {
+    Delta::Change(match op {
+        BatchOp::Put { keyspace, key, value, expire_at }
+            if !Entry::is_expired_at(expire_at, now) =>
+        {
+            Change::Put { keyspace, key, value, expire_at }
+        }
+        BatchOp::Put { keyspace, key, .. } | BatchOp::Delete { keyspace, key } => {
+            Change::Delete { keyspace, key }
+        }
+    })
 }

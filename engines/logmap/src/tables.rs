@@ -2,16 +2,19 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use ferrokit_engine::{Change, Entry, KeyspaceId, UnixMillis};
+use ferrokit_engine::{Change, Delta, Entry, KeyEdit, KeyspaceId, UnixMillis, Usage};
 use ferrokit_storage::LogPosition;
 
 use crate::record::HEADER_BYTES;
 
+/// About the memory that an entry takes beside its key and value.
+const ENTRY_OVERHEAD_BYTES: u64 = 128;
+
 /// What is stored under a key.
 pub(crate) struct Stored {
-    pub(crate) value: Box<[u8]>,
+    pub(crate) value: Vec<u8>,
     pub(crate) expire_at: Option<UnixMillis>,
-    /// The position of the newest log record that holds this entry.
+    /// The position of the newest log record that holds a whole value of this entry.
     pub(crate) at: LogPosition,
 }
 
@@ -26,14 +29,12 @@ pub(crate) type Table = BTreeMap<Box<[u8]>, Stored>;
 #[derive(Default)]
 pub(crate) struct Tables {
     tables: HashMap<KeyspaceId, Table>,
-    /// The encoded size of each keyspace's entries.
+    /// The bytes of each keyspace's keys and values.
     bytes: HashMap<KeyspaceId, u64>,
+    /// The entries of all keyspaces, and the bytes of their keys and values.
+    total: Usage,
     /// The number of keyspace swaps. A log rewrite restarts its pass when this changes.
     pub(crate) swaps: u64,
-}
-
-fn logged_bytes(key: &[u8], stored: &Stored) -> u64 {
-    (HEADER_BYTES + key.len() + stored.value.len()) as u64
 }
 
 impl Tables {
@@ -51,7 +52,11 @@ impl Tables {
 
     /// Returns the size of the live data: the encoded size of all entries.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.values().sum()
+        self.total.bytes + self.total.entries * HEADER_BYTES as u64
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage { bytes: self.total.bytes + self.total.entries * ENTRY_OVERHEAD_BYTES, ..self.total }
     }
 
     pub(crate) fn get(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&Stored> {
@@ -60,24 +65,29 @@ impl Tables {
 
     /// Applies a change that was logged at position `at`. A clear returns the removed table.
     /// Dropping a large table is slow, so a caller may prefer to release the lock first.
-    pub(crate) fn apply(&mut self, change: &Change<'_>, at: LogPosition) -> Option<Table> {
-        match *change {
+    pub(crate) fn apply(&mut self, delta: &Delta<'_>, at: LogPosition) -> Option<Table> {
+        let change = match delta {
+            Delta::Change(change) => *change,
+            Delta::Edit(edit) => {
+                self.edit(edit);
+                return None;
+            }
+        };
+        match change {
             Change::Put { keyspace, key, value, expire_at } => {
                 let stored = Stored { value: value.into(), expire_at, at };
-                let bytes = self.bytes.entry(keyspace).or_default();
-                *bytes += logged_bytes(key, &stored);
-                let before = self.tables.entry(keyspace).or_default().insert(key.into(), stored);
-                *bytes -= before.map_or(0, |before| logged_bytes(key, &before));
+                let old = self.tables.entry(keyspace).or_default().insert(key.into(), stored);
+                self.count(keyspace, key, old.map(|old| old.value.len()), Some(value.len()));
             }
             Change::Delete { keyspace, key } | Change::Expired { keyspace, key } => {
-                let removed = self.tables.get_mut(&keyspace).and_then(|table| table.remove(key));
-                if let (Some(removed), Some(bytes)) = (removed, self.bytes.get_mut(&keyspace)) {
-                    *bytes -= logged_bytes(key, &removed);
-                }
+                let old = self.tables.get_mut(&keyspace)?.remove(key)?;
+                self.count(keyspace, key, Some(old.value.len()), None);
             }
             Change::Clear { keyspace } => {
-                self.bytes.remove(&keyspace);
-                return self.tables.remove(&keyspace);
+                let table = self.tables.remove(&keyspace)?;
+                self.total.bytes -= self.bytes.remove(&keyspace).unwrap_or(0);
+                self.total.entries -= table.len() as u64;
+                return Some(table);
             }
             Change::Swap { a, b } => {
                 swap(&mut self.tables, a, b);
@@ -88,6 +98,28 @@ impl Tables {
             Change::DeleteRange { .. } => {}
         }
         None
+    }
+
+    /// Edits a value in place. Only a [replay](crate::edits) can find the key absent.
+    fn edit(&mut self, edit: &KeyEdit<'_>) {
+        let stored = self.table_mut(edit.keyspace).and_then(|table| table.get_mut(edit.key));
+        let Some(Stored { value, expire_at, .. }) = stored else { return };
+        let old_len = value.len();
+        edit.splices.apply(value);
+        *expire_at = edit.expire_at;
+        let len = value.len();
+        value.shrink_to(2 * len);
+        self.count(edit.keyspace, edit.key, Some(old_len), Some(len));
+    }
+
+    /// Counts a value's change from the length `old` to `new`. `None` stands for an absent key.
+    fn count(&mut self, keyspace: KeyspaceId, key: &[u8], old: Option<usize>, new: Option<usize>) {
+        let size = |len: Option<usize>| len.map_or(0, |len| (key.len() + len) as u64);
+        for bytes in [self.bytes.entry(keyspace).or_default(), &mut self.total.bytes] {
+            *bytes = *bytes + size(new) - size(old);
+        }
+        self.total.entries += u64::from(new.is_some());
+        self.total.entries -= u64::from(old.is_some());
     }
 }
 

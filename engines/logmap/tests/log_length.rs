@@ -1,6 +1,8 @@
 //! Tests that log compaction bounds the log's length and loses no live entry.
 
-use ferrokit_engine::{Durability, KeyspaceId, KvEngine, KvEngineExt, WriteOptions};
+use ferrokit_engine::{
+    Durability, Edit, KeyspaceId, KvEngine, KvEngineExt, Parts, Update, WriteOptions,
+};
 use ferrokit_logmap::{LogMapConfig, LogMapEngine};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
@@ -53,5 +55,34 @@ fn overwritten_entries_leave_the_log_and_others_stay() {
     for last in written - 49..=written {
         let found = host.wait(engine.get(a, &(last % 50).to_le_bytes())).unwrap();
         assert_eq!(found, Some(last.to_le_bytes().to_vec()));
+    }
+}
+
+#[test]
+fn edits_during_a_rewrite_are_short_and_take_effect_once() {
+    let mut machine = SimMachine::new(4);
+    let config = LogMapConfig { log_segment_bytes: 4096, ..LogMapConfig::new("data") };
+    let mut expected = vec![7; 1000];
+    for round in 0..12 {
+        let host = machine.host();
+        let engine = LogMapEngine::open(&host, &config).unwrap();
+        if round == 0 {
+            host.wait(engine.set(KeyspaceId(0), b"k", &expected)).unwrap();
+        }
+        assert_eq!(host.wait(engine.get(KeyspaceId(0), b"k")).unwrap().unwrap(), expected);
+        let logged = || engine.stats().get("log_bytes").unwrap();
+        for byte in 0..100 {
+            let mut prepend = |_: Option<Parts<'_>>, edit: &mut Edit| {
+                edit.splice(0, 0, &[byte]);
+                Update::Put { expire_at: None }
+            };
+            let before = logged();
+            host.wait(engine.edit(KeyspaceId(0), b"k", &[], &OS.applied(), &mut prepend)).unwrap();
+            assert!(logged() - before < 100);
+            expected.insert(0, byte);
+            host.background.step();
+        }
+        host.wait(engine.sync(Durability::Synced)).unwrap();
+        machine = machine.crash(CrashMode::DropUnsynced);
     }
 }
