@@ -19,7 +19,8 @@ const UNCOUNTED_SHARE_MAX: u64 = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Use {
     Memtables,
-    /// The resident parts of open tables: filters and the top levels of their indexes.
+    /// The resident parts of open tables: filters and the top levels of their indexes. Also the
+    /// [cached values](crate::value_log::ValueCache).
     Tables,
     /// Buffers of flushes and compactions.
     Jobs,

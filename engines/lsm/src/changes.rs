@@ -6,9 +6,12 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Change, ChangeFeed, ChangePosition, Changes, Error, ErrorKind, Op, Result, Sequence,
+    Change, ChangeFeed, ChangePosition, Changes, Delta, DeltaFeed, Error, ErrorKind, Op, Result,
+    Sequence,
 };
-use ferrokit_storage::{Appended, LogFeed, LogPosition, OpenFeed};
+use ferrokit_storage::{
+    Appended, DurableCore, LogDeltaFeed, LogFeed, LogPosition, LogReader, OpenFeed,
+};
 
 use crate::engine::LsmEngine;
 use crate::tree::Tree;
@@ -20,27 +23,46 @@ impl Changes for LsmEngine {
     }
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
-        Op::Ready(open(self.tree(), from).map(|feed| Box::new(feed) as Box<dyn ChangeFeed>))
+        let opened = open(self.tree(), from, DurableCore::open_feed);
+        Op::Ready(opened.map(|(reader, feed)| Box::new(LogFeed::new(reader, decode, feed)) as _))
+    }
+
+    fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
+        let opened = open(self.tree(), from, DurableCore::open_delta_feed);
+        Op::Ready(
+            opened.map(|(reader, feed)| {
+                Box::new(LogDeltaFeed::new(reader, decode_deltas, feed)) as _
+            }),
+        )
     }
 }
 
-fn open(tree: &Arc<Tree>, from: Option<ChangePosition>) -> Result<LogFeed<OpenFeed>> {
+fn open(
+    tree: &Arc<Tree>,
+    from: Option<ChangePosition>,
+    open_feed: fn(&DurableCore) -> OpenFeed,
+) -> Result<(LogReader, OpenFeed)> {
     tree.core.check_open("lsm.subscribe")?;
     // Taken so that every write after the position of the feed is logged.
     let _writer = tree.lock_writer();
     let reader = tree.core.log().retain(from.map(|position| LogPosition(position.0)))?;
-    let is_first = !tree.core.has_feeds();
-    let feed = tree.core.open_feed();
-    if is_first && !tree.config.exact_len {
+    let is_first = !tree.logs_expiries();
+    let feed = open_feed(&tree.core);
+    if is_first {
         tree.expiry_schedule.restart();
     }
     tree.jobs.wake_expire();
-    Ok(LogFeed::new(reader, decode, feed))
+    Ok((reader, feed))
 }
 
 fn decode(at: Appended, bytes: &[u8]) -> Result<(Option<Sequence>, Vec<Change<'_>>)> {
+    let (sequence, deltas) = decode_deltas(at, bytes)?;
+    Ok((sequence, deltas.into_iter().map(Delta::into_change).collect::<Result<_>>()?))
+}
+
+fn decode_deltas(at: Appended, bytes: &[u8]) -> Result<(Option<Sequence>, Vec<Delta<'_>>)> {
     let record = wal::decode(bytes).map_err(|bad| bad.at("lsm.changes", "log", at.start))?;
-    let changes: Option<Vec<Change<'_>>> = record.changes.iter().map(|it| it.for_feed()).collect();
+    let changes: Option<Vec<_>> = record.changes.iter().map(|it| it.for_feed()).collect();
     let changes = changes.ok_or_else(|| {
         let message =
             "ingested entries are not in the log: read the current state, and subscribe again from there";

@@ -21,44 +21,51 @@ use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Result, Sequen
 use ferrokit_storage::SpaceEffect;
 
 use crate::expiry_schedule::ExpirySchedule;
-use crate::key::{HashedKey, PhysicalKeyspace};
+use crate::inventory::CountedWrite;
+use crate::key::HashedKey;
 use crate::keyspaces::KeyspaceMap;
 use crate::manifest::TableRecord;
-use crate::memtable::Kind;
+use crate::memtable::{Kind, Source};
 use crate::range_deletes::{RANGE_DELETES_OF_MEMTABLE, RangeDelete, stored_bounds};
 use crate::table_set::TableSet;
 use crate::tree::{Tree, WriterState};
 use crate::view::View;
 use crate::visible::ChangedKey;
-use crate::wal::{self, LogChange};
+use crate::wal::{self, LogChange, Place};
 
 /// The buffer for encoded records keeps at most this capacity between writes.
 const RECORD_BYTES_KEPT: usize = 1 << 20;
 
 impl Tree {
-    /// Commits puts and deletes that do not depend on what is stored.
+    /// Commits puts and deletes that do not depend on what is stored. `None` if an inventory has
+    /// begun since the caller looked: the write has to read what it replaces.
     pub(crate) fn apply_blind<'a>(
         &self,
         key: ChangedKey,
         changes: impl ExactSizeIterator<Item = LogChange<'a>> + Clone,
         durability: Durability,
-    ) -> Result<(Sequence, CommitTicket)> {
-        let placed = self.place(&mut self.lock_writer_only(), key, &changes, durability)?;
-        Ok(self.insert_all(&placed, changes))
+    ) -> Result<Option<(Sequence, CommitTicket)>> {
+        let mut writer = self.lock_writer_only();
+        if self.inventory.is_wanted() {
+            return Ok(None);
+        }
+        let placed = self.place(&mut writer, key, &changes, durability)?;
+        drop(writer);
+        Ok(Some(self.insert_all(&placed, changes)))
     }
 
     /// Commits changes of one key that depend on what is stored. The caller [locked the
-    /// key](Self::lock_key) before it read. The changes add `entries` to the keyspace's count.
+    /// key](Self::lock_key) before it read.
     pub(crate) fn apply_update<'a>(
         &self,
         mut writer: MutexGuard<'_, WriterState>,
         key: ChangedKey,
         changes: impl ExactSizeIterator<Item = LogChange<'a>> + Clone,
         durability: Durability,
-        (keyspace, entries): (PhysicalKeyspace, i64),
+        counted: &CountedWrite,
     ) -> Result<(Sequence, CommitTicket)> {
         let placed = self.place(&mut writer, key, &changes, durability)?;
-        writer.count(keyspace, entries);
+        writer.count_write(counted);
         drop(writer);
         Ok(self.insert_all(&placed, changes))
     }
@@ -77,6 +84,7 @@ impl Tree {
         for (sequence, change) in (placed.first..).zip(changes) {
             match change {
                 LogChange::Clear { keyspace, fresh } => {
+                    writer.tally.clear(keyspaces.physical(keyspace));
                     keyspaces = Arc::new(keyspaces.cleared(keyspace, fresh, placed.ticket));
                 }
                 LogChange::Swap { a, b } => {
@@ -84,6 +92,7 @@ impl Tree {
                     swaps += 1;
                 }
                 LogChange::DeleteRange { keyspace, from, to } => {
+                    writer.tally.forget(self);
                     let range = stored_bounds(keyspaces.physical(keyspace), from, to);
                     let range_delete = RangeDelete { sequence, made_at: self.clock.now() };
                     // For readers that wait for all recent writes; a reader of one key asks the
@@ -128,6 +137,7 @@ impl Tree {
             view.ingested_sequence = placed.last;
             view.keyspaces = keyspaces;
         });
+        writer.tally.forget(self);
         self.empty_ranges.clear();
         drop(publishing);
         self.seal_with(writer, self.clock.now(), ingested);
@@ -146,6 +156,7 @@ impl Tree {
         self.core.check_open("lsm.write")?;
         let first = writer.last_sequence + 1;
         let last = writer.last_sequence + changes.len() as u64;
+        let view = self.view.load();
         let mut ticket = CommitTicket::NONE;
         let effect = || match changes.clone().all(|it| it.frees_space()) {
             true => SpaceEffect::Frees,
@@ -155,20 +166,25 @@ impl Tree {
         // its removal is always logged; nothing waits for that record.
         let has_expired = || changes.clone().any(|it| matches!(it, LogChange::Expired { .. }));
         if self.core.logs(durability) || has_expired() {
-            wal::encode(&mut writer.record, self.clock.now(), first, changes.clone());
+            let begins = writer.last_sequence == writer.run_start(&view);
+            let place = if begins { Place::Begins } else { Place::Continues };
+            wal::encode(&mut writer.record, place, self.clock.now(), first, changes.clone());
             let appended = self.core.append(&[&writer.record], durability, effect());
             if writer.record.capacity() > RECORD_BYTES_KEPT {
                 writer.record = Vec::new();
             }
             ticket = appended?.ticket(durability);
-        } else if !self.core.log().reserve().is_whole() && effect() == SpaceEffect::Takes {
-            // The write is not logged, but the memtable could not be flushed.
-            self.core.room(SpaceEffect::Takes).wait()?;
+        } else {
+            if !self.core.log().reserve().is_whole() && effect() == SpaceEffect::Takes {
+                // The write is not logged, but the memtable could not be flushed.
+                self.core.room(SpaceEffect::Takes).wait()?;
+            }
+            writer.last_unlogged = last;
         }
         writer.last_sequence = last;
         writer.writes += 1;
         self.visible.begin(writer.writes, key);
-        Ok(Placed { number: writer.writes, first, last, ticket, view: self.view.load() })
+        Ok(Placed { number: writer.writes, first, last, ticket, view })
     }
 
     /// Steps 2 and 3 of puts and deletes.
@@ -198,18 +214,24 @@ impl Tree {
         sequence: u64,
         change: &LogChange<'_>,
     ) {
-        let (keyspace, key, kind, expire_at, value) = match *change {
+        let (keyspace, key, kind, expire_at, source) = match *change {
             LogChange::Put { keyspace, key, value, expire_at } => {
-                (keyspace, key, Kind::Put, expire_at, value)
+                (keyspace, key, Kind::Put, expire_at, Source::Value(value))
+            }
+            LogChange::Edited { keyspace, key, value, expire_at } => {
+                (keyspace, key, Kind::Put, expire_at, Source::EditedValue(value))
+            }
+            LogChange::Edit { edit, .. } => {
+                (edit.keyspace, edit.key, Kind::Put, edit.expire_at, Source::Splices(edit.splices))
             }
             LogChange::Delete { keyspace, key } | LogChange::Expired { keyspace, key } => {
-                (keyspace, key, Kind::Delete, None, &[][..])
+                (keyspace, key, Kind::Delete, None, Source::Value(&[]))
             }
             _ => return,
         };
         let key = HashedKey::new(keyspaces.physical(keyspace), key);
         self.core.pending().note(key.hash, placed.ticket);
-        placed.view.active.insert(&key, sequence, kind, expire_at, value);
+        placed.view.active.insert_from(&key, sequence, kind, expire_at, source);
         if kind == Kind::Put {
             self.empty_ranges.cut(&key.key);
         }

@@ -3,6 +3,8 @@
 //! There are three reasons. Tables are faster to read than a large memtable. The log can be
 //! trimmed. And compactions can free the space of deleted or overwritten entries only when the
 //! newer versions are in a table, too.
+//!
+//! Edited values are no reason. Otherwise each edit after a pause would write its whole value.
 
 use ferrokit_engine::{Direction, Result};
 
@@ -30,7 +32,7 @@ const REPLACED_BYTES_MIN: u64 = 64 << 10;
 pub(crate) fn is_filled_enough(config: &LsmConfig, view: &View) -> bool {
     config.compaction == CompactionStyle::Leveled
         && view.sealed.is_empty()
-        && view.active.bytes() >= config.memtable_bytes / FLUSHED_SHARE
+        && view.active.written_bytes() >= config.memtable_bytes / FLUSHED_SHARE
 }
 
 /// Whether to flush the active memtable. `false` while another one still has to be flushed. Reads
@@ -80,10 +82,13 @@ fn replaced_bytes(memtable: &Memtable, tables: &TableSet) -> Result<u64> {
         let mut last: &[u8] = &[];
         std::iter::from_fn(move || {
             loop {
-                let key = versions.next()?.key();
+                let version = versions.next()?;
+                let key = version.key();
                 if key != last {
                     last = key;
-                    return Some(key);
+                    if version.edited().is_none() {
+                        return Some(key);
+                    }
                 }
             }
         })

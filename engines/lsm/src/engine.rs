@@ -4,18 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{
-    Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Direction, Durability, Entry, Ingest,
-    KeyRange, KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op, Ordered, ReadOptions, Result,
-    ScanLimits, Scanned, Seen, Snapshots, Stats, SweepCursor, Swept, Transactions, UnixMillis,
-    Update, WriteBatch, WriteOptions, Written,
+    Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Direction, Durability, EditBatch,
+    EditBatches, EditValue, Entry, Ingest, Inventory, KeyRange, KeyspaceId, KeyspaceLen, KvEngine,
+    KvRead, Op, Ordered, Parts, ReadOptions, Result, ScanLimits, Scanned, Seen, Snapshots, Span,
+    Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, Usage, VisitCandidate, WriteBatch,
+    WriteOptions, Written,
 };
 use ferrokit_storage::{Host, JobHandle};
 
 use crate::config::LsmConfig;
 use crate::expiry_schedule::ExpirySchedule;
-use crate::reads::{self, ReadAt};
+use crate::reads::{self, ReadAt, SweepBudget};
 use crate::tree::Tree;
-use crate::{ingest, jobs, keyspace_len, recovery, stats, writes};
+use crate::{ingest, inventory, jobs, keyspace_len, recovery, stats, writes};
 
 /// A log-structured merge-tree.
 ///
@@ -98,6 +99,7 @@ impl KvRead for LsmEngine {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Op<'a, Swept> {
+        let budget = SweepBudget::Entries(budget);
         reads::sweep(&self.tree, ReadAt::Now, keyspace, cursor, budget, options, visit)
     }
 
@@ -120,6 +122,31 @@ impl Ordered for LsmEngine {
     }
 }
 
+impl EditBatches for LsmEngine {
+    fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
+        writes::write_edits(&self.tree, batch, options)
+    }
+}
+
+impl Inventory for LsmEngine {
+    fn count(&self) -> Op<'_, bool> {
+        inventory::count(&self.tree)
+    }
+
+    fn usage(&self) -> Usage {
+        self.tree.inventory.usage()
+    }
+
+    fn walk<'a>(
+        &'a self,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        visit: &'a mut VisitCandidate<'a>,
+    ) -> Op<'a, Option<SweepCursor>> {
+        Op::start(inventory::walk(&self.tree, cursor, budget, visit))
+    }
+}
+
 impl Bulk for LsmEngine {
     fn delete_range<'a>(
         &'a self,
@@ -135,7 +162,19 @@ impl Bulk for LsmEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvEngine for LsmEngine {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        reads::get_parts(&self.tree, keyspace, key, spans, options, visit)
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -164,6 +203,17 @@ impl KvEngine for LsmEngine {
         change: &'a mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a),
     ) -> Op<'a, Written> {
         writes::update(&self.tree, keyspace, key, options, change)
+    }
+
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        writes::edit(&self.tree, keyspace, key, spans, options, change)
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
@@ -236,6 +286,14 @@ impl KvEngine for LsmEngine {
     }
 
     fn as_changes(&self) -> Option<&dyn Changes> {
+        Some(self)
+    }
+
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        Some(self)
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
         Some(self)
     }
 

@@ -21,10 +21,11 @@ use ferrokit_storage::Progress as JobProgress;
 
 use crate::counters::count;
 use crate::expiry_schedule::{ExpirySchedule, Next};
+use crate::inventory::{CountedWrite, Replaced};
 use crate::key::{HashedKey, StoredKey, split_stored_key};
 use crate::keyspace_len;
 use crate::memtable::Kind;
-use crate::read::{Found, HeldBlocks, get_from_tables, run_now};
+use crate::read::{self, Fault, Found, HeldBlocks, get_from_tables, run_now};
 use crate::tree::{Tree, WriterState};
 use crate::view::View;
 use crate::wal::LogChange;
@@ -130,9 +131,18 @@ pub(crate) fn has_expired(
 /// Removes versions that an operation has treated as expired. They were the newest of their keys in
 /// `view` at `sequence`.
 #[cold]
-pub(crate) fn remove(tree: &Tree, view: &View, sequence: u64, expired: Vec<ExpiredVersion>) {
+pub(crate) fn remove(
+    tree: &Tree,
+    view: &View,
+    sequence: u64,
+    held: &HeldBlocks,
+    mut expired: Vec<ExpiredVersion>,
+) {
+    // An operation may have met a version twice.
+    expired.sort_unstable();
+    expired.dedup();
     for part in expired.chunks(REMOVED_AT_A_TIME) {
-        for left in try_remove(tree, view, sequence, part) {
+        for left in try_remove(tree, view, sequence, held, part) {
             tree.expiry.add(tree, left.clone());
         }
     }
@@ -143,6 +153,7 @@ fn try_remove<'e>(
     tree: &Tree,
     view: &View,
     sequence: u64,
+    held: &HeldBlocks,
     expired: &'e [ExpiredVersion],
 ) -> Vec<&'e ExpiredVersion> {
     let mut writer = tree.lock_writer();
@@ -157,16 +168,35 @@ fn try_remove<'e>(
     let (mut removed, mut left) = (Vec::with_capacity(expired.len()), Vec::new());
     for version in expired {
         match is_newest_in_memtables(&now, &version.0.clone().into(), version.1) {
-            Some(true) => removed.push(version),
             Some(false) => {}
-            None if knows_tables => removed.push(version),
-            None => left.push(version),
+            None if !knows_tables => left.push(version),
+            _ => match measure(tree, &now, version, held) {
+                Ok(replaced) => removed.push((version, replaced)),
+                Err(_) => left.push(version),
+            },
         }
     }
     if put_tombstones(tree, &mut writer, &now, &removed).is_err() {
-        left.extend(removed);
+        left.extend(removed.iter().map(|(version, _)| version));
     }
     left
+}
+
+/// What the inventory has to know of a version. Without an inventory nothing is read.
+fn measure(
+    tree: &Tree,
+    view: &View,
+    (key, sequence): &ExpiredVersion,
+    held: &HeldBlocks,
+) -> Result<Replaced, Fault> {
+    if !tree.inventory.is_wanted() {
+        return Ok(Replaced::DROPPED);
+    }
+    let found = read::get(view, &key.clone().into(), *sequence, held, |found| match found.kind {
+        Kind::Put => Ok(Replaced::of(&found, found.len(held)?)),
+        Kind::Delete => Ok(Replaced::DROPPED),
+    })?;
+    found.unwrap_or(Ok(Replaced::DROPPED))
 }
 
 /// Whether this is the newest version of the key; `None` if no memtable has the key.
@@ -180,24 +210,25 @@ fn put_tombstones(
     tree: &Tree,
     writer: &mut WriterState,
     view: &View,
-    expired: &[&ExpiredVersion],
+    expired: &[(&ExpiredVersion, Replaced)],
 ) -> Result<()> {
-    let (mut changes, mut keyspaces) = (Vec::with_capacity(expired.len()), Vec::new());
-    for (key, sequence) in expired {
+    let (mut changes, mut counted) = (Vec::with_capacity(expired.len()), Vec::new());
+    for ((key, sequence), replaced) in expired {
         let Some((physical, user_key)) = split_stored_key(key) else { continue };
         // The keyspace may have been cleared since.
         let Some(keyspace) = view.keyspaces.logical(physical) else { continue };
         if !view.is_range_deleted(key, *sequence, u64::MAX) {
             changes.push(LogChange::Expired { keyspace, key: user_key });
-            keyspaces.push(physical);
+            let (key_len, old) = (user_key.len(), Some(*replaced));
+            counted.push(CountedWrite { keyspace: physical, key_len, old, new_len: None });
         }
     }
     if changes.is_empty() {
         return Ok(());
     }
     tree.apply(writer, changes.iter().copied(), Durability::Memory)?;
-    for keyspace in keyspaces {
-        writer.count(keyspace, -1);
+    for write in &counted {
+        writer.count_write(write);
         count(&tree.counters.expired_keys);
     }
     Ok(())
@@ -263,6 +294,7 @@ fn next_expired(tree: &Arc<Tree>) -> std::result::Result<ExpiredVersion, JobProg
 fn collect(tree: &Tree, expired: &ExpiredVersion) -> Result<()> {
     let (key, sequence) = (HashedKey::from(expired.0.clone()), expired.1);
     let is_it = |found: Found<'_>| found.sequence == sequence && found.kind == Kind::Put;
+    let mut fetched = HeldBlocks::default();
     loop {
         // The tables are read without the write lock. The result is valid if no versions were added
         // to them meanwhile.
@@ -277,9 +309,16 @@ fn collect(tree: &Tree, expired: &ExpiredVersion) -> Result<()> {
             None if now.table_epoch == view.table_epoch => in_tables.unwrap_or(false),
             None => continue,
         };
-        if is_newest {
-            put_tombstones(tree, &mut writer, &now, &[expired])?;
+        if !is_newest {
+            return Ok(());
         }
-        return Ok(());
+        match measure(tree, &now, expired, &fetched) {
+            Ok(replaced) => return put_tombstones(tree, &mut writer, &now, &[(expired, replaced)]),
+            Err(Fault::Failed(error)) => return Err(error),
+            Err(Fault::Missing(missing)) => {
+                drop(writer);
+                fetched.fetch_now(missing)?;
+            }
+        }
     }
 }

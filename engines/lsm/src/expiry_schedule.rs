@@ -84,7 +84,7 @@ impl ExpirySchedule {
     /// Whether expired entries have to be removed on time.
     #[inline]
     pub(crate) fn is_wanted(tree: &Tree) -> bool {
-        (tree.config.exact_len || tree.core.has_feeds()) && tree.config.expiry_queue > 0
+        tree.logs_expiries() && tree.config.expiry_queue > 0
     }
 
     /// Empties the schedule. Needed when it was not in use for a while, and writes did not add

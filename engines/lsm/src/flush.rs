@@ -95,6 +95,7 @@ fn flush(tree: &Tree, sealed: &SealedMemtable) -> Result<()> {
         })
     };
     drop(before);
+    tree.value_cache.drop_unused();
     count(&tree.counters.flushes);
     tree.core.progress().notify();
     if let Err(error) = tree.core.log().trim(sealed.log_end) {

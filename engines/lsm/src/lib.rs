@@ -15,7 +15,7 @@
 //! | [`config`] | [`LsmConfig`], the options |
 //! | `engine` | [`LsmEngine`], which implements the engine API |
 //! | `tree` | the state that all parts share, and the order of locks |
-//! | `writes`, `admission`, `write_throttle` | write operations, and when they may begin |
+//! | `writes/`, `admission`, `write_throttle` | write operations, and when they may begin |
 //! | `commit`, `visible`, `wal` | how a write enters the log and the memtable, and becomes visible |
 //! | `reads`, `read/`, `snapshot` | read operations, lookups and scans, snapshots |
 //! | `memtable/`, `sst/`, `value_log/` | where versions and long values are stored |
@@ -24,6 +24,7 @@
 //! | `flush`, `early_flush`, `compaction/` | how memtables become tables, and tables are merged |
 //! | `table_files` | how table files are written and removed |
 //! | `keyspaces`, `keyspace_len` | clearing, swapping and counting keyspaces |
+//! | `inventory/` | how much the tree holds, for a data limit |
 //! | `range_deletes`, `empty_ranges` | deleted ranges, and runs of tombstones that scans skip |
 //! | `expiry`, `expiry_schedule` | removal of expired entries |
 //! | `ingest`, `checkpoint`, `changes` | bulk loading, checkpoints, the change feed |
@@ -55,6 +56,7 @@ mod expiry_schedule;
 mod flush;
 pub mod fuzzing;
 mod ingest;
+mod inventory;
 mod jobs;
 mod key;
 mod keyspace_len;

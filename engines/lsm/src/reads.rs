@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use ferrokit_engine::{
-    CommitTicket, Completion, Direction, Entry, Error, KeyRange, KeyspaceId, Op, ReadOptions,
-    Result, ScanLimits, Scanned, Seen, Sequence, SweepCursor, Swept, UnixMillis,
+    CommitTicket, Completion, Direction, Entry, Error, KeyRange, KeyspaceId, Op, Parts,
+    ReadOptions, Result, ScanLimits, Scanned, Seen, Span, SweepCursor, Swept, UnixMillis,
 };
 
 use smallvec::SmallVec;
@@ -35,6 +35,13 @@ pub(crate) enum ReadAt<'a> {
     Now,
     /// The moment when a snapshot was opened.
     Snapshot(&'a SnapshotPoint),
+}
+
+/// What a step of a sweep visits: about so many entries, or only their keys and expiries.
+#[derive(Clone, Copy)]
+pub(crate) enum SweepBudget {
+    Entries(usize),
+    Keys(usize),
 }
 
 /// What a read at that moment needs.
@@ -94,11 +101,11 @@ impl<'a> ReadPoint<'a> {
 
     /// Removes expired entries that were found. A snapshot has a time of its own, and removes none.
     #[inline]
-    fn remove(&self, tree: &Tree, expired: &mut Vec<ExpiredVersion>) {
+    fn remove(&self, tree: &Tree, held: &HeldBlocks, expired: &mut Vec<ExpiredVersion>) {
         if !expired.is_empty() {
             let expired = std::mem::take(expired);
             if self.snapshot.is_none() {
-                expiry::remove(tree, &self.view, self.sequence, expired);
+                expiry::remove(tree, &self.view, self.sequence, held, expired);
             }
         }
     }
@@ -125,9 +132,8 @@ fn visit_found(
     point: &ReadPoint<'_>,
     key: &HashedKey,
     found: Found<'_>,
-    held: &HeldBlocks,
     expired: &mut Vec<ExpiredVersion>,
-    visit: impl FnOnce(Entry<'_>),
+    visit: impl FnOnce() -> Result<(), Fault>,
 ) -> Result<bool, Fault> {
     if found.kind == Kind::Delete
         || point.view.is_range_deleted(&key.key, found.sequence, point.sequence)
@@ -138,11 +144,7 @@ fn visit_found(
         expired.push((key.key.clone(), found.sequence));
         return Ok(false);
     }
-    visit(Entry {
-        value: found.value(held)?,
-        expire_at: found.expire_at,
-        sequence: Some(Sequence(found.sequence)),
-    });
+    visit()?;
     Ok(true)
 }
 
@@ -153,13 +155,13 @@ fn try_get(
     point: &ReadPoint<'_>,
     key: &HashedKey,
     held: &HeldBlocks,
-    visit: &mut VisitOne<'_>,
+    visit: &mut impl FnMut(Found<'_>, &HeldBlocks) -> Result<(), Fault>,
 ) -> Result<bool, Fault> {
     let mut expired = Vec::new();
     let found = read::get(&point.view, key, point.sequence, held, |found| {
-        visit_found(tree, point, key, found, held, &mut expired, &mut *visit)
+        visit_found(tree, point, key, found, &mut expired, || visit(found, held))
     })?;
-    point.remove(tree, &mut expired);
+    point.remove(tree, held, &mut expired);
     found.unwrap_or(Ok(false))
 }
 
@@ -171,6 +173,40 @@ pub(crate) fn get<'a>(
     options: &ReadOptions,
     visit: &'a mut VisitOne<'a>,
 ) -> Op<'a, Seen> {
+    get_version(tree, at, keyspace, key, options, |found, held| found.lend(held, &mut *visit))
+}
+
+pub(crate) fn get_parts<'a>(
+    tree: &'a Tree,
+    keyspace: KeyspaceId,
+    key: &'a [u8],
+    spans: &'a [Span],
+    options: &ReadOptions,
+    visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+) -> Op<'a, Seen> {
+    get_version(tree, ReadAt::Now, keyspace, key, options, move |found, held| {
+        if !spans.is_empty()
+            && let Some(value) = tree.value_cache.load(&found, held, &tree.budget)?
+        {
+            visit(Parts::of(found.entry(&value), spans));
+            // A newly cached value takes its memory from the blocks.
+            tree.cache.make_room();
+            return Ok(());
+        }
+        found.lend_parts(spans, held, &mut *visit)
+    })
+}
+
+/// Calls `visit` with the version of a key that is present, again after each of its faults.
+#[inline]
+fn get_version<'a>(
+    tree: &'a Tree,
+    at: ReadAt<'a>,
+    keyspace: KeyspaceId,
+    key: &'a [u8],
+    options: &ReadOptions,
+    mut visit: impl FnMut(Found<'_>, &HeldBlocks) -> Result<(), Fault> + Send + 'a,
+) -> Op<'a, Seen> {
     if let Err(error) = check(tree, "lsm.get", keyspace, key) {
         return Op::err(error);
     }
@@ -179,7 +215,7 @@ pub(crate) fn get<'a>(
     let mut held = HeldBlocks::default();
     let completion = options.completion;
     let seen = move |found: bool, ticket| Seen { found: usize::from(found), ticket };
-    match try_get(tree, &point, &key, &held, visit) {
+    match try_get(tree, &point, &key, &held, &mut visit) {
         Ok(found) => tree
             .core
             .answer(completion, ticket_of(tree, &point, &key), |ticket| seen(found, ticket)),
@@ -190,7 +226,7 @@ pub(crate) fn get<'a>(
                 count(&tree.counters.cold_reads);
                 let found = loop {
                     held.fetch(&tree.cache, [missing]).await?;
-                    match try_get(tree, &point, &key, &held, visit) {
+                    match try_get(tree, &point, &key, &held, &mut visit) {
                         Ok(found) => break found,
                         Err(Fault::Failed(error)) => return Err(error),
                         Err(Fault::Missing(next)) => missing = next,
@@ -260,9 +296,9 @@ impl ManyKeys<'_> {
                 point.sequence,
                 held,
                 |(index, key), found| {
-                    let visit = |entry: Entry<'_>| visit(*index, entry);
+                    let visit = || found.lend(held, |entry| visit(*index, entry));
                     let expired = &mut self.expired;
-                    let is_there = visit_found(tree, point, key, found, held, expired, visit)?;
+                    let is_there = visit_found(tree, point, key, found, expired, visit)?;
                     self.found += usize::from(is_there);
                     Ok(())
                 },
@@ -272,7 +308,7 @@ impl ManyKeys<'_> {
                 self.ticket = self.ticket.join(ticket_of(tree, point, key));
             }
         }
-        point.remove(tree, &mut self.expired);
+        point.remove(tree, held, &mut self.expired);
         Ok(cold)
     }
 
@@ -385,7 +421,7 @@ fn run_resumable(
     loop {
         let end = scan.run(&point.view, held, visit)?;
         let (mut expired, goes_on) = scan.take_expired();
-        point.remove(tree, &mut expired);
+        point.remove(tree, held, &mut expired);
         if !goes_on {
             if let (None, Some(deleted)) = (point.snapshot, scan.scan().take_deleted()) {
                 tree.empty_ranges.note(tree, deleted, point.sequence);
@@ -544,7 +580,7 @@ pub(crate) fn sweep<'a>(
     at: ReadAt<'a>,
     keyspace: KeyspaceId,
     cursor: &'a SweepCursor,
-    budget: usize,
+    budget: SweepBudget,
     options: &ReadOptions,
     visit: &'a mut VisitKeyed<'a>,
 ) -> Op<'a, Swept> {
@@ -575,7 +611,10 @@ pub(crate) fn sweep<'a>(
         end: last.is_none().then(|| scan(Direction::Backward, 1).with_bounded_work().of_keys()),
         behind_end: Vec::new(),
         last: last.unwrap_or_default(),
-        scan: scan(Direction::Forward, budget).with_bounded_work(),
+        scan: match budget {
+            SweepBudget::Entries(most) => scan(Direction::Forward, most).with_bounded_work(),
+            SweepBudget::Keys(most) => scan(Direction::Forward, most).with_bounded_work().of_keys(),
+        },
     };
     let forward = Direction::Forward;
     run_scan(tree, point, sweep, forward, options.completion, visit, |sweep, end, ticket| {

@@ -22,7 +22,7 @@ use ferrokit_storage::{
 
 use crate::budget::Budget;
 use crate::compaction::plan::Claims;
-use crate::config::{LsmConfig, MAX_KEY_BYTES};
+use crate::config::{LsmConfig, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::encoding::Malformed;
 use crate::key::{HashedKey, StoredRange};
 use crate::keyspace_len;
@@ -30,15 +30,16 @@ use crate::keyspaces::{KEYSPACES_MAX, KeyspaceMap};
 use crate::manifest::{
     CURRENT_FILE_NAME, Manifest, Progress, TableRecord, TreeState, manifest_number,
 };
-use crate::memtable::{Kind, MemtableLoader};
+use crate::memtable::{Kind, MemtableLoader, Source};
 use crate::range_deletes::{RANGE_DELETES_OF_MEMTABLE, RangeDelete, stored_bounds};
+use crate::read::Found;
 use crate::sst::{Table, TableContext};
 use crate::table_files;
 use crate::table_set::TableSet;
 use crate::tree::{Tree, TreeParts, WriterState};
 use crate::value_log::{self, ValueLog};
 use crate::view::{SealedMemtable, View};
-use crate::wal::{self, LogChange};
+use crate::wal::{self, LogChange, Place};
 
 /// The directory of the log's segments, within that of the tree.
 pub(crate) const LOG_DIRECTORY: &str = "log";
@@ -298,6 +299,8 @@ pub(crate) struct Replay<'a> {
     keyspaces: Arc<KeyspaceMap>,
     last_sequence: u64,
     time: UnixMillis,
+    /// The end of the last record that was replayed.
+    end: LogPosition,
 }
 
 impl<'a> Replay<'a> {
@@ -312,6 +315,7 @@ impl<'a> Replay<'a> {
             keyspaces: Arc::clone(&state.progress.keyspaces),
             last_sequence: state.progress.last_sequence,
             time: state.progress.time,
+            end: state.progress.log,
         }
     }
 
@@ -321,19 +325,45 @@ impl<'a> Replay<'a> {
         if record.first_sequence <= self.last_sequence {
             return Err(corrupt("sequences do not grow"));
         }
+        if record.place == Place::Begins {
+            self.seal_if_full();
+        }
+        // A repair goes on after a refused record, so nothing of it may have been applied.
+        record.changes.iter().try_for_each(|it| self.check_edit(it)).map_err(|it| corrupt(it.0))?;
         let last_sequence = record.last_sequence();
         for (sequence, change) in (record.first_sequence..).zip(&record.changes) {
             self.change(sequence, change).map_err(|malformed| corrupt(malformed.0))?;
         }
         self.last_sequence = last_sequence;
         self.time = self.time.max(record.time);
-        if self.active.bytes() >= self.config.memtable_bytes
-            || self.range_deletes >= RANGE_DELETES_OF_MEMTABLE
-            || !self.ingested.is_empty()
-        {
+        self.end = at.end;
+        if !self.ingested.is_empty() {
             self.seal(at.end);
         }
         Ok(())
+    }
+
+    fn seal_if_full(&mut self) {
+        if self.active.bytes() >= self.config.memtable_bytes
+            || self.range_deletes >= RANGE_DELETES_OF_MEMTABLE
+        {
+            self.seal(self.end);
+        }
+    }
+
+    /// Refuses an edit unless it was made for the newest version of its key.
+    fn check_edit(&self, change: &LogChange<'_>) -> std::result::Result<(), Malformed> {
+        let LogChange::Edit { edit, base } = change else { return Ok(()) };
+        let key = HashedKey::new(self.keyspaces.physical(edit.keyspace), edit.key);
+        let newest = self.active.newest(&key).map(Found::in_memtable);
+        let found = newest.filter(|found| found.sequence == *base && found.kind == Kind::Put);
+        match found.and_then(|found| found.known_len()) {
+            None => Err(Malformed("the log lacks the value that an edit changes")),
+            Some(len) if edit.splices.effect(len).len_max > MAX_VALUE_BYTES => {
+                Err(Malformed("an edit makes a value too long"))
+            }
+            Some(_) => Ok(()),
+        }
     }
 
     fn change(
@@ -343,7 +373,15 @@ impl<'a> Replay<'a> {
     ) -> std::result::Result<(), Malformed> {
         use ferrokit_engine::CommitTicket;
         match *change {
-            LogChange::Put { keyspace, key, value, expire_at } => {
+            LogChange::Edit { edit, .. } => {
+                // In a damaged record, an earlier change may have replaced the base.
+                self.check_edit(change)?;
+                let key = HashedKey::new(self.keyspaces.physical(edit.keyspace), edit.key);
+                let source = Source::Splices(edit.splices);
+                self.active.insert_from(&key, sequence, Kind::Put, edit.expire_at, source);
+            }
+            LogChange::Put { keyspace, key, value, expire_at }
+            | LogChange::Edited { keyspace, key, value, expire_at } => {
                 let key = HashedKey::new(self.keyspaces.physical(keyspace), key);
                 self.active.insert(&key, sequence, Kind::Put, expire_at, value);
             }
@@ -430,7 +468,8 @@ impl<'a> Replay<'a> {
         Replayed { sealed: self.sealed, progress }
     }
 
-    fn into_view(self, table_set: TableSet, flushed_sequence: u64) -> (View, u64) {
+    fn into_view(mut self, table_set: TableSet, flushed_sequence: u64) -> (View, u64) {
+        self.seal_if_full();
         let view = View {
             active: Arc::new(self.active.finish()),
             sealed: self.sealed,

@@ -12,7 +12,7 @@ use ferrokit_engine::{
 
 use crate::engine::LsmEngine;
 use crate::keyspaces::KeyspaceMap;
-use crate::reads::{self, ReadAt};
+use crate::reads::{self, ReadAt, SweepBudget};
 use crate::tree::Tree;
 
 /// The number of snapshots that may be open.
@@ -163,6 +163,7 @@ impl KvRead for LsmSnapshot {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Op<'a, Swept> {
+        let budget = SweepBudget::Entries(budget);
         reads::sweep(&self.tree, self.at(), keyspace, cursor, budget, options, visit)
     }
 

@@ -26,6 +26,7 @@ use crate::empty_ranges::EmptyRanges;
 use crate::expiry::ExpiryQueue;
 use crate::expiry_schedule::ExpirySchedule;
 use crate::ingest::Ingests;
+use crate::inventory::{CountedWrite, PublishedUsage, Tally};
 use crate::jobs::Jobs;
 use crate::key::PhysicalKeyspace;
 use crate::keyspace_len::RecountQueue;
@@ -33,7 +34,7 @@ use crate::manifest::{Manifest, TableRecord};
 use crate::memtable::Memtable;
 use crate::snapshot::SnapshotRegistry;
 use crate::sst::TableContext;
-use crate::value_log::ValueLog;
+use crate::value_log::{ValueCache, ValueLog};
 use crate::view::{SealedMemtable, View};
 use crate::visible::{ChangedKey, VisibleSequence};
 use crate::write_throttle::{Load, WriteThrottle};
@@ -56,11 +57,35 @@ pub(crate) struct WriterState {
     pub(crate) record: Vec<u8>,
     /// Entries by physical keyspace; `None` unless `exact_len` is on.
     pub(crate) counts: Option<std::collections::HashMap<PhysicalKeyspace, i64>>,
+    /// The last write that the log lacks, or that was made before the engine was opened.
+    pub(crate) last_unlogged: u64,
+    pub(crate) tally: Tally,
 }
 
 impl WriterState {
     pub(crate) fn new(last_sequence: u64) -> Self {
-        Self { last_sequence, writes: 0, record: Vec::new(), counts: None }
+        Self {
+            last_sequence,
+            writes: 0,
+            record: Vec::new(),
+            counts: None,
+            last_unlogged: last_sequence,
+            tally: Tally::default(),
+        }
+    }
+
+    /// The sequence after which the current [run](crate::wal::Place) of log records begins.
+    pub(crate) fn run_start(&self, view: &View) -> u64 {
+        self.last_unlogged.max(view.sealed_sequence())
+    }
+
+    /// Counts the write of one key.
+    pub(crate) fn count_write(&mut self, write: &CountedWrite) {
+        self.count(
+            write.keyspace,
+            i64::from(write.new_len.is_some()) - i64::from(write.old.is_some()),
+        );
+        self.tally.count_write(write);
     }
 
     /// Counts an entry that was added (`1`) or removed (`-1`).
@@ -107,6 +132,8 @@ pub(crate) struct Tree {
     pub(crate) cache: BlockCache,
     pub(crate) table_context: Arc<TableContext>,
     pub(crate) values: Arc<ValueLog>,
+    pub(crate) value_cache: ValueCache,
+    pub(crate) inventory: Arc<PublishedUsage>,
     pub(crate) snapshots: SnapshotRegistry,
     pub(crate) expiry: ExpiryQueue,
     pub(crate) expiry_schedule: ExpirySchedule,
@@ -151,6 +178,7 @@ impl Tree {
             view: ArcSwap::from_pointee(parts.view),
             swaps: AtomicU64::new(0),
             visible: VisibleSequence::new(parts.writer.last_sequence),
+            inventory: parts.writer.tally.published(),
             writer: Mutex::new(parts.writer),
             next_memtable: Mutex::new(None),
             manifest: Mutex::new(parts.manifest),
@@ -158,6 +186,7 @@ impl Tree {
             budget: parts.budget,
             table_context: parts.table_context,
             values: parts.values,
+            value_cache: ValueCache::default(),
             snapshots: SnapshotRegistry::default(),
             expiry: ExpiryQueue::default(),
             expiry_schedule: ExpirySchedule::default(),
@@ -181,6 +210,12 @@ impl Tree {
             clock: Arc::clone(&parts.host.env.clock),
             host: parts.host,
         }
+    }
+
+    /// Whether each expired entry has to be removed by a write, because it is counted or reported.
+    #[inline]
+    pub(crate) fn logs_expiries(&self) -> bool {
+        self.config.exact_len || self.core.has_feeds() || self.inventory.is_wanted()
     }
 
     /// Takes the write lock, and waits until all earlier writes are visible.
@@ -241,7 +276,7 @@ impl Tree {
     /// trimmed.
     #[inline]
     pub(crate) fn is_full(&self, view: &View) -> bool {
-        let bytes = view.active.bytes();
+        let bytes = view.active.filled_bytes();
         bytes >= self.config.memtable_bytes
             || !self.core.log().reserve().is_whole()
                 && bytes >= self.config.memtable_bytes / FLUSHED_SHARE

@@ -57,6 +57,11 @@ impl View {
         std::iter::once(&self.active).chain(self.sealed.iter().map(|sealed| &sealed.memtable))
     }
 
+    /// The last sequence before those of the active memtable.
+    pub(crate) fn sealed_sequence(&self) -> u64 {
+        self.sealed.first().map_or(self.flushed_sequence, |sealed| sealed.last_sequence)
+    }
+
     /// The range deletes of the memtables. Normally there are none.
     fn memtable_range_deletes(
         &self,

@@ -9,17 +9,23 @@
 //!        | 5 keyspace keyspace                                      a swap
 //!        | 6 keyspace from_len from to_len+1 to                     a range delete
 //!        | 7 keyspace len (id bytes)*                               tables that were ingested
+//!        | 8 keyspace key_len key expire_at(8) base len splices      an edit
 //! ```
 //! Numbers without a width are varints. A range delete to the end of its keyspace has a 0 and no
 //! `to`. The n-th change has the sequence `first_sequence + n`.
+//!
+//! An edit applies to the version with the sequence `base`. The format byte says whether a replay
+//! may [begin](Place) at the record.
 
-use ferrokit_engine::{BatchOp, Change, Error, ErrorKind, KeyspaceId, UnixMillis};
+use ferrokit_engine::{
+    BatchOp, Change, Delta, Error, ErrorKind, KeyEdit, KeyspaceId, Splices, UnixMillis,
+};
 use ferrokit_storage::LogPosition;
 
 use crate::encoding::{Malformed, Reader, put_bytes, put_expiry, put_varint};
 use crate::key::PhysicalKeyspace;
 
-const FORMAT: u8 = 1;
+const FORMAT: u8 = Place::Continues as u8;
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const EXPIRED: u8 = 3;
@@ -27,11 +33,32 @@ const CLEAR: u8 = 4;
 const SWAP: u8 = 5;
 const DELETE_RANGE: u8 = 6;
 const INGEST: u8 = 7;
+const EDIT: u8 = 8;
+
+/// The place of a record in a run of records. An edit and its base are in the same run, so a replay
+/// must put a run into one memtable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    Begins = 1,
+    Continues = 2,
+}
 
 /// A change as the log holds it. A clear includes the new physical keyspace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LogChange<'a> {
     Put {
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        value: &'a [u8],
+        expire_at: Option<UnixMillis>,
+    },
+    /// An edit of the version with the sequence `base`.
+    Edit {
+        edit: KeyEdit<'a>,
+        base: u64,
+    },
+    /// The whole result of an edit. The log has it as a put.
+    Edited {
         keyspace: KeyspaceId,
         key: &'a [u8],
         value: &'a [u8],
@@ -105,14 +132,19 @@ impl<'a> LogChange<'a> {
     /// reserve.
     #[inline]
     pub(crate) fn frees_space(&self) -> bool {
-        !matches!(self, Self::Put { .. } | Self::Ingest { .. })
+        !matches!(
+            self,
+            Self::Put { .. } | Self::Edit { .. } | Self::Edited { .. } | Self::Ingest { .. }
+        )
     }
 
     /// The change as a change feed reports it. `None` for an ingest, whose entries are not in the
     /// log.
-    pub(crate) fn for_feed(self) -> Option<Change<'a>> {
-        Some(match self {
-            Self::Put { keyspace, key, value, expire_at } => {
+    pub(crate) fn for_feed(self) -> Option<Delta<'a>> {
+        Some(Delta::Change(match self {
+            Self::Edit { edit, .. } => return Some(Delta::Edit(edit)),
+            Self::Put { keyspace, key, value, expire_at }
+            | Self::Edited { keyspace, key, value, expire_at } => {
                 Change::Put { keyspace, key, value, expire_at }
             }
             Self::Delete { keyspace, key } => Change::Delete { keyspace, key },
@@ -121,7 +153,7 @@ impl<'a> LogChange<'a> {
             Self::Swap { a, b } => Change::Swap { a, b },
             Self::DeleteRange { keyspace, from, to } => Change::DeleteRange { keyspace, from, to },
             Self::Ingest { .. } => return None,
-        })
+        }))
     }
 }
 
@@ -133,18 +165,26 @@ pub(crate) const fn overhead_bytes(changes: usize) -> usize {
 /// Encodes a record into `out`, which is cleared first.
 pub(crate) fn encode<'a>(
     out: &mut Vec<u8>,
+    place: Place,
     time: UnixMillis,
     first_sequence: u64,
     changes: impl ExactSizeIterator<Item = LogChange<'a>>,
 ) {
     out.clear();
-    out.push(FORMAT);
+    out.push(place as u8);
     out.extend_from_slice(&time.0.to_le_bytes());
     out.extend_from_slice(&first_sequence.to_le_bytes());
     out.extend_from_slice(&u32::try_from(changes.len()).unwrap_or(u32::MAX).to_le_bytes());
     for change in changes {
         match change {
-            LogChange::Put { keyspace, key, value, expire_at } => {
+            LogChange::Edit { edit, base } => {
+                put_keyed(out, EDIT, edit.keyspace, edit.key);
+                put_expiry(out, edit.expire_at);
+                put_varint(out, base);
+                put_bytes(out, edit.splices.as_bytes());
+            }
+            LogChange::Put { keyspace, key, value, expire_at }
+            | LogChange::Edited { keyspace, key, value, expire_at } => {
                 put_keyed(out, PUT, keyspace, key);
                 put_expiry(out, expire_at);
                 put_bytes(out, value);
@@ -180,6 +220,7 @@ fn put_keyed(out: &mut Vec<u8>, tag: u8, keyspace: KeyspaceId, key: &[u8]) {
 /// A decoded record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LogRecord<'a> {
+    pub(crate) place: Place,
     pub(crate) time: UnixMillis,
     pub(crate) first_sequence: u64,
     pub(crate) changes: Vec<LogChange<'a>>,
@@ -226,9 +267,11 @@ impl BadRecord {
 /// Decodes a record.
 pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
     let mut reader = Reader::new(bytes);
-    if reader.u8()? > FORMAT {
-        return Err(BadRecord::TooNew);
-    }
+    let place = match reader.u8()? {
+        ..FORMAT => Place::Begins,
+        FORMAT => Place::Continues,
+        _ => return Err(BadRecord::TooNew),
+    };
     let time = UnixMillis(reader.u64()?);
     let first_sequence = reader.u64()?;
     let count = reader.u32()? as usize;
@@ -242,6 +285,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
                 let key = reader.bytes()?;
                 let expire_at = reader.expiry()?;
                 LogChange::Put { keyspace, key, value: reader.bytes()?, expire_at }
+            }
+            EDIT => {
+                let (key, expire_at, base) = (reader.bytes()?, reader.expiry()?, reader.varint()?);
+                let splices = Splices::from_bytes(reader.bytes()?)
+                    .ok_or(Malformed("an edit is cut short"))?;
+                LogChange::Edit { edit: KeyEdit { keyspace, key, splices, expire_at }, base }
             }
             DELETE => LogChange::Delete { keyspace, key: reader.bytes()? },
             EXPIRED => LogChange::Expired { keyspace, key: reader.bytes()? },
@@ -263,7 +312,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
         return Err(Malformed("sequences out of range").into());
     }
     if reader.is_empty() {
-        Ok(LogRecord { time, first_sequence, changes })
+        Ok(LogRecord { place, time, first_sequence, changes })
     } else {
         Err(Malformed("bytes follow the changes").into())
     }
@@ -291,13 +340,13 @@ mod tests {
             LogChange::Ingest { keyspace: KeyspaceId(2), tables: IngestedTables(b"\x09\x0a") },
         ];
         let mut bytes = Vec::new();
-        encode(&mut bytes, UnixMillis(99), 40, changes.iter().copied());
+        encode(&mut bytes, Place::Begins, UnixMillis(99), 40, changes.iter().copied());
         assert!(bytes.len() <= overhead_bytes(changes.len()) + 4);
         let record = decode(&bytes).unwrap();
         assert_eq!(record.changes, changes);
         assert_eq!((record.time, record.last_sequence()), (UnixMillis(99), 47));
         assert!(matches!(decode(&bytes[..bytes.len() - 1]), Err(BadRecord::Malformed(_))));
-        for (at, newer) in [(0, FORMAT + 1), (21, INGEST + 1)] {
+        for (at, newer) in [(0, FORMAT + 1), (21, EDIT + 1)] {
             let mut bytes = bytes.clone();
             bytes[at] = newer;
             assert_eq!(decode(&bytes), Err(BadRecord::TooNew));

@@ -47,7 +47,7 @@ impl Load {
     #[inline]
     pub(crate) fn of(view: &View) -> Self {
         Self {
-            active_bytes: view.active.bytes() as u64,
+            active_bytes: view.active.filled_bytes() as u64,
             sealed: view.sealed.len(),
             level0: view.table_set.level0_runs(),
             flushes: view.flushes,

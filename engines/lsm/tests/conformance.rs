@@ -179,7 +179,8 @@ impl EngineFactory for VariedLsm {
 ferrokit_conformance::suite!(lsm, Lsm);
 ferrokit_conformance::suite!(lsm_tiny, TinyLsm);
 ferrokit_conformance::suite!(lsm_counting, CountingLsm, groups: [
-    point, batch, update, keyspace, bulk, ttl, clock, durability, changes, concurrency, lifecycle,
+    point, batch, update, edits, keyspace, bulk, ttl, clock, durability, changes, concurrency,
+    lifecycle,
 ]);
 ferrokit_conformance::suite!(lsm_varied, VariedLsm, groups: [
     bulk, snapshot, ttl, clock, durability, checkpoint, model, crash, faults, linearizability, metamorphic,

@@ -10,8 +10,8 @@ use std::pin::pin;
 use std::task::{Context, Waker};
 
 use ferrokit_engine::{
-    Bulk, Changes, Checkpoint, Direction, Durability, KeyRange, KeyspaceId, KvEngine, KvEngineExt,
-    UnixMillis, WriteBatch, WriteOptions,
+    Bulk, Changes, Checkpoint, Direction, Durability, Edit, EditBatch, EditBatches, Inventory,
+    KeyRange, KeyspaceId, KvEngine, KvEngineExt, UnixMillis, WriteBatch, WriteOptions,
 };
 use ferrokit_lsm::{LsmConfig, LsmEngine};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
@@ -57,6 +57,13 @@ fn check(files: &[(&str, &[u8])]) {
         let found = entry.map(|entry| (entry.value, entry.expire_at));
         assert_eq!(found, (n % 5 != 0).then_some((value, expire_at)), "{key}");
     }
+    // Earlier formats do not have the lengths of long values in their tables.
+    while !host.wait(engine.count()).unwrap() {}
+    host.wait(engine.clear_keyspace(BULK, &OS)).unwrap();
+    for (keyspace, key, ..) in (0..400).map(entry) {
+        host.wait(engine.delete(keyspace, key.as_bytes(), &OS.applied())).unwrap();
+    }
+    assert_eq!(engine.usage(), Default::default());
     // New writes use the current format.
     host.wait(engine.set(KeyspaceId::DEFAULT, b"new", b"value")).unwrap();
     host.wait(engine.close()).unwrap();
@@ -96,6 +103,14 @@ fn version_3_is_read() {
 fn version_4_is_read() {
     check(&fixture!(
         "v4": "000001.sst", "000002.val", "000003.sst", "000005.sst", "CURRENT", "MANIFEST-000001"
+    ));
+}
+
+/// The first version whose pointers have the length of the value.
+#[test]
+fn version_5_is_read() {
+    check(&fixture!(
+        "v5": "000001.sst", "000002.val", "000003.sst", "000005.sst", "CURRENT", "MANIFEST-000001"
     ));
 }
 
@@ -163,6 +178,10 @@ fn write_log() -> Vec<(String, Vec<u8>)> {
     machine.clock().set_wall(UnixMillis(soon.0 + 1));
     put(7, b"expires", b"new", None);
     drop(feed);
+    put(9, b"edited", &[1; 100], None);
+    let mut edits = EditBatch::new();
+    edits.edit(KeyspaceId(9), b"edited", Edit::new().splice(0, 1, &[2; 3]).splices(), None);
+    host.wait(engine.write_edits(&edits, &OS)).unwrap();
     // The process is killed when the tables are in place, but before the flush.
     let mut ingest = host.wait(engine.ingest(KeyspaceId(6))).unwrap();
     host.wait(ingest.put(b"ingested", b"value", None)).unwrap();
@@ -177,7 +196,7 @@ fn write_log() -> Vec<(String, Vec<u8>)> {
 }
 
 /// Checks the content after [`write_log`] was replayed.
-fn check_log(files: &[(&str, &[u8])]) {
+fn check_log(version: u8, files: &[(&str, &[u8])]) {
     let segments = files.iter().filter(|(name, _)| name.starts_with("log/log-")).count();
     assert!(segments >= 2, "{segments} segments");
     let host = with_files(files);
@@ -198,21 +217,39 @@ fn check_log(files: &[(&str, &[u8])]) {
     assert_eq!(all(5), [0, 1, 7, 8].map(|n| (vec![n], vec![n])));
     assert_eq!(all(6), one(b"ingested", b"value"));
     assert_eq!(all(7), one(b"expires", b"new"));
+    if version >= 2 {
+        assert_eq!(all(9), one(b"edited", &[&[2; 3][..], &[1; 99]].concat()));
+    }
 }
 
 #[test]
 fn a_log_of_version_1_is_replayed() {
-    check_log(&fixture!(
-        "log1": "000001.sst", "CURRENT", "MANIFEST-000001",
-        "log/log-0000000000000000.log", "log/log-0000000000000f70.log",
-    ));
+    check_log(
+        1,
+        &fixture!(
+            "log1": "000001.sst", "CURRENT", "MANIFEST-000001",
+            "log/log-0000000000000000.log", "log/log-0000000000000f70.log",
+        ),
+    );
+}
+
+/// The first version with edits.
+#[test]
+fn a_log_of_version_2_is_replayed() {
+    check_log(
+        2,
+        &fixture!(
+            "log2": "000001.sst", "CURRENT", "MANIFEST-000001",
+            "log/log-0000000000000000.log", "log/log-0000000000000f70.log",
+        ),
+    );
 }
 
 #[test]
 fn the_current_log_format_is_replayed() {
     let files = write_log();
     let files: Vec<_> = files.iter().map(|(name, it)| (name.as_str(), it.as_slice())).collect();
-    check_log(&files);
+    check_log(2, &files);
 }
 
 /// Writes the content of every fixture.

@@ -322,7 +322,11 @@ fn a_delta_feed_carries_the_edit_and_not_the_value(lab: &Lab) {
     let world = lab.open();
     let changes = world.engine().as_changes().unwrap();
     let _keeps_the_log = world.wait(changes.subscribe_deltas(None)).unwrap();
-    let (mut values, from) = (some_values(&world, &mut lab.rng()), changes.position());
+    // The first edit of a value that has left memory may be logged whole.
+    for key in some_values(&world, &mut lab.rng()).keys() {
+        world.edit(key, Edit::new().write(0, b"w"), None);
+    }
+    let (mut values, from) = (world.contents(KS), changes.position());
     let mut batch = EditBatch::new();
     for key in values.keys() {
         world.edit(key, Edit::new().write(100, b"x"), None);

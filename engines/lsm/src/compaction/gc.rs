@@ -43,11 +43,15 @@ pub(super) struct OpenReaders {
 impl OpenReaders {
     pub(super) fn of(tree: &Tree) -> Self {
         let durable = Arc::clone(&tree.lock_manifest().state().progress.keyspaces);
-        let (open, current, now) = {
+        let (open, current, now, collects_expired) = {
             // The write lock ensures that the map and the snapshots belong together.
-            let _writer = tree.lock_writer();
+            let mut writer = tree.lock_writer();
             let current = Arc::clone(&tree.view.load().keyspaces);
-            (tree.snapshots.all(), current, tree.clock.now())
+            let (now, collects_expired) = (tree.clock.now(), tree.logs_expiries());
+            if !collects_expired {
+                writer.tally.note_dropping(now);
+            }
+            (tree.snapshots.all(), current, now, collects_expired)
         };
         let maps = open.iter().map(|snapshot| &snapshot.keyspaces).chain([&current, &durable]);
         let mut snapshots: Vec<u64> = open.iter().map(|snapshot| snapshot.sequence).collect();
@@ -56,7 +60,7 @@ impl OpenReaders {
             now,
             snapshots,
             expired_by: open.iter().map(|it| it.opened_at).min().map_or(now, |at| at.min(now)),
-            collects_expired: tree.config.exact_len || tree.core.has_feeds(),
+            collects_expired,
             keyspaces: maps.flat_map(|map| map.in_use()).collect(),
             manifest_next: durable.next,
         }

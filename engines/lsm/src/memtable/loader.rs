@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use ferrokit_engine::{CommitTicket, UnixMillis};
 
-use super::raw::NodeParts;
-use super::{HEAD, Kind, LEVEL_0, LEVELS, Memtable, Node, levels_of};
+use super::{CHAIN, CHAINS, HEAD, Kind, LEVEL_0, LEVELS, Memtable, Node, Source, levels_of};
 use crate::budget::Budget;
 use crate::key::{HashedKey, StoredKey, compare_versions};
 use crate::range_deletes::RangeDelete;
@@ -36,7 +35,7 @@ impl MemtableLoader {
         Self { memtable: Memtable::new(bytes, budget), versions: 0 }
     }
 
-    /// As [`Memtable::insert`].
+    /// Inserts a put or a delete.
     pub(crate) fn insert(
         &mut self,
         key: &HashedKey,
@@ -45,15 +44,31 @@ impl MemtableLoader {
         expire_at: Option<UnixMillis>,
         value: &[u8],
     ) {
+        self.insert_from(key, sequence, kind, expire_at, Source::Value(value));
+    }
+
+    /// As [`Memtable::insert_from`].
+    pub(crate) fn insert_from(
+        &mut self,
+        key: &HashedKey,
+        sequence: u64,
+        kind: Kind,
+        expire_at: Option<UnixMillis>,
+        source: Source<'_>,
+    ) {
         self.versions += 1;
         self.memtable.prefetch_chain(key.hash);
-        let links = LEVEL_0 + levels_of(sequence);
-        let parts = NodeParts { links, key: &key.key, sequence, kind, expire_at, value };
-        let node = self.memtable.add(&parts);
+        let node = self.memtable.add(key, sequence, kind, expire_at, source, || self.newest(key));
         let head = self.memtable.arena.anchor(HEAD);
         node.set_next(LEVEL_0, head.next(LEVEL_0));
         head.set_next(LEVEL_0, Some(node));
         self.memtable.link_chain(node, key.hash);
+    }
+
+    /// The newest version of a key.
+    pub(crate) fn newest(&self, key: &HashedKey) -> Option<Node<'_>> {
+        let first = self.memtable.arena.anchor(CHAINS).next(self.memtable.chain_of(key.hash));
+        std::iter::successors(first, |node| node.next(CHAIN)).find(|node| *node.key() == *key.key)
     }
 
     /// As [`Memtable::delete_range`].
@@ -67,7 +82,7 @@ impl MemtableLoader {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.memtable.bytes()
+        self.memtable.filled_bytes()
     }
 
     /// The finished memtable. Building it takes 32 bytes of additional memory per version.

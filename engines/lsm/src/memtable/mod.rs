@@ -1,10 +1,11 @@
 //! [`Memtable`]: the newest versions, in memory. A skip list (Pugh, CACM 1990) serves scans, and
 //! hash chains serve point lookups. Any number of threads insert and read in parallel without
-//! locks.
+//! locks, except on [edited values](EditedValues).
 //!
 //! A version never changes once it was inserted. A reader sees the versions up to a published
 //! sequence, and ignores newer ones that it meets; it meets them completely or not at all.
 
+mod edited;
 mod loader;
 mod raw;
 
@@ -13,8 +14,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use arc_swap::{ArcSwap, Guard};
-use ferrokit_engine::{CommitTicket, Direction, UnixMillis};
+use ferrokit_engine::{CommitTicket, Direction, Splices, UnixMillis};
 
+use self::edited::EDITED_BYTES_MIN;
+pub(crate) use self::edited::EditedValues;
 pub(crate) use self::loader::MemtableLoader;
 pub(crate) use self::raw::Node;
 use self::raw::{Arena, NodeParts};
@@ -29,6 +32,16 @@ use crate::range_deletes::{MemtableRangeDeletes, RangeDelete};
 pub(crate) enum Kind {
     Put,
     Delete,
+}
+
+/// What a new version is made from.
+#[derive(Clone, Copy)]
+pub(crate) enum Source<'a> {
+    Value(&'a [u8]),
+    /// The result of an edit. More edits are likely to follow.
+    EditedValue(&'a [u8]),
+    /// An edit of the key's newest version, which is a put in the same memtable.
+    Splices(Splices<'a>),
 }
 
 /// The levels of the skip list. Each level has a quarter of the nodes of the level below.
@@ -61,7 +74,7 @@ impl Memtable {
         Self { arena, chains, balances: Balances::default(), range_deletes: OnceLock::new() }
     }
 
-    /// Inserts a version. Each one has a sequence of its own.
+    #[cfg(test)]
     pub(crate) fn insert(
         &self,
         key: &HashedKey,
@@ -70,21 +83,63 @@ impl Memtable {
         expire_at: Option<UnixMillis>,
         value: &[u8],
     ) {
+        self.insert_from(key, sequence, kind, expire_at, Source::Value(value));
+    }
+
+    /// Inserts a version. Each one has a sequence of its own.
+    pub(crate) fn insert_from(
+        &self,
+        key: &HashedKey,
+        sequence: u64,
+        kind: Kind,
+        expire_at: Option<UnixMillis>,
+        source: Source<'_>,
+    ) {
         // Prefetch the chain while the skip list is searched.
         self.prefetch_chain(key.hash);
-        let links = LEVEL_0 + levels_of(sequence);
-        let node = self.add(&NodeParts { links, key: &key.key, sequence, kind, expire_at, value });
+        let node = self.add(key, sequence, kind, expire_at, source, || self.get(key, sequence));
         self.prefetch_newest(key.hash);
         self.link_levels(node);
         self.link_chain(node, key.hash);
     }
 
-    /// Adds a version that is not linked yet.
-    fn add(&self, parts: &NodeParts<'_>) -> Node<'_> {
-        if let Some((keyspace, _)) = split_stored_key(parts.key) {
-            self.balances.add(keyspace, if parts.kind == Kind::Put { 1 } else { -1 });
+    /// Adds a version that is not linked yet. `base` finds the version that splices apply to.
+    #[inline]
+    fn add<'m>(
+        &'m self,
+        key: &HashedKey,
+        sequence: u64,
+        kind: Kind,
+        expire_at: Option<UnixMillis>,
+        source: Source<'_>,
+        base: impl FnOnce() -> Option<Node<'m>>,
+    ) -> Node<'m> {
+        let (key, links) = (&key.key[..], LEVEL_0 + levels_of(sequence));
+        if let Some((keyspace, _)) = split_stored_key(key)
+            && !matches!(source, Source::Splices(_))
+        {
+            self.balances.add(keyspace, if kind == Kind::Put { 1 } else { -1 });
         }
-        self.arena.add(parts)
+        let add = |value: &[u8], is_edited| {
+            self.arena.add(&NodeParts { links, key, sequence, kind, expire_at, value, is_edited })
+        };
+        let value = match source {
+            Source::Value(value) => return add(value, false),
+            Source::EditedValue(value) => value.to_vec(),
+            Source::Splices(splices) => {
+                let Some(base) = base() else { unreachable!("an edit's base is in its memtable") };
+                if let Some(edited) = base.edited() {
+                    return add(edited.edit(base.value(), sequence, splices).as_flattened(), true);
+                }
+                let mut value = base.value().to_vec();
+                splices.apply(&mut value);
+                value
+            }
+        };
+        match value.len() < EDITED_BYTES_MIN {
+            true => add(&value, false),
+            false => add(self.arena.edited.add(value).as_flattened(), true),
+        }
     }
 
     /// Adds a range delete, and returns how many there are. Only one thread at a time may call
@@ -232,7 +287,26 @@ impl Memtable {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.arena.used_bytes()
+        self.written_bytes() + self.arena.edited.value_bytes()
+    }
+
+    /// The bytes that fill the memtable. The longest edited value does not count: otherwise each
+    /// edit of a value that is longer than a memtable would cause a flush.
+    pub(crate) fn filled_bytes(&self) -> usize {
+        self.bytes().saturating_sub(self.arena.edited.longest_bytes())
+    }
+
+    /// The bytes without the edited values.
+    pub(crate) fn written_bytes(&self) -> usize {
+        self.arena.used_bytes() + self.arena.edited.undo_bytes()
+    }
+
+    /// The keyspaces that have versions here.
+    pub(crate) fn keyspaces(&self) -> Vec<PhysicalKeyspace> {
+        let names = self.balances.first.iter().map(|(name, _)| name.load(Ordering::Relaxed));
+        let first = names.filter_map(|name| Some(PhysicalKeyspace(name.checked_sub(1)? as u32)));
+        let others = self.balances.others.lock().unwrap_or_else(PoisonError::into_inner);
+        first.chain(others.keys().copied()).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

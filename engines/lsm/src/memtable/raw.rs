@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use ferrokit_engine::UnixMillis;
 
-use super::Kind;
+use super::{EditedValues, Kind};
 use crate::budget::{Budget, Use};
 use crate::raw::{HUGE_BYTES, Pages, prefetch};
 
@@ -31,7 +31,8 @@ const LINKS_AT: usize = 16;
 const LINK_AT: usize = 20;
 const FLAG_DELETE: u32 = 1 << 31;
 const FLAG_EXPIRES: u32 = 1 << 30;
-const KEY_LEN: u32 = FLAG_EXPIRES - 1;
+const FLAG_EDITED: u32 = 1 << 29;
+const KEY_LEN: u32 = FLAG_EDITED - 1;
 /// The number of rows in the chunk table. Each row is twice as long as the previous one.
 const ROWS: usize = 24;
 
@@ -43,11 +44,21 @@ pub(super) struct NodeParts<'a> {
     pub(super) kind: Kind,
     pub(super) expire_at: Option<UnixMillis>,
     pub(super) value: &'a [u8],
+    /// Whether `value` is the handle of an [edited value](EditedValues).
+    pub(super) is_edited: bool,
 }
 
 impl NodeParts<'_> {
     const fn anchor(links: usize) -> Self {
-        Self { links, key: &[], sequence: 0, kind: Kind::Delete, expire_at: None, value: &[] }
+        Self {
+            links,
+            key: &[],
+            sequence: 0,
+            kind: Kind::Delete,
+            expire_at: None,
+            value: &[],
+            is_edited: false,
+        }
     }
 
     fn bytes(&self) -> usize {
@@ -67,6 +78,7 @@ pub(super) struct Arena {
     used_bytes: AtomicUsize,
     /// The positions of the anchor nodes, from which all others are reached.
     anchors: [u32; 2],
+    pub(super) edited: EditedValues,
     budget: Arc<Budget>,
 }
 
@@ -82,6 +94,7 @@ impl Arena {
             chunks: Mutex::new(0),
             used_bytes: AtomicUsize::new(0),
             anchors: [0; 2],
+            edited: EditedValues::new(budget),
             budget: Arc::clone(budget),
         };
         arena.anchors = anchors.map(|links| arena.add(&NodeParts::anchor(links)).position);
@@ -111,6 +124,9 @@ impl Arena {
         }
         if parts.expire_at.is_some() {
             flagged |= FLAG_EXPIRES;
+        }
+        if parts.is_edited {
+            flagged |= FLAG_EDITED;
         }
         // SAFETY: `allocate` returned `bytes` bytes, aligned to 8, to this call only. No other
         // thread reads or writes them until the node is linked, which happens later.
@@ -278,6 +294,12 @@ impl<'a> Node<'a> {
     #[inline]
     pub(crate) fn kind(&self) -> Kind {
         if self.number(KEY_AT) & FLAG_DELETE != 0 { Kind::Delete } else { Kind::Put }
+    }
+
+    /// Where the value is, if the node has only its handle.
+    #[inline]
+    pub(crate) fn edited(&self) -> Option<&'a EditedValues> {
+        (self.number(KEY_AT) & FLAG_EDITED != 0).then_some(&self.arena.edited)
     }
 
     #[inline]

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crossbeam_epoch as epoch;
-use ferrokit_engine::{Result as EngineResult, UnixMillis};
+use ferrokit_engine::{Entry, Parts, Result as EngineResult, Sequence, Span, UnixMillis};
 
 use super::source::{CachedBlocks, Fault, HeldBlocks, Missing};
 use crate::key::HashedKey;
-use crate::memtable::{Kind, Memtable, Node};
+use crate::memtable::{EditedValues, Kind, Node};
 use crate::sst::BlockHandle;
 use crate::sst::block::{Block, Record};
 use crate::table_set::TableSet;
-use crate::value_log::{ValueFile, ValueFiles};
+use crate::value_log::{ValueFile, ValueFiles, ValuePointer};
 use crate::view::View;
 
 /// A version that a read has found. It borrows its value.
@@ -21,10 +21,12 @@ pub(crate) struct Found<'a> {
     pub(crate) sequence: u64,
     pub(crate) kind: Kind,
     pub(crate) expire_at: Option<UnixMillis>,
-    /// The value, or the pointer to it if it is in the value log.
+    /// The value, its pointer into the value log, or the handle of an edited value.
     value: &'a [u8],
     /// The value files of the table, if the value is in one of them.
     files: Option<&'a ValueFiles>,
+    /// The edited values of the memtable, if the value is one of them.
+    edited: Option<&'a EditedValues>,
 }
 
 impl<'a> Found<'a> {
@@ -33,7 +35,7 @@ impl<'a> Found<'a> {
     pub(crate) fn in_block(block: Block<&'a [u8]>, record: &Record, files: &'a ValueFiles) -> Self {
         let Record { sequence, kind, expire_at, .. } = *record;
         let files = if record.is_in_value_log { Some(files) } else { None };
-        Self { sequence, kind, expire_at, value: block.value(record), files }
+        Self { sequence, kind, expire_at, value: block.value(record), files, edited: None }
     }
 
     /// A version whose value is in memory.
@@ -43,33 +45,85 @@ impl<'a> Found<'a> {
         expire_at: Option<UnixMillis>,
         value: &'a [u8],
     ) -> Self {
-        Self { sequence, kind, expire_at, value, files: None }
+        Self { sequence, kind, expire_at, value, files: None, edited: None }
     }
 
     /// A version in a memtable.
     #[inline]
     pub(crate) fn in_memtable(node: Node<'a>) -> Self {
-        Self::with_value(node.sequence(), node.kind(), node.expire_at(), node.value())
+        let found = Self::with_value(node.sequence(), node.kind(), node.expire_at(), node.value());
+        Self { edited: node.edited(), ..found }
     }
 
-    /// The value. A fault if it is in the value log and was not fetched yet.
+    pub(crate) fn is_edited(&self) -> bool {
+        self.edited.is_some()
+    }
+
+    /// The entry of this version with `value`.
     #[inline]
-    pub(crate) fn value<'v>(&self, held: &'v HeldBlocks) -> Result<&'v [u8], Fault>
-    where
-        'a: 'v,
-    {
-        match self.files {
-            None => Ok(self.value),
-            Some(files) => {
-                let (file, at) = files.find(self.value)?;
-                held.value(file, at).ok_or_else(|| Fault::Missing(Missing::value(file, at)))
+    pub(crate) fn entry<'v>(&self, value: &'v [u8]) -> Entry<'v> {
+        Entry { value, expire_at: self.expire_at, sequence: Some(Sequence(self.sequence)) }
+    }
+
+    /// Lends the entry. A fault if the value is in the value log and was not fetched yet.
+    #[inline]
+    pub(crate) fn lend<R>(
+        &self,
+        held: &HeldBlocks,
+        visit: impl FnOnce(Entry<'_>) -> R,
+    ) -> Result<R, Fault> {
+        let Some((file, at)) = self.value_pointer()? else { return Ok(self.lend_resident(visit)) };
+        let value = held.value(file, at).ok_or_else(|| Fault::Missing(Missing::value(file, at)))?;
+        Ok(visit(self.entry(value)))
+    }
+
+    /// Lends an entry whose value is not in the value log.
+    #[inline]
+    pub(crate) fn lend_resident<R>(&self, visit: impl FnOnce(Entry<'_>) -> R) -> R {
+        debug_assert!(self.files.is_none());
+        match self.edited {
+            None => visit(self.entry(self.value)),
+            Some(edited) => {
+                edited.lend(self.value, self.sequence, |value| visit(self.entry(value)))
             }
         }
+    }
+
+    /// Lends spans of the value, as [`lend`](Self::lend) does.
+    pub(crate) fn lend_parts(
+        &self,
+        spans: &[Span],
+        held: &HeldBlocks,
+        visit: impl FnOnce(Parts<'_>),
+    ) -> Result<(), Fault> {
+        let packed = match self.edited {
+            _ if spans.is_empty() => Vec::new(),
+            Some(edited) => edited.pack(self.value, self.sequence, spans),
+            None => return self.lend(held, |entry| visit(Parts::of(entry, spans))),
+        };
+        visit(Parts::packed(self.entry(&packed), spans, self.len(held)?));
+        Ok(())
+    }
+
+    /// The length of the value, unless only the value log has it.
+    #[inline]
+    pub(crate) fn known_len(&self) -> Option<usize> {
+        match self.files {
+            Some(_) => Some(ValuePointer::decode(self.value).ok()?.value_len? as usize),
+            None if self.is_edited() => Some(EditedValues::len_of(self.value)),
+            None => Some(self.value.len()),
+        }
+    }
+
+    /// The length of the value.
+    pub(crate) fn len(&self, held: &HeldBlocks) -> Result<usize, Fault> {
+        self.known_len().map_or_else(|| self.lend(held, |entry| entry.value.len()), Ok)
     }
 
     /// The value, for callers that may block.
     pub(crate) fn value_now(&self) -> EngineResult<Cow<'a, [u8]>> {
         match self.files {
+            None if self.is_edited() => Ok(self.lend_resident(|entry| entry.value.to_vec().into())),
             None => Ok(Cow::Borrowed(self.value)),
             Some(files) => files.read_now(self.value).map(Cow::Owned),
         }
@@ -84,6 +138,7 @@ impl<'a> Found<'a> {
     }
 
     /// The position of the value in the value log, if it is there.
+    #[inline]
     pub(crate) fn value_pointer(&self) -> EngineResult<Option<(&'a Arc<ValueFile>, BlockHandle)>> {
         self.files.map(|files| files.find(self.value)).transpose()
     }
@@ -104,17 +159,6 @@ pub(crate) fn get<R>(
         }
     }
     get_from_tables(&view.table_set, key, sequence, held, visit)
-}
-
-/// The newest version of `key` in these memtables, which are sorted from newest to oldest.
-pub(crate) fn get_from_memtables<'m, R>(
-    mut memtables: impl Iterator<Item = &'m Arc<Memtable>>,
-    key: &HashedKey,
-    sequence: u64,
-    visit: impl FnOnce(Found<'_>) -> R,
-) -> Option<R> {
-    let entry = memtables.find_map(|memtable| memtable.get(key, sequence))?;
-    Some(visit(Found::in_memtable(entry)))
 }
 
 /// As [`get`], but searches only the tables.

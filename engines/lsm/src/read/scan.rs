@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use crossbeam_epoch as epoch;
-use ferrokit_engine::{Direction, Entry, Sequence, UnixMillis};
+use ferrokit_engine::{Direction, Entry, UnixMillis};
 
 use super::deleted_run::DeletedRun;
 use super::get::Found;
@@ -65,6 +65,8 @@ pub(crate) struct Scan {
     queued_expiries: QueuedExpiries,
     /// Whether the values are not needed.
     keys_only: bool,
+    /// The lengths of the visited values, if they are wanted without the values.
+    pub(crate) value_lens: Option<Vec<usize>>,
     /// Set when a value has to be fetched. The scan then goes on without visiting entries, to find
     /// the values that it will need next.
     missing_values: Option<Box<MissingValues>>,
@@ -145,11 +147,12 @@ impl Scan {
             expired: Vec::new(),
             queued_expiries: QueuedExpiries::default(),
             keys_only: false,
+            value_lens: None,
             missing_values: None,
         }
     }
 
-    /// Does not fetch values from the value log: entries there are visited with an empty value.
+    /// Visits all entries with an empty value, and so fetches nothing from the value log.
     #[must_use]
     pub(crate) fn of_keys(mut self) -> Self {
         self.keys_only = true;
@@ -512,20 +515,34 @@ impl Scan {
             }
             return;
         }
-        let value = match found.value(held) {
-            Ok(value) => value,
-            Err(_) if self.keys_only => &[],
-            Err(fault) => return self.note_missing_value(key, fault),
+        let visited = match self.keys_only {
+            false => found.lend(held, |entry| self.visit(key, entry, visit)),
+            true => self.note_len(&found, held).map(|()| self.visit(key, found.entry(&[]), visit)),
         };
-        if let Some(missing_values) = &mut self.missing_values {
-            missing_values.pass(key.len() + value.len());
-            return;
+        if let Err(fault) = visited {
+            self.note_missing_value(key, fault);
         }
-        let (expire_at, sequence) = (found.expire_at, Some(Sequence(found.sequence)));
-        visit(key, Entry { value, expire_at, sequence });
+    }
+
+    fn note_len(&mut self, found: &Found<'_>, held: &HeldBlocks) -> Result<(), Fault> {
+        if let Some(lens) = &mut self.value_lens {
+            let len = found.len(held)?;
+            lens.extend(self.missing_values.is_none().then_some(len));
+        }
+        Ok(())
+    }
+
+    /// Visits an entry, unless an earlier one waits for its value.
+    #[inline]
+    fn visit(&mut self, key: &[u8], entry: Entry<'_>, visit: &mut impl FnMut(&[u8], Entry<'_>)) {
+        let bytes = key.len() + entry.value.len();
+        if let Some(missing_values) = &mut self.missing_values {
+            return missing_values.pass(bytes);
+        }
+        visit(key, entry);
         self.visited += 1;
         self.entries_left = self.entries_left.saturating_sub(1);
-        self.bytes_left = self.bytes_left.saturating_sub(key.len() + value.len());
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
     }
 
     /// Notes that a value has to be fetched.

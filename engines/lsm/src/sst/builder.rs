@@ -202,7 +202,8 @@ impl<'a> TableBuilder<'a> {
         match if is_emptied(file) { file.read_to_move(block) } else { None } {
             Some(value) => self.add(key, sequence, kind, expire_at, &value),
             None => {
-                let pointer = ValuePointer { file: file.id(), block };
+                let value_len = found.known_len().and_then(|len| u32::try_from(len).ok());
+                let pointer = ValuePointer { file: file.id(), block, value_len };
                 self.add_value_pointer(key, sequence, expire_at, pointer, file.file_bytes())
             }
         }

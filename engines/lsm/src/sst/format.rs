@@ -12,7 +12,7 @@ use crate::value_log::ValueUse;
 /// The first bytes of a footer.
 const MAGIC: [u8; 8] = *b"FerroSST";
 /// The format version that this code writes. Older versions are read, newer ones refused.
-pub(crate) const VERSION: u32 = 4;
+pub(crate) const VERSION: u32 = 5;
 /// Bytes of the footer.
 pub(crate) const FOOTER_BYTES: usize = 60;
 /// The page size of the page cache and of most devices. Data blocks that fill a page begin at one

@@ -1,6 +1,6 @@
 //! [`dump`]: prints the content of a tree as text.
 
-use ferrokit_engine::{Change, Error, ErrorKind, Result};
+use ferrokit_engine::{Change, Delta, Error, ErrorKind, KeyEdit, Result};
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Host, Log, LogPosition};
 
@@ -105,23 +105,8 @@ fn log(host: &Host, directory: &str, line: &mut Line<'_>) -> Result<()> {
         for (sequence, change) in (record.first_sequence..).zip(&record.changes) {
             let text = match change.for_feed() {
                 None => format!("{change:?}"),
-                Some(Change::Put { keyspace, key, value, expire_at }) => {
-                    let until = expire_at.map(|at| format!(" until {at}")).unwrap_or_default();
-                    let (key, value) = (key.escape_ascii(), value.escape_ascii());
-                    format!("put {} {key} = {value}{until}", keyspace.0)
-                }
-                Some(Change::Delete { keyspace, key }) => {
-                    format!("delete {} {}", keyspace.0, key.escape_ascii())
-                }
-                Some(Change::Expired { keyspace, key }) => {
-                    format!("expired {} {}", keyspace.0, key.escape_ascii())
-                }
-                Some(Change::DeleteRange { keyspace, from, to }) => {
-                    let to = to.map(|to| to.escape_ascii().to_string()).unwrap_or_default();
-                    format!("delete {} {}..{to}", keyspace.0, from.escape_ascii())
-                }
-                Some(Change::Clear { keyspace }) => format!("clear {}", keyspace.0),
-                Some(Change::Swap { a, b }) => format!("swap {} {}", a.0, b.0),
+                Some(Delta::Change(change)) => change_text(change),
+                Some(Delta::Edit(edit)) => edit_text(edit),
             };
             line(&format!("{} @{sequence} {text}", at.start.0))?;
         }
@@ -131,4 +116,34 @@ fn log(host: &Host, directory: &str, line: &mut Line<'_>) -> Result<()> {
         None => Ok(()),
         Some(error) => Err(error),
     }
+}
+
+fn change_text(change: Change<'_>) -> String {
+    match change {
+        Change::Put { keyspace, key, value, expire_at } => {
+            let until = expire_at.map(|at| format!(" until {at}")).unwrap_or_default();
+            let (key, value) = (key.escape_ascii(), value.escape_ascii());
+            format!("put {} {key} = {value}{until}", keyspace.0)
+        }
+        Change::Delete { keyspace, key } => {
+            format!("delete {} {}", keyspace.0, key.escape_ascii())
+        }
+        Change::Expired { keyspace, key } => {
+            format!("expired {} {}", keyspace.0, key.escape_ascii())
+        }
+        Change::DeleteRange { keyspace, from, to } => {
+            let to = to.map(|to| to.escape_ascii().to_string()).unwrap_or_default();
+            format!("delete {} {}..{to}", keyspace.0, from.escape_ascii())
+        }
+        Change::Clear { keyspace } => format!("clear {}", keyspace.0),
+        Change::Swap { a, b } => format!("swap {} {}", a.0, b.0),
+    }
+}
+
+fn edit_text(edit: KeyEdit<'_>) -> String {
+    let mut text = format!("edit {} {}", edit.keyspace.0, edit.key.escape_ascii());
+    for it in edit.splices.iter() {
+        text += &format!(" [at {} -{} +{}]", it.offset, it.removed, it.inserted.escape_ascii());
+    }
+    text + &edit.expire_at.map(|at| format!(" until {at}")).unwrap_or_default()
 }

@@ -378,7 +378,7 @@ impl<'a> RepairWork<'a> {
     }
 }
 
-/// Writes all versions of a memtable, and returns their number.
+/// Writes the versions of a memtable, and returns their number.
 fn write_memtable(sealed: &SealedMemtable, builder: &mut TableBuilder<'_>) -> Result<u64> {
     let (no_tables, all) = (TableSet::empty(), StoredRange::all());
     let memtables = std::iter::once(&sealed.memtable);
@@ -387,8 +387,11 @@ fn write_memtable(sealed: &SealedMemtable, builder: &mut TableBuilder<'_>) -> Re
     let mut blocks = LoadedBlocks::default();
     expect_loaded(merge.start(&mut blocks))?;
     while let Some((key, found)) = merge.current() {
-        builder.add_found(key, &found, |_| false)?;
-        versions += 1;
+        // Each replaced version of an edited value would take the whole value's space.
+        if !(found.is_edited() && merge.repeats()) {
+            builder.add_found(key, &found, |_| false)?;
+            versions += 1;
+        }
         expect_loaded(merge.advance(&mut blocks))?;
     }
     Ok(versions)

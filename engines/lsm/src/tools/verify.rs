@@ -148,6 +148,11 @@ impl Verified {
                 Ok(record) => {
                     last = record.last_sequence();
                     for (sequence, change) in (record.first_sequence..).zip(&record.changes) {
+                        if let LogChange::Edit { base, .. } = change
+                            && *base <= state.progress.last_sequence
+                        {
+                            say("the log lacks the value that an edit changes");
+                        }
                         let LogChange::Ingest { tables, .. } = change else { continue };
                         match tables.decode() {
                             Err(malformed) => say(malformed.0),

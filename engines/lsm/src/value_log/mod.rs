@@ -10,10 +10,11 @@
 //! file    = value* footer
 //! value   = a stored block
 //! footer  = "FerroVAL"(8) version(4) digest(8) crc32c(4) of what precedes
-//! pointer = file offset length
+//! pointer = file offset length value_length?
 //! ```
 //! A table stores the pointer in place of the value. Its numbers are varints.
 
+mod cache;
 mod file;
 mod footer;
 mod writer;
@@ -31,6 +32,7 @@ use ferrokit_storage::{Fs, OpenMode};
 
 use crate::encoding::{Malformed, Reader, put_varint};
 use crate::sst::{BlockHandle, TableContext};
+pub(crate) use cache::ValueCache;
 use footer::{Footer, VERSION};
 
 const SUFFIX: &str = ".val";
@@ -50,6 +52,8 @@ pub(crate) fn id_of(name: &str) -> Option<u64> {
 pub(crate) struct ValuePointer {
     pub(crate) file: u64,
     pub(crate) block: BlockHandle,
+    /// The length of the value before compression. Pointers from tables of version 4 lack it.
+    pub(crate) value_len: Option<u32>,
 }
 
 impl ValuePointer {
@@ -58,6 +62,9 @@ impl ValuePointer {
         put_varint(&mut out, self.file);
         put_varint(&mut out, self.block.offset);
         put_varint(&mut out, u64::from(self.block.len));
+        if let Some(len) = self.value_len {
+            put_varint(&mut out, u64::from(len));
+        }
         out
     }
 
@@ -65,8 +72,9 @@ impl ValuePointer {
         let mut reader = Reader::new(bytes);
         let file = reader.varint()?;
         let block = BlockHandle { offset: reader.varint()?, len: reader.varint_u32()? };
+        let value_len = (!reader.is_empty()).then(|| reader.varint_u32()).transpose()?;
         if reader.is_empty() {
-            Ok(Self { file, block })
+            Ok(Self { file, block, value_len })
         } else {
             Err(Malformed("a value pointer has an invalid length"))
         }
@@ -179,7 +187,7 @@ mod tests {
     #[test]
     fn a_value_pointer_round_trips() {
         let block = BlockHandle { offset: u64::MAX, len: u32::MAX };
-        let pointer = ValuePointer { file: 1 << 40, block };
+        let pointer = ValuePointer { file: 1 << 40, block, value_len: Some(300) };
         let bytes = pointer.encode();
         assert_eq!(ValuePointer::decode(&bytes), Ok(pointer));
         assert!(ValuePointer::decode(&bytes[..bytes.len() - 1]).is_err());

@@ -80,7 +80,7 @@ impl ValueWriter {
         if self.pending.len() >= WRITE_BYTES {
             self.write_pending()?;
         }
-        Ok(ValuePointer { file: self.id, block })
+        Ok(ValuePointer { file: self.id, block, value_len: u32::try_from(value.len()).ok() })
     }
 
     /// Completes and syncs the file. Returns its size, or 0 if it was not created. The caller has

@@ -4,10 +4,12 @@
 mod varied;
 
 mod checkpoints;
+mod edits;
 mod expiry;
 mod failures;
 mod full_disk;
 mod ingest;
+mod inventory;
 mod keyspaces;
 mod option_limits;
 mod options;
