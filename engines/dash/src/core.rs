@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_epoch::Guard;
 use ferrokit_engine::{
-    BatchOp, Capabilities, Clock, Entry, Error, ErrorKind, KeyspaceId, Result, UnixMillis,
+    BatchOp, Capabilities, Clock, Entry, Error, ErrorKind, KeyEdit, KeyspaceId, Result, UnixMillis,
     WriteBatch,
 };
 
@@ -20,7 +20,7 @@ use crate::record::{Probe, RecordHeader, RecordView};
 use crate::table::batch::BatchWrite;
 use crate::table::modify::{Action, Change, may_fit_in_place};
 use crate::table::segment::Identity;
-use crate::table::{Found, Liveness, Table};
+use crate::table::{Found, Growth, Liveness, Table};
 
 /// Optimistic attempts of a read of several keys. After these it latches the buckets.
 const GROUP_ATTEMPTS: usize = 4;
@@ -64,7 +64,7 @@ impl Core {
             let pinned = crossbeam_epoch::pin();
             let removed = self.table.modify(&probe, None, &mut removal, &liveness, &pinned);
             // A removal fails only if the region is poisoned, which the next write reports.
-            writer.count(physical, removed.unwrap_or(0));
+            writer.count(physical, removed.unwrap_or_default());
         }
         None
     }
@@ -189,21 +189,31 @@ impl Core {
                 _ => None,
             };
             let liveness = self.liveness(writer);
-            let entries = self.table.modify(&probe, prepared, change, &liveness, pinned)?;
-            writer.count(probe.physical, entries);
+            let growth = self.table.modify(&probe, prepared, change, &liveness, pinned)?;
+            writer.count(probe.physical, growth);
             Ok(())
         })
     }
 
     /// Applies a batch.
-    pub(crate) fn write(&self, batch: &WriteBatch) -> Result<()> {
+    pub(crate) fn write(&self, batch: &WriteBatch, edits: &[KeyEdit<'_>]) -> Result<()> {
         self.with_purge_and_retry(|writer, pinned| {
-            let writes = self.prepare_batch(batch, writer)?;
+            let mut writes = self.prepare_batch(batch, writer)?;
+            let first_edit = writes.len();
+            let edited = edits.iter().map(|it| self.probe(writer.physical(it.keyspace), it.key));
+            writes.extend(edited.map(|probe| BatchWrite { probe, record: None }));
             let physical_keyspaces: Vec<_> =
                 writes.iter().map(|write| write.probe.physical).collect();
-            let entries = self.table.apply_batch(writes, &self.liveness(writer), pinned)?;
-            for (physical, entries) in physical_keyspaces.into_iter().zip(entries) {
-                writer.count(physical, entries);
+            let growths = self.table.apply_batch(
+                writes,
+                &|writes| {
+                    self.prepare_edits(edits, &mut writes[first_edit..], batch.bytes(), pinned)
+                },
+                &self.liveness(writer),
+                pinned,
+            )?;
+            for (physical, growth) in physical_keyspaces.into_iter().zip(growths) {
+                writer.count(physical, growth);
             }
             Ok(())
         })
@@ -296,7 +306,7 @@ impl Liveness for RecordLiveness<'_> {
     fn dropped(&self, header: &RecordHeader) {
         // A clear has already set the count of its keyspace to zero.
         if !self.writer.is_stale(header.physical) {
-            self.writer.count(header.physical, -1);
+            self.writer.count(header.physical, Growth::of(Some(header), None));
         }
     }
 }

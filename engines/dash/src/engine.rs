@@ -4,10 +4,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use ferrokit_engine::{
-    Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Durability, Entry, Error, ErrorKind,
-    KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op, Ordered, ReadOptions, Result, Seen, Snapshots,
-    Stats, SweepCursor, Swept, Tier, Transactions, UnixMillis, Update, WriteBatch, WriteOptions,
-    Written,
+    Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Durability, EditBatch, EditBatches,
+    EditValue, Entry, Error, ErrorKind, Inventory, KeyspaceId, KeyspaceLen, KvEngine, KvRead, Op,
+    Ordered, Parts, ReadOptions, Result, Seen, Snapshots, Span, Stats, SweepCursor, Swept, Tier,
+    Transactions, UnixMillis, Update, Usage, VisitCandidate, WriteBatch, WriteOptions, Written,
+    fallback,
 };
 use ferrokit_storage::pmem::EmulatedProvider;
 use ferrokit_storage::{Host, PmemProvider, PmemRegion};
@@ -229,7 +230,22 @@ impl KvRead for DashEngine {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvEngine for DashEngine {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        _options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        ready(self.check_read("get_parts", keyspace, key), || {
+            let found = self.core.get(keyspace, key, &mut |entry| visit(Parts::of(entry, spans)));
+            Ok(Seen { found: usize::from(found), ..Seen::default() })
+        })
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -285,13 +301,30 @@ impl KvEngine for DashEngine {
         })
     }
 
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        let check = self
+            .check_write("edit", options)
+            .and_then(|()| self.core.capabilities.check_key("edit", keyspace, key));
+        ready(check, || {
+            let existed = Some(self.core.edit(keyspace, key, spans, change)?);
+            Ok(Written { existed, ..Written::default() })
+        })
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
         let check = self
             .check_write("write", options)
             .and_then(|()| self.core.capabilities.check_batch("write", batch));
         ready(check, || {
             if !batch.is_empty() {
-                self.core.write(batch)?;
+                self.core.write(batch, &[])?;
             }
             Ok(Written::default())
         })
@@ -389,8 +422,63 @@ impl KvEngine for DashEngine {
         None
     }
 
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        Some(self)
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        Some(self)
+    }
+
     fn as_transactions(&self) -> Option<&dyn Transactions> {
         None
+    }
+}
+
+impl EditBatches for DashEngine {
+    fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
+        let check = self
+            .check_write("write_edits", options)
+            .and_then(|()| self.core.capabilities.check_edit_batch("write_edits", batch));
+        ready(check, || {
+            let edits: Vec<_> = batch.edits().collect();
+            let written = self.core.write(&batch.writes, &edits);
+            if written.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+                // The batch may have treated a key as expired. A read removes it.
+                for edit in edits {
+                    self.core.get(edit.keyspace, edit.key, &mut |_| {});
+                }
+            }
+            written.map(|()| Written::default())
+        })
+    }
+}
+
+impl Inventory for DashEngine {
+    fn count(&self) -> Op<'_, bool> {
+        ready(self.core.check_open("count"), || {
+            self.core.keyspaces.keep_total();
+            Ok(true)
+        })
+    }
+
+    fn usage(&self) -> Usage {
+        self.core.keyspaces.usage()
+    }
+
+    fn walk<'a>(
+        &'a self,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        visit: &'a mut VisitCandidate<'a>,
+    ) -> Op<'a, Option<SweepCursor>> {
+        if let Err(error) = self.core.check_open("walk") {
+            return Op::err(error);
+        }
+        let first_used = |from: KeyspaceId| {
+            (from.0..KEYSPACES).map(KeyspaceId).find(|id| self.core.keyspaces.len(*id) > 0)
+        };
+        fallback::walk(self, first_used, cursor, budget, visit)
     }
 }
 

@@ -9,12 +9,13 @@
 //! write lands in a physical keyspace that meanwhile belongs to another keyspace. Readers take a
 //! sequence number instead, and read again if it has changed.
 
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering, fence};
 use std::sync::{Mutex, PoisonError};
 
-use ferrokit_engine::KeyspaceId;
+use ferrokit_engine::{KeyspaceId, Usage};
 
 use crate::alloc::thread_index;
+use crate::table::Growth;
 use crate::table::lock::pause;
 
 /// The number of keyspaces.
@@ -22,6 +23,9 @@ pub(crate) const KEYSPACES: u32 = 1024;
 
 /// Counters are striped over this many cache lines, so that threads rarely share one.
 const STRIPES: usize = 8;
+
+/// About what an entry takes beside its key and value: header, padding, and its share of a segment.
+const ENTRY_OVERHEAD_BYTES: u64 = 64;
 
 /// The identity of a physical keyspace: index (16 bits) and serial number (48 bits).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,9 +46,30 @@ impl PhysicalKeyspace {
 #[derive(Default)]
 struct Padded<T>(T);
 
+/// Entries, and the bytes of their keys and values.
+#[derive(Default)]
+struct Counts([Padded<[AtomicI64; 2]>; STRIPES]);
+
+impl Counts {
+    #[inline]
+    fn add(&self, growth: Growth) {
+        let stripe = &self.0[thread_index() % STRIPES].0;
+        for (sum, change) in stripe.iter().zip([growth.entries, growth.bytes]) {
+            if change != 0 {
+                sum.fetch_add(change, Ordering::Relaxed);
+            }
+        }
+    }
+
+    fn sum(&self) -> Growth {
+        let sum = |index: usize| self.0.iter().map(|it| it.0[index].load(Ordering::Relaxed)).sum();
+        Growth { entries: sum(0), bytes: sum(1) }
+    }
+}
+
 struct PhysicalState {
     word: AtomicU64,
-    entries: [Padded<AtomicI64>; STRIPES],
+    counts: Counts,
 }
 
 /// The keyspaces of an engine.
@@ -53,6 +78,9 @@ pub(crate) struct Keyspaces {
     sequence: AtomicU64,
     mapping: Vec<AtomicU32>,
     physical_keyspaces: Vec<PhysicalState>,
+    /// The sum over all keyspaces, once `has_total` is set.
+    total: Counts,
+    has_total: AtomicBool,
     writers: [Padded<AtomicU64>; STRIPES],
     /// Writers that wait for a clear or swap to end.
     waiting: AtomicU64,
@@ -64,12 +92,14 @@ impl Keyspaces {
     pub(crate) fn new() -> Self {
         let physical = |index| PhysicalState {
             word: AtomicU64::new(PhysicalKeyspace::new(index, 1).0),
-            entries: Default::default(),
+            counts: Default::default(),
         };
         Self {
             sequence: AtomicU64::new(0),
             mapping: (0..KEYSPACES).map(AtomicU32::new).collect(),
             physical_keyspaces: (0..KEYSPACES).map(physical).collect(),
+            total: Counts::default(),
+            has_total: AtomicBool::new(false),
             writers: Default::default(),
             waiting: AtomicU64::new(0),
             changing: Mutex::new(1),
@@ -132,11 +162,9 @@ impl Keyspaces {
             let index = self.mapping[keyspace.0 as usize].load(Ordering::Relaxed);
             let physical = &self.physical_keyspaces[index as usize];
             physical.word.store(PhysicalKeyspace::new(index, *serial).0, Ordering::Relaxed);
-            let entries = self.len(keyspace);
-            for stripe in &physical.entries {
-                stripe.0.store(0, Ordering::Relaxed);
-            }
-            entries
+            let Growth { entries, bytes } = physical.counts.sum();
+            self.count(physical, Growth { entries: -entries, bytes: -bytes });
+            u64::try_from(entries).unwrap_or(0)
         })
     }
 
@@ -153,9 +181,35 @@ impl Keyspaces {
     /// The number of entries. It is exact while there are no writers.
     pub(crate) fn len(&self, keyspace: KeyspaceId) -> u64 {
         let physical = self.mapping[keyspace.0 as usize].load(Ordering::Relaxed);
-        let stripes = &self.physical_keyspaces[physical as usize].entries;
-        let entries: i64 = stripes.iter().map(|stripe| stripe.0.load(Ordering::Relaxed)).sum();
-        u64::try_from(entries).unwrap_or(0)
+        u64::try_from(self.physical_keyspaces[physical as usize].counts.sum().entries).unwrap_or(0)
+    }
+
+    /// Makes writers keep the total from now on.
+    pub(crate) fn keep_total(&self) {
+        if self.has_total.load(Ordering::Acquire) {
+            return;
+        }
+        self.exclusive(|_| {
+            if !self.has_total.load(Ordering::Relaxed) {
+                self.physical_keyspaces.iter().for_each(|it| self.total.add(it.counts.sum()));
+                self.has_total.store(true, Ordering::Release);
+            }
+        });
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        let total = self.total.sum();
+        let [entries, bytes] =
+            [total.entries, total.bytes].map(|it| u64::try_from(it).unwrap_or(0));
+        Usage { entries, bytes: bytes + entries * ENTRY_OVERHEAD_BYTES }
+    }
+
+    #[inline]
+    fn count(&self, physical: &PhysicalState, growth: Growth) {
+        physical.counts.add(growth);
+        if self.has_total.load(Ordering::Relaxed) {
+            self.total.add(growth);
+        }
     }
 
     fn word(&self, keyspace: KeyspaceId) -> PhysicalKeyspace {
@@ -209,15 +263,14 @@ impl WriterGuard<'_> {
         physical.is_none_or(|physical| physical.word.load(Ordering::Relaxed) != word.0)
     }
 
-    /// Adds to the number of entries.
+    /// Counts a write.
     #[inline]
-    pub(crate) fn count(&self, word: PhysicalKeyspace, entries: i64) {
-        if entries == 0 {
+    pub(crate) fn count(&self, word: PhysicalKeyspace, growth: Growth) {
+        if growth.entries == 0 && growth.bytes == 0 {
             return;
         }
         if let Some(physical) = self.keyspaces.physical_keyspaces.get(word.index()) {
-            let stripe = thread_index() % STRIPES;
-            physical.entries[stripe].0.fetch_add(entries, Ordering::Relaxed);
+            self.keyspaces.count(physical, growth);
         }
     }
 }
@@ -238,7 +291,7 @@ mod tests {
         let (a, b) = (KeyspaceId(0), KeyspaceId(1));
         let writer = keyspaces.begin_write();
         let before = writer.physical(a);
-        writer.count(before, 3);
+        writer.count(before, Growth { entries: 3, bytes: 0 });
         drop(writer);
         let (sequence, word) = keyspaces.read_begin(a);
         assert_eq!((word, keyspaces.len(a)), (before, 3));

@@ -12,6 +12,7 @@
 //! | `table` | directory, segments, buckets, locks, splits, recovery |
 //! | `alloc` | allocation of space in the region |
 //! | `record`, `hash`, `keyspaces` | the layout of a record, its place, and its keyspace |
+//! | `edits`, `loans` | edits, and the readers that keep one from changing a value in place |
 //! | `purger` | the background job that removes dead records |
 //!
 //! `docs/design.md` describes the layout byte by byte, and what survives a crash.
@@ -21,9 +22,11 @@
 mod alloc;
 mod config;
 mod core;
+mod edits;
 mod engine;
 mod hash;
 mod keyspaces;
+mod loans;
 mod purger;
 #[expect(unsafe_code, reason = "lends record bytes in place")]
 mod raw;

@@ -8,7 +8,10 @@
 //!   the record is unpublished and belongs to the caller.
 //! - A record is unlinked from all slots before it is retired. Its space is reused only when every
 //!   thread that was pinned at that moment has unpinned.
-//! - Keys, and values longer than a word, are never stored to after publication.
+//! - Keys are never stored to after publication. Nor are values longer than a word, unless their
+//!   record is editable.
+//! - A thread borrows an editable value only with its bucket's latch, or with a
+//!   [loan](crate::loans) that it took before it validated the bucket.
 
 use crossbeam_epoch::Guard;
 use ferrokit_storage::PmemRegion;
@@ -55,13 +58,11 @@ impl<'g> PinnedRecord<'g> {
     ///
     /// # Panics
     /// If the value is short enough to be updated in place. Such a value must be copied.
-    /// If the value may be updated in place: that one is to be copied.
     #[inline]
     pub(crate) fn long_value(&self, header: &RecordHeader) -> &'g [u8] {
         assert!(header.value_len > INLINE_VALUE_BYTES, "a value that is updated in place");
-        // SAFETY: as for the key. Longer values never change after publication, as asserted; a
-        // shorter one could be stored to while it is borrowed.
-        // shorter one could be stored to while it is lent.
+        // SAFETY: as for the key. A longer value changes only by an edit, which the caller's latch
+        // or loan excludes. A shorter one could be stored to while it is borrowed.
         unsafe { self.region.bytes(self.at + RECORD_HEADER_BYTES, header.value_len) }
     }
 }

@@ -5,16 +5,19 @@
 //!      0      8  physical keyspace (see `keyspaces`)
 //!      8      4  value length
 //!     12      2  key length
-//!     14      2  flags: bit 0, the record expires
+//!     14      2  flags: bit 0, the record expires; bit 1, it is editable
 //!     16      8  expiry in milliseconds since the Unix epoch; 0 without
 //!     24      8  hash of the key
 //!     32      v  value, padded with zeros to 8
 //!   32+v      k  key, padded with zeros to 8
 //! ```
-//! A published record does not change, with one exception: a value of up to 8 bytes is one aligned
+//! Only [edits](crate::table::edit) change a published record, with one exception.
+//! A value of up to 8 bytes is one aligned
 //! word, and one atomic store replaces it if length and expiry stay the same. A longer update in
 //! place could be torn by a crash. So readers borrow longer values without a copy. They copy a
 //! short value, and the bucket's version tells them whether the copy is valid.
+//!
+//! An editable record pads its value to a [capacity], and ends with the address of an undo record.
 
 use crossbeam_epoch::Guard;
 use ferrokit_engine::{Entry, Result, UnixMillis};
@@ -22,6 +25,7 @@ use ferrokit_storage::PmemRegion;
 
 use crate::hash::KeyHash;
 use crate::keyspaces::PhysicalKeyspace;
+use crate::loans::{Loan, Loans};
 use crate::raw::PinnedRecord;
 
 /// Length of the header before the value.
@@ -32,6 +36,11 @@ pub(crate) const INLINE_VALUE_BYTES: usize = 8;
 const STREAMING_BYTES: usize = 1024;
 
 const HAS_EXPIRY: u64 = 1 << 48;
+const IS_EDITABLE: u64 = 1 << 49;
+/// The offset of the word with the lengths and the flags.
+pub(crate) const LENGTHS_AT: u64 = 8;
+/// The offset of the expiry.
+pub(crate) const EXPIRY_AT: u64 = 16;
 
 /// A key with its hash: what a lookup needs.
 #[derive(Debug, Clone, Copy)]
@@ -47,18 +56,43 @@ pub(crate) struct RecordHeader {
     pub(crate) physical: PhysicalKeyspace,
     pub(crate) key_len: usize,
     pub(crate) value_len: usize,
+    pub(crate) is_editable: bool,
     pub(crate) expire_at: Option<UnixMillis>,
     pub(crate) hash: KeyHash,
 }
 
 impl RecordHeader {
+    /// The header of a record that is not editable.
+    pub(crate) fn new(probe: &Probe<'_>, value_len: usize, expire_at: Option<UnixMillis>) -> Self {
+        let Probe { hash, physical, key } = *probe;
+        Self { physical, key_len: key.len(), value_len, is_editable: false, expire_at, hash }
+    }
+
+    /// The word at [`LENGTHS_AT`].
+    pub(crate) fn lengths_word(&self) -> u64 {
+        let expires = if self.expire_at.is_some() { HAS_EXPIRY } else { 0 };
+        let editable = if self.is_editable { IS_EDITABLE } else { 0 };
+        self.value_len as u64 | (self.key_len as u64) << 32 | expires | editable
+    }
+
+    /// The bytes of key and value.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        self.key_len + self.value_len
+    }
+
+    /// The address of the last word of the editable record at `at`.
+    pub(crate) fn undo_link_at(&self, at: u64) -> u64 {
+        self.key_at(at) + padded(self.key_len)
+    }
+
     pub(crate) fn load(region: &PmemRegion, at: u64) -> Self {
-        let lengths = region.load_relaxed(at + 8);
-        let expire_at = region.load_relaxed(at + 16);
+        let lengths = region.load_relaxed(at + LENGTHS_AT);
+        let expire_at = region.load_relaxed(at + EXPIRY_AT);
         Self {
             physical: PhysicalKeyspace(region.load_relaxed(at)),
             key_len: usize::from((lengths >> 32) as u16),
             value_len: lengths as u32 as usize,
+            is_editable: lengths & IS_EDITABLE != 0,
             expire_at: (lengths & HAS_EXPIRY != 0).then_some(UnixMillis(expire_at)),
             hash: KeyHash(region.load_relaxed(at + 24)),
         }
@@ -66,60 +100,65 @@ impl RecordHeader {
 
     /// The space that the record takes.
     pub(crate) fn record_bytes(&self) -> u64 {
-        record_bytes(self.key_len, self.value_len)
+        self.undo_link_at(0) + if self.is_editable { 8 } else { 0 }
     }
 
     /// The address of the key, for the record at `at`.
     #[inline]
     pub(crate) fn key_at(&self, at: u64) -> u64 {
-        at + RECORD_HEADER_BYTES + padded(self.value_len)
+        let room = if self.is_editable { capacity(self.value_len) } else { self.value_len };
+        at + RECORD_HEADER_BYTES + padded(room)
     }
 }
 
-/// The space that a record with these lengths takes.
-pub(crate) fn record_bytes(key_len: usize, value_len: usize) -> u64 {
-    RECORD_HEADER_BYTES + padded(value_len) + padded(key_len)
+/// The room of an editable value: its length, rounded up to one of four steps in a doubling. It
+/// stays the same while the value grows into it, so the key never moves.
+pub(crate) fn capacity(value_len: usize) -> usize {
+    value_len.next_multiple_of((value_len.next_power_of_two() / 8).max(8))
 }
 
 fn padded(len: usize) -> u64 {
     (len as u64).next_multiple_of(8)
 }
 
-/// Writes a record that no reader can reach yet, and makes it persistent.
+/// Writes a record that no reader can reach yet, and makes it persistent. An editable `value` is
+/// padded to its capacity.
 pub(crate) fn write(
     region: &PmemRegion,
     at: u64,
-    probe: &Probe<'_>,
+    header: &RecordHeader,
+    key: &[u8],
     value: &[u8],
-    expire_at: Option<UnixMillis>,
 ) -> Result<()> {
-    let flags = if expire_at.is_some() { HAS_EXPIRY } else { 0 };
-    region.store(at, probe.physical.0);
-    region.store(at + 8, value.len() as u64 | (probe.key.len() as u64) << 32 | flags);
-    region.store(at + 16, expire_at.unwrap_or_default().0);
-    region.store(at + 24, probe.hash.0);
+    region.store(at, header.physical.0);
+    region.store(at + LENGTHS_AT, header.lengths_word());
+    region.store(at + EXPIRY_AT, header.expire_at.unwrap_or_default().0);
+    region.store(at + 24, header.hash.0);
+    if header.is_editable {
+        region.store(header.undo_link_at(at), 0);
+    }
     let value_at = at + RECORD_HEADER_BYTES;
-    let key_at = value_at + padded(value.len());
+    let key_at = header.key_at(at);
     if value.len() < STREAMING_BYTES {
         region.write(value_at, value);
-        region.write(key_at, probe.key);
-        region.flush(at, record_bytes(probe.key.len(), value.len()));
+        region.write(key_at, key);
+        region.flush(at, header.record_bytes());
     } else {
         region.write_streaming(value_at, value);
-        region.write(key_at, probe.key);
+        region.write(key_at, key);
         region.flush(at, RECORD_HEADER_BYTES);
-        region.flush(key_at, padded(probe.key.len()));
+        region.flush(key_at, at + header.record_bytes() - key_at);
     }
     region.fence()
 }
 
 /// A published record. Its space is not reused while the pin lives.
-#[derive(Clone, Copy)]
 pub(crate) struct RecordView<'g> {
     pub(crate) header: RecordHeader,
     /// A copy of the value if it fits one word. It is valid if the bucket's version is.
     inline: [u8; INLINE_VALUE_BYTES],
     record: PinnedRecord<'g>,
+    _loan: Option<Loan<'g>>,
 }
 
 impl<'g> RecordView<'g> {
@@ -132,7 +171,16 @@ impl<'g> RecordView<'g> {
         } else {
             [0; INLINE_VALUE_BYTES]
         };
-        Self { header, inline, record: PinnedRecord::new(region, at, pinned) }
+        Self { header, inline, record: PinnedRecord::new(region, at, pinned), _loan: None }
+    }
+
+    /// Lets a reader without a latch borrow the value. The reader validates its bucket afterwards.
+    #[inline]
+    pub(crate) fn on_loan(mut self, loans: &'g Loans) -> Self {
+        if self.header.is_editable {
+            self._loan = Some(loans.take(self.at()));
+        }
+        self
     }
 
     /// The address of the record.

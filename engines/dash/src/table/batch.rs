@@ -11,7 +11,7 @@ use ferrokit_engine::{Error, Result};
 use super::bucket::SlotWord;
 use super::lock::{self, Latch};
 use super::segment::{Identity, Location, Segment, next_of};
-use super::{Found, Liveness, Prepared, Table};
+use super::{Found, Growth, Liveness, Prepared, Table};
 use crate::record::{Probe, RecordView};
 
 /// One write of a batch. Keys are distinct. A write without a record is a delete.
@@ -19,6 +19,9 @@ pub(crate) struct BatchWrite<'t, 'k> {
     pub(crate) probe: Probe<'k>,
     pub(crate) record: Option<Prepared<'t>>,
 }
+
+/// Prepares the records that depend on current values. It runs each time the keys were latched.
+pub(crate) type Complete<'c, 't> = dyn Fn(&mut [BatchWrite<'t, '_>]) -> Result<()> + 'c;
 
 /// A change that a batch has made to one slot.
 struct Applied<'a, 'g> {
@@ -30,7 +33,7 @@ struct Applied<'a, 'g> {
 
 /// The reason why a batch was not applied.
 enum BatchFailure {
-    /// There was no space. The batch has undone its writes.
+    /// There was no space, or an edit was refused. The batch has undone its writes.
     RolledBack(Error),
     /// The region failed. It is unknown which slots are persistent.
     RegionFailed(Error),
@@ -45,18 +48,18 @@ impl From<BatchFailure> for Error {
 }
 
 impl Table {
-    /// Applies a batch. Returns by how much each write has changed the number of entries (-1, 0 or
-    /// 1), by its index.
+    /// Applies a batch, and returns the growth by each write.
     ///
     /// # Errors
     /// `OutOfSpace`, `Poisoned`, `Io`. After `OutOfSpace` nothing has changed.
-    pub(crate) fn apply_batch(
+    pub(crate) fn apply_batch<'t>(
         &self,
-        writes: Vec<BatchWrite<'_, '_>>,
+        mut writes: Vec<BatchWrite<'t, '_>>,
+        complete: &Complete<'_, 't>,
         liveness: &dyn Liveness,
         pinned: &Guard,
-    ) -> Result<Vec<i64>> {
-        let result = self.apply_writes(&writes, liveness, pinned);
+    ) -> Result<Vec<Growth>> {
+        let result = self.apply_writes(&mut writes, complete, liveness, pinned);
         for record in writes.into_iter().filter_map(|write| write.record) {
             match &result {
                 Err(BatchFailure::RolledBack(_)) => record.retire(pinned),
@@ -67,28 +70,31 @@ impl Table {
         result.map_err(Error::from)
     }
 
-    fn apply_writes(
+    fn apply_writes<'t>(
         &self,
-        writes: &[BatchWrite<'_, '_>],
+        writes: &mut [BatchWrite<'t, '_>],
+        complete: &Complete<'_, 't>,
         liveness: &dyn Liveness,
         pinned: &Guard,
-    ) -> Result<Vec<i64>, BatchFailure> {
+    ) -> Result<Vec<Growth>, BatchFailure> {
         let probes: Vec<Probe<'_>> = writes.iter().map(|write| write.probe).collect();
         loop {
             let latches = self.latch_all(&probes, true, pinned);
+            complete(writes).map_err(BatchFailure::RolledBack)?;
             match self.try_batch(writes, pinned).map_err(BatchFailure::RegionFailed)? {
                 Ok(applied) => {
                     self.region.fence().map_err(BatchFailure::RegionFailed)?;
-                    let mut entries = vec![0; writes.len()];
+                    let mut growths = vec![Growth::default(); writes.len()];
                     for done in &applied {
-                        let is_put = writes[done.index].record.is_some();
-                        entries[done.index] = i64::from(is_put) - i64::from(done.before.is_some());
+                        let new = writes[done.index].record.as_ref().map(|it| it.payload_bytes);
+                        growths[done.index] =
+                            Growth::of(done.before.as_ref().map(|it| &it.header), new);
                         if let Some(before) = &done.before {
                             self.retire(pinned, before);
                         }
                     }
                     drop(latches);
-                    return Ok(entries);
+                    return Ok(growths);
                 }
                 Err((hash, seen)) => {
                     drop(latches);
@@ -96,6 +102,15 @@ impl Table {
                 }
             }
         }
+    }
+
+    /// The record of a key whose home bucket the caller has latched.
+    pub(crate) fn find_latched<'g>(
+        &'g self,
+        probe: &Probe<'_>,
+        pinned: &'g Guard,
+    ) -> Option<RecordView<'g>> {
+        self.directory.segment(probe.hash, pinned).find(probe, pinned).map(|(_, view)| view)
     }
 
     /// Reads keys together under latches, so that no batch is seen in part. Used after several
@@ -106,13 +121,13 @@ impl Table {
         pinned: &'g Guard,
         found: &mut Vec<Found<'g>>,
     ) {
-        let latches = self.latch_all(probes, false, pinned);
         found.clear();
+        let latches = self.latch_all(probes, false, pinned);
         for probe in probes {
             let segment = self.directory.segment(probe.hash, pinned);
             let lock = segment.bucket(probe.hash.home()).lock();
             let version = lock.version_held();
-            let view = segment.find(probe, pinned).map(|(_, view)| view);
+            let view = segment.find(probe, pinned).map(|(_, view)| view.on_loan(&self.loans));
             found.push(Found { view, lock, version });
         }
         latches.into_iter().for_each(Latch::release_unchanged);

@@ -3,7 +3,7 @@
 /// The first word of a formatted region: "FKDASH01" in little-endian.
 pub(crate) const MAGIC: u64 = u64::from_le_bytes(*b"FKDASH01");
 /// The version of the format.
-pub(crate) const FORMAT_VERSION: u64 = 1;
+pub(crate) const FORMAT_VERSION: u64 = 2;
 
 /// Header words, as byte offsets in the region.
 pub(crate) mod header {

@@ -7,6 +7,7 @@
 //! | [`lock`] | version locks and the lock order |
 //! | [`bucket`], [`segment`], [`directory`] | the structure |
 //! | [`modify`], [`batch`], [`split`] | changes: one key, several keys, a full segment |
+//! | [`edit`] | changes of a record in place |
 //! | [`purge`] | removal of dead records |
 //! | [`recovery`] | creates a table, or recovers one from a region |
 //!
@@ -16,6 +17,7 @@
 pub(crate) mod batch;
 pub(crate) mod bucket;
 pub(crate) mod directory;
+pub(crate) mod edit;
 pub(crate) mod layout;
 pub(crate) mod lock;
 pub(crate) mod modify;
@@ -34,7 +36,8 @@ use ferrokit_storage::PmemRegion;
 
 use crate::alloc::Allocator;
 use crate::hash::KeyHash;
-use crate::record::{self, Probe, RecordHeader, RecordView, record_bytes};
+use crate::loans::Loans;
+use crate::record::{self, Probe, RecordHeader, RecordView};
 use bucket::SlotWord;
 use directory::Directory;
 use lock::{LockStamp, VersionLock};
@@ -46,6 +49,7 @@ pub(crate) struct Table {
     seed: u64,
     directory: Directory,
     alloc: Allocator,
+    loans: Loans,
     segments: AtomicU64,
     retries: AtomicU64,
 }
@@ -60,8 +64,24 @@ pub(crate) trait Liveness {
     fn dropped(&self, header: &RecordHeader);
 }
 
+/// By how much a write has changed the number of entries, and the bytes of their keys and values.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Growth {
+    pub(crate) entries: i64,
+    pub(crate) bytes: i64,
+}
+
+impl Growth {
+    /// From the record `old` to one whose key and value have `new` bytes.
+    pub(crate) fn of(old: Option<&RecordHeader>, new: Option<usize>) -> Self {
+        Self {
+            entries: i64::from(new.is_some()) - i64::from(old.is_some()),
+            bytes: new.unwrap_or(0) as i64 - old.map_or(0, RecordHeader::payload_bytes) as i64,
+        }
+    }
+}
+
 /// The result of a consistent read, and the version that tells whether it is still current.
-#[derive(Clone, Copy)]
 pub(crate) struct Found<'g> {
     pub(crate) view: Option<RecordView<'g>>,
     lock: VersionLock<'g>,
@@ -81,11 +101,12 @@ pub(crate) struct Prepared<'t> {
     alloc: &'t Allocator,
     at: u64,
     bytes: u64,
+    payload_bytes: usize,
 }
 
 impl Prepared<'_> {
     /// Retires a record that was published and then removed again. Readers may have seen it.
-    fn retire(self, pinned: &Guard) {
+    pub(crate) fn retire(self, pinned: &Guard) {
         self.alloc.retire(pinned, self.at, self.bytes);
         std::mem::forget(self);
     }
@@ -121,7 +142,7 @@ impl Table {
             let lock = home.lock();
             let version = lock.read_begin();
             if Identity::from_word(home.identity()).holds(probe.hash) {
-                let view = segment.find(probe, pinned).map(|(_, view)| view);
+                let view = segment.find(probe, pinned).map(|(_, view)| view.on_loan(&self.loans));
                 if lock.validate(version) {
                     return Found { view, lock, version };
                 }
@@ -161,13 +182,14 @@ impl Table {
             let lock = bucket.lock();
             let version = lock.read_begin();
             let identity = Identity::from_word(bucket.identity());
-            located.clear();
             segment.entries_of(home, pinned, &mut located);
+            entries.clear();
+            entries.extend(located.drain(..).map(|(_, view)| view.on_loan(&self.loans)));
             if lock.validate(version) && identity.holds(hash) {
-                entries.clear();
-                entries.extend(located.iter().map(|(_, view)| *view));
                 return identity;
             }
+            // A writer may wait for these loans.
+            entries.clear();
         }
     }
 
@@ -178,10 +200,19 @@ impl Table {
         value: &[u8],
         expire_at: Option<UnixMillis>,
     ) -> Result<Prepared<'_>> {
-        let bytes = record_bytes(probe.key.len(), value.len());
+        self.prepare_record(&RecordHeader::new(probe, value.len(), expire_at), probe.key, value)
+    }
+
+    fn prepare_record(
+        &self,
+        header: &RecordHeader,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Prepared<'_>> {
+        let (bytes, payload_bytes) = (header.record_bytes(), header.payload_bytes());
         let at = self.alloc.allocate(bytes)?;
-        let prepared = Prepared { alloc: &self.alloc, at, bytes };
-        record::write(&self.region, at, probe, value, expire_at)?;
+        let prepared = Prepared { alloc: &self.alloc, at, bytes, payload_bytes };
+        record::write(&self.region, at, header, key, value)?;
         Ok(prepared)
     }
 

@@ -6,11 +6,11 @@
 //! is retired after that: its space is freed once no reader can hold it.
 
 use crossbeam_epoch::Guard;
-use ferrokit_engine::{Result, UnixMillis};
+use ferrokit_engine::{Result, Splices, UnixMillis};
 
 use super::lock;
 use super::segment::{Identity, Location, Segment, next_of};
-use super::{Liveness, Prepared, Table};
+use super::{Growth, Liveness, Prepared, Table};
 use crate::record::{INLINE_VALUE_BYTES, Probe, RecordView};
 
 /// The decision about a key.
@@ -22,6 +22,10 @@ pub(crate) enum Action {
     Put {
         expire_at: Option<UnixMillis>,
     },
+    /// Apply [`Change::splices`] to the current record.
+    Edit {
+        expire_at: Option<UnixMillis>,
+    },
 }
 
 /// A change of one key. It may be asked for a decision several times; the last one counts.
@@ -31,11 +35,15 @@ pub(crate) trait Change {
 
     /// The value to store, after a `Put`.
     fn value(&self) -> &[u8];
+
+    /// The checked splices, after an `Edit`.
+    fn splices(&self) -> Splices<'_> {
+        Splices::default()
+    }
 }
 
 enum Outcome {
-    /// Applied. The number of entries has changed by this much.
-    Done(i64),
+    Done(Growth),
     /// Another writer interfered. Try again.
     Again,
     /// The segment with this identity is full.
@@ -43,8 +51,7 @@ enum Outcome {
 }
 
 impl Table {
-    /// Applies a change, and returns by how much the number of entries has changed (-1, 0 or 1).
-    /// `prepared` is the record of a put whose value is known beforehand.
+    /// Applies a change. `prepared` is the record of a put whose value is known beforehand.
     pub(crate) fn modify<'t>(
         &'t self,
         probe: &Probe<'_>,
@@ -52,12 +59,12 @@ impl Table {
         change: &mut dyn Change,
         liveness: &dyn Liveness,
         pinned: &Guard,
-    ) -> Result<i64> {
+    ) -> Result<Growth> {
         let value_is_known = prepared.is_some();
         let mut attempt = 0;
         loop {
             match self.try_modify(probe, &mut prepared, change, pinned)? {
-                Outcome::Done(entries) => return Ok(entries),
+                Outcome::Done(growth) => return Ok(growth),
                 Outcome::Again => {
                     lock::pause(attempt);
                     attempt = attempt.saturating_add(1);
@@ -89,19 +96,27 @@ impl Table {
         let found = segment.find(probe, pinned);
         let action = change.decide(found.as_ref().map(|(_, view)| view));
         let outcome = match (action, found) {
-            (Action::Keep, _) | (Action::Remove, None) => {
+            (Action::Keep, _) | (Action::Remove | Action::Edit { .. }, None) => {
                 latch.release_unchanged();
-                return Ok(Outcome::Done(0));
+                return Ok(Outcome::Done(Growth::default()));
             }
             (Action::Remove, Some((location, view))) => {
                 self.remove(&segment, probe, location, &view, pinned)
+            }
+            (Action::Edit { expire_at }, Some((location, view))) => {
+                if let Some(growth) = self.edit_in_place(&view, change.splices(), expire_at)? {
+                    return Ok(Outcome::Done(growth));
+                }
+                let record =
+                    self.prepare_edited(probe, view.value(), change.splices(), expire_at)?;
+                self.replace(&segment, probe, location, &view, record, pinned)
             }
             (Action::Put { expire_at }, found) => {
                 let value = change.value();
                 if let Some((_, view)) = &found
                     && let Some(stored) = view.try_update_in_place(value, expire_at)
                 {
-                    return stored.map(|()| Outcome::Done(0));
+                    return stored.map(|()| Outcome::Done(Growth::default()));
                 }
                 let record = match prepared.take() {
                     Some(record) => record,
@@ -143,7 +158,7 @@ impl Table {
         self.region.fence()?;
         self.retire(pinned, view);
         drop(next);
-        Ok(Outcome::Done(-1))
+        Ok(Outcome::Done(Growth::of(Some(&view.header), None)))
     }
 
     fn replace(
@@ -155,11 +170,12 @@ impl Table {
         record: Prepared<'_>,
         pinned: &Guard,
     ) -> Result<Outcome> {
+        let growth = Growth::of(Some(&view.header), Some(record.payload_bytes));
         let word = record.publish(probe.hash);
         segment.bucket(location.bucket).store_slot(location.slot, word);
         self.region.fence()?;
         self.retire(pinned, view);
-        Ok(Outcome::Done(0))
+        Ok(Outcome::Done(growth))
     }
 
     /// Inserts a record. If there is no room, the record goes back to `prepared`.
@@ -179,10 +195,11 @@ impl Table {
         let word = super::SlotWord::new(probe.hash, record.at);
         match segment.insert(probe.hash, word, true)? {
             Some(_) => {
+                let growth = Growth::of(None, Some(record.payload_bytes));
                 std::mem::forget(record);
                 self.region.fence()?;
                 drop(next);
-                Ok(Outcome::Done(1))
+                Ok(Outcome::Done(growth))
             }
             None => {
                 next.release_unchanged();

@@ -13,11 +13,13 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Table;
 use super::bucket::SlotWord;
 use super::directory::{DEPTH_MAX, Directory, Root};
+use super::edit::roll_back;
 use super::layout::{
     BUCKET_BYTES, CHUNK_BYTES, CHUNK_TABLE, FORMAT_VERSION, MAGIC, SEGMENT_BYTES, SLOTS, header,
 };
 use super::segment::{Identity, Segment};
 use crate::alloc::Allocator;
+use crate::loans::Loans;
 use crate::record::{RECORD_HEADER_BYTES, RecordHeader};
 
 /// The smallest region that holds a table.
@@ -100,6 +102,7 @@ impl Table {
             seed,
             directory: Directory::new(&region),
             alloc,
+            loans: Loans::new(),
             segments: AtomicU64::new(segments),
             retries: AtomicU64::new(0),
             region,
@@ -219,6 +222,8 @@ fn recover_segment(
             // A second slot for one record is an interrupted displacement.
             if !identity.holds(record.hash) || !live.insert(at) {
                 bucket.store_slot(slot, SlotWord::EMPTY);
+            } else if record.is_editable {
+                roll_back(region, at, &record)?;
             }
         }
     }
@@ -227,7 +232,7 @@ fn recover_segment(
     Ok(())
 }
 
-fn check_range(
+pub(super) fn check_range(
     region: &PmemRegion,
     holder: u64,
     at: u64,
@@ -248,6 +253,6 @@ fn checksum(version: u64, len_bytes: u64, seed: u64) -> u64 {
 }
 
 #[cold]
-fn corrupt(message: &'static str, offset: u64) -> Error {
+pub(super) fn corrupt(message: &'static str, offset: u64) -> Error {
     Error::corruption("dash.recover", message, "region", offset)
 }

@@ -3,19 +3,19 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ferrokit_engine::{Entry, UnixMillis};
+use ferrokit_engine::{Edit, Entry, Splices, UnixMillis};
 use ferrokit_storage::PmemRegion;
 use ferrokit_storage::pmem::{CrashState, EmulatedPmem, ShadowEvent, ShadowPmem, Survival};
 use proptest::prelude::*;
 
 use super::layout::{BUCKETS, NORMAL_BUCKETS, SLOTS};
-use super::modify::{Action, may_fit_in_place};
+use super::modify::{Action, Change, may_fit_in_place};
 use super::recovery::REGION_BYTES_MIN;
 use super::{Liveness, Table};
 use crate::core::Assign;
 use crate::hash::KeyHash;
 use crate::keyspaces::PhysicalKeyspace;
-use crate::record::{Probe, RecordHeader};
+use crate::record::{Probe, RecordHeader, RecordView};
 
 const SPACE: PhysicalKeyspace = PhysicalKeyspace(1);
 const SEED: u64 = 42;
@@ -307,4 +307,65 @@ fn damage_is_an_error_and_never_followed() {
         }
     }
     assert!(refused > 50, "{refused} damages refused");
+}
+
+struct Editing<'a>(&'a Edit, Option<UnixMillis>);
+
+impl Change for Editing<'_> {
+    fn decide(&mut self, _: Option<&RecordView<'_>>) -> Action {
+        Action::Edit { expire_at: self.1 }
+    }
+    fn value(&self) -> &[u8] {
+        &[]
+    }
+    fn splices(&self) -> Splices<'_> {
+        self.0.splices()
+    }
+}
+
+fn edit(table: &Table, edit: &Edit, expire_at: Option<u64>) {
+    let (mut change, pinned) = (Editing(edit, expire_at.map(UnixMillis)), crossbeam_epoch::pin());
+    table.modify(&probe(table, b"k"), None, &mut change, &Immortal, &pinned).unwrap();
+}
+
+/// The address, expiry and value of the edited record.
+fn edited(table: &Table) -> (u64, Option<UnixMillis>, Vec<u8>) {
+    let pinned = crossbeam_epoch::pin();
+    let view = table.read(&probe(table, b"k"), &pinned).view.unwrap();
+    (view.at(), view.header.expire_at, view.value().to_vec())
+}
+
+#[test]
+fn every_crash_point_of_an_edit_in_place_leaves_it_whole_or_not_at_all() {
+    let shadow = Arc::new(ShadowPmem::new(2 * REGION_BYTES_MIN));
+    let table = Table::format(PmemRegion::new(Arc::clone(&shadow) as _), SEED).unwrap();
+    assign(&table, b"k", Some(&[1; 1100]));
+    edit(&table, Edit::new().write(0, b"editable"), None);
+    let (shadow, table) = recovered(shadow.crash_state().image(Survival::Fenced));
+    let mut states = vec![(0, edited(&table))];
+    let writes = Edit::new().write(7, b"ab").write(1102, b"c").clone();
+    for (change, expire_at) in [(writes, Some(5)), (Edit::new(), None), (Edit::new(), Some(6))] {
+        edit(&table, &change, expire_at);
+        let (at, _, mut value) = states.last().unwrap().1.clone();
+        change.splices().apply(&mut value);
+        assert_eq!(edited(&table), (at, expire_at.map(UnixMillis), value));
+        states.push((shadow.event_count(), edited(&table)));
+    }
+    shadow.trace().unwrap().for_each_cut(|cut, state| {
+        let done = states.iter().rposition(|(end, _)| *end <= cut as u64).unwrap();
+        for image in images(state, cut, 1) {
+            let found = edited(&recovered(image).1);
+            assert!(states[done..].iter().take(2).any(|(_, it)| *it == found), "cut {cut}");
+        }
+    });
+}
+
+#[test]
+fn a_borrowed_value_is_not_edited_in_place() {
+    let (table, pinned) = (emulated(4 << 20), crossbeam_epoch::pin());
+    assign(&table, b"k", Some(&[1; 1100]));
+    edit(&table, Edit::new().write(0, &[2]), None);
+    let borrowed = table.read(&probe(&table, b"k"), &pinned).view.unwrap();
+    edit(&table, Edit::new().write(0, &[3]), None);
+    assert_eq!((borrowed.value()[0], edited(&table).2[0]), (2, 3));
 }
