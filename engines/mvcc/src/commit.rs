@@ -8,27 +8,36 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{
-    CommitTicket, Durability, Entry, Error, ErrorKind, KeyspaceId, Result, UnixMillis, Update,
-    WriteBatch, WriteOptions, Written,
+    CommitTicket, Durability, Edit, EditBatch, Entry, Error, ErrorKind, KeyspaceId, Parts, Result,
+    Splices, UnixMillis, Update, WriteBatch, WriteOptions, Written,
 };
 
 use crate::core::{Core, NewestVersion, RunToEnd};
+use crate::edits::inner_edit;
 use crate::garbage::{DeadKey, OldVersion};
 use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace, inner_keyspace};
 use crate::operation_lock::SharedGuard;
 use crate::oracle::{Allocated, Commit, CommitRequest, LastCommit, Reader};
-use crate::record::{HISTORY, Header, Timestamp, version_key};
+use crate::record::{HEADER_SPAN, HISTORY, Header, Timestamp, version_key};
 use crate::stripes::StripeGuard;
 
 /// Versions removed per write beyond the number it writes.
 const COLLECT_EXTRA: usize = 2;
+
+/// The value that a write gives to a key.
+#[derive(Clone, Copy)]
+pub(crate) enum NewValue<'a> {
+    Whole(&'a [u8]),
+    /// The present value with these splices, which are checked.
+    Edited(Splices<'a>),
+}
 
 /// A write to one key.
 pub(crate) struct KeyWrite<'a> {
     pub(crate) physical: Arc<PhysicalKeyspace>,
     pub(crate) key: &'a [u8],
     /// `None` deletes.
-    pub(crate) value: Option<(&'a [u8], Option<UnixMillis>)>,
+    pub(crate) value: Option<(NewValue<'a>, Option<UnixMillis>)>,
 }
 
 impl KeyWrite<'_> {
@@ -56,7 +65,7 @@ pub(crate) struct CommitContext {
 struct Plan {
     /// Copies of replaced versions that do not fit the batch. They are written before it.
     copies: Vec<WriteBatch>,
-    batch: WriteBatch,
+    batch: EditBatch,
     replaced: Vec<OldVersion>,
     tombstones: Vec<DeadKey>,
 }
@@ -100,6 +109,13 @@ impl Core {
             }
         };
         let timestamp = commit.timestamp;
+        let lacks_copy =
+            |old: &NewestVersion| old.record.is_empty() && commit.is_needed(old.header.timestamp);
+        if context.newest.iter().flatten().flatten().any(lacks_copy) {
+            // An edit has read only the header.
+            let targets: Vec<_> = key_writes.iter().map(KeyWrite::target).collect();
+            context.newest = Some(self.read_newest(&targets, true).await?.0);
+        }
         let plan = self.plan(&commit, key_writes, context.newest.as_deref());
         let apply =
             apply(Arc::clone(self), plan, commit, context.shared, context.stripes, *options);
@@ -153,7 +169,7 @@ impl Core {
         let now = self.now();
         let mut plan = Plan {
             copies: Vec::new(),
-            batch: WriteBatch::new(),
+            batch: EditBatch::new(),
             replaced: Vec::new(),
             tombstones: Vec::new(),
         };
@@ -174,6 +190,7 @@ impl Core {
                     let until = commit.timestamp;
                     plan.replaced.push(OldVersion {
                         until,
+                        record_bytes: old.record.len(),
                         timestamp,
                         physical,
                         key: key.to_vec(),
@@ -189,18 +206,25 @@ impl Core {
                 |expire_at, is_tombstone| Header { timestamp, previous, expire_at, is_tombstone };
             record.clear();
             match value {
-                Some((value, expire_at)) => header(expire_at, false).encode(value, &mut record),
+                Some((NewValue::Edited(splices), expire_at)) => {
+                    let edit = inner_edit(&header(expire_at, false), splices);
+                    plan.batch.edit(inner_keyspace(physical), key, edit.splices(), None);
+                    continue;
+                }
+                Some((NewValue::Whole(value), expire_at)) => {
+                    header(expire_at, false).encode(value, &mut record)
+                }
                 None if commit.has_view_before(timestamp) => {
                     header(None, true).encode(b"", &mut record);
                     let key = key.to_vec();
                     plan.tombstones.push(DeadKey { from: timestamp, timestamp, physical, key });
                 }
                 None => {
-                    plan.batch.delete(key_write.physical.inner_keyspace(), key);
+                    plan.batch.writes.delete(key_write.physical.inner_keyspace(), key);
                     continue;
                 }
             }
-            plan.batch.put(key_write.physical.inner_keyspace(), key, &record, None);
+            plan.batch.writes.put(key_write.physical.inner_keyspace(), key, &record, None);
         }
         self.add_copies(&mut plan, &copies);
         plan
@@ -212,11 +236,13 @@ impl Core {
     fn add_copies(&self, plan: &mut Plan, copies: &[(Vec<u8>, &[u8])]) {
         let limits = self.inner.capabilities();
         let bytes: usize = copies.iter().map(|(key, record)| key.len() + record.len()).sum();
-        if plan.batch.len() + copies.len() <= limits.max_batch_ops
-            && plan.batch.bytes() + bytes <= limits.max_batch_bytes
+        // The limits also count the whole values of edits, whose lengths are not known here.
+        if plan.batch.edits().len() == 0
+            && plan.batch.writes.len() + copies.len() <= limits.max_batch_ops
+            && plan.batch.writes.bytes() + bytes <= limits.max_batch_bytes
         {
             for (key, record) in copies {
-                plan.batch.put(HISTORY, key, record, None);
+                plan.batch.writes.put(HISTORY, key, record, None);
             }
             return;
         }
@@ -280,12 +306,13 @@ impl Core {
     /// Removes the newest version of a key, unless a later write has replaced it meanwhile.
     async fn remove_dead_key(&self, dead: &DeadKey, options: &WriteOptions) -> Result<bool> {
         let mut is_removed = false;
-        let mut change = |entry: Option<Entry<'_>>, _: &mut Vec<u8>| {
-            let header = entry.and_then(|entry| Header::decode(entry.value).ok());
+        let mut change = |parts: Option<Parts<'_>>, _: &mut Edit| {
+            let header = parts.and_then(|parts| Header::decode_parts(parts).ok());
             is_removed = header.is_some_and(|(header, _)| header.timestamp == dead.timestamp);
             if is_removed { Update::Delete } else { Update::Keep }
         };
-        self.inner.update(inner_keyspace(dead.physical), &dead.key, options, &mut change).await?;
+        let keyspace = inner_keyspace(dead.physical);
+        self.inner.edit(keyspace, &dead.key, &[HEADER_SPAN], options, &mut change).await?;
         Ok(is_removed)
     }
 
@@ -377,6 +404,9 @@ impl Core {
             };
             if let Ok(ticket) = result {
                 commit.applied(ticket);
+                if swap_with.is_none() {
+                    core.note_clear();
+                }
             }
             drop((commit, exclusive));
             result
@@ -463,9 +493,10 @@ async fn apply(
 ) -> Result<CommitTicket> {
     let options = options.applied();
     let mut ticket = CommitTicket::NONE;
-    for batch in plan.copies.iter().chain([&plan.batch]) {
+    for batch in &plan.copies {
         ticket = ticket.join(core.write_inner(batch, &options).await?);
     }
+    ticket = ticket.join(core.write_inner_edits(&plan.batch, &options).await?);
     commit.applied(ticket);
     core.garbage.add_versions(plan.replaced);
     plan.tombstones.into_iter().for_each(|dead| core.garbage.add_dead(dead));

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use ferrokit_engine::{
     Capabilities, Clock, CommitTicket, Completion, Durability, Entry, Error, ErrorKind, Isolation,
-    KeyspaceId, KvEngine, ReadOptions, Result, UnixMillis, WriteBatch, WriteOptions,
+    KeyspaceId, KvEngine, ReadOptions, Result, UnixMillis, Usage, WriteBatch, WriteOptions,
 };
 
 use crate::garbage::{DeadKey, Garbage};
@@ -38,6 +38,8 @@ pub(crate) struct Core {
     pub(crate) stripes: Arc<Stripes>,
     pub(crate) keyspaces: Keyspaces,
     pub(crate) garbage: Garbage,
+    /// The usage at the last clear. It bounds what the cleared keyspaces still hold.
+    pub(crate) usage_at_clear: Mutex<Usage>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Whether this run has stored the geometry and removed the history of earlier runs.
     is_started: AtomicBool,
@@ -79,6 +81,7 @@ impl Core {
             stripes: Arc::new(Stripes::new(options.stripes, options.max_waiters)),
             keyspaces: recovered.keyspaces,
             garbage: Garbage::default(),
+            usage_at_clear: Mutex::default(),
             clock,
             is_started: AtomicBool::new(false),
             collected: AtomicU64::new(0),

@@ -1,19 +1,19 @@
 //! [`Mvcc`]: the engine contract, implemented over an inner engine.
 
 use std::collections::HashMap;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::{
-    BatchOp, Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Durability, Entry, KeyspaceId,
-    KeyspaceLen, KvEngine, KvRead, Op, Ordered, ReadOptions, Result, Seen, Snapshots, Stats,
-    SweepCursor, Swept, Transactions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    BatchOp, Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Durability, EditBatch,
+    EditBatches, EditValue, Entry, Inventory, KeyEdit, KeyspaceId, KeyspaceLen, KvEngine, KvRead,
+    Op, Ordered, Parts, ReadOptions, Result, Seen, Snapshots, Span, Stats, SweepCursor, Swept,
+    Transactions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
 };
 
-use crate::commit::{CommitContext, KeyWrite};
+use crate::commit::{CommitContext, KeyWrite, NewValue};
 use crate::core::Core;
+use crate::edits::inner_spans;
 use crate::options::MvccOptions;
 use crate::record::Header;
 
@@ -44,7 +44,7 @@ impl Mvcc {
     /// # Errors
     /// `Closed`.
     pub fn collect(&self, budget: usize) -> Op<'_, usize> {
-        start(async move {
+        Op::start(async move {
             self.core.check_open("collect")?;
             Ok(self.core.collect(budget).await)
         })
@@ -55,7 +55,7 @@ impl Mvcc {
         operation: &'static str,
         keyspace: KeyspaceId,
         key: &[u8],
-        value: Option<(&[u8], Option<UnixMillis>)>,
+        value: Option<(NewValue<'_>, Option<UnixMillis>)>,
         options: WriteOptions,
     ) -> Result<Written> {
         let core = &self.core;
@@ -113,7 +113,7 @@ impl Mvcc {
             Update::Delete => None,
             Update::Put { expire_at } => {
                 core.capabilities.check_value("update", key, &new)?;
-                Some((&new[..], expire_at))
+                Some((NewValue::Whole(&new), expire_at))
             }
         };
         let newest = Some(newest);
@@ -125,8 +125,13 @@ impl Mvcc {
         Ok(Written { existed, ticket, ..written })
     }
 
-    async fn write_batch(&self, batch: &WriteBatch, options: WriteOptions) -> Result<Written> {
-        if batch.is_empty() {
+    async fn write_batch(
+        &self,
+        batch: &WriteBatch,
+        edits: Vec<KeyEdit<'_>>,
+        options: WriteOptions,
+    ) -> Result<Written> {
+        if batch.is_empty() && edits.is_empty() {
             return Ok(Written::default());
         }
         let core = &self.core;
@@ -145,16 +150,26 @@ impl Mvcc {
                 physical: Arc::clone(map.physical(op.keyspace())),
                 key: op.key(),
                 value: match op {
-                    BatchOp::Put { value, expire_at, .. } => Some((value, expire_at)),
+                    BatchOp::Put { value, expire_at, .. } => {
+                        Some((NewValue::Whole(value), expire_at))
+                    }
                     BatchOp::Delete { .. } => None,
                 },
             })
+            .chain(edits.iter().map(|edit| KeyWrite {
+                physical: Arc::clone(map.physical(edit.keyspace)),
+                key: edit.key,
+                value: Some((NewValue::Edited(edit.splices), edit.expire_at)),
+            }))
             .collect();
         drop(map);
         let stripes = core.lock(key_writes.iter().map(KeyWrite::target)).await?;
+        let seen = core.check_edits(&edits, batch.bytes()).await?;
         let context =
             CommitContext { shared, stripes, newest: None, unchanged: Vec::new(), reader: None };
-        core.commit("write", &key_writes, context, &options).await
+        let written = core.commit("write", &key_writes, context, &options).await?;
+        let ticket = core.complete(options.completion, written.ticket.join(seen)).await?;
+        Ok(Written { ticket, ..written })
     }
 
     fn check_write(
@@ -177,22 +192,13 @@ impl Drop for Mvcc {
     }
 }
 
-/// Polls a future once: an operation that need not wait is ready at once.
-pub(crate) fn start<'a, T>(future: impl Future<Output = Result<T>> + Send + 'a) -> Op<'a, T> {
-    let mut future: Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>> = Box::pin(future);
-    match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(result) => Op::Ready(result),
-        Poll::Pending => Op::Pending(future),
-    }
-}
-
-/// Like [`start`], after checks that need no waiting.
+/// Like [`Op::start`], after checks that need no waiting.
 pub(crate) fn start_checked<'a, T>(
     checked: Result<()>,
     future: impl Future<Output = Result<T>> + Send + 'a,
 ) -> Op<'a, T> {
     match checked {
-        Ok(()) => start(future),
+        Ok(()) => Op::start(future),
         Err(error) => Op::err(error),
     }
 }
@@ -327,7 +333,27 @@ impl<'c> LiveEntries<'c> {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 impl KvEngine for Mvcc {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        let (core, options) = (&self.core, *options);
+        let checked = core
+            .check_open("get_parts")
+            .and_then(|()| core.capabilities.check_key("get_parts", keyspace, key));
+        start_checked(checked, async move {
+            let _shared = core.lock_shared().await;
+            let (physical, spans) = (core.physical(keyspace), inner_spans(spans));
+            core.read_parts(physical.id, key, &spans, &options, |_, parts| visit(parts)).await
+        })
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -341,7 +367,13 @@ impl KvEngine for Mvcc {
             .and_then(|()| self.core.capabilities.check_value("put", key, value));
         start_checked(
             checked,
-            self.write_one("put", keyspace, key, Some((value, expire_at)), *options),
+            self.write_one(
+                "put",
+                keyspace,
+                key,
+                Some((NewValue::Whole(value), expire_at)),
+                *options,
+            ),
         )
     }
 
@@ -366,12 +398,24 @@ impl KvEngine for Mvcc {
         start_checked(checked, self.update_one(keyspace, key, *options, change))
     }
 
+    fn edit<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &WriteOptions,
+        change: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        let checked = self.check_write("edit", keyspace, key, options);
+        start_checked(checked, self.core.edit(keyspace, key, spans, *options, change))
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
         let checked = self
             .core
             .check_writable("write", options)
             .and_then(|()| self.core.capabilities.check_batch("write", batch));
-        start_checked(checked, self.write_batch(batch, *options))
+        start_checked(checked, self.write_batch(batch, Vec::new(), *options))
     }
 
     fn committed(&self, ticket: CommitTicket) -> Op<'_, ()> {
@@ -446,7 +490,7 @@ impl KvEngine for Mvcc {
 
     fn close(&self) -> Op<'_, ()> {
         let core = &self.core;
-        start(async move {
+        Op::start(async move {
             if core.check_open("close").is_ok() {
                 // Waits until running operations have ended. Meanwhile it polls detached commits.
                 let exclusive = core.operation_lock.lock_exclusive(|| core.poll_detached()).await;
@@ -477,7 +521,25 @@ impl KvEngine for Mvcc {
         None
     }
 
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        Some(self)
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        self.core.inner.as_inventory().map(|_| self as _)
+    }
+
     fn as_transactions(&self) -> Option<&dyn Transactions> {
         Some(self)
+    }
+}
+
+impl EditBatches for Mvcc {
+    fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
+        let checked = self
+            .core
+            .check_writable("write_edits", options)
+            .and_then(|()| self.core.capabilities.check_edit_batch("write_edits", batch));
+        start_checked(checked, self.write_batch(&batch.writes, batch.edits().collect(), *options))
     }
 }

@@ -7,7 +7,9 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::record::Timestamp;
+use ferrokit_engine::Usage;
+
+use crate::record::{HEADER_BYTES, Timestamp, VERSION_KEY_BYTES};
 
 /// Dead keys remembered at most. Beyond it they are forgotten: later reads and sweeps find them
 /// again.
@@ -21,6 +23,14 @@ pub(crate) struct OldVersion {
     pub(crate) timestamp: Timestamp,
     pub(crate) physical: u32,
     pub(crate) key: Vec<u8>,
+    /// The length of its header and value.
+    pub(crate) record_bytes: usize,
+}
+
+impl OldVersion {
+    fn stored_bytes(&self) -> usize {
+        VERSION_KEY_BYTES + self.key.len() + self.record_bytes
+    }
 }
 
 /// A key whose newest version is a tombstone or expired. To views at `from` and later it is absent.
@@ -39,6 +49,8 @@ struct State {
     /// Dead keys that are not removed yet, each with the number of those found before it.
     known_dead: HashMap<(u32, Vec<u8>, Timestamp), u64>,
     found: u64,
+    /// The stored bytes of `versions`, and the keys and headers of `known_dead`.
+    bytes: usize,
 }
 
 /// Versions that wait for their removal, which is done in bounded steps.
@@ -55,7 +67,11 @@ impl Garbage {
     }
 
     pub(crate) fn add_versions(&self, versions: impl IntoIterator<Item = OldVersion>) {
-        self.state().versions.extend(versions);
+        let mut state = self.state();
+        for version in versions {
+            state.bytes += version.stored_bytes();
+            state.versions.insert(version);
+        }
     }
 
     /// Remembers a dead key. If there is no room it is forgotten: a later read finds it again.
@@ -66,6 +82,7 @@ impl Garbage {
             let number = state.found;
             state.known_dead.insert(id, number);
             state.found += 1;
+            state.bytes += dead.key.len() + HEADER_BYTES;
             state.dead.push_back(dead);
             self.known.store(state.known_dead.len(), Ordering::Release);
         }
@@ -79,7 +96,9 @@ impl Garbage {
     /// Forgets a dead key that has been removed or replaced.
     pub(crate) fn removed(&self, dead: &DeadKey) {
         let mut state = self.state();
-        state.known_dead.remove(&(dead.physical, dead.key.clone(), dead.timestamp));
+        if state.known_dead.remove(&(dead.physical, dead.key.clone(), dead.timestamp)).is_some() {
+            state.bytes -= dead.key.len() + HEADER_BYTES;
+        }
         self.known.store(state.known_dead.len(), Ordering::Release);
     }
 
@@ -122,6 +141,7 @@ impl Garbage {
         {
             taken.extend(state.versions.pop_first());
         }
+        state.bytes -= taken.iter().map(OldVersion::stored_bytes).sum::<usize>();
         taken
     }
 
@@ -145,6 +165,15 @@ impl Garbage {
         taken
     }
 
+    /// What the garbage takes in the inner engine, without that engine's overhead.
+    pub(crate) fn usage(&self) -> Usage {
+        let state = self.state();
+        Usage {
+            entries: (state.versions.len() + state.known_dead.len()) as u64,
+            bytes: state.bytes as u64,
+        }
+    }
+
     /// The numbers of older versions and dead keys that wait for their removal.
     pub(crate) fn len(&self) -> (usize, usize) {
         let state = self.state();
@@ -160,6 +189,7 @@ mod tests {
     fn only_what_the_watermark_passed_is_taken_in_steps() {
         let garbage = Garbage::default();
         let version = |until| OldVersion {
+            record_bytes: 0,
             until: Timestamp(until),
             timestamp: Timestamp(1),
             physical: 0,

@@ -85,6 +85,12 @@ pub(crate) struct KeyspaceMap {
 }
 
 impl KeyspaceMap {
+    /// The keyspace whose newest versions lie in an inner keyspace, if there is one.
+    pub(crate) fn logical(&self, inner: KeyspaceId) -> Option<KeyspaceId> {
+        let index = self.physical.iter().position(|it| it.inner_keyspace() == inner)?;
+        Some(KeyspaceId(index as u32))
+    }
+
     /// The physical keyspace of `keyspace`, which the caller has checked against the limit.
     pub(crate) fn physical(&self, keyspace: KeyspaceId) -> &Arc<PhysicalKeyspace> {
         &self.physical[keyspace.0 as usize]
@@ -303,6 +309,12 @@ impl Keyspaces {
 
     pub(crate) fn retire_again(&self, physical: u32) {
         self.retired.lock().unwrap_or_else(PoisonError::into_inner).push(physical);
+    }
+
+    /// The number of physical keyspaces that a clear has replaced and that are not emptied yet.
+    pub(crate) fn unemptied(&self) -> usize {
+        let spare = (self.geometry.physical_keyspaces - self.geometry.keyspaces) as usize;
+        spare.saturating_sub(self.free.lock().unwrap_or_else(PoisonError::into_inner).len())
     }
 
     pub(crate) fn has_retired(&self) -> bool {

@@ -16,6 +16,8 @@
 //! | `operation_lock`, `stripes`, `wait_list` | locks that are held across waits |
 //! | `keyspaces` | which physical keyspace holds which keyspace: clear and swap |
 //! | `commit`, `garbage` | the write path, and the removal of versions |
+//! | `edits` | partial reads and edits, which pass on to the inner engine |
+//! | `inventory` | the usage and the keys, for a data limit |
 //! | `core` | the shared state, and commits that outlive their callers |
 //! | `engine`, `view`, `transaction` | the traits of the engine contract |
 //!
@@ -25,8 +27,10 @@
 
 mod commit;
 mod core;
+mod edits;
 mod engine;
 mod garbage;
+mod inventory;
 mod keyspaces;
 mod operation_lock;
 mod options;

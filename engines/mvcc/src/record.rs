@@ -1,13 +1,17 @@
 //! The stored bytes: the header before every value, the keys of older versions, and the entries of
 //! the meta keyspace. All integers are little-endian; `docs/design.md` has the tables.
 
-use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, Result, Sequence, UnixMillis};
+use ferrokit_engine::{
+    Entry, Error, ErrorKind, KeyspaceId, Parts, Result, Sequence, Span, UnixMillis,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The format of headers and meta entries.
 pub(crate) const FORMAT: u8 = 1;
 /// Length of the header before a value.
 pub(crate) const HEADER_BYTES: usize = 32;
+/// The header as a part of a stored value.
+pub(crate) const HEADER_SPAN: Span = Span::at(0, HEADER_BYTES);
 /// Bytes that the key of an older version has in addition to the user's key.
 pub(crate) const VERSION_KEY_BYTES: usize = 12;
 
@@ -99,6 +103,14 @@ impl Header {
             return Err(corrupt("a version is linked to one that is not older"));
         }
         Ok((header, value))
+    }
+
+    /// Splits the parts of a stored record, which include [`HEADER_SPAN`], into header and value.
+    pub(crate) fn decode_parts(stored: Parts<'_>) -> Result<(Self, Parts<'_>)> {
+        let (header, _) = Self::decode(stored.span(HEADER_SPAN).unwrap_or_default())?;
+        let mut parts = stored.behind(HEADER_BYTES);
+        (parts.expire_at, parts.sequence) = (header.expire_at, Some(header.timestamp.sequence()));
+        Ok((header, parts))
     }
 
     /// Whether the version is neither a tombstone nor expired at `now`.

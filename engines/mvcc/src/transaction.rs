@@ -14,8 +14,8 @@ use ferrokit_engine::{
     WriteOptions, Written,
 };
 
-use crate::commit::{CommitContext, KeyWrite, conflict};
-use crate::engine::{Mvcc, start, start_checked};
+use crate::commit::{CommitContext, KeyWrite, NewValue, conflict};
+use crate::engine::{Mvcc, start_checked};
 use crate::view::View;
 
 type FullKey = (KeyspaceId, Vec<u8>);
@@ -195,7 +195,7 @@ impl MvccTransaction {
             key_writes.push(KeyWrite {
                 physical: Arc::clone(current.physical(write.keyspace)),
                 key: &write.key,
-                value: write.value.as_ref().map(|(value, at)| (&value[..], *at)),
+                value: write.value.as_ref().map(|(value, at)| (NewValue::Whole(value), *at)),
             });
         }
         let read_only = reads.keys.iter().filter(|full_key| !overlay.contains_key(*full_key));
@@ -327,14 +327,14 @@ impl Transaction for MvccTransaction {
 
     fn commit(self: Box<Self>, options: &WriteOptions) -> Op<'static, Written> {
         let options = *options;
-        start(async move { self.commit_now(options).await })
+        Op::start(async move { self.commit_now(options).await })
     }
 }
 
 impl Transactions for Mvcc {
     fn begin(&self, options: &TransactionOptions) -> Op<'_, Box<dyn Transaction>> {
         let isolation = options.isolation;
-        start(async move {
+        Op::start(async move {
             let transaction = MvccTransaction {
                 view: View::open(&self.core).await?,
                 isolation,

@@ -11,7 +11,7 @@ use ferrokit_engine::{
 };
 
 use crate::core::Core;
-use crate::engine::{Mvcc, start, start_checked};
+use crate::engine::{Mvcc, start_checked};
 use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
 use crate::oracle::Reader;
 use crate::record::{HISTORY, Header, Timestamp, corrupt, version_key};
@@ -268,7 +268,7 @@ impl Snapshot for MvccSnapshot {
 
 impl Snapshots for Mvcc {
     fn snapshot(&self) -> Op<'_, Arc<dyn Snapshot>> {
-        start(async move {
+        Op::start(async move {
             let view = View::open(&self.core).await?;
             Ok(Arc::new(MvccSnapshot(view)) as Arc<dyn Snapshot>)
         })

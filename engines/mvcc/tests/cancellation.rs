@@ -322,3 +322,32 @@ fn a_commit_dropped_after_its_engine_holds_nothing() {
     drop(commit);
     assert_eq!(Arc::strong_count(&slow), 1, "the inner engine stays open for ever");
 }
+
+#[test]
+fn an_inner_engine_without_edit_batches_gets_whole_values() {
+    let (slow, engine) = open();
+    assert!(engine.as_inventory().is_none());
+    let mut batch = EditBatch::new();
+    batch.edit(KS, b"first", Edit::new().write(1, b"x").splices(), None).writes.delete(KS, b"k");
+    let written = engine.write_edits(&batch, &WRITE);
+    assert_eq!(slow.flush(), 1);
+    written.wait().unwrap();
+    assert_eq!(block_on(engine.get(KS, b"first")).unwrap().unwrap(), b"\0x");
+}
+
+#[test]
+fn an_edit_starts_again_if_its_version_was_removed_meanwhile() {
+    let (slow, engine) = open();
+    // The edit waits while it writes the copy for this view.
+    let _view = engine.snapshot().wait().unwrap();
+    let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+        edit.write(0, b"x");
+        Update::Put { expire_at: None }
+    };
+    let edit = engine.edit(KS, b"first", &[], &WRITE, &mut change);
+    // A reader does this to a version that has expired.
+    slow.inner.delete(KeyspaceId(2), b"first", &WRITE).wait().unwrap();
+    slow.queue.lock().unwrap().is_slow = false;
+    slow.flush();
+    assert_eq!(edit.wait().unwrap().existed, Some(false));
+}

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Durability, Entry, ErrorKind, Isolation, KeyspaceId, KvEngine, KvEngineExt, KvRead,
-    ReadOptions, Result, SweepCursor, Transaction, TransactionOptions, UnixMillis, WriteBatch,
-    WriteOptions, Written, block_on,
+    Change, Delta, DeltaBatch, Durability, Edit, Entry, ErrorKind, Inventory, Isolation,
+    KeyspaceId, KvEngine, KvEngineExt, KvRead, Parts, ReadOptions, Result, Snapshots, SweepCursor,
+    Transaction, TransactionOptions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    block_on,
 };
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
@@ -616,4 +617,46 @@ proptest! {
         prop_assert_eq!(&sweep(&*engine, KS), &state);
         prop_assert_eq!(stat(&engine, "mvcc_versions_kept"), 0);
     }
+}
+
+#[test]
+fn edits_reach_the_inner_engine_as_edits_with_one_copy_for_a_view() {
+    let Bench { engine, inner, .. } = over_memory(MvccOptions::default());
+    engine.put(KS, b"k", &[1; 999], None, &WRITE).wait().unwrap();
+    let mut feed = inner.as_changes().unwrap().subscribe_deltas(None).wait().unwrap();
+    let _view = engine.snapshot().wait().unwrap();
+    let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+        edit.write(0, b"x");
+        Update::Put { expire_at: None }
+    };
+    for _ in 0..3 {
+        engine.edit(KS, b"k", &[], &WRITE, &mut change).wait().unwrap();
+    }
+    let mut puts = Vec::new();
+    let mut visit = |batch: &DeltaBatch<'_>| {
+        if let [Delta::Change(Change::Put { value, .. })] = batch.deltas {
+            puts.push(value.len());
+        }
+    };
+    feed.next_with(usize::MAX, &mut visit).wait().unwrap();
+    assert_eq!(puts, [32 + 999]);
+}
+
+#[test]
+fn what_only_a_view_can_see_is_not_in_the_usage() {
+    let Bench { engine, .. } = over_memory(MvccOptions::default());
+    for keyspace in (0..3).map(KeyspaceId) {
+        engine.put(keyspace, b"k", &[1; 10_000], None, &WRITE).wait().unwrap();
+    }
+    let values = || {
+        while !engine.count().wait().unwrap() {}
+        engine.usage().bytes / 10_000
+    };
+    let view = engine.snapshot().wait().unwrap();
+    engine.delete(KS, b"k", &WRITE).wait().unwrap();
+    assert_eq!(values(), 2);
+    engine.clear_keyspace(KeyspaceId(1), &WRITE).wait().unwrap();
+    assert!(values() <= 1);
+    drop(view);
+    assert_eq!(values(), 1);
 }
