@@ -107,3 +107,29 @@ fn replaced_bytes(memtable: &Memtable, tables: &TableSet) -> Result<u64> {
     }
     Ok(replaced * step as u64)
 }
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_engine::{Edit, KeyspaceId, KvEngine, KvEngineExt, Parts, Update, WriteOptions};
+    use ferrokit_storage::Compression;
+    use ferrokit_storage::sim::SimMachine;
+
+    use super::*;
+    use crate::LsmEngine;
+
+    #[test]
+    fn an_edited_value_is_not_flushed_in_a_pause() {
+        let (host, compression) = (SimMachine::new(1).host(), vec![Compression::None]);
+        let config = LsmConfig { memtable_bytes: 64 << 10, compression, ..LsmConfig::new("data") };
+        let engine = LsmEngine::open(&host, config).unwrap();
+        host.wait(engine.set(KeyspaceId(0), b"k", &[7; 100_000])).unwrap();
+        host.settle();
+        let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+            edit.write(0, b"x");
+            Update::Put { expire_at: None }
+        };
+        let options = WriteOptions::default();
+        host.wait(engine.edit(KeyspaceId(0), b"k", &[], &options, &mut change)).unwrap();
+        assert!(!is_worth_flushing(engine.tree()));
+    }
+}
