@@ -3,6 +3,8 @@
 //! There are three reasons. Tables are faster to read than a large memtable. The log can be
 //! trimmed. And compactions can free the space of deleted or overwritten entries only when the
 //! newer versions are in a table, too.
+//!
+//! Edited values are no reason. Otherwise each edit after a pause would write its whole value.
 
 use ferrokit_engine::{Direction, Result};
 
@@ -30,7 +32,7 @@ const REPLACED_BYTES_MIN: u64 = 64 << 10;
 pub(crate) fn is_filled_enough(config: &LsmConfig, view: &View) -> bool {
     config.compaction == CompactionStyle::Leveled
         && view.sealed.is_empty()
-        && view.active.bytes() >= config.memtable_bytes / FLUSHED_SHARE
+        && view.active.written_bytes() >= config.memtable_bytes / FLUSHED_SHARE
 }
 
 /// Whether to flush the active memtable. `false` while another one still has to be flushed. Reads
@@ -80,10 +82,13 @@ fn replaced_bytes(memtable: &Memtable, tables: &TableSet) -> Result<u64> {
         let mut last: &[u8] = &[];
         std::iter::from_fn(move || {
             loop {
-                let key = versions.next()?.key();
+                let version = versions.next()?;
+                let key = version.key();
                 if key != last {
                     last = key;
-                    return Some(key);
+                    if version.edited().is_none() {
+                        return Some(key);
+                    }
                 }
             }
         })
@@ -101,4 +106,30 @@ fn replaced_bytes(memtable: &Memtable, tables: &TableSet) -> Result<u64> {
         replaced += found.unwrap_or(0) as u64;
     }
     Ok(replaced * step as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_engine::{Edit, KeyspaceId, KvEngine, KvEngineExt, Parts, Update, WriteOptions};
+    use ferrokit_storage::Compression;
+    use ferrokit_storage::sim::SimMachine;
+
+    use super::*;
+    use crate::LsmEngine;
+
+    #[test]
+    fn an_edited_value_is_not_flushed_in_a_pause() {
+        let (host, compression) = (SimMachine::new(1).host(), vec![Compression::None]);
+        let config = LsmConfig { memtable_bytes: 64 << 10, compression, ..LsmConfig::new("data") };
+        let engine = LsmEngine::open(&host, config).unwrap();
+        host.wait(engine.set(KeyspaceId(0), b"k", &[7; 100_000])).unwrap();
+        host.settle();
+        let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+            edit.write(0, b"x");
+            Update::Put { expire_at: None }
+        };
+        let options = WriteOptions::default();
+        host.wait(engine.edit(KeyspaceId(0), b"k", &[], &options, &mut change)).unwrap();
+        assert!(!is_worth_flushing(engine.tree()));
+    }
 }
