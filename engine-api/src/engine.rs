@@ -156,6 +156,22 @@ pub trait KvEngine: KvRead {
         fallback::get_parts_with(self, keyspace, key, spans, options, visit)
     }
 
+    /// A [`sweep`](KvRead::sweep) for keys and expiries. Values that would cost time to read are
+    /// lent as empty.
+    ///
+    /// # Errors
+    /// As [`KvRead::sweep`].
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        self.sweep(keyspace, cursor, budget, options, visit)
+    }
+
     /// Stores `value` under `key` until `expire_at`. If that time has passed, the key is removed.
     ///
     /// # Errors

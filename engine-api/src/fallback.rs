@@ -61,7 +61,7 @@ pub fn edit<'a>(
 /// [`Inventory::walk`](crate::Inventory::walk) by sweeps. `first_used` returns the first keyspace
 /// from the given one on that may have entries.
 pub fn walk<'a>(
-    reader: &'a (impl KvRead + ?Sized),
+    engine: &'a (impl KvEngine + ?Sized),
     first_used: impl FnOnce(KeyspaceId) -> Option<KeyspaceId>,
     cursor: &SweepCursor,
     budget: usize,
@@ -78,7 +78,7 @@ pub fn walk<'a>(
         let mut visit = |key: &[u8], entry: Entry<'_>| {
             visit(Candidate { keyspace, key, expire_at: entry.expire_at });
         };
-        let swept = reader.sweep(keyspace, &within, budget, &ReadOptions::APPLIED, &mut visit);
+        let swept = engine.sweep_keys(keyspace, &within, budget, &ReadOptions::APPLIED, &mut visit);
         let (keyspace, within) = match swept.await?.next {
             Some(within) => (keyspace.0, within),
             None => (keyspace.0 + 1, SweepCursor::start()),

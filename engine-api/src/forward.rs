@@ -59,6 +59,17 @@ impl<E: KvEngine + ?Sized> KvEngine for Arc<E> {
         (**self).get_parts_with(keyspace, key, spans, options, visit)
     }
 
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        (**self).sweep_keys(keyspace, cursor, budget, options, visit)
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,

@@ -17,7 +17,7 @@ use ferrokit_storage::{Host, JobHandle, Progress};
 use crate::config::HybridLogConfig;
 use crate::store::upkeep::Upkeep;
 use crate::store::upkeep::migration::TierLimits;
-use crate::store::{BatchWrite, Intent, Outcome, Reading, Store, SweptBuckets};
+use crate::store::{BatchWrite, Intent, LongValuesSwept, Outcome, Reading, Store, SweptBuckets};
 
 /// A FASTER-style engine: a latch-free hash index over a record log that is updated in place.
 ///
@@ -248,6 +248,35 @@ impl HybridLogEngine {
             .map(|written| Written { existed: None, ..written })
     }
 
+    fn sweep_with<'a>(
+        &'a self,
+        long_values: LongValuesSwept,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        let cursor = self
+            .check_open("sweep")
+            .and_then(|()| self.capabilities.check_keyspace("sweep", keyspace))
+            .and_then(|()| decode_cursor(cursor));
+        let cursor = match cursor {
+            Ok(cursor) => cursor,
+            Err(error) => return Op::err(error),
+        };
+        let completion = options.completion;
+        let answer = move |swept: SweptBuckets| {
+            let (next, visited) = (swept.next.map(encode_cursor), swept.visited);
+            self.completed(completion, swept.ticket, |ticket| Swept { next, visited, ticket })
+        };
+        match self.store.sweep(long_values, keyspace, cursor, budget, visit) {
+            Op::Ready(Ok(swept)) => answer(swept),
+            Op::Ready(Err(error)) => Op::err(error),
+            pending => Op::pending(async move { answer(pending.await?).await }),
+        }
+    }
+
     /// Turns a read's outcome into the caller's result.
     #[inline]
     fn seen<'a>(&'a self, reading: Op<'a, Reading>, options: &ReadOptions) -> Op<'a, Seen> {
@@ -338,24 +367,7 @@ impl KvRead for HybridLogEngine {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Op<'a, Swept> {
-        let cursor = self
-            .check_open("sweep")
-            .and_then(|()| self.capabilities.check_keyspace("sweep", keyspace))
-            .and_then(|()| decode_cursor(cursor));
-        let cursor = match cursor {
-            Ok(cursor) => cursor,
-            Err(error) => return Op::err(error),
-        };
-        let completion = options.completion;
-        let answer = move |swept: SweptBuckets| {
-            let (next, visited) = (swept.next.map(encode_cursor), swept.visited);
-            self.completed(completion, swept.ticket, |ticket| Swept { next, visited, ticket })
-        };
-        match self.store.sweep(keyspace, cursor, budget, visit) {
-            Op::Ready(Ok(swept)) => answer(swept),
-            Op::Ready(Err(error)) => Op::err(error),
-            pending => Op::pending(async move { answer(pending.await?).await }),
-        }
+        self.sweep_with(LongValuesSwept::Whole, keyspace, cursor, budget, options, visit)
     }
 
     fn as_ordered(&self) -> Option<&dyn Ordered> {
@@ -377,6 +389,17 @@ impl KvEngine for HybridLogEngine {
             Ok(()) => self.seen(self.store.get_parts(keyspace, key, spans, visit), options),
             Err(error) => Op::err(error),
         }
+    }
+
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        self.sweep_with(LongValuesSwept::Empty, keyspace, cursor, budget, options, visit)
     }
 
     fn put<'a>(

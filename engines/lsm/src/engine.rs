@@ -175,6 +175,18 @@ impl KvEngine for LsmEngine {
         reads::get_parts(&self.tree, keyspace, key, spans, options, visit)
     }
 
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        let budget = SweepBudget::Keys(budget);
+        reads::sweep(&self.tree, ReadAt::Now, keyspace, cursor, budget, options, visit)
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,

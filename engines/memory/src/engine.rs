@@ -242,6 +242,17 @@ impl KvEngine for MemoryEngine {
         self.read_one(keyspace, key, &mut |entry| visit(Parts::of(entry, spans))).into()
     }
 
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        self.sweep(keyspace, cursor, budget, options, visit)
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,

@@ -354,6 +354,18 @@ impl KvEngine for Mvcc {
         })
     }
 
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        // The expiry is in the header of the inner value.
+        self.sweep(keyspace, cursor, budget, options, visit)
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,

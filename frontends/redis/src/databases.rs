@@ -115,7 +115,7 @@ impl Db<'_> {
                     keys.push(key.into());
                 }
             };
-            cursor = self.sweep(&from, SWEEP_BUDGET, &mut visit).await?.next;
+            cursor = self.sweep_keys(&from, SWEEP_BUDGET, &mut visit).await?.next;
             if bytes > bytes_max {
                 return Ok(None);
             }
@@ -143,7 +143,7 @@ impl Db<'_> {
                     chosen = Some(key.to_vec());
                 }
             };
-            let next = match self.sweep(&cursor, RANDOM_SAMPLE, &mut visit).await {
+            let next = match self.sweep_keys(&cursor, RANDOM_SAMPLE, &mut visit).await {
                 Ok(swept) => swept.next,
                 // The cursor may come from before a SWAPDB or FLUSHDB: start at the beginning.
                 Err(Refusal::Engine(error))
@@ -191,6 +191,21 @@ impl Db<'_> {
         let options = ReadOptions::APPLIED;
         let engine = self.store().engine();
         let swept = engine.sweep(self.keyspace, cursor, budget, &options, visit).await?;
+        self.tally().join(swept.ticket);
+        Ok(swept)
+    }
+
+    /// Like [`sweep`](Self::sweep), but long values may be lent as empty.
+    pub(crate) async fn sweep_keys<'a>(
+        &mut self,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Result<Swept> {
+        self.spill().await?;
+        let options = ReadOptions::APPLIED;
+        let engine = self.store().engine();
+        let swept = engine.sweep_keys(self.keyspace, cursor, budget, &options, visit).await?;
         self.tally().join(swept.ticket);
         Ok(swept)
     }

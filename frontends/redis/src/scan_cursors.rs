@@ -232,6 +232,20 @@ impl Db<'_> {
         count: usize,
         visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send + '_),
     ) -> Result<u64> {
+        self.list_with(true, from, count, visit).await
+    }
+
+    /// Like [`list`](Self::list). Unless the caller `needs_values`, long ones may be lent as empty.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn list_with(
+        &mut self,
+        needs_values: bool,
+        from: u64,
+        count: usize,
+        visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send + '_),
+    ) -> Result<u64> {
         let (store, keyspace) = (self.store(), self.keyspace());
         let mut cursor = match from {
             0 => SweepCursor::start(),
@@ -239,7 +253,12 @@ impl Db<'_> {
         };
         let mut left = count;
         for _ in 0..SWEEPS_PER_STEP {
-            let swept = match self.sweep(&cursor, left.min(ENTRIES_PER_SWEEP), &mut *visit).await {
+            let budget = left.min(ENTRIES_PER_SWEEP);
+            let swept = match needs_values {
+                true => self.sweep(&cursor, budget, &mut *visit).await,
+                false => self.sweep_keys(&cursor, budget, &mut *visit).await,
+            };
+            let swept = match swept {
                 Ok(swept) => swept,
                 // A client sent a number that no step has returned.
                 Err(Refusal::Engine(error))

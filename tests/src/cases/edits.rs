@@ -15,6 +15,7 @@ group! { edits, __suite_edits:
     an_edit_beyond_the_limits_changes_nothing,
     long_and_short_values_follow_the_model,
     a_value_grows_by_appends,
+    a_sweep_of_keys_has_every_key_with_its_expiry,
     a_refused_batch_changes_nothing: Edits,
     a_batch_of_edits_is_seen_whole: Edits,
     a_snapshot_keeps_the_value_before_an_edit: Snapshots,
@@ -145,6 +146,23 @@ fn a_value_grows_by_appends(lab: &Lab) {
     }
     world.reopen_if_durable();
     assert!(world.get(b"k") == Some(expected));
+}
+
+fn a_sweep_of_keys_has_every_key_with_its_expiry(lab: &Lab) {
+    let world = lab.open();
+    let (values, later) = (some_values(&world, &mut lab.rng()), Some(world.now().plus(1_000_000)));
+    values.keys().for_each(|key| world.edit(key, &Edit::new(), later));
+    world.churn(KS);
+    let (mut found, mut next) = (BTreeSet::new(), Some(SweepCursor::start()));
+    let mut visit = |key: &[u8], entry: Entry<'_>| {
+        assert!(entry.expire_at == later && (entry.value.is_empty() || entry.value == values[key]));
+        found.insert(key.to_vec());
+    };
+    while let Some(cursor) = next {
+        let swept = world.engine().sweep_keys(KS, &cursor, 2, &ReadOptions::default(), &mut visit);
+        next = world.wait(swept).unwrap().next;
+    }
+    assert!(found.iter().eq(values.keys()));
 }
 
 fn a_refused_batch_changes_nothing(lab: &Lab) {

@@ -121,6 +121,17 @@ impl KvEngine for Limited {
         self.0.noting_use(keyspace, key, read)
     }
 
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Swept> {
+        self.0.engine.sweep_keys(keyspace, cursor, budget, options, visit)
+    }
+
     fn put<'a>(
         &'a self,
         keyspace: KeyspaceId,

@@ -134,7 +134,8 @@ fn a_sweep_waits_for_the_exchange_it_saw() {
                 std::thread::yield_now();
             }
         };
-        let swept = store.sweep(KeyspaceId(1), 0, 1, &mut visit).wait().unwrap();
+        let swept =
+            store.sweep(Default::default(), KeyspaceId(1), 0, 1, &mut visit).wait().unwrap();
         drop(inside);
         swept
     });

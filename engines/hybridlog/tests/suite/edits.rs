@@ -52,6 +52,16 @@ fn a_long_value_on_disk_is_read_and_edited_by_the_piece() {
 }
 
 #[test]
+fn a_sweep_of_keys_reads_no_pieces() {
+    let (_machine, engine) = crate::common::open(crate::common::tiny(64));
+    crate::common::put(&engine, b"k", &[7; 9000]);
+    let mut found = Vec::new();
+    let mut visit = |key: &[u8], entry: Entry<'_>| found.push((key.to_vec(), entry.value.len()));
+    engine.sweep_keys(KS, &Default::default(), 9, &Default::default(), &mut visit).wait().unwrap();
+    assert_eq!(found, [(b"k".to_vec(), 0)]);
+}
+
+#[test]
 fn appends_move_a_value_ever_more_rarely() {
     let (machine, engine) = crate::common::open(crate::common::tiny(1024));
     for len in (0..40_000).step_by(10) {

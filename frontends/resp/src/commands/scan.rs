@@ -113,7 +113,7 @@ async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Res
             }
             fitting += usize::from(!keys.has_overflowed());
         };
-        let next = cx.db.list(from, budget, &mut visit).await?;
+        let next = cx.db.list_with(options.kind.is_some(), from, budget, &mut visit).await?;
         if is_last_try || !keys.has_overflowed() {
             return Ok(Step { next, keys, count });
         }

@@ -25,6 +25,15 @@ const BUCKETS_PER_RECORD: usize = 16;
 
 type VisitKey<'a> = dyn FnMut(&[u8], Lent<'_>) + Send + 'a;
 
+/// How a sweep lends long values.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum LongValuesSwept {
+    #[default]
+    Whole,
+    /// Their pieces are not read.
+    Empty,
+}
+
 /// The result of one call of a sweep.
 pub(crate) struct SweptBuckets {
     /// The cursor to go on from; `None` at the end.
@@ -37,6 +46,7 @@ pub(crate) struct SweptBuckets {
 
 /// The state of one call of a sweep, kept between attempts.
 struct Sweep {
+    long_values: LongValuesSwept,
     keyspace: KeyspaceId,
     cursor: u32,
     budget: usize,
@@ -60,6 +70,7 @@ struct SweptRecord<'g> {
 /// Copies of the entries of one bucket.
 #[derive(Default)]
 struct Collected {
+    long_values: LongValuesSwept,
     bytes: Vec<u8>,
     /// The ranges of each key and its value in `bytes`.
     entries: Vec<(Range<usize>, Place)>,
@@ -104,6 +115,7 @@ impl Store {
     /// `InvalidArgument` for an unknown keyspace; `Corruption`, `Io`.
     pub(crate) fn sweep<'a>(
         &'a self,
+        long_values: LongValuesSwept,
         keyspace: KeyspaceId,
         cursor: u32,
         budget: usize,
@@ -113,8 +125,17 @@ impl Store {
         let buckets = records.saturating_mul(BUCKETS_PER_RECORD);
         let (budget, ticket) = (budget.max(1), CommitTicket::NONE);
         let (visited, expired, is_over) = (0, Vec::new(), false);
-        let mut sweep =
-            Sweep { keyspace, cursor, budget, buckets, visited, expired, is_over, ticket };
+        let mut sweep = Sweep {
+            long_values,
+            keyspace,
+            cursor,
+            budget,
+            buckets,
+            visited,
+            expired,
+            is_over,
+            ticket,
+        };
         self.retry("sweep", move |answers| self.sweep_now(&mut sweep, answers, visit))
     }
 
@@ -124,7 +145,7 @@ impl Store {
         answers: &mut ColdAnswers,
         visit: &mut VisitKey<'_>,
     ) -> Attempt<SweptBuckets> {
-        let mut collected = Collected::default();
+        let mut collected = Collected { long_values: sweep.long_values, ..Collected::default() };
         while !sweep.is_over && sweep.buckets > 0 && sweep.visited < sweep.budget {
             let (primaries, ticket) = self.attempt("sweep", |guard| {
                 collected.clear();
@@ -236,8 +257,9 @@ impl Store {
                 let value = match live {
                     None => None,
                     Some(live) => {
+                        collected.bytes.extend_from_slice(&live.value);
                         let copied =
-                            self.copy_cold(answers, physical, live, &mut collected.bytes)?;
+                            self.swept_value(answers, physical, live.copied(), collected)?;
                         Some((key.end..key.end + copied.value_len, copied))
                     }
                 };
@@ -271,7 +293,7 @@ impl Store {
         let Some(key) = collected.add_key(|bytes| record.copy_key(bytes)) else { return Ok(()) };
         let read = match record.read(&mut collected.bytes) {
             Ok(copied) if !self.is_expired(copied.expire_at) => {
-                Some(self.resolve(answers, physical, copied, &mut collected.bytes, key.end)?)
+                Some(self.swept_value(answers, physical, copied, collected)?)
             }
             Ok(_) => {
                 let key = collected.bytes[key.clone()].into();
@@ -293,6 +315,21 @@ impl Store {
         }
         collected.entries.push((key, value));
         Ok(())
+    }
+
+    /// If the last collected value is a manifest, replaces it by what the sweep lends.
+    fn swept_value(
+        &self,
+        answers: &ColdAnswers,
+        physical: u64,
+        copied: Copied,
+        collected: &mut Collected,
+    ) -> Attempt<Copied> {
+        let start = collected.bytes.len() - copied.value_len;
+        if copied.is_long && collected.long_values == LongValuesSwept::Empty {
+            return Ok(Copied { value_len: 0, ..copied });
+        }
+        self.resolve(answers, physical, copied, &mut collected.bytes, start)
     }
 
     /// The name of a stored record.
