@@ -27,9 +27,6 @@ use crate::workspace::Workspace;
 const SEND_AT_BYTES: usize = 256 << 10;
 /// Keys of one batched read, unless their values turn out to be large.
 pub(crate) const GETS_MAX: usize = 64;
-/// How many requests are parsed ahead for prefetching, and how long each may be.
-const PREFETCH_REQUESTS_MAX: usize = 16;
-const PREFETCH_BYTES_MAX: usize = 1 << 10;
 /// Limits of a request before the client is authenticated.
 const ARGUMENTS_BEFORE_AUTH: u32 = 10;
 const BYTES_BEFORE_AUTH: u32 = 16 << 10;
@@ -83,6 +80,7 @@ impl<'b> Batch<'b> {
         turn: &'b mut Turn,
     ) -> Self {
         workspace.gets.clear();
+        workspace.lookahead.clear();
         let mark = workspace.reply.mark();
         Self {
             worker,
@@ -157,11 +155,11 @@ impl<'b> Batch<'b> {
                 self.run_gets().await;
                 return BatchEnd::Paused;
             }
-            let Workspace { input, arguments, gets, .. } = &mut *self.workspace;
+            let Workspace { input, arguments, lookahead, gets, .. } = &mut *self.workspace;
             let unread = input.unread().get(self.offset + self.deferred..).unwrap_or_default();
             let special = self.worker.shared.special();
             let may_defer = special == 0 && self.session.may_defer_gets();
-            let parsed = parse_within(&limits, unread, arguments);
+            let parsed = lookahead.parse(&limits, unread, arguments);
             if let Ok(Parsed::Request { len }) = parsed
                 && let Some((start, key_len)) = deferrable_get(unread, arguments, may_defer)
             {
@@ -172,7 +170,7 @@ impl<'b> Batch<'b> {
                 }
                 continue;
             }
-            if !self.run_gets().await {
+            if self.deferred > 0 && !self.run_gets().await {
                 continue;
             }
             match parsed {
@@ -187,6 +185,7 @@ impl<'b> Batch<'b> {
                     self.run_one(len).await;
                     if !was_authenticated {
                         limits = self.limits();
+                        self.workspace.lookahead.clear();
                     }
                 }
                 Ok(Parsed::Incomplete { needed }) => return BatchEnd::All { needed },
@@ -216,9 +215,9 @@ impl<'b> Batch<'b> {
         let keyspace =
             commands::db_of(&self.worker.shared, self.session, &mut self.tally).keyspace();
         let engine = self.worker.shared.store.engine();
-        let Workspace { input, next_arguments, arguments, scratch, .. } = &mut *self.workspace;
+        let Workspace { input, lookahead, arguments, scratch, .. } = &mut *self.workspace;
         let unread = input.unread();
-        let mut at = self.offset + len;
+        let at = self.offset + len;
         let is_last = at >= unread.len();
         if is_last || !self.session.is_authenticated || !engine.prefetch(keyspace, &[]) {
             return;
@@ -226,23 +225,11 @@ impl<'b> Batch<'b> {
         let mut keys = scratch.take_keys();
         let first = unread.get(self.offset..).unwrap_or_default();
         keys.extend(arguments.place(1).and_then(|(start, len)| first.get(start..start + len)));
-        // Requests without a key count as well: this work is not bounded by the turn.
-        for _ in 1..PREFETCH_REQUESTS_MAX {
-            let rest = unread.get(at..).unwrap_or_default();
-            let rest = rest.get(..PREFETCH_BYTES_MAX).unwrap_or(rest);
-            let Ok(Parsed::Request { len }) = parse_within(limits, rest, next_arguments) else {
-                break;
-            };
-            keys.extend(
-                next_arguments.place(1).and_then(|(start, len)| rest.get(start..start + len)),
-            );
-            at += len;
-        }
-        next_arguments.reset();
+        let rest = unread.get(at..).unwrap_or_default();
+        self.prefetched = at + lookahead.fill(limits, rest, |key| keys.push(key));
         if keys.len() > 1 {
             engine.prefetch(keyspace, &keys);
         }
-        self.prefetched = at;
         scratch.give_back_keys(keys);
     }
 
@@ -323,7 +310,8 @@ impl<'b> Batch<'b> {
         if self.deferred == 0 {
             return true;
         }
-        let Workspace { input, arguments, reply, gets, scratch, .. } = &mut *self.workspace;
+        let Workspace { input, arguments, lookahead, reply, gets, scratch, .. } =
+            &mut *self.workspace;
         let shared = &self.worker.shared;
         let limit_bytes = reply.limit();
         let mark = reply.mark();
@@ -331,7 +319,7 @@ impl<'b> Batch<'b> {
             let unsent = reply.unsent().len();
             reply.set_limit(limit_bytes.min(unsent + SEND_AT_BYTES));
         }
-        self.session.client.set_last_command("get");
+        self.session.client.set_last_command(*commands::GET_NUMBER);
         let misses = self.tally.misses;
         let mut db = commands::db_of(shared, self.session, &mut self.tally);
         if let Err(text) = commands::get_run(&mut db, reply, scratch, input.unread(), gets).await {
@@ -342,6 +330,7 @@ impl<'b> Batch<'b> {
         if gets.len() > 1 && reply.has_overflowed() {
             reply.recover(mark);
             arguments.reset();
+            lookahead.clear();
             self.session.gets_max = (gets.len() / 8).max(1);
             gets.clear();
             return false;

@@ -9,17 +9,18 @@
 //! The protocol of a push is read and changed under the lock of the outbox. So no push in the old
 //! protocol follows the reply to HELLO.
 //!
-//! Lock order: `outbox`, `identity`, `waker` and `last_command` are leaves. No other lock is taken
-//! while one of them is held.
+//! Lock order: `outbox`, `identity` and `waker` are leaves. No other lock is taken while one of
+//! them is held.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{
-    AtomicBool, AtomicI32, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering,
+    AtomicBool, AtomicI32, AtomicU8, AtomicU16, AtomicU32, AtomicU64, AtomicUsize, Ordering,
 };
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use crate::blocking::{Unblocking, WaitState};
+use crate::commands;
 use crate::input::STANDARD_BYTES;
 use crate::output_limits::Class;
 use crate::push::{Invalidation, Push};
@@ -116,8 +117,8 @@ pub(crate) struct Client {
     pub(crate) redirect_to: AtomicU64,
     protocol: AtomicU8,
     flags: AtomicU32,
-    /// The name of the last command run.
-    last_command: Mutex<&'static str>,
+    /// The number of the last command run.
+    last_command: AtomicU16,
     identity: Mutex<Option<Box<Identity>>>,
     ending: AtomicU8,
     /// Whether a blocking command waits for its answer.
@@ -167,7 +168,7 @@ impl Client {
             redirect_to: AtomicU64::new(0),
             protocol: AtomicU8::new(2),
             flags: AtomicU32::new(0),
-            last_command: Mutex::new("NULL"),
+            last_command: AtomicU16::new(0),
             identity: Mutex::new(None),
             ending: AtomicU8::new(Ending::Open as u8),
             waits: WaitState::default(),
@@ -180,12 +181,12 @@ impl Client {
         }
     }
 
-    pub(crate) fn set_last_command(&self, name: &'static str) {
-        *lock(&self.last_command) = name;
+    pub(crate) fn set_last_command(&self, number: u16) {
+        self.last_command.store(number, Ordering::Relaxed);
     }
 
     pub(crate) fn last_command(&self) -> &'static str {
-        *lock(&self.last_command)
+        commands::by_number()[usize::from(self.last_command.load(Ordering::Relaxed))].name
     }
 
     pub(crate) fn identity(&self) -> Identity {

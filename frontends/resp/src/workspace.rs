@@ -9,7 +9,7 @@ use ferrokit_engine::WriteBatch;
 
 use crate::input::{Input, STANDARD_BYTES};
 use crate::ordered_replies::ReplySegment;
-use crate::resp::{Arguments, Reply};
+use crate::resp::{Arguments, Lookahead, Reply};
 
 /// The most workspaces in a pool.
 const POOLED_MAX: usize = 64;
@@ -22,8 +22,7 @@ pub(crate) struct Workspace {
     pub(crate) input: Input,
     pub(crate) arguments: Arguments,
     pub(crate) reply: Reply,
-    /// A request that is parsed ahead to prefetch its key.
-    pub(crate) next_arguments: Arguments,
+    pub(crate) lookahead: Lookahead,
     /// The keys of collected GETs: start and length in the unread input.
     pub(crate) gets: Vec<(usize, usize)>,
     pub(crate) scratch: Scratch,
@@ -71,7 +70,6 @@ impl WorkspacePool {
         }
         workspace.input.shrink();
         workspace.arguments.shrink_to(KEPT_ENTRIES);
-        workspace.next_arguments.shrink_to(KEPT_ENTRIES);
         workspace.reply.shrink_to(STANDARD_BYTES);
         workspace.scratch.segments.clear();
         workspace.scratch.segments.shrink_to(KEPT_ENTRIES);

@@ -55,7 +55,7 @@ pub(super) fn end(cx: &mut Context<'_>, timing: &Timing, outcome: &Outcome) {
 
 /// Counts GETs that ran as one batched read.
 pub(crate) fn count_gets(shared: &Shared, session: &mut Session, calls: usize) {
-    let number = table::by_name(b"get").map_or(0, |info| info.number);
+    let number = *table::GET_NUMBER;
     if session.meter.must_close_before(number) {
         close(shared, session, None);
     }

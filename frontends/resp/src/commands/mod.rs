@@ -62,7 +62,7 @@ pub(crate) use metering::{begin_batch, count_gets, end_batch, note_slow};
 pub(crate) use preconditions::is_paused;
 pub(crate) use strings::get_run;
 use table::CommandInfo;
-pub(crate) use table::by_number;
+pub(crate) use table::{GET_NUMBER, by_number};
 pub(crate) use transactions::{Transacting, end as end_transaction};
 
 /// Everything that a handler needs.
@@ -119,7 +119,7 @@ pub(crate) async fn execute(cx: &mut Context<'_>) {
     let outcome = match table::find(cx.args) {
         Ok(info) => {
             cx.info = info;
-            cx.session.client.set_last_command(info.name);
+            cx.session.client.set_last_command(info.number);
             let admitted = if let Err(refusal) = preconditions::check(cx) {
                 Err(refusal)
             } else if !cx.shared.is_within_data_limit() {

@@ -265,6 +265,10 @@ static BY_NUMBER: LazyLock<Box<[&'static CommandInfo]>> = LazyLock::new(|| {
     std::iter::once(UNKNOWN).chain(rows).collect()
 });
 
+/// The number of GET, which usually runs without a look into the table.
+pub(crate) static GET_NUMBER: LazyLock<u16> =
+    LazyLock::new(|| by_name(b"get").map_or(0, |info| info.number));
+
 /// All commands, without subcommands.
 pub(super) fn all() -> impl Iterator<Item = &'static CommandInfo> + Clone {
     ROWS.iter()
