@@ -250,7 +250,8 @@ impl Client {
         *lock(&self.waker) = Some(waker.clone());
     }
 
-    fn wake(&self) {
+    /// Wakes the task of the connection.
+    pub(crate) fn wake(&self) {
         let waker = lock(&self.waker).clone();
         if let Some(waker) = waker {
             waker.wake();

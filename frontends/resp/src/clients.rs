@@ -6,17 +6,21 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use tokio::sync::Notify;
+
 use crate::client::{Client, Ending, Endpoints, flag, lock};
 use crate::client_memory::ClientMemory;
 use crate::settings::Settings;
 
-/// The connections of a worker, by their ids.
+/// The connections that a worker has accepted, by their ids.
 type Shard = Mutex<HashMap<u64, Arc<Client>>>;
 
 /// All connections, in one shard per worker.
 pub(crate) struct Clients {
     shards: Box<[Shard]>,
     count: AtomicUsize,
+    /// Notified when the last connection has ended.
+    emptied: Notify,
     last_id: AtomicU64,
     limit: AtomicUsize,
     pub(crate) memory: ClientMemory,
@@ -31,6 +35,7 @@ impl Clients {
         Self {
             shards: (0..workers).map(|_| Mutex::default()).collect(),
             count: AtomicUsize::new(0),
+            emptied: Notify::new(),
             last_id: AtomicU64::new(0),
             limit: AtomicUsize::new(limit),
             memory: ClientMemory::default(),
@@ -55,7 +60,7 @@ impl Clients {
     /// Adds a connection of a worker. Returns `None` if there are as many as allowed.
     pub(crate) fn connect(&self, worker: usize, ends: Endpoints, now: u64) -> Option<Arc<Client>> {
         if self.count.fetch_add(1, Ordering::Relaxed) >= self.limit() {
-            self.count.fetch_sub(1, Ordering::Relaxed);
+            self.count_down();
             return None;
         }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
@@ -68,7 +73,24 @@ impl Clients {
     pub(crate) fn disconnect(&self, worker: usize, client: &Client) {
         lock(&self.shards[worker]).remove(&client.id);
         self.memory.forget(client);
-        self.count.fetch_sub(1, Ordering::Relaxed);
+        self.count_down();
+    }
+
+    fn count_down(&self) {
+        if self.count.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.emptied.notify_waiters();
+        }
+    }
+
+    /// Completes when there is no connection.
+    pub(crate) async fn all_gone(&self) {
+        loop {
+            let emptied = self.emptied.notified();
+            if self.count() == 0 {
+                return;
+            }
+            emptied.await;
+        }
     }
 
     /// How many connections have a flag.
@@ -90,12 +112,7 @@ impl Clients {
         largest
     }
 
-    /// How many connections one worker has.
-    pub(crate) fn count_of(&self, worker: usize) -> usize {
-        lock(&self.shards[worker]).len()
-    }
-
-    /// Visits the connections of one worker.
+    /// Visits the connections that one worker has accepted.
     pub(crate) fn for_each_of(&self, worker: usize, mut visit: impl FnMut(&Client)) {
         lock(&self.shards[worker]).values().for_each(|client| visit(client));
     }

@@ -7,6 +7,9 @@
 //! connection that runs for longer than its [turn](crate::fair_share) shares the worker with
 //! others.
 //!
+//! Usually input and reply are short. Then the worker [reads](crate::incoming) and
+//! [sends](crate::outgoing) them together with those of other connections.
+//!
 //! # Bounds
 //! Above [`output_soft_bytes`](crate::Limits) of unsent replies the connection stops reading. Above
 //! `output_hard_bytes`, or when the client took nothing for `output_stall`, it ends. Up to the soft
@@ -20,21 +23,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
+use std::time::Duration;
 
 use ferrokit_redis::refusal::engine_error_text;
-use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::task::spawn_local;
 
-use crate::auth;
 use crate::batch::{Batch, BatchEnd};
 use crate::blocking::Waiting;
-use crate::client::{Client, Ending, flag};
+use crate::client::{Ending, flag};
 use crate::commands;
+use crate::connection_state::{ConnectionState, PartialRequest};
 use crate::exchange::{Exchange, Exchanged, Purpose};
 use crate::fair_share::Turn;
+use crate::incoming::{self, Receipt};
 use crate::lazy_free;
-use crate::resp::{Arguments, Protocol};
-use crate::session::Session;
+use crate::outgoing;
+use crate::socket::Socket;
 use crate::worker::Worker;
 use crate::workspace::Workspace;
 
@@ -45,59 +51,90 @@ const LINGER_SECS: u64 = 1;
 /// Unsent replies allowed before the client is authenticated.
 const UNSENT_BEFORE_AUTH: usize = 16 << 10;
 
-/// A partial request, kept while the connection waits for the rest.
-struct PartialRequest {
-    input: Vec<u8>,
-    arguments: Arguments,
-    needed: usize,
-}
-
 struct Connection {
-    stream: TcpStream,
+    /// Dropped before the socket, so that a client that sees the end is no longer listed.
+    state: Box<ConnectionState>,
+    socket: Rc<Socket>,
     worker: Rc<Worker>,
-    session: Session,
-    protocol: Protocol,
     /// Present while there is input or output.
     workspace: Option<Box<Workspace>>,
-    partial: Option<PartialRequest>,
+    /// Bytes that the next exchange adds to the input.
+    receipt: Option<Receipt>,
+    /// The last read was short. So it has emptied the socket, and the next is likely short, too.
+    reads_little: bool,
     turn: Turn,
 }
 
-/// Serves a client until it disconnects, sends invalid bytes, or is cut off.
-pub(crate) async fn serve(stream: TcpStream, worker: Rc<Worker>, client: Arc<Client>) {
-    poll_fn(|cx| {
-        client.set_waker(cx.waker());
-        Poll::Ready(())
-    })
-    .await;
-    let mut session = Session::new(client, worker.index);
-    session.is_authenticated = !auth::is_required(&worker.shared.settings);
-    let mut connection = Connection {
-        stream,
-        worker,
-        session,
-        protocol: Protocol::default(),
-        workspace: None,
-        partial: None,
-        turn: Turn::default(),
-    };
-    connection.run().await;
-    commands::end_transaction(&connection.worker.shared, &mut connection.session);
-    commands::disable_tracking(&connection.worker.shared, &mut connection.session);
-    connection.note_end();
-    if let Some(workspace) = connection.workspace.take() {
-        let bytes = workspace.input.unread().len() + workspace.reply.capacity();
-        lazy_free::free(workspace, bytes);
+/// A connection on its way to another worker.
+pub(crate) struct Migrant {
+    stream: std::net::TcpStream,
+    state: Box<ConnectionState>,
+}
+
+impl Migrant {
+    /// Continues the connection on `worker`, which is this thread.
+    pub(crate) fn resume(self, worker: &Rc<Worker>) {
+        match TcpStream::from_std(self.stream) {
+            Ok(stream) => spawn(stream, worker, self.state),
+            Err(error) => tracing::warn!(%error, "disconnected: its socket cannot be polled"),
+        }
     }
 }
 
+/// Why a worker stops serving a connection.
+enum Exit {
+    /// The connection ends at once.
+    Cut,
+    /// The connection ends after its last replies.
+    Finish,
+    /// The connection has sent all its replies, and continues on the worker with this index.
+    Move(usize),
+}
+
+/// Serves a client until it disconnects, sends invalid bytes, is cut off, or moves to another
+/// worker.
+pub(crate) fn spawn(stream: TcpStream, worker: &Rc<Worker>, mut state: Box<ConnectionState>) {
+    state.session.worker = worker.index;
+    let mut connection = Connection {
+        socket: Rc::new(Socket::new(stream, Arc::clone(&state.session.client))),
+        worker: Rc::clone(worker),
+        state,
+        workspace: None,
+        receipt: None,
+        reads_little: false,
+        turn: Turn::default(),
+    };
+    spawn_local(async move {
+        match connection.run().await {
+            Exit::Cut => {}
+            Exit::Finish => connection.finish().await,
+            Exit::Move(destination) => return connection.move_to(destination),
+        }
+        connection.note_end();
+        if let Some(workspace) = connection.workspace.take() {
+            let bytes = workspace.input.unread().len() + workspace.reply.capacity();
+            lazy_free::free(workspace, bytes);
+        }
+    });
+}
+
 impl Connection {
-    async fn run(&mut self) {
+    async fn run(&mut self) -> Exit {
+        poll_fn(|cx| {
+            self.state.session.client.set_waker(cx.waker());
+            Poll::Ready(())
+        })
+        .await;
         let mut needed = 1;
         loop {
             if self.workspace.is_none() {
                 if self.wait_for_input().await.is_err() {
-                    return;
+                    return Exit::Cut;
+                }
+                if self.may_read_in_group() {
+                    let receipt = self.worker.incoming.receive(&self.socket).await;
+                    self.turn.charge(receipt.cost);
+                    self.receipt = Some(receipt);
                 }
                 if self.turn.wake(&self.worker.fair_share) {
                     self.worker.fair_share.wait(&mut self.turn).await;
@@ -111,48 +148,112 @@ impl Connection {
                     self.turn.rest(&self.worker.fair_share);
                     continue;
                 }
-                Exchanged::Ended | Exchanged::Sent => return self.finish().await,
-                Exchanged::Cut => return,
+                Exchanged::Ended | Exchanged::Sent => return Exit::Finish,
+                Exchanged::Cut => return Exit::Cut,
             }
-            loop {
-                if self.hoards_before_auth() {
-                    return;
+            needed = match self.run_input().await {
+                Ok(needed) => needed,
+                Err(exit) => return exit,
+            };
+            let (worker, now) = (&self.worker, self.state.session.meter.seen());
+            if let Some(there) =
+                worker.placement.destination(&mut self.state.seat, worker.index, now)
+            {
+                if self.send_before_move().await {
+                    self.return_workspace(needed);
+                    return Exit::Move(there);
                 }
-                let ran = self.run_batch().await;
-                if self.has_overflowed() {
-                    return;
-                }
-                match ran {
-                    BatchEnd::All { needed: more } => {
-                        needed = more;
-                        break;
-                    }
-                    BatchEnd::Paused => match self.exchange(Purpose::Relieve, needed).await {
-                        Exchanged::Cut => return,
-                        _ => self.pass_turn().await,
-                    },
-                    BatchEnd::Held => match Box::pin(self.wait_for_pause()).await {
-                        Exchanged::Cut => return,
-                        Exchanged::Ended => return self.finish().await,
-                        _ => {}
-                    },
-                    BatchEnd::Blocked => match Box::pin(self.wait_for_answer()).await {
-                        Exchanged::Cut => return,
-                        Exchanged::Ended => return self.finish().await,
-                        _ => {}
-                    },
-                    BatchEnd::Over => return self.finish().await,
-                }
+            } else if self.gains_from_group() && self.queue_reply(now) {
+                self.return_workspace(needed);
+                self.turn.charge(self.worker.outgoing.cost());
+                self.turn.renew();
+            }
+            self.worker.outgoing.flush_if_due(now, self.worker.stats());
+        }
+    }
+
+    /// Whether sharing system calls with other connections is worth a copy of the bytes.
+    fn gains_from_group(&self) -> bool {
+        self.reads_little && self.worker.fair_share.active() > 1
+    }
+
+    /// Whether the connection was woken for what is probably a short request that may run at once.
+    fn may_read_in_group(&self) -> bool {
+        self.gains_from_group()
+            && !self.state.session.client.has_pushes()
+            && !self.turn.is_in_debt()
+    }
+
+    /// Runs all whole requests of the input. Returns how many unread bytes the next one needs.
+    async fn run_input(&mut self) -> Result<usize, Exit> {
+        loop {
+            if self.hoards_before_auth() {
+                return Err(Exit::Cut);
+            }
+            let ran = self.run_batch().await;
+            if self.has_overflowed() {
+                return Err(Exit::Cut);
+            }
+            let exchanged = match ran {
+                BatchEnd::All { needed } => return Ok(needed),
+                BatchEnd::Over => return Err(Exit::Finish),
+                BatchEnd::Paused => self.exchange(Purpose::Relieve, 0).await,
+                BatchEnd::Held => Box::pin(self.wait_for_pause()).await,
+                BatchEnd::Blocked => Box::pin(self.wait_for_answer()).await,
+            };
+            match exchanged {
+                Exchanged::Cut => return Err(Exit::Cut),
+                Exchanged::Ended => return Err(Exit::Finish),
+                _ if ran == BatchEnd::Paused => self.pass_turn().await,
+                _ => {}
             }
         }
     }
 
-    /// Waits without any buffer until there is something to read.
+    /// Hands a short reply to the worker. Returns false if the connection has to send it itself.
+    fn queue_reply(&mut self, now: Duration) -> bool {
+        let Some(workspace) = &mut self.workspace else { return false };
+        let (client, len) = (&self.state.session.client, workspace.reply.unsent().len());
+        let may_queue = (1..=outgoing::REPLY_BYTES_MAX).contains(&len)
+            && client.ending() == Ending::Open
+            && client.stalled_since.load(Ordering::Relaxed) == 0
+            && !client.has_pushes();
+        if may_queue {
+            let worker = &self.worker;
+            worker.outgoing.push(&self.socket, workspace.reply.unsent(), now, worker.stats());
+            workspace.reply.mark_sent(len);
+            client.sizes.unsent.store(0, Ordering::Relaxed);
+        }
+        may_queue
+    }
+
+    /// Sends what the socket accepts. Returns whether the connection is free to move.
+    async fn send_before_move(&mut self) -> bool {
+        self.exchange(Purpose::Relieve, 0).await == Exchanged::Sent
+            && self.workspace.as_ref().is_some_and(|it| it.reply.unsent().is_empty())
+            && self.state.session.client.ending() == Ending::Open
+    }
+
+    /// Hands the connection to another worker.
+    fn move_to(self, destination: usize) {
+        let socket = Rc::into_inner(self.socket).expect("a settled socket is not in the queue");
+        match socket.stream.into_inner().into_std() {
+            Ok(stream) => {
+                self.worker.placement.send(destination, Migrant { stream, state: self.state });
+            }
+            Err(error) => tracing::warn!(%error, "disconnected: its socket cannot be moved"),
+        }
+    }
+
+    /// Waits without any buffer until there is something to read or to send.
     async fn wait_for_input(&mut self) -> io::Result<()> {
-        let (stream, client) = (&self.stream, &self.session.client);
+        let (socket, client) = (&self.socket, &self.state.session.client);
         poll_fn(|cx| match client.ending() {
-            Ending::Open if client.has_pushes() => Poll::Ready(Ok(())),
-            Ending::Open => stream.poll_read_ready(cx),
+            Ending::Open if client.has_pushes() || socket.has_returned_bytes() => {
+                Poll::Ready(Ok(()))
+            }
+            Ending::Open => socket.stream.borrow().poll_read_ready(cx),
+            Ending::Finish if !socket.is_settled() => Poll::Ready(Ok(())),
             _ => Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
         })
         .await
@@ -161,14 +262,14 @@ impl Connection {
     /// Returns the workspace to the pool and keeps a partial request.
     fn return_workspace(&mut self, needed: usize) {
         let Some(mut workspace) = self.workspace.take() else { return };
-        self.protocol = workspace.reply.protocol();
-        let sizes = &self.session.client.sizes;
+        self.state.protocol = workspace.reply.protocol();
+        let sizes = &self.state.session.client.sizes;
         sizes.input.store(workspace.input.unread().len(), Ordering::Relaxed);
         sizes.input_room.store(0, Ordering::Relaxed);
         sizes.reply_capacity.store(0, Ordering::Relaxed);
-        self.worker.shared.count_memory(&self.session.client);
+        self.worker.shared.count_memory(&self.state.session.client);
         if !workspace.input.unread().is_empty() {
-            self.partial = Some(PartialRequest {
+            self.state.partial = Some(PartialRequest {
                 input: workspace.input.take_unread(),
                 arguments: {
                     let mut arguments = std::mem::take(&mut workspace.arguments);
@@ -184,9 +285,13 @@ impl Connection {
     /// Takes a workspace from the pool. Returns how many unread bytes the next request needs.
     fn take_workspace(&mut self) -> usize {
         let mut workspace = self.worker.workspaces.take();
-        workspace.reply.prepare(self.protocol, self.session.client.output_limit());
+        workspace.reply.prepare(self.state.protocol, usize::MAX);
+        if let Some(rest) = self.worker.outgoing.settle(&self.socket, self.worker.stats()) {
+            workspace.reply.raw(&rest);
+        }
+        workspace.reply.set_limit(self.state.session.client.output_limit());
         let mut needed = 1;
-        if let Some(partial) = self.partial.take() {
+        if let Some(partial) = self.state.partial.take() {
             workspace.input.put_back(partial.input);
             workspace.arguments = partial.arguments;
             needed = partial.needed;
@@ -195,9 +300,10 @@ impl Connection {
         needed
     }
 
-    fn note_input(&self, bytes: usize) {
+    fn note_input(&mut self, bytes: usize) {
+        self.reads_little = bytes < incoming::READ_BYTES_MAX;
         if let Some(workspace) = &self.workspace {
-            let sizes = &self.session.client.sizes;
+            let sizes = &self.state.session.client.sizes;
             sizes.input.store(workspace.input.unread().len(), Ordering::Relaxed);
             sizes.input_room.store(workspace.input.room(), Ordering::Relaxed);
             sizes.reply_capacity.store(workspace.reply.capacity(), Ordering::Relaxed);
@@ -205,13 +311,13 @@ impl Connection {
         let shared = &self.worker.shared;
         self.worker.stats().reads.add(1);
         self.worker.stats().input_bytes.add(bytes as u64);
-        self.session.client.last_active_at.store(shared.uptime(), Ordering::Relaxed);
+        self.state.session.client.last_active_at.store(shared.uptime(), Ordering::Relaxed);
     }
 
     fn has_overflowed(&self) -> bool {
         let has = self.workspace.as_ref().is_some_and(|it| it.reply.has_overflowed());
         if has {
-            self.session.client.end_over_limit();
+            self.state.session.client.end_over_limit();
         }
         has
     }
@@ -220,7 +326,7 @@ impl Connection {
     /// not use much of the server's memory.
     fn hoards_before_auth(&self) -> bool {
         let unsent = self.workspace.as_ref().map_or(0, |it| it.reply.unsent().len());
-        let hoards = !self.session.is_authenticated && unsent > UNSENT_BEFORE_AUTH;
+        let hoards = !self.state.session.is_authenticated && unsent > UNSENT_BEFORE_AUTH;
         if hoards {
             self.worker.stats().output_disconnections.add(1);
         }
@@ -229,7 +335,7 @@ impl Connection {
 
     /// Logs and counts a client that is cut off at its output limit.
     fn note_end(&self) {
-        let client = &self.session.client;
+        let client = &self.state.session.client;
         if client.is_over_limit() {
             self.worker.stats().output_disconnections.add(1);
             tracing::warn!(client = %client.peer, "disconnected: output beyond its limit");
@@ -239,7 +345,7 @@ impl Connection {
     /// Runs the whole requests of the input, then waits until what they read and wrote is durable.
     async fn run_batch(&mut self) -> BatchEnd {
         let Some(workspace) = &mut self.workspace else { return BatchEnd::Over };
-        let (worker, session) = (&self.worker, &mut self.session);
+        let (worker, session) = (&self.worker, &mut self.state.session);
         workspace.reply.set_limit(session.client.output_limit());
         let mark = workspace.reply.mark();
         let mut batch = Batch::new(worker, session, workspace, &mut self.turn);
@@ -276,10 +382,11 @@ impl Connection {
             workspace.input.make_room(needed);
         }
         let mut exchange = Exchange {
-            stream: &mut self.stream,
+            stream: &self.socket.stream,
             worker: &self.worker,
-            client: &self.session.client,
+            client: &self.state.session.client,
             workspace,
+            receipt: self.receipt.take(),
             soft_bytes,
             purpose,
         };
@@ -301,6 +408,7 @@ impl Connection {
 
     /// Lets other connections run, if this one's turn is over.
     async fn pass_turn(&mut self) {
+        self.worker.outgoing.flush_if_due(self.state.session.meter.seen(), self.worker.stats());
         if self.turn.is_over() {
             self.worker.fair_share.wait(&mut self.turn).await;
         }
@@ -309,7 +417,8 @@ impl Connection {
     /// Waits until the CLIENT PAUSE that delays a request may be over. Replies and pushes are sent
     /// meanwhile.
     async fn wait_for_pause(&mut self) -> Exchanged {
-        let (shared, client) = (Arc::clone(&self.worker.shared), Arc::clone(&self.session.client));
+        let (shared, client) =
+            (Arc::clone(&self.worker.shared), Arc::clone(&self.state.session.client));
         client.set_flag(flag::BLOCKED, true);
         let outcome = tokio::select! {
             outcome = self.exchange(Purpose::Hold, 0) => outcome,
@@ -322,8 +431,8 @@ impl Connection {
     /// Waits until the last command can be answered. Replies before it and pushes are sent
     /// meanwhile.
     async fn wait_for_answer(&mut self) -> Exchanged {
-        let Some(blocked) = self.session.blocked.take() else { return Exchanged::Sent };
-        let client = Arc::clone(&self.session.client);
+        let Some(blocked) = self.state.session.blocked.take() else { return Exchanged::Sent };
+        let client = Arc::clone(&self.state.session.client);
         let waiting = Waiting::begin(&client, &blocked);
         let outcome = tokio::select! {
             outcome = self.exchange(Purpose::Hold, 0) => outcome,
@@ -341,7 +450,7 @@ impl Connection {
     /// Makes the connection count as closed for other clients. A client that has read its last
     /// reply must not appear as a subscriber or a monitor any more.
     fn leave(&mut self) {
-        let (shared, session) = (&self.worker.shared, &mut self.session);
+        let (shared, session) = (&self.worker.shared, &mut self.state.session);
         session.client.set_flag(flag::CLOSING, true);
         session.give_up_subscriptions();
         commands::disable_tracking(shared, session);
@@ -356,21 +465,24 @@ impl Connection {
         if self.exchange(Purpose::Drain, 0).await == Exchanged::Cut {
             return;
         }
-        let stream = &mut self.stream;
+        let stream = &self.socket.stream;
         let linger = async {
-            if poll_fn(|cx| Pin::new(&mut *stream).poll_shutdown(cx)).await.is_err() {
+            if poll_fn(|cx| Pin::new(&mut *stream.borrow_mut()).poll_shutdown(cx)).await.is_err() {
                 return;
             }
             let mut discarded = 0;
             let mut buffer = [0; 1024];
             while discarded < LINGER_BYTES {
-                match stream.read(&mut buffer).await {
-                    Ok(0) | Err(_) => return,
-                    Ok(bytes) => discarded += bytes,
+                let mut buffer = ReadBuf::new(&mut buffer);
+                let read =
+                    poll_fn(|cx| Pin::new(&mut *stream.borrow_mut()).poll_read(cx, &mut buffer));
+                if read.await.is_err() || buffer.filled().is_empty() {
+                    return;
                 }
+                discarded += buffer.filled().len();
             }
         };
-        let timeout = std::time::Duration::from_secs(LINGER_SECS);
+        let timeout = Duration::from_secs(LINGER_SECS);
         // Boxed, since it would make every connection larger.
         let _ = tokio::time::timeout(timeout, Box::pin(linger)).await;
     }

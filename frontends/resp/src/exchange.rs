@@ -1,5 +1,6 @@
 //! [`Exchange`] sends unsent replies in one write and reads what the client has sent.
 
+use std::cell::RefCell;
 use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -11,6 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::client::{Client, Ending};
+use crate::incoming::Receipt;
 use crate::worker::Worker;
 use crate::workspace::Workspace;
 
@@ -44,10 +46,12 @@ pub(crate) enum Purpose {
 
 /// One exchange with the client.
 pub(crate) struct Exchange<'x> {
-    pub(crate) stream: &'x mut TcpStream,
+    pub(crate) stream: &'x RefCell<TcpStream>,
     pub(crate) worker: &'x Rc<Worker>,
     pub(crate) client: &'x Arc<Client>,
     pub(crate) workspace: &'x mut Workspace,
+    /// Bytes that were read with those of other connections. They come before the socket's.
+    pub(crate) receipt: Option<Receipt>,
     pub(crate) soft_bytes: usize,
     pub(crate) purpose: Purpose,
 }
@@ -93,7 +97,7 @@ impl Exchange<'_> {
             return Ok(());
         }
         while !reply.unsent().is_empty() {
-            match Pin::new(&mut *self.stream).poll_write(cx, reply.unsent()) {
+            match Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, reply.unsent()) {
                 Poll::Ready(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(Ok(bytes)) => {
                     reply.mark_sent(bytes);
@@ -119,13 +123,19 @@ impl Exchange<'_> {
     /// waiting.
     fn has_left(&mut self, cx: &mut Context<'_>) -> bool {
         let mut byte = [0];
-        let peeked = self.stream.poll_peek(cx, &mut ReadBuf::new(&mut byte));
+        let peeked = self.stream.borrow().poll_peek(cx, &mut ReadBuf::new(&mut byte));
         matches!(peeked, Poll::Ready(Ok(0) | Err(_)))
     }
 
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let end = self.workspace.input.end();
-        let read = pin!(self.stream.read_buf(end));
+        if let Some(receipt) = self.receipt.take()
+            && let bytes @ 1.. = self.worker.incoming.redeem(receipt, end)
+        {
+            return Poll::Ready(Ok(bytes));
+        }
+        let mut stream = self.stream.borrow_mut();
+        let read = pin!(stream.read_buf(end));
         Poll::Ready(ready!(std::future::Future::poll(read, cx)))
     }
 }

@@ -60,6 +60,12 @@ impl Turn {
         let now = fair_share.clock.monotonic();
         self.counted_until = now;
         self.pay(fair_share, now);
+        self.is_in_debt()
+    }
+
+    /// Whether the connection had taken too much when it last ran.
+    #[inline]
+    pub(crate) fn is_in_debt(&self) -> bool {
         self.debt > DEBT_ALLOWED
     }
 
@@ -70,7 +76,9 @@ impl Turn {
         self.renew();
     }
 
-    fn renew(&mut self) {
+    /// Like [`rest`](Self::rest), for a connection that has taken no time since its last batch.
+    #[inline]
+    pub(crate) fn renew(&mut self) {
         self.ends_at = None;
         self.is_over = false;
     }
@@ -113,6 +121,12 @@ impl Turn {
     fn count(&mut self, now: Duration) {
         let had = now.saturating_sub(self.counted_until);
         self.counted_until = now;
+        self.charge(had);
+    }
+
+    /// Counts time that the worker spent for the connection.
+    #[inline]
+    pub(crate) fn charge(&mut self, had: Duration) {
         self.cost += had;
         // A single overrun is ignored: the system may have taken the processor from the thread.
         self.debt = (self.debt + had.min(TURN_TIME)).min(DEBT_MAX);
@@ -209,7 +223,8 @@ impl FairShare {
         self.active.set(self.active.get() + 1);
     }
 
-    fn active(&self) -> u32 {
+    /// How many connections were active lately.
+    pub(crate) fn active(&self) -> u32 {
         self.active.get().max(self.active_before.get()).max(1)
     }
 }

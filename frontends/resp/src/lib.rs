@@ -1,15 +1,18 @@
 //! A Redis-compatible server over any ferrokit engine.
 //!
-//! A request takes this path: a `worker` accepts the connection, `exchange` reads the bytes, `resp`
-//! parses them, `batch` runs the requests through `commands`, and `exchange` sends the replies.
+//! A request takes this path: a `worker` accepts the connection, `incoming` reads the bytes, `resp`
+//! parses them, `batch` runs the requests through `commands`, and `outgoing` sends the replies.
+//! Long input and long replies go through `exchange` instead.
 //!
 //! | module | subject |
 //! |---|---|
 //! | [`server`], `shared`, `opening` | [`Server`] starts and stops the workers; the state they share; opening the engine |
 //! | `worker`, `listening` | one thread that accepts and serves connections; the listening sockets |
 //! | `connection`, `exchange`, `batch` | one client's connection; its reads and writes; its requests |
-//! | `session`, `workspace`, `input` | what a connection keeps between commands; the buffers it borrows |
+//! | `connection_state`, `session`, `workspace`, `input` | what a connection keeps between commands; the buffers it borrows |
 //! | `fair_share` | how the connections of a worker share its time |
+//! | `incoming`, `outgoing`, `socket`, `socket_ring` | reads and writes of many connections together |
+//! | `placement`, `scaling`, `load_meter` | which worker serves a connection; how many workers serve; their load |
 //! | `blocking`, `pause` | commands that are answered later; CLIENT PAUSE |
 //! | [`resp`], `push`, `ordered_replies` | the protocol: parser, replies, pushes |
 //! | `commands` | the command table and one file per group of commands |
@@ -27,9 +30,10 @@
 //! | [`fuzzing`] | commands without a connection, for fuzz targets |
 //!
 //! # Threads
-//! A worker owns its connections, its ring and its buffers. Keys belong to no worker. The workers
-//! share the engine. They also share the table of clients and the table of cursors, which commands
-//! do not touch on their usual path.
+//! A worker owns its rings, its buffers, and its connections until they move.
+//!
+//! Keys belong to no worker. The workers share the engine. They also share the table of clients and
+//! the table of cursors, which commands do not touch on their usual path.
 //!
 //! # Durability of replies
 //! A reply is sent when everything that its command read or wrote is as durable as `appendfsync`
@@ -54,15 +58,18 @@ mod clients;
 mod commands;
 pub mod config;
 mod connection;
+mod connection_state;
 mod data_limit;
 mod device_space;
 mod exchange;
 mod fair_share;
 pub mod fuzzing;
+mod incoming;
 mod input;
 mod key_events;
 mod lazy_free;
 mod listening;
+mod load_meter;
 pub mod logs;
 mod measurements;
 mod metrics;
@@ -70,19 +77,25 @@ mod micros_clock;
 mod monitor;
 mod opening;
 mod ordered_replies;
+mod outgoing;
 mod output_limits;
 mod pause;
+mod placement;
 #[expect(unsafe_code, reason = "the descriptor of a ring is polled by the runtime")]
 mod polled_ring;
 mod pubsub;
 mod push;
 pub mod resp;
 mod saves;
+mod scaling;
 pub mod server;
 mod session;
 mod settings;
 mod shared;
 mod shutdown;
+mod socket;
+#[expect(unsafe_code, reason = "the kernel reads and writes buffers through a ring")]
+mod socket_ring;
 pub mod start_up;
 mod stats;
 pub mod supervisor;

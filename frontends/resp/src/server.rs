@@ -14,6 +14,7 @@ use crate::config::{AppendFsync, Config};
 use crate::listening::{Listening, listen};
 use crate::metrics::{MetricsServer, MetricsSocket};
 use crate::opening;
+use crate::placement::Placement;
 use crate::settings::change::absolute;
 use crate::shared::Shared;
 use crate::worker;
@@ -78,10 +79,12 @@ impl Server {
         let shared = Arc::new(Shared::new(host, config, Listening::new(listeners))?);
         let mut server =
             Self { shared, threads: Vec::new(), metrics: None, opened: Mutex::default() };
+        let (placement, arrivals) = Placement::new(workers);
+        let placement = Arc::new(placement);
         // If this fails the server is dropped, which stops the workers it has.
-        for index in 0..workers {
-            let shared = Arc::clone(&server.shared);
-            let body = Box::new(move || worker::run(shared, index));
+        for (index, arrivals) in arrivals.into_iter().enumerate() {
+            let (shared, placement) = (Arc::clone(&server.shared), Arc::clone(&placement));
+            let body = Box::new(move || worker::run(shared, placement, index, arrivals));
             let spawned = host.env.spawner.spawn(&format!("ferrokit-worker-{index}"), body);
             server.threads.push(spawned.map_err(|error| Error::io("server.start", error))?);
         }

@@ -4,9 +4,14 @@
 //! over them. It has its own runtime. Where files are accessed through io_uring, it also has its
 //! own ring, which the runtime polls. So a read that misses the cache is begun, completed and
 //! answered on one thread.
+//!
+//! A worker runs in *rounds*: it polls the sockets, runs the tasks that are ready, and sends their
+//! [replies](crate::outgoing). Busy connections [move](crate::placement) between the workers.
 
+use std::future::poll_fn;
 use std::net::TcpListener as StdListener;
 use std::os::fd::AsRawFd;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,15 +21,20 @@ use ferrokit_redis::Tally;
 use ferrokit_storage::ThreadIo;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
 use crate::auth;
-use crate::client::{Client, Ending, Endpoints, flag};
+use crate::client::{Ending, Endpoints, flag};
 use crate::connection;
+use crate::connection_state::ConnectionState;
 use crate::fair_share::{FairShare, Turn};
+use crate::incoming::Incoming;
+use crate::load_meter::LoadMeter;
+use crate::outgoing::Outgoing;
+use crate::placement::{Arrivals, Placement};
 use crate::polled_ring;
 use crate::shared::Shared;
+use crate::socket_ring::SocketRing;
 use crate::stats::WorkerStats;
 use crate::workspace::WorkspacePool;
 
@@ -50,22 +60,54 @@ pub(crate) struct Worker {
     pub(crate) index: usize,
     pub(crate) workspaces: WorkspacePool,
     pub(crate) fair_share: FairShare,
-    /// Notified when a connection has ended.
-    disconnected: Notify,
+    socket_ring: Rc<SocketRing>,
+    pub(crate) incoming: Incoming,
+    pub(crate) outgoing: Outgoing,
+    pub(crate) placement: Arc<Placement>,
 }
 
 impl Worker {
+    fn new(shared: &Arc<Shared>, placement: Arc<Placement>, index: usize) -> Rc<Self> {
+        let (clock, socket_ring) = (&shared.host.env.clock, Rc::default());
+        Rc::new(Self {
+            shared: Arc::clone(shared),
+            index,
+            workspaces: WorkspacePool::default(),
+            fair_share: FairShare::new(Arc::clone(clock)),
+            incoming: Incoming::new(Arc::clone(clock), Rc::clone(&socket_ring)),
+            outgoing: Outgoing::new(Arc::clone(clock), Rc::clone(&socket_ring)),
+            socket_ring,
+            placement,
+        })
+    }
+
     pub(crate) fn stats(&self) -> &WorkerStats {
         &self.shared.stats[self.index]
     }
 
-    fn connections(&self) -> usize {
-        self.shared.clients.count_of(self.index)
+    /// Runs a round, in which `tasks` runs the tasks that are ready.
+    fn run_round<T>(&self, meter: &mut LoadMeter, tasks: impl FnOnce() -> T) -> T {
+        let clock = &self.shared.host.env.clock;
+        let began = clock.monotonic();
+        self.placement.begin_round(self.index, began);
+        let outcome = tasks();
+        self.outgoing.flush(self.stats());
+        self.placement.end_round(self.index);
+        let now = clock.monotonic();
+        if let Some(load) = meter.count(began, now, self.placement.is_spread()) {
+            self.placement.report(self.index, now, load);
+        }
+        outcome
     }
 }
 
 /// Runs a worker on this thread until the server stops.
-pub(crate) fn run(shared: Arc<Shared>, index: usize) {
+pub(crate) fn run(
+    shared: Arc<Shared>,
+    placement: Arc<Placement>,
+    index: usize,
+    arrivals: Arrivals,
+) {
     // Blocking threads only free memory, for which one is enough.
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = match builder.enable_all().max_blocking_threads(1).build() {
@@ -75,25 +117,29 @@ pub(crate) fn run(shared: Arc<Shared>, index: usize) {
             return shared.request_shutdown();
         }
     };
-    let worker = Rc::new(Worker {
-        shared: Arc::clone(&shared),
-        index,
-        workspaces: WorkspacePool::default(),
-        fair_share: FairShare::new(Arc::clone(&shared.host.env.clock)),
-        disconnected: Notify::new(),
-    });
+    let worker = Worker::new(&shared, placement, index);
     let local = LocalSet::new();
-    local.block_on(&runtime, serve(worker));
+    // As a task, `serve` is polled when it is woken, and not in every round.
+    let serving = local.spawn_local(serve(Rc::clone(&worker), arrivals));
+    let mut tasks = pin!(local.run_until(serving));
+    let mut meter = LoadMeter::new(shared.host.env.clock.monotonic());
+    let rounds = poll_fn(|cx| worker.run_round(&mut meter, || tasks.as_mut().poll(cx)));
+    if let Err(error) = runtime.block_on(rounds) {
+        tracing::error!(%error, "a worker has failed; stopping");
+        shared.request_shutdown();
+    }
 }
 
-async fn serve(worker: Rc<Worker>) {
+async fn serve(worker: Rc<Worker>, arrivals: Arrivals) {
     match worker.shared.host.fs.register_thread() {
         Ok(Some(ring)) => {
             spawn_local(complete_file_io(ring));
+            worker.socket_ring.enable();
         }
         Ok(None) => {}
         Err(error) => tracing::warn!(%error, "a worker goes without a ring of its own"),
     }
+    spawn_local(adopt(arrivals, Rc::clone(&worker)));
     let housekeeping = spawn_local(run_housekeeping(Rc::clone(&worker)));
     let expiring = spawn_local(run_expiry(Rc::clone(&worker)));
     let admitting = {
@@ -113,17 +159,21 @@ async fn serve(worker: Rc<Worker>) {
     accepting.iter().for_each(JoinHandle::abort);
     let grace = Duration::from_secs(worker.shared.settings.shutdown_timeout.get_unsigned());
     worker.shared.clients.for_each_of(worker.index, |client| client.end(Ending::Finish));
-    let gone = async {
-        while worker.connections() > 0 {
-            worker.disconnected.notified().await;
-        }
-    };
-    if tokio::time::timeout(grace, gone).await.is_err() {
-        tracing::warn!(connections = worker.connections(), "cut off: they did not end in time");
+    // Any connection may still move here, so the worker waits for all of them.
+    let clients = &worker.shared.clients;
+    if tokio::time::timeout(grace, clients.all_gone()).await.is_err() {
+        tracing::warn!(connections = clients.count(), "cut off: they did not end in time");
     }
     housekeeping.abort();
     expiring.abort();
     admitting.abort();
+}
+
+/// Serves the connections that move to this worker.
+async fn adopt(mut arrivals: Arrivals, worker: Rc<Worker>) {
+    while let Some(migrant) = arrivals.recv().await {
+        migrant.resume(&worker);
+    }
 }
 
 /// Starts to accept connections from `listeners`.
@@ -187,12 +237,7 @@ fn connect(stream: TcpStream, worker: &Rc<Worker>) {
     {
         tracing::debug!(%error, "a silent connection is not probed");
     }
-    let disconnect = Disconnect { worker: Rc::clone(worker), client: Arc::clone(&client) };
-    spawn_local(async move {
-        let worker = Rc::clone(&disconnect.worker);
-        connection::serve(stream, worker, client).await;
-        drop(disconnect);
-    });
+    connection::spawn(stream, worker, ConnectionState::new(worker, client));
 }
 
 /// Sends the reason and closes the connection.
@@ -210,20 +255,6 @@ fn keep_alive(stream: &TcpStream, after: Duration) -> std::io::Result<()> {
     let interval = (after / KEEPALIVE_PROBES).max(Duration::from_secs(1));
     let probes = TcpKeepalive::new().with_time(after).with_interval(interval);
     SockRef::from(stream).set_tcp_keepalive(&probes.with_retries(KEEPALIVE_PROBES))
-}
-
-/// Removes a connection from the table of clients, however its task ends.
-struct Disconnect {
-    worker: Rc<Worker>,
-    client: Arc<Client>,
-}
-
-impl Drop for Disconnect {
-    fn drop(&mut self) {
-        self.worker.shared.remove_monitor(&self.client);
-        self.worker.shared.clients.disconnect(self.worker.index, &self.client);
-        self.worker.disconnected.notify_one();
-    }
 }
 
 /// Runs once a second: it updates the uptime and the rates, and ends connections that are silent or
@@ -337,3 +368,6 @@ async fn complete_file_io(ring: Box<dyn ThreadIo>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,54 @@
+//! [`LoadMeter`] measures the [`Load`] of a worker.
+
+use std::time::Duration;
+
+use crate::scaling::Load;
+
+/// A load covers at least this time. A worker whose round takes as long is blocked.
+pub(crate) const WINDOW: Duration = Duration::from_millis(25);
+
+/// The rounds of this thread in the current window.
+pub(crate) struct LoadMeter {
+    since: Duration,
+    busy: Duration,
+    /// The [`run_queue_time`] at the start of the window.
+    waited: Option<Duration>,
+}
+
+impl LoadMeter {
+    pub(crate) fn new(now: Duration) -> Self {
+        Self { since: now, busy: Duration::ZERO, waited: None }
+    }
+
+    /// Counts a round. Returns the load if the round ends a window.
+    ///
+    /// Waits for a processor take system calls to measure. They matter only if the connections are
+    /// spread.
+    pub(crate) fn count(
+        &mut self,
+        began: Duration,
+        now: Duration,
+        is_spread: bool,
+    ) -> Option<Load> {
+        let (round, window) = (now.saturating_sub(began), now.saturating_sub(self.since));
+        self.busy += round;
+        if window < WINDOW {
+            return None;
+        }
+        let busy = self.busy.div_duration_f32(window);
+        let waited = if is_spread { run_queue_time() } else { None };
+        let waiting = self
+            .waited
+            .zip(waited)
+            .map_or(0.0, |(before, after)| after.saturating_sub(before).div_duration_f32(window));
+        *self = Self { waited, ..Self::new(now) };
+        Some(Load { busy, waiting, is_blocked: round >= WINDOW })
+    }
+}
+
+/// How long this thread has waited for a processor. If the system does not tell, workers never
+/// count as starved.
+fn run_queue_time() -> Option<Duration> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    text.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
+}
