@@ -62,7 +62,7 @@ pub(crate) use metering::{begin_batch, count_gets, end_batch, note_slow};
 pub(crate) use preconditions::is_paused;
 pub(crate) use strings::get_run;
 use table::CommandInfo;
-pub(crate) use table::by_number;
+pub(crate) use table::{GET_NUMBER, by_number};
 pub(crate) use transactions::{Transacting, end as end_transaction};
 
 /// Everything that a handler needs.
@@ -119,7 +119,7 @@ pub(crate) async fn execute(cx: &mut Context<'_>) {
     let outcome = match table::find(cx.args) {
         Ok(info) => {
             cx.info = info;
-            cx.session.client.set_last_command(info.name);
+            cx.session.client.set_last_command(info.number);
             let admitted = if let Err(refusal) = preconditions::check(cx) {
                 Err(refusal)
             } else if !cx.shared.is_within_data_limit() {
@@ -308,7 +308,7 @@ handlers! {
     Dump => op payloads::dump,
     Echo => now connection::echo,
     Exec => boxed transactions::exec,
-    Exists => op keys::exists,
+    Exists => boxed keys::exists,
     Expire => op expiry::expire,
     ExpireAt => op expiry::expire_at,
     ExpireTime => op expiry::expire_time,
@@ -348,7 +348,7 @@ handlers! {
     MemoryPurge => now memory::purge,
     MemoryStats => boxed memory::stats,
     MemoryUsage => boxed memory::usage,
-    MGet => op strings::mget,
+    MGet => boxed strings::mget,
     ModuleHelp => now modules::show_help,
     ModuleList => now modules::list,
     ModuleLoad => now modules::load,
@@ -413,7 +413,7 @@ handlers! {
     SUnsubscribe => now pubsub::sunsubscribe,
     SwapDb => boxed databases::swap_db,
     Time => now server::time,
-    Touch => op keys::touch,
+    Touch => boxed keys::touch,
     Ttl => op expiry::ttl,
     Type => op keys::key_type,
     Unsubscribe => now pubsub::unsubscribe,
