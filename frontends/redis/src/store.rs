@@ -13,6 +13,7 @@ use ferrokit_engine::{
 };
 
 use crate::db::{Db, Tally};
+use crate::encoding_limits::EncodingLimits;
 use crate::events::{ClientId, Event, Interest, Observer};
 use crate::expiry::ExpirySchedule;
 use crate::pace;
@@ -44,6 +45,7 @@ pub struct Store {
     key_bytes_max: usize,
     string_bytes_max: AtomicUsize,
     sparse_sketch_bytes_max: AtomicUsize,
+    pub(crate) encoding_limits: EncodingLimits,
     pub(crate) scan_cursors: ScanCursors,
     /// The cursor from which RANDOMKEY continues in each database.
     random_cursors: Mutex<HashMap<KeyspaceId, SweepCursor>>,
@@ -90,6 +92,7 @@ impl Store {
             key_bytes_max,
             string_bytes_max: AtomicUsize::new(string_bytes_max),
             sparse_sketch_bytes_max: AtomicUsize::new(SPARSE_SKETCH_BYTES_MAX),
+            encoding_limits: EncodingLimits::default(),
             scan_cursors: ScanCursors::default(),
             random_cursors: Mutex::default(),
             counts_frequencies: AtomicU32::new(0),

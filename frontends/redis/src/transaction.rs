@@ -180,6 +180,8 @@ pub struct Transaction<'s> {
     /// `None` uses the store's durability.
     pub(crate) durability: Option<Durability>,
     locked: Claim<'s>,
+    /// Keys that were locked after the beginning.
+    added: HashMap<KeyName, Claim<'s>>,
 }
 
 impl<'s> Transaction<'s> {
@@ -196,7 +198,7 @@ impl<'s> Transaction<'s> {
     }
 
     fn over(store: &'s Store, locked: Claim<'s>) -> Self {
-        Self { store, overlay: Overlay::default(), durability: None, locked }
+        Self { store, overlay: Overlay::default(), durability: None, locked, added: HashMap::new() }
     }
 
     /// This transaction, but its writes are durable at `level` instead of the store's.
@@ -208,7 +210,19 @@ impl<'s> Transaction<'s> {
 
     /// Whether the transaction may read and write a key.
     pub fn covers(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
-        self.locked.covers(&KeyName::new(keyspace, key))
+        let name = KeyName::new(keyspace, key);
+        self.locked.covers(&name) || self.added.contains_key(&name)
+    }
+
+    /// Locks one more key. Returns `false` if another transaction holds it, because waiting with
+    /// keys locked could end in a deadlock.
+    pub async fn try_cover(&mut self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        if self.covers(keyspace, key) {
+            return true;
+        }
+        let name = KeyName::new(keyspace, key);
+        let claim = self.store.stripes.try_claim(Claimed::of(vec![name.clone()])).await;
+        claim.map(|claim| self.added.insert(name, claim)).is_some()
     }
 
     /// The writes so far; see [`Db::inside`](crate::Db::inside).

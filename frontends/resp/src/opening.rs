@@ -111,7 +111,7 @@ impl Shared {
             self.hand_over(OpenEngine::new(Arc::clone(engine), saves, host, settings));
             self.apply_durability()?;
             self.apply_string_limit();
-            self.apply_sketch_limit();
+            self.apply_encoding_limits();
             self.apply_data_limit().map_err(|why| Error::invalid("--maxmemory", why))?;
             self.publish_key_events();
             self.set_special(special::LOADING, false);

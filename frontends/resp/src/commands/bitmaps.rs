@@ -2,6 +2,7 @@
 
 use ferrokit_redis::bits::{self, BitOperation, BitRange, BitsError, FieldProgram, RangeUnit};
 
+use super::key_specs::{KeySpec, READ, WRITTEN};
 use super::table::{CommandInfo, Keys, category, flag};
 use super::{Context, Handler, Outcome, Refusal};
 
@@ -51,7 +52,7 @@ pub(super) const ROWS: &[CommandInfo] = &[
         name: "bitop",
         arity: -4,
         flags: flag::WRITE | flag::DENYOOM,
-        keys: Keys { first: 2, last: -1, ..Keys::one(&["OW", "update"]) },
+        keys: Keys::several(&[KeySpec::at(2, WRITTEN), KeySpec::rest(3, READ)]),
         since: "2.6.0",
         complexity: "O(N)",
         summary: "Combines strings bit by bit and stores the outcome under another key.",

@@ -2,6 +2,7 @@
 
 use ferrokit_redis::hyperloglog::{self, Encoding};
 
+use super::key_specs::{KeySpec, READ};
 use super::table::{CommandInfo, Keys, category, flag};
 use super::{Context, Handler, Outcome, Refusal};
 
@@ -52,7 +53,7 @@ pub(super) const ROWS: &[CommandInfo] = &[
         name: "pfmerge",
         arity: -2,
         flags: flag::WRITE | flag::DENYOOM,
-        keys: Keys::all(1, &["RW", "access", "insert"]),
+        keys: Keys::several(&[KeySpec::at(1, &["RW", "access", "insert"]), KeySpec::rest(2, READ)]),
         complexity: "O(N) to merge N HyperLogLogs, but with high constant times.",
         summary: "Unites HyperLogLogs in one key.",
         handler: Handler::PfMerge,

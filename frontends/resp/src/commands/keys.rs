@@ -2,6 +2,7 @@
 
 use ferrokit_engine::KeyspaceId;
 
+use super::key_specs::{KeySpec, READ, TAKEN, WRITTEN};
 use super::table::{CommandInfo, Keys, category, flag};
 use super::{Context, Handler, Outcome, Refusal};
 
@@ -56,7 +57,7 @@ pub(super) const ROWS: &[CommandInfo] = &[
         name: "copy",
         arity: -3,
         flags: flag::WRITE | flag::DENYOOM,
-        keys: Keys { last: 2, ..Keys::one(&["RO", "access"]) },
+        keys: Keys::several(&[KeySpec::at(1, READ), KeySpec::at(2, WRITTEN)]),
         since: "6.2.0",
         complexity: "O(N) worst case for collections, where N is the number of nested items. O(1) \
                      for string values.",
@@ -77,7 +78,7 @@ pub(super) const ROWS: &[CommandInfo] = &[
         name: "rename",
         arity: 3,
         flags: flag::WRITE,
-        keys: Keys { last: 2, ..Keys::one(&["RW", "access", "delete"]) },
+        keys: Keys::several(&[KeySpec::at(1, TAKEN), KeySpec::at(2, WRITTEN)]),
         summary: "Gives a key another name, replacing a key that had it.",
         handler: Handler::Rename,
         ..KEYS
@@ -86,7 +87,7 @@ pub(super) const ROWS: &[CommandInfo] = &[
         name: "renamenx",
         arity: 3,
         flags: flag::WRITE | flag::FAST,
-        keys: Keys { last: 2, ..Keys::one(&["RW", "access", "delete"]) },
+        keys: Keys::several(&[KeySpec::at(1, TAKEN), KeySpec::at(2, &["OW", "insert"])]),
         summary: "Gives a key another name, unless a key has it already.",
         handler: Handler::RenameNx,
         ..KEYS

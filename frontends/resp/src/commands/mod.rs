@@ -5,6 +5,16 @@
 //! reply. Handlers are async functions that are called through one `match`, so a handler whose
 //! answer is ready needs no boxed future.
 
+/// Makes a [`Handler`] of an async function, whose future is boxed. Further arguments are passed to
+/// it after the context.
+macro_rules! boxed {
+    ($function:path $(, $argument:expr)*) => {
+        $crate::commands::Handler::Boxed($crate::commands::Boxed(|cx| {
+            Box::pin($function(cx $(, $argument)*))
+        }))
+    };
+}
+
 mod acl;
 mod bitmaps;
 mod client;
@@ -46,6 +56,7 @@ mod table;
 mod transactions;
 
 use std::borrow::Cow;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use ferrokit_redis::{ClientId, Db, Refusal, Tally};
@@ -220,18 +231,31 @@ fn is_http(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }
 
+type BoxedOutcome<'a> = Pin<Box<dyn Future<Output = Outcome> + 'a>>;
+
+/// A handler that its row names directly.
+#[derive(Debug, Clone, Copy)]
+struct Boxed(for<'a> fn(&'a mut Context<'_>) -> BoxedOutcome<'a>);
+
+impl PartialEq for Boxed {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::fn_addr_eq(self.0, other.0)
+    }
+}
+
 /// Declares the handlers. `now` marks plain functions and `op` async ones. `boxed` marks async
 /// functions that are rare or large, so that they do not make every connection larger.
 macro_rules! handlers {
     ($($variant:ident => $kind:ident $($path:ident)::+,)*) => {
         /// The code behind a row of the table.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        enum Handler { $($variant,)* }
+        #[derive(Debug, Clone, Copy, PartialEq)]
+        enum Handler { Boxed(Boxed), $($variant,)* }
 
         impl Handler {
             #[inline]
             async fn run(self, cx: &mut Context<'_>) -> Outcome {
                 match self {
+                    Self::Boxed(Boxed(handler)) => handler(cx).await,
                     $(Self::$variant => handlers!(@$kind cx $($path)::+),)*
                 }
             }
@@ -404,8 +428,6 @@ handlers! {
     SlowLogHelp => now slow_log::show_help,
     SlowLogLen => now slow_log::len,
     SlowLogReset => now slow_log::reset,
-    Sort => boxed sort::sort,
-    SortRo => boxed sort::sort_ro,
     SPublish => now pubsub::spublish,
     SSubscribe => now pubsub::ssubscribe,
     StrLen => op strings::str_len,

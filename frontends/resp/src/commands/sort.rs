@@ -1,12 +1,16 @@
 //! SORT and SORT_RO. Strings cannot be sorted, and keys hold nothing else, so only missing
 //! keys have a result.
 
+use super::key_specs::{KeySpec, READ, WRITTEN};
 use super::table::{CommandInfo, Keys, category, flag};
-use super::{Context, Handler, Outcome, Refusal};
+use super::{Context, Outcome, Refusal};
+
+const BY_OR_GET: KeySpec =
+    KeySpec::unknown(READ, "`BY` and `GET` read keys whose names are made from the elements");
+const STORE: KeySpec = KeySpec::unknown(WRITTEN, "`STORE` can be anywhere among the arguments");
 
 const SORT: CommandInfo = CommandInfo {
     arity: -2,
-    keys: Keys::one(&["RO", "access"]),
     categories: category::SET | category::SORTEDSET | category::LIST | category::DANGEROUS,
     group: "generic",
     complexity: "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and \
@@ -18,17 +22,19 @@ const SORT: CommandInfo = CommandInfo {
 pub(super) const ROWS: &[CommandInfo] = &[
     CommandInfo {
         name: "sort",
+        keys: Keys::several(&[KeySpec::at(1, READ), BY_OR_GET, STORE]),
         flags: flag::WRITE | flag::DENYOOM | flag::MOVABLE_KEYS,
         summary: "Puts the elements of a collection in order; can store the outcome.",
-        handler: Handler::Sort,
+        handler: boxed!(run, true),
         ..SORT
     },
     CommandInfo {
         name: "sort_ro",
+        keys: Keys::several(&[KeySpec::at(1, READ), BY_OR_GET]),
         flags: flag::READONLY | flag::MOVABLE_KEYS,
         since: "7.0.0",
         summary: "Puts the elements of a collection in order, without storing them.",
-        handler: Handler::SortRo,
+        handler: boxed!(run, false),
         ..SORT
     },
 ];
@@ -75,12 +81,4 @@ async fn run(cx: &mut Context<'_>, may_store: bool) -> Outcome {
         None => cx.reply.array(0),
     }
     Ok(())
-}
-
-pub(super) async fn sort(cx: &mut Context<'_>) -> Outcome {
-    run(cx, true).await
-}
-
-pub(super) async fn sort_ro(cx: &mut Context<'_>) -> Outcome {
-    run(cx, false).await
 }

@@ -5,6 +5,7 @@
 
 use std::sync::LazyLock;
 
+use super::key_specs::{self, KeySpec};
 use super::{Handler, Refusal};
 use crate::resp::Command;
 
@@ -44,19 +45,22 @@ pub(super) struct Keys {
     pub(super) access: &'static [&'static str],
     /// A remark in COMMAND INFO.
     pub(super) notes: Option<&'static str>,
+    /// The groups of keys, if the fields above do not tell all.
+    pub(super) specs: &'static [KeySpec],
 }
 
 impl Keys {
-    pub(super) const NONE: Self = Self { first: 0, last: 0, step: 0, access: &[], notes: None };
+    pub(super) const NONE: Self =
+        Self { first: 0, last: 0, step: 0, access: &[], notes: None, specs: &[] };
 
     /// One key, the first argument.
     pub(super) const fn one(access: &'static [&'static str]) -> Self {
-        Self { first: 1, last: 1, step: 1, access, notes: None }
+        Self { first: 1, last: 1, step: 1, access, ..Self::NONE }
     }
 
     /// All arguments, or every `step`-th one.
     pub(super) const fn all(step: usize, access: &'static [&'static str]) -> Self {
-        Self { first: 1, last: -1, step, access, notes: None }
+        Self { first: 1, last: -1, step, access, ..Self::NONE }
     }
 }
 
@@ -79,6 +83,9 @@ pub(super) mod flag {
     /// this.
     pub(crate) const MAY_REPLICATE: u32 = 1 << 13;
     pub(crate) const MOVABLE_KEYS: u32 = 1 << 14;
+    pub(crate) const BLOCKING: u32 = 1 << 15;
+    pub(crate) const SKIP_MONITOR: u32 = 1 << 16;
+    pub(crate) const NO_MANDATORY_KEYS: u32 = 1 << 17;
 
     pub(crate) const NO_ASYNC_LOADING: u32 = 1 << 24;
     /// The command can do harm and must be allowed by a parameter. COMMAND does not show this.
@@ -92,11 +99,14 @@ pub(super) mod flag {
         (ADMIN, "admin"),
         (PUBSUB, "pubsub"),
         (NOSCRIPT, "noscript"),
+        (BLOCKING, "blocking"),
         (LOADING, "loading"),
         (STALE, "stale"),
+        (SKIP_MONITOR, "skip_monitor"),
         (SKIP_SLOWLOG, "skip_slowlog"),
         (FAST, "fast"),
         (NO_AUTH, "no_auth"),
+        (NO_MANDATORY_KEYS, "no_mandatory_keys"),
         (NO_ASYNC_LOADING, "no_async_loading"),
         (NO_MULTI, "no_multi"),
         (MOVABLE_KEYS, "movablekeys"),
@@ -187,7 +197,8 @@ impl CommandInfo {
     pub(super) fn all_categories(&self) -> u32 {
         let follows = [
             (flag::WRITE, category::WRITE),
-            (flag::READONLY, category::READ),
+            (flag::READONLY, if self.group == "scripting" { 0 } else { category::READ }),
+            (flag::BLOCKING, category::BLOCKING),
             (flag::ADMIN, category::ADMIN | category::DANGEROUS),
             (flag::FAST, category::FAST),
         ];
@@ -326,25 +337,21 @@ pub(super) fn keys<'a>(
     info: &CommandInfo,
     args: Command<'a>,
 ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-    let last = match usize::try_from(info.keys.last) {
-        Ok(last) => last,
-        Err(_) => args.len().saturating_sub(info.keys.last.unsigned_abs() as usize),
-    };
-    let first = if info.keys.first == 0 { usize::MAX } else { info.keys.first };
-    let step = info.keys.step.max(1);
-    (first..=last).step_by(step).filter_map(move |index| args.get(index))
+    key_specs::of(info).flat_map(move |spec| spec.positions(args)).map(move |index| args.at(index))
 }
 
 static INDEX: LazyLock<Index> = LazyLock::new(Index::new);
 
 /// The size of the index: several times the number of commands.
-const SLOTS: usize = 512;
-/// The longest name of a command, so that it fits in one word.
+const SLOTS: usize = 1024;
+/// The longest name that fits in one word.
 const NAME_BYTES_MAX: usize = 15;
 
 /// A hash table of rows by name, with open addressing. Names are folded into one word.
 struct Index {
     slots: [Option<(u128, &'static CommandInfo)>; SLOTS],
+    /// The few rows with longer names.
+    long_names: Vec<&'static CommandInfo>,
 }
 
 impl Index {
@@ -358,12 +365,15 @@ impl Index {
             }
             slots[slot] = Some((word, info));
         }
-        Self { slots }
+        Self { slots, long_names: all().filter(|info| info.name.len() > NAME_BYTES_MAX).collect() }
     }
 
     #[inline]
     fn get(&self, name: &[u8]) -> Option<&'static CommandInfo> {
-        let word = fold(name)?;
+        let Some(word) = fold(name) else {
+            let mut rows = self.long_names.iter().copied();
+            return rows.find(|info| name.eq_ignore_ascii_case(info.name.as_bytes()));
+        };
         let mut slot = first_slot(word);
         // The loop ends, since the table is never full.
         while let Some((known, info)) = self.slots[slot] {

@@ -291,7 +291,10 @@ fn keys_of(cx: &Context<'_>, queue: &Queue, watched: &WatchList) -> KeySet {
 /// Whether the keys that a command uses cannot be told from its arguments.
 fn touches_any_key(info: &CommandInfo) -> bool {
     let is_of_keyspace = info.all_categories() & category::KEYSPACE != 0;
-    let has_no_keys = info.keys.first == 0;
+    let has_no_keys = info.keys.first == 0 && info.keys.specs.is_empty();
     has_no_keys && (is_of_keyspace || info.flags & flag::WRITE != 0)
-        || matches!(info.name, "copy" | "move" | "sort" | "sort_ro")
+        || matches!(
+            info.name,
+            "copy" | "move" | "sort" | "sort_ro" | "georadius" | "georadiusbymember"
+        )
 }

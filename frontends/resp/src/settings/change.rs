@@ -122,8 +122,8 @@ pub(super) fn client_limit(shared: &Shared) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) fn sketch_limit(shared: &Shared) -> Result<(), Problem> {
-    shared.apply_sketch_limit();
+pub(super) fn encoding_limits(shared: &Shared) -> Result<(), Problem> {
+    shared.apply_encoding_limits();
     Ok(())
 }
 

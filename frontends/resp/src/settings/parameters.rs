@@ -1,7 +1,7 @@
 //! All parameters, one row each. Flags, environment, files, CONFIG and the manual are derived from
 //! this table.
 
-use ferrokit_redis::EvictionPolicy;
+use ferrokit_redis::{EncodingLimit, EvictionPolicy};
 
 use super::change::{self, Change};
 use super::choices::{Access, Io, LogFormat, LogLevel, Supervised};
@@ -123,8 +123,38 @@ settings! {
     /// Minutes after which the access counters of the LFU policies fall by one.
     "lfu-decay-time" Change::Applied(change::data_limit), lfu_decay_time: Number = Number::new(1, 0, INT);
     /// The largest sparse HyperLogLog.
-    "hll-sparse-max-bytes" Change::Applied(change::sketch_limit), hll_sparse_max_bytes: Memory =
+    "hll-sparse-max-bytes" Change::Applied(change::encoding_limits), hll_sparse_max_bytes: Memory =
         Memory::new(3000, 0, EVER as u64);
+    /// The most fields of a hash that keeps their order.
+    "hash-max-listpack-entries" / "hash-max-ziplist-entries" Change::Applied(change::encoding_limits), hash_max_listpack_entries: Number =
+        Number::new(EncodingLimit::HashEntries.default_value(), 0, EVER);
+    /// The longest field or value of such a hash.
+    "hash-max-listpack-value" / "hash-max-ziplist-value" Change::Applied(change::encoding_limits), hash_max_listpack_value: Memory =
+        Memory::new(EncodingLimit::HashValue.default_value() as u64, 0, EVER as u64);
+    /// The largest list that is called a listpack: in elements, or -1 to -5 for 4 KiB to 64 KiB.
+    "list-max-listpack-size" / "list-max-ziplist-size" Change::Applied(change::encoding_limits), list_max_listpack_size: Number =
+        Number::new(EncodingLimit::ListSize.default_value(), -INT - 1, INT);
+    /// The most members of a set of integers that is kept sorted.
+    "set-max-intset-entries" Change::Applied(change::encoding_limits), set_max_intset_entries: Number =
+        Number::new(EncodingLimit::IntsetEntries.default_value(), 0, EVER);
+    /// The most members of another set that keeps their order.
+    "set-max-listpack-entries" Change::Applied(change::encoding_limits), set_max_listpack_entries: Number =
+        Number::new(EncodingLimit::SetEntries.default_value(), 0, EVER);
+    /// The longest member of such a set.
+    "set-max-listpack-value" Change::Applied(change::encoding_limits), set_max_listpack_value: Number =
+        Number::new(EncodingLimit::SetValue.default_value(), 0, EVER);
+    /// The most members of a sorted set without an index by member.
+    "zset-max-listpack-entries" / "zset-max-ziplist-entries" Change::Applied(change::encoding_limits), zset_max_listpack_entries: Number =
+        Number::new(EncodingLimit::SortedSetEntries.default_value(), 0, EVER);
+    /// The longest member of such a sorted set.
+    "zset-max-listpack-value" / "zset-max-ziplist-value" Change::Applied(change::encoding_limits), zset_max_listpack_value: Memory =
+        Memory::new(EncodingLimit::SortedSetValue.default_value() as u64, 0, EVER as u64);
+    /// The most bytes that approximate trimming removes from a stream as one unit; 0: no limit.
+    "stream-node-max-bytes" Change::Applied(change::encoding_limits), stream_node_max_bytes: Memory =
+        Memory::new(EncodingLimit::StreamNodeBytes.default_value() as u64, 0, EVER as u64);
+    /// The most entries of such a unit; 0: no limit.
+    "stream-node-max-entries" Change::Applied(change::encoding_limits), stream_node_max_entries: Number =
+        Number::new(EncodingLimit::StreamNodeEntries.default_value(), 0, EVER);
 
     /// The events of keys that are published.
     "notify-keyspace-events" Change::Applied(change::key_events), notify_keyspace_events: List<KeyEvents> =

@@ -212,25 +212,8 @@ static UNSUPPORTED: &[Unsupported] = &[
         ..TUNING
     },
     Unsupported {
-        names: &[
-            "hash-max-listpack-entries 512",
-            "hash-max-ziplist-entries 512",
-            "hash-max-listpack-value 64",
-            "hash-max-ziplist-value 64",
-            "list-compress-depth 0",
-            "list-max-listpack-size -2",
-            "list-max-ziplist-size -2",
-            "set-max-intset-entries 512",
-            "set-max-listpack-entries 128",
-            "set-max-listpack-value 64",
-            "zset-max-listpack-entries 128",
-            "zset-max-ziplist-entries 128",
-            "zset-max-listpack-value 64",
-            "zset-max-ziplist-value 64",
-            "stream-node-max-bytes 4096",
-            "stream-node-max-entries 100",
-        ],
-        why: "there are no collection types yet",
+        names: &["list-compress-depth 0"],
+        why: "compression is the engine's task",
         ..TUNING
     },
     Unsupported {
