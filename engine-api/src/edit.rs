@@ -109,7 +109,7 @@ const SAVED_BYTES_MIN: usize = 64;
 
 /// The splices of an [`Edit`], borrowed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Splices<'a>(&'a [u8]);
+pub struct Splices<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Splices<'a> {
     /// Returns the splices that [`as_bytes`](Self::as_bytes) gave; `None` for other bytes.

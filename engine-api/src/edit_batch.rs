@@ -1,7 +1,9 @@
 //! [`EditBatch`]: edits of several keys, with puts and deletes, that take effect together.
 
+use std::ops::Range;
+
 use crate::batch::WriteBatch;
-use crate::edit::{Edit, Splices};
+use crate::edit::Splices;
 use crate::entry::{KeyspaceId, UnixMillis};
 use crate::error::{Error, ErrorKind};
 use crate::op::Op;
@@ -38,11 +40,12 @@ impl KeyEdit<'_> {
     }
 }
 
+/// An edit whose key and splices lie in the batch's bytes.
 #[derive(Debug, Clone)]
-struct OwnedKeyEdit {
+struct PlacedEdit {
     keyspace: KeyspaceId,
-    key: Box<[u8]>,
-    edit: Edit,
+    key: Range<usize>,
+    splices: Range<usize>,
     expire_at: Option<UnixMillis>,
 }
 
@@ -51,7 +54,8 @@ struct OwnedKeyEdit {
 pub struct EditBatch {
     /// The puts and deletes.
     pub writes: WriteBatch,
-    edits: Vec<OwnedKeyEdit>,
+    edits: Vec<PlacedEdit>,
+    bytes: Vec<u8>,
 }
 
 impl EditBatch {
@@ -69,18 +73,28 @@ impl EditBatch {
         splices: Splices<'_>,
         expire_at: Option<UnixMillis>,
     ) -> &mut Self {
-        let (key, edit) = (key.into(), splices.into());
-        self.edits.push(OwnedKeyEdit { keyspace, key, edit, expire_at });
+        let [key, splices] = [key, splices.as_bytes()].map(|bytes| {
+            self.bytes.extend_from_slice(bytes);
+            self.bytes.len() - bytes.len()..self.bytes.len()
+        });
+        self.edits.push(PlacedEdit { keyspace, key, splices, expire_at });
         self
+    }
+
+    /// Removes all writes and edits, and keeps the buffers.
+    pub fn clear(&mut self) {
+        self.writes.clear();
+        self.edits.clear();
+        self.bytes.clear();
     }
 
     /// Returns the edits, in the order they were added.
     pub fn edits(&self) -> impl ExactSizeIterator<Item = KeyEdit<'_>> + Clone {
-        self.edits.iter().map(|owned| KeyEdit {
-            keyspace: owned.keyspace,
-            key: &owned.key,
-            splices: owned.edit.splices(),
-            expire_at: owned.expire_at,
+        self.edits.iter().map(|edit| KeyEdit {
+            keyspace: edit.keyspace,
+            key: &self.bytes[edit.key.clone()],
+            splices: Splices(&self.bytes[edit.splices.clone()]),
+            expire_at: edit.expire_at,
         })
     }
 }

@@ -22,6 +22,8 @@ const TURNS_GIVEN: usize = 64;
 /// The keys that a claim locks.
 #[derive(Debug, Clone)]
 pub(crate) enum Claimed {
+    /// This key. It needs no allocation.
+    One(KeyName),
     /// These keys, ascending and without duplicates.
     Keys(Vec<KeyName>),
     /// All keys of all databases.
@@ -37,6 +39,7 @@ impl Claimed {
 
     pub(crate) fn covers(&self, name: &KeyName) -> bool {
         match self {
+            Self::One(only) => only == name,
             Self::Keys(names) => names.binary_search(name).is_ok(),
             Self::All => true,
         }
@@ -45,6 +48,7 @@ impl Claimed {
     /// Splits the keys by stripe, in the order of the stripes.
     fn parts<'a>(&'a self, all: &'a Stripes) -> impl Iterator<Item = (&'a Stripe, Part<'a>)> {
         let (names, stripes) = match self {
+            Self::One(name) => (std::slice::from_ref(name), 0),
             Self::Keys(names) => (names.as_slice(), 0),
             Self::All => ([].as_slice(), STRIPES),
         };

@@ -51,6 +51,7 @@ impl Db<'_> {
             let _under_way = store.stripes.write_all();
             let options = db.write_options();
             let written = store.engine().clear_keyspace(keyspace, &options).await?;
+            store.paging.reclaimer.suspect_all();
             store.expiry_schedule.forget_round(keyspace);
             db.tally().join(written.ticket);
             db.tally().changes += 1;
@@ -70,7 +71,8 @@ impl Db<'_> {
         db.touch_watched(b, Some(a)).await?;
         let store = db.store();
         let under_way = store.stripes.write_all();
-        let written = store.engine().swap_keyspaces(a, b, &db.write_options()).await?;
+        let written =
+            store.engine().swap_keyspaces(a, b, &store.logged(&db.write_options())).await?;
         drop(under_way);
         db.tally().join(written.ticket);
         db.tally().changes += 1;

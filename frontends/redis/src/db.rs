@@ -46,6 +46,9 @@ impl Tally {
 /// [`KvEngine::update`](ferrokit_engine::KvEngine::update).
 pub type Change<'a> = dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a;
 
+/// Receives the elements or members of a collection.
+pub type VisitBytes<'a, T = ()> = dyn FnMut(&[u8]) -> T + Send + 'a;
+
 /// What the function of an update or an edit has decided.
 #[derive(Clone, Copy)]
 pub(crate) struct Decision {
@@ -169,6 +172,14 @@ impl<'s> Db<'s> {
         }
     }
 
+    /// Like [`touch`](Self::touch), for a caller that has the key's hash.
+    #[inline]
+    pub(crate) fn touch_hashed(&self, hash: KeyHash) {
+        if self.notes_accesses {
+            self.store.note_access(hash);
+        }
+    }
+
     /// Reads the entry of a key in its stored form, and returns whether the key exists. Does not
     /// count as a hit or a miss.
     ///
@@ -288,6 +299,15 @@ impl<'s> Db<'s> {
     /// # Errors
     /// The engine's errors.
     pub async fn remove(&mut self, key: &[u8]) -> Result<bool> {
+        let reclaimer = &self.store.paging.reclaimer;
+        let id = if reclaimer.has_pages() { self.peek_collection_id(key).await? } else { None };
+        let existed = self.remove_value(key).await?;
+        reclaimer.suspect(id.unwrap_or(0));
+        Ok(existed)
+    }
+
+    /// Like [`remove`](Self::remove), for a value whose pages stay in use.
+    pub(crate) async fn remove_value(&mut self, key: &[u8]) -> Result<bool> {
         let hash = KeyHash::of(self.keyspace, key);
         self.store.forget_accesses(hash);
         if self.overlay.is_some() {
@@ -466,6 +486,14 @@ impl<'s> Db<'s> {
         let mut transaction = Transaction::begin(self.store, keys).await;
         transaction.durability = self.durability;
         Scope(Some(transaction))
+    }
+
+    /// Like [`begin`](Self::begin), for a command that is atomic by itself if it has one key.
+    pub(crate) async fn begin_if_several(&self, keys: &[&[u8]]) -> Scope<'s> {
+        if keys.len() < 2 {
+            return Scope(None);
+        }
+        self.begin(self.key_set(keys.iter().copied())).await
     }
 
     /// These keys of this database.

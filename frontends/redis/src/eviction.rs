@@ -7,6 +7,7 @@ pub use ferrokit_engine::EvictionPolicy;
 use ferrokit_engine::eviction::{Ranking, SearchStep, Victim};
 use ferrokit_engine::{Edit, KeyspaceId, Parts, Update};
 
+use crate::collection::Header;
 use crate::db::Tally;
 use crate::events::{ClientId, Event, EventClass};
 use crate::refusal::Result;
@@ -58,6 +59,11 @@ impl Store {
         samples: usize,
         tally: &mut Tally,
     ) -> Result<EvictionStep> {
+        if self.paging.reclaimer.has_work() {
+            // The last victim may have been a collection whose pages still count.
+            Box::pin(self.reclaim_step(tally)).await?;
+            return Ok(EvictionStep::Searching);
+        }
         // The expiry cycle clears a database's flag while it begins a round.
         let has_expiries = |id| self.may_expire(id) || self.expiry_figures(id).keys > 0;
         if policy.is_volatile() && !(0..self.databases()).map(KeyspaceId).any(has_expiries) {
@@ -87,13 +93,18 @@ impl Store {
         tally: &mut Tally,
     ) -> Result<EvictionStep> {
         let mut db = self.db(victim.keyspace, ClientId::default(), tally).without_touching();
+        let mut pages = 0;
         let mut remove = |current: Option<Parts<'_>>, _: &mut Edit| match current {
-            Some(parts) if ranking.policy.admits(parts.expire_at) => Update::Delete,
+            Some(parts) if ranking.policy.admits(parts.expire_at) => {
+                pages = Header::id_in(parts);
+                Update::Delete
+            }
             _ => Update::Keep,
         };
-        if !db.edit(&victim.key, &[], &mut remove).await? {
+        if !db.edit(&victim.key, &[Header::SPAN], &mut remove).await? {
             return Ok(EvictionStep::Searching);
         }
+        self.paging.reclaimer.suspect(pages);
         db.happened(EVICTED, &victim.key);
         self.victims.note_evicted(victim, ranking);
         self.note_evicted();

@@ -180,6 +180,14 @@ impl Store {
         self.interest().includes(WANTS_EXPIRED) || self.interest().includes(Interest::MODIFICATIONS)
     }
 
+    /// Records an expiry that the holder of the key's claim has written.
+    pub(crate) fn note_expiry(&self, keyspace: KeyspaceId, key: &[u8], at: UnixMillis) {
+        self.expiry_schedule.note_database(keyspace);
+        if self.keeps_deadlines() {
+            self.keep_deadline(keyspace, key, at);
+        }
+    }
+
     /// Records the deadline of a key that was just written. Called before the key's stripe is
     /// released, and after the write has touched the watches on the key.
     #[cold]
@@ -229,8 +237,8 @@ impl Store {
     }
 
     /// One step of the cycle. It visits about `budget` entries of each database that may have
-    /// expiries, and handles the deadlines that are due. One task should call it about ten times a
-    /// second.
+    /// expiries, handles the deadlines that are due, and deletes pages of collections that are gone.
+    /// One task should call it about ten times a second.
     ///
     /// # Errors
     /// The engine's errors.
@@ -246,7 +254,7 @@ impl Store {
                 self.sweep_expiries(keyspace, budget).await?;
             }
         }
-        Ok(())
+        Box::pin(self.reclaim_pages()).await
     }
 
     async fn sweep_expiries(&self, keyspace: KeyspaceId, budget: usize) -> Result<()> {

@@ -32,8 +32,8 @@ impl KeyHash {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyName {
     pub(crate) hash: KeyHash,
-    keyspace: KeyspaceId,
-    key: SmallVec<[u8; 40]>,
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) key: SmallVec<[u8; 40]>,
 }
 
 impl KeyName {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use ferrokit_engine::{Edit, Entry, KeyspaceId, Parts, Span, UnixMillis, Update};
+use ferrokit_engine::{Edit, Entry, KeyspaceId, Parts, UnixMillis, Update};
 
+use crate::collection::Header;
 use crate::db::{Db, ManyVisitor};
 use crate::events::Event;
 use crate::refusal::{Refusal, Result};
@@ -12,8 +13,6 @@ use crate::transaction::KeySet;
 use crate::value::{Type, Value};
 
 const DEL: Event = Event::generic("del");
-/// The start of a value, which tells its type and its encoding.
-const HEAD: Span = Span::at(0, 64);
 
 /// The conditions under which EXPIRE changes an expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -46,7 +45,7 @@ pub struct KeyInfo {
     pub encoding: &'static str,
     /// When it expires, if ever.
     pub expire_at: Option<UnixMillis>,
-    /// Bytes of the stored value.
+    /// Bytes of the stored value, with the elements in a collection's pages.
     pub value_bytes: usize,
 }
 
@@ -126,15 +125,16 @@ impl Db<'_> {
     pub async fn key_info(&mut self, key: &[u8]) -> Result<Option<KeyInfo>> {
         let mut info = None;
         let mut visit = |parts: Parts<'_>| {
-            let value = Value::decode(parts.span(HEAD).unwrap_or_default());
+            let start = parts.span(Header::SPAN).unwrap_or_default();
+            let value = Value::decode(start);
             info = Some(KeyInfo {
                 kind: value.kind(),
                 encoding: value.encoding(),
                 expire_at: parts.expire_at,
-                value_bytes: parts.value_len(),
+                value_bytes: parts.value_len() + Header::of(start).map_or(0, |it| it.paged_bytes()),
             });
         };
-        self.peek_parts(key, &[HEAD], &mut visit).await?;
+        self.peek_parts(key, &[Header::SPAN], &mut visit).await?;
         Ok(info)
     }
 
@@ -238,7 +238,8 @@ impl Db<'_> {
             return Ok(false);
         }
         db.put_as_new(to, &copied.value, copied.expire_at).await?;
-        db.remove(from).await?;
+        db.hand_pages_over(&copied.value, to);
+        db.remove_value(from).await?;
         db.happened(Event::generic("rename_from"), from);
         db.happened(Event::generic("rename_to"), to);
         self.commit(scope).await?;
@@ -271,7 +272,8 @@ impl Db<'_> {
         if !replaces && destination.has(to).await? {
             return Ok(false);
         }
-        destination.put_as_new(to, &copied.value, copied.expire_at).await?;
+        let value = destination.copy_pages(copied.value, to).await?;
+        destination.put_as_new(to, &value, copied.expire_at).await?;
         destination.happened(Event::generic("copy_to"), to);
         self.commit(scope).await?;
         Ok(true)
@@ -292,7 +294,8 @@ impl Db<'_> {
         }
         let mut destination = db.at(keyspace);
         destination.put_as_new(key, &copied.value, copied.expire_at).await?;
-        db.remove(key).await?;
+        db.hand_pages_over(&copied.value, key);
+        db.remove_value(key).await?;
         db.happened(Event::generic("move_from"), key);
         db.at(keyspace).happened(Event::generic("move_to"), key);
         self.commit(scope).await?;

@@ -10,10 +10,11 @@ use ferrokit_engine::{
 };
 
 use crate::db::{Db, Decision};
+use crate::overlay::{PendingEdit, PendingWrite};
 use crate::pace::note_bytes;
 use crate::refusal::{Refusal, Result};
+use crate::store::Store;
 use crate::stripes::KeyHash;
-use crate::transaction::{PendingEdit, PendingWrite};
 
 /// A transaction copies values up to this length.
 const COPIED_BYTES_MAX: usize = 256;
@@ -22,6 +23,14 @@ const COPIED_BYTES_MAX: usize = 256;
 const EXPIRY_MARGIN_MILLIS: u64 = 60_000;
 
 type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
+
+impl Store {
+    /// Whether a transaction may keep an edit of a value with this expiry, instead of the value.
+    pub(crate) fn may_commit_edit(&self, expire_at: Option<UnixMillis>) -> bool {
+        self.engine().as_edit_batches().is_some()
+            && expire_at.is_none_or(|at| at > self.now().plus(EXPIRY_MARGIN_MILLIS))
+    }
+}
 
 impl Db<'_> {
     /// Reads spans of a key in its stored form, and returns whether the key exists. Counts neither
@@ -196,14 +205,7 @@ impl Db<'_> {
         let pending = self.pending(key).filter(|_| old.is_some());
         let commits_edit = match pending {
             Some(pending) => pending.edit.is_some(),
-            None => {
-                len > COPIED_BYTES_MAX
-                    && engine.as_edit_batches().is_some()
-                    && !Entry::is_expired_at(
-                        old_expiry,
-                        self.store.now().plus(EXPIRY_MARGIN_MILLIS),
-                    )
-            }
+            None => len > COPIED_BYTES_MAX && self.store.may_commit_edit(old_expiry),
         };
         // Each read goes through all edits so far. From some number on, one copy is cheaper.
         let splices = || {

@@ -29,6 +29,10 @@ impl Refusal {
     pub const NOT_AN_INTEGER: Self = Self::text("ERR value is not an integer or out of range");
     /// Not a number.
     pub const NOT_A_FLOAT: Self = Self::text("ERR value is not a valid float");
+    /// The value of a hash's field is not a 64-bit integer.
+    pub const FIELD_NOT_AN_INTEGER: Self = Self::text("ERR hash value is not an integer");
+    /// The value of a hash's field is not a number.
+    pub const FIELD_NOT_A_FLOAT: Self = Self::text("ERR hash value is not a float");
     /// There is no database with this number.
     pub const NO_SUCH_DATABASE: Self = Self::text("ERR DB index is out of range");
     /// The source of RENAME or a similar command does not exist.
@@ -103,6 +107,8 @@ impl RefusalKind {
         (Refusal::SYNTAX, Self::Syntax),
         (Refusal::NOT_AN_INTEGER, Self::NotAnInteger),
         (Refusal::NOT_A_FLOAT, Self::NotAFloat),
+        (Refusal::FIELD_NOT_AN_INTEGER, Self::NotAnInteger),
+        (Refusal::FIELD_NOT_A_FLOAT, Self::NotAFloat),
         (Refusal::OVERFLOW, Self::Overflow),
         (Refusal::NOT_FINITE, Self::NotFinite),
         (Refusal::TOO_LONG, Self::TooLong),

@@ -12,6 +12,7 @@ use ferrokit_engine::{
     WriteOptions,
 };
 
+use crate::collection::Paging;
 use crate::db::{Db, Tally};
 use crate::encoding_limits::EncodingLimits;
 use crate::events::{ClientId, Event, Interest, Observer};
@@ -20,6 +21,7 @@ use crate::pace;
 use crate::refusal::{Refusal, Result};
 use crate::scan_cursors::ScanCursors;
 use crate::stripes::Stripes;
+use crate::waiters::Waiters;
 
 /// The number of databases, if the engine has as many keyspaces.
 pub const DATABASES: u32 = 16;
@@ -37,6 +39,8 @@ pub struct Store {
     env: Env,
     databases: u32,
     pub(crate) stripes: Stripes,
+    pub(crate) paging: Paging,
+    pub(crate) waiters: Arc<Waiters>,
     pub(crate) accesses: Option<AccessTable>,
     pub(crate) expiry_schedule: ExpirySchedule,
     pub(crate) victims: VictimSearch,
@@ -86,6 +90,8 @@ impl Store {
             engine,
             env: env.clone(),
             stripes: Stripes::new(),
+            paging: Paging::new(),
+            waiters: Arc::new(Waiters::new()),
             accesses,
             opened_at: env.clock.monotonic(),
             durability: AtomicU8::new(durability as u8),
@@ -188,7 +194,11 @@ impl Store {
     /// [`committed`](Self::committed) awaits their tickets.
     #[inline]
     pub(crate) fn write_options(&self, level: Option<Durability>) -> WriteOptions {
-        WriteOptions::with_durability(level.unwrap_or_else(|| self.durability())).applied()
+        let level = level.unwrap_or_else(|| self.durability());
+        if level == Durability::Memory {
+            self.paging.note_unlogged_write();
+        }
+        WriteOptions::with_durability(level).applied()
     }
 
     /// Waits until everything that `ticket` covers is durable.
@@ -299,6 +309,7 @@ impl Store {
 
     #[inline]
     pub(crate) fn tell_modified(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
+        self.waiters.signal(keyspace, key, client);
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()
         {
@@ -307,6 +318,7 @@ impl Store {
     }
 
     pub(crate) fn tell_flushed(&self, keyspace: Option<KeyspaceId>, client: ClientId) {
+        self.waiters.signal_all(client);
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()
         {

@@ -33,6 +33,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::KeyspaceId;
+use smallvec::SmallVec;
 
 pub(crate) use self::writes::{BatchWrite, KeyWrite};
 pub(crate) use crate::key_name::KeyHash;
@@ -143,12 +144,26 @@ impl Stripes {
         self.write_in(keys.map(|(of, key)| KeyHash::of(of, key).stripe() as u16).collect())
     }
 
+    /// Like [`write_batch`](Self::write_batch), by the holder of the keys' claim. It touches their
+    /// watches first: even a write that fails may have taken effect.
+    #[inline]
+    pub(crate) fn write_claimed<'k>(
+        &self,
+        keys: impl IntoIterator<Item = (KeyHash, KeyspaceId, &'k [u8])>,
+    ) -> BatchWrite<'_> {
+        let touch = |(hash, keyspace, key)| {
+            self.of(hash).touch(keyspace, key);
+            hash.stripe() as u16
+        };
+        self.write_in(keys.into_iter().map(touch).collect())
+    }
+
     /// Like [`write_batch`](Self::write_batch), for all keys.
     pub(crate) fn write_all(&self) -> BatchWrite<'_> {
         self.write_in((0..STRIPES as u16).collect())
     }
 
-    fn write_in(&self, stripes: Vec<u16>) -> BatchWrite<'_> {
+    fn write_in(&self, stripes: SmallVec<[u16; 12]>) -> BatchWrite<'_> {
         for index in &stripes {
             self.stripe(usize::from(*index)).word.fetch_add(WRITING_ONE, Ordering::AcqRel);
         }

@@ -10,149 +10,15 @@
 
 use std::collections::HashMap;
 
-use ferrokit_engine::{Durability, Edit, EditBatch, KeyspaceId, UnixMillis, WriteOptions};
+use ferrokit_engine::{Durability, KeyspaceId};
 
 use crate::claims::{Claim, Claimed};
 use crate::db::Tally;
-use crate::events::{ClientId, Event};
+use crate::events::ClientId;
 use crate::key_name::KeyName;
+pub use crate::overlay::{Overlay, WriteStamp};
 use crate::refusal::Result;
 use crate::store::Store;
-
-/// The last state that a transaction has given to a key.
-#[derive(Debug, Default)]
-pub(crate) struct PendingWrite {
-    keyspace: KeyspaceId,
-    key: Box<[u8]>,
-    /// The whole value, if the transaction has it. Without a value or an edit, the key is deleted.
-    pub(crate) value: Option<Vec<u8>>,
-    /// What the commit writes instead of the value.
-    pub(crate) edit: Option<PendingEdit>,
-    pub(crate) expire_at: Option<UnixMillis>,
-    stamp: WriteStamp,
-}
-
-/// The edits of a value that the engine holds.
-#[derive(Debug)]
-pub(crate) struct PendingEdit {
-    pub(crate) edit: Edit,
-    /// The length of the edited value.
-    pub(crate) len: usize,
-}
-
-/// Identifies one write among all writes of a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct WriteStamp(u64);
-
-/// The writes of a transaction that are not committed yet.
-#[derive(Debug, Default)]
-pub struct Overlay {
-    /// In the order of the first write to each key.
-    entries: Vec<PendingWrite>,
-    places: HashMap<(KeyspaceId, Box<[u8]>), usize>,
-    events: Vec<(Event, KeyspaceId, Box<[u8]>)>,
-    last_write: WriteStamp,
-}
-
-impl Overlay {
-    pub(crate) fn get(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&PendingWrite> {
-        if self.entries.is_empty() {
-            return None;
-        }
-        let place = *self.places.get(&(keyspace, key.into()))?;
-        self.entries.get(place)
-    }
-
-    pub(crate) fn put(
-        &mut self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        value: &[u8],
-        expire_at: Option<UnixMillis>,
-    ) {
-        let pending = self.write_to(keyspace, key);
-        (pending.value, pending.edit, pending.expire_at) = (Some(value.to_vec()), None, expire_at);
-    }
-
-    pub(crate) fn delete(&mut self, keyspace: KeyspaceId, key: &[u8]) {
-        let pending = self.write_to(keyspace, key);
-        (pending.value, pending.edit, pending.expire_at) = (None, None, None);
-    }
-
-    /// The write that gave a key its state. `None` if this transaction has not written the key, or
-    /// if the write is already in the engine.
-    pub fn stamp(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<WriteStamp> {
-        self.get(keyspace, key).map(|overlaid| overlaid.stamp)
-    }
-
-    /// Returns the state of a key for the next write to change.
-    pub(crate) fn write_to(&mut self, keyspace: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
-        let place = *self.places.entry((keyspace, key.into())).or_insert_with(|| {
-            self.entries.push(PendingWrite {
-                keyspace,
-                key: key.into(),
-                ..PendingWrite::default()
-            });
-            self.entries.len() - 1
-        });
-        self.last_write.0 += 1;
-        let pending = &mut self.entries[place];
-        pending.stamp = self.last_write;
-        pending
-    }
-
-    pub(crate) fn note_event(&mut self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
-        self.events.push((event, keyspace, key.into()));
-    }
-
-    /// Writes the overlay as one batch, and sends the notifications.
-    pub(crate) async fn write_out(
-        &mut self,
-        store: &Store,
-        options: &WriteOptions,
-        client: ClientId,
-        tally: &mut Tally,
-    ) -> Result<()> {
-        if !self.entries.is_empty() {
-            let keys = self.entries.iter().map(|entry| (entry.keyspace, &*entry.key));
-            let _under_way = store.stripes.write_batch(keys);
-            let mut batch = EditBatch::new();
-            for entry in &self.entries {
-                let PendingWrite { keyspace, ref key, expire_at, .. } = *entry;
-                match (&entry.edit, &entry.value) {
-                    (Some(pending), _) => {
-                        _ = batch.edit(keyspace, key, pending.edit.splices(), expire_at)
-                    }
-                    (None, Some(value)) => _ = batch.writes.put(keyspace, key, value, expire_at),
-                    (None, None) => _ = batch.writes.delete(keyspace, key),
-                }
-                // Touch the watches first: even if the write fails, it may have taken effect.
-                store.stripes.touch(entry.keyspace, &entry.key);
-            }
-            // The overlay has edits only if the engine takes them.
-            let written = match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0)
-            {
-                Some(batches) => batches.write_edits(&batch, options).await?,
-                None => store.engine().write(&batch.writes, options).await?,
-            };
-            tally.join(written.ticket);
-            for entry in self.entries.drain(..) {
-                store.tell_modified(entry.keyspace, &entry.key, client);
-                if let Some(at) = entry.expire_at {
-                    store.expiry_schedule.note_database(entry.keyspace);
-                    if store.keeps_deadlines() {
-                        store.keep_deadline(entry.keyspace, &entry.key, at);
-                    }
-                }
-            }
-            self.places.clear();
-        }
-        for (event, keyspace, key) in self.events.drain(..) {
-            store.tell_event(event, keyspace, &key);
-        }
-        Ok(())
-    }
-}
 
 /// The keys that a transaction may read and write.
 #[derive(Debug, Clone)]
@@ -221,7 +87,7 @@ impl<'s> Transaction<'s> {
             return true;
         }
         let name = KeyName::new(keyspace, key);
-        let claim = self.store.stripes.try_claim(Claimed::of(vec![name.clone()])).await;
+        let claim = self.store.stripes.try_claim(Claimed::One(name.clone())).await;
         claim.map(|claim| self.added.insert(name, claim)).is_some()
     }
 

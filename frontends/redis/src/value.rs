@@ -11,6 +11,7 @@
 //! | `0xFE` | a string that was edited while it was short; its encoding is `raw` |
 //! | `0xFF` | a string that begins with a byte of `0xF8` or above |
 
+use crate::collection::Header;
 use crate::integer::parse_integer;
 
 /// The first byte value that is a mark.
@@ -38,6 +39,11 @@ pub enum Type {
 }
 
 impl Type {
+    /// The mark of a collection of this type.
+    pub(crate) const fn mark(self) -> u8 {
+        FIRST_MARK - 1 + self as u8
+    }
+
     /// The name that TYPE returns.
     pub const fn name(self) -> &'static str {
         match self {
@@ -122,7 +128,10 @@ impl<'a> Value<'a> {
                 "embstr"
             }
             Self::String { .. } => "raw",
-            Self::Other { .. } | Self::Unknown(_) => "unknown",
+            Self::Other { kind, mut bytes } => {
+                Header::take(&mut bytes).map_or("unknown", |header| header.encoding.name(kind))
+            }
+            Self::Unknown(_) => "unknown",
         }
     }
 }

@@ -12,7 +12,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 
-use ferrokit_redis::Tally;
+use ferrokit_redis::{ClientId, Tally};
 
 use crate::commands::{self, Context};
 use crate::fair_share::Turn;
@@ -284,6 +284,10 @@ impl<'b> Batch<'b> {
         }
         if self.tally.misses > misses && self.worker.shared.store.has_due_expiries() {
             self.publish_expired().await;
+        }
+        let store = &self.worker.shared.store;
+        if store.is_serving_waiters() && self.session.blocked.is_none() {
+            store.waiters_served(ClientId(self.session.client.id)).await;
         }
         self.worker.shared.tracking.flush();
         let reply = &mut self.workspace.reply;

@@ -1,21 +1,25 @@
-//! [`Blocked`]: a command that is answered later, as WAIT is. Until then its connection runs no
-//! other command.
+//! [`Blocked`]: a command that is answered later, as BLPOP and WAIT are. Until then its connection
+//! runs no other command.
 //!
 //! The command puts a [`Blocked`] into its session. That ends the batch, and the replies before it
-//! are sent. Then the connection waits for a timeout, for another client's CLIENT UNBLOCK, or for
-//! its own end. Requests that arrive meanwhile run afterwards.
+//! are sent. Then the connection waits for its turn at a key, for a timeout, for another client's
+//! CLIENT UNBLOCK, or for its own end. Requests that arrive meanwhile run afterwards.
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use ferrokit_redis::Waiter;
+
 use crate::client::{Client, flag};
-use crate::resp::Reply;
+use crate::resp::{OwnedCommand, Reply};
 
 /// The reply of a command whose timeout has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeferredReply {
+    /// A command that waits for keys: a null array.
+    Nothing,
     /// WAIT: the number of replicas that have the writes.
     Replicas(i64),
     /// WAITAOF: the number of logs that have the writes, of this server and of replicas.
@@ -23,13 +27,19 @@ pub(crate) enum DeferredReply {
 }
 
 /// A command that waits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Blocked {
     /// `None` for no limit.
     pub(crate) timeout: Option<Duration>,
     pub(crate) reply: DeferredReply,
     /// False after CLIENT REPLY OFF or SKIP.
     pub(crate) is_answered: bool,
+    pub(crate) retry: Option<Retry>,
+}
+
+/// What a command that waits for keys needs to run again.
+pub(crate) struct Retry {
+    pub(crate) waiter: Waiter,
+    pub(crate) request: OwnedCommand,
 }
 
 /// How CLIENT UNBLOCK ends a wait.
@@ -82,13 +92,13 @@ impl<'c> Waiting<'c> {
     }
 
     /// Completes at the timeout, or when the client is unblocked.
-    pub(crate) async fn over(&self, blocked: &Blocked) {
+    pub(crate) async fn over(&self, timeout: Option<Duration>) {
         // CLIENT UNBLOCK wakes the client's task.
         let unblocked = poll_fn(|_| match self.0.waits.is_over() {
             true => Poll::Ready(()),
             false => Poll::Pending,
         });
-        match blocked.timeout {
+        match timeout {
             None => unblocked.await,
             Some(timeout) => tokio::select! {
                 () = unblocked => {}
@@ -98,7 +108,7 @@ impl<'c> Waiting<'c> {
     }
 
     /// Answers the command. Returns the error, if the reply is one.
-    pub(crate) fn answer(self, blocked: &Blocked, reply: &mut Reply) -> Option<&'static str> {
+    pub(crate) fn answer(&self, blocked: &Blocked, reply: &mut Reply) -> Option<&'static str> {
         let is_error = self.0.waits.end();
         if !blocked.is_answered {
             return None;
@@ -108,6 +118,7 @@ impl<'c> Waiting<'c> {
             return Some(UNBLOCKED);
         }
         match blocked.reply {
+            DeferredReply::Nothing => reply.null_array(),
             DeferredReply::Replicas(count) => reply.integer(count),
             DeferredReply::Logs { local, replicas } => {
                 reply.array(2);

@@ -185,8 +185,12 @@ impl Client {
         self.last_command.store(number, Ordering::Relaxed);
     }
 
+    pub(crate) fn last_command_number(&self) -> u16 {
+        self.last_command.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn last_command(&self) -> &'static str {
-        commands::by_number()[usize::from(self.last_command.load(Ordering::Relaxed))].name
+        commands::by_number()[usize::from(self.last_command_number())].name
     }
 
     pub(crate) fn identity(&self) -> Identity {

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::net::TcpStream;
 
 use crate::client::{Client, Ending};
 use crate::incoming::Receipt;
 use crate::worker::Worker;
 use crate::workspace::Workspace;
+
+/// The most bytes of requests that are read while an earlier one is delayed.
+const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
 
 /// How an exchange ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,12 +122,18 @@ impl Exchange<'_> {
         Ok(())
     }
 
-    /// Whether the client has closed the connection. This cannot be seen while unread requests are
-    /// waiting.
+    /// Whether the client has closed the connection. Its requests are read first, up to a bound:
+    /// they would hide the end, and a waiting pop would take an element that no client gets.
     fn has_left(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut byte = [0];
-        let peeked = self.stream.borrow().poll_peek(cx, &mut ReadBuf::new(&mut byte));
-        matches!(peeked, Poll::Ready(Ok(0) | Err(_)))
+        while self.workspace.input.unread().len() < HELD_INPUT_BYTES_MAX {
+            self.workspace.input.make_room(0);
+            match self.poll_receive(cx) {
+                Poll::Ready(Ok(0) | Err(_)) => return true,
+                Poll::Ready(Ok(bytes)) => self.worker.stats().input_bytes.add(bytes as u64),
+                Poll::Pending => break,
+            }
+        }
+        false
     }
 
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {

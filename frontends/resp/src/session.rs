@@ -32,6 +32,8 @@ pub(crate) mod special {
     pub(crate) const SUBSCRIBED: u32 = 1 << 1;
     /// The current command is part of a transaction: its reply is an element of another one.
     pub(crate) const EXECUTING: u32 = 1 << 2;
+    /// The current command has waited for a key, and runs again.
+    pub(crate) const RETRYING: u32 = 1 << 8;
     /// Keys that the client reads may have to be tracked.
     pub(crate) const TRACKING: u32 = 1 << 3;
     /// CLIENT CACHING was given.
@@ -57,7 +59,7 @@ pub(crate) struct Session {
     /// Present while the client watches keys or queues commands.
     pub(crate) transacting: Option<Box<Transacting>>,
     /// Set if the current command is answered later.
-    pub(crate) blocked: Option<Blocked>,
+    pub(crate) blocked: Option<Box<Blocked>>,
     /// The most GETs that are collected for one batched read.
     pub(crate) gets_max: usize,
     /// Measures how long its commands take.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use ferrokit_engine::{CommitTicket, Durability, Error, Result, UnixMillis};
+use ferrokit_redis::EncodingLimit;
 use ferrokit_storage::Host;
 use tokio::sync::Notify;
 

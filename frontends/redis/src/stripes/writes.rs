@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{KeyspaceId, Op};
+use smallvec::SmallVec;
 
 use super::{KeyHash, Stripe, Stripes, VERSION_ONE, WRITING_ONE};
 use crate::key_name::KeyName;
@@ -69,7 +70,7 @@ impl Drop for KeyWrite<'_> {
 pub(crate) struct BatchWrite<'s> {
     pub(super) all: &'s Stripes,
     /// The stripe of each key.
-    pub(super) stripes: Vec<u16>,
+    pub(super) stripes: SmallVec<[u16; 12]>,
 }
 
 impl Drop for BatchWrite<'_> {

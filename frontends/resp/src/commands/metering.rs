@@ -8,6 +8,7 @@ use crate::measurements::{Distribution, SlowCommand, TimedCalls, slow_log};
 use crate::resp::Command;
 use crate::session::Session;
 use crate::shared::Shared;
+use crate::stats::WorkerStats;
 
 /// If the threshold of the slow log is lower than this, commands are timed one by one.
 const EXACT_MICROS: i64 = 1000;
@@ -35,10 +36,8 @@ pub(super) fn begin(cx: &mut Context<'_>) -> Timing {
 /// Called after the current command has run.
 #[inline]
 pub(super) fn end(cx: &mut Context<'_>, timing: &Timing, outcome: &Outcome) {
-    if outcome.is_err()
-        && let Some(stats) = cx.stats().by_command.get(cx.info.index())
-    {
-        stats.failed.add(1);
+    if outcome.is_err() {
+        count_failed(cx.stats(), cx.info.number);
     }
     cx.session.meter.leave(timing.is_inside);
     let number = cx.info.number;
@@ -50,6 +49,14 @@ pub(super) fn end(cx: &mut Context<'_>, timing: &Timing, outcome: &Outcome) {
         if cx.session.meter.count(number, 1, is_exact) {
             close(cx.shared, cx.session, Some(cx.args));
         }
+    }
+}
+
+/// Counts a call of the command with this number as failed.
+#[cold]
+pub(crate) fn count_failed(stats: &WorkerStats, number: u16) {
+    if let Some(stats) = stats.by_command.get(usize::from(number)) {
+        stats.failed.add(1);
     }
 }
 

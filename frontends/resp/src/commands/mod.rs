@@ -16,6 +16,7 @@ macro_rules! boxed {
 }
 
 mod acl;
+mod arguments;
 mod bitmaps;
 mod client;
 mod cluster;
@@ -29,6 +30,7 @@ mod docs;
 mod expire_time;
 mod expiry;
 mod functions;
+mod hashes;
 mod help;
 mod hyperloglog;
 mod info;
@@ -37,6 +39,7 @@ mod keys;
 mod keyspace;
 mod latency;
 mod lcs;
+mod lists;
 mod memory;
 mod metering;
 mod modules;
@@ -49,11 +52,13 @@ mod replication;
 mod saves;
 mod scan;
 mod server;
+mod sets;
 mod slow_log;
 mod sort;
 mod strings;
 mod table;
 mod transactions;
+mod waiting;
 
 use std::borrow::Cow;
 use std::pin::Pin;
@@ -69,12 +74,13 @@ use crate::stats::WorkerStats;
 use crate::workspace::Scratch;
 
 pub(crate) use client::tracking::disable as disable_tracking;
-pub(crate) use metering::{begin_batch, count_gets, end_batch, note_slow};
+pub(crate) use metering::{begin_batch, count_failed, count_gets, end_batch, note_slow};
 pub(crate) use preconditions::is_paused;
 pub(crate) use strings::get_run;
 use table::CommandInfo;
 pub(crate) use table::{GET_NUMBER, by_number};
 pub(crate) use transactions::{Transacting, end as end_transaction};
+pub(crate) use waiting::retry;
 
 /// Everything that a handler needs.
 pub(crate) struct Context<'c> {

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use super::table::{CommandInfo, category, flag};
-use super::{Context, Handler, Outcome, Refusal};
+use super::{Context, Handler, Outcome, Refusal, waiting};
 use crate::blocking::{Blocked, DeferredReply};
 use crate::resp::parse_integer;
-use crate::session::special;
 
 pub(super) const ROWS: &[CommandInfo] = &[
     CommandInfo {
@@ -83,23 +82,13 @@ pub(super) fn replica_of(cx: &mut Context<'_>) -> Outcome {
     Err(Refusal::text("ERR this server cannot be a replica: only REPLICAOF NO ONE is supported"))
 }
 
-/// A timeout in milliseconds. `None` for 0, which means no limit.
-fn timeout(cx: &Context<'_>, index: usize) -> Result<Option<Duration>, Refusal> {
-    let millis = parse_integer(cx.args.at(index))
-        .ok_or(Refusal::text("ERR timeout is not an integer or out of range"))?;
-    let millis = u64::try_from(millis).map_err(|_| Refusal::text("ERR timeout is negative"))?;
-    let end = cx.shared.host.env.clock.now().0.checked_add(millis);
-    end.and_then(|end| i64::try_from(end).ok())
-        .ok_or(Refusal::text("ERR timeout is out of range"))?;
-    Ok((millis > 0).then_some(Duration::from_millis(millis)))
-}
-
 /// Delays the answer of the current command until its timeout. Returns false inside EXEC, where no
 /// command waits.
 fn block(cx: &mut Context<'_>, timeout: Option<Duration>, reply: DeferredReply) -> bool {
-    let may_wait = cx.session.special & special::EXECUTING == 0;
+    let may_wait = waiting::may_wait(cx);
     if may_wait {
-        cx.session.blocked = Some(Blocked { timeout, reply, is_answered: true });
+        cx.session.blocked =
+            Some(Box::new(Blocked { timeout, reply, is_answered: true, retry: None }));
     }
     may_wait
 }
@@ -108,7 +97,7 @@ fn block(cx: &mut Context<'_>, timeout: Option<Duration>, reply: DeferredReply) 
 /// timeout.
 pub(super) fn wait(cx: &mut Context<'_>) -> Outcome {
     let replicas = cx.integer(1)?;
-    let timeout = timeout(cx, 2)?;
+    let timeout = waiting::millis(cx, 2)?;
     if replicas <= 0 || !block(cx, timeout, DeferredReply::Replicas(0)) {
         cx.reply.integer(0);
     }
@@ -123,7 +112,7 @@ pub(super) async fn wait_aof(cx: &mut Context<'_>) -> Outcome {
         .filter(|local| *local <= 1)
         .ok_or(Refusal::text("ERR value is out of range, must be between 0 and 1"))?;
     let replicas = range(2).ok_or(Refusal::text("ERR value is out of range, must be positive"))?;
-    let timeout = timeout(cx, 3)?;
+    let timeout = waiting::millis(cx, 3)?;
     let is_durable = cx.shared.is_durable();
     if local == 1 && !is_durable {
         return Err(Refusal::text(

@@ -1,4 +1,4 @@
-//! SCAN: parses its options, and lists one step's keys within the size limit of a reply.
+//! SCAN, and the options and replies that HSCAN, SSCAN and ZSCAN share with it.
 
 use ferrokit_engine::Entry;
 use ferrokit_redis::{Type, Value, glob};
@@ -11,6 +11,7 @@ use crate::resp::{Protocol, Reply};
 const COUNT: usize = 10;
 /// The largest COUNT. Higher values are lowered to it.
 const COUNT_MAX: usize = 100_000;
+const INVALID_CURSOR: Refusal = Refusal::text("ERR invalid cursor");
 
 pub(super) const ROWS: &[CommandInfo] = &[CommandInfo {
     name: "scan",
@@ -43,9 +44,9 @@ impl ScanOptions<'_> {
     }
 }
 
-fn parse<'c>(cx: &Context<'c>) -> Result<ScanOptions<'c>, Refusal> {
+fn parse<'c>(cx: &Context<'c>, first: usize) -> Result<ScanOptions<'c>, Refusal> {
     let mut options = ScanOptions { pattern: None, budget: COUNT, kind: None };
-    for index in (2..cx.args.len()).step_by(2) {
+    for index in (first..cx.args.len()).step_by(2) {
         let (option, Some(value)) = (cx.args.at(index), cx.args.get(index + 1)) else {
             return Err(Refusal::SYNTAX);
         };
@@ -57,7 +58,7 @@ fn parse<'c>(cx: &Context<'c>) -> Result<ScanOptions<'c>, Refusal> {
             options.budget = usize::try_from(count).unwrap_or(COUNT_MAX).min(COUNT_MAX);
         } else if option.eq_ignore_ascii_case(b"match") {
             options.pattern = (value != b"*").then_some(value);
-        } else if option.eq_ignore_ascii_case(b"type") {
+        } else if option.eq_ignore_ascii_case(b"type") && cx.info.handler == Handler::Scan {
             options.kind = Some(value.to_ascii_lowercase());
         } else {
             return Err(Refusal::SYNTAX);
@@ -71,8 +72,8 @@ fn cursor_number(text: &[u8]) -> Option<u64> {
 }
 
 pub(super) async fn scan(cx: &mut Context<'_>) -> Outcome {
-    let from = cursor_number(cx.args.at(1)).ok_or(Refusal::text("ERR invalid cursor"))?;
-    let options = parse(cx)?;
+    let from = cursor_number(cx.args.at(1)).ok_or(INVALID_CURSOR)?;
+    let options = parse(cx, 2)?;
     let step = list(cx, from, &options).await?;
     if step.keys.has_overflowed() {
         cx.reply.overflow();
@@ -118,5 +119,48 @@ async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Res
             return Ok(Step { next, keys, count });
         }
         budget = fitting.min(budget / 2).max(1);
+    }
+}
+
+/// One step of HSCAN, SSCAN or ZSCAN.
+pub(super) struct ElementScan<'c> {
+    pub(super) cursor: u64,
+    pub(super) count: usize,
+    pattern: Option<&'c [u8]>,
+    /// Where the reply begins, and how many strings it has.
+    mark: usize,
+    written: usize,
+}
+
+impl<'c> ElementScan<'c> {
+    pub(super) async fn parse(cx: &mut Context<'c>, kind: Type) -> Result<Self, Refusal> {
+        let cursor = cursor_number(cx.args.at(2)).ok_or(INVALID_CURSOR)?;
+        let (pattern, count) = match parse(cx, 3) {
+            Ok(options) => (options.pattern, options.budget),
+            // As in Redis, an absent key and a wrong type go before wrong options.
+            Err(refusal) => match cx.db.key_info(cx.args.at(1)).await? {
+                Some(info) if info.kind == Some(kind) => return Err(refusal),
+                _ => (None, COUNT),
+            },
+        };
+        Ok(Self { cursor, count, pattern, mark: cx.reply.mark(), written: 0 })
+    }
+
+    /// Adds an element to the reply, if its name matches the pattern.
+    pub(super) fn write(&mut self, reply: &mut Reply, name: &[u8], value: Option<&[u8]>) {
+        if self.pattern.is_none_or(|pattern| glob::matches(pattern, name)) {
+            for string in std::iter::once(name).chain(value) {
+                reply.bulk(string);
+                self.written += 1;
+            }
+        }
+    }
+
+    pub(super) fn finish(self, reply: &mut Reply, next: u64) {
+        reply.insert(self.mark, |reply| {
+            reply.array(2);
+            reply.bulk(next.to_string().as_bytes());
+            reply.array(self.written);
+        });
     }
 }

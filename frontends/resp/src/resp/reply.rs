@@ -1,5 +1,7 @@
 //! [`Reply`]: encodes replies in RESP2 or RESP3.
 
+use std::ops::ControlFlow;
+
 use ferrokit_redis::integer::push_integer;
 
 /// The version of the protocol that a client speaks.
@@ -122,6 +124,20 @@ impl Reply {
         self.bytes.get(mark..).unwrap_or_default()
     }
 
+    /// Puts what `write` writes before all that was written since `mark`. So the header of an array
+    /// can follow its elements, when their number is known.
+    pub fn insert(&mut self, mark: usize, write: impl FnOnce(&mut Self)) {
+        let end = self.mark();
+        write(self);
+        let written = self.mark() - end;
+        self.bytes[mark..].rotate_right(written);
+    }
+
+    /// Tells a visitor to stop once the buffer has overflowed.
+    pub fn while_it_fits(&self) -> ControlFlow<()> {
+        if self.has_overflowed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
     /// Appends encoded replies.
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
@@ -162,9 +178,24 @@ impl Reply {
     pub fn bulk(&mut self, bytes: &[u8]) {
         if self.admit(bytes.len()) {
             self.bytes.reserve(bytes.len() + 26);
-            self.len_header(b'$', bytes.len());
+            match bytes.len() {
+                len @ ..10 => self.bytes.extend_from_slice(&[b'$', b'0' + len as u8, b'\r', b'\n']),
+                len @ ..100 => {
+                    let [tens, ones] = [len / 10, len % 10].map(|digit| b'0' + digit as u8);
+                    self.bytes.extend_from_slice(&[b'$', tens, ones, b'\r', b'\n']);
+                }
+                len => self.len_header(b'$', len),
+            }
             self.bytes.extend_from_slice(bytes);
             self.bytes.extend_from_slice(b"\r\n");
+        }
+    }
+
+    /// A string, or null.
+    pub fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
+        match bytes {
+            Some(bytes) => self.bulk(bytes),
+            None => self.null(),
         }
     }
 
@@ -208,6 +239,18 @@ impl Reply {
     /// The header of an array. Its elements follow.
     pub fn array(&mut self, elements: usize) {
         self.len_header(b'*', elements);
+    }
+
+    /// The header of an array of pairs, which is flat in RESP2. Each begins with [`Self::pair`].
+    pub fn pairs(&mut self, pairs: usize) {
+        self.array(if self.protocol == Protocol::Resp2 { pairs * 2 } else { pairs });
+    }
+
+    /// The header of one of the [`pairs`](Self::pairs).
+    pub fn pair(&mut self) {
+        if self.protocol == Protocol::Resp3 {
+            self.array(2);
+        }
     }
 
     /// The header of a push, in RESP2 of an array. Its elements follow.

@@ -7,9 +7,12 @@ mod arguments;
 mod bitmaps;
 mod connection;
 mod generic;
+mod hashes;
 mod hyperloglog;
+mod lists;
 mod pubsub;
 mod server;
+mod sets;
 mod standalone;
 mod strings;
 mod transactions;
@@ -61,9 +64,12 @@ const GROUPS: &[&[Docs]] = &[
     bitmaps::DOCS,
     connection::DOCS,
     generic::DOCS,
+    hashes::DOCS,
     hyperloglog::DOCS,
+    lists::DOCS,
     pubsub::DOCS,
     server::DOCS,
+    sets::DOCS,
     strings::DOCS,
     transactions::DOCS,
 ];

@@ -54,8 +54,9 @@ pub(super) fn clients(cx: &Context<'_>, out: &mut Text) {
     out.field("blocked_clients", clients.count_with(flag::BLOCKED));
     out.field("tracking_clients", cx.shared.tracking.clients());
     out.field("clients_in_timeout_table", clients.count_with(flag::TIMED));
-    out.field("total_blocking_keys", 0);
-    out.field("total_blocking_keys_on_nokey", 0);
+    let (awaited, for_any_write) = cx.shared.store.awaited_keys();
+    out.field("total_blocking_keys", awaited);
+    out.field("total_blocking_keys_on_nokey", for_any_write);
 }
 
 pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {

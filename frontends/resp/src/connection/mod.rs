@@ -16,6 +16,8 @@
 //! bound it keeps reading while a write waits: a client may send a long pipeline before it reads
 //! any reply.
 
+mod waits;
+
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
@@ -31,7 +33,6 @@ use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
 use crate::batch::{Batch, BatchEnd};
-use crate::blocking::Waiting;
 use crate::client::{Ending, flag};
 use crate::commands;
 use crate::connection_state::{ConnectionState, PartialRequest};
@@ -414,44 +415,12 @@ impl Connection {
         }
     }
 
-    /// Waits until the CLIENT PAUSE that delays a request may be over. Replies and pushes are sent
-    /// meanwhile.
-    async fn wait_for_pause(&mut self) -> Exchanged {
-        let (shared, client) =
-            (Arc::clone(&self.worker.shared), Arc::clone(&self.state.session.client));
-        client.set_flag(flag::BLOCKED, true);
-        let outcome = tokio::select! {
-            outcome = self.exchange(Purpose::Hold, 0) => outcome,
-            () = shared.pause.over(shared.host.env.clock.monotonic()) => Exchanged::Sent,
-        };
-        client.set_flag(flag::BLOCKED, false);
-        outcome
-    }
-
-    /// Waits until the last command can be answered. Replies before it and pushes are sent
-    /// meanwhile.
-    async fn wait_for_answer(&mut self) -> Exchanged {
-        let Some(blocked) = self.state.session.blocked.take() else { return Exchanged::Sent };
-        let client = Arc::clone(&self.state.session.client);
-        let waiting = Waiting::begin(&client, &blocked);
-        let outcome = tokio::select! {
-            outcome = self.exchange(Purpose::Hold, 0) => outcome,
-            () = waiting.over(&blocked) => Exchanged::Sent,
-        };
-        if outcome == Exchanged::Sent
-            && let Some(workspace) = &mut self.workspace
-            && let Some(error) = waiting.answer(&blocked, &mut workspace.reply)
-        {
-            self.worker.stats().count_errors(error, 1);
-        }
-        outcome
-    }
-
     /// Makes the connection count as closed for other clients. A client that has read its last
     /// reply must not appear as a subscriber or a monitor any more.
     fn leave(&mut self) {
         let (shared, session) = (&self.worker.shared, &mut self.state.session);
         session.client.set_flag(flag::CLOSING, true);
+        session.blocked = None;
         session.give_up_subscriptions();
         commands::disable_tracking(shared, session);
         shared.remove_monitor(&session.client);

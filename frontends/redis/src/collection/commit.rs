@@ -1,0 +1,200 @@
+//! The commit of a [`Collection`]: its changes become one write of the engine, or part of a
+//! transaction.
+
+use ferrokit_engine::{
+    Edit, EditBatch, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions, Written,
+};
+
+use super::Collection;
+use super::draft::{Buffer, Change};
+use super::pages::{OWNERS, PAGES};
+use crate::events::Event;
+use crate::refusal::Result;
+use crate::store::Store;
+use crate::transaction::Overlay;
+use crate::value::Type;
+
+/// A changed value with its key.
+#[derive(Clone, Copy)]
+struct Write<'a> {
+    keyspace: KeyspaceId,
+    key: &'a [u8],
+    buffer: &'a Buffer,
+    expire_at: Option<UnixMillis>,
+}
+
+impl Collection<'_> {
+    /// Writes the changes and sends their events. A collection without elements is removed, unless
+    /// it is a stream. The collection must not be used afterwards.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub(crate) async fn commit(&mut self) -> Result<()> {
+        let is_removed = self.finish_head();
+        let pages = if is_removed { 0 } else { self.draft.changed_pages().count() };
+        let is_changed = self.draft.head.change != Change::None || pages > 0;
+        if is_removed && !self.exists || !is_changed && self.draft.events.is_empty() {
+            return Ok(());
+        }
+        let (store, key) = (self.db.store, self.key);
+        if store.is_too_long(key) {
+            return Err(store.too_long(key));
+        }
+        if self.db.overlay.is_some() || self.has_new_id {
+            Box::pin(self.write_by_overlay()).await?;
+        } else {
+            self.write_directly(pages).await?;
+            store.tell_modified(self.db.keyspace, key, self.db.client);
+        }
+        self.db.tally.changes += 1;
+        if !self.exists {
+            store.note_access(self.hash);
+            self.db.notify(Event::NEW, key);
+        }
+        self.draft.events.drain(..).for_each(|event| self.db.notify(event, key));
+        if is_removed {
+            store.forget_accesses(self.hash);
+            self.db.notify(Event::generic("del"), key);
+            store.paging.reclaimer.suspect(self.draft.header.id);
+        }
+        store.paging.reclaimer.suspect(self.replaced_id);
+        self.claim = None;
+        Ok(())
+    }
+
+    /// Gives the head its new header. Returns whether the key is removed instead.
+    fn finish_head(&mut self) -> bool {
+        let draft = &mut *self.draft;
+        let is_stream = self.kind == Type::Stream;
+        if draft.header.sections.iter().all(|it| it.count == 0 && (it.len == 0 || !is_stream)) {
+            draft.head.reset(&[], Change::Removed);
+            return true;
+        }
+        draft.new_header.clear();
+        draft.header.push(self.kind, &mut draft.new_header);
+        draft.head.splice(0..draft.header_len, &draft.new_header);
+        draft.header_len = draft.new_header.len();
+        false
+    }
+
+    fn head_write(&self) -> Write<'_> {
+        Write {
+            keyspace: self.db.keyspace,
+            key: self.key,
+            buffer: &self.draft.head,
+            expire_at: self.expire_at,
+        }
+    }
+
+    /// The pages of a removed collection stay as they are, until the reclaimer deletes them.
+    fn for_each_page_write(&self, mut take: impl FnMut(Write<'_>)) {
+        if self.draft.head.change != Change::Removed {
+            for (number, buffer) in self.draft.changed_pages() {
+                take(Write {
+                    keyspace: PAGES,
+                    key: &number.key(self.draft.header.id),
+                    buffer,
+                    expire_at: None,
+                });
+            }
+        }
+    }
+
+    /// Writes to the caller's transaction. A collection that gets its first pages uses an overlay
+    /// in any case, because that can write more pages than one batch holds.
+    async fn write_by_overlay(&mut self) -> Result<()> {
+        let (store, id) = (self.db.store, self.draft.header.id);
+        let (mut callers, mut own) = (self.db.overlay.take(), Overlay::default());
+        let overlay = callers.as_deref_mut().unwrap_or(&mut own);
+        if self.has_new_id && self.draft.head.change != Change::Removed {
+            overlay.new_collections.insert(id);
+            overlay.put(OWNERS, &id.to_be_bytes(), self.key, None);
+        }
+        self.for_each_page_write(|write| write.add_to_overlay(store, overlay));
+        self.head_write().add_to_overlay(store, overlay);
+        self.db.overlay = callers;
+        own.write_out(store, &self.db.write_options(), self.db.client, self.db.tally).await
+    }
+
+    async fn write_directly(&mut self, pages: usize) -> Result<()> {
+        let (store, keyspace, id) = (self.db.store, self.db.keyspace, self.draft.header.id);
+        let (mut options, mut _latch) = (self.db.write_options(), None);
+        if pages > 0 {
+            (options, _latch) =
+                (store.logged(&options), Some(store.paging.exclude_readers(id).await));
+        }
+        let _under_way = store.stripes.write_claimed([(self.hash, keyspace, self.key)]);
+        let written = match (self.draft.head.change, pages) {
+            (Change::None, 0) => None,
+            (_, 0) => Some(self.head_write().alone(store, &options).await?),
+            _ => self.write_batch(&options).await?,
+        };
+        written.into_iter().for_each(|written| self.db.tally.join(written.ticket));
+        if let Some(at) = self.expire_at.filter(|_| self.draft.head.change != Change::Removed) {
+            store.note_expiry(keyspace, self.key, at);
+        }
+        Ok(())
+    }
+
+    async fn write_batch(&mut self, options: &WriteOptions) -> Result<Option<Written>> {
+        let engine = self.db.store.engine();
+        let (mut batch, batches) =
+            (std::mem::take(&mut self.draft.batch), engine.as_edit_batches());
+        self.for_each_page_write(|write| write.add_to_batch(&mut batch, batches.is_some()));
+        if self.draft.head.change != Change::None {
+            self.head_write().add_to_batch(&mut batch, batches.is_some());
+        }
+        let written = match batches {
+            Some(batches) => batches.write_edits(&batch, options).await,
+            None => engine.write(&batch.writes, options).await,
+        };
+        batch.clear();
+        self.draft.batch = batch;
+        match written {
+            // The head has expired since it was read, and takes the command's changes with it.
+            Err(error) if error.kind() == ErrorKind::NotFound && self.expire_at.is_some() => {
+                Ok(None)
+            }
+            written => Ok(Some(written?)),
+        }
+    }
+}
+
+impl Write<'_> {
+    async fn alone(
+        self,
+        store: &Store,
+        options: &WriteOptions,
+    ) -> ferrokit_engine::Result<Written> {
+        let (Self { keyspace, key, buffer, expire_at }, engine) = (self, store.engine());
+        let Some(splices) = buffer.splices() else {
+            return match buffer.change {
+                Change::Removed => engine.delete(keyspace, key, options).await,
+                _ => engine.put(keyspace, key, &buffer.bytes, expire_at, options).await,
+            };
+        };
+        let mut unless_expired = |current: Option<Parts<'_>>, edit: &mut Edit| {
+            edit.extend(splices);
+            current.map_or(Update::Keep, |_| Update::Put { expire_at })
+        };
+        engine.edit(keyspace, key, &[], options, &mut unless_expired).await
+    }
+
+    fn add_to_batch(self, batch: &mut EditBatch, takes_edits: bool) {
+        let Self { keyspace, key, buffer, expire_at } = self;
+        match buffer.splices().filter(|_| takes_edits) {
+            Some(splices) => _ = batch.edit(keyspace, key, splices, expire_at),
+            None if buffer.change == Change::Removed => _ = batch.writes.delete(keyspace, key),
+            None => _ = batch.writes.put(keyspace, key, &buffer.bytes, expire_at),
+        }
+    }
+
+    fn add_to_overlay(self, store: &Store, overlay: &mut Overlay) {
+        let Self { keyspace, key, buffer, expire_at } = self;
+        match buffer.splices().filter(|_| store.may_commit_edit(expire_at)) {
+            Some(splices) => overlay.put_edited(keyspace, key, &buffer.bytes, splices, expire_at),
+            None if buffer.change == Change::Removed => overlay.delete(keyspace, key),
+            None => overlay.put(keyspace, key, &buffer.bytes, expire_at),
+        }
+    }
+}

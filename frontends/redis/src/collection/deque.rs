@@ -1,0 +1,217 @@
+//! [`Deque`]: a [`Tree`] whose ends lie in the head, for lists and streams.
+//!
+//! Short elements at each end wait in a buffer, and move to and from the tree in groups. So a push
+//! or a pop usually changes only the head. Long elements bypass the buffers, because moving them
+//! would log them twice.
+
+use std::ops::{ControlFlow, Range};
+
+use super::Collection;
+use super::draft::Place;
+use super::element::{Element, len_of_first};
+use super::tree::{Tree, Visit};
+use crate::refusal::Result;
+
+/// A buffer that has reached one of these is full.
+const BUFFER_BYTES: usize = 1024;
+const BUFFER_ELEMENTS: usize = 64;
+/// The longest element in a buffer.
+const SHORT_BYTES_MAX: usize = 160;
+
+/// An end of a list or of another sequence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum End {
+    /// The left end, with the lowest index.
+    Front,
+    /// The right end.
+    Back,
+}
+
+impl End {
+    /// Returns the ranks of up to `count` elements at this end of a sequence of `len`.
+    pub(crate) fn ranks(self, count: usize, len: usize) -> Range<usize> {
+        match self {
+            Self::Front => 0..count.min(len),
+            Self::Back => len.saturating_sub(count)..len,
+        }
+    }
+
+    fn buffer(self) -> Tree {
+        match self {
+            Self::Front => FRONT,
+            Self::Back => BACK,
+        }
+    }
+}
+
+// The buffers come last, so that few bytes of the head move when they change.
+const MIDDLE: Tree = Tree(0);
+const FRONT: Tree = Tree(1);
+const BACK: Tree = Tree(2);
+
+/// The sequence in the first three sections of a collection.
+pub(crate) struct Deque;
+
+impl Deque {
+    pub(crate) fn len(collection: &Collection<'_>) -> usize {
+        FRONT.len(collection) + MIDDLE.len(collection) + BACK.len(collection)
+    }
+
+    /// The bytes of all elements, with two or three for each one's lengths.
+    pub(crate) fn bytes(collection: &Collection<'_>) -> usize {
+        [FRONT, MIDDLE, BACK].iter().map(|part| part.section(collection).weight).sum()
+    }
+
+    /// As [`Tree::rank`].
+    pub(crate) async fn rank(collection: &mut Collection<'_>, key: &[u8]) -> Result<(usize, bool)> {
+        let mut first_rank = Self::len(collection);
+        // Readers of streams mostly look for the newest keys, which the head has.
+        for part in [BACK, MIDDLE, FRONT] {
+            first_rank -= part.len(collection);
+            let (rank, is_found) = part.rank(collection, key).await?;
+            if rank > 0 || is_found {
+                return Ok((first_rank + rank, is_found));
+            }
+        }
+        Ok((0, false))
+    }
+
+    /// As [`Tree::at`].
+    pub(crate) async fn at<'a>(
+        collection: &'a mut Collection<'_>,
+        rank: usize,
+    ) -> Result<Element<'a>> {
+        let found =
+            parts(collection, rank..rank + 1).into_iter().find(|(_, ranks)| !ranks.is_empty());
+        let (part, ranks) = found.ok_or_else(|| collection.damaged())?;
+        part.at(collection, ranks.start).await
+    }
+
+    /// As [`Tree::visit`].
+    pub(crate) async fn visit(
+        collection: &mut Collection<'_>,
+        ranks: Range<usize>,
+        from: End,
+        visit: &mut Visit<'_>,
+    ) -> Result<bool> {
+        let mut parts = parts(collection, ranks);
+        if from == End::Back {
+            parts.reverse();
+        }
+        for (part, ranks) in parts {
+            if !ranks.is_empty() && !part.visit(collection, ranks, from, visit).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// As [`Tree::remove_range`].
+    pub(crate) async fn remove_range(
+        collection: &mut Collection<'_>,
+        ranks: Range<usize>,
+    ) -> Result<()> {
+        for (part, ranks) in parts(collection, ranks) {
+            if !ranks.is_empty() {
+                part.remove_range(collection, ranks).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds an element. One with a key must go to the back, and have the highest key.
+    pub(crate) async fn push(
+        collection: &mut Collection<'_>,
+        end: End,
+        element: Element<'_>,
+    ) -> Result<()> {
+        let (encoded, buffer) = (element.encode(), *end.buffer().section(collection));
+        let is_buffered = encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;
+        if !is_buffered && buffer.count > 0 {
+            Box::pin(spill(collection, end, buffer.count)).await?;
+        } else if buffer.count >= BUFFER_ELEMENTS || buffer.len >= BUFFER_BYTES {
+            // Some stay, so that a pop that follows does not fetch the others back.
+            Box::pin(spill(collection, end, buffer.count * 7 / 8)).await?;
+        }
+        let part = if is_buffered { end.buffer() } else { MIDDLE };
+        part.insert(collection, end.ranks(0, part.len(collection)).start, &encoded, 1).await
+    }
+
+    /// Inserts an element without a key before a rank.
+    pub(crate) async fn insert(
+        collection: &mut Collection<'_>,
+        rank: usize,
+        value: &[u8],
+    ) -> Result<()> {
+        if rank < FRONT.len(collection) {
+            spill(collection, End::Front, FRONT.len(collection)).await?;
+        } else if rank > Self::len(collection) - BACK.len(collection) {
+            spill(collection, End::Back, BACK.len(collection)).await?;
+        }
+        let encoded = Element::new(&[], value).encode();
+        MIDDLE.insert(collection, rank - FRONT.len(collection), &encoded, 1).await
+    }
+
+    /// Visits and removes up to `count` elements without keys. Returns how many there were.
+    pub(crate) async fn pop(
+        collection: &mut Collection<'_>,
+        end: End,
+        count: usize,
+        visit: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<usize> {
+        let ranks = end.ranks(count, Self::len(collection));
+        let reaches_pages = ranks.len() > end.buffer().len(collection);
+        let mut visit = |element: Element<'_>| {
+            visit(element.value);
+            ControlFlow::Continue(())
+        };
+        Self::visit(collection, ranks.clone(), end, &mut visit).await?;
+        Self::remove_range(collection, ranks.clone()).await?;
+        if reaches_pages && count < BUFFER_ELEMENTS / 4 && MIDDLE.section(collection).shape > 0 {
+            Box::pin(refill(collection, end)).await?;
+        }
+        Ok(ranks.len())
+    }
+}
+
+/// Returns the ranks within each part that make up these ranks of the whole.
+fn parts(collection: &Collection<'_>, ranks: Range<usize>) -> [(Tree, Range<usize>); 3] {
+    let mut next_rank = 0;
+    [FRONT, MIDDLE, BACK].map(|part| {
+        let (first_rank, len) = (next_rank, part.len(collection));
+        next_rank += len;
+        let within = |rank: usize| rank.saturating_sub(first_rank).min(len);
+        (part, within(ranks.start)..within(ranks.end))
+    })
+}
+
+/// Moves the innermost elements of a buffer to the tree.
+async fn spill(collection: &mut Collection<'_>, end: End, count: usize) -> Result<()> {
+    let (buffer, inner_end) =
+        (end.buffer(), if end == End::Front { End::Back } else { End::Front });
+    let ranks = inner_end.ranks(count, buffer.len(collection));
+    let bytes = collection.draft.bytes(Place::Section(buffer.0));
+    let moved = bytes[len_of_first(ranks.start, bytes)..len_of_first(ranks.end, bytes)].to_vec();
+    buffer.remove_range(collection, ranks).await?;
+    MIDDLE.insert(collection, end.ranks(0, MIDDLE.len(collection)).start, &moved, count).await
+}
+
+/// Moves short elements from an end of the tree to its empty buffer.
+async fn refill(collection: &mut Collection<'_>, end: End) -> Result<()> {
+    let (len, mut moved, mut count) = (MIDDLE.len(collection), Vec::new(), 0);
+    let mut take = |element: Element<'_>| {
+        if element.value.len() > SHORT_BYTES_MAX || moved.len() > BUFFER_BYTES * 3 / 4 {
+            return ControlFlow::Break(());
+        }
+        let encoded = element.encode();
+        moved.extend_from_slice(&encoded);
+        if end == End::Back {
+            moved.rotate_right(encoded.len());
+        }
+        count += 1;
+        ControlFlow::Continue(())
+    };
+    MIDDLE.visit(collection, end.ranks(BUFFER_ELEMENTS * 7 / 8, len), end, &mut take).await?;
+    MIDDLE.remove_range(collection, end.ranks(count, len)).await?;
+    end.buffer().insert(collection, 0, &moved, count).await
+}

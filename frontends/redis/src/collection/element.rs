@@ -1,0 +1,87 @@
+//! [`Element`]: a key and a value, as pages store them one after the other.
+//!
+//! ```text
+//! element = key_len (value_len * 2 + is_outside) key value      numbers are unsigned LEB128
+//! ```
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+/// Encoded elements that are about to be inserted.
+pub(super) type Encoded = SmallVec<[u8; 96]>;
+
+/// An element of a table or a tree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Element<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) value: &'a [u8],
+    /// Whether `value` is the number of the page that has the value.
+    pub(super) is_outside: bool,
+}
+
+impl<'a> Element<'a> {
+    pub(crate) fn new(key: &'a [u8], value: &'a [u8]) -> Self {
+        Self { key, value, is_outside: false }
+    }
+
+    pub(super) fn encode(self) -> Encoded {
+        let mut encoded = Encoded::new();
+        push_number(&mut encoded, self.key.len() as u64);
+        push_number(&mut encoded, self.value.len() as u64 * 2 + u64::from(self.is_outside));
+        encoded.reserve_exact(self.key.len() + self.value.len());
+        encoded.extend_from_slice(self.key);
+        encoded.extend_from_slice(self.value);
+        encoded
+    }
+}
+
+/// Returns the elements of a page, each with the range of its bytes.
+#[inline]
+pub(super) fn elements(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, Element<'_>)> {
+    let mut start = 0;
+    std::iter::from_fn(move || element_at(bytes, start).inspect(|(range, _)| start = range.end))
+}
+
+/// Returns the element that begins at an offset.
+#[inline(always)]
+pub(super) fn element_at(bytes: &[u8], start: usize) -> Option<(Range<usize>, Element<'_>)> {
+    let mut rest = bytes.get(start..)?;
+    let (key_len, value_word) = (take_number(&mut rest)?, take_number(&mut rest)?);
+    let key = rest.split_off(..key_len as usize)?;
+    let value = rest.split_off(..(value_word / 2) as usize)?;
+    Some((start..bytes.len() - rest.len(), Element { key, value, is_outside: value_word % 2 == 1 }))
+}
+
+/// Returns the length of the first `count` elements.
+pub(super) fn len_of_first(count: usize, bytes: &[u8]) -> usize {
+    elements(bytes).take(count).last().map_or(0, |(range, _)| range.end)
+}
+
+/// Appends a number as unsigned LEB128.
+#[inline]
+pub(crate) fn push_number(out: &mut impl Extend<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.extend([number as u8 | 0x80]);
+        number >>= 7;
+    }
+    out.extend([number as u8]);
+}
+
+/// Takes a number that [`push_number`] has written.
+#[inline(always)]
+pub(crate) fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    let first = *bytes.split_off_first()?;
+    if first < 0x80 {
+        return Some(first.into());
+    }
+    let mut number = u64::from(first & 0x7F);
+    for shift in (7..64).step_by(7) {
+        let byte = *bytes.split_off_first()?;
+        number |= u64::from(byte & 0x7F) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}

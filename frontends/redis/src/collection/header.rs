@@ -1,0 +1,126 @@
+//! [`Header`]: the start of a collection's head.
+//!
+//! ```text
+//! head    = mark format encoding id [seed nodes first_free] section_count section* content*
+//! section = len count shape [weight]                            numbers are unsigned LEB128
+//! ```
+//!
+//! The fields in brackets are there if `id` and `shape` are not 0.
+
+use super::element::{push_number, take_number};
+use crate::value::Type;
+
+const FORMAT: u8 = 0;
+/// The most sections of a collection.
+pub(super) const SECTIONS: usize = 6;
+/// No header is longer.
+pub(super) const HEADER_BYTES_MAX: usize = 4 + 10 * (4 + 4 * SECTIONS);
+
+/// The encoding that Redis would give to a collection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Encoding {
+    /// Small. A table keeps the order of insertion.
+    #[default]
+    Listpack = 0,
+    /// A small set of integers, in ascending order.
+    Intset = 1,
+    /// Any size.
+    Large = 2,
+}
+
+impl Encoding {
+    /// What OBJECT ENCODING answers.
+    pub(crate) fn name(self, kind: Type) -> &'static str {
+        match (self, kind) {
+            (_, Type::Stream) => "stream",
+            (Self::Listpack, _) => "listpack",
+            (Self::Intset, _) => "intset",
+            (Self::Large, Type::List) => "quicklist",
+            (Self::Large, Type::SortedSet) => "skiplist",
+            (Self::Large, _) => "hashtable",
+        }
+    }
+}
+
+/// Names the pages of one collection. 0 is a collection without pages.
+pub(crate) type CollectionId = u64;
+
+/// One table, tree or note of a collection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Section {
+    /// The bytes of its content in the head.
+    pub(super) len: usize,
+    /// Its elements.
+    pub(super) count: usize,
+    /// The buckets of a table, or the levels of pages of a tree. 0 if the head has the elements.
+    pub(super) shape: u32,
+    /// The bytes of its elements, wherever they are.
+    pub(super) weight: usize,
+}
+
+/// What a head says about its collection.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Header {
+    pub(crate) encoding: Encoding,
+    pub(crate) id: CollectionId,
+    /// Keeps clients from choosing keys that share a bucket.
+    pub(super) seed: u64,
+    /// The nodes from 0 to this number exist, in use or free.
+    pub(super) nodes: u32,
+    /// The first free node, plus 1. Each free node names the next in the same way.
+    pub(super) first_free: u32,
+    pub(super) sections: [Section; SECTIONS],
+}
+
+impl Header {
+    /// Parses the bytes behind the mark, and leaves the contents of the sections.
+    #[inline]
+    pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
+        let encoding = match bytes.split_off(..2)? {
+            [FORMAT, 0] => Encoding::Listpack,
+            [FORMAT, 1] => Encoding::Intset,
+            [FORMAT, 2] => Encoding::Large,
+            _ => return None,
+        };
+        let mut header = Self { encoding, id: take_number(bytes)?, ..Self::default() };
+        if header.id != 0 {
+            (header.seed, header.nodes, header.first_free) =
+                (take(bytes)?, take(bytes)?, take(bytes)?);
+        }
+        for section in header.sections.get_mut(..take::<usize>(bytes)?)? {
+            let (len, count, shape) = (take::<u32>(bytes)? as usize, take(bytes)?, take(bytes)?);
+            let weight = if shape == 0 { len } else { take(bytes)? };
+            *section = Section { len, count, shape, weight };
+        }
+        Some(header)
+    }
+
+    /// Appends the mark and the header.
+    pub(super) fn push(&self, kind: Type, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[kind.mark(), FORMAT, self.encoding as u8]);
+        let mut push = |numbers: &[u64]| numbers.iter().for_each(|it| push_number(out, *it));
+        push(&[self.id]);
+        if self.id != 0 {
+            push(&[self.seed, self.nodes.into(), self.first_free.into()]);
+        }
+        let last_used = self.sections.iter().rposition(|it| it.len > 0 || it.shape > 0);
+        let used = &self.sections[..last_used.map_or(0, |last| last + 1)];
+        push(&[used.len() as u64]);
+        for section in used {
+            push(&[section.len as u64, section.count as u64, section.shape.into()]);
+            if section.shape > 0 {
+                push(&[section.weight as u64]);
+            }
+        }
+    }
+
+    /// The bytes of the elements that lie in pages.
+    pub(crate) fn paged_bytes(&self) -> usize {
+        self.sections.iter().filter(|it| it.shape > 0).map(|it| it.weight).sum()
+    }
+}
+
+#[inline(always)]
+fn take<T: TryFrom<u64>>(bytes: &mut &[u8]) -> Option<T> {
+    take_number(bytes)?.try_into().ok()
+}

@@ -1,0 +1,276 @@
+//! [`Collection`]: a list, hash, set, sorted set or stream that one command has opened.
+//!
+//! The value under the collection's key is its *head*. A head has a few *sections*, each a
+//! [`Table`], a [`Tree`] or a note. A section that outgrows the head moves its elements to *pages*,
+//! which are values of their own. `docs/collections.md` has the reasons.
+//!
+//! A command opens the collection, works on a [draft](draft::Draft) through tables and trees, and
+//! commits the differences as one write. Dropping a collection without a commit changes nothing.
+//!
+//! # Lock order
+//! The claim of the key, then the latch of the pages. A reader takes only the latch.
+
+mod commit;
+mod deque;
+mod draft;
+mod element;
+mod header;
+mod ownership;
+mod pages;
+mod paging;
+mod reclaim;
+mod table;
+mod tree;
+
+use std::ops::{Deref, DerefMut};
+
+use async_lock::RwLockReadGuard;
+use ferrokit_engine::{Entry, UnixMillis};
+
+pub(crate) use self::deque::Deque;
+pub use self::deque::End;
+use self::draft::{Change, Draft, Place};
+pub(crate) use self::element::{Element, push_number, take_number};
+pub(crate) use self::header::{CollectionId, Encoding, Header};
+pub(crate) use self::pages::id_of;
+pub(crate) use self::paging::Paging;
+pub(crate) use self::table::Table;
+pub(crate) use self::tree::Tree;
+use crate::claims::{Claim, Claimed};
+use crate::db::Db;
+use crate::events::Event;
+use crate::key_name::{KeyHash, KeyName};
+use crate::refusal::{Refusal, Result};
+use crate::store::Store;
+use crate::value::{Type, Value};
+
+/// A collection that is open for one command. An absent key is opened as an empty collection.
+pub(crate) struct Collection<'c> {
+    db: Db<'c>,
+    key: &'c [u8],
+    hash: KeyHash,
+    kind: Type,
+    exists: bool,
+    /// The expiry after the commit.
+    pub(crate) expire_at: Option<UnixMillis>,
+    draft: LentDraft,
+    has_new_id: bool,
+    /// The pages of the value that this collection replaces.
+    replaced_id: CollectionId,
+    /// Keeps writers from changing the pages while a reader outside a transaction uses them.
+    latch: Option<RwLockReadGuard<'c, ()>>,
+    /// Keeps other writers away, unless a transaction does.
+    claim: Option<Claim<'c>>,
+}
+
+impl Db<'_> {
+    /// Opens a collection for reading, as of one moment. Counts a hit or a miss.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub(crate) async fn read_collection<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: Type,
+    ) -> Result<Collection<'c>> {
+        let mut collection = Collection::new(self, key, kind);
+        let (store, hash, mut latched_id) = (collection.db.store, collection.hash, 0);
+        let read = loop {
+            let version = store.stripes.version(hash);
+            let read = collection.read_head().await;
+            let id = collection.draft.header.id;
+            if read.is_err() || id == 0 || id == latched_id || collection.db.overlay.is_some() {
+                break read;
+            }
+            collection.latch = None;
+            (collection.latch, latched_id) = (Some(store.paging.share(id).await), id);
+            // Otherwise the pages may have changed before the latch was taken.
+            if version.is_some() && store.stripes.version(hash) == version {
+                break read;
+            }
+        };
+        collection.db.looked_up(key, collection.exists);
+        read.map(|()| collection)
+    }
+
+    /// Opens a collection for changes, and locks its key until the commit.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub(crate) async fn write_collection<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: Type,
+    ) -> Result<Collection<'c>> {
+        let mut collection = Collection::new(self, key, kind);
+        collection.lock().await;
+        collection.read_head().await?;
+        Ok(collection)
+    }
+
+    /// Opens an empty collection without an expiry, whose commit replaces whatever the key holds.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub(crate) async fn replace_collection<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: Type,
+    ) -> Result<Collection<'c>> {
+        let mut collection = Collection::new(self, key, kind);
+        collection.lock().await;
+        let replaced = collection.db.peek_collection_id(key).await?;
+        (collection.exists, collection.replaced_id) = (replaced.is_some(), replaced.unwrap_or(0));
+        collection.clear_head();
+        Ok(collection)
+    }
+}
+
+impl<'c> Collection<'c> {
+    #[inline]
+    fn new(db: &'c mut Db<'_>, key: &'c [u8], kind: Type) -> Self {
+        let keyspace = db.keyspace;
+        Self {
+            db: db.at(keyspace),
+            key,
+            hash: KeyHash::of(keyspace, key),
+            kind,
+            exists: false,
+            expire_at: None,
+            draft: LentDraft(Some(Draft::take())),
+            has_new_id: false,
+            replaced_id: 0,
+            latch: None,
+            claim: None,
+        }
+    }
+
+    #[inline]
+    async fn lock(&mut self) {
+        if self.db.overlay.is_none() {
+            let name = KeyName::with_hash(self.hash, self.db.keyspace, self.key);
+            self.claim = Some(self.db.store.stripes.claim(Claimed::One(name)).await);
+        }
+    }
+
+    async fn read_head(&mut self) -> Result<()> {
+        let (head, mut is_of_kind) = (&mut self.draft.head, false);
+        self.expire_at = None;
+        let mut visit = |entry: Entry<'_>| {
+            is_of_kind = entry.value.first() == Some(&self.kind.mark());
+            if is_of_kind {
+                head.reset(entry.value, Change::None);
+                self.expire_at = entry.expire_at;
+            }
+        };
+        self.exists = self.db.peek(self.key, &mut visit).await?;
+        if !self.exists {
+            self.clear_head();
+            return Ok(());
+        }
+        self.db.touch_hashed(self.hash);
+        if !is_of_kind {
+            return Err(Refusal::WRONG_TYPE);
+        }
+        let mut contents = &self.draft.head.bytes[1..];
+        let header = Header::take(&mut contents).ok_or_else(|| self.damaged())?;
+        if header.sections.iter().map(|section| section.len).sum::<usize>() != contents.len() {
+            return Err(self.damaged());
+        }
+        self.draft.header_len = self.draft.head.bytes.len() - contents.len();
+        self.draft.header = header;
+        Ok(())
+    }
+
+    fn clear_head(&mut self) {
+        self.draft.head.reset(&[], Change::Replaced);
+        (self.draft.header, self.draft.header_len) = (Header::default(), 0);
+    }
+
+    /// Whether the key existed when the collection was opened.
+    pub(crate) fn exists(&self) -> bool {
+        self.exists
+    }
+
+    pub(crate) fn store(&self) -> &'c Store {
+        self.db.store
+    }
+
+    pub(crate) fn encoding(&self) -> Encoding {
+        self.draft.header.encoding
+    }
+
+    pub(crate) fn set_encoding(&mut self, encoding: Encoding) {
+        self.draft.header.encoding = encoding;
+    }
+
+    /// Returns a note: a section with a few bytes whose meaning the type defines.
+    pub(crate) fn note(&self, section: usize) -> &[u8] {
+        self.draft.bytes(Place::Section(section))
+    }
+
+    /// Replaces a note. If its length stays, only the changed bytes are logged.
+    pub(crate) fn set_note(&mut self, section: usize, bytes: &[u8]) {
+        let len = self.note(section).len();
+        self.draft.splice(Place::Section(section), 0..len, bytes);
+    }
+
+    /// Sends an event after the commit. The key then counts as modified, even if no byte differs.
+    pub(crate) fn notify(&mut self, event: Event) {
+        self.draft.events.push(event);
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.db.store.env().random.next_u64()
+    }
+
+    /// Returns a random number below `bound`.
+    pub(crate) fn random_below(&self, bound: usize) -> usize {
+        ((u128::from(self.random()) * bound as u128) >> 64) as usize
+    }
+
+    /// Lets other tasks run, if a command has worked on many elements. A command of a few elements
+    /// never pauses, because it would keep the key's other writers waiting.
+    pub(crate) async fn pace(&self, elements_done: usize) {
+        if elements_done % PACE == PACE - 1 {
+            crate::pace::note_work(PACE);
+            self.db.store.pause().await;
+        }
+    }
+}
+
+/// Elements or pages between two pauses.
+const PACE: usize = 64;
+
+impl Header {
+    /// Returns the header of a stored value, if that is a collection.
+    pub(crate) fn of(stored: &[u8]) -> Option<Self> {
+        let Value::Other { mut bytes, .. } = Value::decode(stored) else { return None };
+        Self::take(&mut bytes)
+    }
+}
+
+/// A draft that goes back to its thread when it is dropped.
+struct LentDraft(Option<Box<Draft>>);
+
+impl Deref for LentDraft {
+    type Target = Draft;
+
+    #[inline]
+    fn deref(&self) -> &Draft {
+        self.0.as_deref().expect("only the drop takes the draft")
+    }
+}
+
+impl DerefMut for LentDraft {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Draft {
+        self.0.as_deref_mut().expect("only the drop takes the draft")
+    }
+}
+
+impl Drop for LentDraft {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Draft::give_back);
+    }
+}

@@ -1,0 +1,76 @@
+//! Which key owns which pages: what DEL, RENAME and COPY have to know about collections.
+
+use ferrokit_engine::{Entry, Parts, Span};
+
+use super::header::{CollectionId, HEADER_BYTES_MAX, Header};
+use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
+use crate::db::Db;
+use crate::refusal::Result;
+use crate::value::Value;
+
+impl Header {
+    /// The bytes of a head that have its header.
+    pub(crate) const SPAN: Span = Span::at(0, HEADER_BYTES_MAX);
+
+    /// Returns the id of a value of any type, of which [`SPAN`](Self::SPAN) was read.
+    pub(crate) fn id_in(parts: Parts<'_>) -> CollectionId {
+        parts.span(Self::SPAN).and_then(Self::of).map_or(0, |header| header.id)
+    }
+}
+
+impl Db<'_> {
+    /// Returns the id of a key's pages, which is 0 if it has none. `None` if the key is absent.
+    pub(crate) async fn peek_collection_id(&mut self, key: &[u8]) -> Result<Option<CollectionId>> {
+        let mut id = None;
+        self.peek_parts(key, &[Header::SPAN], &mut |parts| id = Some(Header::id_in(parts))).await?;
+        Ok(id)
+    }
+
+    /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
+    pub(super) async fn new_collection_id(&mut self) -> Result<CollectionId> {
+        self.store.paging.reclaimer.note_pages();
+        loop {
+            let id = self.store.env().random.next_u64();
+            if id != 0 && !self.at(OWNERS).has(&id.to_be_bytes()).await? {
+                return Ok(id);
+            }
+        }
+    }
+
+    /// Records that this view's transaction moves a value to `key`.
+    pub(crate) fn hand_pages_over(&mut self, stored: &[u8], key: &[u8]) {
+        if let Some(Header { id: id @ 1.., .. }) = Header::of(stored)
+            && let Some(overlay) = self.overlay.as_deref_mut()
+        {
+            overlay.put(OWNERS, &id.to_be_bytes(), key, None);
+        }
+    }
+
+    /// Copies the pages of a value within this view's transaction. Returns the value for `key`.
+    pub(crate) async fn copy_pages(&mut self, stored: Vec<u8>, key: &[u8]) -> Result<Vec<u8>> {
+        let Value::Other { kind, bytes: mut contents } = Value::decode(&stored) else {
+            return Ok(stored);
+        };
+        let Some(header) = Header::take(&mut contents).filter(|it| it.id != 0) else {
+            return Ok(stored);
+        };
+        let (old_id, id, mut head) = (header.id, self.new_collection_id().await?, Vec::new());
+        Header { id, ..header }.push(kind, &mut head);
+        head.extend_from_slice(contents);
+        self.hand_pages_over(&head, key);
+        for kind in [PageKind::Node, PageKind::Bucket] {
+            for number in 0.. {
+                self.store.pause().await;
+                let (number, mut page) = (PageNumber(kind, number), None);
+                let mut visit = |entry: Entry<'_>| page = Some(entry.value.to_vec());
+                self.at(PAGES).peek(&number.key(old_id), &mut visit).await?;
+                let (Some(page), Some(overlay)) = (page, self.overlay.as_deref_mut()) else {
+                    break;
+                };
+                overlay.new_collections.insert(id);
+                overlay.put(PAGES, &number.key(id), &page, None);
+            }
+        }
+        Ok(head)
+    }
+}

@@ -1,0 +1,128 @@
+//! The pages of a collection: their keys, and how they are read, allocated and freed.
+//!
+//! The pages of each [`PageKind`] are numbered from 0 without a gap. So they can be copied and
+//! deleted without a look into them, on an unordered engine too.
+
+use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, ReadOptions};
+use smallvec::SmallVec;
+
+use super::Collection;
+use super::draft::{Change, Place};
+use super::header::CollectionId;
+use crate::pace::note_bytes;
+use crate::refusal::{Refusal, Result};
+
+/// The keyspace of all pages.
+pub(crate) const PAGES: KeyspaceId = KeyspaceId(16);
+/// The keyspace that has the key of the head for each [`CollectionId`].
+pub(crate) const OWNERS: KeyspaceId = KeyspaceId(17);
+
+/// What a page holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum PageKind {
+    /// A node of a tree, a long value of a table, or a link of the list of free nodes.
+    Node = 0,
+    /// A bucket of the table.
+    Bucket = 1,
+}
+
+/// Names a page within its collection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct PageNumber(pub(super) PageKind, pub(super) u32);
+
+impl PageNumber {
+    /// Returns `id (8) | number * 2 + kind`, big-endian, the latter without leading zeros.
+    #[inline]
+    pub(super) fn key(self, id: CollectionId) -> SmallVec<[u8; 16]> {
+        let number = u64::from(self.1) * 2 + self.0 as u64;
+        let len = 8 - (number | 1).leading_zeros() as usize / 8;
+        let key = u128::from(id) << 64 | u128::from(number << (64 - 8 * len));
+        SmallVec::from_buf_and_len(key.to_be_bytes(), 8 + len)
+    }
+}
+
+/// Returns the collection of a page or of an owner record. `None` for other keys.
+pub(crate) fn id_of(keyspace: KeyspaceId, key: &[u8]) -> Option<CollectionId> {
+    let id = key.first_chunk().filter(|_| keyspace == PAGES || keyspace == OWNERS)?;
+    Some(u64::from_be_bytes(*id))
+}
+
+impl Collection<'_> {
+    /// Reads a page into the draft, unless it is there.
+    pub(super) async fn load(&mut self, number: PageNumber) -> Result<Place> {
+        if let Some(index) = self.draft.index_of(number) {
+            return Ok(Place::Page(index));
+        }
+        let (key, draft) = (number.key(self.draft.header.id), &mut *self.draft);
+        let mut place = None;
+        let mut keep = |bytes: &[u8]| {
+            note_bytes(bytes.len());
+            place = Some(draft.set_page(number, bytes, Change::None));
+        };
+        match self.db.overlay.as_deref().and_then(|overlay| overlay.get(PAGES, &key)) {
+            Some(pending) => pending.value.as_deref().into_iter().for_each(keep),
+            None => {
+                let mut visit = |entry: Entry<'_>| keep(entry.value);
+                let read =
+                    self.db.store.engine().get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
+                self.db.tally.join(read.await?.ticket);
+            }
+        }
+        place.ok_or_else(|| self.damaged())
+    }
+
+    /// Stores bytes in a node that is free or new, and returns its number.
+    pub(super) async fn allocate(&mut self, bytes: &[u8]) -> Result<u32> {
+        self.begin_paging().await?;
+        let node = match self.draft.header.first_free.checked_sub(1) {
+            Some(node) => {
+                let link = self.load(PageNumber(PageKind::Node, node)).await?;
+                self.draft.header.first_free = self.node_in(self.draft.bytes(link))?;
+                node
+            }
+            None => {
+                let node = self.draft.header.nodes;
+                self.draft.header.nodes = node.checked_add(1).ok_or(Self::TOO_LARGE)?;
+                node
+            }
+        };
+        self.draft.set_page(PageNumber(PageKind::Node, node), bytes, Change::Replaced);
+        Ok(node)
+    }
+
+    /// Shrinks a node to a link of the list of free nodes.
+    pub(super) fn free(&mut self, node: u32) {
+        let next = std::mem::replace(&mut self.draft.header.first_free, node + 1);
+        let number = PageNumber(PageKind::Node, node);
+        if let Place::Page(index) =
+            self.draft.set_page(number, &next.to_le_bytes(), Change::Replaced)
+        {
+            // One command may free more pages than memory holds.
+            self.draft.buffers[index].bytes.shrink_to_fit();
+        }
+    }
+
+    /// Gives the collection an id, unless it has one.
+    pub(super) async fn begin_paging(&mut self) -> Result<()> {
+        if self.draft.header.id == 0 {
+            self.draft.header.id = Box::pin(self.db.new_collection_id()).await?;
+            self.draft.header.seed = self.random() >> 32;
+            self.has_new_id = true;
+        }
+        Ok(())
+    }
+
+    /// Parses the number of a node.
+    pub(super) fn node_in(&self, bytes: &[u8]) -> Result<u32> {
+        bytes.try_into().map(u32::from_le_bytes).map_err(|_| self.damaged())
+    }
+
+    /// The error for stored bytes that make no sense.
+    #[cold]
+    pub(crate) fn damaged(&self) -> Refusal {
+        let why = "the collection is damaged, or a newer version has written it";
+        Error::new(ErrorKind::Corruption, "collection", why).with_key(self.key).into()
+    }
+
+    const TOO_LARGE: Refusal = Refusal::text("ERR the collection has reached its largest size");
+}

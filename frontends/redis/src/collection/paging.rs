@@ -1,0 +1,96 @@
+//! [`Paging`]: what the paged collections of a store share.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use async_lock::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use ferrokit_engine::{Durability, WriteOptions};
+
+use super::header::CollectionId;
+use super::pages::OWNERS;
+use super::reclaim::Reclaimer;
+use crate::store::Store;
+
+const LATCHES: usize = 512;
+
+/// The latches of pages, and the work of deleting those without a head.
+pub(crate) struct Paging {
+    /// A reader shares a collection's latch during its command. A writer takes it only while its
+    /// commit is applied, so readers do not wait for open transactions.
+    latches: Box<[RwLock<()>]>,
+    pub(crate) reclaimer: Reclaimer,
+    is_possible: OnceLock<bool>,
+    /// Whether a write may have bypassed the log of a durable engine.
+    pub(super) has_unlogged_writes: AtomicBool,
+}
+
+impl Paging {
+    pub(crate) fn new() -> Self {
+        Self {
+            latches: (0..LATCHES).map(|_| RwLock::new(())).collect(),
+            reclaimer: Reclaimer::default(),
+            is_possible: OnceLock::new(),
+            has_unlogged_writes: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn latch(&self, id: CollectionId) -> &RwLock<()> {
+        &self.latches[id as usize % LATCHES]
+    }
+
+    #[inline]
+    pub(super) async fn share(&self, id: CollectionId) -> RwLockReadGuard<'_, ()> {
+        match self.latch(id).try_read() {
+            Some(shared) => shared,
+            None => Box::pin(self.latch(id).read()).await,
+        }
+    }
+
+    #[inline]
+    pub(super) async fn exclude_readers(&self, id: CollectionId) -> RwLockWriteGuard<'_, ()> {
+        match self.latch(id).try_write() {
+            Some(exclusive) => exclusive,
+            None => Box::pin(self.latch(id).write()).await,
+        }
+    }
+
+    /// Takes the latches of several collections, in ascending order.
+    pub(crate) async fn exclude_readers_of(
+        &self,
+        mut ids: Vec<CollectionId>,
+    ) -> Vec<RwLockWriteGuard<'_, ()>> {
+        ids.iter_mut().for_each(|id| *id %= LATCHES as u64);
+        ids.sort_unstable();
+        ids.dedup();
+        let mut latches = Vec::with_capacity(ids.len());
+        for id in ids {
+            latches.push(self.exclude_readers(id).await);
+        }
+        latches
+    }
+
+    #[inline]
+    pub(crate) fn note_unlogged_write(&self) {
+        if !self.has_unlogged_writes.load(Ordering::Relaxed) {
+            self.has_unlogged_writes.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Store {
+    /// Whether collections may have pages. If the engine lacks their keyspaces, or evicts entries by
+    /// itself, each collection stays one value.
+    pub(super) fn may_page(&self) -> bool {
+        *self.paging.is_possible.get_or_init(|| {
+            self.engine().capabilities().max_keyspaces > OWNERS.0
+                && self.engine().stats().get("data_limit_bytes").is_none()
+        })
+    }
+
+    /// The options for a write that involves pages. It is logged whatever its caller asks: after a
+    /// crash, a logged head must not meet pages of an earlier time.
+    pub(crate) fn logged(&self, options: &WriteOptions) -> WriteOptions {
+        let least = self.engine().capabilities().strongest_durability.min(Durability::Os);
+        WriteOptions::with_durability(options.durability.max(least)).applied()
+    }
+}

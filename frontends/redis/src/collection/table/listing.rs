@@ -1,0 +1,118 @@
+//! Lists the elements of a [`Table`]: all, step by step, or at random.
+
+use std::collections::HashSet;
+use std::ops::ControlFlow;
+
+use super::buckets::{bucket_of, mask_of};
+use super::{Table, resolve};
+use crate::collection::Collection;
+use crate::collection::draft::Place;
+use crate::collection::element::{Element, elements, len_of_first};
+use crate::collection::pages::{PageKind, PageNumber};
+use crate::refusal::Result;
+
+/// A table that is not empty has an element in a random bucket about one time in five, or more.
+const RANDOM_TRIES_MAX: usize = 1000;
+
+type Visit<'a> = dyn FnMut(Element<'_>) + Send + 'a;
+/// Receives random elements. It can end a request for more than it is able to hold.
+type VisitRandom<'a> = dyn FnMut(Element<'_>) -> ControlFlow<()> + Send + 'a;
+
+impl Table {
+    /// Visits each element once.
+    pub(crate) async fn for_each(
+        self,
+        collection: &mut Collection<'_>,
+        visit: &mut Visit<'_>,
+    ) -> Result<()> {
+        self.scan(collection, 0, usize::MAX, visit).await.map(drop)
+    }
+
+    /// Visits whole buckets from a cursor on, until it has met `count` elements. Returns the next
+    /// cursor; 0 is the start and the end.
+    ///
+    /// A cursor is a hash that counts up in its reversed bits. In that order each bucket covers one
+    /// interval, whatever is split or merged. So a scan misses no element that stays.
+    pub(crate) async fn scan(
+        self,
+        collection: &mut Collection<'_>,
+        cursor: u64,
+        count: usize,
+        visit: &mut Visit<'_>,
+    ) -> Result<u64> {
+        let (buckets, mut cursor, mut visited) = (self.section(collection).shape, cursor as u32, 0);
+        for step in 0.. {
+            let (place, mut start) = (self.bucket(collection, cursor).await?, 0);
+            while start < collection.draft.bytes(place).len() {
+                let (next, element) = resolve(collection, place, start).await?;
+                visit(element);
+                (start, visited) = (next, visited + 1);
+            }
+            cursor =
+                (cursor | !mask_of(cursor, buckets)).reverse_bits().wrapping_add(1).reverse_bits();
+            if cursor == 0 || visited >= count {
+                break;
+            }
+            collection.pace(step).await;
+        }
+        Ok(cursor.into())
+    }
+
+    /// Returns a random element of a table that has one.
+    pub(crate) async fn random<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+    ) -> Result<Element<'a>> {
+        for _ in 0..RANDOM_TRIES_MAX {
+            // By a random hash, since a bucket that is not split yet has twice the elements.
+            let place = self.bucket(collection, collection.random() as u32).await?;
+            let bytes = collection.draft.bytes(place);
+            if !bytes.is_empty() {
+                let start = len_of_first(collection.random_below(elements(bytes).count()), bytes);
+                return Ok(resolve(collection, place, start).await?.1);
+            }
+        }
+        Err(collection.damaged())
+    }
+
+    /// Visits up to `count` different random elements. If it is negative, visits exactly that many,
+    /// which may repeat.
+    pub(crate) async fn sample(
+        self,
+        collection: &mut Collection<'_>,
+        count: i64,
+        visit: &mut VisitRandom<'_>,
+    ) -> Result<()> {
+        let (mut wanted, mut left) = (count.unsigned_abs() as usize, self.len(collection));
+        if left == 0 || count > 0 && wanted > left / 3 {
+            // Selection sampling, since most random picks would be repeats.
+            let random = &collection.store().env().random;
+            let mut select = |element: Element<'_>| {
+                if random.next_u64() % (left.max(1) as u64) < wanted as u64 {
+                    wanted = if visit(element).is_break() { 0 } else { wanted - 1 };
+                }
+                left = left.saturating_sub(1);
+            };
+            return self.for_each(collection, &mut select).await;
+        }
+        let mut seen = HashSet::new();
+        while wanted > 0 {
+            let element = self.random(collection).await?;
+            if count <= 1 || seen.insert(element.key.to_vec()) {
+                wanted = if visit(element).is_break() { 0 } else { wanted - 1 };
+            }
+            collection.pace(wanted).await;
+        }
+        Ok(())
+    }
+
+    async fn bucket(self, collection: &mut Collection<'_>, hash: u32) -> Result<Place> {
+        collection.draft.trim();
+        match self.section(collection).shape {
+            0 => Ok(Place::Section(self.0)),
+            buckets => {
+                collection.load(PageNumber(PageKind::Bucket, bucket_of(hash, buckets))).await
+            }
+        }
+    }
+}

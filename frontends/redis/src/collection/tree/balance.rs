@@ -1,0 +1,218 @@
+//! Splits and merges of the nodes of a [`Tree`].
+
+use std::ops::Range;
+
+use super::Tree;
+use super::descent::{Child, Leaf, Link};
+use crate::collection::draft::Place;
+use crate::collection::element::{Element, elements};
+use crate::collection::{Collection, End};
+use crate::refusal::Result;
+
+/// The limits of a node, unless it has too few elements to be split. A command copies and searches
+/// each node on its way, so nodes are smaller than a disk would like.
+const NODE_BYTES_MAX: usize = 2048;
+const LEAF_ELEMENTS_MAX: usize = 128;
+
+pub(super) fn is_overfull(bytes: usize, elements: usize) -> bool {
+    elements > 1 && (bytes > NODE_BYTES_MAX || elements > LEAF_ELEMENTS_MAX)
+}
+
+pub(super) fn is_underfull(bytes: usize, elements: usize) -> bool {
+    bytes < NODE_BYTES_MAX / 4 && elements < LEAF_ELEMENTS_MAX / 4
+}
+
+/// Elements that become a node.
+#[derive(Default)]
+struct Piece {
+    range: Range<usize>,
+    least_key: Vec<u8>,
+    elements: usize,
+    /// The elements of all leaves below it.
+    count: usize,
+}
+
+impl Tree {
+    /// Replaces bytes of a leaf that has no room for them. The counts are already changed. `end` is
+    /// the end of the tree at which this happens, if any.
+    pub(super) async fn overflow(
+        self,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
+        range: Range<usize>,
+        encoded: &[u8],
+        end: Option<End>,
+    ) -> Result<()> {
+        let first_key = elements(encoded).next().map_or(&[][..], |(_, first)| first.key);
+        let end = end.filter(|end| range.is_empty() && (*end == End::Back || first_key.is_empty()));
+        let (mut place, mut is_leaf) = (leaf.place, true);
+        if let Some(end) = end
+            && let Some(mut link) = leaf.path.pop()
+        {
+            // A tree that grows at an end leaves full leaves behind, and logs no element twice.
+            let child = Child {
+                node: collection.allocate(encoded).await?,
+                count: elements(encoded).count(),
+            };
+            let last = elements(collection.draft.bytes(place)).last();
+            let inserted = child.encode(separator(last.map_or(&[], |(_, it)| it.key), first_key));
+            link.set_count(collection, link.child.count - child.count);
+            let at = if end == End::Front { link.range.start } else { link.range.end };
+            collection.draft.splice(link.parent, at..at, &inserted);
+            (place, is_leaf) = (link.parent, false);
+        } else {
+            collection.draft.splice(place, range, encoded);
+        }
+        loop {
+            let pieces = cut(collection.draft.bytes(place), is_leaf);
+            if pieces.len() < 2 {
+                return Ok(());
+            }
+            if let Some(mut link) = leaf.path.pop() {
+                let links = move_out(collection, place, &pieces[1..]).await?;
+                link.set_count(collection, pieces[0].count);
+                collection.draft.splice(link.parent, link.range.end..link.range.end, &links);
+                place = link.parent;
+            } else {
+                let links = move_out(collection, place, &pieces).await?;
+                collection.draft.append(place, &links);
+                collection.draft.header.sections[self.0].shape += 1;
+            }
+            is_leaf = false;
+        }
+    }
+
+    /// Removes an empty leaf or merges a small one, and does the same for the nodes above it.
+    pub(super) async fn underflow(
+        self,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
+    ) -> Result<()> {
+        let (mut place, mut is_leaf) = (leaf.place, true);
+        while let Some(link) = leaf.path.pop() {
+            let len = collection.draft.bytes(place).len();
+            if len == 0 {
+                collection.free(link.child.node);
+                collection.draft.splice(link.parent, link.range, &[]);
+            } else if is_underfull(len, 0) {
+                merge(collection, &link, is_leaf).await?;
+            }
+            (place, is_leaf) = (link.parent, false);
+        }
+        self.lower_root(collection).await
+    }
+
+    /// Replaces a root of one child by that child, if it will not have to be split again soon.
+    async fn lower_root(self, collection: &mut Collection<'_>) -> Result<()> {
+        let root = Place::Section(self.0);
+        while self.section(collection).shape > 0 {
+            let bytes = collection.draft.bytes(root);
+            let first = elements(bytes).next();
+            if let Some((range, first)) = first {
+                let Some(only) = Child::of(first).filter(|_| range.end == bytes.len()) else {
+                    break;
+                };
+                let child = collection.load(only.page()).await?;
+                if collection.draft.bytes(child).len() > NODE_BYTES_MAX * 3 / 4 {
+                    break;
+                }
+                let moved = collection.draft.split_off(child, 0);
+                collection.draft.splice(root, range, &moved);
+                collection.free(only.node);
+            }
+            collection.draft.header.sections[self.0].shape -= 1;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a short key that is above `before` and not above `key`. It keeps the first word whole,
+/// which is compared fastest.
+fn separator<'a>(before: &[u8], key: &'a [u8]) -> &'a [u8] {
+    let shared = before.iter().zip(key).take_while(|(a, b)| a == b).count();
+    &key[..key.len().min(8.max(shared + 1))]
+}
+
+/// Cuts a node into pieces of about equal length. A node within the limits gives none.
+fn cut(bytes: &[u8], is_leaf: bool) -> Vec<Piece> {
+    let by_count = if is_leaf { elements(bytes).count().div_ceil(LEAF_ELEMENTS_MAX) } else { 1 };
+    let wanted = bytes.len().div_ceil(NODE_BYTES_MAX).max(by_count);
+    if wanted < 2 {
+        return Vec::new();
+    }
+    // With one child in each inner node, long keys would make the tree grow without an end.
+    let elements_min = if is_leaf { 1 } else { 2 };
+    let (mut pieces, mut piece, mut before) = (Vec::new(), Piece::default(), &[][..]);
+    let share = |offset: usize| offset * wanted / bytes.len();
+    let mut last_share = 0;
+    for (range, element) in elements(bytes) {
+        let this_share = share(range.start.midpoint(range.end));
+        if this_share != last_share && piece.elements >= elements_min {
+            let least_key = if is_leaf { separator(before, element.key) } else { element.key };
+            let next =
+                Piece { range: range.clone(), least_key: least_key.to_vec(), ..Piece::default() };
+            pieces.push(std::mem::replace(&mut piece, next));
+        }
+        if piece.elements == 0 {
+            last_share = this_share;
+        }
+        (piece.range.end, piece.elements, before) = (range.end, piece.elements + 1, element.key);
+        piece.count += if is_leaf { 1 } else { Child::of(element).map_or(0, |child| child.count) };
+    }
+    match pieces.last_mut() {
+        Some(last) if piece.elements < elements_min => {
+            (last.range.end, last.count) = (piece.range.end, last.count + piece.count);
+        }
+        _ => pieces.push(piece),
+    }
+    pieces
+}
+
+/// Moves the last pieces of a node to new nodes, and returns the encoded links to them.
+async fn move_out(
+    collection: &mut Collection<'_>,
+    place: Place,
+    pieces: &[Piece],
+) -> Result<Vec<u8>> {
+    let start = pieces[0].range.start;
+    let (moved, mut links) = (collection.draft.split_off(place, start), Vec::new());
+    for Piece { range, least_key, count, .. } in pieces {
+        let node = collection.allocate(&moved[range.start - start..range.end - start]).await?;
+        links.extend_from_slice(&Child { node, count: *count }.encode(least_key));
+    }
+    Ok(links)
+}
+
+/// Merges a node with the one before it, or the first with the second, if that leaves room.
+async fn merge(collection: &mut Collection<'_>, link: &Link, is_leaf: bool) -> Result<()> {
+    let Some((mut left, right, right_key)) = neighbours(collection, link) else { return Ok(()) };
+    let (to, from) =
+        (collection.load(left.child.page()).await?, collection.load(right.child.page()).await?);
+    let bytes = collection.draft.bytes(to).len() + collection.draft.bytes(from).len();
+    let count = left.child.count + right.child.count;
+    if bytes > NODE_BYTES_MAX * 3 / 4 || is_leaf && count > LEAF_ELEMENTS_MAX * 3 / 4 {
+        return Ok(());
+    }
+    let (moved, mut start) = (collection.draft.split_off(from, 0), 0);
+    if !is_leaf && let Some((range, first)) = elements(&moved).next() {
+        // This child is no longer a first one, so its key gets a meaning.
+        collection.draft.append(to, &Element::new(&right_key, first.value).encode());
+        start = range.end;
+    }
+    collection.draft.append(to, &moved[start..]);
+    collection.free(right.child.node);
+    left.set_count(collection, count);
+    collection.draft.splice(link.parent, right.range, &[]);
+    Ok(())
+}
+
+/// Returns two adjacent links of which one is `link`, and the key of the second.
+fn neighbours(collection: &Collection<'_>, link: &Link) -> Option<(Link, Link, Vec<u8>)> {
+    let mut links = elements(collection.draft.bytes(link.parent))
+        .skip_while(|(range, _)| range.end < link.range.start);
+    let (left, right) = (links.next()?, links.next()?);
+    let right_key = right.1.key.to_vec();
+    let of =
+        |(range, element)| Some(Link { parent: link.parent, range, child: Child::of(element)? });
+    Some((of(left)?, of(right)?, right_key))
+}

@@ -1,0 +1,176 @@
+//! The way from the root of a [`Tree`] to a leaf.
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::Tree;
+use crate::collection::Collection;
+use crate::collection::draft::Place;
+use crate::collection::element::{Element, Encoded, elements, len_of_first};
+use crate::collection::pages::{PageKind, PageNumber};
+use crate::refusal::Result;
+
+/// What a descent looks for. The rank behind the last element leads to the last leaf.
+#[derive(Clone, Copy)]
+pub(super) enum Seek<'a> {
+    Rank(usize),
+    Key(&'a [u8]),
+}
+
+/// The value of an inner node's element: `node (4) | count (6)`, little-endian.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Child {
+    pub(super) node: u32,
+    pub(super) count: usize,
+}
+
+const CHILD_BYTES: usize = 10;
+
+impl Child {
+    #[inline(always)]
+    pub(super) fn of(element: Element<'_>) -> Option<Self> {
+        let node = u32::from_le_bytes(*element.value.first_chunk()?);
+        Some(Self {
+            node,
+            count: (u64::from_le_bytes(*element.value.last_chunk()?) >> 16) as usize,
+        })
+        .filter(|child| element.value.len() == CHILD_BYTES && child.count > 0)
+    }
+
+    fn to_bytes(self) -> [u8; 16] {
+        ((self.count as u128) << 32 | u128::from(self.node)).to_le_bytes()
+    }
+
+    pub(super) fn encode(self, least_key: &[u8]) -> Encoded {
+        Element::new(least_key, &self.to_bytes()[..CHILD_BYTES]).encode()
+    }
+
+    pub(super) fn page(self) -> PageNumber {
+        PageNumber(PageKind::Node, self.node)
+    }
+}
+
+/// An element of an inner node.
+#[derive(Debug, Clone)]
+pub(super) struct Link {
+    pub(super) parent: Place,
+    pub(super) range: Range<usize>,
+    pub(super) child: Child,
+}
+
+impl Link {
+    pub(super) fn set_count(&mut self, collection: &mut Collection<'_>, count: usize) {
+        self.child.count = count;
+        let value = self.range.end - CHILD_BYTES..self.range.end;
+        collection.draft.splice(self.parent, value, &self.child.to_bytes()[..CHILD_BYTES]);
+    }
+}
+
+/// A leaf, and the links that lead to it from the root.
+pub(super) struct Leaf {
+    pub(super) place: Place,
+    pub(super) first_rank: usize,
+    pub(super) count: usize,
+    pub(super) path: SmallVec<[Link; 3]>,
+}
+
+impl Tree {
+    #[inline]
+    pub(super) async fn descend(
+        self,
+        collection: &mut Collection<'_>,
+        seek: Seek<'_>,
+    ) -> Result<Leaf> {
+        collection.draft.trim();
+        let (place, count) = (Place::Section(self.0), self.len(collection));
+        let mut leaf = Leaf { place, first_rank: 0, count, path: SmallVec::new() };
+        for _ in 0..self.section(collection).shape {
+            let child = leaf.choose_child(collection, seek).ok_or_else(|| collection.damaged())?;
+            leaf.place = collection.load(child.page()).await?;
+        }
+        Ok(leaf)
+    }
+}
+
+impl Leaf {
+    /// Takes one step down from an inner node. The key of a node's first child has no meaning.
+    fn choose_child(&mut self, collection: &Collection<'_>, seek: Seek<'_>) -> Option<Child> {
+        let mut children = elements(collection.draft.bytes(self.place));
+        let (mut range, first) = children.next()?;
+        let (mut child, mut rank, end) =
+            (Child::of(first)?, self.first_rank, self.first_rank + self.count);
+        for (next_range, next) in children {
+            let is_beyond = match seek {
+                Seek::Rank(sought) => rank + child.count > sought,
+                Seek::Key(key) => compare(next.key, key).is_gt(),
+            };
+            if is_beyond {
+                break;
+            }
+            (rank, range, child) = (rank + child.count, next_range, Child::of(next)?);
+        }
+        (self.first_rank, self.count) = (rank, child.count);
+        self.path.push(Link { parent: self.place, range, child });
+        // Counts that do not add up would keep a visit from advancing.
+        let is_short =
+            matches!(seek, Seek::Rank(sought) if (rank + child.count..end).contains(&sought));
+        (!is_short).then_some(child)
+    }
+
+    /// Returns the index and the bytes of a key's element. If there is none, the range is empty and
+    /// lies where the key belongs.
+    pub(super) fn find(&self, collection: &Collection<'_>, key: &[u8]) -> (usize, Range<usize>) {
+        let bytes = collection.draft.bytes(self.place);
+        for (index, (range, element)) in elements(bytes).enumerate() {
+            match compare(element.key, key) {
+                Ordering::Less => {}
+                Ordering::Equal => return (index, range),
+                Ordering::Greater => return (index, range.start..range.start),
+            }
+        }
+        (self.count, bytes.len()..bytes.len())
+    }
+
+    /// Returns the indexes that these ranks have in this leaf.
+    pub(super) fn indexes(&self, ranks: &Range<usize>) -> Range<usize> {
+        let index = |rank: usize| rank.saturating_sub(self.first_rank).min(self.count);
+        index(ranks.start)..index(ranks.end)
+    }
+
+    /// Returns where the elements with these indexes lie.
+    pub(super) fn bytes_of(
+        &self,
+        collection: &Collection<'_>,
+        indexes: Range<usize>,
+    ) -> Range<usize> {
+        let bytes = collection.draft.bytes(self.place);
+        let start = if indexes.start == self.count {
+            bytes.len()
+        } else {
+            len_of_first(indexes.start, bytes)
+        };
+        match indexes.end == self.count {
+            true => start..bytes.len(),
+            false => start..start + len_of_first(indexes.len(), &bytes[start..]),
+        }
+    }
+
+    /// Adds to the counts of the leaf and of all links to it.
+    pub(super) fn count_in(&mut self, collection: &mut Collection<'_>, added: isize) {
+        self.count = self.count.saturating_add_signed(added);
+        for link in &mut self.path {
+            link.set_count(collection, link.child.count.saturating_add_signed(added));
+        }
+    }
+}
+
+/// Compares by bytes. Scores and stream ids mostly differ in their first word, which needs no call.
+#[inline(always)]
+fn compare(a: &[u8], b: &[u8]) -> Ordering {
+    match (a.first_chunk::<8>(), b.first_chunk::<8>()) {
+        (Some(a), Some(b)) if a != b => u64::from_be_bytes(*a).cmp(&u64::from_be_bytes(*b)),
+        _ => a.cmp(b),
+    }
+}

@@ -1,0 +1,205 @@
+//! [`Tree`]: a sequence of elements that are found by rank or by key.
+//!
+//! It is a B+ tree whose root lies in the head. An inner node has one element for each child: the
+//! least key that the child may hold, its page and the number of elements below it. A list has
+//! empty keys and uses only ranks. Other trees keep their keys ascending, by bytes.
+
+mod balance;
+mod descent;
+
+use std::ops::{ControlFlow, Range};
+
+use smallvec::SmallVec;
+
+use self::descent::{Leaf, Seek};
+use super::Collection;
+use super::deque::End;
+use super::element::{Element, element_at, elements};
+use super::header::Section;
+use crate::refusal::Result;
+
+/// Receives elements, and can end the visit.
+pub(super) type Visit<'a> = dyn FnMut(Element<'_>) -> ControlFlow<()> + Send + 'a;
+
+/// The tree in the section with this index.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Tree(pub(crate) usize);
+
+impl Tree {
+    pub(super) fn section<'a>(self, collection: &'a Collection<'_>) -> &'a Section {
+        &collection.draft.header.sections[self.0]
+    }
+
+    pub(crate) fn len(self, collection: &Collection<'_>) -> usize {
+        self.section(collection).count
+    }
+
+    /// Returns how many keys are less than `key`, and whether the tree has it.
+    pub(crate) async fn rank(
+        self,
+        collection: &mut Collection<'_>,
+        key: &[u8],
+    ) -> Result<(usize, bool)> {
+        let leaf = self.descend(collection, Seek::Key(key)).await?;
+        let (index, range) = leaf.find(collection, key);
+        Ok((leaf.first_rank + index, !range.is_empty()))
+    }
+
+    pub(crate) async fn get<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        key: &[u8],
+    ) -> Result<Option<&'a [u8]>> {
+        let leaf = self.descend(collection, Seek::Key(key)).await?;
+        let (_, range) = leaf.find(collection, key);
+        Ok(element_at(&collection.draft.bytes(leaf.place)[range], 0).map(|(_, it)| it.value))
+    }
+
+    /// Returns the element with a rank that the tree has.
+    pub(crate) async fn at<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        rank: usize,
+    ) -> Result<Element<'a>> {
+        let leaf = self.descend(collection, Seek::Rank(rank)).await?;
+        let found = elements(collection.draft.bytes(leaf.place)).nth(rank - leaf.first_rank);
+        found.map(|(_, element)| element).ok_or_else(|| collection.damaged())
+    }
+
+    /// Visits the elements with these ranks, as far as the tree has them, beginning at one end.
+    /// Returns `false` if the visitor has ended the visit.
+    pub(crate) async fn visit(
+        self,
+        collection: &mut Collection<'_>,
+        mut ranks: Range<usize>,
+        from: End,
+        visit: &mut Visit<'_>,
+    ) -> Result<bool> {
+        ranks.end = ranks.end.min(self.len(collection));
+        let mut leaves = 0;
+        while !ranks.is_empty() {
+            let next = if from == End::Front { ranks.start } else { ranks.end - 1 };
+            let leaf = self.descend(collection, Seek::Rank(next)).await?;
+            let part = leaf.indexes(&ranks);
+            if visit_leaf(collection.draft.bytes(leaf.place), part.clone(), from, visit).is_break()
+            {
+                return Ok(false);
+            }
+            match from {
+                End::Front => ranks.start += part.len(),
+                End::Back => ranks.end -= part.len(),
+            }
+            leaves += 1;
+            collection.pace(leaves).await;
+        }
+        Ok(true)
+    }
+
+    /// Stores a value, and returns whether the key is new.
+    pub(crate) async fn put(
+        self,
+        collection: &mut Collection<'_>,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<bool> {
+        let mut leaf = self.descend(collection, Seek::Key(key)).await?;
+        let (_, range) = leaf.find(collection, key);
+        let (is_new, encoded) = (range.is_empty(), Element::new(key, value).encode());
+        self.splice(collection, &mut leaf, range, &encoded, is_new.into()).await?;
+        Ok(is_new)
+    }
+
+    /// Removes a key, and returns whether it existed.
+    pub(crate) async fn remove(self, collection: &mut Collection<'_>, key: &[u8]) -> Result<bool> {
+        let mut leaf = self.descend(collection, Seek::Key(key)).await?;
+        let (_, range) = leaf.find(collection, key);
+        if range.is_empty() {
+            return Ok(false);
+        }
+        self.splice(collection, &mut leaf, range, &[], -1).await?;
+        Ok(true)
+    }
+
+    /// Removes the elements with these ranks, as far as the tree has them.
+    pub(crate) async fn remove_range(
+        self,
+        collection: &mut Collection<'_>,
+        mut ranks: Range<usize>,
+    ) -> Result<()> {
+        ranks.end = ranks.end.min(self.len(collection));
+        let mut leaves = 0;
+        while !ranks.is_empty() {
+            let mut leaf = self.descend(collection, Seek::Rank(ranks.start)).await?;
+            let part = leaf.indexes(&ranks);
+            let range = leaf.bytes_of(collection, part.clone());
+            self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed()).await?;
+            (ranks.end, leaves) = (ranks.end - part.len(), leaves + 1);
+            collection.pace(leaves).await;
+        }
+        Ok(())
+    }
+
+    /// Inserts `count` encoded elements before a rank. Elements with keys can only be appended.
+    pub(super) async fn insert(
+        self,
+        collection: &mut Collection<'_>,
+        rank: usize,
+        encoded: &[u8],
+        count: usize,
+    ) -> Result<()> {
+        let mut leaf = self.descend(collection, Seek::Rank(rank)).await?;
+        let range = leaf.bytes_of(collection, leaf.indexes(&(rank..rank)));
+        self.splice(collection, &mut leaf, range, encoded, count.cast_signed()).await
+    }
+
+    /// Replaces bytes of a leaf, which gains `added` elements by that.
+    #[inline]
+    async fn splice(
+        self,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
+        range: Range<usize>,
+        encoded: &[u8],
+        added: isize,
+    ) -> Result<()> {
+        let len = collection.draft.bytes(leaf.place).len();
+        let end = if range.end == len && leaf.first_rank + leaf.count == self.len(collection) {
+            Some(End::Back)
+        } else {
+            (range.start == 0 && leaf.first_rank == 0).then_some(End::Front)
+        };
+        let section = &mut collection.draft.header.sections[self.0];
+        section.count = section.count.saturating_add_signed(added);
+        section.weight = (section.weight + encoded.len()).saturating_sub(range.len());
+        leaf.count_in(collection, added);
+        let len = len - range.len() + encoded.len();
+        if !encoded.is_empty()
+            && balance::is_overfull(len, leaf.count)
+            && collection.store().may_page()
+        {
+            return Box::pin(self.overflow(collection, leaf, range, encoded, end)).await;
+        }
+        collection.draft.splice(leaf.place, range, encoded);
+        // A leaf at an end is likely to be emptied soon, so merging it would be wasted.
+        let is_underfull = len == 0 || end.is_none() && balance::is_underfull(len, leaf.count);
+        if added < 0 && is_underfull && !leaf.path.is_empty() {
+            Box::pin(self.underflow(collection, leaf)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn visit_leaf(
+    bytes: &[u8],
+    indexes: Range<usize>,
+    from: End,
+    visit: &mut Visit<'_>,
+) -> ControlFlow<()> {
+    let mut part = elements(bytes).skip(indexes.start).take(indexes.len());
+    if from == End::Front || indexes.len() == 1 {
+        return part.try_for_each(|(_, element)| visit(element));
+    }
+    let starts: SmallVec<[usize; 128]> = part.map(|(range, _)| range.start).collect();
+    let mut backwards = starts.iter().rev().filter_map(|start| element_at(bytes, *start));
+    backwards.try_for_each(|(_, element)| visit(element))
+}

@@ -1,0 +1,226 @@
+//! [`Overlay`]: the writes of a [transaction](crate::transaction) that are not committed yet.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::BuildHasherDefault;
+
+use ferrokit_engine::{Edit, EditBatch, KeyspaceId, Splices, UnixMillis, WriteBatch, WriteOptions};
+
+use crate::collection::{CollectionId, id_of};
+use crate::db::Tally;
+use crate::events::{ClientId, Event};
+use crate::key_name::{KeyName, NameHasher};
+use crate::pace::give_way;
+use crate::refusal::Result;
+use crate::store::Store;
+
+/// The pages of new collections are written ahead in batches of this size.
+const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
+
+/// The last state that a transaction has given to a key.
+#[derive(Debug)]
+pub(crate) struct PendingWrite {
+    name: KeyName,
+    /// The whole value, if the transaction has it. Without a value or an edit, the key is deleted.
+    pub(crate) value: Option<Vec<u8>>,
+    /// What the commit writes instead of the value.
+    pub(crate) edit: Option<PendingEdit>,
+    pub(crate) expire_at: Option<UnixMillis>,
+    stamp: WriteStamp,
+}
+
+impl PendingWrite {
+    /// The collection, if the key is that of a page or of an owner record.
+    fn collection(&self) -> Option<CollectionId> {
+        id_of(self.name.keyspace, &self.name.key)
+    }
+}
+
+/// The edits of a value that the engine holds.
+#[derive(Debug)]
+pub(crate) struct PendingEdit {
+    pub(crate) edit: Edit,
+    /// The length of the edited value.
+    pub(crate) len: usize,
+}
+
+/// Identifies one write among all writes of a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct WriteStamp(u64);
+
+/// The writes of a transaction that are not committed yet.
+#[derive(Debug, Default)]
+pub struct Overlay {
+    /// In the order of the first write to each key.
+    entries: Vec<PendingWrite>,
+    places: HashMap<KeyName, usize, BuildHasherDefault<NameHasher>>,
+    /// The collections that get their first pages.
+    pub(crate) new_collections: BTreeSet<CollectionId>,
+    events: Vec<(Event, KeyspaceId, Box<[u8]>)>,
+    last_write: WriteStamp,
+}
+
+impl Overlay {
+    pub(crate) fn get(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&PendingWrite> {
+        if self.entries.is_empty() {
+            return None;
+        }
+        let place = *self.places.get(&KeyName::new(keyspace, key))?;
+        self.entries.get(place)
+    }
+
+    pub(crate) fn put(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        value: &[u8],
+        expire_at: Option<UnixMillis>,
+    ) {
+        let pending = self.write_to(keyspace, key);
+        (pending.value, pending.edit, pending.expire_at) = (Some(value.to_vec()), None, expire_at);
+    }
+
+    /// Like [`put`](Self::put), for a value that `splices` have made of the one before.
+    pub(crate) fn put_edited(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        value: &[u8],
+        splices: Splices<'_>,
+        expire_at: Option<UnixMillis>,
+    ) {
+        let is_first = self.get(keyspace, key).is_none();
+        let pending = self.write_to(keyspace, key);
+        let edit = if is_first { Some(Edit::new()) } else { pending.edit.take().map(|it| it.edit) };
+        pending.edit =
+            edit.filter(|edit| edit.splices().are_worth_logging(value.len())).map(|mut edit| {
+                edit.extend(splices);
+                PendingEdit { edit, len: value.len() }
+            });
+        value.clone_into(pending.value.get_or_insert_default());
+        pending.expire_at = expire_at;
+    }
+
+    pub(crate) fn delete(&mut self, keyspace: KeyspaceId, key: &[u8]) {
+        let pending = self.write_to(keyspace, key);
+        (pending.value, pending.edit, pending.expire_at) = (None, None, None);
+    }
+
+    /// The write that gave a key its state. `None` if this transaction has not written the key, or
+    /// if the write is already in the engine.
+    pub fn stamp(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<WriteStamp> {
+        self.get(keyspace, key).map(|overlaid| overlaid.stamp)
+    }
+
+    /// Returns the state of a key for the next write to change.
+    pub(crate) fn write_to(&mut self, keyspace: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
+        let place = *self.places.entry(KeyName::new(keyspace, key)).or_insert_with_key(|name| {
+            let (name, stamp) = (name.clone(), WriteStamp::default());
+            self.entries.push(PendingWrite {
+                name,
+                value: None,
+                edit: None,
+                expire_at: None,
+                stamp,
+            });
+            self.entries.len() - 1
+        });
+        self.last_write.0 += 1;
+        let pending = &mut self.entries[place];
+        pending.stamp = self.last_write;
+        pending
+    }
+
+    pub(crate) fn note_event(&mut self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
+        self.events.push((event, keyspace, key.into()));
+    }
+
+    /// Writes the overlay as one batch, and sends the notifications.
+    pub(crate) async fn write_out(
+        &mut self,
+        store: &Store,
+        options: &WriteOptions,
+        client: ClientId,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        if !self.entries.is_empty() {
+            self.write_entries(store, options, tally).await?;
+            for entry in self.entries.drain(..).filter(|entry| entry.collection().is_none()) {
+                let KeyName { keyspace, key, .. } = entry.name;
+                store.tell_modified(keyspace, &key, client);
+                entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, &key, at));
+            }
+            self.places.clear();
+            self.new_collections.clear();
+        }
+        for (event, keyspace, key) in self.events.drain(..) {
+            store.tell_event(event, keyspace, &key);
+        }
+        Ok(())
+    }
+
+    async fn write_entries(
+        &self,
+        store: &Store,
+        options: &WriteOptions,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        let (mut batch, mut options, mut _latches) = (EditBatch::new(), *options, Vec::new());
+        let collections: Vec<CollectionId> =
+            self.entries.iter().filter_map(PendingWrite::collection).collect();
+        if !collections.is_empty() {
+            options = store.logged(&options);
+            Box::pin(self.write_ahead(store, &options, &mut batch.writes)).await?;
+            _latches = store.paging.exclude_readers_of(collections).await;
+        }
+        for entry in self.entries.iter().filter(|entry| !self.is_unreachable(entry)) {
+            let (KeyName { keyspace, key, .. }, expire_at) = (&entry.name, entry.expire_at);
+            match (&entry.edit, &entry.value) {
+                (Some(pending), _) => {
+                    _ = batch.edit(*keyspace, key, pending.edit.splices(), expire_at)
+                }
+                (None, Some(value)) => _ = batch.writes.put(*keyspace, key, value, expire_at),
+                (None, None) => _ = batch.writes.delete(*keyspace, key),
+            }
+        }
+        let keys = self.entries.iter().filter(|entry| entry.collection().is_none());
+        let _under_way = store
+            .stripes
+            .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));
+        // The overlay has edits only if the engine takes them.
+        let written = match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0) {
+            Some(batches) => batches.write_edits(&batch, &options).await?,
+            None => store.engine().write(&batch.writes, &options).await?,
+        };
+        tally.join(written.ticket);
+        Ok(())
+    }
+
+    /// Whether no reader can find an entry before the commit, even if the engine has it.
+    fn is_unreachable(&self, entry: &PendingWrite) -> bool {
+        entry.collection().is_some_and(|id| self.new_collections.contains(&id))
+    }
+
+    /// Writes the pages of new collections, and leaves the last ones in `batch`. So COPY and the
+    /// commands that store a result are not limited by the size of a batch. If the commit does not
+    /// follow, these pages are orphans.
+    async fn write_ahead(
+        &self,
+        store: &Store,
+        options: &WriteOptions,
+        batch: &mut WriteBatch,
+    ) -> Result<()> {
+        for entry in &self.entries {
+            let Some(value) = entry.value.as_ref().filter(|_| self.is_unreachable(entry)) else {
+                continue;
+            };
+            if batch.put(entry.name.keyspace, &entry.name.key, value, None).bytes()
+                >= WRITTEN_AHEAD_BYTES
+            {
+                store.engine().write(batch, options).await?;
+                batch.clear();
+                give_way().await;
+            }
+        }
+        Ok(())
+    }
+}
