@@ -51,7 +51,7 @@ impl Db<'_> {
             let _under_way = store.stripes.write_all();
             let options = db.write_options();
             let written = store.engine().clear_keyspace(keyspace, &options).await?;
-            store.paging.reclaimer.suspect_all();
+            store.paging.reclaimer.patrol(usize::MAX);
             store.expiry_schedule.forget_round(keyspace);
             db.tally().join(written.ticket);
             db.tally().changes += 1;

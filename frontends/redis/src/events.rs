@@ -5,7 +5,7 @@
 use ferrokit_engine::KeyspaceId;
 
 /// The client that did something. 0 is the server itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ClientId(pub u64);
 
 /// The class of an event: a bit of `notify-keyspace-events`.

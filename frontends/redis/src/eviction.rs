@@ -59,7 +59,7 @@ impl Store {
         samples: usize,
         tally: &mut Tally,
     ) -> Result<EvictionStep> {
-        if self.paging.reclaimer.has_work() {
+        if self.may_reclaim() {
             // The last victim may have been a collection whose pages still count.
             Box::pin(self.reclaim_step(tally)).await?;
             return Ok(EvictionStep::Searching);

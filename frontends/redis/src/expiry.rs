@@ -14,7 +14,7 @@
 //! Lock order: a key, then `deadlines`, then a stripe's list of watches.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashSet};
+use std::collections::{BinaryHeap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -68,10 +68,12 @@ struct Round {
     last: ExpiryFigures,
 }
 
+type DeadlineName = (KeyspaceId, Box<[u8]>, UnixMillis);
+
 #[derive(Default)]
 struct Deadlines {
     by_time: BinaryHeap<Reverse<Deadline>>,
-    known: HashSet<(KeyspaceId, Box<[u8]>, UnixMillis)>,
+    known: HashMap<DeadlineName, Arc<WatchFlag>>,
     /// Keys that were evicted since outdated deadlines were last dropped.
     evicted: usize,
     /// The number of deadlines that were left then.
@@ -196,12 +198,16 @@ impl Store {
         if deadlines.by_time.len() >= OUTDATED_MIN.max(2 * deadlines.left) {
             deadlines.drop_outdated(&self.stripes);
         }
-        if deadlines.by_time.len() >= DEADLINES_MAX
-            || !deadlines.known.insert((keyspace, key.into(), at))
-        {
+        let name = (keyspace, key.into(), at);
+        if let Some(flag) = deadlines.known.get(&name) {
+            // The write has kept the expiry, so the deadline still holds.
+            return flag.clear();
+        }
+        if deadlines.by_time.len() >= DEADLINES_MAX {
             return;
         }
         let flag = Arc::default();
+        deadlines.known.insert(name, Arc::clone(&flag));
         self.stripes.watch(keyspace, key, &flag);
         deadlines.by_time.push(Reverse(Deadline { at, keyspace, key: key.into(), flag }));
     }
@@ -329,7 +335,7 @@ impl Store {
         {
             let deadlines = self.expiry_schedule.deadlines();
             if deadlines.by_time.len() >= DEADLINES_MAX
-                || deadlines.known.contains(&(keyspace, key.into(), at))
+                || deadlines.known.contains_key(&(keyspace, key.into(), at))
             {
                 return Ok(());
             }

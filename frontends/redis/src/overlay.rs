@@ -143,7 +143,10 @@ impl Overlay {
         tally: &mut Tally,
     ) -> Result<()> {
         if !self.entries.is_empty() {
-            self.write_entries(store, options, tally).await?;
+            let written = self.write_entries(store, options, tally).await;
+            // A write that fails may leave pages too.
+            self.new_collections.iter().for_each(|id| store.paging.reclaimer.note_pages(*id));
+            written?;
             for entry in self.entries.drain(..).filter(|entry| entry.collection().is_none()) {
                 let KeyName { keyspace, key, .. } = entry.name;
                 store.tell_modified(keyspace, &key, client);

@@ -179,13 +179,34 @@ impl Db<'_> {
         if operation == SetOperation::Intersection {
             sets.sort_by_key(|(len, _)| *len);
         }
-        let keys: Vec<&[u8]> = sets.into_iter().map(|(_, key)| key).collect();
-        let mut members = match operation {
-            SetOperation::Union => self.unite(&keys).await?,
-            _ => self.filter_first(&keys, operation == SetOperation::Intersection, limit).await?,
-        };
-        members.truncate(limit);
-        Ok(members)
+        let keys: Vec<&[u8]> = sets.iter().map(|(_, key)| *key).collect();
+        loop {
+            let mut members = match operation {
+                SetOperation::Union => self.unite(&keys).await?,
+                _ => {
+                    self.filter_first(&keys, operation == SetOperation::Intersection, limit).await?
+                }
+            };
+            if !self.has_any_expired(&mut sets).await? {
+                members.truncate(limit);
+                return Ok(members);
+            }
+        }
+    }
+
+    /// Whether one of these collections has expired since its length was read, so that a part of it
+    /// may be missing in a result. Its length becomes 0.
+    pub(crate) async fn has_any_expired(
+        &mut self,
+        collections: &mut [(usize, &[u8])],
+    ) -> Result<bool> {
+        let mut has_expired = false;
+        for (len, key) in collections {
+            if *len > 0 && !self.has(key).await? {
+                (*len, has_expired) = (0, true);
+            }
+        }
+        Ok(has_expired)
     }
 
     async fn unite(&mut self, keys: &[&[u8]]) -> Result<Vec<Vec<u8>>> {

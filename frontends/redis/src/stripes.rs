@@ -62,6 +62,10 @@ impl WatchFlag {
         self.0.load(Ordering::Acquire)
     }
 
+    pub(crate) fn clear(&self) {
+        self.0.store(false, Ordering::Release);
+    }
+
     pub(crate) fn touch(&self) {
         self.0.store(true, Ordering::Release);
     }

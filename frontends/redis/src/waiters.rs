@@ -43,17 +43,25 @@ struct Queue {
     waiters: BTreeMap<Arrival, Awaited>,
     /// The waiter whose turn it is, during a round.
     turn: Option<Arrival>,
-    /// The clients whose writes this round answers.
-    writers: Vec<ClientId>,
-    /// The clients that have written since this round began. They need another.
-    later_writers: Vec<ClientId>,
+    /// The round ends behind this waiter, however many arrive meanwhile.
+    last_of_round: Arrival,
+    /// Whether a write or a waiter has come since this round began.
+    needs_round: bool,
+    /// The writers that wait for this round, and for the next.
+    writers: Writers,
+    later_writers: Writers,
 }
+
+/// Clients that have written, each with the last waiter that had arrived by then.
+type Writers = BTreeMap<ClientId, Arrival>;
 
 #[derive(Default)]
 struct Queues {
     by_key: HashMap<KeyName, Queue>,
     last_arrival: Arrival,
     wakers: HashMap<Arrival, Waker>,
+    /// Waiters that have a turn, but let an earlier waiter of another key go first.
+    deferring: Vec<Waker>,
     /// For each writer, the rounds that are not over, and its task if it waits for them.
     open_rounds: HashMap<ClientId, (usize, Option<Waker>)>,
     /// The key for which a waiting client is trying its command.
@@ -72,16 +80,21 @@ pub(crate) struct Waiters {
 impl Queues {
     /// Begins a round, or asks for another after the running one.
     fn signal(&mut self, name: &KeyName, writer: ClientId) {
-        // The write of a served BLMOVE is a consequence of the write that has served it.
-        let cause = self.trying.get(&writer).and_then(|key| self.by_key.get(key));
-        let writers = [cause.map_or(&[][..], |queue| &queue.writers), &[writer]].concat();
+        // If the writer is a served waiter, as with BLMOVE, its own cause waits for the next key too.
+        let mut writers = vec![(writer, self.last_arrival)];
+        if let Some(cause) =
+            self.trying.get(&writer).filter(|key| *key != name).and_then(|key| self.by_key.get(key))
+        {
+            let causes = cause.writers.iter().filter(|(_, last)| cause.turn <= Some(**last));
+            writers.extend(causes.map(|(writer, last)| (*writer, *last)));
+        }
         let Some(queue) = self.by_key.get_mut(name) else { return };
-        for writer in writers {
-            if !queue.later_writers.contains(&writer) {
-                queue.later_writers.push(writer);
+        for (writer, last) in writers {
+            if queue.later_writers.insert(writer, last).is_none() {
                 self.open_rounds.entry(writer).or_default().0 += 1;
             }
         }
+        queue.needs_round = true;
         if queue.turn.is_none() {
             self.pass_turn(name, true);
         }
@@ -92,26 +105,28 @@ impl Queues {
         let Some(queue) = self.by_key.get_mut(name) else { return };
         let mut later = queue.turn.into_iter().flat_map(|turn| queue.waiters.range(turn + 1..));
         let next = later.find(|(_, awaited)| may_exist || **awaited == Awaited::AnyWrite);
-        queue.turn = next.map(|(arrival, _)| *arrival);
-        while queue.turn.is_none() && !(queue.writers.is_empty() && queue.later_writers.is_empty())
-        {
-            for writer in
-                std::mem::replace(&mut queue.writers, std::mem::take(&mut queue.later_writers))
-            {
+        queue.turn = next.map(|(arrival, _)| *arrival).filter(|next| *next <= queue.last_of_round);
+        while queue.turn.is_none() {
+            for writer in std::mem::take(&mut queue.writers).into_keys() {
                 match self.open_rounds.get_mut(&writer) {
                     Some((rounds @ 2.., _)) => *rounds -= 1,
-                    _ => self
-                        .open_rounds
-                        .remove(&writer)
-                        .and_then(|it| it.1)
-                        .into_iter()
-                        .for_each(Waker::wake),
+                    _ => wake(self.open_rounds.remove(&writer).and_then(|(_, waker)| waker)),
                 }
             }
-            queue.turn = queue.waiters.keys().next().copied().filter(|_| !queue.writers.is_empty());
+            if !std::mem::take(&mut queue.needs_round) {
+                break;
+            }
+            queue.writers = std::mem::take(&mut queue.later_writers);
+            (queue.turn, queue.last_of_round) =
+                (queue.waiters.keys().next().copied(), self.last_arrival);
         }
-        queue.turn.and_then(|turn| self.wakers.remove(&turn)).into_iter().for_each(Waker::wake);
+        wake(queue.turn.and_then(|turn| self.wakers.remove(&turn)));
+        wake(self.deferring.drain(..));
     }
+}
+
+fn wake(wakers: impl IntoIterator<Item = Waker>) {
+    wakers.into_iter().for_each(Waker::wake);
 }
 
 impl Waiters {
@@ -211,13 +226,17 @@ impl Db<'_> {
             let queue = queues.by_key.entry(name.clone()).or_default();
             if queue.waiters.insert(arrival, awaited).is_none() {
                 // The key may have been written since the caller last tried.
-                queue.turn.get_or_insert(arrival);
+                match queue.turn {
+                    Some(_) => queue.needs_round = true,
+                    None => (queue.turn, queue.last_of_round) = (Some(arrival), arrival),
+                }
                 all.by_stripe[name.hash.stripe()].fetch_add(1, Ordering::Relaxed);
                 names.push(name);
             }
         }
         drop(queues);
-        // Either the first turn sees a write, or the write ends after this and sees the counts.
+        // This empty write orders the waiter and each real write of its keys: either the first turn
+        // sees the write, or the writer sees the counts.
         drop(self.store.stripes.write_batch(keys.iter().map(|key| (self.keyspace, *key))));
         Waiter { all, names, arrival, awaited, client: self.client, tried: None }
     }
@@ -263,19 +282,24 @@ impl Waiter {
         }
     }
 
-    /// Returns the index of a key whose turn this waiter has.
+    /// Returns the index of a key whose turn this waiter has, once no earlier waiter has the turn of
+    /// another.
     async fn next_turn(&self) -> usize {
         poll_fn(|cx| {
             let mut queues = self.all.queues();
-            let has_turn =
-                |name| queues.by_key.get(name).is_some_and(|it| it.turn == Some(self.arrival));
-            self.names.iter().position(has_turn).map_or_else(
-                || {
-                    queues.wakers.insert(self.arrival, cx.waker().clone());
-                    Poll::Pending
-                },
-                Poll::Ready,
-            )
+            let turns = self
+                .names
+                .iter()
+                .enumerate()
+                .filter_map(|(index, name)| Some((queues.by_key.get(name)?.turn?, index)));
+            let has_turn = turns.clone().any(|(turn, _)| turn == self.arrival);
+            match turns.min() {
+                Some((turn, index)) if turn == self.arrival => return Poll::Ready(index),
+                // The command would take from any of its keys, also what is due to that waiter.
+                _ if has_turn => queues.deferring.push(cx.waker().clone()),
+                _ => _ = queues.wakers.insert(self.arrival, cx.waker().clone()),
+            }
+            Poll::Pending
         })
         .await
     }

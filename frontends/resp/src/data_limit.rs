@@ -183,7 +183,10 @@ impl Shared {
     ) -> Result<bool, Refusal> {
         let evicts = self.settings.maxmemory_policy.get() != EvictionPolicy::NoEviction;
         if !evicts || self.is_exhausted() {
-            return Ok(false);
+            while needs_memory && self.store.may_reclaim() && !self.is_within_data_limit() {
+                self.store.reclaim_step(tally).await?;
+            }
+            return Ok(self.is_within_data_limit());
         }
         let why = if needs_memory { Evicting::ForWrite } else { Evicting::ForRead };
         self.evict_for_a_while(why, tally).await

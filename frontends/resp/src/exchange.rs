@@ -24,7 +24,7 @@ const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
 pub(crate) enum Exchanged {
     /// This many bytes were read.
     Input(usize),
-    /// There is nothing to send, nothing to read and no partial request.
+    /// There is nothing to send and nothing to read.
     Idle,
     /// Enough replies were sent.
     Sent,

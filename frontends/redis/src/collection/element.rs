@@ -16,7 +16,7 @@ pub(super) type Encoded = SmallVec<[u8; 96]>;
 pub(crate) struct Element<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
-    /// Whether `value` is the number of the page that has the value.
+    /// Whether the value has a page of its own. `value` is then `node (4) | len (4)`, little-endian.
     pub(super) is_outside: bool,
 }
 

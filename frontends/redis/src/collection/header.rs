@@ -1,11 +1,11 @@
 //! [`Header`]: the start of a collection's head.
 //!
 //! ```text
-//! head    = mark format encoding id [seed nodes first_free] section_count section* content*
+//! head    = mark format encoding id [seed nodes first_free outside] section_count section* content*
 //! section = len count shape [weight]                            numbers are unsigned LEB128
 //! ```
 //!
-//! The fields in brackets are there if `id` and `shape` are not 0.
+//! The fields in brackets are left out if the number before them is 0.
 
 use super::element::{push_number, take_number};
 use crate::value::Type;
@@ -14,7 +14,7 @@ const FORMAT: u8 = 0;
 /// The most sections of a collection.
 pub(super) const SECTIONS: usize = 6;
 /// No header is longer.
-pub(super) const HEADER_BYTES_MAX: usize = 4 + 10 * (4 + 4 * SECTIONS);
+pub(super) const HEADER_BYTES_MAX: usize = 4 + 10 * (5 + 4 * SECTIONS);
 
 /// The encoding that Redis would give to a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -54,7 +54,7 @@ pub(super) struct Section {
     pub(super) count: usize,
     /// The buckets of a table, or the levels of pages of a tree. 0 if the head has the elements.
     pub(super) shape: u32,
-    /// The bytes of its elements, wherever they are.
+    /// The bytes of its elements in the head and in pages, without values that lie outside.
     pub(super) weight: usize,
 }
 
@@ -65,10 +65,12 @@ pub(crate) struct Header {
     pub(crate) id: CollectionId,
     /// Keeps clients from choosing keys that share a bucket.
     pub(super) seed: u64,
-    /// The nodes from 0 to this number exist, in use or free.
+    /// The nodes below this number exist, in use or free.
     pub(super) nodes: u32,
     /// The first free node, plus 1. Each free node names the next in the same way.
     pub(super) first_free: u32,
+    /// The bytes of the values that have pages of their own.
+    pub(super) outside_bytes: usize,
     pub(super) sections: [Section; SECTIONS],
 }
 
@@ -86,6 +88,7 @@ impl Header {
         if header.id != 0 {
             (header.seed, header.nodes, header.first_free) =
                 (take(bytes)?, take(bytes)?, take(bytes)?);
+            header.outside_bytes = take(bytes)?;
         }
         for section in header.sections.get_mut(..take::<usize>(bytes)?)? {
             let (len, count, shape) = (take::<u32>(bytes)? as usize, take(bytes)?, take(bytes)?);
@@ -101,7 +104,12 @@ impl Header {
         let mut push = |numbers: &[u64]| numbers.iter().for_each(|it| push_number(out, *it));
         push(&[self.id]);
         if self.id != 0 {
-            push(&[self.seed, self.nodes.into(), self.first_free.into()]);
+            push(&[
+                self.seed,
+                self.nodes.into(),
+                self.first_free.into(),
+                self.outside_bytes as u64,
+            ]);
         }
         let last_used = self.sections.iter().rposition(|it| it.len > 0 || it.shape > 0);
         let used = &self.sections[..last_used.map_or(0, |last| last + 1)];
@@ -116,7 +124,10 @@ impl Header {
 
     /// The bytes of the elements that lie in pages.
     pub(crate) fn paged_bytes(&self) -> usize {
-        self.sections.iter().filter(|it| it.shape > 0).map(|it| it.weight).sum()
+        self.sections
+            .iter()
+            .filter(|it| it.shape > 0)
+            .fold(self.outside_bytes, |bytes, it| bytes + it.weight)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The value under the collection's key is its *head*. A head has a few *sections*, each a
 //! [`Table`], a [`Tree`] or a note. A section that outgrows the head moves its elements to *pages*,
-//! which are values of their own. `docs/collections.md` has the reasons.
+//! which are values of their own. The crate's `docs/collections.md` has the reasons.
 //!
 //! A command opens the collection, works on a [draft](draft::Draft) through tables and trees, and
 //! commits the differences as one write. Dropping a collection without a commit changes nothing.
@@ -15,11 +15,14 @@ mod deque;
 mod draft;
 mod element;
 mod header;
+mod orphan;
 mod ownership;
 mod pages;
 mod paging;
 mod reclaim;
 mod table;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 use std::ops::{Deref, DerefMut};
@@ -84,7 +87,7 @@ impl Db<'_> {
             }
             collection.latch = None;
             (collection.latch, latched_id) = (Some(store.paging.share(id).await), id);
-            // Otherwise the pages may have changed before the latch was taken.
+            // After a write since the head was read, the pages may belong to a later head.
             if version.is_some() && store.stripes.version(hash) == version {
                 break read;
             }
@@ -93,7 +96,8 @@ impl Db<'_> {
         read.map(|()| collection)
     }
 
-    /// Opens a collection for changes, and locks its key until the commit.
+    /// Opens a collection for changes, and locks its key until the commit. It counts no hit or miss,
+    /// so transactions also use it for a second look at a key.
     ///
     /// # Errors
     /// `WRONG_TYPE`; the engine's errors.

@@ -28,7 +28,6 @@ impl Db<'_> {
 
     /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
     pub(super) async fn new_collection_id(&mut self) -> Result<CollectionId> {
-        self.store.paging.reclaimer.note_pages();
         loop {
             let id = self.store.env().random.next_u64();
             if id != 0 && !self.at(OWNERS).has(&id.to_be_bytes()).await? {

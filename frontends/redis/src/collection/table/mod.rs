@@ -66,7 +66,9 @@ impl Table {
         free_value(collection, place, range.start)?;
         let encoded = if value.len() > VALUE_BYTES_MAX && matches!(place, Place::Page(_)) {
             let node = Box::pin(collection.allocate(value)).await?;
-            Element { key, value: &node.to_le_bytes(), is_outside: true }.encode()
+            collection.draft.header.outside_bytes += value.len();
+            let reference = (value.len() as u64) << 32 | u64::from(node);
+            Element { key, value: &reference.to_le_bytes(), is_outside: true }.encode()
         } else {
             Element::new(key, value).encode()
         };
@@ -164,14 +166,24 @@ impl Table {
     }
 }
 
-/// Returns the node that has the value of the element at an offset, if that lies outside.
-fn value_node(collection: &Collection<'_>, place: Place, start: usize) -> Result<Option<u32>> {
+/// Returns the node and the length of the value of the element at an offset, if that lies outside.
+fn outside_value(
+    collection: &Collection<'_>,
+    place: Place,
+    start: usize,
+) -> Result<Option<(u32, usize)>> {
     let outside = element_at(collection.draft.bytes(place), start).filter(|(_, it)| it.is_outside);
-    outside.map(|(_, element)| collection.node_in(element.value)).transpose()
+    let Some((_, element)) = outside else { return Ok(None) };
+    let reference = u64::from_le_bytes(element.value.try_into().map_err(|_| collection.damaged())?);
+    Ok(Some((reference as u32, (reference >> 32) as usize)))
 }
 
 fn free_value(collection: &mut Collection<'_>, place: Place, start: usize) -> Result<()> {
-    value_node(collection, place, start)?.into_iter().for_each(|node| collection.free(node));
+    if let Some((node, len)) = outside_value(collection, place, start)? {
+        collection.free(node);
+        let bytes = &mut collection.draft.header.outside_bytes;
+        *bytes = bytes.saturating_sub(len);
+    }
     Ok(())
 }
 
@@ -182,8 +194,8 @@ async fn resolve<'a>(
     place: Place,
     start: usize,
 ) -> Result<(usize, Element<'a>)> {
-    let outside = match value_node(collection, place, start)? {
-        Some(node) => Some(collection.load(PageNumber(PageKind::Node, node)).await?),
+    let outside = match outside_value(collection, place, start)? {
+        Some((node, _)) => Some(collection.load(PageNumber(PageKind::Node, node)).await?),
         None => None,
     };
     let draft = &*collection.draft;

@@ -44,7 +44,11 @@ impl Tree {
         end: Option<End>,
     ) -> Result<()> {
         let first_key = elements(encoded).next().map_or(&[][..], |(_, first)| first.key);
-        let end = end.filter(|end| range.is_empty() && (*end == End::Back || first_key.is_empty()));
+        let last = elements(collection.draft.bytes(leaf.place)).last();
+        let last_key = last.map_or(&[][..], |(_, last)| last.key);
+        // Only a list gets a new first leaf: the link of the old one has no key to be found by.
+        let end = end.filter(|end| range.is_empty() && (*end == End::Back || last_key.is_empty()));
+        let least_key = separator(last_key, first_key);
         let (mut place, mut is_leaf) = (leaf.place, true);
         if let Some(end) = end
             && let Some(mut link) = leaf.path.pop()
@@ -54,11 +58,9 @@ impl Tree {
                 node: collection.allocate(encoded).await?,
                 count: elements(encoded).count(),
             };
-            let last = elements(collection.draft.bytes(place)).last();
-            let inserted = child.encode(separator(last.map_or(&[], |(_, it)| it.key), first_key));
             link.set_count(collection, link.child.count - child.count);
             let at = if end == End::Front { link.range.start } else { link.range.end };
-            collection.draft.splice(link.parent, at..at, &inserted);
+            collection.draft.splice(link.parent, at..at, &child.encode(least_key));
             (place, is_leaf) = (link.parent, false);
         } else {
             collection.draft.splice(place, range, encoded);
