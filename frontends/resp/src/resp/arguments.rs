@@ -142,6 +142,16 @@ pub struct OwnedCommand {
 }
 
 impl OwnedCommand {
+    /// A request of these arguments, which must have less than 4 GiB together.
+    pub fn from_arguments<'a>(arguments: impl IntoIterator<Item = &'a [u8]>) -> Self {
+        let (mut bytes, mut places) = (Vec::<u8>::new(), Vec::new());
+        for argument in arguments {
+            places.push(Place { start: bytes.len() as u32, len: argument.len() as u32 });
+            bytes.extend_from_slice(argument);
+        }
+        Self { bytes: bytes.into(), places: places.into() }
+    }
+
     /// The request.
     pub fn as_command(&self) -> Command<'_> {
         Command { bytes: &self.bytes, places: &self.places }

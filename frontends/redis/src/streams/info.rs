@@ -1,0 +1,221 @@
+//! XINFO and XPENDING: descriptions of a stream, its groups and their consumers.
+
+use super::directory::{Consumer, Group, Owner};
+use super::entries::{self, StreamEntry};
+use super::groups::GroupRefusal;
+use super::id::StreamId;
+use super::pending::{self, Delivery, PendingEntry, PendingFilter};
+use super::state::State;
+use super::{DIRECTORY, PENDING};
+use crate::collection::{Collection, Deque, End};
+use crate::db::Db;
+use crate::refusal::{Refusal, Result};
+use crate::value::Type;
+
+/// What XINFO STREAM tells.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamInfo {
+    /// The number of entries.
+    pub len: usize,
+    /// The number of nodes, which are the units of approximate trimming.
+    pub nodes: u64,
+    /// The id of the first entry, or `0-0`.
+    pub first_id: StreamId,
+    /// The id above which new entries lie.
+    pub last_id: StreamId,
+    /// The highest id that XDEL has removed, or `0-0`.
+    pub max_deleted_id: StreamId,
+    /// How many entries were ever added.
+    pub entries_added: u64,
+    /// Entries and groups.
+    pub details: StreamDetails,
+}
+
+/// The part of a [`StreamInfo`] that depends on FULL.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StreamDetails {
+    /// Without FULL.
+    Brief {
+        /// The number of groups.
+        group_count: usize,
+        /// The oldest entry.
+        first_entry: Option<StreamEntry>,
+        /// The newest entry.
+        last_entry: Option<StreamEntry>,
+    },
+    /// With FULL.
+    Full {
+        /// The oldest entries.
+        entries: Vec<StreamEntry>,
+        /// All groups.
+        groups: Vec<GroupInfo>,
+    },
+}
+
+/// What XINFO tells about a group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupInfo {
+    /// Its name.
+    pub name: Vec<u8>,
+    /// The id up to which entries were delivered.
+    pub last_id: StreamId,
+    /// How many entries the stream has had up to there, if that is known.
+    pub entries_read: Option<u64>,
+    /// How many entries follow, if that is known. Counters set by a client can make it negative.
+    pub lag: Option<i64>,
+    /// The number of its consumers.
+    pub consumer_count: usize,
+    /// The number of its pending entries.
+    pub pending_count: usize,
+    /// Its consumers, only in [`StreamDetails::Full`].
+    pub consumers: Vec<ConsumerInfo>,
+    /// Its first pending entries, only in [`StreamDetails::Full`].
+    pub pending: Vec<PendingEntry>,
+}
+
+/// What XINFO tells about a consumer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsumerInfo {
+    /// Its name.
+    pub name: Vec<u8>,
+    /// When it last tried to read or claim.
+    pub seen_at: u64,
+    /// When it last got a pending entry.
+    pub active_at: Option<u64>,
+    /// The number of its pending entries.
+    pub pending_count: usize,
+    /// Its first pending entries, only in [`StreamDetails::Full`].
+    pub pending: Vec<Delivery>,
+}
+
+/// What XPENDING tells about a group that has pending entries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingSummary {
+    /// Their number.
+    pub count: usize,
+    /// The lowest id.
+    pub first_id: StreamId,
+    /// The highest id.
+    pub last_id: StreamId,
+    /// The consumers that have some.
+    pub consumers: Vec<ConsumerInfo>,
+}
+
+/// These methods fail if the key or the group is absent. Groups and consumers are ordered by name.
+impl Db<'_> {
+    /// XINFO STREAM. `full` asks for FULL, with at most this many entries in each list.
+    pub async fn stream_info(&mut self, key: &[u8], full: Option<usize>) -> Result<StreamInfo> {
+        let mut stream = self.read_collection(key, Type::Stream).await?;
+        let State { nodes, first_id, last_id, max_deleted_id, entries_added, .. } =
+            State::of_present(&stream)?;
+        let details = match full {
+            Some(count) => StreamDetails::Full {
+                entries: entries::copy(&mut stream, End::Front, count).await?,
+                groups: groups(&mut stream, full).await?,
+            },
+            None => StreamDetails::Brief {
+                group_count: Owner::STREAM.ranks(&mut stream, DIRECTORY).await?.len(),
+                first_entry: entries::copy(&mut stream, End::Front, 1).await?.pop(),
+                last_entry: entries::copy(&mut stream, End::Back, 1).await?.pop(),
+            },
+        };
+        let len = Deque::len(&stream);
+        Ok(StreamInfo { len, nodes, first_id, last_id, max_deleted_id, entries_added, details })
+    }
+
+    /// XINFO GROUPS.
+    pub async fn stream_groups(&mut self, key: &[u8]) -> Result<Vec<GroupInfo>> {
+        groups(&mut self.read_collection(key, Type::Stream).await?, None).await
+    }
+
+    /// XINFO CONSUMERS.
+    pub async fn stream_consumers(
+        &mut self,
+        key: &[u8],
+        group: &[u8],
+    ) -> Result<Vec<ConsumerInfo>> {
+        let mut stream = self.read_collection(key, Type::Stream).await?;
+        if !stream.exists() {
+            return Err(Refusal::NO_SUCH_KEY);
+        }
+        let group = GroupRefusal::Managing.require(&mut stream, key, group).await?.owner;
+        consumers(&mut stream, group, 0).await
+    }
+
+    /// XPENDING without a range. `None` if no entry is pending.
+    pub async fn stream_pending_summary(
+        &mut self,
+        key: &[u8],
+        group: &[u8],
+    ) -> Result<Option<PendingSummary>> {
+        let mut stream = self.read_collection(key, Type::Stream).await?;
+        let group = GroupRefusal::Claiming.require(&mut stream, key, group).await?.owner;
+        let ranks = group.ranks(&mut stream, PENDING).await?;
+        if ranks.is_empty() {
+            return Ok(None);
+        }
+        let first_id = StreamId::of_key(PENDING.at(&mut stream, ranks.start).await?.key);
+        let last_id = StreamId::of_key(PENDING.at(&mut stream, ranks.end - 1).await?.key);
+        let (first_id, last_id) = first_id.zip(last_id).ok_or_else(|| stream.damaged())?;
+        let mut consumers = consumers(&mut stream, group, 0).await?;
+        consumers.retain(|consumer| consumer.pending_count > 0);
+        Ok(Some(PendingSummary { count: ranks.len(), first_id, last_id, consumers }))
+    }
+
+    /// XPENDING with a range: returns pending entries of a group, or of one of its consumers.
+    pub async fn stream_pending(
+        &mut self,
+        key: &[u8],
+        group: &[u8],
+        consumer: Option<&[u8]>,
+        filter: PendingFilter,
+    ) -> Result<Vec<PendingEntry>> {
+        let mut stream = self.read_collection(key, Type::Stream).await?;
+        let group = GroupRefusal::Claiming.require(&mut stream, key, group).await?.owner;
+        let owner = match consumer {
+            Some(name) => Consumer::find(&mut stream, group, name).await?.map(|it| it.owner),
+            None => Some(group),
+        };
+        let Some(owner) = owner else { return Ok(Vec::new()) };
+        pending::list(&mut stream, group, owner, filter).await
+    }
+}
+
+async fn groups(stream: &mut Collection<'_>, full: Option<usize>) -> Result<Vec<GroupInfo>> {
+    let (state, mut all) = (State::of_present(stream)?, Vec::new());
+    for (name, Group { owner, last_id, entries_read }) in Group::all(stream).await? {
+        let mut info = GroupInfo {
+            name,
+            last_id,
+            entries_read,
+            lag: state.lag(Deque::len(stream), last_id, entries_read),
+            consumer_count: owner.ranks(stream, DIRECTORY).await?.len(),
+            pending_count: owner.ranks(stream, PENDING).await?.len(),
+            consumers: Vec::new(),
+            pending: Vec::new(),
+        };
+        if let Some(count) = full {
+            info.consumers = consumers(stream, owner, count).await?;
+            info.pending = pending::list(stream, owner, owner, PendingFilter::first(count)).await?;
+        }
+        all.push(info);
+        stream.pace(all.len()).await;
+    }
+    Ok(all)
+}
+
+/// Returns the consumers of a group, each with up to `count` pending entries.
+pub(super) async fn consumers(
+    stream: &mut Collection<'_>,
+    group: Owner,
+    count: usize,
+) -> Result<Vec<ConsumerInfo>> {
+    let mut all = Vec::new();
+    for (name, Consumer { owner, seen_at, active_at }) in Consumer::all(stream, group).await? {
+        let pending_count = owner.ranks(stream, PENDING).await?.len();
+        let pending = pending::deliveries(stream, group, owner, count).await?;
+        all.push(ConsumerInfo { name, seen_at, active_at, pending_count, pending });
+        stream.pace(all.len()).await;
+    }
+    Ok(all)
+}

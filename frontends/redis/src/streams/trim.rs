@@ -1,0 +1,113 @@
+//! [`Trim`]: the removal of a stream's oldest entries, by XTRIM and XADD.
+
+use std::ops::ControlFlow;
+
+use super::entries::{self, EntryRef};
+use super::id::StreamId;
+use super::notify;
+use super::state::State;
+use crate::collection::{Collection, Deque, End};
+use crate::encoding_limits::EncodingLimit;
+use crate::refusal::Result;
+use crate::store::Store;
+
+/// Which entries have to stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Threshold {
+    /// MAXLEN: this many of the newest.
+    MaxLen(usize),
+    /// MINID: those from this id on.
+    MinId(StreamId),
+}
+
+/// How a stream is trimmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trim {
+    /// Removes all entries beyond the threshold.
+    Exact(Threshold),
+    /// `~`: removes only whole nodes, whose size [`EncodingLimit`] sets. Most calls then have
+    /// nothing to do.
+    Approximate {
+        /// Which entries have to stay.
+        threshold: Threshold,
+        /// The most entries to remove. The default is those of 100 nodes.
+        limit: Option<usize>,
+    },
+}
+
+/// Entries from the front of a stream on.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Run {
+    pub(super) len: u64,
+    pub(super) last_id: StreamId,
+}
+
+impl Trim {
+    /// Removes entries, and returns how many.
+    pub(super) async fn apply(
+        self,
+        stream: &mut Collection<'_>,
+        state: &mut State,
+    ) -> Result<usize> {
+        let (count, front) = match self {
+            Self::Exact(Threshold::MaxLen(len)) => (Deque::len(stream).saturating_sub(len), None),
+            Self::Exact(Threshold::MinId(id)) => {
+                (entries::count_below(stream, state, id).await?, None)
+            }
+            Self::Approximate { threshold, limit } => {
+                let limit = limit.unwrap_or_else(|| default_limit(stream.store()));
+                whole_nodes(stream, state, threshold, limit).await?
+            }
+        };
+        if count > 0 {
+            entries::remove(stream, state, 0..count).await?;
+            notify(stream, "xtrim");
+        }
+        state.front = front.unwrap_or(state.front);
+        Ok(count)
+    }
+}
+
+fn default_limit(store: &Store) -> usize {
+    match store.encoding_limit(EncodingLimit::StreamNodeEntries) {
+        entries @ 1.. => entries.min(10_000) as usize * 100,
+        _ => 10_000,
+    }
+}
+
+/// Returns how many entries the nodes have that may go, and the node behind them if it was read.
+async fn whole_nodes(
+    stream: &mut Collection<'_>,
+    state: &State,
+    threshold: Threshold,
+    limit: usize,
+) -> Result<(usize, Option<Run>)> {
+    let len = Deque::len(stream);
+    let may_go = move |run: Run| match threshold {
+        Threshold::MaxLen(kept) => run.len <= limit.min(len.saturating_sub(kept)) as u64,
+        Threshold::MinId(id) => run.len <= limit as u64 && run.last_id < id,
+    };
+    let first_node_at_least = Run {
+        len: if state.nodes == 1 { len as u64 } else { state.front.len.max(1) },
+        last_id: state.front.last_id.max(state.first_id),
+    };
+    if !may_go(first_node_at_least) {
+        return Ok((0, None));
+    }
+    let (mut seen, mut node, mut count) = (Run::default(), None, 0);
+    let mut extend = |entry: EntryRef<'_>| {
+        if node.replace(entry.node) != Some(entry.node) {
+            if !may_go(seen) {
+                return ControlFlow::Break(());
+            }
+            count = seen.len;
+        }
+        seen = Run { len: seen.len + 1, last_id: entry.id };
+        ControlFlow::Continue(())
+    };
+    entries::search(stream, 0..len, End::Front, &mut extend).await?;
+    if may_go(seen) {
+        return Ok((len, None));
+    }
+    Ok((count as usize, Some(Run { len: seen.len - count, ..seen })))
+}

@@ -1,0 +1,15 @@
+//! Streams: XADD, XRANGE, XREADGROUP, XCLAIM and others.
+//!
+//! For several of these commands, Redis looks at the key before it parses the arguments. The
+//! handlers parse first, and look at the key separately only if that fails.
+
+mod arguments;
+mod entries;
+mod groups;
+mod info;
+mod pending;
+mod read;
+mod replies;
+mod rows;
+
+pub(super) use self::rows::ROWS;

@@ -1,0 +1,199 @@
+//! XREAD and XREADGROUP, which can wait for entries.
+
+use ferrokit_redis::streams::{ConsumerName, GroupRead, GroupRefusal, ReadItem, StreamId};
+use ferrokit_redis::{Awaited, Refusal, Result, Type};
+use smallvec::SmallVec;
+
+use super::arguments::{self, is_option, look_up, unlimited_if_zero};
+use crate::commands::arguments::Slices;
+use crate::commands::waiting::{self, Timeout};
+use crate::commands::{Context, Outcome, shown};
+use crate::resp::{OwnedCommand, Protocol, Reply};
+use crate::session::special;
+
+const MISPLACED_DOLLAR: Refusal = Refusal::text(
+    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of \
+     this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would \
+     just return an empty result set.",
+);
+const MISPLACED_ARROW: Refusal = Refusal::text(
+    "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> \
+     <consumer> option.",
+);
+
+/// For each key the id after which it is read. `None` is `$` or `>`.
+type Positions = SmallVec<[Option<StreamId>; 2]>;
+
+pub(super) async fn plain(cx: &mut Context<'_>) -> Outcome {
+    let request = Request::parse(cx, false)?;
+    let (mut after, mark) = (request.positions(cx).await?, cx.reply.mark());
+    let mut stream_mark = mark;
+    let mut write = |item: ReadItem<'_>| write_item(cx.reply, &mut stream_mark, item);
+    let streams = cx.db.stream_read(&request.keys, &mut after, request.count, &mut write).await?;
+    if let (0, Some(timeout)) = (streams, request.block) {
+        // A retry must not take `$` for the id of the entry that has woken it.
+        let ids: Vec<String> = after.iter().flatten().map(StreamId::to_string).collect();
+        let mut words: Vec<&[u8]> = cx.args.from(0).take(cx.args.len() - ids.len()).collect();
+        words.extend(ids.iter().map(String::as_bytes));
+        let resolved = OwnedCommand::from_arguments(words);
+        waiting::wait(
+            cx,
+            &request.keys,
+            Awaited::Type(Type::Stream),
+            timeout,
+            resolved.as_command(),
+        );
+    } else {
+        finish(cx.reply, mark, streams);
+    }
+    Ok(())
+}
+
+pub(super) async fn in_group(cx: &mut Context<'_>) -> Outcome {
+    let request = Request::parse(cx, true)?;
+    let name = request.name.ok_or(Refusal::text("ERR Missing GROUP option for XREADGROUP"))?;
+    let (after, mark) = (request.positions(cx).await?, cx.reply.mark());
+    let can_wait = request.block.is_some() && after.iter().all(Option::is_none);
+    let read = GroupRead {
+        name,
+        // Behind earlier waiters, the command takes nothing but still makes its consumer known.
+        count: if can_wait && !waiting::may_try(cx, &request.keys) { 0 } else { request.count },
+        acknowledges: request.acknowledges,
+        is_retry: waiting::is_retry(cx),
+    };
+    let mut stream_mark = mark;
+    let mut write = |item: ReadItem<'_>| write_item(cx.reply, &mut stream_mark, item);
+    let streams = cx.db.stream_read_group(&request.keys, &after, read, &mut write).await?;
+    match (streams, request.block) {
+        (0, Some(timeout)) => waiting::wait(cx, &request.keys, Awaited::AnyWrite, timeout, cx.args),
+        _ => finish(cx.reply, mark, streams),
+    }
+    Ok(())
+}
+
+/// The arguments before the ids.
+#[derive(Default)]
+struct Request<'c> {
+    name: Option<ConsumerName<'c>>,
+    count: usize,
+    block: Option<Timeout>,
+    acknowledges: bool,
+    keys: Slices<'c>,
+}
+
+impl<'c> Request<'c> {
+    fn parse(cx: &Context<'c>, is_in_group: bool) -> Result<Self> {
+        let (mut request, mut next) = (Self { count: usize::MAX, ..Self::default() }, 1);
+        while !is_option(cx, next, "streams") {
+            if is_option(cx, next, "block") {
+                request.block = Some(timeout(cx, next + 1)?);
+                next += 2;
+            } else if is_option(cx, next, "count") {
+                request.count = unlimited_if_zero(arguments::count(cx, next + 1)?.unwrap_or(0));
+                next += 2;
+            } else if cx.is(next, "group")
+                && let Some(consumer) = cx.args.get(next + 2)
+            {
+                only_in_group(is_in_group, "GROUP")?;
+                request.name = Some(ConsumerName { group: cx.args.at(next + 1), consumer });
+                next += 3;
+            } else if cx.is(next, "noack") {
+                only_in_group(is_in_group, "NOACK")?;
+                request.acknowledges = true;
+                next += 1;
+            } else {
+                return Err(Refusal::SYNTAX);
+            }
+        }
+        let rest = cx.args.len() - next - 1;
+        if rest % 2 == 1 {
+            let (command, newest) = (cx.info.name, if is_in_group { '>' } else { '$' });
+            let text = format!(
+                "ERR Unbalanced '{command}' list of streams: for each stream key an ID or \
+                 '{newest}' must be specified."
+            );
+            return Err(Refusal::Text(text.into()));
+        }
+        request.keys = cx.args.from(next + 1).take(rest / 2).collect();
+        Ok(request)
+    }
+
+    /// Parses the ids. A fault of a key takes precedence over one of its id or of a later id.
+    async fn positions(&self, cx: &mut Context<'_>) -> Result<Positions> {
+        let mut positions = Positions::new();
+        for text in cx.args.from(cx.args.len() - self.keys.len()) {
+            let position = match (text, self.name) {
+                (b"$", None) | (b">", Some(_)) => Ok(None),
+                (b"$", Some(_)) => Err(MISPLACED_DOLLAR),
+                (b">", None) => Err(MISPLACED_ARROW),
+                (_, None) => arguments::id(text).map(Some),
+                // Redis takes the highest id for `>`.
+                (_, Some(_)) => arguments::id(text).map(|id| (id != StreamId::MAX).then_some(id)),
+            };
+            if position.is_err() {
+                self.check_keys(cx, positions.len() + 1).await?;
+            }
+            positions.push(position?);
+        }
+        Ok(positions)
+    }
+
+    async fn check_keys(&self, cx: &mut Context<'_>, count: usize) -> Outcome {
+        let group = self.name.map(|name| name.group).unwrap_or_default();
+        for key in self.keys.iter().take(count) {
+            if look_up(cx, key, group).await? != Some(true) && self.name.is_some() {
+                return Err(GroupRefusal::Reading.about(key, group));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn timeout(cx: &Context<'_>, index: usize) -> Result<Timeout> {
+    if cx.session.special & special::SCRIPTING == 0 {
+        return waiting::millis(cx, index);
+    }
+    let command = shown(cx.args.at(0));
+    let text = format!("ERR {command} command is not allowed with BLOCK option from scripts");
+    Err(Refusal::Text(text.into()))
+}
+
+fn only_in_group(is_in_group: bool, option: &str) -> Outcome {
+    if is_in_group {
+        return Ok(());
+    }
+    let text = format!(
+        "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
+    );
+    Err(Refusal::Text(text.into()))
+}
+
+/// `stream_mark` is where the entries of the current stream begin.
+fn write_item(reply: &mut Reply, stream_mark: &mut usize, item: ReadItem<'_>) {
+    match item {
+        ReadItem::Entry(entry) => reply.stream_entry(entry),
+        ReadItem::Deleted(id) => {
+            reply.array(2);
+            reply.stream_id(id);
+            reply.null_array();
+        }
+        ReadItem::EndOfStream { key, entries } => {
+            reply.insert(*stream_mark, |reply| {
+                if reply.protocol() == Protocol::Resp2 {
+                    reply.array(2);
+                }
+                reply.bulk(key);
+                reply.array(entries);
+            });
+            *stream_mark = reply.mark();
+        }
+    }
+}
+
+fn finish(reply: &mut Reply, mark: usize, streams: usize) {
+    reply.insert(mark, |reply| match (streams, reply.protocol()) {
+        (0, _) => reply.null_array(),
+        (_, Protocol::Resp2) => reply.array(streams),
+        (_, Protocol::Resp3) => reply.map(streams),
+    });
+}
