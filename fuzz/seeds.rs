@@ -57,6 +57,7 @@ fn main() -> Result<()> {
         keep("bit_field", name, arguments);
     }
     keep_payloads();
+    keep_collection_payloads();
     keep_arguments();
     keep_sketches();
     Ok(())
@@ -174,6 +175,21 @@ fn keep_payloads() {
     for (name, value) in values {
         let payload = dump::write_string(value, name == "compressed");
         keep("dump_payload", name, payload.split_last_chunk::<10>().expect("a footer").0);
+    }
+}
+
+/// The valid payloads among the test vectors, which cover the encodings that only Redis writes.
+fn keep_collection_payloads() {
+    let vectors = include_str!("../frontends/redis/src/dump/tests/vectors.txt");
+    for line in vectors.lines().filter(|line| !line.starts_with('#')) {
+        let mut words = line.split(' ');
+        let (name, hex) = (words.next().expect("a name"), words.next().expect("a payload"));
+        let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
+        let payload: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        if let Ok(contents) = dump::read(&payload, usize::MAX) {
+            let target = format!("dump_{}", contents.kind().name());
+            keep(&target, name, payload.split_last_chunk::<10>().expect("a footer").0);
+        }
     }
 }
 

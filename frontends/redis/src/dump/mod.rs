@@ -4,7 +4,7 @@
 //!
 //! | bytes | content |
 //! |---|---|
-//! | 1 | the type: 0 is a string |
+//! | 1 | the type and its encoding: 0 is a string; `values.rs` lists the others |
 //! | n | the value |
 //! | 2 | the version of the format, little-endian |
 //! | 8 | the checksum of all that precedes it, little-endian: [`crc64()`] |
@@ -23,10 +23,20 @@
 //! [`lzf`] data). Payloads come from clients, so no memory is allocated for a length that exceeds
 //! the given bytes.
 
+mod budget;
+mod contents;
 mod crc64;
 pub mod lzf;
 
+mod listpack;
+mod packed;
+mod stream;
+mod values;
+
+pub use budget::contents_bytes_max;
+pub use contents::{Contents, Strings};
 pub use crc64::crc64;
+pub use values::{read, write};
 
 use std::fmt;
 
@@ -124,16 +134,21 @@ fn push_encoded_integer(out: &mut Vec<u8>, number: i32) {
 }
 
 fn push_len(out: &mut Vec<u8>, len: usize) {
-    if len < 1 << 6 {
-        out.push(len as u8);
-    } else if len < 1 << 14 {
-        out.extend_from_slice(&(len as u16 | 1 << 14).to_be_bytes());
-    } else if let Ok(len) = u32::try_from(len) {
+    push_number(out, len as u64);
+}
+
+/// Appends a number in the form of a length.
+fn push_number(out: &mut Vec<u8>, number: u64) {
+    if number < 1 << 6 {
+        out.push(number as u8);
+    } else if number < 1 << 14 {
+        out.extend_from_slice(&(number as u16 | 1 << 14).to_be_bytes());
+    } else if let Ok(number) = u32::try_from(number) {
         out.push(0x80);
-        out.extend_from_slice(&len.to_be_bytes());
+        out.extend_from_slice(&number.to_be_bytes());
     } else {
         out.push(0x81);
-        out.extend_from_slice(&(len as u64).to_be_bytes());
+        out.extend_from_slice(&number.to_be_bytes());
     }
 }
 
@@ -156,6 +171,11 @@ fn verify(payload: &[u8]) -> Result<&[u8], DumpError> {
         return Err(wrong);
     }
     Ok(body)
+}
+
+/// Refuses the payload unless a rule of the format holds.
+fn require(holds: bool) -> Result<(), DumpError> {
+    if holds { Ok(()) } else { Err(DumpError::Format) }
 }
 
 /// The bytes that are not parsed yet.
@@ -196,8 +216,13 @@ impl<'a> Input<'a> {
     }
 
     fn len(&mut self) -> Result<usize, DumpError> {
+        usize::try_from(self.number()?).map_err(|_| DumpError::Format)
+    }
+
+    /// Takes a number in the form of a length.
+    fn number(&mut self) -> Result<u64, DumpError> {
         match self.len_or_encoding()? {
-            Length::Bytes(len) => usize::try_from(len).map_err(|_| DumpError::Format),
+            Length::Bytes(number) => Ok(number),
             Length::Encoded(_) => Err(DumpError::Format),
         }
     }

@@ -1,11 +1,12 @@
 //! DEBUG: subcommands for tests.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+mod digest;
+
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ferrokit_engine::{Durability, Entry, KeyspaceId, SweepCursor};
-use ferrokit_redis::{Value, glob};
+use ferrokit_engine::{Durability, Entry};
+use ferrokit_redis::glob;
 
 use super::table::{CommandInfo, flag};
 use super::{Context, Handler, Outcome, Refusal, config, help};
@@ -40,8 +41,8 @@ pub(super) async fn debug(cx: &mut Context<'_>) -> Outcome {
     match (name.as_slice(), cx.args.len()) {
         (b"change-repl-id", 2) => cx.shared.change_replication_id(),
         (b"config-rewrite-force-all", 2) => return config::rewrite_with(cx, Added::All).await,
-        (b"digest", 2) => return digest(cx).await,
-        (b"digest-value", _) => return digest_values(cx).await,
+        (b"digest", 2) => return digest::databases(cx).await,
+        (b"digest-value", _) => return digest::values(cx).await,
         (b"error", 3) => {
             cx.reply.error(&String::from_utf8_lossy(cx.args.at(2)));
             return Ok(());
@@ -139,58 +140,6 @@ fn match_long_string(cx: &mut Context<'_>) -> Outcome {
     let len = usize::try_from(cx.integer(2)?).unwrap_or(0).min(cx.shared.store.string_bytes_max());
     let matches = glob::matches(cx.args.at(3), &vec![b'a'; len]);
     cx.reply.integer(i64::from(matches));
-    Ok(())
-}
-
-/// A digest of an entry. Entries that commands cannot tell apart have the same digest.
-fn digest_of(keyspace: u32, key: &[u8], entry: Entry<'_>) -> [u64; 3] {
-    let value = Value::decode(entry.value);
-    [0_u8, 1, 2].map(|part| {
-        let mut hasher = DefaultHasher::new();
-        (part, keyspace, key).hash(&mut hasher);
-        match value.as_string() {
-            Some(bytes) => bytes.hash(&mut hasher),
-            None => entry.value.hash(&mut hasher),
-        }
-        entry.expire_at.is_some().hash(&mut hasher);
-        hasher.finish()
-    })
-}
-
-fn write_digest(cx: &mut Context<'_>, [a, b, c]: [u64; 3]) {
-    cx.reply.status(&format!("{a:016x}{b:016x}{:08x}", c as u32));
-}
-
-/// DEBUG DIGEST: a digest of all databases that does not depend on the order of keys.
-async fn digest(cx: &mut Context<'_>) -> Outcome {
-    let mut sum = [0_u64; 3];
-    for number in 0..cx.shared.store.databases() {
-        let mut cursor = SweepCursor::start();
-        loop {
-            let mut visit = |key: &[u8], entry: Entry<'_>| {
-                let digest = digest_of(number, key, entry);
-                sum.iter_mut().zip(digest).for_each(|(sum, part)| *sum ^= part);
-            };
-            let swept = cx.db.at(KeyspaceId(number)).sweep(&cursor, 1024, &mut visit).await?;
-            let Some(next) = swept.next else { break };
-            cursor = next;
-        }
-    }
-    write_digest(cx, sum);
-    Ok(())
-}
-
-/// DEBUG DIGEST-VALUE key ...: a digest of each value.
-async fn digest_values(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.array(cx.args.len() - 2);
-    for key in cx.args.from(2) {
-        let mut digest = [0; 3];
-        let mut visit = |entry: Entry<'_>| {
-            digest = digest_of(0, b"", Entry { expire_at: None, ..entry });
-        };
-        cx.db.peek(key, &mut visit).await?;
-        write_digest(cx, digest);
-    }
     Ok(())
 }
 

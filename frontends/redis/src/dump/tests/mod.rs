@@ -1,5 +1,7 @@
 //! Tests of the DUMP format: payloads recorded from redis-server 7.0.15, and property tests.
 
+mod collections;
+
 use proptest::prelude::*;
 
 use super::*;

@@ -1,0 +1,35 @@
+//! [`Budget`]: the limit on the memory that the contents of a payload may take.
+//!
+//! A count never reserves memory: elements are added as they are found. But compression multiplies
+//! the elements, and the entries of a stream can all refer to the same long field names.
+
+use super::{DumpError, require};
+
+/// What the contents of any payload may take.
+const BASE_BYTES: usize = 16 << 20;
+/// What each byte of a payload adds. The payloads that this crate writes need less than half of it.
+const EXPANSION_MAX: usize = 256;
+
+/// The most bytes of contents that [`read`](super::read) accepts in a payload of this length.
+pub const fn contents_bytes_max(payload_bytes: usize) -> usize {
+    payload_bytes.saturating_mul(EXPANSION_MAX).saturating_add(BASE_BYTES)
+}
+
+/// The memory that is left for one payload.
+pub(super) struct Budget {
+    left_bytes: usize,
+    pub(super) string_bytes_max: usize,
+}
+
+impl Budget {
+    pub(super) fn new(payload_bytes: usize, string_bytes_max: usize) -> Self {
+        Self { left_bytes: contents_bytes_max(payload_bytes), string_bytes_max }
+    }
+
+    /// Accounts for a string, and for the bytes that keep track of it.
+    pub(super) fn spend(&mut self, string: &[u8], overhead_bytes: usize) -> Result<(), DumpError> {
+        let bytes = string.len() + overhead_bytes;
+        self.left_bytes = self.left_bytes.checked_sub(bytes).ok_or(DumpError::Format)?;
+        require(string.len() <= self.string_bytes_max)
+    }
+}
