@@ -165,6 +165,7 @@ impl VictimSearch {
             state.round.is_over = next.is_none();
             state.round.cursor = next.unwrap_or_default();
             state.judge(ranking, &keys, &met);
+            prefetch(engine, &state.victims);
         }
         Ok(state.step_without_walk(ranking).unwrap_or(SearchStep::Searching))
     }
@@ -179,6 +180,18 @@ impl VictimSearch {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Announces the deletes of a step's victims, so that their cache misses overlap.
+fn prefetch(engine: &dyn KvEngine, victims: &[Victim]) {
+    let mut keys: Vec<&[u8]> = Vec::with_capacity(victims.len());
+    for group in victims.chunk_by(|a, b| a.keyspace == b.keyspace) {
+        keys.clear();
+        keys.extend(group.iter().map(|victim| &*victim.key));
+        if !engine.prefetch(group[0].keyspace, &keys) {
+            return;
+        }
     }
 }
 
