@@ -73,6 +73,9 @@ impl Table {
 
     /// Recovers the table of a region after any crash.
     ///
+    /// The header keeps its format version, because the engine never writes to a recovered table.
+    /// A caller that does must raise the version first: version 1 has no editable records.
+    ///
     /// # Errors
     /// `NotFound` if there is no table; `VersionTooNew`; `Corruption` with the offset.
     pub(crate) fn recover(region: PmemRegion) -> Result<Self> {
