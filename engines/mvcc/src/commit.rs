@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{
-    CommitTicket, Durability, Edit, EditBatch, Entry, Error, ErrorKind, KeyspaceId, Parts, Result,
-    Splices, UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    BatchOp, CommitTicket, Durability, Edit, EditBatch, Entry, Error, ErrorKind, KeyspaceId, Parts,
+    Result, Splices, UnixMillis, Update, WriteBatch, WriteOptions, Written,
 };
 
 use crate::core::{Core, NewestVersion, RunToEnd};
@@ -63,7 +63,8 @@ pub(crate) struct CommitContext {
 
 /// What goes to the inner engine for one commit.
 struct Plan {
-    /// Copies of replaced versions that do not fit the batch. They are written before it.
+    /// Copies of replaced versions that are written before the batch, because it has edits or no
+    /// room for them.
     copies: Vec<WriteBatch>,
     batch: EditBatch,
     replaced: Vec<OldVersion>,
@@ -127,7 +128,7 @@ impl Core {
     }
 
     /// Reserves timestamps. Returns `false` if the device is full and the caller `may_do_without`.
-    async fn try_reserve(self: &Arc<Self>, may_do_without: bool) -> Result<bool> {
+    pub(crate) async fn try_reserve(self: &Arc<Self>, may_do_without: bool) -> Result<bool> {
         match self.reserve().await {
             Err(error) if may_do_without && error.kind() == ErrorKind::OutOfSpace => Ok(false),
             reserved => reserved.map(|()| true),
@@ -267,7 +268,8 @@ impl Core {
         let watermark = || self.oracle.watermark();
         let options = self.logged(Durability::Memory);
         let limits = self.inner.capabilities();
-        let versions = self.garbage.take_versions(watermark, budget.min(limits.max_batch_ops));
+        let (versions, in_transit) =
+            self.garbage.take_versions(watermark, budget.min(limits.max_batch_ops));
         if !versions.is_empty() {
             let mut taken = TakenVersions { core: self, versions };
             let mut batch = WriteBatch::new();
@@ -283,6 +285,7 @@ impl Core {
                 taken.versions.drain(..batch.len());
             }
         }
+        drop(in_transit);
         collected += self.remove_dead(budget).await;
         self.empty_retired_keyspaces().await;
         self.collected.fetch_add(collected as u64, Ordering::Relaxed);
@@ -492,16 +495,44 @@ async fn apply(
     options: WriteOptions,
 ) -> Result<CommitTicket> {
     let options = options.applied();
-    let mut ticket = CommitTicket::NONE;
-    for batch in &plan.copies {
-        ticket = ticket.join(core.write_inner(batch, &options).await?);
+    let in_transit = core.garbage.announce(&plan.replaced, &plan.tombstones);
+    let written = plan.write(&core, &options).await;
+    if written.as_ref().is_err_and(had_no_effect) {
+        plan.remove_copies(&core, &options).await;
     }
-    ticket = ticket.join(core.write_inner_edits(&plan.batch, &options).await?);
+    let ticket = written?;
     commit.applied(ticket);
     core.garbage.add_versions(plan.replaced);
-    plan.tombstones.into_iter().for_each(|dead| core.garbage.add_dead(dead));
-    drop((commit, stripes, shared));
+    plan.tombstones.into_iter().for_each(|dead| core.garbage.add_tombstone(dead));
+    drop((in_transit, commit, stripes, shared));
     Ok(ticket)
+}
+
+impl Plan {
+    async fn write(&self, core: &Core, options: &WriteOptions) -> Result<CommitTicket> {
+        let mut ticket = CommitTicket::NONE;
+        for batch in &self.copies {
+            ticket = ticket.join(core.write_inner(batch, options).await?);
+        }
+        Ok(ticket.join(core.write_inner_edits(&self.batch, options).await?))
+    }
+
+    /// Removes the copies of a refused commit while its stripes are held. They cannot wait with the
+    /// garbage: the next commit of the key makes the same copy, and later views may need that one.
+    async fn remove_copies(&self, core: &Core, options: &WriteOptions) {
+        for copy in self.copies.iter().flat_map(WriteBatch::iter) {
+            if let BatchOp::Put { key, .. } = copy {
+                // If this fails too, the next run removes the copy.
+                let _ = core.inner.delete(HISTORY, key, options).await;
+            }
+        }
+    }
+}
+
+/// Whether a failed write was certainly not applied.
+fn had_no_effect(error: &Error) -> bool {
+    use ErrorKind::{Busy, InvalidArgument, NotFound, OutOfSpace};
+    matches!(error.kind(), Busy | InvalidArgument | NotFound | OutOfSpace)
 }
 
 #[cold]

@@ -41,6 +41,8 @@ pub(crate) struct Core {
     /// The usage at the last clear. It bounds what the cleared keyspaces still hold.
     pub(crate) usage_at_clear: Mutex<Usage>,
     pub(crate) clock: Arc<dyn Clock>,
+    /// Whether the history may still hold versions of earlier runs.
+    pub(crate) has_old_history: AtomicBool,
     /// Whether this run has stored the geometry and removed the history of earlier runs.
     is_started: AtomicBool,
     pub(crate) collected: AtomicU64,
@@ -83,6 +85,7 @@ impl Core {
             garbage: Garbage::default(),
             usage_at_clear: Mutex::default(),
             clock,
+            has_old_history: AtomicBool::new(true),
             is_started: AtomicBool::new(false),
             collected: AtomicU64::new(0),
             closed: AtomicBool::new(false),
@@ -266,6 +269,7 @@ impl Core {
             let mut batch = WriteBatch::new();
             if !core.is_started.load(Ordering::Acquire) {
                 core.inner.clear_keyspace(HISTORY, &options).await?;
+                core.has_old_history.store(false, Ordering::Release);
                 core.keyspaces.put_geometry(&mut batch);
             }
             let number = encode_meta(end.0);

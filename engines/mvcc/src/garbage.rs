@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use ferrokit_engine::Usage;
+use ferrokit_engine::{SweepCursor, Usage};
 
 use crate::record::{HEADER_BYTES, Timestamp, VERSION_KEY_BYTES};
 
@@ -42,6 +42,39 @@ pub(crate) struct DeadKey {
     pub(crate) key: Vec<u8>,
 }
 
+impl DeadKey {
+    /// Without the value that an expired version has.
+    fn stored_bytes(&self) -> usize {
+        self.key.len() + HEADER_BYTES
+    }
+}
+
+/// The tombstones of this run for which the queue had no room. Only a walk finds them again.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Forgotten {
+    usage: Usage,
+    newest: Option<Timestamp>,
+    /// Where the walk that removes them goes on.
+    pub(crate) cursor: SweepCursor,
+}
+
+/// Keeps garbage in the [usage](Garbage::usage) while the inner engine writes or deletes it.
+pub(crate) struct InTransit<'g> {
+    garbage: &'g Garbage,
+    entries: usize,
+    bytes: usize,
+}
+
+impl Drop for InTransit<'_> {
+    fn drop(&mut self) {
+        if self.entries > 0 {
+            let mut state = self.garbage.state();
+            state.in_transit -= self.entries;
+            state.bytes -= self.bytes;
+        }
+    }
+}
+
 #[derive(Default)]
 struct State {
     versions: BTreeSet<OldVersion>,
@@ -49,7 +82,10 @@ struct State {
     /// Dead keys that are not removed yet, each with the number of those found before it.
     known_dead: HashMap<(u32, Vec<u8>, Timestamp), u64>,
     found: u64,
-    /// The stored bytes of `versions`, and the keys and headers of `known_dead`.
+    forgotten: Forgotten,
+    /// The entries of all [`InTransit`] guards.
+    in_transit: usize,
+    /// The stored bytes of `versions`, of `known_dead`, and of what is in transit.
     bytes: usize,
 }
 
@@ -74,15 +110,60 @@ impl Garbage {
         }
     }
 
+    /// Counts what a commit is about to write. It must not be queued yet: its removal could
+    /// overtake the write.
+    pub(crate) fn announce(&self, versions: &[OldVersion], dead: &[DeadKey]) -> InTransit<'_> {
+        let entries = versions.len() + dead.len();
+        let sizes = versions.iter().map(OldVersion::stored_bytes);
+        let bytes = sizes.chain(dead.iter().map(DeadKey::stored_bytes)).sum();
+        if entries > 0 {
+            let mut state = self.state();
+            state.in_transit += entries;
+            state.bytes += bytes;
+        }
+        InTransit { garbage: self, entries, bytes }
+    }
+
+    /// Remembers a tombstone that was just written, or at least its size.
+    pub(crate) fn add_tombstone(&self, dead: DeadKey) {
+        let mut state = self.state();
+        if state.dead.len() < MAX_DEAD_KEYS {
+            return self.queue_dead(&mut state, dead);
+        }
+        let forgotten = &mut state.forgotten;
+        forgotten.usage.entries += 1;
+        forgotten.usage.bytes += dead.stored_bytes() as u64;
+        forgotten.newest = forgotten.newest.max(Some(dead.from));
+        forgotten.cursor = SweepCursor::start();
+    }
+
+    /// The forgotten tombstones, if there are some and no view needs any of them.
+    pub(crate) fn forgotten(&self, watermark: impl FnOnce() -> Timestamp) -> Option<Forgotten> {
+        let state = self.state();
+        (state.forgotten.newest? <= watermark()).then(|| state.forgotten.clone())
+    }
+
+    /// Records a step of the walk for forgotten tombstones, unless they have changed since `before`.
+    pub(crate) fn walked(&self, before: &Forgotten, next: Option<SweepCursor>) {
+        let mut state = self.state();
+        if state.forgotten == *before {
+            state.forgotten =
+                next.map(|cursor| Forgotten { cursor, ..*before }).unwrap_or_default();
+        }
+    }
+
     /// Remembers a dead key. If there is no room it is forgotten: a later read finds it again.
     pub(crate) fn add_dead(&self, dead: DeadKey) {
-        let mut state = self.state();
+        self.queue_dead(&mut self.state(), dead);
+    }
+
+    fn queue_dead(&self, state: &mut State, dead: DeadKey) {
         let id = (dead.physical, dead.key.clone(), dead.timestamp);
         if state.dead.len() < MAX_DEAD_KEYS && !state.known_dead.contains_key(&id) {
             let number = state.found;
             state.known_dead.insert(id, number);
             state.found += 1;
-            state.bytes += dead.key.len() + HEADER_BYTES;
+            state.bytes += dead.stored_bytes();
             state.dead.push_back(dead);
             self.known.store(state.known_dead.len(), Ordering::Release);
         }
@@ -97,7 +178,7 @@ impl Garbage {
     pub(crate) fn removed(&self, dead: &DeadKey) {
         let mut state = self.state();
         if state.known_dead.remove(&(dead.physical, dead.key.clone(), dead.timestamp)).is_some() {
-            state.bytes -= dead.key.len() + HEADER_BYTES;
+            state.bytes -= dead.stored_bytes();
         }
         self.known.store(state.known_dead.len(), Ordering::Release);
     }
@@ -132,7 +213,7 @@ impl Garbage {
         &self,
         watermark: impl FnOnce() -> Timestamp,
         max: usize,
-    ) -> Vec<OldVersion> {
+    ) -> (Vec<OldVersion>, InTransit<'_>) {
         let mut state = self.state();
         let watermark = watermark();
         let mut taken = Vec::new();
@@ -141,8 +222,9 @@ impl Garbage {
         {
             taken.extend(state.versions.pop_first());
         }
-        state.bytes -= taken.iter().map(OldVersion::stored_bytes).sum::<usize>();
-        taken
+        let (entries, bytes) = (taken.len(), taken.iter().map(OldVersion::stored_bytes).sum());
+        state.in_transit += entries;
+        (taken, InTransit { garbage: self, entries, bytes })
     }
 
     /// Looks at up to `max` dead keys and takes those that no view at `watermark` or later needs.
@@ -168,9 +250,10 @@ impl Garbage {
     /// What the garbage takes in the inner engine, without that engine's overhead.
     pub(crate) fn usage(&self) -> Usage {
         let state = self.state();
+        let entries = state.versions.len() + state.known_dead.len() + state.in_transit;
         Usage {
-            entries: (state.versions.len() + state.known_dead.len()) as u64,
-            bytes: state.bytes as u64,
+            entries: entries as u64 + state.forgotten.usage.entries,
+            bytes: state.bytes as u64 + state.forgotten.usage.bytes,
         }
     }
 
@@ -196,9 +279,9 @@ mod tests {
             key: vec![until as u8],
         };
         garbage.add_versions([version(7), version(3), version(5)]);
-        assert_eq!(garbage.take_versions(|| Timestamp(5), 1), [version(3)]);
-        assert_eq!(garbage.take_versions(|| Timestamp(5), 9), [version(5)]);
-        assert!(garbage.take_versions(|| Timestamp(6), 9).is_empty());
+        assert_eq!(garbage.take_versions(|| Timestamp(5), 1).0, [version(3)]);
+        assert_eq!(garbage.take_versions(|| Timestamp(5), 9).0, [version(5)]);
+        assert!(garbage.take_versions(|| Timestamp(6), 9).0.is_empty());
         assert_eq!(garbage.len(), (1, 0));
     }
 

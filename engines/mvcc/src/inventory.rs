@@ -3,6 +3,7 @@
 //! Old versions, tombstones and cleared keyspaces must not count. An eviction beside an open view
 //! would otherwise free nothing, and a cache would give up all its keys.
 
+use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 
 use ferrokit_engine::{
@@ -13,8 +14,13 @@ use crate::core::Core;
 use crate::engine::{Mvcc, start_checked};
 use crate::record::{HEADER_SPAN, RESERVED_KEYSPACES};
 
-/// At least the inner engine's overhead for an entry, so that garbage makes the usage err low.
+/// At least the inner engine's overhead for an entry, so that known garbage never counts.
 const INNER_OVERHEAD_BYTES_MAX: u64 = 160;
+/// A step of a walk meets entries of about this many bytes. The inner engine may have to decode a
+/// whole value to lend its header.
+const STEP_BYTES: u64 = 1 << 20;
+/// The entries that a step of the count searches for forgotten tombstones.
+const STEP_ENTRIES: usize = 256;
 
 impl Inventory for Mvcc {
     fn count(&self) -> Op<'_, bool> {
@@ -23,14 +29,26 @@ impl Inventory for Mvcc {
             Ok(inner) => inner,
             Err(error) => return Op::err(error),
         };
-        if !core.keyspaces.has_retired() {
+        let has_old_history = core.has_old_history.load(Ordering::Acquire);
+        let forgotten = core.garbage.forgotten(|| core.oracle.watermark());
+        if !has_old_history && forgotten.is_none() && !core.keyspaces.has_retired() {
             return inner.count();
         }
         Op::start(async move {
+            if has_old_history {
+                let _shared = core.lock_shared().await;
+                core.try_reserve(true).await?;
+            }
+            if let Some(forgotten) = &forgotten {
+                // The walk queues the tombstones that it meets, and needs room for them.
+                core.remove_dead(STEP_ENTRIES).await;
+                let next = self.walk(&forgotten.cursor, STEP_ENTRIES, &mut |_| {}).await?;
+                core.garbage.walked(forgotten, next);
+            }
             let before = core.keyspaces.unemptied();
             core.empty_retired_keyspaces().await;
             let goes_on = core.keyspaces.has_retired() && core.keyspaces.unemptied() < before;
-            Ok(inner.count().await? && !goes_on)
+            Ok(inner.count().await? && !goes_on && forgotten.is_none())
         })
     }
 
@@ -57,7 +75,10 @@ impl Inventory for Mvcc {
                     stored.push((it.keyspace, it.key.to_vec()));
                 }
             };
-            let next = core.inner_inventory()?.walk(cursor, budget, &mut collect).await?;
+            let inventory = core.inner_inventory()?;
+            let Usage { entries, bytes } = inventory.usage();
+            let fitting = STEP_BYTES / (bytes / entries.max(1)).clamp(1, STEP_BYTES);
+            let next = inventory.walk(cursor, budget.min(fitting as usize), &mut collect).await?;
             let map = core.keyspaces.current();
             for (inner, key) in &stored {
                 let Some(keyspace) = map.logical(*inner) else { continue };
@@ -82,9 +103,13 @@ impl Core {
     }
 
     fn usage_of_newest(&self) -> Usage {
-        let mut garbage = self.garbage.usage();
-        garbage.bytes += garbage.entries * INNER_OVERHEAD_BYTES_MAX;
-        minus(self.inner.as_inventory().map(Inventory::usage).unwrap_or_default(), garbage)
+        // Garbage may come or go while the inner engine is asked.
+        let before = self.garbage.usage();
+        let stored = self.inner.as_inventory().map(Inventory::usage).unwrap_or_default();
+        let after = self.garbage.usage();
+        let entries = before.entries.max(after.entries);
+        let bytes = before.bytes.max(after.bytes) + entries * INNER_OVERHEAD_BYTES_MAX;
+        minus(stored, Usage { entries, bytes })
     }
 
     fn lock_usage_at_clear(&self) -> MutexGuard<'_, Usage> {

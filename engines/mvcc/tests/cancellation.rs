@@ -32,6 +32,8 @@ struct Queue {
     wakers: Vec<Waker>,
     /// The ticket that reads of many keys return.
     seen: CommitTicket,
+    refuses_updates: bool,
+    has_inventory: bool,
 }
 
 impl Slow {
@@ -147,6 +149,9 @@ impl KvEngine for Slow {
         options: &WriteOptions,
         change: &'a mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a),
     ) -> Op<'a, Written> {
+        if self.queue.lock().unwrap().refuses_updates {
+            return Op::err(Error::new(ErrorKind::OutOfSpace, "update", "refused by the test"));
+        }
         self.inner.update(keyspace, key, options, change)
     }
 
@@ -184,6 +189,10 @@ impl KvEngine for Slow {
 
     fn close(&self) -> Op<'_, ()> {
         self.inner.close()
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        self.inner.as_inventory().filter(|_| self.queue.lock().unwrap().has_inventory)
     }
 
     fn as_bulk(&self) -> Option<&dyn Bulk> {
@@ -350,4 +359,43 @@ fn an_edit_starts_again_if_its_version_was_removed_meanwhile() {
     slow.queue.lock().unwrap().is_slow = false;
     slow.flush();
     assert_eq!(edit.wait().unwrap().existed, Some(false));
+}
+
+#[test]
+fn a_copy_is_not_in_the_usage_while_it_is_written_or_deleted() {
+    let (slow, engine) = open();
+    slow.queue.lock().unwrap().has_inventory = true;
+    while !engine.count().wait().unwrap() {}
+    let mut batch = WriteBatch::new();
+    batch.put(KS, b"a", &[1; 10_000], None).put(KS, b"b", &[1; 10_000], None);
+    let write = || {
+        let mut write = engine.write(&batch, &WRITE);
+        assert!(poll(&mut write).is_pending());
+        slow.flush();
+        assert!(engine.usage().bytes < 30_000);
+        assert!(poll(&mut write).is_ready());
+    };
+    write();
+    let view = engine.snapshot().wait().unwrap();
+    write();
+    drop(view);
+    let mut collect = engine.collect(9);
+    assert!(poll(&mut collect).is_pending());
+    assert!(engine.usage().bytes < 30_000);
+}
+
+#[test]
+fn a_refused_edit_leaves_no_copy() {
+    let (slow, engine) = open();
+    *slow.queue.lock().unwrap() =
+        Queue { refuses_updates: true, has_inventory: true, ..Queue::default() };
+    while !engine.count().wait().unwrap() {}
+    let (before, view) = (slow.inner.usage(), engine.snapshot().wait().unwrap());
+    let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+        edit.write(0, b"x");
+        Update::Put { expire_at: None }
+    };
+    engine.edit(KS, b"first", &[], &WRITE, &mut change).wait().unwrap_err();
+    assert_eq!(slow.inner.usage(), before);
+    assert_eq!(found(&*view, b"first"), Some(Vec::new()));
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ferrokit_engine::{
     Change, Delta, DeltaBatch, Durability, Edit, Entry, ErrorKind, Inventory, Isolation,
     KeyspaceId, KvEngine, KvEngineExt, KvRead, Parts, ReadOptions, Result, Snapshots, SweepCursor,
-    Transaction, TransactionOptions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    Transaction, TransactionOptions, UnixMillis, Update, Usage, WriteBatch, WriteOptions, Written,
     block_on,
 };
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
@@ -659,4 +659,49 @@ fn what_only_a_view_can_see_is_not_in_the_usage() {
     assert!(values() <= 1);
     drop(view);
     assert_eq!(values(), 1);
+}
+
+fn counted(engine: &Mvcc) -> Usage {
+    while !engine.count().wait().unwrap() {}
+    engine.usage()
+}
+
+#[test]
+fn the_history_of_an_earlier_run_is_not_in_the_usage() {
+    let Bench { machine, inner, engine } = over_memory(MvccOptions::default());
+    put(&engine, b"k", &[1; 10_000]);
+    let view = engine.snapshot().wait().unwrap();
+    put(&engine, b"k", b"short");
+    drop((view, engine));
+    assert!(counted(&wrap(&machine, &inner, MvccOptions::default())).bytes < 10_000);
+}
+
+#[test]
+fn more_tombstones_than_are_remembered_are_not_in_the_usage() {
+    let Bench { engine, .. } = over_memory(MvccOptions::default());
+    put(&engine, b"k", b"v");
+    let (before, view) = (counted(&engine), engine.snapshot().wait().unwrap());
+    for key in (0..66_000_u32).map(u32::to_be_bytes) {
+        put(&engine, &key, b"");
+        engine.delete(KS, &key, &WRITE).wait().unwrap();
+    }
+    assert_eq!(counted(&engine).entries, before.entries);
+    drop(view);
+    assert_eq!(counted(&engine).entries, before.entries);
+    while engine.collect(1000).wait().unwrap() > 0 {}
+    assert_eq!(counted(&engine), before);
+}
+
+#[test]
+fn a_step_of_a_walk_meets_few_long_values() {
+    let Bench { engine, .. } = over_memory(MvccOptions::default());
+    (0..20).for_each(|n| put(&engine, &[n], &[n; 300_000]));
+    counted(&engine);
+    let (mut next, mut steps) = (Some(SweepCursor::start()), Vec::new());
+    while let Some(cursor) = next {
+        let mut met = 0;
+        next = engine.walk(&cursor, 256, &mut |_| met += 1).wait().unwrap();
+        steps.push(met);
+    }
+    assert!(steps.iter().sum::<u32>() == 20 && steps.iter().all(|met| *met < 5), "{steps:?}");
 }
