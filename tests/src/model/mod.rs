@@ -37,7 +37,11 @@ fn check(lab: &Lab, features: Features) {
     seed[..8].copy_from_slice(&lab.seed().to_le_bytes());
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
     let mut runner = TestRunner::new_with_rng(config, rng);
-    let result = runner.run(&sequences(features).boxed(), |steps| {
+    let result = runner.run(&sequences(features).boxed(), |mut steps| {
+        if features.reopen {
+            // Otherwise the writes after the last reopening are neither compacted nor recovered.
+            steps.extend([Step::Churn { keyspace: 2 }, Step::Reopen]);
+        }
         let options = lab.default_options();
         let mut run = Run::new(lab.open_with(&options, lab.seed()), lab.seed());
         run.all(&steps).map_err(TestCaseError::fail)?;
