@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use std::sync::Arc;
 
@@ -14,7 +16,8 @@ use ferrokit_bench::peer::{ChangeValue, Facts, Peer, PeerEngine, VisitEntry};
 use ferrokit_bench::plan::{Caller, Promise};
 use ferrokit_bench::{Measurement, Plan, Subject, driver};
 use ferrokit_engine::{
-    BatchOp, Direction, Durability, Env, Error, ErrorKind, KeyRange, Result, Update, WriteBatch,
+    BatchOp, Direction, Durability, Env, Error, ErrorKind, KeyRange, Result, Timer, Update,
+    WriteBatch,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -204,11 +207,23 @@ fn run_plan(lie: Lie, plan: &Plan) -> Result<Measurement> {
     run_plans(lie, std::slice::from_ref(plan))?.pop().unwrap()
 }
 
+/// Shortens the pauses in which a run waits for background work, of which a [`Liar`] has none.
+struct Hurried(Arc<dyn Timer>);
+
+impl Timer for Hurried {
+    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        const SETTLE_PAUSE: Duration = Duration::from_millis(100);
+        self.0.sleep(if duration == SETTLE_PAUSE { duration / 50 } else { duration })
+    }
+}
+
 /// Runs one plan at a time, because a run waits until the process is idle.
 fn run_plans(lie: Lie, plans: &[Plan]) -> Result<Vec<Result<Measurement>>> {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    driver::run(&Env::system(), plans, || {
+    let mut env = Env::system();
+    env.timer = Arc::new(Hurried(env.timer));
+    driver::run(&env, plans, || {
         Ok(Subject {
             engine: Arc::new(PeerEngine::new(Liar::new(lie))),
             settings: format!("{lie:?}"),
