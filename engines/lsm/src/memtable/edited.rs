@@ -4,7 +4,8 @@
 //! undo list restores the older ones. So an edit costs what it changes, and a read of the newest
 //! version resolves nothing.
 //!
-//! Each value has a lock. Its holders take no other lock.
+//! Each value has a read-write lock, which comes after the tree's write lock. A reader holds it
+//! while it visits the newest version, so an edit of that value waits for the visitor.
 
 #![expect(clippy::indexing_slicing, reason = "the ranges come from this module, not from a file")]
 
@@ -42,6 +43,7 @@ struct EditedValue {
 }
 
 /// Takes back one splice of the version `sequence`: `removed` was where `written` is.
+#[derive(Clone)]
 struct Undo {
     sequence: u64,
     written: Range<usize>,
@@ -96,6 +98,17 @@ impl EditedValues {
         handle_of(field(base, 0), value.newest.len())
     }
 
+    /// Whether the undos of these splices are no larger than a copy of the version `base`. An edit
+    /// that grows and cuts a value in turn can remove any number of bytes.
+    pub(super) fn is_cheap_to_undo(base: &[u8], splices: Splices<'_>) -> bool {
+        let (mut len, mut removed) = (Self::len_of(base), 0);
+        splices.iter().all(|splice| {
+            removed += splice.removed.min(len.saturating_sub(splice.offset));
+            len = splice.len_after(len);
+            removed <= Self::len_of(base)
+        })
+    }
+
     /// The length of the version with this handle.
     pub(crate) fn len_of(handle: &[u8]) -> usize {
         field(handle, 1)
@@ -115,11 +128,12 @@ impl EditedValues {
         if undos.is_empty() {
             return visit(&value.newest);
         }
-        let mut older = value.newest.clone();
+        // Each undo may move the whole value, so writers must not wait for them.
+        let (mut older, undos) = (value.newest.clone(), undos.to_vec());
+        drop(value);
         for undo in undos.iter().rev() {
             older.splice(undo.written.clone(), undo.removed.iter().copied());
         }
-        drop(value);
         visit(&older)
     }
 

@@ -18,12 +18,17 @@ const PREFETCHED: usize = 8;
 const COMPARED_MAX: usize = 16;
 /// Versions are sorted by up to this many digests before whole keys are compared.
 const DIGESTS_MAX: usize = 16;
+/// If the base of an edit lies deeper in its hash chain, the skip list is built early. Chains get
+/// long when the log was written with larger memtables.
+const BASE_DEPTH_MAX: usize = 64;
 
 /// A memtable under construction. Its versions are in their hash chains, and on level 0 of the skip
 /// list from last to first.
 pub(crate) struct MemtableLoader {
     memtable: Memtable,
     versions: usize,
+    /// Whether the skip list is built. Later versions are inserted one by one.
+    is_sorted: bool,
 }
 
 /// A node, and eight bytes of its key as a number.
@@ -32,7 +37,7 @@ type Digested<'a> = (u64, Node<'a>);
 impl MemtableLoader {
     /// A loader for about this many bytes.
     pub(crate) fn new(bytes: usize, budget: &Arc<Budget>) -> Self {
-        Self { memtable: Memtable::new(bytes, budget), versions: 0 }
+        Self { memtable: Memtable::new(bytes, budget), versions: 0, is_sorted: false }
     }
 
     /// Inserts a put or a delete.
@@ -56,6 +61,12 @@ impl MemtableLoader {
         expire_at: Option<UnixMillis>,
         source: Source<'_>,
     ) {
+        if matches!(source, Source::Splices(_)) && self.in_chain(key, BASE_DEPTH_MAX).is_none() {
+            self.build_skip_list();
+        }
+        if self.is_sorted {
+            return self.memtable.insert_from(key, sequence, kind, expire_at, source);
+        }
         self.versions += 1;
         self.memtable.prefetch_chain(key.hash);
         let node = self.memtable.add(key, sequence, kind, expire_at, source, || self.newest(key));
@@ -67,8 +78,17 @@ impl MemtableLoader {
 
     /// The newest version of a key.
     pub(crate) fn newest(&self, key: &HashedKey) -> Option<Node<'_>> {
+        match self.is_sorted {
+            true => self.memtable.get(key, u64::MAX),
+            false => self.in_chain(key, usize::MAX),
+        }
+    }
+
+    fn in_chain(&self, key: &HashedKey, depth: usize) -> Option<Node<'_>> {
         let first = self.memtable.arena.anchor(CHAINS).next(self.memtable.chain_of(key.hash));
-        std::iter::successors(first, |node| node.next(CHAIN)).find(|node| *node.key() == *key.key)
+        std::iter::successors(first, |node| node.next(CHAIN))
+            .take(depth)
+            .find(|node| *node.key() == *key.key)
     }
 
     /// As [`Memtable::delete_range`].
@@ -86,7 +106,15 @@ impl MemtableLoader {
     }
 
     /// The finished memtable. Building it takes 32 bytes of additional memory per version.
-    pub(crate) fn finish(self) -> Memtable {
+    pub(crate) fn finish(mut self) -> Memtable {
+        self.build_skip_list();
+        self.memtable
+    }
+
+    fn build_skip_list(&mut self) {
+        if std::mem::replace(&mut self.is_sorted, true) {
+            return;
+        }
         let head = self.memtable.arena.anchor(HEAD);
         let mut nodes = Vec::with_capacity(self.versions);
         let all = std::iter::successors(head.next(LEVEL_0), |node| node.next(LEVEL_0));
@@ -106,8 +134,6 @@ impl MemtableLoader {
         for (level, last) in last.iter().enumerate() {
             last.set_next(LEVEL_0 + level, None);
         }
-        drop(nodes);
-        self.memtable
     }
 }
 
@@ -203,6 +229,26 @@ mod tests {
                 let found = |table: &Memtable| table.get(key, sequence).map(|it| it.sequence());
                 assert_eq!(found(&loaded), found(&one_by_one));
             }
+        }
+    }
+
+    #[test]
+    fn edits_do_not_search_long_chains() {
+        let mut loader = MemtableLoader::new(4096, &Arc::new(Budget::new(1 << 20)));
+        let key = |number: u64| {
+            let mut key = HashedKey::from(StoredKey::from_slice(&number.to_be_bytes()));
+            key.hash = 0;
+            key
+        };
+        let (count, mut edit) = (BASE_DEPTH_MAX as u64 + 1, ferrokit_engine::Edit::new());
+        let append = Source::Splices(edit.write(1, b"b").splices());
+        (1..=count).for_each(|n| loader.insert(&key(n), n, Kind::Put, None, b"a"));
+        (1..=count).for_each(|n| loader.insert_from(&key(n), count + n, Kind::Put, None, append));
+        assert!(loader.is_sorted);
+        let table = loader.finish();
+        for n in 1..=count {
+            assert_eq!(table.get(&key(n), count).unwrap().value(), b"a");
+            assert_eq!(table.get(&key(n), u64::MAX).unwrap().value(), b"ab");
         }
     }
 }

@@ -128,11 +128,17 @@ impl Memtable {
             Source::EditedValue(value) => value.to_vec(),
             Source::Splices(splices) => {
                 let Some(base) = base() else { unreachable!("an edit's base is in its memtable") };
-                if let Some(edited) = base.edited() {
-                    return add(edited.edit(base.value(), sequence, splices).as_flattened(), true);
-                }
-                let mut value = base.value().to_vec();
+                let mut value = match base.edited() {
+                    Some(edited) if EditedValues::is_cheap_to_undo(base.value(), splices) => {
+                        let handle = edited.edit(base.value(), sequence, splices);
+                        return add(handle.as_flattened(), true);
+                    }
+                    Some(edited) => edited.lend(base.value(), base.sequence(), <[u8]>::to_vec),
+                    None => base.value().to_vec(),
+                };
                 splices.apply(&mut value);
+                // Only the length is charged, and the value may have been far longer in between.
+                value.shrink_to_fit();
                 value
             }
         };
@@ -574,5 +580,22 @@ mod tests {
         balances.add(PhysicalKeyspace(0), -1);
         let of = |keyspace| balances.of(PhysicalKeyspace(keyspace));
         assert_eq!([of(0), of(9), of(15), of(99)], [1, 2, 1, 0]);
+    }
+
+    #[test]
+    fn growing_and_cutting_in_one_edit_keeps_no_long_undos() {
+        let table = Memtable::new(4096, &Arc::new(Budget::new(1 << 20)));
+        let key = HashedKey::from(StoredKey::from_slice(b"k"));
+        table.insert_from(&key, 1, Kind::Put, None, Source::EditedValue(&[7; 700]));
+        let mut edit = ferrokit_engine::Edit::new();
+        for _ in 0..10 {
+            edit.resize(2000).resize(600);
+        }
+        table.insert_from(&key, 2, Kind::Put, None, Source::Splices(edit.splices()));
+        assert!(table.bytes() < 2000, "{} bytes", table.bytes());
+        for (sequence, len) in [(1, 700), (2, 600)] {
+            let node = table.get(&key, sequence).unwrap();
+            node.edited().unwrap().lend(node.value(), sequence, |it| assert_eq!(it, vec![7; len]));
+        }
     }
 }
