@@ -24,6 +24,11 @@ impl Wake for Jobs {
     }
 }
 
+/// A waker that calls `wake`, and does not keep the tree alive.
+pub(crate) fn waker(tree: &Arc<Tree>, wake: fn(&Tree)) -> Waker {
+    Waker::from(Arc::new(Jobs(Arc::downgrade(tree), wake)))
+}
+
 impl Alarm {
     /// An alarm that calls `wake`.
     pub(crate) fn new(wake: fn(&Tree)) -> Self {
@@ -32,7 +37,7 @@ impl Alarm {
 
     /// Sets the alarm to go off after this time, or not at all. Replaces the previous setting.
     pub(crate) fn set(&self, tree: &Arc<Tree>, after: Option<Duration>) {
-        let waker = Waker::from(Arc::new(Jobs(Arc::downgrade(tree), self.wake)));
+        let waker = waker(tree, self.wake);
         let sleep = after.map(|after| tree.host.env.timer.sleep(after)).and_then(|mut sleep| {
             let is_pending = sleep.as_mut().poll(&mut Context::from_waker(&waker)).is_pending();
             is_pending.then_some(sleep)

@@ -31,7 +31,7 @@ use crate::table_set::TableSet;
 use crate::tree::{Tree, WriterState};
 use crate::view::View;
 use crate::visible::ChangedKey;
-use crate::wal::{self, LogChange, Place};
+use crate::wal::{self, LogChange, Run};
 
 /// The buffer for encoded records keeps at most this capacity between writes.
 const RECORD_BYTES_KEPT: usize = 1 << 20;
@@ -167,8 +167,8 @@ impl Tree {
         let has_expired = || changes.clone().any(|it| matches!(it, LogChange::Expired { .. }));
         if self.core.logs(durability) || has_expired() {
             let begins = writer.last_sequence == writer.run_start(&view);
-            let place = if begins { Place::Begins } else { Place::Continues };
-            wal::encode(&mut writer.record, place, self.clock.now(), first, changes.clone());
+            let run = if begins { Run::Begins } else { Run::Continues };
+            wal::encode(&mut writer.record, run, self.clock.now(), first, changes.clone());
             let appended = self.core.append(&[&writer.record], durability, effect());
             if writer.record.capacity() > RECORD_BYTES_KEPT {
                 writer.record = Vec::new();

@@ -4,7 +4,8 @@
 //! trimmed. And compactions can free the space of deleted or overwritten entries only when the
 //! newer versions are in a table, too.
 //!
-//! Edited values are no reason. Otherwise each edit after a pause would write its whole value.
+//! Edited values are no reason unless the device is full. Otherwise each edit after a pause would
+//! write its whole value.
 
 use ferrokit_engine::{Direction, Result};
 
@@ -42,7 +43,7 @@ pub(crate) fn is_worth_flushing(tree: &Tree) -> bool {
     if !view.sealed.is_empty() {
         return false;
     }
-    if is_filled_enough(&tree.config, &view) {
+    if is_filled_enough(&tree.config, &view) || tree.is_full(&view) {
         return true;
     }
     // The tables of a cleared keyspace can be dropped once the manifest records the clear.

@@ -8,7 +8,7 @@ use ferrokit_engine::{
     EditBatches, EditValue, Entry, Ingest, Inventory, KeyRange, KeyspaceId, KeyspaceLen, KvEngine,
     KvRead, Op, Ordered, Parts, ReadOptions, Result, ScanLimits, Scanned, Seen, Snapshots, Span,
     Stats, SweepCursor, Swept, Transactions, UnixMillis, Update, Usage, VisitCandidate, WriteBatch,
-    WriteOptions, Written,
+    WriteOptions, Written, fallback,
 };
 use ferrokit_storage::{Host, JobHandle};
 
@@ -143,7 +143,11 @@ impl Inventory for LsmEngine {
         budget: usize,
         visit: &'a mut VisitCandidate<'a>,
     ) -> Op<'a, Option<SweepCursor>> {
-        Op::start(inventory::walk(&self.tree, cursor, budget, visit))
+        if let Err(error) = self.tree.core.check_open("lsm.walk") {
+            return Op::err(error);
+        }
+        let first_used = |from| inventory::first_used(&self.tree.view.load(), from);
+        fallback::walk(self, first_used, cursor, budget, visit)
     }
 }
 

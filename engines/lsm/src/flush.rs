@@ -25,6 +25,7 @@ use crate::warm::warm;
 
 /// One step of the flush job.
 pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
+    tree.late_trim.poll(tree);
     tree.reserve_space();
     let Some(sealed) = tree.view.load().sealed.last().cloned() else { return JobProgress::Idle };
     if tree.core.poison().is_some() {
@@ -95,9 +96,10 @@ fn flush(tree: &Tree, sealed: &SealedMemtable) -> Result<()> {
         })
     };
     drop(before);
-    tree.value_cache.drop_unused();
+    tree.cache.values.drop_unused();
     count(&tree.counters.flushes);
     tree.core.progress().notify();
+    tree.late_trim.start(tree, sealed.log_end);
     if let Err(error) = tree.core.log().trim(sealed.log_end) {
         // The flush has succeeded. The next one trims the log.
         tracing::warn!(%error, "the log could not be trimmed");

@@ -21,7 +21,7 @@
 //! | `memtable/`, `sst/`, `value_log/` | where versions and long values are stored |
 //! | `key`, `encoding` | stored keys, and how numbers and bytes are encoded |
 //! | `view`, `table_set`, `manifest/` | the current memtables and tables, and how they are recorded |
-//! | `flush`, `early_flush`, `compaction/` | how memtables become tables, and tables are merged |
+//! | `flush`, `early_flush`, `late_trim`, `compaction/` | how memtables become tables, and tables are merged |
 //! | `table_files` | how table files are written and removed |
 //! | `keyspaces`, `keyspace_len` | clearing, swapping and counting keyspaces |
 //! | `inventory/` | how much the tree holds, for a data limit |
@@ -61,6 +61,7 @@ mod jobs;
 mod key;
 mod keyspace_len;
 mod keyspaces;
+mod late_trim;
 mod leaky_bucket;
 mod manifest;
 mod memtable;

@@ -186,7 +186,7 @@ pub(crate) fn get_parts<'a>(
 ) -> Op<'a, Seen> {
     get_version(tree, ReadAt::Now, keyspace, key, options, move |found, held| {
         if !spans.is_empty()
-            && let Some(value) = tree.value_cache.load(&found, held, &tree.budget)?
+            && let Some(value) = tree.cache.values.load(&found, held, &tree.budget)?
         {
             visit(Parts::of(found.entry(&value), spans));
             // A newly cached value takes its memory from the blocks.

@@ -39,7 +39,7 @@ use crate::table_set::TableSet;
 use crate::tree::{Tree, TreeParts, WriterState};
 use crate::value_log::{self, ValueLog};
 use crate::view::{SealedMemtable, View};
-use crate::wal::{self, LogChange, Place};
+use crate::wal::{self, LogChange, Run};
 
 /// The directory of the log's segments, within that of the tree.
 pub(crate) const LOG_DIRECTORY: &str = "log";
@@ -325,7 +325,7 @@ impl<'a> Replay<'a> {
         if record.first_sequence <= self.last_sequence {
             return Err(corrupt("sequences do not grow"));
         }
-        if record.place == Place::Begins {
+        if record.run == Run::Begins {
             self.seal_if_full();
         }
         // A repair goes on after a refused record, so nothing of it may have been applied.

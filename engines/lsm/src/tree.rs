@@ -30,11 +30,12 @@ use crate::inventory::{CountedWrite, PublishedUsage, Tally};
 use crate::jobs::Jobs;
 use crate::key::PhysicalKeyspace;
 use crate::keyspace_len::RecountQueue;
+use crate::late_trim::LateTrim;
 use crate::manifest::{Manifest, TableRecord};
 use crate::memtable::Memtable;
 use crate::snapshot::SnapshotRegistry;
 use crate::sst::TableContext;
-use crate::value_log::{ValueCache, ValueLog};
+use crate::value_log::ValueLog;
 use crate::view::{SealedMemtable, View};
 use crate::visible::{ChangedKey, VisibleSequence};
 use crate::write_throttle::{Load, WriteThrottle};
@@ -74,7 +75,7 @@ impl WriterState {
         }
     }
 
-    /// The sequence after which the current [run](crate::wal::Place) of log records begins.
+    /// The sequence after which the current [run](crate::wal::Run) of log records begins.
     pub(crate) fn run_start(&self, view: &View) -> u64 {
         self.last_unlogged.max(view.sealed_sequence())
     }
@@ -132,7 +133,6 @@ pub(crate) struct Tree {
     pub(crate) cache: BlockCache,
     pub(crate) table_context: Arc<TableContext>,
     pub(crate) values: Arc<ValueLog>,
-    pub(crate) value_cache: ValueCache,
     pub(crate) inventory: Arc<PublishedUsage>,
     pub(crate) snapshots: SnapshotRegistry,
     pub(crate) expiry: ExpiryQueue,
@@ -151,6 +151,7 @@ pub(crate) struct Tree {
     pub(crate) throttle: WriteThrottle,
     pub(crate) next_table_id: AtomicU64,
     pub(crate) jobs: Jobs,
+    pub(crate) late_trim: LateTrim,
     pub(crate) flush_failure: JobFailure,
     pub(crate) compaction_failure: JobFailure,
     pub(crate) counters: Counters,
@@ -186,7 +187,6 @@ impl Tree {
             budget: parts.budget,
             table_context: parts.table_context,
             values: parts.values,
-            value_cache: ValueCache::default(),
             snapshots: SnapshotRegistry::default(),
             expiry: ExpiryQueue::default(),
             expiry_schedule: ExpirySchedule::default(),
@@ -202,6 +202,7 @@ impl Tree {
             throttle: WriteThrottle::default(),
             next_table_id: AtomicU64::new(parts.next_table_id),
             jobs: Jobs::default(),
+            late_trim: LateTrim::default(),
             flush_failure: JobFailure::default(),
             compaction_failure: JobFailure::default(),
             counters: Counters::default(),
@@ -276,10 +277,9 @@ impl Tree {
     /// trimmed.
     #[inline]
     pub(crate) fn is_full(&self, view: &View) -> bool {
-        let bytes = view.active.filled_bytes();
-        bytes >= self.config.memtable_bytes
+        view.active.filled_bytes() >= self.config.memtable_bytes
             || !self.core.log().reserve().is_whole()
-                && bytes >= self.config.memtable_bytes / FLUSHED_SHARE
+                && view.active.bytes() >= self.config.memtable_bytes / FLUSHED_SHARE
                 && view.sealed.is_empty()
     }
 

@@ -15,7 +15,7 @@
 //! `to`. The n-th change has the sequence `first_sequence + n`.
 //!
 //! An edit applies to the version with the sequence `base`. The format byte says whether a replay
-//! may [begin](Place) at the record.
+//! may [begin](Run) at the record.
 
 use ferrokit_engine::{
     BatchOp, Change, Delta, Error, ErrorKind, KeyEdit, KeyspaceId, Splices, UnixMillis,
@@ -25,7 +25,7 @@ use ferrokit_storage::LogPosition;
 use crate::encoding::{Malformed, Reader, put_bytes, put_expiry, put_varint};
 use crate::key::PhysicalKeyspace;
 
-const FORMAT: u8 = Place::Continues as u8;
+const FORMAT: u8 = Run::Continues as u8;
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const EXPIRED: u8 = 3;
@@ -35,10 +35,10 @@ const DELETE_RANGE: u8 = 6;
 const INGEST: u8 = 7;
 const EDIT: u8 = 8;
 
-/// The place of a record in a run of records. An edit and its base are in the same run, so a replay
+/// Whether a record begins a run of records. An edit and its base are in the same run, so a replay
 /// must put a run into one memtable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Run {
     Begins = 1,
     Continues = 2,
 }
@@ -165,13 +165,13 @@ pub(crate) const fn overhead_bytes(changes: usize) -> usize {
 /// Encodes a record into `out`, which is cleared first.
 pub(crate) fn encode<'a>(
     out: &mut Vec<u8>,
-    place: Place,
+    run: Run,
     time: UnixMillis,
     first_sequence: u64,
     changes: impl ExactSizeIterator<Item = LogChange<'a>>,
 ) {
     out.clear();
-    out.push(place as u8);
+    out.push(run as u8);
     out.extend_from_slice(&time.0.to_le_bytes());
     out.extend_from_slice(&first_sequence.to_le_bytes());
     out.extend_from_slice(&u32::try_from(changes.len()).unwrap_or(u32::MAX).to_le_bytes());
@@ -220,7 +220,7 @@ fn put_keyed(out: &mut Vec<u8>, tag: u8, keyspace: KeyspaceId, key: &[u8]) {
 /// A decoded record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LogRecord<'a> {
-    pub(crate) place: Place,
+    pub(crate) run: Run,
     pub(crate) time: UnixMillis,
     pub(crate) first_sequence: u64,
     pub(crate) changes: Vec<LogChange<'a>>,
@@ -267,9 +267,9 @@ impl BadRecord {
 /// Decodes a record.
 pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
     let mut reader = Reader::new(bytes);
-    let place = match reader.u8()? {
-        ..FORMAT => Place::Begins,
-        FORMAT => Place::Continues,
+    let run = match reader.u8()? {
+        ..FORMAT => Run::Begins,
+        FORMAT => Run::Continues,
         _ => return Err(BadRecord::TooNew),
     };
     let time = UnixMillis(reader.u64()?);
@@ -312,7 +312,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
         return Err(Malformed("sequences out of range").into());
     }
     if reader.is_empty() {
-        Ok(LogRecord { place, time, first_sequence, changes })
+        Ok(LogRecord { run, time, first_sequence, changes })
     } else {
         Err(Malformed("bytes follow the changes").into())
     }
@@ -340,7 +340,7 @@ mod tests {
             LogChange::Ingest { keyspace: KeyspaceId(2), tables: IngestedTables(b"\x09\x0a") },
         ];
         let mut bytes = Vec::new();
-        encode(&mut bytes, Place::Begins, UnixMillis(99), 40, changes.iter().copied());
+        encode(&mut bytes, Run::Begins, UnixMillis(99), 40, changes.iter().copied());
         assert!(bytes.len() <= overhead_bytes(changes.len()) + 4);
         let record = decode(&bytes).unwrap();
         assert_eq!(record.changes, changes);

@@ -22,6 +22,7 @@ use self::raw::{Region, USES_MAX};
 pub(crate) use self::slots::{BlockPosition, Slots};
 use crate::budget::{Budget, Use};
 use crate::raw::{HUGE_BYTES, Pages};
+use crate::value_log::ValueCache;
 
 /// A cache that may use the whole budget has at least this many regions.
 const REGIONS_MIN: u64 = 32;
@@ -38,6 +39,8 @@ pub(crate) struct BlockCache {
     region_bytes: usize,
     regions: Mutex<Regions>,
     misses: AtomicU64,
+    /// They take their memory from the blocks, so they age as blocks are evicted.
+    pub(crate) values: ValueCache,
 }
 
 /// The regions. Readers do not take their lock; only a thread that adds a block it has waited for
@@ -84,6 +87,7 @@ impl BlockCache {
             region_bytes: 1 << region.ilog2(),
             regions: Mutex::default(),
             misses: AtomicU64::new(0),
+            values: ValueCache::default(),
         }
     }
 
@@ -159,6 +163,9 @@ impl BlockCache {
         while !self.budget.has_room(0) {
             let Some(mut region) = regions.next_evicted() else { break };
             regions.evicted += 1;
+            if regions.evicted.is_multiple_of(self.budget.bytes() as usize / self.region_bytes) {
+                self.values.drop_unused();
+            }
             region.evicted_at = regions.evicted;
             for block in region.evicted_blocks().filter(|block| block.uses >= bar) {
                 let (slots, position) = (block.slots, block.position);

@@ -1,4 +1,4 @@
-//! The inventory for a data limit: how much the tree holds, and a walk over its keys.
+//! The inventory for a data limit: how much the tree holds, and in which keyspaces.
 //!
 //! The count reads a snapshot in steps. Each later write adds what it stores and subtracts what it
 //! replaces. The sum is exact once the snapshot has been read, and too low until then.
@@ -8,17 +8,13 @@ mod tally;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use ferrokit_engine::{
-    Candidate, Direction, Entry, Error, KeyspaceId, Op, ReadOptions, Result, SweepCursor,
-    VisitCandidate,
-};
+use ferrokit_engine::{Direction, Entry, KeyspaceId, Op, Result};
 
 pub(crate) use self::tally::{CountedWrite, PublishedUsage, Replaced, Tally};
 use crate::key::{StoredRange, split_stored_key};
 use crate::keyspaces::KEYSPACES_MAX;
 use crate::read::scan::{Scan, ScanEnd};
 use crate::read::{Fault, HeldBlocks};
-use crate::reads::{self, ReadAt, SweepBudget};
 use crate::tree::Tree;
 use crate::view::View;
 
@@ -58,44 +54,17 @@ async fn count_step(tree: &Tree) -> Result<bool> {
     Ok(tree.inventory.is_complete())
 }
 
-/// Sweeps the keys of one keyspace after the other. A cursor is a keyspace and a sweep's cursor.
-pub(crate) async fn walk(
-    tree: &Tree,
-    cursor: &SweepCursor,
-    budget: usize,
-    visit: &mut VisitCandidate<'_>,
-) -> Result<Option<SweepCursor>> {
-    tree.core.check_open("lsm.walk")?;
-    let (from, within) = match cursor.as_bytes().split_first_chunk() {
-        Some((keyspace, within)) => {
-            (u32::from_le_bytes(*keyspace), SweepCursor::from_bytes(within))
-        }
-        None if cursor.is_start() => (0, SweepCursor::start()),
-        None => return Err(Error::invalid("lsm.walk", "the cursor belongs to another engine")),
-    };
-    let keyspace = match within.is_start() {
-        true => first_used(&tree.view.load(), from),
-        false => Some(KeyspaceId(from)),
-    };
-    let Some(keyspace) = keyspace else { return Ok(None) };
-    let mut visit = |key: &[u8], entry: Entry<'_>| {
-        visit(Candidate { keyspace, key, expire_at: entry.expire_at });
-    };
-    let (budget, options) = (SweepBudget::Keys(budget), ReadOptions::APPLIED);
-    let swept = reads::sweep(tree, ReadAt::Now, keyspace, &within, budget, &options, &mut visit);
-    let (next, within) = match swept.await?.next {
-        Some(within) => (keyspace.0, within),
-        None => (keyspace.0 + 1, SweepCursor::start()),
-    };
-    Ok(Some(SweepCursor::from_bytes(&[&next.to_le_bytes(), within.as_bytes()].concat())))
-}
-
 /// The first keyspace from `from` on that has versions.
-fn first_used(view: &View, from: u32) -> Option<KeyspaceId> {
+pub(crate) fn first_used(view: &View, from: KeyspaceId) -> Option<KeyspaceId> {
     let mut used: BTreeSet<_> =
         view.memtables().flat_map(|memtable| memtable.keyspaces()).collect();
+    let wanted = (from.0 < KEYSPACES_MAX).then(|| view.keyspaces.physical(from))?;
     for (_, table) in view.table_set.tables() {
+        // Most steps of a walk stay in their keyspace.
+        if used.contains(&wanted) {
+            break;
+        }
         used.extend(table.properties().keyspaces.keys());
     }
-    (from..KEYSPACES_MAX).map(KeyspaceId).find(|id| used.contains(&view.keyspaces.physical(*id)))
+    (from.0..KEYSPACES_MAX).map(KeyspaceId).find(|id| used.contains(&view.keyspaces.physical(*id)))
 }

@@ -30,7 +30,8 @@ struct Cached {
 }
 
 impl ValueCache {
-    /// The value of a version, from the cache or from `held`. `None` if such a value is not cached.
+    /// The value of a version, from the cache or else read from `held` and cached. `None` if it is
+    /// not in the value log, or is too long for the cache.
     pub(crate) fn load(
         &self,
         found: &Found<'_>,
@@ -78,5 +79,26 @@ impl ValueCache {
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<Cached>> {
         self.values.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cache::{BlockCache, BlockPosition, Slots};
+
+    #[test]
+    fn an_unused_value_gives_way_to_blocks_without_a_flush() {
+        let budget = Arc::new(Budget::new(16 << 10));
+        let (cache, slots) =
+            (BlockCache::new(Arc::clone(&budget)), Arc::new(Slots::new(200, false)));
+        for file in [1, 2] {
+            cache.values.insert((file, 0), [0; 1000].into(), &budget);
+        }
+        for index in 0..200 {
+            cache.insert(&slots, BlockPosition::below_top(index), &[0; 400]);
+            assert!(cache.values.get((1, 0)).is_some());
+        }
+        assert!(cache.values.get((2, 0)).is_none());
     }
 }

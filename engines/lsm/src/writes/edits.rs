@@ -1,6 +1,6 @@
 //! Edits, and whether the log gets their splices or their result.
 //!
-//! The log gets the splices only if the edited version is in the same [run](crate::wal::Place) of
+//! The log gets the splices only if the edited version is in the same [run](crate::wal::Run) of
 //! records. So a replay finds it in its memtable, and never depends on what became of the tables.
 
 use ferrokit_engine::{

@@ -105,7 +105,7 @@ impl OwnedVersion {
         let value = match needs {
             Needs::Existence | Needs::Length => None,
             Needs::Parts => {
-                Some(tree.value_cache.load(&found, held, &tree.budget)?.map_or_else(copy, Ok)?)
+                Some(tree.cache.values.load(&found, held, &tree.budget)?.map_or_else(copy, Ok)?)
             }
             Needs::Value => Some(copy()?),
         };

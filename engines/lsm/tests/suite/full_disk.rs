@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_engine::{
-    Bulk, Checkpoint, Env, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvEngineExt, WriteOptions,
+    Bulk, Checkpoint, Edit, Env, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvEngineExt, Parts,
+    Update, WriteOptions,
 };
 use ferrokit_lsm::{LsmConfig, LsmEngine};
 use ferrokit_storage::Host;
@@ -97,6 +98,26 @@ fn deletes_make_room() {
     }
     assert!(takes_puts(&host, &engine), "after three quarters were deleted");
     assert_whole(&host, &engine, count * 3 / 4..count);
+}
+
+#[test]
+fn deleting_an_edited_value_makes_room() {
+    let machine = SimMachine::new(8);
+    let host = machine.host();
+    let engine = LsmEngine::open(&host, config()).unwrap();
+    // The log's record leaves no room for the reserve that a flush of the value needs.
+    machine.set_capacity_bytes(800_000);
+    let mut change = |_: Option<Parts<'_>>, edit: &mut Edit| {
+        edit.resize(500_000);
+        Update::Put { expire_at: None }
+    };
+    host.wait(engine.edit(KS, b"k", &[], &SYNCED, &mut change)).unwrap();
+    host.settle();
+    let put = || host.wait(engine.put(KS, b"long", &[7; 200_000], None, &SYNCED));
+    assert_eq!(put().unwrap_err().kind(), ErrorKind::OutOfSpace);
+    host.wait(engine.delete(KS, b"k", &SYNCED)).unwrap();
+    assert!(takes_puts(&host, &engine));
+    put().unwrap();
 }
 
 #[test]
