@@ -88,6 +88,7 @@ mod push;
 pub mod resp;
 mod saves;
 mod scaling;
+mod scripts;
 pub mod server;
 mod session;
 mod settings;

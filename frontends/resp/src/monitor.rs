@@ -1,6 +1,6 @@
 //! [`Monitors`]: the clients that receive every command (MONITOR).
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::UnixMillis;
@@ -34,15 +34,15 @@ impl Monitors {
     }
 }
 
-/// The line of a command: the time, the database, the client's address and the quoted arguments.
+/// The line of a command: the time, the database, its origin and the quoted arguments.
 pub(crate) fn line<'a>(
     now: UnixMillis,
     database: u32,
-    client: &Client,
+    origin: &dyn Display,
     arguments: impl Iterator<Item = &'a [u8]>,
 ) -> String {
     let (secs, millis) = (now.0 / 1000, now.0 % 1000);
-    let mut line = format!("+{secs}.{millis:03}000 [{database} {}]", client.peer);
+    let mut line = format!("+{secs}.{millis:03}000 [{database} {origin}]");
     for argument in arguments {
         line.push_str(" \"");
         quote(argument, &mut line);

@@ -113,6 +113,7 @@ impl Shared {
             self.apply_string_limit();
             self.apply_encoding_limits();
             self.apply_data_limit().map_err(|why| Error::invalid("--maxmemory", why))?;
+            crate::scripts::recover(self)?;
             self.publish_key_events();
             self.set_special(special::LOADING, false);
             Ok(())

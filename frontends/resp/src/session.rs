@@ -11,6 +11,7 @@ use crate::client::{Client, flag};
 use crate::commands::Transacting;
 use crate::measurements::Meter;
 use crate::pubsub::Subscriptions;
+use crate::scripts::Outbox;
 use crate::tracking;
 
 /// Whether a client wants replies (CLIENT REPLY).
@@ -36,6 +37,10 @@ pub(crate) mod special {
     pub(crate) const TRACKING: u32 = 1 << 3;
     /// CLIENT CACHING was given.
     pub(crate) const CACHING: u32 = 1 << 4;
+    /// A script has sent the current command. [`EXECUTING`] is set, too.
+    pub(crate) const SCRIPTING: u32 = 1 << 5;
+    /// The shutdown has cut off a script, so its transaction must not commit.
+    pub(crate) const ABANDONED: u32 = 1 << 6;
 }
 
 /// The state of a client's session.
@@ -58,6 +63,10 @@ pub(crate) struct Session {
     pub(crate) transacting: Option<Box<Transacting>>,
     /// Set if the current command is answered later.
     pub(crate) blocked: Option<Blocked>,
+    /// Present from a script's first PUBLISH until its transaction ends.
+    pub(crate) outbox: Option<Box<Outbox>>,
+    /// The last eviction for this client left the data over its limit.
+    pub(crate) found_no_room: bool,
     /// The most GETs that are collected for one batched read.
     pub(crate) gets_max: usize,
     /// Measures how long its commands take.
@@ -80,6 +89,8 @@ impl Session {
             has_pushed: false,
             transacting: None,
             blocked: None,
+            outbox: None,
+            found_no_room: false,
             gets_max: GETS_MAX,
             meter: Meter::default(),
             is_closing: false,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use ferrokit_engine::{CommitTicket, Durability, Error, Result, UnixMillis};
+use ferrokit_redis::EncodingLimit;
 use ferrokit_storage::Host;
 use tokio::sync::Notify;
 
@@ -26,6 +27,7 @@ use crate::pause::{Pause, Paused};
 use crate::pubsub::PubSub;
 use crate::resp::ParseLimits;
 use crate::saves;
+use crate::scripts::Scripts;
 use crate::settings::Settings;
 use crate::shutdown::Shutdowns;
 use crate::stats::WorkerStats;
@@ -39,6 +41,8 @@ pub(crate) mod special {
     pub(crate) const PAUSED: u32 = 1 << 1;
     /// The engine is not open yet.
     pub(crate) const LOADING: u32 = 1 << 2;
+    /// A script has run for longer than `busy-reply-threshold`.
+    pub(crate) const BUSY: u32 = 1 << 3;
 }
 
 /// The state of a server.
@@ -62,6 +66,7 @@ pub(crate) struct Shared {
     key_events: Arc<KeyEvents>,
     pub(crate) pause: Pause,
     pub(crate) monitors: Monitors,
+    pub(crate) scripts: Scripts,
     /// Why commands leave the fast path: bits of [`special`].
     special: AtomicU32,
     pub(crate) stats: Box<[WorkerStats]>,
@@ -123,6 +128,7 @@ impl Shared {
             key_events,
             pause: Pause::default(),
             monitors: Monitors::default(),
+            scripts: Scripts::new(workers),
             special: AtomicU32::new(special::LOADING),
             stats: (0..workers).map(|_| WorkerStats::new(commands::by_number().len())).collect(),
             slow_log: SlowLog::default(),

@@ -33,6 +33,10 @@ impl ShutdownFlags {
         Ok(())
     }
 
+    pub(crate) fn saves_not(self) -> bool {
+        self.saves_not
+    }
+
     pub(crate) fn is_contradictory(self) -> bool {
         self.saves && self.saves_not
     }

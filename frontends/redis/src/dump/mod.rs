@@ -24,6 +24,7 @@
 //! the given bytes.
 
 mod crc64;
+pub mod functions;
 pub mod lzf;
 
 pub use crc64::crc64;

@@ -223,7 +223,7 @@ fn write_keys(cx: &mut Context<'_>, with_access: bool) -> Outcome {
         return Err(Refusal::text("ERR Invalid number of arguments specified for command"));
     }
     let keys = key_specs::find(row, request);
-    if keys.is_empty() {
+    if keys.is_empty() && row.flags & table::flag::NO_MANDATORY_KEYS == 0 {
         return Err(Refusal::text("ERR Invalid arguments specified for command"));
     }
     cx.reply.array(keys.len());

@@ -13,7 +13,7 @@ use crate::resp::{Protocol, parse_integer};
 use crate::session::{Replies, special};
 
 /// The version of Redis that this server behaves like.
-pub(super) const REDIS_VERSION: &str = "7.2.0";
+pub(crate) const REDIS_VERSION: &str = "7.2.0";
 
 const CONNECTION: CommandInfo = CommandInfo {
     flags: flag::FAST,

@@ -64,6 +64,9 @@ pub(super) async fn debug(cx: &mut Context<'_>) -> Outcome {
         (b"set-active-expire", 3) => {
             cx.shared.expires_actively.store(cx.integer(2)? != 0, Ordering::Relaxed);
         }
+        (b"set-disable-deny-scripts", 3) => {
+            cx.shared.scripts.allows_noscript.store(cx.integer(2)? != 0, Ordering::Relaxed);
+        }
         (b"sleep", 3) => sleep(cx).await?,
         (b"stringmatch-len", 4) => return match_long_string(cx),
         _ => return Err(help::wrong_subcommand(cx, "DEBUG")),
@@ -292,6 +295,8 @@ const HELP: &[&str] = &[
     "SET-ACTIVE-EXPIRE <0|1>",
     "    0: remove expired keys only when a command meets them. 1: remove them in the",
     "    background, too (default).",
+    "SET-DISABLE-DENY-SCRIPTS <0|1>",
+    "    With 1, let scripts run commands such as DEBUG and CLIENT.",
     "SLEEP <seconds>",
     "    Reply after <seconds>. Decimals allowed. Other clients are served meanwhile.",
     "STRINGMATCH-LEN <len> <pattern>",

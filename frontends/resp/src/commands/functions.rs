@@ -1,151 +1,187 @@
-//! FUNCTION on a server without a scripting engine, where no function can be loaded.
+//! FUNCTION: loads, lists, exports and removes libraries. The rows are in `scripting`.
 
-use super::table::{CommandInfo, category, flag};
-use super::{Context, Handler, Outcome, Refusal, help};
+use std::sync::Arc;
 
-pub(super) const ROWS: &[CommandInfo] = &[CommandInfo {
-    name: "function",
-    arity: -2,
-    group: "scripting",
-    since: "7.0.0",
-    complexity: "Depends on subcommand.",
-    summary: "Manages libraries of functions that run in the server.",
-    subcommands: &[
-        CommandInfo {
-            name: "function|delete",
-            arity: 3,
-            flags: flag::NOSCRIPT | flag::WRITE,
-            categories: category::SCRIPTING,
-            tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-            group: "scripting",
-            since: "7.0.0",
-            summary: "Removes a library.",
-            handler: Handler::FunctionDelete,
-            ..CommandInfo::DEFAULT
-        },
-        CommandInfo {
-            name: "function|flush",
-            arity: -2,
-            flags: flag::NOSCRIPT | flag::WRITE,
-            categories: category::SCRIPTING,
-            tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-            group: "scripting",
-            since: "7.0.0",
-            complexity: "O(N) where N is the number of functions deleted",
-            summary: "Removes every library.",
-            handler: Handler::FunctionFlush,
-            ..CommandInfo::DEFAULT
-        },
-        CommandInfo {
-            name: "function|help",
-            arity: 2,
-            flags: flag::LOADING | flag::STALE,
-            categories: category::SCRIPTING,
-            group: "scripting",
-            since: "7.0.0",
-            summary: "Lists the subcommands and what each is for.",
-            handler: Handler::FunctionHelp,
-            ..CommandInfo::DEFAULT
-        },
-        CommandInfo {
-            name: "function|kill",
-            arity: 2,
-            flags: flag::NOSCRIPT | flag::ALLOW_BUSY,
-            categories: category::SCRIPTING,
-            tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
-            group: "scripting",
-            since: "7.0.0",
-            summary: "Stops the function that is running.",
-            handler: Handler::FunctionKill,
-            ..CommandInfo::DEFAULT
-        },
-        CommandInfo {
-            name: "function|list",
-            arity: -2,
-            flags: flag::NOSCRIPT,
-            categories: category::SCRIPTING,
-            tips: &["nondeterministic_output_order"],
-            group: "scripting",
-            since: "7.0.0",
-            complexity: "O(N) where N is the number of functions",
-            summary: "Describes the libraries that are loaded.",
-            handler: Handler::FunctionList,
-            ..CommandInfo::DEFAULT
-        },
-        CommandInfo {
-            name: "function|stats",
-            arity: 2,
-            flags: flag::NOSCRIPT | flag::ALLOW_BUSY,
-            categories: category::SCRIPTING,
-            tips: &[
-                "nondeterministic_output",
-                "request_policy:all_shards",
-                "response_policy:special",
-            ],
-            group: "scripting",
-            since: "7.0.0",
-            summary: "Describes the function that is running and the engines there are.",
-            handler: Handler::FunctionStats,
-            ..CommandInfo::DEFAULT
-        },
-    ],
-    handler: Handler::Container,
-    ..CommandInfo::DEFAULT
-}];
+use ferrokit_redis::dump::functions as payload;
+use ferrokit_redis::glob;
 
-pub(super) fn delete(_: &mut Context<'_>) -> Outcome {
-    Err(Refusal::text("ERR Library not found"))
+use super::scripting::is_flush_mode;
+use super::{Context, Outcome, Refusal, help, shown};
+use crate::resp::Reply;
+use crate::scripts::{Kind, LIBRARIES_BYTES_MAX, Libraries, Library, Loader, refusal};
+
+/// `FUNCTION LOAD [REPLACE] code`.
+pub(super) async fn load(cx: &mut Context<'_>) -> Outcome {
+    let (shared, last) = (cx.shared, cx.args.len() - 1);
+    if let Some(option) =
+        cx.args.from(2).take(last - 2).find(|it| !it.eq_ignore_ascii_case(b"replace"))
+    {
+        return Err(refusal(format!("ERR Unknown option given: {}", shown(option))));
+    }
+    let text = cx.args.at(last);
+    let name = change(cx, async |all| all.load(text, last > 2, Loader::new(shared)).await).await?;
+    cx.reply.bulk(name.as_bytes());
+    Ok(())
 }
 
-pub(super) fn flush(cx: &mut Context<'_>) -> Outcome {
-    match (cx.args.get(2), cx.args.len()) {
-        (None, _) => {}
-        (Some(mode), 3)
-            if mode.eq_ignore_ascii_case(b"async") || mode.eq_ignore_ascii_case(b"sync") => {}
-        _ => return Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
+pub(super) async fn delete(cx: &mut Context<'_>) -> Outcome {
+    let name = String::from_utf8_lossy(cx.args.at(2));
+    change(cx, async |all| {
+        all.remove(&name).then_some(()).ok_or(Refusal::text("ERR Library not found"))
+    })
+    .await?;
+    cx.reply.ok();
+    Ok(())
+}
+
+pub(super) async fn flush(cx: &mut Context<'_>) -> Outcome {
+    if cx.args.len() > 3 {
+        return Err(help::wrong_subcommand(cx, "FUNCTION"));
+    }
+    if !cx.args.from(2).all(is_flush_mode) {
+        return Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
+    }
+    if cx.shared.scripts.libraries.load().function_count() > 0 {
+        change(cx, async |all| Ok(std::mem::take(all))).await?;
+        cx.shared.scripts.pool.clear();
     }
     cx.reply.ok();
     Ok(())
 }
 
-pub(super) fn kill(_: &mut Context<'_>) -> Outcome {
-    Err(Refusal::text("NOTBUSY No scripts in execution right now."))
-}
-
-/// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`.
-pub(super) fn list(cx: &mut Context<'_>) -> Outcome {
-    let (mut has_code, mut has_name) = (false, false);
-    let mut index = 2;
-    while let Some(option) = cx.args.get(index) {
-        if !has_code && option.eq_ignore_ascii_case(b"withcode") {
-            has_code = true;
-        } else if !has_name && option.eq_ignore_ascii_case(b"libraryname") {
-            has_name = true;
-            index += 1;
-            if cx.args.get(index).is_none() {
-                return Err(Refusal::text("ERR library name argument was not given"));
-            }
-        } else {
-            let option = super::shown(option);
-            return Err(Refusal::Text(format!("ERR Unknown argument {option}").into()));
-        }
-        index += 1;
-    }
-    cx.reply.array(0);
+pub(super) async fn dump(cx: &mut Context<'_>) -> Outcome {
+    cx.reply.bulk(&payload::write(cx.shared.scripts.libraries.load().texts()));
     Ok(())
 }
 
-/// FUNCTION STATS: no script is running, and there is no engine for scripts.
-pub(super) fn stats(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.map(2);
-    cx.reply.bulk(b"running_script");
-    cx.reply.null();
-    cx.reply.bulk(b"engines");
-    cx.reply.map(0);
+/// `FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE]`.
+pub(super) async fn restore(cx: &mut Context<'_>) -> Outcome {
+    if cx.args.len() > 4 {
+        return Err(help::wrong_subcommand(cx, "FUNCTION"));
+    }
+    let policy = cx.args.get(3).unwrap_or(b"append").to_ascii_lowercase();
+    if !matches!(policy.as_slice(), b"flush" | b"append" | b"replace") {
+        return Err(Refusal::text(
+            "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
+        ));
+    }
+    let mut restored = Libraries::default();
+    for text in payload::read(cx.args.at(2), 2 * LIBRARIES_BYTES_MAX)? {
+        restored.load(&text, false, Loader::new(cx.shared)).await?;
+        tokio::task::yield_now().await;
+    }
+    let join = async |all: &mut Libraries| {
+        if policy == b"flush" {
+            *all = Libraries::default();
+        }
+        all.join(restored, policy == b"replace")
+    };
+    change(cx, join).await?;
+    cx.reply.ok();
+    Ok(())
+}
+
+/// Edits a copy of the libraries. Clients see the copy once the engine has it.
+async fn change<T>(
+    cx: &mut Context<'_>,
+    edit: impl AsyncFnOnce(&mut Libraries) -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    let scripts = &cx.shared.scripts;
+    let _changing = scripts.changing.lock().await;
+    let mut libraries = Libraries::clone(&scripts.libraries.load());
+    let result = edit(&mut libraries).await?;
+    if libraries.bytes() > LIBRARIES_BYTES_MAX {
+        return Err(Refusal::text("ERR the libraries would be over 64 MiB"));
+    }
+    cx.shared.store.set_libraries(&libraries.texts().collect::<Vec<_>>(), cx.db.tally()).await?;
+    scripts.libraries.store(Arc::new(libraries));
+    Ok(result)
+}
+
+/// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`.
+pub(super) async fn list(cx: &mut Context<'_>) -> Outcome {
+    let (mut has_code, mut pattern, mut options) = (false, None, cx.args.from(2));
+    while let Some(option) = options.next() {
+        if !has_code && option.eq_ignore_ascii_case(b"withcode") {
+            has_code = true;
+        } else if pattern.is_none() && option.eq_ignore_ascii_case(b"libraryname") {
+            let missing = Refusal::text("ERR library name argument was not given");
+            pattern = Some(options.next().ok_or(missing)?);
+        } else {
+            return Err(refusal(format!("ERR Unknown argument {}", shown(option))));
+        }
+    }
+    let pattern = pattern.unwrap_or(b"*").to_ascii_lowercase();
+    let libraries = cx.shared.scripts.libraries.load();
+    let matches = |it: &&Library| glob::matches(&pattern, it.name.to_ascii_lowercase().as_bytes());
+    let listed: Vec<&Library> = libraries.iter().filter(matches).collect();
+    cx.reply.array(listed.len());
+    listed.into_iter().for_each(|library| describe(cx.reply, library, has_code));
+    Ok(())
+}
+
+fn describe(reply: &mut Reply, library: &Library, has_code: bool) {
+    reply.map(3 + usize::from(has_code));
+    for text in ["library_name", &library.name, "engine", "LUA", "functions"] {
+        reply.bulk(text.as_bytes());
+    }
+    reply.array(library.functions.len());
+    for function in &library.functions {
+        reply.map(3);
+        reply.bulk(b"name");
+        reply.bulk(function.name.as_bytes());
+        reply.bulk(b"description");
+        match &function.description {
+            Some(description) => reply.bulk(description),
+            None => reply.null(),
+        }
+        reply.bulk(b"flags");
+        reply.set(function.flags.names().count());
+        function.flags.names().for_each(|name| reply.status(name));
+    }
+    if has_code {
+        reply.bulk(b"library_code");
+        reply.bulk(&library.source.text);
+    }
+}
+
+/// FUNCTION STATS. Of several running functions it shows the oldest.
+pub(super) async fn stats(cx: &mut Context<'_>) -> Outcome {
+    let (scripts, reply) = (&cx.shared.scripts, &mut *cx.reply);
+    if scripts.running.busy() == Some(Kind::Eval) {
+        return Err(Kind::Eval.busy());
+    }
+    reply.map(2);
+    reply.bulk(b"running_script");
+    if let Some(running) = scripts.running.oldest(Kind::Function) {
+        let request = running.request.as_command();
+        let time = cx.shared.host.env.clock.monotonic().saturating_sub(running.since);
+        reply.map(3);
+        reply.bulk(b"name");
+        reply.bulk(request.at(1));
+        reply.bulk(b"command");
+        reply.array(request.len());
+        request.from(0).for_each(|argument| reply.bulk(argument));
+        reply.bulk(b"duration_ms");
+        reply.integer(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
+    } else {
+        reply.null();
+    }
+    let libraries = scripts.libraries.load();
+    reply.bulk(b"engines");
+    reply.map(1);
+    reply.bulk(b"LUA");
+    reply.map(2);
+    reply.bulk(b"libraries_count");
+    reply.count(libraries.iter().len());
+    reply.bulk(b"functions_count");
+    reply.count(libraries.function_count());
     Ok(())
 }
 
 const HELP: &[&str] = &[
+    "LOAD [REPLACE] <CODE>",
+    "    Add a library. Its code begins with the line: #!lua name=<LIBRARY NAME>",
     "DELETE <LIBRARY NAME>",
     "    Remove a library.",
     "LIST [LIBRARYNAME PATTERN] [WITHCODE]",
@@ -153,12 +189,16 @@ const HELP: &[&str] = &[
     "STATS",
     "    Describe the function that is running.",
     "KILL",
-    "    Stop the function that is running.",
+    "    Stop a running function that has not written yet.",
     "FLUSH [ASYNC|SYNC]",
     "    Remove every library.",
+    "DUMP",
+    "    Export all libraries as one payload.",
+    "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
+    "    Import a payload. FLUSH removes all libraries first, REPLACE those of the same names.",
 ];
 
-pub(super) fn show_help(cx: &mut Context<'_>) -> Outcome {
+pub(super) async fn show_help(cx: &mut Context<'_>) -> Outcome {
     help::write(cx.reply, "FUNCTION", HELP);
     Ok(())
 }

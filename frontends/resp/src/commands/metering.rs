@@ -133,7 +133,13 @@ fn close(shared: &Shared, session: &mut Session, args: Option<Command<'_>>) {
     }
 }
 
-fn account(shared: &Shared, session: &Session, taken: TimedCalls, args: Option<Command<'_>>) {
+/// Counts calls, and records them if they were slow.
+pub(super) fn account(
+    shared: &Shared,
+    session: &Session,
+    taken: TimedCalls,
+    args: Option<Command<'_>>,
+) {
     count(shared, session, taken);
     if is_slow(shared, taken.time) {
         note(shared, session, taken, args);
@@ -148,7 +154,7 @@ fn count(shared: &Shared, session: &Session, taken: TimedCalls) {
 }
 
 /// Whether commands that took this long together are slow.
-fn is_slow(shared: &Shared, time: Duration) -> bool {
+pub(super) fn is_slow(shared: &Shared, time: Duration) -> bool {
     let slower_than = shared.settings.slowlog_log_slower_than.get();
     let micros = i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
     let millis = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);

@@ -48,6 +48,7 @@ mod pubsub;
 mod replication;
 mod saves;
 mod scan;
+mod scripting;
 mod server;
 mod slow_log;
 mod sort;
@@ -69,6 +70,7 @@ use crate::stats::WorkerStats;
 use crate::workspace::Scratch;
 
 pub(crate) use client::tracking::disable as disable_tracking;
+pub(crate) use connection::REDIS_VERSION;
 pub(crate) use metering::{begin_batch, count_gets, end_batch, note_slow};
 pub(crate) use preconditions::is_paused;
 pub(crate) use strings::get_run;
@@ -183,7 +185,9 @@ async fn run(cx: &mut Context<'_>) {
     if let Err(refusal) = outcome {
         refuse(cx, mark, refusal);
     }
-    if cx.shared.special() & special::MONITORED != 0 {
+    if cx.shared.special() & special::MONITORED != 0
+        && cx.info.flags & table::flag::SKIP_MONITOR == 0
+    {
         monitor::show(cx);
     }
 }
@@ -193,8 +197,14 @@ async fn run(cx: &mut Context<'_>) {
 #[cold]
 async fn make_room(cx: &mut Context<'_>) -> Outcome {
     let needs_memory = transactions::needs_memory(cx);
+    if cx.info.flags & table::flag::ALLOW_BUSY != 0 && cx.shared.special() & special::BUSY != 0 {
+        // An eviction could wait for a key of the script that this command is to end.
+        return Ok(());
+    }
+    let may_write = needs_memory || scripting::runs_script(cx.info);
     // Boxed, since it would make every connection larger.
-    let has_room = Box::pin(cx.shared.make_room(needs_memory, cx.db.tally())).await;
+    let has_room = Box::pin(cx.shared.make_room(may_write, cx.db.tally())).await;
+    cx.session.found_no_room = !matches!(has_room, Ok(true));
     let client = &cx.session.client;
     if client.has_pushes() && cx.session.special & session_special::REPLIES == 0 {
         // Invalidations of evicted keys come before the reply, which may show such a key again.
@@ -204,8 +214,11 @@ async fn make_room(cx: &mut Context<'_>) -> Outcome {
     if !needs_memory || has_room? {
         return Ok(());
     }
-    Err(Refusal::text("OOM command not allowed when used memory > 'maxmemory'."))
+    Err(OUT_OF_MEMORY)
 }
+
+const OUT_OF_MEMORY: Refusal =
+    Refusal::text("OOM command not allowed when used memory > 'maxmemory'.");
 
 #[cold]
 fn refuse(cx: &mut Context<'_>, mark: usize, refusal: Refusal) {
@@ -338,12 +351,6 @@ handlers! {
     ExpireTime => op expiry::expire_time,
     FlushAll => boxed databases::flush_all,
     FlushDb => boxed databases::flush_db,
-    FunctionDelete => now functions::delete,
-    FunctionFlush => now functions::flush,
-    FunctionHelp => now functions::show_help,
-    FunctionKill => now functions::kill,
-    FunctionList => now functions::list,
-    FunctionStats => now functions::stats,
     Get => op strings::get,
     GetBit => op bitmaps::get_bit,
     GetDel => op strings::get_del,

@@ -31,11 +31,18 @@ pub(super) fn monitor(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// Sends the current command to the monitors. Administrative commands and passwords are not shown.
+/// Sends the current command to the monitors.
 #[cold]
 pub(super) fn show(cx: &Context<'_>) {
+    if let Some(line) = line(cx, &cx.session.client.peer) {
+        cx.shared.monitors.send(&line);
+    }
+}
+
+/// The line of the current command. Administrative commands and passwords are not shown.
+pub(super) fn line(cx: &Context<'_>, origin: &dyn std::fmt::Display) -> Option<String> {
     if cx.info.flags & flag::ADMIN != 0 {
-        return;
+        return None;
     }
     let mut secrets = 0..0;
     match cx.info.handler {
@@ -52,6 +59,5 @@ pub(super) fn show(cx: &Context<'_>) {
     });
     let client = &cx.session.client;
     let database = client.database.load(Ordering::Relaxed);
-    let line = monitor::line(cx.shared.host.env.clock.now(), database, client, arguments);
-    cx.shared.monitors.send(&line);
+    Some(monitor::line(cx.shared.host.env.clock.now(), database, origin, arguments))
 }

@@ -166,13 +166,22 @@ const SUBCOMMANDS: &[CommandInfo] = &[
 ];
 
 pub(super) fn publish(cx: &mut Context<'_>) -> Outcome {
-    let receivers = cx.shared.pubsub.publish(cx.args.at(1), cx.args.at(2));
-    cx.reply.count(receivers);
-    Ok(())
+    publish_as(cx, Kind::Channel)
 }
 
 pub(super) fn spublish(cx: &mut Context<'_>) -> Outcome {
-    let receivers = cx.shared.pubsub.publish_to_shard(cx.args.at(1), cx.args.at(2));
+    publish_as(cx, Kind::ShardChannel)
+}
+
+/// The messages of a script wait for its commit, and so do later ones of the same EXEC.
+fn publish_as(cx: &mut Context<'_>, kind: Kind) -> Outcome {
+    let (channel, message) = (cx.args.at(1), cx.args.at(2));
+    let receivers = if cx.session.special & special::SCRIPTING != 0 || cx.session.outbox.is_some() {
+        cx.session.outbox.get_or_insert_default().push(kind, channel, message)?;
+        cx.shared.pubsub.receivers(kind, channel)
+    } else {
+        cx.shared.pubsub.publish_as(kind, channel, message)
+    };
     cx.reply.count(receivers);
     Ok(())
 }

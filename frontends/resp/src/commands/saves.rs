@@ -139,6 +139,11 @@ pub(super) async fn shutdown(cx: &mut Context<'_>) -> Outcome {
     if flags.is_contradictory() {
         return Err(Refusal::SYNTAX);
     }
+    if !flags.saves_not()
+        && let Some(kind) = cx.shared.scripts.running.busy()
+    {
+        return Err(kind.busy());
+    }
     tracing::info!(client = %cx.session.client.peer, "a client asks the server to stop");
     if !cx.shared.prepare_shutdown(flags).await {
         return Err(Refusal::text("ERR Errors trying to SHUTDOWN. Check logs."));

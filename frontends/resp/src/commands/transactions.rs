@@ -10,7 +10,7 @@ use ferrokit_redis::{KeySet, Transaction, WatchList};
 
 use super::client::tracking;
 use super::table::{self, CommandInfo, Keys, category, flag};
-use super::{Context, Handler, Outcome, Refusal};
+use super::{Context, Handler, Outcome, Refusal, scripting};
 use crate::lazy_free;
 use crate::resp::{OwnedCommand, parse_integer};
 use crate::session::{Session, special};
@@ -141,7 +141,7 @@ pub(super) fn abort(cx: &mut Context<'_>, refusal: Refusal) -> Refusal {
 pub(super) fn flags(cx: &Context<'_>) -> u32 {
     let queue = cx.session.transacting.as_ref().and_then(|it| it.queue.as_ref());
     let of_queue = if cx.info.name == "exec" { queue.map_or(0, |it| it.flags) } else { 0 };
-    cx.info.flags | of_queue
+    scripting::flags_of(cx.shared, cx.info, cx.args) | of_queue
 }
 
 /// Whether the current command needs memory, for its work or for being queued.
@@ -171,7 +171,7 @@ pub(super) fn queue(cx: &mut Context<'_>) -> Outcome {
         return Err(Refusal::text("ERR the transaction is too large: its commands are over 1 GiB"));
     }
     queue.requests.push((cx.info, request));
-    queue.flags |= cx.info.flags;
+    queue.flags |= scripting::flags_of(cx.shared, cx.info, cx.args);
     let queued = queue.requests.len();
     cx.session.client.show_queued(Some(queued));
     cx.reply.status("QUEUED");
@@ -261,11 +261,28 @@ pub(super) async fn exec(cx: &mut Context<'_>) -> Outcome {
         super::run(&mut inner).await;
     }
     cx.session.set_special(special::EXECUTING, false);
+    commit(cx, transaction).await
+}
+
+/// Commits the transaction of EXEC or of a script, and then sends the messages of its scripts.
+pub(super) async fn commit(cx: &mut Context<'_>, mut transaction: Transaction<'_>) -> Outcome {
+    let outbox = cx.session.outbox.take();
+    if cx.session.special & special::ABANDONED != 0 {
+        cx.session.is_closing = true;
+        return Err(Refusal::text(
+            "ERR the script was cut off, because the server is shutting down",
+        ));
+    }
     let client = ferrokit_redis::ClientId(cx.session.client.id);
     let own_reads = tracking::split_own_reads(cx, transaction.overlay());
     let outcome = transaction.publish(client, cx.db.tally()).await;
     // The transaction still locks the keys.
     tracking::remember_own_reads(cx, &own_reads);
+    if outcome.is_ok()
+        && let Some(outbox) = outbox
+    {
+        outbox.send(&cx.shared.pubsub);
+    }
     drop(transaction);
     outcome
 }
@@ -279,7 +296,7 @@ fn keys_of(cx: &Context<'_>, queue: &Queue, watched: &WatchList) -> KeySet {
         if info.name == "select" {
             let number = args.get(1).and_then(parse_integer).unwrap_or(-1);
             keyspace = cx.shared.store.database(number).unwrap_or(keyspace);
-        } else if touches_any_key(info) {
+        } else if touches_any_key(info) || scripting::runs_script(info) {
             return KeySet::all();
         } else {
             keys.extend(table::keys(info, args).map(|key| (keyspace, key)));
@@ -289,7 +306,7 @@ fn keys_of(cx: &Context<'_>, queue: &Queue, watched: &WatchList) -> KeySet {
 }
 
 /// Whether the keys that a command uses cannot be told from its arguments.
-fn touches_any_key(info: &CommandInfo) -> bool {
+pub(super) fn touches_any_key(info: &CommandInfo) -> bool {
     let is_of_keyspace = info.all_categories() & category::KEYSPACE != 0;
     let has_no_keys = info.keys.first == 0 && info.keys.specs.is_empty();
     has_no_keys && (is_of_keyspace || info.flags & flag::WRITE != 0)

@@ -160,6 +160,25 @@ impl PubSub {
             .map_or(0, |channel| channel.send(&Push::of(&[b"smessage", name, message])))
     }
 
+    /// Sends a message to a channel or a shard channel. Returns how many receive it.
+    pub(crate) fn publish_as(&self, kind: Kind, name: &[u8], message: &[u8]) -> usize {
+        if kind == Kind::Channel {
+            self.publish(name, message)
+        } else {
+            self.publish_to_shard(name, message)
+        }
+    }
+
+    /// How many would receive a message to a channel or a shard channel now.
+    pub(crate) fn receivers(&self, kind: Kind, name: &[u8]) -> usize {
+        let patterns = self.patterns();
+        let matching = patterns
+            .iter()
+            .filter(|(pattern, _)| kind == Kind::Channel && glob::matches(pattern, name));
+        self.subscribers(kind, name)
+            + matching.map(|(_, subscribers)| subscribers.len()).sum::<usize>()
+    }
+
     /// The channels, or shard channels, that match and have subscribers.
     pub(crate) fn names(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Arc<[u8]>> {
         self.table(kind).map(|table| table.names(pattern)).unwrap_or_default()

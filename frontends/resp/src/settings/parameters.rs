@@ -165,6 +165,9 @@ settings! {
     /// Microseconds from which on a command is kept in the slow log; 0: all, -1: none.
     "slowlog-log-slower-than" Change::AtOnce, slowlog_log_slower_than: Number =
         Number::new(10_000, -1, EVER);
+    /// Milliseconds that a script may run before other clients get BUSY; 0: no limit.
+    "busy-reply-threshold" / "lua-time-limit" Change::AtOnce, busy_reply_threshold: Number =
+        Number::new(5000, 0, EVER);
     /// Commands the slow log keeps.
     "slowlog-max-len" Change::AtOnce, slowlog_max_len: Number = Number::new(128, 0, EVER);
     /// Milliseconds from which on an event is kept by the latency monitor; 0: none.

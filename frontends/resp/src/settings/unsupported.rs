@@ -191,9 +191,9 @@ static UNSUPPORTED: &[Unsupported] = &[
         ..REFUSED
     },
     Unsupported {
-        names: &["lua-time-limit 5000", "busy-reply-threshold 5000", "lua-enable-deprecated-api"],
-        why: "there are no scripts",
-        ..TUNING
+        names: &["lua-enable-deprecated-api no"],
+        why: "getfenv, setfenv and newproxy would let scripts leave their sandbox",
+        ..REFUSED
     },
     Unsupported {
         names: &[

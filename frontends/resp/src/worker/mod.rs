@@ -157,6 +157,7 @@ async fn serve(worker: Rc<Worker>, arrivals: Arrivals) {
         }
     }
     accepting.iter().for_each(JoinHandle::abort);
+    worker.shared.scripts.running.shut_down();
     let grace = Duration::from_secs(worker.shared.settings.shutdown_timeout.get_unsigned());
     worker.shared.clients.for_each_of(worker.index, |client| client.end(Ending::Finish));
     // Any connection may still move here, so the worker waits for all of them.

@@ -20,6 +20,7 @@ mod operations;
 mod pipelining;
 mod pubsub;
 mod saves;
+mod scripts;
 mod settings;
 mod strings_as_structures;
 mod tracking;

@@ -289,7 +289,10 @@ pub(in crate::commands) fn info(cx: &mut Context<'_>) -> Outcome {
 #[cold]
 pub(in crate::commands) fn remember(cx: &mut Context<'_>) {
     let Some(options) = cx.session.tracking.as_mut().filter(|it| it.wants_keys()) else { return };
-    if cx.info.flags & table::flag::READONLY == 0 {
+    // The commands of a script tell which keys it reads.
+    if cx.info.flags & table::flag::READONLY == 0
+        || crate::commands::scripting::runs_script(cx.info)
+    {
         return;
     }
     for key in table::keys(cx.info, cx.args) {

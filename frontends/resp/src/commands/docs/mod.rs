@@ -9,6 +9,7 @@ mod connection;
 mod generic;
 mod hyperloglog;
 mod pubsub;
+mod scripting;
 mod server;
 mod standalone;
 mod strings;
@@ -57,6 +58,7 @@ impl Docs {
 }
 
 const GROUPS: &[&[Docs]] = &[
+    scripting::DOCS,
     standalone::DOCS,
     bitmaps::DOCS,
     connection::DOCS,

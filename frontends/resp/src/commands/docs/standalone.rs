@@ -23,9 +23,6 @@ pub(super) const DOCS: &[Docs] = &[
             ("7.0.0", "Nodes are shown with further addresses."),
         ])
         .replaced("7.0.0", "`CLUSTER SHARDS`"),
-    takes("function|delete", "library-name:string"),
-    takes("function|flush", "[flush-type(async=ASYNC|sync=SYNC)]"),
-    takes("function|list", "[library-name-pattern:string=LIBRARYNAME] [withcode=WITHCODE]"),
     takes("module|load", "path:string [arg:string...]"),
     takes("module|unload", "name:string"),
 ];

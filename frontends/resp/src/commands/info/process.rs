@@ -76,17 +76,7 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("allocator_active", resident);
     out.field("allocator_resident", resident);
     out.bytes("total_system_memory", system_memory_bytes());
-    // There are no scripts and no functions.
-    out.bytes("used_memory_lua", 0);
-    out.field("used_memory_vm_eval", 0);
-    out.field("used_memory_scripts_eval", 0);
-    for field in ["number_of_cached_scripts", "number_of_functions", "number_of_libraries"] {
-        out.field(field, 0);
-    }
-    out.field("used_memory_vm_functions", 0);
-    out.bytes("used_memory_vm_total", 0);
-    out.field("used_memory_functions", 0);
-    out.bytes("used_memory_scripts", 0);
+    scripts(cx, out);
     out.bytes("maxmemory", settings.maxmemory.get());
     out.field("maxmemory_policy", settings.maxmemory_policy.name());
     out.field("allocator_frag_ratio", format_args!("{:.2}", ratio(resident, allocated)));
@@ -127,4 +117,21 @@ pub(super) fn cpu(out: &mut Text) {
     ] {
         out.field(name, format_args!("{secs:.6}"));
     }
+}
+
+/// Scripts and functions share their interpreters, whose memory is shown as that of EVAL.
+fn scripts(cx: &Context<'_>, out: &mut Text) {
+    let scripts = &cx.shared.scripts;
+    let (cached, cached_bytes) = scripts.cache.size();
+    let (libraries, lua_bytes) = (scripts.libraries.load(), scripts.pool.bytes());
+    out.bytes("used_memory_lua", lua_bytes);
+    out.field("used_memory_vm_eval", lua_bytes);
+    out.field("used_memory_scripts_eval", cached_bytes);
+    out.field("number_of_cached_scripts", cached);
+    out.field("number_of_functions", libraries.function_count());
+    out.field("number_of_libraries", libraries.iter().len());
+    out.field("used_memory_vm_functions", 0);
+    out.bytes("used_memory_vm_total", lua_bytes);
+    out.field("used_memory_functions", libraries.bytes());
+    out.bytes("used_memory_scripts", cached_bytes + libraries.bytes() as u64);
 }

@@ -1,0 +1,209 @@
+//! [`State`]: a Lua state with its allocator, and [`Fiber`]: a call that can be suspended.
+//!
+//! Lua 5.1 cannot yield across `pcall` or from a hook. So a call runs on a machine stack of its
+//! own, which can be left at any depth.
+
+use std::alloc::{self, Layout};
+use std::cell::{Cell, RefCell, RefMut};
+use std::ffi::c_void;
+use std::ptr::{self, NonNull};
+
+use corosensei::stack::DefaultStack;
+use corosensei::{Coroutine, CoroutineResult, Yielder};
+use mlua_sys::{self as sys, lua_State};
+
+use super::{Stack, native};
+use crate::host::{Stop, Suspension};
+use crate::run_state::RunState;
+
+/// Lua nests at most 225 C calls, the largest with a buffer of 8 KiB. Only pages that are used
+/// take memory.
+const MACHINE_STACK_BYTES: usize = 8 << 20;
+const INSTRUCTIONS_PER_PAUSE: i32 = 5000;
+/// Lua's objects hold nothing wider than pointers and doubles.
+const ALIGNMENT: usize = 8;
+
+/// What all Lua threads of a state share. It is the user data of the allocator.
+#[derive(Default)]
+pub(super) struct Shared {
+    pub(super) bytes: Cell<usize>,
+    pub(super) bytes_max: usize,
+    /// Whether an allocation may fail, because Lua's own code is running.
+    pub(super) may_fail: Cell<bool>,
+    /// Set while a fiber exists.
+    pub(super) yielder: Cell<Option<NonNull<Yielder<(), Suspension>>>>,
+    pub(super) stop: Cell<Option<Stop>>,
+    pub(super) run: RefCell<RunState>,
+}
+
+/// A Lua state with the base, table, string and math libraries.
+pub(crate) struct State {
+    lua: *mut lua_State,
+    shared: NonNull<Shared>,
+    machine_stack: Option<DefaultStack>,
+}
+
+// SAFETY: The state owns all that its pointers reach, and Lua has no thread-local data. A fiber
+// borrows the state and is not `Send`, so no call moves to another thread.
+unsafe impl Send for State {}
+
+impl State {
+    pub(crate) fn new(bytes_max: usize) -> std::io::Result<Self> {
+        let machine_stack = Some(DefaultStack::new(MACHINE_STACK_BYTES)?);
+        let shared = NonNull::from(Box::leak(Box::new(Shared { bytes_max, ..Shared::default() })));
+        // SAFETY: `shared` is freed after the state is closed. These calls fail only for lack of
+        // memory, which the allocator does not report now.
+        let lua = unsafe {
+            let lua = sys::lua_newstate(allocate, shared.as_ptr().cast());
+            for open in
+                [sys::luaopen_base, sys::luaopen_table, sys::luaopen_string, sys::luaopen_math]
+            {
+                sys::lua_pushcfunction(lua, open);
+                sys::lua_call(lua, 0, 0);
+            }
+            lua
+        };
+        Ok(Self { lua, shared, machine_stack })
+    }
+
+    fn shared(&self) -> &Shared {
+        // SAFETY: It lives as long as the state, and is never borrowed mutably.
+        unsafe { self.shared.as_ref() }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.shared().bytes.get()
+    }
+
+    pub(crate) fn stack(&mut self) -> Stack<'_> {
+        // SAFETY: The state is open, and borrowed exclusively.
+        unsafe { Stack::new(self.lua, 0) }
+    }
+
+    /// Gives the garbage collector the settings that it begins with.
+    pub(crate) fn reset_collector(&mut self) {
+        for (what, value) in
+            [(sys::LUA_GCSETPAUSE, 200), (sys::LUA_GCSETSTEPMUL, 200), (sys::LUA_GCRESTART, 0)]
+        {
+            // SAFETY: The state is open. These options only set numbers.
+            unsafe { sys::lua_gc(self.lua, what, value) };
+        }
+    }
+
+    /// Prepares a call. The stack holds an error handler, a function and its arguments. Afterwards
+    /// it holds the handler, and the result or the error.
+    pub(crate) fn begin(&mut self) -> Fiber<'_> {
+        let arguments = self.stack().top() - 2;
+        assert!(arguments >= 0, "a call needs a handler and a function");
+        self.shared().stop.set(None);
+        let (lua, shared) = (self.lua, self.shared);
+        let body = move |yielder: &Yielder<(), Suspension>, ()| {
+            // SAFETY: Only the fiber runs this, while it borrows the state. The stack was checked
+            // above, and `lua_pcall` catches every error.
+            unsafe {
+                let shared = shared.as_ref();
+                shared.yielder.set(Some(yielder.into()));
+                sys::lua_sethook(
+                    lua,
+                    Some(native::hook),
+                    sys::LUA_MASKCOUNT,
+                    INSTRUCTIONS_PER_PAUSE,
+                );
+                shared.may_fail.set(true);
+                let status = sys::lua_pcall(lua, arguments, 1, 1);
+                shared.may_fail.set(false);
+                shared.yielder.set(None);
+                status == 0
+            }
+        };
+        let coroutine = self.machine_stack.take().map(|stack| Coroutine::with_stack(stack, body));
+        Fiber { state: self, coroutine }
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        // SAFETY: Both were created by `new`, and nothing borrows them any more.
+        unsafe {
+            sys::lua_close(self.lua);
+            drop(Box::from_raw(self.shared.as_ptr()));
+        }
+    }
+}
+
+/// How far a call has come.
+pub(crate) enum Step {
+    Suspended(Suspension),
+    Returned,
+    Failed,
+}
+
+/// A call in progress. Dropping it stops the script.
+pub(crate) struct Fiber<'s> {
+    state: &'s mut State,
+    coroutine: Option<Coroutine<(), Suspension, bool, DefaultStack>>,
+}
+
+impl Fiber<'_> {
+    pub(crate) fn resume(&mut self) -> Step {
+        match self.coroutine.as_mut().filter(|it| !it.done()).map(|it| it.resume(())) {
+            Some(CoroutineResult::Yield(why)) => Step::Suspended(why),
+            Some(CoroutineResult::Return(true)) => Step::Returned,
+            Some(CoroutineResult::Return(false)) | None => Step::Failed,
+        }
+    }
+
+    /// Makes the script fail when it is resumed.
+    pub(crate) fn stop(&self, stop: Stop) {
+        self.state.shared().stop.set(Some(stop));
+    }
+
+    pub(crate) fn run(&self) -> RefMut<'_, RunState> {
+        self.state.shared().run.borrow_mut()
+    }
+}
+
+impl Drop for Fiber<'_> {
+    fn drop(&mut self) {
+        // C frames cannot be unwound from outside, so the script has to end by an error.
+        self.stop(Stop("the script was cancelled"));
+        while let Step::Suspended(_) = self.resume() {}
+        self.state.machine_stack = self.coroutine.take().map(Coroutine::into_stack);
+    }
+}
+
+/// Lua's `lua_Alloc`.
+unsafe extern "C" fn allocate(
+    shared: *mut c_void,
+    block: *mut c_void,
+    old_bytes: usize,
+    new_bytes: usize,
+) -> *mut c_void {
+    // SAFETY: This is the pointer that `State::new` gave to Lua.
+    let shared = unsafe { &*shared.cast::<Shared>() };
+    let bytes = (shared.bytes.get() - old_bytes).saturating_add(new_bytes);
+    let may_fail = new_bytes > old_bytes && shared.may_fail.get();
+    let layout = |bytes| Layout::from_size_align(bytes, ALIGNMENT);
+    let (Ok(old), Ok(new)) = (layout(old_bytes), layout(new_bytes)) else { return ptr::null_mut() };
+    if may_fail && bytes > shared.bytes_max {
+        return ptr::null_mut();
+    }
+    // SAFETY: Lua passes a block of this allocator with its size, or null with a size of zero.
+    let block = unsafe {
+        match (old_bytes, new_bytes) {
+            (0, 0) => ptr::null_mut(),
+            (_, 0) => {
+                alloc::dealloc(block.cast(), old);
+                ptr::null_mut()
+            }
+            (0, _) => alloc::alloc(new),
+            _ => alloc::realloc(block.cast(), old, new_bytes),
+        }
+    };
+    if new_bytes == 0 || !block.is_null() {
+        shared.bytes.set(bytes);
+    } else if !may_fail {
+        alloc::handle_alloc_error(new);
+    }
+    block.cast()
+}

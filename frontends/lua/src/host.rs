@@ -1,0 +1,56 @@
+//! [`Host`]: what a running script asks of its server.
+
+/// A version of the Redis protocol.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Protocol {
+    /// RESP2, with which every script begins.
+    #[default]
+    Resp2,
+    /// RESP3.
+    Resp3,
+}
+
+/// The levels of `redis.log`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogLevel {
+    /// `redis.LOG_DEBUG`.
+    Debug,
+    /// `redis.LOG_VERBOSE`.
+    Verbose,
+    /// `redis.LOG_NOTICE`.
+    Notice,
+    /// `redis.LOG_WARNING`.
+    Warning,
+}
+
+/// Ends a script with this message. The script cannot catch it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Stop(pub &'static str);
+
+/// The server of a script. The script is suspended while a method runs, and ends if one fails.
+/// Requests and replies are encoded in RESP.
+pub trait Host {
+    /// Runs a command, and returns its reply.
+    fn call(
+        &mut self,
+        request: &[u8],
+        protocol: Protocol,
+    ) -> impl Future<Output = Result<&[u8], Stop>>;
+
+    /// Whether the caller may run a command. `None` if there is no such command.
+    fn permits(&mut self, request: &[u8]) -> Option<bool>;
+
+    /// Writes to the server's log.
+    fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop>;
+
+    /// Called every few thousand instructions, so that other tasks can run.
+    fn pause(&mut self) -> impl Future<Output = Result<(), Stop>>;
+}
+
+/// Why a script is suspended: one variant for each method of [`Host`].
+pub(crate) enum Suspension {
+    Call,
+    Permits,
+    Log(LogLevel, String),
+    Pause,
+}

@@ -1,0 +1,114 @@
+//! How the libraries read their arguments and build their results.
+
+use std::borrow::Cow;
+use std::convert::Infallible;
+
+use crate::ffi::{Raise, Returned, Stack, Value};
+use crate::host::Suspension;
+use crate::numbers;
+
+/// What the keys of a table look like.
+pub(crate) struct Shape {
+    pub(crate) entries: usize,
+    /// The highest key, if all keys are positive integers.
+    pub(crate) last_position: Option<usize>,
+}
+
+impl Value<'_> {
+    pub(crate) fn type_name(self) -> &'static str {
+        match self {
+            Self::Nil => "nil",
+            Self::Boolean(_) => "boolean",
+            Self::Number(_) => "number",
+            Self::String(_) => "string",
+            Self::Table => "table",
+            Self::Function => "function",
+            Self::Thread => "thread",
+            Self::Null => "userdata",
+        }
+    }
+}
+
+impl Stack<'_> {
+    /// A string, or a number as Lua writes it.
+    pub(crate) fn text(&self, index: i32) -> Option<Cow<'_, [u8]>> {
+        match self.value(index) {
+            Value::String(bytes) => Some(bytes.into()),
+            Value::Number(number) => Some(numbers::general(number, 14).into_bytes().into()),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_true(&self, index: i32) -> bool {
+        !matches!(self.value(index), Value::Nil | Value::Boolean(false))
+    }
+
+    pub(crate) fn text_argument(&self, index: i32) -> Result<Cow<'_, [u8]>, Raise> {
+        self.text(index).ok_or_else(|| self.expected(index, "string"))
+    }
+
+    pub(crate) fn number_argument(&self, index: i32) -> Result<f64, Raise> {
+        self.number(index).ok_or_else(|| self.expected(index, "number"))
+    }
+
+    pub(crate) fn integer_argument(&self, index: i32) -> Result<i64, Raise> {
+        self.number_argument(index).map(numbers::truncate)
+    }
+
+    pub(crate) fn integer_argument_or(&self, index: i32, default: i64) -> Result<i64, Raise> {
+        if self.value(index) == Value::Nil { Ok(default) } else { self.integer_argument(index) }
+    }
+
+    fn expected(&self, index: i32, wanted: &str) -> Raise {
+        let found = if index > self.top() { "no value" } else { self.value(index).type_name() };
+        Raise::Argument(index, format!("{wanted} expected, got {found}"))
+    }
+
+    pub(crate) fn shape(&mut self, table: i32) -> Shape {
+        let mut shape = Shape { entries: 0, last_position: Some(0) };
+        let Ok(()) = self.for_each::<Infallible>(table, |stack, key, _| {
+            shape.entries += 1;
+            shape.last_position = match stack.value(key) {
+                Value::Number(key) if key >= 1.0 && key.fract() == 0.0 => {
+                    shape.last_position.map(|last| last.max(key as usize))
+                }
+                _ => None,
+            };
+            Ok(())
+        });
+        shape
+    }
+
+    pub(crate) fn require_room(&self, bytes: usize) -> Result<(), Raise> {
+        if self.has_room(bytes) { Ok(()) } else { Err("not enough memory".into()) }
+    }
+
+    /// Counts a step of long work, and lets the host pause or stop it now and then.
+    pub(crate) fn pace(&mut self) -> Result<(), Raise> {
+        self.run().steps += 1;
+        if self.run().steps.is_multiple_of(4096) { self.suspend(Suspension::Pause) } else { Ok(()) }
+    }
+
+    /// Pushes a table with one field.
+    pub(crate) fn push_tagged(&mut self, tag: &str, text: &[u8]) {
+        self.push_table(0);
+        self.push_bytes(text);
+        self.set_field(tag);
+    }
+
+    /// Pushes an error reply with the code `ERR`.
+    pub(crate) fn push_error(&mut self, message: &str) {
+        self.push_tagged("err", format!("ERR {message}").as_bytes());
+    }
+
+    pub(crate) fn return_bytes(&self, bytes: &[u8]) -> Returned {
+        self.require_room(bytes.len())?;
+        self.push_bytes(bytes);
+        Ok(1)
+    }
+
+    pub(crate) fn return_number(&self, number: impl Into<f64>) -> Returned {
+        self.push_number(number.into());
+        Ok(1)
+    }
+}

@@ -1,0 +1,68 @@
+//! Numbers as text, in the forms that Redis and C give them.
+
+/// Appends a line of RESP that has a kind and a number.
+pub(crate) fn push_header(out: &mut Vec<u8>, kind: u8, number: i64) {
+    out.push(kind);
+    if number < 0 {
+        out.push(b'-');
+    }
+    let (start, mut rest) = (out.len(), number.unsigned_abs());
+    while rest > 0 || out.len() == start {
+        out.push(b'0' + (rest % 10) as u8);
+        rest /= 10;
+    }
+    out[start..].reverse();
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Appends a string of RESP with its length.
+pub(crate) fn push_bulk(out: &mut Vec<u8>, kind: u8, bytes: &[u8]) {
+    push_header(out, kind, bytes.len() as i64);
+    out.extend_from_slice(bytes);
+    out.extend_from_slice(b"\r\n");
+}
+
+/// Drops the fraction. What does not fit becomes the lowest integer, as in Redis on x86-64.
+pub(crate) fn truncate(number: f64) -> i64 {
+    if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
+}
+
+/// The fewest digits that parse to the same number, with an exponent where Redis has one.
+pub(crate) fn shortest(number: f64) -> String {
+    if number.fract() == 0.0 && number.abs() <= (i64::MAX / 2) as f64 {
+        return (number as i64).to_string();
+    }
+    let scientific = format!("{number:e}");
+    let Some((mantissa, exponent)) = split(&scientific) else { return scientific.to_lowercase() };
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
+    let decimals = digits - 1 - exponent;
+    if (-7..7).contains(&decimals) || exponent.abs() < 4 {
+        number.to_string()
+    } else {
+        format!("{mantissa}e{exponent:+}")
+    }
+}
+
+/// C's `%g` with so many digits.
+pub(crate) fn general(number: f64, digits: i32) -> String {
+    if number.fract() == 0.0 && (1.0..10_f64.powi(digits)).contains(&number.abs()) {
+        return (number as i64).to_string();
+    }
+    let scientific = format!("{number:.*e}", digits as usize - 1);
+    let Some((mantissa, exponent)) = split(&scientific) else { return scientific.to_lowercase() };
+    if (-4..digits).contains(&exponent) {
+        trim(&format!("{number:.*}", (digits - 1 - exponent) as usize)).to_owned()
+    } else {
+        format!("{}e{exponent:+03}", trim(mantissa))
+    }
+}
+
+/// The mantissa and the exponent. `None` for infinity and NaN.
+fn split(scientific: &str) -> Option<(&str, i32)> {
+    let (mantissa, exponent) = scientific.split_once('e')?;
+    Some((mantissa, exponent.parse().ok()?))
+}
+
+fn trim(text: &str) -> &str {
+    if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+}

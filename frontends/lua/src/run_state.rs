@@ -1,0 +1,29 @@
+//! [`RunState`]: what the libraries keep during one run of a script.
+
+use std::collections::BTreeMap;
+
+use crate::ffi::Reference;
+use crate::libraries::cjson;
+use crate::{Function, Protocol};
+
+/// Every run begins with a new state, so that no script can configure the next one.
+#[derive(Default)]
+pub(crate) struct RunState {
+    /// The request that goes to the host, and then its reply.
+    pub(crate) message: Vec<u8>,
+    /// The answer of [`Host::permits`](crate::Host::permits).
+    pub(crate) is_permitted: Option<bool>,
+    /// Set by `redis.setresp`.
+    pub(crate) protocol: Protocol,
+    pub(crate) json: cjson::Settings,
+    pub(crate) random: u64,
+    /// Work of the libraries that Lua does not count as instructions.
+    pub(crate) steps: u64,
+    /// The functions so far, while a library is loaded.
+    pub(crate) registered: Option<BTreeMap<String, (Function, Reference)>>,
+    pub(crate) registered_bytes: usize,
+    /// The source and line of the error that ends the script.
+    pub(crate) failed_at: Option<String>,
+    /// The script may have stopped or tuned the garbage collector.
+    pub(crate) has_used_collector: bool,
+}

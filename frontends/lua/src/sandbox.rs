@@ -1,0 +1,161 @@
+//! [`Sandbox`]: the environment of scripts, which no script can change.
+//!
+//! Scripts see the globals and the libraries through views: empty tables whose metatables forward
+//! reads and refuse writes. `sandbox.lua` builds them. The functions of Lua that ignore metatables,
+//! or that trust their arguments too much, get guards here.
+
+use std::ffi::{CStr, CString};
+
+use crate::ffi::{Native, Reference, Returned, Stack, State, Step, Value};
+use crate::libraries;
+
+const SOURCE_NAME: &CStr = c"=sandbox";
+/// Lua's matcher recurses for each repetition in a pattern, without a limit of its own.
+const REPETITIONS_MAX: usize = 5000;
+
+const GUARDS: &[(&str, &[&str], Native)] = &[
+    ("_G", &["rawset", "setmetatable"], refuse_view),
+    ("table", &["insert"], refuse_view),
+    ("_G", &["rawget", "next"], look_through_view),
+    ("_G", &["pairs"], copy_view),
+    ("_G", &["unpack"], check_range),
+    ("_G", &["collectgarbage"], note_collector),
+    ("string", &["match", "gmatch", "gsub"], check_pattern),
+    ("string", &["find"], |stack| if stack.is_true(4) { Ok(0) } else { check_pattern(stack) }),
+    // Each coroutine counts its own instructions, so a tree of short ones would never pause.
+    ("coroutine", &["create", "wrap", "resume"], |stack| stack.pace().map(|()| 0)),
+];
+
+/// The parts of the environment that only the interpreter can reach.
+pub(crate) struct Sandbox {
+    /// The globals of scripts and functions.
+    pub(crate) running: Reference,
+    /// The globals of a library while it is loaded.
+    pub(crate) loading: Reference,
+    /// The metatable that decides which of the two is seen.
+    switch: Reference,
+    handler: Reference,
+}
+
+impl Sandbox {
+    /// `None` if the memory limit is too low, or the version is not three numbers.
+    pub(crate) fn install(state: &mut State, version: &str) -> Option<Self> {
+        let mut stack = state.stack();
+        stack.push_globals();
+        libraries::install(&mut stack);
+        stack.push_native(load_string);
+        stack.set_field("loadstring");
+        for (library, names, guard) in GUARDS {
+            stack.field(1, library);
+            for name in *names {
+                stack.field(2, name);
+                stack.guard(*guard);
+                stack.set_field(name);
+            }
+            stack.pop();
+        }
+        stack.pop();
+        stack.push_handler(note_position);
+        stack.compile(include_bytes!("sandbox.lua"), SOURCE_NAME).then_some(())?;
+        stack.push_bytes(version.as_bytes());
+        matches!(state.begin().resume(), Step::Returned).then_some(())?;
+
+        let mut stack = state.stack();
+        stack.field(2, "environment");
+        stack.set_globals();
+        let [running, loading, switch] = ["running", "loading", "switch"].map(|name| {
+            stack.field(2, name);
+            stack.keep()
+        });
+        stack.pop();
+        Some(Self { running, loading, switch, handler: stack.keep() })
+    }
+
+    /// Shows these globals to the next call, and leaves only its error handler on the stack.
+    pub(crate) fn prepare(&self, stack: &mut Stack<'_>, globals: Reference) {
+        stack.push_kept(self.switch);
+        stack.push_kept(globals);
+        stack.set_field("__index");
+        stack.truncate(0);
+        stack.push_kept(self.handler);
+    }
+}
+
+fn note_position(stack: &mut Stack<'_>) -> Returned {
+    stack.run().failed_at = stack.position(SOURCE_NAME);
+    Ok(1)
+}
+
+fn note_collector(stack: &mut Stack<'_>) -> Returned {
+    stack.run().has_used_collector = true;
+    Ok(0)
+}
+
+fn load_string(stack: &mut Stack<'_>) -> Returned {
+    let code = stack.text_argument(1)?;
+    let name = stack.text(2).unwrap_or_else(|| code.clone());
+    let name: Vec<u8> = name.iter().copied().take_while(|byte| *byte != 0).collect();
+    stack.push_nil();
+    Ok(if stack.compile(&code, &CString::new(name).unwrap_or_default()) { 1 } else { 2 })
+}
+
+/// If the first argument is a view, replaces it with its content.
+fn open_view(stack: &mut Stack<'_>) -> bool {
+    let top = stack.top();
+    if stack.value(1) != Value::Table || !stack.push_metatable(1) {
+        return false;
+    }
+    stack.push_null();
+    let is_view = stack.get(-2) == Value::Table;
+    if is_view {
+        stack.replace(1);
+    }
+    stack.truncate(top);
+    is_view
+}
+
+fn refuse_view(stack: &mut Stack<'_>) -> Returned {
+    if open_view(stack) { Err("Attempt to modify a readonly table".into()) } else { Ok(0) }
+}
+
+fn look_through_view(stack: &mut Stack<'_>) -> Returned {
+    open_view(stack);
+    Ok(0)
+}
+
+/// `pairs` returns its argument, so it must not get the content itself.
+fn copy_view(stack: &mut Stack<'_>) -> Returned {
+    if open_view(stack) {
+        stack.require_room(0)?;
+        stack.truncate(1);
+        stack.push_table(0);
+        stack.for_each(1, |stack, key, value| {
+            [2, key, value].into_iter().for_each(|index| stack.push_copy(index));
+            stack.set()
+        })?;
+        stack.replace(1);
+    }
+    Ok(0)
+}
+
+/// Lua's `unpack` subtracts its bounds in 32 bits, which can overflow.
+fn check_range(stack: &mut Stack<'_>) -> Returned {
+    let is_small = |index| stack.number(index).is_none_or(|bound| bound.abs() < f64::from(1 << 29));
+    // Without an end Lua takes the length, which can be near 2^31 for a sparse table.
+    let is_short = stack.value(1) != Value::Table || stack.len(1) < 1 << 29;
+    if is_small(2) && is_small(3) && is_short {
+        Ok(0)
+    } else {
+        Err("too many results to unpack".into())
+    }
+}
+
+fn check_pattern(stack: &mut Stack<'_>) -> Returned {
+    if let Value::String(pattern) = stack.value(2)
+        && pattern.len() > REPETITIONS_MAX
+        && pattern.iter().filter(|byte| b"?*+-".contains(byte)).count() > REPETITIONS_MAX
+    {
+        return Err("pattern too complex".into());
+    }
+    Ok(0)
+}

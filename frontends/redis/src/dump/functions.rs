@@ -1,0 +1,85 @@
+//! The libraries of functions: the payload of FUNCTION DUMP, and their place in the engine.
+//!
+//! A payload has the byte `0xF5` and a string with the source text for each library, then the usual
+//! footer. The engine holds one payload with all libraries, so every change is atomic. It lies
+//! outside the databases, so FLUSHALL leaves it.
+
+use ferrokit_engine::{Entry, KeyspaceId, ReadOptions};
+
+use super::{Input, finish, push_string, verify};
+use crate::{Refusal, Result, Store, Tally};
+
+const LIBRARY: u8 = 0xF5;
+/// Written by the release candidates of Redis 7.0.
+const EARLY_LIBRARY: u8 = 0xF6;
+const KEYSPACE: KeyspaceId = KeyspaceId(19);
+const KEY: &[u8] = b"libraries";
+
+/// The payload of these source texts.
+pub fn write<'c>(libraries: impl Iterator<Item = &'c [u8]>) -> Vec<u8> {
+    let mut payload = Vec::new();
+    for code in libraries {
+        payload.push(LIBRARY);
+        push_string(&mut payload, code, true);
+    }
+    finish(payload)
+}
+
+/// The source texts of a payload, which may take `bytes_max` bytes together.
+///
+/// # Errors
+/// If the payload is damaged, or holds something else.
+pub fn read(payload: &[u8], mut bytes_max: usize) -> Result<Vec<Vec<u8>>> {
+    const MALFORMED: Refusal = Refusal::text("ERR Failed loading library payload");
+    let (mut input, mut libraries) = (Input(verify(payload)?), Vec::new());
+    while let Ok([kind]) = input.array() {
+        let code = match kind {
+            LIBRARY => input.string(bytes_max).map_err(|_| MALFORMED)?,
+            EARLY_LIBRARY => return Err(Refusal::text("ERR Pre-GA function format not supported")),
+            _ => return Err(Refusal::text("ERR given type is not a function")),
+        };
+        bytes_max = bytes_max.checked_sub(code.len() + size_of_val(&code)).ok_or(MALFORMED)?;
+        libraries.push(code);
+    }
+    Ok(libraries)
+}
+
+impl Store {
+    /// The source texts of the stored libraries.
+    ///
+    /// # Errors
+    /// The engine's errors, and those of [`read`].
+    pub async fn libraries(&self) -> Result<Vec<Vec<u8>>> {
+        let mut libraries = Ok(Vec::new());
+        if self.has_library_keyspace() {
+            let mut visit = |entry: Entry<'_>| libraries = read(entry.value, usize::MAX);
+            let _seen =
+                self.engine().get_with(KEYSPACE, KEY, &ReadOptions::APPLIED, &mut visit).await?;
+        }
+        libraries
+    }
+
+    /// Replaces the stored libraries.
+    ///
+    /// # Errors
+    /// The engine's errors. A refusal if the engine has too few keyspaces.
+    pub async fn set_libraries(&self, libraries: &[&[u8]], tally: &mut Tally) -> Result<()> {
+        if !self.has_library_keyspace() {
+            return Err(Refusal::text("ERR functions need an engine with at least 20 keyspaces"));
+        }
+        let options = self.write_options(None);
+        let written = if libraries.is_empty() {
+            self.engine().delete(KEYSPACE, KEY, &options).await?
+        } else {
+            let payload = write(libraries.iter().copied());
+            self.engine().put(KEYSPACE, KEY, &payload, None, &options).await?
+        };
+        tally.join(written.ticket);
+        tally.changes += 1;
+        Ok(())
+    }
+
+    fn has_library_keyspace(&self) -> bool {
+        self.engine().capabilities().max_keyspaces > KEYSPACE.0
+    }
+}

@@ -1,0 +1,174 @@
+//! [`Libraries`]: the loaded libraries of functions. A change builds a new set, stores it in the
+//! engine, and then replaces the old set.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_engine::Error;
+use ferrokit_lua::{Function, Host, LogLevel, Protocol, Stop};
+use ferrokit_redis::{Refusal, Result};
+
+use super::pool::new_interpreter;
+use super::refusal;
+use super::source::{Source, library_name};
+use crate::shared::Shared;
+
+/// The most bytes of all source texts.
+pub(crate) const LIBRARIES_BYTES_MAX: usize = 64 << 20;
+/// How long the code of a library may run.
+const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// A library with the functions that its code registers.
+pub(crate) struct Library {
+    pub(crate) name: String,
+    pub(crate) source: Source,
+    pub(crate) functions: Vec<Function>,
+}
+
+/// Libraries whose functions all have different names.
+#[derive(Clone, Default)]
+pub(crate) struct Libraries {
+    by_name: BTreeMap<String, Arc<Library>>,
+    /// The library and the index of each function, by its name in lower case.
+    functions: HashMap<Vec<u8>, (Arc<Library>, usize)>,
+}
+
+impl Libraries {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Library> {
+        self.by_name.values().map(Arc::as_ref)
+    }
+
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &[u8]> {
+        self.iter().map(|library| &*library.source.text)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.texts().map(<[u8]>::len).sum()
+    }
+
+    pub(crate) fn function_count(&self) -> usize {
+        self.functions.len()
+    }
+
+    /// The library of a function, and the function's index in it.
+    pub(crate) fn find(&self, name: &[u8]) -> Option<(Arc<Library>, usize)> {
+        self.functions.get(name).or_else(|| self.functions.get(&name.to_ascii_lowercase())).cloned()
+    }
+
+    /// Returns whether there was such a library.
+    pub(crate) fn remove(&mut self, name: &str) -> bool {
+        let Some(library) = self.by_name.remove(name) else { return false };
+        self.functions.retain(|_, (owner, _)| !Arc::ptr_eq(owner, &library));
+        true
+    }
+
+    /// Adds a library and returns its name. After an error the set must be dropped.
+    pub(crate) async fn load(
+        &mut self,
+        text: &[u8],
+        may_replace: bool,
+        mut loader: Loader<'_>,
+    ) -> Result<String> {
+        let name = library_name(text)?;
+        if self.remove(&name) && !may_replace {
+            return Err(refusal(format!("ERR Library '{name}' already exists")));
+        }
+        let source = Source::new(text);
+        let functions =
+            new_interpreter()?.load(source.chunk(), &mut loader).await.map_err(refusal)?;
+        if functions.is_empty() {
+            return Err(Refusal::text("ERR No functions registered"));
+        }
+        self.insert(Arc::new(Library { name: name.clone(), source, functions }))?;
+        Ok(name)
+    }
+
+    /// Adds other libraries. After an error the set must be dropped.
+    pub(crate) fn join(&mut self, others: Self, may_replace: bool) -> Result<()> {
+        for name in others.by_name.keys() {
+            if self.remove(name) && !may_replace {
+                return Err(refusal(format!("ERR Library {name} already exists")));
+            }
+        }
+        others.by_name.into_values().try_for_each(|library| self.insert(library))
+    }
+
+    fn insert(&mut self, library: Arc<Library>) -> Result<()> {
+        for (index, Function { name, .. }) in library.functions.iter().enumerate() {
+            let key = name.as_bytes().to_ascii_lowercase();
+            if self.functions.insert(key, (Arc::clone(&library), index)).is_some() {
+                return Err(refusal(format!("ERR Function {name} already exists")));
+            }
+        }
+        self.by_name.insert(library.name.clone(), library);
+        Ok(())
+    }
+}
+
+/// Loads the libraries that the engine holds, when the server starts.
+pub(crate) fn recover(shared: &Shared) -> ferrokit_engine::Result<()> {
+    let recovered = shared.host.wait(async {
+        let mut libraries = Libraries::default();
+        for text in shared.store.libraries().await? {
+            libraries.load(&text, false, Loader { shared, deadline: None }).await?;
+        }
+        shared.scripts.libraries.store(Arc::new(libraries));
+        Ok(())
+    });
+    recovered.map_err(|refusal| match refusal {
+        Refusal::Engine(error) => error,
+        Refusal::Text(text) => Error::invalid("functions.load", text.into_owned()),
+    })
+}
+
+/// The host of a library's code, which can run no commands.
+pub(crate) struct Loader<'s> {
+    shared: &'s Shared,
+    /// `None` at the start of the server, where a slow machine must not lose a library.
+    deadline: Option<Duration>,
+}
+
+impl<'s> Loader<'s> {
+    pub(crate) fn new(shared: &'s Shared) -> Self {
+        Self { shared, deadline: Some(shared.host.env.clock.monotonic() + LOAD_TIME_MAX) }
+    }
+}
+
+impl Host for Loader<'_> {
+    async fn call(&mut self, _: &[u8], _: Protocol) -> Result<&[u8], Stop> {
+        Err(Stop("a library cannot run commands while it is loaded"))
+    }
+
+    fn permits(&mut self, _: &[u8]) -> Option<bool> {
+        Some(false)
+    }
+
+    fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop> {
+        log(level, &message);
+        Ok(())
+    }
+
+    async fn pause(&mut self) -> Result<(), Stop> {
+        let Some(deadline) = &mut self.deadline else { return Ok(()) };
+        let clock = &self.shared.host.env.clock;
+        let paused_at = clock.monotonic();
+        if paused_at > *deadline {
+            return Err(Stop("FUNCTION LOAD timeout"));
+        }
+        tokio::task::yield_now().await;
+        // The time of other clients does not count.
+        *deadline += clock.monotonic().saturating_sub(paused_at);
+        Ok(())
+    }
+}
+
+/// Writes a message of `redis.log`.
+pub(crate) fn log(level: LogLevel, text: &str) {
+    match level {
+        LogLevel::Debug => tracing::trace!(text, "a script logs"),
+        LogLevel::Verbose => tracing::debug!(text, "a script logs"),
+        LogLevel::Notice => tracing::info!(text, "a script logs"),
+        LogLevel::Warning => tracing::warn!(text, "a script logs"),
+    }
+}

@@ -1,0 +1,51 @@
+//! [`Scripts`]: the server's Lua scripts, libraries of functions and interpreters.
+//!
+//! Lock order: the keys of a transaction come first, then an interpreter or the right to change the
+//! libraries. The holder of one of those two never waits for another transaction.
+
+mod cache;
+mod libraries;
+mod outbox;
+mod pool;
+mod source;
+mod watchdog;
+
+use std::sync::atomic::AtomicBool;
+
+use arc_swap::ArcSwap;
+use ferrokit_redis::Refusal;
+
+pub(crate) use cache::Script;
+pub(crate) use libraries::{LIBRARIES_BYTES_MAX, Libraries, Library, Loader, log, recover};
+pub(crate) use outbox::Outbox;
+pub(crate) use watchdog::{Kind, SHUTDOWN, Watchdog};
+
+/// What all workers share about scripts.
+pub(crate) struct Scripts {
+    pub(crate) cache: cache::Cache,
+    pub(crate) libraries: ArcSwap<Libraries>,
+    /// Held while the libraries are changed.
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) pool: pool::Pool,
+    pub(crate) running: watchdog::RunningScripts,
+    /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS.
+    pub(crate) allows_noscript: AtomicBool,
+}
+
+impl Scripts {
+    pub(crate) fn new(workers: usize) -> Self {
+        Self {
+            cache: cache::Cache::default(),
+            libraries: ArcSwap::default(),
+            changing: tokio::sync::Mutex::default(),
+            pool: pool::Pool::new(workers),
+            running: watchdog::RunningScripts::default(),
+            allows_noscript: AtomicBool::new(false),
+        }
+    }
+}
+
+/// A refusal with a text that begins with its code.
+pub(crate) fn refusal(text: String) -> Refusal {
+    Refusal::Text(text.into())
+}

@@ -1,0 +1,38 @@
+//! [`Outbox`]: the messages that scripts have published, until their writes are committed.
+
+use ferrokit_redis::{Refusal, Result};
+
+use crate::pubsub::{Kind, PubSub};
+
+const BYTES_MAX: usize = 1 << 30;
+
+struct Message {
+    kind: Kind,
+    channel: Box<[u8]>,
+    text: Box<[u8]>,
+}
+
+/// Messages in the order in which they were published.
+#[derive(Default)]
+pub(crate) struct Outbox {
+    messages: Vec<Message>,
+    bytes: usize,
+}
+
+impl Outbox {
+    pub(crate) fn push(&mut self, kind: Kind, channel: &[u8], text: &[u8]) -> Result<()> {
+        let bytes = self.bytes + size_of::<Message>() + channel.len() + text.len();
+        if bytes > BYTES_MAX {
+            return Err(Refusal::text("ERR the messages of the script are over 1 GiB"));
+        }
+        self.bytes = bytes;
+        self.messages.push(Message { kind, channel: channel.into(), text: text.into() });
+        Ok(())
+    }
+
+    pub(crate) fn send(self, pubsub: &PubSub) {
+        for Message { kind, channel, text } in self.messages {
+            pubsub.publish_as(kind, &channel, &text);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! [`Pool`]: the interpreters of the workers.
+//!
+//! A worker needs a second interpreter only while a script is suspended in the first.
+
+use std::sync::Mutex;
+
+use ferrokit_lua::{Interpreter, Options};
+use ferrokit_redis::Result;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::refusal;
+use crate::client::lock;
+use crate::commands::REDIS_VERSION;
+
+/// The most scripts that one worker runs at a time.
+const INTERPRETERS_MAX: usize = 8;
+/// A larger interpreter is not reused. This also bounds the compiled scripts that it keeps.
+const KEPT_BYTES_MAX: usize = 64 << 20;
+
+pub(super) fn new_interpreter() -> Result<Interpreter> {
+    Interpreter::new(Options { memory_bytes_max: 1 << 30, redis_version: REDIS_VERSION })
+        .map_err(refusal)
+}
+
+/// Aligned, so that workers share no cache line.
+#[repr(align(128))]
+struct WorkerPool {
+    idle: Mutex<Vec<Interpreter>>,
+    permits: Semaphore,
+}
+
+/// The interpreters that run no script, by worker.
+pub(crate) struct Pool(Box<[WorkerPool]>);
+
+impl Pool {
+    pub(super) fn new(workers: usize) -> Self {
+        let new =
+            |_| WorkerPool { idle: Mutex::default(), permits: Semaphore::new(INTERPRETERS_MAX) };
+        Self((0..workers).map(new).collect())
+    }
+
+    /// Waits until the worker may run another script.
+    pub(crate) async fn lease(&self, worker: usize) -> Result<Lease<'_>> {
+        let pool = &self.0[worker];
+        // `acquire` uses up the task's budget, which would make it yield while it holds keys.
+        let permit = match pool.permits.try_acquire() {
+            Ok(permit) => Some(permit),
+            Err(_) => pool.permits.acquire().await.ok(),
+        };
+        let idle = lock(&pool.idle).pop();
+        Ok(Lease { interpreter: idle.map_or_else(new_interpreter, Ok)?, pool, _permit: permit })
+    }
+
+    /// Drops the idle interpreters, with the code that they have compiled.
+    pub(crate) fn clear(&self) {
+        for pool in &self.0 {
+            let idle = std::mem::take(&mut *lock(&pool.idle));
+            idle.into_iter().for_each(discard);
+        }
+    }
+
+    /// The memory of the idle interpreters.
+    pub(crate) fn bytes(&self) -> u64 {
+        let bytes = |pool: &WorkerPool| {
+            lock(&pool.idle).iter().map(Interpreter::memory_bytes).sum::<usize>()
+        };
+        self.0.iter().map(bytes).sum::<usize>() as u64
+    }
+}
+
+/// An interpreter in use. It is reused only if it is given back.
+pub(crate) struct Lease<'p> {
+    pub(crate) interpreter: Interpreter,
+    pool: &'p WorkerPool,
+    _permit: Option<SemaphorePermit<'p>>,
+}
+
+impl Lease<'_> {
+    pub(crate) fn give_back(self) {
+        if self.interpreter.memory_bytes() <= KEPT_BYTES_MAX {
+            lock(&self.pool.idle).push(self.interpreter);
+        } else {
+            discard(self.interpreter);
+        }
+    }
+}
+
+fn discard(interpreter: Interpreter) {
+    crate::lazy_free::end(interpreter.memory_bytes(), move || drop(interpreter));
+}

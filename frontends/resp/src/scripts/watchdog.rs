@@ -1,0 +1,190 @@
+//! [`Watchdog`]: shares the worker between a long script and other clients, makes the server BUSY
+//! after `busy-reply-threshold`, and ends a script that is killed.
+//!
+//! A script enters [`RunningScripts`] when it first gives way, so short scripts touch nothing
+//! that is shared.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use ferrokit_lua::Stop;
+use ferrokit_redis::{Refusal, Result};
+
+use crate::client::lock;
+use crate::resp::{Command, OwnedCommand};
+use crate::shared::{Shared, special};
+
+/// How long a script runs before the other tasks of its worker do.
+const SLICE: Duration = Duration::from_millis(1);
+const KILLED: Stop = Stop("Script killed by user with SCRIPT KILL...");
+/// Ends a busy script when the server stops. Its writes must be discarded.
+pub(crate) const SHUTDOWN: Stop = Stop("the server is shutting down");
+
+/// How a script was started, which decides the command that kills it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Eval,
+    Function,
+}
+
+impl Kind {
+    pub(crate) fn busy(self) -> Refusal {
+        let container = if self == Self::Eval { "SCRIPT" } else { "FUNCTION" };
+        super::refusal(format!(
+            "BUSY Redis is busy running a script. You can only call {container} KILL or SHUTDOWN \
+             NOSAVE."
+        ))
+    }
+}
+
+/// What came first: a write of the script, or a kill.
+#[derive(Clone, Copy, PartialEq)]
+enum Fate {
+    Unkillable,
+    Killed,
+}
+
+/// A script that has run for more than a slice.
+pub(crate) struct RunningScript {
+    kind: Kind,
+    pub(crate) request: OwnedCommand,
+    pub(crate) since: Duration,
+    fate: OnceLock<Fate>,
+    is_busy: AtomicBool,
+}
+
+impl RunningScript {
+    fn is_busy(&self) -> bool {
+        self.is_busy.load(Ordering::Relaxed)
+    }
+}
+
+/// The long scripts of all workers, oldest first.
+#[derive(Default)]
+pub(crate) struct RunningScripts {
+    /// The server's BUSY bit changes only under this lock.
+    scripts: Mutex<Vec<Arc<RunningScript>>>,
+    is_shutting_down: AtomicBool,
+}
+
+impl RunningScripts {
+    /// The kind of the oldest script that is over the threshold.
+    pub(crate) fn busy(&self) -> Option<Kind> {
+        lock(&self.scripts).iter().find(|script| script.is_busy()).map(|script| script.kind)
+    }
+
+    pub(crate) fn oldest(&self, kind: Kind) -> Option<Arc<RunningScript>> {
+        lock(&self.scripts).iter().find(|script| script.kind == kind).cloned()
+    }
+
+    /// Kills the busy scripts of a kind. If no script is busy, it kills the oldest.
+    pub(crate) fn kill(&self, kind: Kind) -> Result<()> {
+        let scripts = lock(&self.scripts);
+        let has_busy = scripts.iter().any(|script| script.is_busy());
+        let chosen = scripts
+            .iter()
+            .enumerate()
+            .filter(|(index, script)| if has_busy { script.is_busy() } else { *index == 0 });
+        let mut outcome = Err(Refusal::text("NOTBUSY No scripts in execution right now."));
+        for (_, script) in chosen {
+            if script.kind == kind && *script.fate.get_or_init(|| Fate::Killed) == Fate::Killed {
+                outcome = Ok(());
+            } else if script.fate.get() == Some(&Fate::Unkillable) {
+                outcome = outcome.or(Err(Refusal::text(
+                    "UNKILLABLE Sorry the script already executed write commands against the \
+                     dataset. You can either wait the script termination or kill the server in a \
+                     hard way using the SHUTDOWN NOSAVE command.",
+                )));
+            } else {
+                outcome = outcome.or(Err(script.kind.busy()));
+            }
+        }
+        outcome
+    }
+
+    /// Ends the scripts that are busy, now or later.
+    pub(crate) fn shut_down(&self) {
+        self.is_shutting_down.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Watches one run of a script.
+pub(crate) struct Watchdog<'s> {
+    shared: &'s Shared,
+    kind: Kind,
+    request: Command<'s>,
+    /// When the slice began. The first one begins with the first check.
+    resumed_at: Option<Duration>,
+    has_written: bool,
+    running: Option<Arc<RunningScript>>,
+}
+
+impl<'s> Watchdog<'s> {
+    pub(crate) fn new(shared: &'s Shared, kind: Kind, request: Command<'s>) -> Self {
+        Self { shared, kind, request, resumed_at: None, has_written: false, running: None }
+    }
+
+    pub(crate) fn has_written(&self) -> bool {
+        self.has_written
+    }
+
+    /// Makes the script unkillable, unless it is killed already.
+    pub(crate) fn begin_write(&mut self) -> Result<(), Stop> {
+        self.has_written = true;
+        match self.running.as_ref().map(|script| *script.fate.get_or_init(|| Fate::Unkillable)) {
+            Some(Fate::Killed) => Err(KILLED),
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives way if the slice is over.
+    pub(crate) async fn check(&mut self, now: Duration) -> Result<(), Stop> {
+        let resumed_at = *self.resumed_at.get_or_insert(now);
+        if now < resumed_at + SLICE {
+            return Ok(());
+        }
+        let (shared, script) = (self.shared, self.register(resumed_at));
+        let threshold_ms = shared.settings.busy_reply_threshold.get_unsigned();
+        if threshold_ms > 0
+            && !script.is_busy()
+            && now.saturating_sub(script.since) >= Duration::from_millis(threshold_ms)
+        {
+            tracing::warn!(threshold_ms, "a script is slow: clients get BUSY until it ends");
+            let _scripts = lock(&shared.scripts.running.scripts);
+            script.is_busy.store(true, Ordering::Relaxed);
+            shared.set_special(special::BUSY, true);
+        }
+        tokio::task::yield_now().await;
+        self.resumed_at = Some(shared.host.env.clock.monotonic());
+        if script.is_busy() && shared.scripts.running.is_shutting_down.load(Ordering::Relaxed) {
+            return Err(SHUTDOWN);
+        }
+        if script.fate.get() == Some(&Fate::Killed) { Err(KILLED) } else { Ok(()) }
+    }
+
+    fn register(&mut self, since: Duration) -> Arc<RunningScript> {
+        Arc::clone(self.running.get_or_insert_with(|| {
+            let fate = if self.has_written { Fate::Unkillable.into() } else { OnceLock::new() };
+            let request = Command::to_owned(&self.request);
+            let script = Arc::new(RunningScript {
+                kind: self.kind,
+                request,
+                since,
+                fate,
+                is_busy: false.into(),
+            });
+            lock(&self.shared.scripts.running.scripts).push(Arc::clone(&script));
+            script
+        }))
+    }
+}
+
+impl Drop for Watchdog<'_> {
+    fn drop(&mut self) {
+        let Some(ended) = &self.running else { return };
+        let mut scripts = lock(&self.shared.scripts.running.scripts);
+        scripts.retain(|script| !Arc::ptr_eq(script, ended));
+        self.shared.set_special(special::BUSY, scripts.iter().any(|script| script.is_busy()));
+    }
+}
