@@ -7,10 +7,13 @@ mod arguments;
 mod bitmaps;
 mod connection;
 mod generic;
+mod hashes;
 mod hyperloglog;
+mod lists;
 mod pubsub;
 mod scripting;
 mod server;
+mod sets;
 mod standalone;
 mod strings;
 mod transactions;
@@ -63,9 +66,12 @@ const GROUPS: &[&[Docs]] = &[
     bitmaps::DOCS,
     connection::DOCS,
     generic::DOCS,
+    hashes::DOCS,
     hyperloglog::DOCS,
+    lists::DOCS,
     pubsub::DOCS,
     server::DOCS,
+    sets::DOCS,
     strings::DOCS,
     transactions::DOCS,
 ];
