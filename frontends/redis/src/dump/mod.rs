@@ -26,6 +26,7 @@
 mod budget;
 mod contents;
 mod crc64;
+pub mod functions;
 pub mod lzf;
 
 mod listpack;

@@ -11,6 +11,7 @@ mod hashes;
 mod hyperloglog;
 mod lists;
 mod pubsub;
+mod scripting;
 mod server;
 mod sets;
 mod standalone;
@@ -60,6 +61,7 @@ impl Docs {
 }
 
 const GROUPS: &[&[Docs]] = &[
+    scripting::DOCS,
     standalone::DOCS,
     bitmaps::DOCS,
     connection::DOCS,
