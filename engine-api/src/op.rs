@@ -5,8 +5,9 @@
 //! status of FASTER (Chandramouli et al., SIGMOD 2018), made awaitable.
 //!
 //! An `Op` can be dropped at any point. The I/O backend owns the buffers in flight. A dropped write
-//! has taken effect or not, as a whole. Commits go on without their caller. But a pending `Op`
-//! must be polled or dropped: other writes of its keys may wait for it.
+//! has taken effect or not, as a whole, and the next read of its keys tells which. Commits go on
+//! without their caller. But a pending `Op` must be polled or dropped: other writes of its keys may
+//! wait for it.
 
 use std::cell::Cell;
 use std::fmt;

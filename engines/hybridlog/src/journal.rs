@@ -9,6 +9,7 @@
 //!        | 4 keyspace(4) keyspace(4)                                       a swap
 //!        | 5 keyspace(4) key_len(4) key                                    an expiry
 //!        | 6 keyspace(4) key_len(4) edit_len(4) expire_at(8) key splices   an edit
+//!        | 7 keyspace(1) key_len(1) edit_len(2) key splices                one without an expiry
 //! ```
 //! Numbers are little-endian. A record is replayed as a whole, and a batch is one record.
 //!
@@ -34,6 +35,7 @@ const CLEAR: u8 = 3;
 const SWAP: u8 = 4;
 const EXPIRED: u8 = 5;
 const EDIT: u8 = 6;
+const SHORT_EDIT: u8 = 7;
 /// Bytes of a record before its changes.
 const HEADER_BYTES: usize = 13;
 /// Bytes of a put beside its key and value: no change takes more.
@@ -134,6 +136,14 @@ impl<'a> Change<'a> {
     /// Returns the encoded fixed part (a buffer and its used length), the key and the value.
     fn parts(self) -> ([u8; PUT_BYTES], usize, &'a [u8], &'a [u8]) {
         let mut fixed = [0; PUT_BYTES];
+        // A command on a collection makes several edits of a few bytes each.
+        if let Self::Edit(KeyEdit { keyspace, key, splices, expire_at: None }) = self
+            && let (Ok(keyspace), Ok(key_len)) = (keyspace.0.try_into(), key.len().try_into())
+            && let Ok([low, high]) = splices.as_bytes().len().try_into().map(u16::to_le_bytes)
+        {
+            fixed[..5].copy_from_slice(&[SHORT_EDIT, keyspace, key_len, low, high]);
+            return (fixed, 5, key, splices.as_bytes());
+        }
         let mut len = 0;
         let mut push = |bytes: &[u8]| {
             fixed[len..len + bytes.len()].copy_from_slice(bytes);
@@ -383,6 +393,12 @@ impl<'a> Input<'a> {
 
     fn change(&mut self) -> Option<Change<'a>> {
         let tag = self.take(1)?[0];
+        if tag == SHORT_EDIT {
+            let [keyspace, key_len, low, high] = self.u32()?.to_le_bytes();
+            let (keyspace, key) = (KeyspaceId(keyspace.into()), self.take(key_len.into())?);
+            let splices = Splices::from_bytes(self.take(u16::from_le_bytes([low, high]).into())?)?;
+            return Some(Change::Edit(KeyEdit { keyspace, key, splices, expire_at: None }));
+        }
         let keyspace = KeyspaceId(self.u32()?);
         Some(match tag {
             PUT | EDIT => {

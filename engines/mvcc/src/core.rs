@@ -112,6 +112,18 @@ impl Core {
         self.stripes.lock(indexes, || self.poll_detached()).await
     }
 
+    /// Waits for the dropped commits of these keys. A caller that has dropped a write and then
+    /// misses it in a read relies on it never taking effect.
+    #[inline]
+    pub(crate) async fn finish_detached(self: &Arc<Self>, physical: u32, keys: &[&[u8]]) -> Result<()> {
+        if self.detached_count.load(Ordering::Acquire) > 0 {
+            self.poll_detached();
+            let indexes = keys.iter().map(|key| self.stripes.of(physical, key)).collect();
+            Box::pin(self.stripes.lock(indexes, || self.poll_detached())).await?;
+        }
+        Ok(())
+    }
+
     /// Polls the commits whose callers have dropped them.
     pub(crate) fn poll_detached(self: &Arc<Self>) {
         if self.detached_count.load(Ordering::Acquire) == 0 {

@@ -253,6 +253,17 @@ fn a_dropped_write_keeps_its_key_until_it_has_happened() {
 }
 
 #[test]
+fn a_read_does_not_overtake_a_dropped_write() {
+    let (slow, engine) = open();
+    assert!(poll(&mut engine.put(KS, b"k", b"1", None, &WRITE)).is_pending());
+    let mut visit = |_: Entry<'_>| {};
+    let mut read = engine.get_with(KS, b"k", &ReadOptions::default(), &mut visit);
+    assert!(poll(&mut read).is_pending());
+    slow.flush();
+    assert_eq!(read.wait().unwrap().found, 1);
+}
+
+#[test]
 fn a_write_dropped_in_a_queue_leaves_it() {
     let (slow, engine) = open();
     let mut first = engine.put(KS, b"k", b"1", None, &WRITE);

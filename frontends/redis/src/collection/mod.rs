@@ -112,6 +112,15 @@ impl Db<'_> {
         Ok(collection)
     }
 
+    /// Like [`write_collection`](Self::write_collection), but counts a hit or a miss.
+    pub(crate) async fn write_collection_counted<'c>(&'c mut self, key: &'c [u8], kind: Type) -> Result<Collection<'c>> {
+        let mut collection = Collection::new(self, key, kind);
+        collection.lock().await;
+        let read = collection.read_head().await;
+        collection.db.looked_up(key, collection.exists);
+        read.map(|()| collection)
+    }
+
     /// Opens an empty collection without an expiry, whose commit replaces whatever the key holds.
     ///
     /// # Errors

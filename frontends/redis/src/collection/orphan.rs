@@ -53,7 +53,7 @@ impl Orphan {
         if is_last {
             batch.delete(OWNERS, &self.id.to_be_bytes());
         }
-        write(db, &batch).await?;
+write(db, &batch, false).await?;
         Ok((!is_last).then_some(self))
     }
 }
@@ -128,15 +128,17 @@ async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
             batch.delete(keyspace, key);
         }
         if !batch.is_empty() {
-            write(db, &batch).await?;
+            // An engine that does not look would count an absent key as removed.
+write(db, &batch, true).await?;
         }
     }
     Ok(())
 }
 
-async fn write(db: &mut Db<'_>, batch: &WriteBatch) -> Result<()> {
+async fn write(db: &mut Db<'_>, batch: &WriteBatch, report_existed: bool) -> Result<()> {
     note_work(batch.len());
-    let options = db.store.logged(&WriteOptions::with_durability(Durability::Memory));
+    let mut options = db.store.logged(&WriteOptions::with_durability(Durability::Memory));
+    options.report_existed = report_existed;
     let written = db.store.engine().write(batch, &options).await?;
     db.tally.join(written.ticket);
     Ok(())

@@ -3,7 +3,7 @@
 use ferrokit_engine::{Entry, Parts, Span};
 
 use super::header::{CollectionId, HEADER_BYTES_MAX, Header};
-use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
+use super::pages::{HAS_PAGED, OWNERS, PAGES, PageKind, PageNumber};
 use crate::db::Db;
 use crate::refusal::Result;
 use crate::value::Value;
@@ -28,6 +28,10 @@ impl Db<'_> {
 
     /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
     pub(super) async fn new_collection_id(&mut self) -> Result<CollectionId> {
+        if !self.store.paging.reclaimer.has_pages() {
+            let options = self.store.logged(&self.write_options());
+            self.store.engine().put(OWNERS, HAS_PAGED, &[], None, &options).await?;
+        }
         loop {
             let id = self.store.env().random.next_u64();
             if id != 0 && !self.at(OWNERS).has(&id.to_be_bytes()).await? {

@@ -17,6 +17,9 @@ pub(crate) const PAGES: KeyspaceId = KeyspaceId(16);
 /// The keyspace that has the key of the head for each [`CollectionId`].
 pub(crate) const OWNERS: KeyspaceId = KeyspaceId(17);
 
+/// This key of [`OWNERS`] exists once any collection has had pages.
+pub(super) const HAS_PAGED: &[u8] = b"paged";
+
 /// What a page holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum PageKind {

@@ -15,7 +15,7 @@ use ferrokit_engine::{Entry, SweepCursor};
 
 use super::header::CollectionId;
 use super::orphan::{self, Orphan, Verdict};
-use super::pages::{OWNERS, id_of};
+use super::pages::{HAS_PAGED, OWNERS, id_of};
 use crate::db::{Db, Tally};
 use crate::events::ClientId;
 use crate::pace::note_work;
@@ -182,9 +182,9 @@ impl Progress {
     /// Collects the ids of the next owner records.
     async fn sweep(&mut self, db: &mut Db<'_>) -> Result<()> {
         let (reclaimer, engine) = (&db.store.paging.reclaimer, db.store.engine().capabilities());
-        // A hashed engine would visit the entries of all other keyspaces.
+        // A hashed engine visits the entries of all keyspaces, which a store of strings is spared.
         self.is_swept =
-            engine.max_keyspaces <= OWNERS.0 || engine.exact_len && db.len().await?.entries == 0;
+            engine.max_keyspaces <= OWNERS.0 || !db.has(HAS_PAGED).await?;
         if !self.is_swept {
             let mut note = |key: &[u8], _: Entry<'_>| {
                 id_of(OWNERS, key).into_iter().for_each(|id| reclaimer.note_pages(id))

@@ -231,6 +231,7 @@ const GROUPS: &[&[CommandInfo]] = &[
     super::databases::ROWS,
     super::debug::ROWS,
     super::expiry::ROWS,
+    super::geo::ROWS,
     super::hashes::ROWS,
     super::hyperloglog::ROWS,
     super::info::ROWS,
@@ -253,6 +254,8 @@ const GROUPS: &[&[CommandInfo]] = &[
     super::sets::ROWS,
     super::slow_log::ROWS,
     super::sort::ROWS,
+    super::sorted_sets::ROWS,
+    super::streams::ROWS,
     super::strings::ROWS,
     super::transactions::ROWS,
 ];

@@ -312,6 +312,6 @@ pub(super) fn touches_any_key(info: &CommandInfo) -> bool {
     has_no_keys && (is_of_keyspace || info.flags & flag::WRITE != 0)
         || matches!(
             info.name,
-            "copy" | "move" | "sort" | "sort_ro" | "georadius" | "georadiusbymember"
+            "copy" | "debug" | "move" | "sort" | "sort_ro" | "georadius" | "georadiusbymember"
         )
 }

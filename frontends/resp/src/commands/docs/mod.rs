@@ -14,6 +14,9 @@ mod pubsub;
 mod scripting;
 mod server;
 mod sets;
+mod streams;
+mod sorted_sets;
+mod geo;
 mod standalone;
 mod strings;
 mod transactions;
@@ -66,12 +69,15 @@ const GROUPS: &[&[Docs]] = &[
     bitmaps::DOCS,
     connection::DOCS,
     generic::DOCS,
+    geo::DOCS,
     hashes::DOCS,
     hyperloglog::DOCS,
     lists::DOCS,
     pubsub::DOCS,
     server::DOCS,
     sets::DOCS,
+    sorted_sets::DOCS,
+    streams::DOCS,
     strings::DOCS,
     transactions::DOCS,
 ];
