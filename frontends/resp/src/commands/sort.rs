@@ -1,9 +1,10 @@
-//! SORT and SORT_RO. Strings cannot be sorted, and keys hold nothing else, so only missing
-//! keys have a result.
+//! SORT and SORT_RO.
+
+use ferrokit_redis::sort::{SortBy, SortOptions};
 
 use super::key_specs::{KeySpec, READ, WRITTEN};
 use super::table::{CommandInfo, Keys, category, flag};
-use super::{Context, Outcome, Refusal};
+use super::{Context, Outcome, Refusal, waiting};
 
 const BY_OR_GET: KeySpec =
     KeySpec::unknown(READ, "`BY` and `GET` read keys whose names are made from the elements");
@@ -39,46 +40,56 @@ pub(super) const ROWS: &[CommandInfo] = &[
     },
 ];
 
-/// Checks the options, and returns the key to store the result in. The other options do not matter
-/// without elements.
-fn destination<'c>(cx: &Context<'c>, may_store: bool) -> Result<Option<&'c [u8]>, Refusal> {
-    let mut destination = None;
-    let mut index = 2;
-    while let Some(option) = cx.args.get(index) {
-        let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
-        let arguments = cx.args.len() - index - 1;
-        if is(b"asc") || is(b"desc") || is(b"alpha") {
-            index += 1;
-        } else if is(b"limit") && arguments >= 2 {
-            cx.integer(index + 1)?;
-            cx.integer(index + 2)?;
-            index += 3;
-        } else if (is(b"by") || is(b"get")) && arguments >= 1 {
-            index += 2;
-        } else if is(b"store") && may_store && arguments >= 1 {
-            destination = cx.args.get(index + 1);
-            index += 2;
+/// Returns the options, and the key to store the result in.
+fn parse<'c>(
+    cx: &Context<'c>,
+    may_store: bool,
+) -> Result<(SortOptions<'c>, Option<&'c [u8]>), Refusal> {
+    let (mut options, mut destination, mut next) = (SortOptions::default(), None, 2);
+    while next < cx.args.len() {
+        let values = cx.args.len() - next - 1;
+        if cx.is(next, "asc") || cx.is(next, "desc") {
+            options.is_descending = cx.is(next, "desc");
+        } else if cx.is(next, "alpha") {
+            options.is_alphabetic = true;
+        } else if cx.is(next, "limit") && values >= 2 {
+            options.skipped = usize::try_from(cx.integer(next + 1)?).unwrap_or(0);
+            options.count_max = usize::try_from(cx.integer(next + 2)?).ok();
+            next += 2;
+        } else if cx.is(next, "by") && values >= 1 {
+            next += 1;
+            // A pattern without a star turns sorting off, whatever patterns follow.
+            let sorts = options.by != SortBy::Nothing && cx.args.at(next).contains(&b'*');
+            options.by = if sorts { SortBy::Pattern(cx.args.at(next)) } else { SortBy::Nothing };
+        } else if cx.is(next, "get") && values >= 1 {
+            next += 1;
+            options.get.push(cx.args.at(next));
+        } else if cx.is(next, "store") && may_store && values >= 1 {
+            next += 1;
+            destination = cx.args.get(next);
         } else {
             return Err(Refusal::SYNTAX);
         }
+        next += 1;
     }
-    Ok(destination)
+    Ok((options, destination))
 }
 
 async fn run(cx: &mut Context<'_>, may_store: bool) -> Outcome {
-    let destination = destination(cx, may_store)?;
-    let key = cx.args.at(1);
-    let is_there = cx.db.key_info(key).await?.is_some();
-    cx.db.looked_up(key, is_there);
-    if is_there {
-        return Err(Refusal::WRONG_TYPE);
+    let (mut options, destination) = parse(cx, may_store)?;
+    // A script must get the same order each time.
+    options.is_deterministic = !waiting::may_wait(cx);
+    if let Some(destination) = destination {
+        cx.reply.count(cx.db.sort_into(cx.args.at(1), &options, destination).await?);
+        return Ok(());
     }
-    match destination {
-        Some(destination) => {
-            cx.db.delete(&[destination]).await?;
-            cx.reply.integer(0);
-        }
-        None => cx.reply.array(0),
-    }
+    let (mark, mut count) = (cx.reply.mark(), 0);
+    let mut write = |value: Option<&[u8]>| {
+        cx.reply.bulk_or_null(value);
+        count += 1;
+        cx.reply.while_it_fits()
+    };
+    cx.db.sort(cx.args.at(1), &options, &mut write).await?;
+    cx.reply.insert(mark, |reply| reply.array(count));
     Ok(())
 }

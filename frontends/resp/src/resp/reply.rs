@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use ferrokit_redis::integer::push_integer;
+use ferrokit_redis::score::push_score;
 
 /// The version of the protocol that a client speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -201,9 +202,44 @@ impl Reply {
 
     /// A floating-point number other than NaN. RESP2 sends it as a string.
     pub fn double(&mut self, number: f64) {
+        self.printed_double(&format!("{number:?}"));
+    }
+
+    /// A floating-point number that the caller has printed.
+    pub fn printed_double(&mut self, text: &str) {
         match self.protocol {
-            Protocol::Resp2 => self.bulk(format!("{number:?}").as_bytes()),
-            Protocol::Resp3 => self.raw(format!(",{number:?}\r\n").as_bytes()),
+            Protocol::Resp2 => self.bulk(text.as_bytes()),
+            Protocol::Resp3 => self.line(b',', text.as_bytes()),
+        }
+    }
+
+    /// The score of a member of a sorted set. RESP2 sends it as a string.
+    pub fn score(&mut self, score: f64) {
+        if !self.admit(8) {
+            return;
+        }
+        if self.protocol == Protocol::Resp3 {
+            self.bytes.push(b',');
+            push_score(&mut self.bytes, score);
+        } else {
+            // The score is printed in place, and its length is filled in afterwards.
+            self.bytes.extend_from_slice(b"$0\r\n");
+            let start = self.mark();
+            push_score(&mut self.bytes, score);
+            let len = (self.mark() - start) as u8;
+            self.bytes[start - 3] += len % 10;
+            if len >= 10 {
+                self.bytes.insert(start - 3, b'0' + len / 10);
+            }
+        }
+        self.bytes.extend_from_slice(b"\r\n");
+    }
+
+    /// A score, or null.
+    pub fn score_or_null(&mut self, score: Option<f64>) {
+        match score {
+            Some(score) => self.score(score),
+            None => self.null(),
         }
     }
 
@@ -338,6 +374,16 @@ mod tests {
             written(Protocol::Resp3, write),
             "_\r\n_\r\n%2\r\n~3\r\n=6\r\ntxt:hi\r\n:-7\r\n$3\r\na\r\n\r\n"
         );
+    }
+
+    #[test]
+    fn a_score_is_a_string_or_a_double() {
+        let write = |reply: &mut Reply| {
+            reply.score(7.0);
+            reply.score(-123_456_789.5);
+        };
+        assert_eq!(written(Protocol::Resp2, write), "$1\r\n7\r\n$12\r\n-123456789.5\r\n");
+        assert_eq!(written(Protocol::Resp3, write), ",7\r\n,-123456789.5\r\n");
     }
 
     #[test]

@@ -1,0 +1,190 @@
+//! Ranges of a sorted set, by rank, score or member. Each is first turned into a range of ranks, so
+//! neither counting nor skipping visits members.
+
+use std::ops::{Bound, Range};
+
+use super::{VisitScored, commit, layout};
+use crate::collection::{Collection, End};
+use crate::db::Db;
+use crate::lists::ranks_between;
+use crate::refusal::{Refusal, Result};
+use crate::value::Type;
+
+/// Adjacent members of a sorted set.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Interval<'a> {
+    /// From one rank to another. Both are included, and negative ones count from the other end.
+    Ranks(i64, i64),
+    /// From the lowest score to the highest. NaN is refused.
+    Scores(Bound<f64>, Bound<f64>),
+    /// From the lowest member to the highest. The result is unspecified unless the members are in
+    /// the order of their bytes, as they are with equal scores.
+    Members(MemberBound<'a>, MemberBound<'a>),
+}
+
+/// A point between members, in the order of their bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberBound<'a> {
+    /// Before all members.
+    Lowest,
+    /// Just before this member.
+    Before(&'a [u8]),
+    /// Just after this member.
+    After(&'a [u8]),
+    /// After all members.
+    Highest,
+}
+
+/// The members that ZRANGE returns.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Selection<'a> {
+    /// Where they are.
+    pub interval: Interval<'a>,
+    /// The end that comes first, and from which ranks count.
+    pub from: End,
+    /// Members of the interval that are passed over.
+    pub skipped: usize,
+    /// The most members to return.
+    pub count_max: usize,
+}
+
+impl<'a> Selection<'a> {
+    /// Selects a whole interval.
+    pub const fn all(interval: Interval<'a>, from: End) -> Self {
+        Self { interval, from, skipped: 0, count_max: usize::MAX }
+    }
+}
+
+/// Every method fails with `WRONG_TYPE` for a key of another type, and with the engine's errors.
+impl Db<'_> {
+    /// ZRANGE and its older forms: visits members, and returns how many.
+    pub async fn sorted_set_range(
+        &mut self,
+        key: &[u8],
+        selection: Selection<'_>,
+        visit: &mut VisitScored<'_>,
+    ) -> Result<usize> {
+        let Selection { interval, from, skipped, count_max } = selection;
+        let mut set = self.read_collection(key, Type::SortedSet).await?;
+        let ranks = ranks_of(&mut set, interval, from).await?;
+        let ranks = layout::window(ranks, from, skipped, count_max);
+        layout::visit_ranks(&mut set, ranks.clone(), from, visit).await?;
+        Ok(ranks.len())
+    }
+
+    /// ZRANGESTORE: replaces `destination`, and returns its size.
+    pub async fn sorted_set_range_into(
+        &mut self,
+        key: &[u8],
+        selection: Selection<'_>,
+        destination: &[u8],
+    ) -> Result<usize> {
+        let mut scope = self.begin(self.key_set([key, destination])).await;
+        let (mut db, mut members) = (self.within(&mut scope), Vec::new());
+        let mut keep = |member: &[u8], score: f64| members.push((member.to_vec(), score));
+        db.sorted_set_range(key, selection, &mut keep).await?;
+        let len = db.store_sorted_set(destination, members, "zrangestore").await?;
+        self.commit(scope).await?;
+        Ok(len)
+    }
+
+    /// ZCOUNT and ZLEXCOUNT.
+    pub async fn sorted_set_count(&mut self, key: &[u8], interval: Interval<'_>) -> Result<usize> {
+        let mut set = self.read_collection(key, Type::SortedSet).await?;
+        Ok(ranks_of(&mut set, interval, End::Front).await?.len())
+    }
+
+    /// ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX: returns how many members are removed.
+    pub async fn sorted_set_remove_range(
+        &mut self,
+        key: &[u8],
+        interval: Interval<'_>,
+    ) -> Result<usize> {
+        let mut set = self.write_collection(key, Type::SortedSet).await?;
+        let ranks = ranks_of(&mut set, interval, End::Front).await?;
+        layout::take_ranks(&mut set, ranks.clone(), End::Front, &mut |_, _| {}).await?;
+        let event = match interval {
+            Interval::Ranks(..) => "zremrangebyrank",
+            Interval::Scores(..) => "zremrangebyscore",
+            Interval::Members(..) => "zremrangebylex",
+        };
+        commit(&mut set, event, ranks.len()).await
+    }
+}
+
+/// Returns the ranks of an interval, counted from the front.
+async fn ranks_of(
+    set: &mut Collection<'_>,
+    interval: Interval<'_>,
+    from: End,
+) -> Result<Range<usize>> {
+    let len = layout::len(set);
+    let (start, end) = match interval {
+        Interval::Ranks(start, stop) => {
+            let ranks = ranks_between(start, stop, len);
+            return Ok(layout::window(0..len, from, ranks.start, ranks.len()));
+        }
+        Interval::Scores(min, max) => {
+            (rank_of_score(set, min, End::Front).await?, rank_of_score(set, max, End::Back).await?)
+        }
+        Interval::Members(min, max) => {
+            let score = common_score(set).await?;
+            (rank_of_member(set, min, score).await?, rank_of_member(set, max, score).await?)
+        }
+    };
+    Ok(start..end.max(start))
+}
+
+/// Returns how many members come before one side of an interval of scores.
+async fn rank_of_score(set: &mut Collection<'_>, bound: Bound<f64>, side: End) -> Result<usize> {
+    match (bound, side) {
+        (Bound::Unbounded, End::Front) => Ok(0),
+        (Bound::Unbounded, End::Back) => Ok(layout::len(set)),
+        (Bound::Included(score) | Bound::Excluded(score), _) if score.is_nan() => {
+            Err(Refusal::NOT_A_FLOAT)
+        }
+        (Bound::Included(score), End::Front) | (Bound::Excluded(score), End::Back) => {
+            layout::count_below(set, score).await
+        }
+        (Bound::Excluded(score), End::Front) | (Bound::Included(score), End::Back) => {
+            layout::count_up_to(set, score).await
+        }
+    }
+}
+
+/// Returns the score of all members, if they have the same.
+async fn common_score(set: &mut Collection<'_>) -> Result<Option<f64>> {
+    let (mut lowest, mut highest, last) = (0.0, 0.0, End::Back.ranks(1, layout::len(set)));
+    layout::visit_ranks(set, 0..1, End::Front, &mut |_, score| lowest = score).await?;
+    layout::visit_ranks(set, last, End::Front, &mut |_, score| highest = score).await?;
+    Ok((lowest == highest).then_some(lowest))
+}
+
+/// Returns how many members come before a bound.
+async fn rank_of_member(
+    set: &mut Collection<'_>,
+    bound: MemberBound<'_>,
+    common_score: Option<f64>,
+) -> Result<usize> {
+    let (member, is_after) = match bound {
+        MemberBound::Lowest => return Ok(0),
+        MemberBound::Highest => return Ok(layout::len(set)),
+        MemberBound::Before(member) => (member, false),
+        MemberBound::After(member) => (member, true),
+    };
+    if let Some(score) = common_score {
+        let (rank, is_found) = layout::rank(set, member, score).await?;
+        return Ok(rank + usize::from(is_found && is_after));
+    }
+    // Members may still ascend with their scores. Only bisection finds the bound then.
+    let (mut low, mut high) = (0_usize, layout::len(set));
+    while low < high {
+        let (middle, mut is_before) = (low.midpoint(high), false);
+        let mut compare = |other: &[u8], _: f64| {
+            is_before = if is_after { other <= member } else { other < member };
+        };
+        layout::visit_ranks(set, middle..middle + 1, End::Front, &mut compare).await?;
+        (low, high) = if is_before { (middle + 1, high) } else { (low, middle) };
+    }
+    Ok(low)
+}

@@ -1,0 +1,147 @@
+//! Sorted sets: ZADD, ZRANGE, BZPOPMIN, ZUNION and others.
+
+mod combine;
+mod pops;
+mod ranges;
+mod rows;
+
+use ferrokit_redis::score::{Precision, parse_score};
+use ferrokit_redis::sorted_sets::AddConditions;
+use ferrokit_redis::{End, Type};
+use smallvec::SmallVec;
+
+pub(super) use self::rows::ROWS;
+use super::scan::ElementScan;
+use super::{Context, Outcome, Refusal};
+use crate::resp::Reply;
+
+/// ZADD, and ZINCRBY, which Redis parses as a ZADD that `increments`.
+async fn add(cx: &mut Context<'_>, mut increments: bool) -> Outcome {
+    let (mut conditions, mut counts_changed, mut first) = (AddConditions::default(), false, 2);
+    let mut options = [
+        ("nx", &mut conditions.if_absent),
+        ("xx", &mut conditions.if_present),
+        ("gt", &mut conditions.if_greater),
+        ("lt", &mut conditions.if_less),
+        ("ch", &mut counts_changed),
+        ("incr", &mut increments),
+    ];
+    while let Some((_, is_set)) = options.iter_mut().find(|(word, _)| cx.is(first, word)) {
+        (**is_set, first) = (true, first + 1);
+    }
+    check_add(conditions, increments, cx.args.len() - first)?;
+    let mut members = SmallVec::<[(&[u8], f64); 4]>::new();
+    for index in (first..cx.args.len()).step_by(2) {
+        let score = parse_score(cx.args.at(index)).ok_or(Refusal::NOT_A_FLOAT)?;
+        members.push((cx.args.at(index + 1), score));
+    }
+    if increments {
+        let (member, delta) = members[0];
+        let sum = cx.db.sorted_set_incr_by(cx.args.at(1), member, delta, conditions).await?;
+        cx.reply.score_or_null(sum);
+    } else {
+        let added = cx.db.sorted_set_add(cx.args.at(1), &members, conditions).await?;
+        cx.reply.count(if counts_changed { added.changed } else { added.new });
+    }
+    Ok(())
+}
+
+/// Checks the options of ZADD, and the number of arguments behind them.
+fn check_add(conditions: AddConditions, increments: bool, arguments: usize) -> Outcome {
+    let AddConditions { if_absent, if_present, if_greater, if_less } = conditions;
+    if arguments == 0 || arguments % 2 == 1 {
+        Err(Refusal::SYNTAX)
+    } else if if_absent && if_present {
+        Err(Refusal::text("ERR XX and NX options at the same time are not compatible"))
+    } else if u8::from(if_absent) + u8::from(if_greater) + u8::from(if_less) > 1 {
+        Err(Refusal::text("ERR GT, LT, and/or NX options at the same time are not compatible"))
+    } else if increments && arguments > 2 {
+        Err(Refusal::text("ERR INCR option supports a single increment-element pair"))
+    } else {
+        Ok(())
+    }
+}
+
+async fn remove(cx: &mut Context<'_>) -> Outcome {
+    let members = cx.rest(2);
+    cx.reply.count(cx.db.sorted_set_remove(cx.args.at(1), &members).await?);
+    Ok(())
+}
+
+async fn len(cx: &mut Context<'_>) -> Outcome {
+    cx.reply.count(cx.db.sorted_set_len(cx.args.at(1)).await?);
+    Ok(())
+}
+
+async fn score(cx: &mut Context<'_>) -> Outcome {
+    let members = cx.rest(2);
+    cx.db.sorted_set_scores(cx.args.at(1), &members, &mut |it| cx.reply.score_or_null(it)).await?;
+    Ok(())
+}
+
+async fn scores(cx: &mut Context<'_>) -> Outcome {
+    cx.reply.array(cx.args.len() - 2);
+    score(cx).await
+}
+
+async fn rank(cx: &mut Context<'_>, from: End) -> Outcome {
+    let has_score = match cx.args.len() {
+        3 => false,
+        4 if cx.is(3, "withscore") => true,
+        4 => return Err(Refusal::SYNTAX),
+        _ => return Err(Refusal::wrong_arity(cx.info.name)),
+    };
+    match cx.db.sorted_set_rank(cx.args.at(1), cx.args.at(2), from).await? {
+        Some((rank, score)) if has_score => {
+            cx.reply.array(2);
+            cx.reply.count(rank);
+            cx.reply.score(score);
+        }
+        Some((rank, _)) => cx.reply.count(rank),
+        None if has_score => cx.reply.null_array(),
+        None => cx.reply.null(),
+    }
+    Ok(())
+}
+
+async fn scan(cx: &mut Context<'_>) -> Outcome {
+    let mut scan = ElementScan::parse(cx, Type::SortedSet).await?;
+    let (cursor, count, mut text) = (scan.cursor, scan.count, Vec::<u8>::new());
+    let mut write = |member: &[u8], score: f64, precision: Precision| {
+        text.clear();
+        precision.push(&mut text, score);
+        scan.write(cx.reply, member, Some(&text));
+    };
+    let next = cx.db.sorted_set_scan(cx.args.at(1), cursor, count, &mut write).await?;
+    scan.finish(cx.reply, next);
+    Ok(())
+}
+
+async fn sample(cx: &mut Context<'_>) -> Outcome {
+    let (count, has_scores) = cx.sample_count("withscores")?;
+    let (mark, mut found) = (cx.reply.mark(), 0);
+    let mut write = |member: &[u8], score: f64| {
+        write_member(cx.reply, member, has_scores.then_some(score));
+        found += 1;
+        cx.reply.while_it_fits()
+    };
+    cx.db.sorted_set_sample(cx.args.at(1), count.unwrap_or(-1), &mut write).await?;
+    match count {
+        Some(_) => cx.reply.insert(mark, |reply| write_header(reply, found, has_scores)),
+        None if found == 0 => cx.reply.null(),
+        None => {}
+    }
+    Ok(())
+}
+
+/// Writes the header for so many calls of [`write_member`].
+fn write_header(reply: &mut Reply, members: usize, has_scores: bool) {
+    if has_scores { reply.pairs(members) } else { reply.array(members) }
+}
+
+fn write_member(reply: &mut Reply, member: &[u8], score: Option<f64>) {
+    let Some(score) = score else { return reply.bulk(member) };
+    reply.pair();
+    reply.bulk(member);
+    reply.score(score);
+}
