@@ -115,7 +115,11 @@ impl Core {
     /// Waits for the dropped commits of these keys. A caller that has dropped a write and then
     /// misses it in a read relies on it never taking effect.
     #[inline]
-    pub(crate) async fn finish_detached(self: &Arc<Self>, physical: u32, keys: &[&[u8]]) -> Result<()> {
+    pub(crate) async fn finish_detached(
+        self: &Arc<Self>,
+        physical: u32,
+        keys: &[&[u8]],
+    ) -> Result<()> {
         if self.detached_count.load(Ordering::Acquire) > 0 {
             self.poll_detached();
             let indexes = keys.iter().map(|key| self.stripes.of(physical, key)).collect();

@@ -219,7 +219,7 @@ impl KvRead for Mvcc {
             let _shared = core.lock_shared().await;
             let physical = core.physical(keyspace);
             let mut shown = LiveEntries::new(core, physical.id);
-core.finish_detached(physical.id, &[key]).await?;
+            core.finish_detached(physical.id, &[key]).await?;
             let mut decode = |entry: Entry<'_>| shown.show(key, entry, &mut *visit);
             let seen =
                 core.inner.get_with(physical.inner_keyspace(), key, &options, &mut decode).await?;
@@ -246,7 +246,7 @@ core.finish_detached(physical.id, &[key]).await?;
             let _shared = core.lock_shared().await;
             let physical = core.physical(keyspace);
             let mut shown = LiveEntries::new(core, physical.id);
-core.finish_detached(physical.id, keys).await?;
+            core.finish_detached(physical.id, keys).await?;
             let mut decode = |index: usize, entry: Entry<'_>| {
                 let key = keys.get(index).copied().unwrap_or_default();
                 shown.show(key, entry, |entry| visit(index, entry));
@@ -352,7 +352,7 @@ impl KvEngine for Mvcc {
         start_checked(checked, async move {
             let _shared = core.lock_shared().await;
             let (physical, spans) = (core.physical(keyspace), inner_spans(spans));
-core.finish_detached(physical.id, &[key]).await?;
+            core.finish_detached(physical.id, &[key]).await?;
             core.read_parts(physical.id, key, &spans, &options, |_, parts| visit(parts)).await
         })
     }

@@ -113,7 +113,11 @@ impl Db<'_> {
     }
 
     /// Like [`write_collection`](Self::write_collection), but counts a hit or a miss.
-    pub(crate) async fn write_collection_counted<'c>(&'c mut self, key: &'c [u8], kind: Type) -> Result<Collection<'c>> {
+    pub(crate) async fn write_collection_counted<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: Type,
+    ) -> Result<Collection<'c>> {
         let mut collection = Collection::new(self, key, kind);
         collection.lock().await;
         let read = collection.read_head().await;

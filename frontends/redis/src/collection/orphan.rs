@@ -53,7 +53,7 @@ impl Orphan {
         if is_last {
             batch.delete(OWNERS, &self.id.to_be_bytes());
         }
-write(db, &batch, false).await?;
+        write(db, &batch, false).await?;
         Ok((!is_last).then_some(self))
     }
 }
@@ -129,7 +129,7 @@ async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
         }
         if !batch.is_empty() {
             // An engine that does not look would count an absent key as removed.
-write(db, &batch, true).await?;
+            write(db, &batch, true).await?;
         }
     }
     Ok(())

@@ -183,8 +183,7 @@ impl Progress {
     async fn sweep(&mut self, db: &mut Db<'_>) -> Result<()> {
         let (reclaimer, engine) = (&db.store.paging.reclaimer, db.store.engine().capabilities());
         // A hashed engine visits the entries of all keyspaces, which a store of strings is spared.
-        self.is_swept =
-            engine.max_keyspaces <= OWNERS.0 || !db.has(HAS_PAGED).await?;
+        self.is_swept = engine.max_keyspaces <= OWNERS.0 || !db.has(HAS_PAGED).await?;
         if !self.is_swept {
             let mut note = |key: &[u8], _: Entry<'_>| {
                 id_of(OWNERS, key).into_iter().for_each(|id| reclaimer.note_pages(id))

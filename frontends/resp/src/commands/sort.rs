@@ -4,7 +4,8 @@ use ferrokit_redis::sort::{SortBy, SortOptions};
 
 use super::key_specs::{KeySpec, READ, WRITTEN};
 use super::table::{CommandInfo, Keys, category, flag};
-use super::{Context, Outcome, Refusal, waiting};
+use super::{Context, Outcome, Refusal};
+use crate::session::special;
 
 const BY_OR_GET: KeySpec =
     KeySpec::unknown(READ, "`BY` and `GET` read keys whose names are made from the elements");
@@ -78,7 +79,7 @@ fn parse<'c>(
 async fn run(cx: &mut Context<'_>, may_store: bool) -> Outcome {
     let (mut options, destination) = parse(cx, may_store)?;
     // A script must get the same order each time.
-    options.is_deterministic = !waiting::may_wait(cx);
+    options.is_deterministic = cx.session.special & special::SCRIPTING != 0;
     if let Some(destination) = destination {
         cx.reply.count(cx.db.sort_into(cx.args.at(1), &options, destination).await?);
         return Ok(());

@@ -181,7 +181,9 @@ impl<'d> Reader<'d> {
     }
 
     fn token(&mut self) -> &'d str {
-        self.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '*' | '=' | '~' | '$'))
+        self.take_while(|c| {
+            c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '*' | '=' | '~' | '$')
+        })
     }
 
     fn version(&mut self) -> &'d str {
