@@ -8,6 +8,7 @@ mod auth;
 mod blocking;
 mod client_memory;
 mod clients;
+mod collections;
 mod commands;
 mod faults;
 mod hostile;

@@ -1,0 +1,102 @@
+//! Pages live exactly as long as their head, and a command logs what it changes.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
+use ferrokit_engine::KeyspaceId;
+use ferrokit_redis::{ClientId, Db, End, EvictionPolicy, Result, Tally};
+use ferrokit_storage::sim::SimMachine;
+
+use super::history::{FILLING_STEPS, STATES};
+use super::{Case, HYBRIDLOG, LSM, PAGES};
+
+#[test]
+fn pages_follow_their_head_and_go_when_it_goes() {
+    for url in ["memory:", "dash:?capacity=64MiB", "logmap:data", "mvcc+memory:", HYBRIDLOG, LSM] {
+        println!("{url}");
+        let case = Case::open(url, SimMachine::new(1));
+        (0..FILLING_STEPS).for_each(|step| case.step(step).unwrap());
+        let (first, second) = (KeyspaceId(0), KeyspaceId(9));
+        case.run(async |db| {
+            db.rename(b"list", b"other", false).await?;
+            db.move_to(b"hash", second).await?;
+            db.swap(first, second).await?;
+            db.store().run_expiry_cycle(100).await?;
+            db.move_to(b"hash", second).await?;
+            db.swap(first, second).await?;
+            db.rename(b"other", b"list", false).await
+        })
+        .unwrap();
+        assert!(case.state() == STATES[FILLING_STEPS]);
+        assert!(case.entries(PAGES).len() > 50);
+        case.run(async |db| {
+            db.list_trim(b"list", 1, 0).await?;
+            db.delete(&[b"hash"]).await?;
+            db.set(b"set", b"a string", None).await?;
+            db.rename(b"set", b"zset", false).await?;
+            db.expire(b"stream", db.store().now().plus(500), Default::default()).await
+        })
+        .unwrap();
+        case.machine.clock().advance(Duration::from_secs(1));
+        case.assert_all_reclaimed();
+    }
+}
+
+#[test]
+fn eviction_deletes_the_pages_of_a_victim_before_it_takes_another() {
+    let case = Case::open("memory:", SimMachine::new(1));
+    (0..2).for_each(|step| case.step(step).unwrap());
+    let evict = async |db: &mut Db<'_>| {
+        case.store.evict_one(EvictionPolicy::AllKeysRandom, 5, db.tally()).await
+    };
+    let pages = case.entries(PAGES).len();
+    assert!(case.run(evict).unwrap() && case.run(evict).unwrap());
+    assert!((1..pages).contains(&case.entries(PAGES).len()));
+}
+
+#[test]
+fn a_reader_that_pauses_keeps_its_pages() {
+    struct Task;
+    impl Wake for Task {
+        fn wake(self: Arc<Self>) {}
+    }
+    let (case, waker) = (Case::open("memory:", SimMachine::new(1)), Waker::from(Arc::new(Task)));
+    case.run(async |db| db.list_push(b"k", End::Back, &[&[7; 2000][..]; 1200], false).await).unwrap();
+    let mut tallies = [Tally::default(); 2];
+    let [mut reader, mut writer] = tallies.each_mut().map(|it| case.store.db(KeyspaceId(0), ClientId(1), it));
+    let mut read = pin!(reader.list_range(b"k", 0, -1, |element| assert_eq!(element, [7; 2000])));
+    assert!(read.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    assert!(pin!(writer.list_set(b"k", -1, b"new")).poll(&mut Context::from_waker(&waker)).is_pending());
+    case.run(async |db| db.delete(&[b"k"]).await).unwrap();
+    case.reclaim().unwrap();
+    assert_eq!(case.host.wait(read).unwrap(), 1200);
+    case.assert_all_reclaimed();
+}
+
+#[test]
+fn a_command_of_one_element_logs_little() {
+    async fn command(db: &mut Db<'_>, kind: u8, number: u32) -> Result<()> {
+        let member = format!("member:{number}");
+        let (key, member, score) = (&[kind], member.as_bytes(), f64::from(number * 7919 % 5000));
+        match kind {
+            0 => db.list_push(key, End::Front, &[member], false).await.map(drop),
+            1 => db.list_pop(&[0], End::Back, 1, &mut |_| {}).await.map(drop),
+            2 => db.hash_set(key, &[(member, b"value")]).await.map(drop),
+            3 => db.sorted_set_add(key, &[(member, score)], Default::default()).await.map(drop),
+            _ => db.stream_add(key, &[(b"field", member)], Default::default()).await.map(drop),
+        }
+    }
+    let case = Case::open("hybridlog:data?memory=16MiB&page=64KiB", SimMachine::new(1));
+    let logged = || case.store.engine().stats().get("log_bytes").unwrap();
+    for (kind, bytes_max) in (0..).zip([110, 110, 150, 220, 200]) {
+        let before = logged();
+        for number in 0..3000 {
+            case.run(async |db| command(db, kind, number).await).unwrap();
+        }
+        let bytes = (logged() - before) / 3000;
+println!("kind {kind}: {bytes} bytes");
+        assert!((20..bytes_max).contains(&bytes));
+    }
+}
