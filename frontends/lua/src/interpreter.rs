@@ -81,6 +81,7 @@ impl Interpreter {
         let sandbox = Sandbox::install(&mut state, options.redis_version)
             .filter(|_| options.memory_bytes_max <= MEMORY_BYTES_MAX)
             .ok_or_else(|| format!("ERR Lua cannot start with {options:?}"))?;
+        state.reset_collector();
         Ok(Self { state, sandbox, scripts: BTreeMap::new(), libraries: BTreeMap::new() })
     }
 

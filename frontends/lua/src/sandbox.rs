@@ -6,12 +6,14 @@
 
 use std::ffi::{CStr, CString};
 
-use crate::ffi::{Native, Reference, Returned, Stack, State, Step, Value};
+use crate::ffi::{Native, Raise, Reference, Returned, Stack, State, Step, Value};
 use crate::libraries;
 
 const SOURCE_NAME: &CStr = c"=sandbox";
 /// Lua's matcher recurses for each repetition in a pattern, without a limit of its own.
 const REPETITIONS_MAX: usize = 5000;
+/// The size of the stack that Lua gives a C function.
+const RESULTS_MAX: i32 = 8000;
 
 const GUARDS: &[(&str, &[&str], Native)] = &[
     ("_G", &["rawset", "setmetatable"], refuse_view),
@@ -115,7 +117,11 @@ fn open_view(stack: &mut Stack<'_>) -> bool {
 }
 
 fn refuse_view(stack: &mut Stack<'_>) -> Returned {
-    if open_view(stack) { Err("Attempt to modify a readonly table".into()) } else { Ok(0) }
+    if !open_view(stack) {
+        return Ok(0);
+    }
+    stack.push_bytes(b"Attempt to modify a readonly table");
+    Err(Raise::Top)
 }
 
 fn look_through_view(stack: &mut Stack<'_>) -> Returned {
@@ -140,14 +146,19 @@ fn copy_view(stack: &mut Stack<'_>) -> Returned {
 
 /// Lua's `unpack` subtracts its bounds in 32 bits, which can overflow.
 fn check_range(stack: &mut Stack<'_>) -> Returned {
-    let is_small = |index| stack.number(index).is_none_or(|bound| bound.abs() < f64::from(1 << 29));
-    // Without an end Lua takes the length, which can be near 2^31 for a sparse table.
-    let is_short = stack.value(1) != Value::Table || stack.len(1) < 1 << 29;
-    if is_small(2) && is_small(3) && is_short {
-        Ok(0)
-    } else {
-        Err("too many results to unpack".into())
+    if stack.value(1) != Value::Table {
+        return Ok(0);
     }
+    let first = f64::from(stack.integer_argument_or(2, 1)? as i32);
+    let last = f64::from(stack.integer_argument_or(3, stack.len(1) as i64)? as i32);
+    if last - first >= f64::from(RESULTS_MAX) {
+        return Err("too many results to unpack".into());
+    }
+    // Lua must see the very bounds that were checked.
+    stack.truncate(1);
+    stack.push_number(first);
+    stack.push_number(last);
+    Ok(0)
 }
 
 fn check_pattern(stack: &mut Stack<'_>) -> Returned {

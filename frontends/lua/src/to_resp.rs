@@ -113,7 +113,9 @@ impl Encoder {
         } else if let Value::String(text) = stack.field(table, "ok") {
             self.answer.line(b'+', text);
         } else if let Value::Number(number) = stack.field(table, "double") {
-            self.number(b',', shortest(number).as_bytes());
+            // Unlike an argument, a reply keeps the sign of zero.
+            let text = if number == 0.0 { number.to_string() } else { shortest(number) };
+            self.number(b',', text.as_bytes());
         } else if let Value::String(text) = stack.field(table, "big_number") {
             self.number(b'(', &on_one_line(text).collect::<Vec<_>>());
         } else if stack.field(table, "verbatim_string") == Value::Table {

@@ -97,7 +97,7 @@ fn no_state_reaches_the_next_script() {
         ("select(2, pairs(math)).pi = 9 KEYS[1] = 1 redis.setresp(3) return true", "#t"),
         ("return {math.pi, #KEYS, true}", ":3\r\n:0\r\n:1"),
         ("collectgarbage('setpause', 1e6) return cjson.encode_max_depth(1)", ":1"),
-        ("return {cjson.encode_max_depth(), collectgarbage('setpause', 200)}", ":1000\r\n:200"),
+        ("return {cjson.encode_max_depth(), collectgarbage('setpause', 200)}", ":1000\r\n:160"),
     ]);
 }
 

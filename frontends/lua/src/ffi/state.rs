@@ -80,10 +80,11 @@ impl State {
         unsafe { Stack::new(self.lua, 0) }
     }
 
-    /// Gives the garbage collector the settings that it begins with.
+    /// Gives the garbage collector its settings. It is more eager than Lua's default, because a
+    /// server has many interpreters and garbage counts towards their limits.
     pub(crate) fn reset_collector(&mut self) {
         for (what, value) in
-            [(sys::LUA_GCSETPAUSE, 200), (sys::LUA_GCSETSTEPMUL, 200), (sys::LUA_GCRESTART, 0)]
+            [(sys::LUA_GCSETPAUSE, 160), (sys::LUA_GCSETSTEPMUL, 400), (sys::LUA_GCRESTART, 0)]
         {
             // SAFETY: The state is open. These options only set numbers.
             unsafe { sys::lua_gc(self.lua, what, value) };

@@ -77,6 +77,16 @@ pub(super) const ROWS: &[CommandInfo] = &[
                 ..CommandInfo::DEFAULT
             },
             CommandInfo {
+                name: "cluster|reset",
+                arity: -2,
+                flags: flag::ADMIN | flag::NOSCRIPT | flag::STALE,
+                group: "cluster",
+                since: "3.0.0",
+                summary: "Makes a node forget its cluster.",
+                handler: Handler::ClusterOff,
+                ..CommandInfo::DEFAULT
+            },
+            CommandInfo {
                 name: "cluster|shards",
                 arity: 2,
                 flags: flag::LOADING | flag::STALE,

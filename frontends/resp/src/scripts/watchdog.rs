@@ -125,6 +125,10 @@ impl<'s> Watchdog<'s> {
         Self { shared, kind, request, resumed_at: None, has_written: false, running: None }
     }
 
+    pub(crate) fn is_busy(&self) -> bool {
+        self.running.as_ref().is_some_and(|script| script.is_busy())
+    }
+
     pub(crate) fn has_written(&self) -> bool {
         self.has_written
     }

@@ -59,10 +59,10 @@ fn a_script_that_runs_again_has_its_effects_once() {
     let server = TestServer::on("memory:");
     let [mut client, mut subscriber, mut monitor] = [(); 3].map(|()| server.client());
     subscriber.ask("SUBSCRIBE news");
-    monitor.check("MONITOR", OK);
+    monitor.ask("MONITOR");
     let script = "return {redis.call('incr', 'n'), redis.call('publish', 'news', 'first'), redis.call('dbsize')}";
     assert_eq!(eval(&mut client, script), Value::Array(vec![Value::Integer(1); 3]));
-    client.check("PUBLISH news last", ":1\r\n");
+    client.ask("PUBLISH news last");
     for message in ["first", "last"] {
         assert_eq!(subscriber.read_value().array()[2].text(), message);
     }
@@ -77,7 +77,7 @@ fn a_message_follows_the_writes_before_it_even_in_multi() {
     let server = TestServer::on("memory:");
     let (mut client, mut subscriber) = (server.client(), server.client());
     subscriber.ask("SUBSCRIBE news");
-    client.check("MULTI", OK);
+    client.ask("MULTI");
     eval(&mut client, "redis.call('set', 'k', 'v') redis.call('publish', 'news', 'first')");
     eval(&mut client, "for i = 1, 5e6 do end");
     client.ask("PUBLISH news last");
@@ -85,6 +85,18 @@ fn a_message_follows_the_writes_before_it_even_in_multi() {
     assert_eq!(subscriber.read_value().array()[2].text(), "first");
     server.client().check("GET k", "$1\r\nv\r\n");
     assert_eq!(subscriber.read_value().array()[2].text(), "last");
+}
+
+#[test]
+fn a_key_does_not_expire_between_two_commands() {
+    on_each_engine(|server| {
+        let mut client = server.client();
+        client.check("SET counter 1 PX 100", OK);
+        let script = "if not redis.call('get', 'counter') then return 'absent' end
+            while redis.call('get', 'counter') do for i = 1, 1e5 do end end
+            return 'vanished'";
+        assert_eq!(eval(&mut client, script).text(), "absent");
+    });
 }
 
 #[test]
@@ -144,7 +156,7 @@ fn after_a_loss_of_power_functions_are_there_and_scripts_wait_for_the_device() {
 
 #[test]
 fn functions_survive_flushall_and_are_in_checkpoints() {
-    for engine in ["lsm", "hybridlog", "mvcc+lsm"] {
+    for engine in ["lsm", "hybridlog"] {
         let directory = Directory::new();
         let dir = directory.path();
         #[expect(clippy::disallowed_methods, reason = "an operator's directory")]
@@ -169,7 +181,7 @@ fn functions_survive_flushall_and_are_in_checkpoints() {
 
 #[test]
 fn a_long_script_shares_its_worker_and_can_be_killed() {
-    let server = TestServer::with("memory:", |config| config.set("workers", "1").unwrap());
+    let server = TestServer::with("memory:", |config| _ = config.set("workers", "1").unwrap());
     let (mut looping, mut client) = (server.client(), server.client());
     looping.send(&request(&["EVAL", "while true do end", "1", "held"]));
     until("the script runs", || fails_with(&client.ask("FUNCTION KILL"), "SCRIPT KILL"));

@@ -210,7 +210,10 @@ fn number(text: &[u8], is_lenient: bool) -> Option<(f64, &[u8])> {
             let end = run(digits, u8::is_ascii_digit);
             if skip(mantissa, b"eE") > mantissa && end > digits { end } else { mantissa }
         }
-        _ if is_lenient => run(start, u8::is_ascii_alphabetic),
+        word if is_lenient => {
+            let is_long = word.get(..8).is_some_and(|word| word.eq_ignore_ascii_case(b"infinity"));
+            start + if is_long { 8 } else { 3 }
+        }
         _ => return None,
     };
     let (number, rest) = text.split_at_checked(end)?;

@@ -17,6 +17,7 @@ pub(super) const DOCS: &[Docs] = &[
         ("7.0.0", "Rules can form selectors and tell reads of a key from writes."),
     ]),
     takes("cluster|keyslot", "key:string"),
+    takes("cluster|reset", "[reset-type(hard=HARD|soft=SOFT)]"),
     takes("cluster|slots", "")
         .changed(&[
             ("4.0.0", "Nodes are shown with their IDs."),

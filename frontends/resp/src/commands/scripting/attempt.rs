@@ -8,6 +8,7 @@ use ferrokit_redis::Transaction;
 
 use super::effects::{Effect, Effects};
 use super::execution::Program;
+use super::expiries::Expiries;
 use crate::commands::client::tracking;
 use crate::commands::table::{self, CommandInfo, category, flag};
 use crate::commands::{
@@ -18,7 +19,7 @@ use crate::resp::{Arguments, Command, ParseLimits, Parsed, Protocol, Reply, pars
 use crate::scripts::{Kind, Watchdog};
 use crate::shared::special;
 
-pub(super) const CONFLICT: Stop = Stop("another transaction holds a key of the script");
+pub(super) const CONFLICT: Stop = Stop("a key of the script is locked, or has expired");
 pub(super) const NEEDS_ALL_KEYS: Stop = Stop("the script needs all keys");
 
 /// A script that holds back more than this runs again with all keys, and then holds back nothing.
@@ -43,6 +44,9 @@ pub(super) struct Attempt<'a, 'c, 's> {
     locks: Locks<'a, 's>,
     watchdog: Watchdog<'c>,
     effects: Effects,
+    expiries: Expiries,
+    /// The reply to the first TIME.
+    time: Option<Box<[u8]>>,
     arguments: Arguments,
     reply: Reply,
     is_read_only: bool,
@@ -64,6 +68,8 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
             locks,
             watchdog: Watchdog::new(cx.shared, kind, cx.args),
             effects: Effects::default(),
+            expiries: Expiries::default(),
+            time: None,
             arguments: Arguments::new(),
             reply: Reply::default(),
             is_read_only: cx.info.flags & flag::READONLY != 0
@@ -88,6 +94,12 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
                     self.watchdog.begin_write()?;
                 }
                 self.run(info, args).await?;
+                if self.expiries.has_lost_key(&self.cx.db) {
+                    return Err(CONFLICT);
+                }
+                if info.name == "time" {
+                    self.repeat_first_time();
+                }
             }
             Err(refusal) => {
                 let text = refusal.into_text();
@@ -155,6 +167,7 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
                     return Err(CONFLICT);
                 }
             }
+            self.expiries.note(&mut self.cx.db.at(keyspace), key).await;
         }
         Ok(())
     }
@@ -196,6 +209,15 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
             self.effects.push(Effect::Failed(info, text.into()));
         }
         self.watchdog.check(now).await
+    }
+
+    /// As in Redis, TIME stands still until the script is busy.
+    fn repeat_first_time(&mut self) {
+        if !self.watchdog.is_busy() {
+            let first = self.time.get_or_insert_with(|| self.reply.unsent().into());
+            self.reply.rewind(0);
+            self.reply.raw(first);
+        }
     }
 
     fn settle_effects(&mut self) -> Result<(), Stop> {

@@ -3,6 +3,7 @@
 mod attempt;
 mod effects;
 mod execution;
+mod expiries;
 mod rows;
 
 use std::sync::Arc;
