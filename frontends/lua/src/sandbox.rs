@@ -155,9 +155,10 @@ fn check_range(stack: &mut Stack<'_>) -> Returned {
         return Err("too many results to unpack".into());
     }
     // Lua must see the very bounds that were checked.
-    stack.truncate(1);
-    stack.push_number(first);
-    stack.push_number(last);
+    for (index, bound) in (2..=stack.top()).zip([first, last]) {
+        stack.push_number(bound);
+        stack.replace(index);
+    }
     Ok(0)
 }
 

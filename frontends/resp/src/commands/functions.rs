@@ -43,7 +43,6 @@ pub(super) async fn flush(cx: &mut Context<'_>) -> Outcome {
     }
     if cx.shared.scripts.libraries.load().function_count() > 0 {
         change(cx, async |all| Ok(std::mem::take(all))).await?;
-        cx.shared.scripts.pool.clear();
     }
     cx.reply.ok();
     Ok(())
@@ -95,6 +94,8 @@ async fn change<T>(
     }
     cx.shared.store.set_libraries(&libraries.texts().collect::<Vec<_>>(), cx.db.tally()).await?;
     scripts.libraries.store(Arc::new(libraries));
+    // Interpreters would keep the code of libraries that are gone.
+    scripts.pool.clear();
     Ok(result)
 }
 
