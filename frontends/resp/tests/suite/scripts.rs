@@ -186,9 +186,9 @@ fn a_long_script_shares_its_worker_and_can_be_killed() {
     looping.send(&request(&["EVAL", "while true do end", "1", "held"]));
     until("the script runs", || fails_with(&client.ask("FUNCTION KILL"), "SCRIPT KILL"));
     assert_eq!(eval(&mut client, "return redis.call('incr', 'other')"), Value::Integer(1));
-    client.check("CONFIG SET lua-time-limit 1", OK);
+    assert_eq!(client.ask("CONFIG SET lua-time-limit 1").text(), "OK");
     until_busy(&mut client);
-    client.check("SCRIPT KILL", OK);
+    assert_eq!(client.ask("SCRIPT KILL").text(), "OK");
     assert!(fails_with(&looping.read_value(), "killed by user"));
     client.check("SET held 1", OK);
 }
