@@ -128,8 +128,9 @@ async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
             batch.delete(keyspace, key);
         }
         if !batch.is_empty() {
-            // An engine that does not look would count an absent key as removed.
-            write(db, &batch, true).await?;
+            // An engine that does not look would count an absent key as removed. One that looks may
+            // not log the delete, and leave the key to the unlogged write.
+            write(db, &batch, !may_be_unlogged).await?;
         }
     }
     Ok(())

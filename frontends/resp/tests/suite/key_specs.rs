@@ -4,72 +4,7 @@ use crate::support::{Client, TestServer, Value};
 
 /// All commands with keys. Positions count from the start of a request. The last key of a range
 /// counts from its first one, or from the end if it is negative.
-const KEY_SPECS: &[(&str, &str)] = &[
-    ("append", "RW,insert at 1 to 0 by 1"),
-    ("bitcount", "RO,access at 1 to 0 by 1"),
-    ("bitfield", "RW,access,update,variable_flags at 1 to 0 by 1"),
-    ("bitfield_ro", "RO,access at 1 to 0 by 1"),
-    ("bitop", "OW,update at 2 to 0 by 1; RO,access at 3 to -1 by 1"),
-    ("bitpos", "RO,access at 1 to 0 by 1"),
-    ("copy", "RO,access at 1 to 0 by 1; OW,update at 2 to 0 by 1"),
-    ("decr", "RW,access,update at 1 to 0 by 1"),
-    ("decrby", "RW,access,update at 1 to 0 by 1"),
-    ("del", "RM,delete at 1 to -1 by 1"),
-    ("dump", "RO,access at 1 to 0 by 1"),
-    ("exists", "RO at 1 to -1 by 1"),
-    ("expire", "RW,update at 1 to 0 by 1"),
-    ("expireat", "RW,update at 1 to 0 by 1"),
-    ("expiretime", "RO,access at 1 to 0 by 1"),
-    ("get", "RO,access at 1 to 0 by 1"),
-    ("getbit", "RO,access at 1 to 0 by 1"),
-    ("getdel", "RW,access,delete at 1 to 0 by 1"),
-    ("getex", "RW,access,update at 1 to 0 by 1"),
-    ("getrange", "RO,access at 1 to 0 by 1"),
-    ("getset", "RW,access,update at 1 to 0 by 1"),
-    ("incr", "RW,access,update at 1 to 0 by 1"),
-    ("incrby", "RW,access,update at 1 to 0 by 1"),
-    ("incrbyfloat", "RW,access,update at 1 to 0 by 1"),
-    ("lcs", "RO,access at 1 to 1 by 1"),
-    ("memory|usage", "RO at 2 to 0 by 1"),
-    ("mget", "RO,access at 1 to -1 by 1"),
-    ("move", "RW,access,update at 1 to 0 by 1"),
-    ("mset", "OW,update at 1 to -1 by 2"),
-    ("msetnx", "OW,insert at 1 to -1 by 2"),
-    ("object|encoding", "RO at 2 to 0 by 1"),
-    ("object|freq", "RO at 2 to 0 by 1"),
-    ("object|idletime", "RO at 2 to 0 by 1"),
-    ("object|refcount", "RO at 2 to 0 by 1"),
-    ("persist", "RW,update at 1 to 0 by 1"),
-    ("pexpire", "RW,update at 1 to 0 by 1"),
-    ("pexpireat", "RW,update at 1 to 0 by 1"),
-    ("pexpiretime", "RO,access at 1 to 0 by 1"),
-    ("pfadd", "RW,insert at 1 to 0 by 1"),
-    ("pfcount", "RW,access at 1 to -1 by 1"),
-    ("pfdebug", "RW,access at 2 to 0 by 1"),
-    ("pfmerge", "RW,access,insert at 1 to 0 by 1; RO,access at 2 to -1 by 1"),
-    ("psetex", "OW,update at 1 to 0 by 1"),
-    ("pttl", "RO,access at 1 to 0 by 1"),
-    ("rename", "RW,access,delete at 1 to 0 by 1; OW,update at 2 to 0 by 1"),
-    ("renamenx", "RW,access,delete at 1 to 0 by 1; OW,insert at 2 to 0 by 1"),
-    ("restore", "OW,update at 1 to 0 by 1"),
-    ("set", "RW,access,update,variable_flags at 1 to 0 by 1"),
-    ("setbit", "RW,access,update at 1 to 0 by 1"),
-    ("setex", "OW,update at 1 to 0 by 1"),
-    ("setnx", "OW,insert at 1 to 0 by 1"),
-    ("setrange", "RW,update at 1 to 0 by 1"),
-    ("sort", "RO,access at 1 to 0 by 1; RO,access ?; OW,update ?"),
-    ("sort_ro", "RO,access at 1 to 0 by 1; RO,access ?"),
-    ("spublish", "not_key at 1 to 0 by 1"),
-    ("ssubscribe", "not_key at 1 to -1 by 1"),
-    ("strlen", "RO at 1 to 0 by 1"),
-    ("substr", "RO,access at 1 to 0 by 1"),
-    ("sunsubscribe", "not_key at 1 to -1 by 1"),
-    ("touch", "RO at 1 to -1 by 1"),
-    ("ttl", "RO,access at 1 to 0 by 1"),
-    ("type", "RO at 1 to 0 by 1"),
-    ("unlink", "RM,delete at 1 to -1 by 1"),
-    ("watch", "RO at 1 to -1 by 1"),
-];
+const KEY_SPECS: &str = include_str!("key_specs.txt");
 
 fn pairs(map: &Value) -> impl Iterator<Item = (&str, &Value)> {
     map.array().chunks(2).map(|pair| (pair[0].text(), &pair[1]))
@@ -96,6 +31,12 @@ fn line(spec: &Value) -> String {
             let (first, last) = (number(begin, "index"), number(find, "lastkey"));
             format!("at {first} to {last} by {}", number(find, "keystep"))
         }
+        ("index", "keynum") => format!("counted at {}", number(get(begin, "spec"), "index")),
+        ("keyword", "range") => {
+            let (begin, limit) = (get(begin, "spec"), number(get(find, "spec"), "limit"));
+            let (keyword, from) = (get(begin, "keyword").text(), number(begin, "startfrom"));
+            format!("behind {keyword} from {from} limit {limit}")
+        }
         other => panic!("{other:?}"),
     };
     format!("{} {place}", access.join(","))
@@ -118,11 +59,10 @@ fn the_key_specifications_are_those_of_redis() {
     let mut found = Vec::new();
     client.ask("COMMAND").array().iter().for_each(|command| collect(command, &mut found));
     found.sort_unstable();
-    let found: Vec<(&str, &str)> = found.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect();
-    for (found, expected) in found.iter().zip(KEY_SPECS) {
-        assert_eq!(found, expected);
+    for ((name, specs), expected) in found.iter().zip(KEY_SPECS.lines()) {
+        assert_eq!(format!("{name}: {specs}"), expected);
     }
-    assert_eq!(found.len(), KEY_SPECS.len(), "a command was added or taken away");
+    assert_eq!(found.len(), KEY_SPECS.lines().count(), "a command was added or taken away");
 }
 
 /// The keys of a request and how each is used, from COMMAND GETKEYSANDFLAGS.
@@ -162,6 +102,8 @@ fn keys_are_found_with_what_is_done_with_them() {
         ("SORT a BY w_* GET o_*", "a RO,access"),
         ("SORT a STORE d STORE e", "a RO,access; e OW,update"),
         ("SORT a BY STORE b LIMIT STORE c", "a RO,access"),
+        ("ZUNIONSTORE d 2 a b WEIGHTS 1 2", "d OW,update; a RO,access; b RO,access"),
+        ("XREAD COUNT 1 STREAMS a b 0 0", "a RO,access; b RO,access"),
         ("SSUBSCRIBE a", "ERR The command has no key arguments"),
         ("GET", "ERR Invalid number of arguments specified for command"),
     ] {

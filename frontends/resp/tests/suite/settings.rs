@@ -339,14 +339,11 @@ fn configuration_files_are_read_in_any_encoding_with_ascii_in_it() {
 #[test]
 fn parameters_without_effect_are_shown_and_take_no_other_value() {
     let (_server, mut client) = on_memory();
-    assert_eq!(value(&mut client, "hash-max-listpack-entries"), "512");
+    assert_eq!(value(&mut client, "list-compress-depth"), "0");
     assert_eq!(value(&mut client, "unixsocket"), "");
-    assert_eq!(client.ask("CONFIG GET hash-max-*").array().len(), 8);
-    client.check("CONFIG SET hash-max-listpack-entries 512 timeout 3", OK);
-    let Value::Error(error) = client.ask("CONFIG SET hash-max-listpack-entries 64") else {
-        panic!()
-    };
-    assert!(error.ends_with(" - there are no collection types yet"), "{error}");
+    client.check("CONFIG SET list-compress-depth 0 timeout 3", OK);
+    let Value::Error(error) = client.ask("CONFIG SET list-compress-depth 1") else { panic!() };
+    assert!(error.ends_with(" - compression is the engine's task"), "{error}");
 }
 
 #[test]

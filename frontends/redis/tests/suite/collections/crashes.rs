@@ -61,8 +61,11 @@ fn a_failed_write_leaves_whole_commands_and_loses_no_page() {
 fn a_failed_read_of_a_page_changes_nothing() {
     let (mut case, mut failed) = (Case::open(LSM, SimMachine::new(1)), 0);
     for step in 0..STEPS {
-        // A new engine has nothing in its cache.
-case.host.wait(case.store.engine().close()).unwrap();
+        // This pushes the pages out of the memtable, and a new engine has nothing in its cache.
+        (0..100_u8)
+            .for_each(|key| case.run(async |db| db.set(&[key], &[0; 900], None).await).unwrap());
+        while case.host.background.step() {}
+        case.host.wait(case.store.engine().close()).unwrap();
         case = Case::open(LSM, case.machine.crash(CrashMode::KeepAll));
         case.machine
             .set_faults(FaultPlan::new().at_read(case.machine.read_count() + 1, FaultKind::Error));
@@ -103,7 +106,7 @@ fn a_copy_that_a_crash_interrupts_leaves_only_orphans() {
 #[test]
 fn no_head_returns_without_its_pages() {
     for (url, expires) in DURABLE.into_iter().flat_map(|url| [(url, false), (url, true)]) {
-println!("{url}, expires: {expires}");
+        println!("{url}, expires: {expires}");
         let case = Case::open(url, SimMachine::new(1));
         case.step(0).unwrap();
         let now = case.store.now();

@@ -63,12 +63,16 @@ fn a_reader_that_pauses_keeps_its_pages() {
         fn wake(self: Arc<Self>) {}
     }
     let (case, waker) = (Case::open("memory:", SimMachine::new(1)), Waker::from(Arc::new(Task)));
-    case.run(async |db| db.list_push(b"k", End::Back, &[&[7; 2000][..]; 1200], false).await).unwrap();
+    case.run(async |db| db.list_push(b"k", End::Back, &[&[7; 2000][..]; 1200], false).await)
+        .unwrap();
     let mut tallies = [Tally::default(); 2];
-    let [mut reader, mut writer] = tallies.each_mut().map(|it| case.store.db(KeyspaceId(0), ClientId(1), it));
+    let [mut reader, mut writer] =
+        tallies.each_mut().map(|it| case.store.db(KeyspaceId(0), ClientId(1), it));
     let mut read = pin!(reader.list_range(b"k", 0, -1, |element| assert_eq!(element, [7; 2000])));
     assert!(read.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-    assert!(pin!(writer.list_set(b"k", -1, b"new")).poll(&mut Context::from_waker(&waker)).is_pending());
+    assert!(
+        pin!(writer.list_set(b"k", -1, b"new")).poll(&mut Context::from_waker(&waker)).is_pending()
+    );
     case.run(async |db| db.delete(&[b"k"]).await).unwrap();
     case.reclaim().unwrap();
     assert_eq!(case.host.wait(read).unwrap(), 1200);
@@ -96,7 +100,7 @@ fn a_command_of_one_element_logs_little() {
             case.run(async |db| command(db, kind, number).await).unwrap();
         }
         let bytes = (logged() - before) / 3000;
-println!("kind {kind}: {bytes} bytes");
+        println!("kind {kind}: {bytes} bytes");
         assert!((20..bytes_max).contains(&bytes));
     }
 }
