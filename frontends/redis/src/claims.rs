@@ -7,7 +7,8 @@
 //!
 //! A claim of many keys could starve. So a later claim gives way to an older one that wants the
 //! same keys, for a limited number of polls. Beyond that it goes ahead, because the older claim may
-//! be waiting for the very task that gives way.
+//! be waiting for the very task that gives way. A claim asks for this only after it has lost its
+//! keys to others several times: on a key that many clients write, all would give way all the time.
 
 use std::future::poll_fn;
 
@@ -18,6 +19,8 @@ use crate::stripes::{STRIPES, Stripe, Stripes};
 
 /// How many times a claim gives way to older ones.
 const TURNS_GIVEN: usize = 64;
+/// How many times a claim waits for a release before later ones give way to it.
+const WAITS_UNANNOUNCED: usize = 3;
 
 /// The keys that a claim locks.
 #[derive(Debug, Clone)]
@@ -76,7 +79,7 @@ impl Stripes {
     pub(crate) async fn claim(&self, keys: Claimed) -> Claim<'_> {
         let id = self.next_claim();
         let mut claim = Claim { all: self, id, keys, is_held: false, is_wanting: false };
-        let mut turns_left = TURNS_GIVEN;
+        let (mut turns_left, mut waits) = (TURNS_GIVEN, 0);
         let is_quiet = loop {
             match claim.try_take(turns_left > 0) {
                 Ok(is_quiet) => break is_quiet,
@@ -85,7 +88,10 @@ impl Stripes {
                     give_way().await;
                 }
                 Err((index, Obstacle::Held)) => {
-                    claim.want();
+                    if waits >= WAITS_UNANNOUNCED {
+                        claim.want();
+                    }
+                    waits += 1;
                     claim.released(index).await;
                 }
             }
@@ -117,6 +123,12 @@ impl Claim<'_> {
     /// Takes all keys or none. Returns whether the writes to these keys have ended. The error says
     /// which stripe had an obstacle.
     fn try_take(&mut self, is_patient: bool) -> Result<bool, (usize, Obstacle)> {
+        if let Claimed::One(name) = &self.keys {
+            let stripe = self.all.stripe(name.hash.stripe());
+            let taken = stripe.take(Part::Keys(std::slice::from_ref(name)), self.id, is_patient);
+            self.is_held = taken.is_ok();
+            return taken.map_err(|obstacle| (0, obstacle));
+        }
         let mut are_quiet = true;
         for (index, (stripe, part)) in self.keys.parts(self.all).enumerate() {
             match stripe.take(part, self.id, is_patient) {

@@ -12,10 +12,10 @@ pub(crate) struct KeyHash(pub(crate) u64);
 impl KeyHash {
     #[inline]
     pub(crate) fn of(keyspace: KeyspaceId, key: &[u8]) -> Self {
-        let mut hasher = xxhash_rust::xxh3::Xxh3Default::default();
         if key.len() <= 240 {
             return Self(xxhash_rust::xxh3::xxh3_64_with_seed(key, u64::from(keyspace.0)));
         }
+        let mut hasher = xxhash_rust::xxh3::Xxh3Default::default();
         hasher.write_u32(keyspace.0);
         hasher.write(key);
         Self(hasher.finish())
@@ -29,7 +29,7 @@ impl KeyHash {
 }
 
 /// The identity of a key in a lock table.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyName {
     pub(crate) hash: KeyHash,
     pub(crate) keyspace: KeyspaceId,
@@ -43,6 +43,13 @@ impl KeyName {
 
     pub(crate) fn with_hash(hash: KeyHash, keyspace: KeyspaceId, key: &[u8]) -> Self {
         Self { hash, keyspace, key: SmallVec::from_slice(key) }
+    }
+}
+
+// A derived one would copy the key byte by byte.
+impl Clone for KeyName {
+    fn clone(&self) -> Self {
+        Self::with_hash(self.hash, self.keyspace, &self.key)
     }
 }
 

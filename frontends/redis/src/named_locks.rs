@@ -109,39 +109,39 @@ impl NamedLocks {
         })
     }
 
-    /// Gives the keys to `claim`. The caller has checked that there is no obstacle.
-    pub(crate) fn take(&mut self, part: Part<'_>, claim: ClaimId, is_settled: bool) {
-        match part {
-            Part::Whole => {
-                self.whole.take(claim, is_settled);
-                self.held += 1;
-            }
-            Part::Keys(names) => {
-                for name in names {
-                    self.keys.entry(name.clone()).or_default().take(claim, is_settled);
-                }
-                self.held += names.len();
-            }
-        }
+    /// Gives the keys to `claim`, and returns whether they [are quiet](Self::are_quiet). The caller
+    /// has checked that there is no obstacle.
+    pub(crate) fn take(&mut self, part: Part<'_>, claim: ClaimId, is_settled: bool) -> bool {
+        let Part::Keys(names) = part else {
+            self.whole.take(claim, is_settled);
+            self.held += 1;
+            return self.are_quiet(part);
+        };
+        self.held += names.len();
+        names.iter().fold(is_settled, |are_quiet, name| {
+            let lock = self.keys.entry(name.clone()).or_default();
+            lock.take(claim, is_settled);
+            are_quiet && lock.writes == 0
+        })
     }
 
     /// Releases keys.
     pub(crate) fn release(&mut self, part: Part<'_>) {
-        match part {
-            Part::Whole => {
-                self.whole.holder = 0;
-                self.held -= 1;
-            }
-            Part::Keys(names) => {
-                for name in names {
-                    if let Some(lock) = self.keys.get_mut(name) {
-                        lock.holder = 0;
-                    }
-                    self.forget_if_idle(name);
-                }
-                self.held -= names.len();
+        let Part::Keys(names) = part else {
+            self.whole.holder = 0;
+            self.held -= 1;
+            return;
+        };
+        self.held -= names.len();
+        for name in names {
+            // Most locks end here, and need only this one search.
+            let Some((name, mut lock)) = self.keys.remove_entry(name) else { continue };
+            lock.holder = 0;
+            if !lock.is_idle() {
+                self.keys.insert(name, lock);
             }
         }
+        self.shrink_if_empty();
     }
 
     /// Registers `claim` as waiting for keys, unless another claim came first.
@@ -202,6 +202,10 @@ impl NamedLocks {
         if self.keys.get(name).is_some_and(Lock::is_idle) {
             self.keys.remove(name);
         }
+        self.shrink_if_empty();
+    }
+
+    fn shrink_if_empty(&mut self) {
         if self.keys.is_empty() && self.keys.capacity() > PLACES_KEPT {
             self.keys = HashMap::default();
         }

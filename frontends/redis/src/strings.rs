@@ -15,6 +15,8 @@ const SET: Event = Event::string("set");
 const EXPIRE: Event = Event::generic("expire");
 const PERSIST: Event = Event::generic("persist");
 const DEL: Event = Event::generic("del");
+/// An MSET of so many keys does not pause, because other writers of its keys would have to wait.
+const SET_WITHOUT_PAUSE: usize = 32;
 
 /// The condition under which SET writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -360,8 +362,10 @@ impl Db<'_> {
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
         if only_if_absent {
-            for (key, _) in pairs {
-                db.store.pause().await;
+            for (done, (key, _)) in pairs.iter().enumerate() {
+                if done >= SET_WITHOUT_PAUSE {
+                    db.store.pause().await;
+                }
                 if db.has(key).await? {
                     return Ok(false);
                 }
@@ -371,8 +375,10 @@ impl Db<'_> {
         if let Some((key, _)) = pairs.iter().find(|(key, _)| db.store.is_too_long(key)) {
             return Err(db.store.too_long(key));
         }
-        for (key, value) in pairs {
-            db.store.pause().await;
+        for (done, (key, value)) in pairs.iter().enumerate() {
+            if done >= SET_WITHOUT_PAUSE {
+                db.store.pause().await;
+            }
             db.set(key, value, None).await?;
         }
         self.commit(scope).await?;

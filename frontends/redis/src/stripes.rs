@@ -319,8 +319,7 @@ impl Stripe {
         }
         // A write that begins after this finds the mark, and looks for its key among those held.
         let before = self.word.fetch_or(HELD, Ordering::AcqRel);
-        state.locks.take(part, claim, before & RUNNING_MASK == 0);
-        Ok(state.locks.are_quiet(part))
+        Ok(state.locks.take(part, claim, before & RUNNING_MASK == 0))
     }
 
     /// Waits until the writes to the keys of a claim have ended.

@@ -39,7 +39,7 @@
 //! If the copy has any word of a later write, the fences ensure that the second check sees that
 //! write's latch bit or its version.
 
-use ferrokit_engine::Span;
+use ferrokit_engine::{Span, Splices};
 
 use crate::address::LogicalAddress;
 use crate::primitive::{AtomicU64, Backoff, Ordering, fence};
@@ -715,6 +715,27 @@ impl<'a> Latched<'a> {
         if !end.is_multiple_of(8) {
             store_bytes(words, end, &last[end % 8..]);
         }
+    }
+
+    /// Edits the value in place. It must fit after each splice.
+    pub(crate) fn splice(&mut self, splices: Splices<'_>, expire_at: u64, moved: &mut Vec<u8>) {
+        let (words, value_at) = (self.record.words, self.record.layout(self.header).value_at);
+        let mut len = self.value_len();
+        for splice in splices.iter() {
+            if splice.len_after(len) == len {
+                self.write(splice.offset, splice.inserted);
+                continue;
+            }
+            moved.clear();
+            moved.resize(splice.offset.saturating_sub(len), 0);
+            moved.extend_from_slice(splice.inserted);
+            let tail_at = value_at + len - splice.tail_len(len);
+            append_bytes(&words[tail_at / 8..], tail_at % 8, splice.tail_len(len), moved);
+            store_bytes(words, value_at + splice.offset.min(len), moved);
+            len = splice.len_after(len);
+        }
+        self.set_expiry(expire_at);
+        self.set_state(len);
     }
 
     fn set_expiry(&self, expire_at: u64) {

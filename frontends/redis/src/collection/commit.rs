@@ -32,7 +32,7 @@ impl Collection<'_> {
     pub(crate) async fn commit(&mut self) -> Result<()> {
         let is_removed = self.finish_head();
         let pages = if is_removed { 0 } else { self.draft.changed_pages().count() };
-        let is_changed = self.draft.head.change != Change::None || pages > 0;
+        let is_changed = self.draft.is_changed();
         if is_removed && !self.exists || !is_changed && self.draft.events.is_empty() {
             return Ok(());
         }
@@ -69,6 +69,9 @@ impl Collection<'_> {
         if draft.header.sections.iter().all(|it| it.count == 0 && (it.len == 0 || !is_stream)) {
             draft.head.reset(&[], Change::Removed);
             return true;
+        }
+        if !draft.is_changed() {
+            return false;
         }
         draft.new_header.clear();
         draft.header.push(self.kind, &mut draft.new_header);

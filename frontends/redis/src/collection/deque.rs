@@ -8,7 +8,7 @@ use std::ops::{ControlFlow, Range};
 
 use super::Collection;
 use super::draft::Place;
-use super::element::{Element, len_of_first};
+use super::element::{Element, elements, len_of_first};
 use super::tree::{Tree, Visit};
 use crate::refusal::Result;
 
@@ -133,8 +133,19 @@ impl Deque {
             // Some stay, so that a pop that follows does not fetch the others back.
             Box::pin(spill(collection, end, buffer.count * 7 / 8)).await?;
         }
-        let part = if is_buffered { end.buffer() } else { MIDDLE };
-        part.insert(collection, end.ranks(0, part.len(collection)).start, &encoded, 1).await
+        if !is_buffered {
+            return MIDDLE
+                .insert(collection, end.ranks(0, MIDDLE.len(collection)).start, &encoded, 1)
+                .await;
+        }
+        splice_buffer(
+            collection,
+            end,
+            end.ranks(0, end.buffer().section(collection).len),
+            &encoded,
+            1,
+        );
+        Ok(())
     }
 
     /// Inserts an element without a key before a rank.
@@ -159,6 +170,15 @@ impl Deque {
         count: usize,
         visit: &mut (dyn FnMut(&[u8]) + Send),
     ) -> Result<usize> {
+        let mut buffered = elements(collection.draft.bytes(Place::Section(end.buffer().0)));
+        if count == 1
+            && let Some((range, outermost)) =
+                if end == End::Front { buffered.next() } else { buffered.last() }
+        {
+            visit(outermost.value);
+            splice_buffer(collection, end, range, &[], -1);
+            return Ok(1);
+        }
         let ranks = end.ranks(count, Self::len(collection));
         let reaches_pages = ranks.len() > end.buffer().len(collection);
         let mut visit = |element: Element<'_>| {
@@ -183,6 +203,19 @@ fn parts(collection: &Collection<'_>, ranks: Range<usize>) -> [(Tree, Range<usiz
         let within = |rank: usize| rank.saturating_sub(first_rank).min(len);
         (part, within(ranks.start)..within(ranks.end))
     })
+}
+
+/// Replaces bytes of a buffer, which gains `added` elements by that.
+fn splice_buffer(
+    collection: &mut Collection<'_>,
+    end: End,
+    range: Range<usize>,
+    encoded: &[u8],
+    added: isize,
+) {
+    collection.draft.splice(Place::Section(end.buffer().0), range, encoded);
+    let buffer = &mut collection.draft.header.sections[end.buffer().0];
+    (buffer.count, buffer.weight) = (buffer.count.saturating_add_signed(added), buffer.len);
 }
 
 /// Moves the innermost elements of a buffer to the tree.
@@ -213,5 +246,6 @@ async fn refill(collection: &mut Collection<'_>, end: End) -> Result<()> {
     };
     MIDDLE.visit(collection, end.ranks(BUFFER_ELEMENTS * 7 / 8, len), end, &mut take).await?;
     MIDDLE.remove_range(collection, end.ranks(count, len)).await?;
-    end.buffer().insert(collection, 0, &moved, count).await
+    splice_buffer(collection, end, 0..0, &moved, count.cast_signed());
+    Ok(())
 }

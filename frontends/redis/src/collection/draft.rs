@@ -69,6 +69,9 @@ impl Buffer {
     }
 
     fn overwrite(&mut self, offset: usize, new: &[u8]) {
+        if self.bytes[offset..][..new.len()] == *new {
+            return;
+        }
         let mut end = 0;
         loop {
             let old = &self.bytes[offset..][..new.len()];
@@ -215,6 +218,10 @@ impl Draft {
                 }
             }
         }
+    }
+
+    pub(super) fn is_changed(&self) -> bool {
+        self.head.change != Change::None || self.changed_pages().next().is_some()
     }
 
     /// The changed pages. New ones are in ascending order.

@@ -27,8 +27,12 @@ impl<'a> Element<'a> {
 
     pub(super) fn encode(self) -> Encoded {
         let mut encoded = Encoded::new();
-        push_number(&mut encoded, self.key.len() as u64);
-        push_number(&mut encoded, self.value.len() as u64 * 2 + u64::from(self.is_outside));
+        for number in [self.key.len(), self.value.len() * 2 + usize::from(self.is_outside)] {
+            match u8::try_from(number) {
+                Ok(byte @ ..0x80) => encoded.push(byte),
+                _ => push_number(&mut encoded, number as u64),
+            }
+        }
         encoded.reserve_exact(self.key.len() + self.value.len());
         encoded.extend_from_slice(self.key);
         encoded.extend_from_slice(self.value);
@@ -38,9 +42,25 @@ impl<'a> Element<'a> {
 
 /// Returns the elements of a page, each with the range of its bytes.
 #[inline]
-pub(super) fn elements(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, Element<'_>)> {
-    let mut start = 0;
-    std::iter::from_fn(move || element_at(bytes, start).inspect(|(range, _)| start = range.end))
+pub(super) fn elements(bytes: &[u8]) -> Elements<'_> {
+    Elements { bytes, start: 0 }
+}
+
+/// The iterator of [`elements`].
+pub(super) struct Elements<'a> {
+    bytes: &'a [u8],
+    start: usize,
+}
+
+impl<'a> Iterator for Elements<'a> {
+    type Item = (Range<usize>, Element<'a>);
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Self::Item> {
+        let (range, element) = element_at(self.bytes, self.start)?;
+        self.start = range.end;
+        Some((range, element))
+    }
 }
 
 /// Returns the element that begins at an offset.

@@ -218,7 +218,12 @@ impl<'c> Collection<'c> {
     }
 
     pub(crate) fn set_encoding(&mut self, encoding: Encoding) {
-        self.draft.header.encoding = encoding;
+        let draft = &mut *self.draft;
+        if std::mem::replace(&mut draft.header.encoding, encoding) != encoding
+            && draft.head.change == Change::None
+        {
+            draft.head.change = Change::Edited;
+        }
     }
 
     /// Returns a note: a section with a few bytes whose meaning the type defines.

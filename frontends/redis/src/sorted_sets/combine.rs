@@ -142,9 +142,15 @@ async fn combine(
     if combination.operation != SetOperation::Difference {
         inputs.sort_by_key(|input| input.len);
     }
-    match combination.operation {
-        SetOperation::Union => unite(db, &inputs, combination.aggregate).await,
-        _ => filter_first(db, &inputs, combination, enough).await,
+    let mut lens: Vec<_> = inputs.iter().map(|input| (input.len, input.key)).collect();
+    loop {
+        let members = match combination.operation {
+            SetOperation::Union => unite(db, &inputs, combination.aggregate).await?,
+            _ => filter_first(db, &inputs, combination, enough).await?,
+        };
+        if !db.has_any_expired(&mut lens).await? {
+            return Ok(members);
+        }
     }
 }
 

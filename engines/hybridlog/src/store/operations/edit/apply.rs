@@ -9,6 +9,9 @@ use crate::store::Store;
 use crate::store::operations::long::Manifest;
 use crate::store::operations::scratch::Scratch;
 
+/// Up to this many splices each move only the bytes behind them. More work on one copy of the value.
+const SPLICES_IN_PLACE: usize = 8;
+
 /// A prepared edit with the latches of its records.
 pub(crate) struct LatchedEdit<'g> {
     prepared: &'g PreparedEdit<'g>,
@@ -95,10 +98,13 @@ fn edit_record(record: &mut Latched<'_>, splices: Splices<'_>, expire_at: u64) {
         record.lengthen(effect.len, expire_at);
         return splices.iter().for_each(|splice| record.write(splice.offset, splice.inserted));
     }
-    let mut value = Scratch::take();
-    record.copy_value(&mut value);
-    splices.apply(&mut value);
-    record.overwrite(&value, expire_at);
+    let mut bytes = Scratch::take();
+    if !record.fits(effect.len_max, expire_at) || splices.iter().nth(SPLICES_IN_PLACE).is_some() {
+        record.copy_value(&mut bytes);
+        splices.apply(&mut bytes);
+        return record.overwrite(&bytes, expire_at);
+    }
+    record.splice(splices, expire_at, &mut bytes);
 }
 
 /// Pieces have zeros beyond the value's end, so a gap before a write needs no filling.
