@@ -101,7 +101,7 @@ proc tell_not_run {outcome block why} {
 set ::replaced {
     send_data_packet run_external_server_test spawn_server wait_server_started test_client_main
 }
-set ::wrapped {test tags start_server r}
+set ::wrapped {test tags start_server r assert_encoding}
 
 # The suite's messages to its runner.
 proc send_data_packet {fd status data {elapsed 0}} {
@@ -148,10 +148,20 @@ proc wrapped_test {name code {okpattern undefined} {tags {}}} {
 # A command of a test. One that only tunes the nodes of Redis' lists is not sent, so that the rest of
 # its test still runs.
 proc wrapped_r {args} {
-    if {[lindex $args 0] eq "debug" && [lindex $args 1] eq "quicklist-packed-threshold"} {
-        return OK
-    }
+    lassign $args name subcommand parameter
+    if {$name eq "debug" && $subcommand eq "quicklist-packed-threshold"} { return OK }
+    if {$name eq "config" && $subcommand eq "set" && $parameter eq "list-compress-depth"} { return OK }
     tailcall suite_r {*}$args
+}
+
+# Small lists and sets are listpacks since Redis 7.2. The tests of 7.0 look at the encoding before
+# they come to their point.
+set ::is_of_7_0 [string match {*"7.0.*} [exec cat src/version.h]]
+proc wrapped_assert_encoding {expected key} {
+    if {$::is_of_7_0 && "$expected [r type $key]" in {"quicklist list" "hashtable set"}} {
+        if {[r object encoding $key] eq "listpack"} return
+    }
+    suite_assert_encoding $expected $key
 }
 
 proc wrapped_tags {tags code} {

@@ -125,7 +125,7 @@ async fn deliver_new(
     let (state, len, after) = (State::of(stream)?, Deque::len(stream), group.last_id);
     let mut pending_ids = SmallVec::<[StreamId; 16]>::new();
     let mut deliver = |entry: EntryRef<'_>| {
-        group.entries_read = state.count_read(len, entry.id, group.entries_read);
+        group.entries_read = state.count_read(len, group.last_id, entry.id, group.entries_read);
         group.last_id = entry.id;
         if !read.acknowledges {
             pending_ids.push(entry.id);

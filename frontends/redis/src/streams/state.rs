@@ -75,10 +75,18 @@ impl State {
         ]
     }
 
-    /// Returns a group's count of read entries after it has read `id`, in a stream of `len`.
-    pub(super) fn count_read(&self, len: usize, id: StreamId, read: Option<u64>) -> Option<u64> {
+    /// Returns a group's count of read entries after it has gone on `from` an id to the entry `id`,
+    /// in a stream of `len`.
+    pub(super) fn count_read(
+        &self,
+        len: usize,
+        from: StreamId,
+        id: StreamId,
+        read: Option<u64>,
+    ) -> Option<u64> {
+        let has_missed_none = from >= self.first_id && !self.has_gap_from(len, from);
         match read {
-            Some(read) if !self.has_gap_from(len, id) => Some(read.wrapping_add(1)),
+            Some(read) if has_missed_none => Some(read.wrapping_add(1)),
             _ if self.entries_added == 0 => read,
             _ => self.added_up_to(len, id),
         }
@@ -86,8 +94,12 @@ impl State {
 
     /// Returns how many entries a group at `id` has yet to read, if the counters tell.
     pub(super) fn lag(&self, len: usize, id: StreamId, read: Option<u64>) -> Option<i64> {
-        if self.entries_added == 0 {
+        if self.entries_added == 0 || len == 0 {
             return Some(0);
+        }
+        // What was trimmed before the group read it is not waiting any more.
+        if id.max(self.max_deleted_id) < self.first_id {
+            return Some(len as i64);
         }
         let read = read.filter(|_| !self.has_gap_from(len, id)).or(self.added_up_to(len, id))?;
         Some(self.entries_added.wrapping_sub(read).cast_signed())
@@ -122,9 +134,17 @@ mod tests {
             State { first_id: id(3), last_id: id(9), entries_added: 9, ..State::default() };
         let lags = [0, 3, 4, 9, 10].map(|at| state.lag(7, id(at), None));
         assert_eq!(lags, [Some(7), Some(6), None, Some(0), None]);
-        assert_eq!(state.count_read(7, id(4), Some(3)), Some(4));
+        assert_eq!(state.count_read(7, id(3), id(4), Some(3)), Some(4));
         state.max_deleted_id = id(5);
         assert_eq!([3, 6].map(|at| state.lag(6, id(at), Some(at))), [None, Some(3)]);
-        assert_eq!(state.count_read(6, id(4), Some(3)), None);
+        assert_eq!(state.count_read(6, id(3), id(4), Some(3)), None);
+    }
+
+    #[test]
+    fn trimmed_entries_are_no_part_of_the_lag() {
+        let id = |millis| StreamId::new(millis, 0);
+        let state = State { first_id: id(5), last_id: id(9), entries_added: 9, ..State::default() };
+        assert_eq!(state.lag(5, id(1), Some(1)), Some(5));
+        assert_eq!(state.count_read(5, id(1), id(5), Some(1)), Some(5));
     }
 }

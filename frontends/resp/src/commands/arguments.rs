@@ -37,6 +37,15 @@ impl<'c> Context<'c> {
         number.filter(|number| *number >= least).ok_or(Refusal::text(refusal))
     }
 
+    /// Argument `index` as an integer of 32 bits.
+    pub(super) fn short_integer(&self, index: usize) -> Result<i32, Refusal> {
+        i32::try_from(self.integer(index)?).map_err(|_| {
+            Refusal::text(
+                "ERR value is out of range, value must between -2147483648 and 2147483647",
+            )
+        })
+    }
+
     /// Argument `index` as the count of a pop, if there is one.
     pub(super) fn pop_count(&self, index: usize) -> Result<Option<usize>, Refusal> {
         let count = |_| self.at_least(index, 0, "ERR value is out of range, must be positive");

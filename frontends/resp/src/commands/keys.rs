@@ -189,5 +189,5 @@ pub(super) async fn move_key(cx: &mut Context<'_>) -> Outcome {
 }
 
 fn database(cx: &Context<'_>, argument: usize) -> Result<KeyspaceId, Refusal> {
-    cx.shared.store.database(cx.integer(argument)?)
+    cx.shared.store.database(i64::from(cx.short_integer(argument)?))
 }

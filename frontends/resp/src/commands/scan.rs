@@ -67,8 +67,12 @@ fn parse<'c>(cx: &Context<'c>, first: usize) -> Result<ScanOptions<'c>, Refusal>
     Ok(options)
 }
 
+/// As in Redis, an empty cursor is 0, and a negative one wraps around.
 fn cursor_number(text: &[u8]) -> Option<u64> {
-    std::str::from_utf8(text).ok()?.parse().ok()
+    match std::str::from_utf8(text).ok()? {
+        "" => Some(0),
+        text => text.parse().ok().or_else(|| text.parse().ok().map(i64::cast_unsigned)),
+    }
 }
 
 pub(super) async fn scan(cx: &mut Context<'_>) -> Outcome {
