@@ -112,6 +112,8 @@ impl Db<'_> {
         // The push comes first, so that a list that is rotated never becomes empty.
         db.list_push(to.0, to.1, &[&element], false).await?;
         db.list_pop(from.0, from.1, 1, &mut |_| {}).await?;
+        // As in Redis, a move counts as one change.
+        db.tally.changes = db.tally.changes.saturating_sub(1);
         self.commit(scope).await?;
         Ok(Some(element))
     }
@@ -151,6 +153,8 @@ impl Db<'_> {
                 Refusal::NO_SUCH_KEY
             });
         }
+        // Redis makes room as if the old element stayed.
+        choose_encoding(&mut list, Some(element));
         Deque::remove_range(&mut list, ranks.clone()).await?;
         Deque::insert(&mut list, ranks.start, element).await?;
         commit(&mut list, "lset").await
@@ -228,26 +232,27 @@ pub(crate) async fn push_all(
         Deque::push(list, end, Element::new(&[], element)).await?;
         list.pace(done).await;
     }
-    choose_encoding(list);
+    choose_encoding(list, None);
     Ok(())
 }
 
 async fn commit(list: &mut Collection<'_>, event: &'static str) -> Result<()> {
-    choose_encoding(list);
+    choose_encoding(list, None);
     list.notify(Event::new(EventClass::LIST, event));
     list.commit().await
 }
 
 /// As in Redis, a list is a listpack up to the limit, and again when it has shrunk to half of it.
-fn choose_encoding(list: &mut Collection<'_>) {
+fn choose_encoding(list: &mut Collection<'_>, coming: Option<&[u8]>) {
     const LISTPACK_OVERHEAD_BYTES: usize = 7;
     let (elements_max, bytes_max) = match list.store().encoding_limit(EncodingLimit::ListSize) {
         limit @ 0.. => (limit.max(1) as usize, 8192),
         limit => (usize::MAX, 2048 << limit.unsigned_abs().min(5)),
     };
     let share = if list.encoding() == Encoding::Large { 2 } else { 1 };
-    let is_small = Deque::len(list) <= elements_max / share
-        && Deque::bytes(list) + LISTPACK_OVERHEAD_BYTES <= bytes_max / share;
+    let len = Deque::len(list) + usize::from(coming.is_some());
+    let bytes = Deque::bytes(list) + coming.map_or(0, <[u8]>::len) + LISTPACK_OVERHEAD_BYTES;
+    let is_small = len <= elements_max / share && bytes <= bytes_max / share;
     list.set_encoding(if is_small { Encoding::Listpack } else { Encoding::Large });
 }
 

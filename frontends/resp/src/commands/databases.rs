@@ -59,11 +59,7 @@ pub(super) const ROWS: &[CommandInfo] = &[
 ];
 
 pub(super) fn select(cx: &mut Context<'_>) -> Outcome {
-    let index = cx.integer(1)?;
-    let index = i32::try_from(index).map_err(|_| {
-        Refusal::text("ERR value is out of range, value must between -2147483648 and 2147483647")
-    })?;
-    let id = database(cx, index)?;
+    let id = database(cx, cx.short_integer(1)?)?;
     cx.session.keyspace = id;
     cx.session.client.database.store(id.0, std::sync::atomic::Ordering::Relaxed);
     cx.reply.ok();

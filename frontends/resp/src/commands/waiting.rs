@@ -6,20 +6,23 @@
 use std::time::Duration;
 
 use ferrokit_redis::Awaited;
+use ferrokit_redis::score::parse_score;
 
 use super::{Context, Refusal, client, metering, refuse, table};
 use crate::blocking::{Blocked, DeferredReply, Retry};
+use crate::measurements::TimedCalls;
 use crate::resp::{Command, parse_integer};
 use crate::session::special;
 
 /// How long a command waits. `None` is no limit.
 pub(super) type Timeout = Option<Duration>;
 
-/// Parses a timeout in seconds, which may have a fraction.
+/// Parses a timeout in seconds, which may have a fraction or be hexadecimal.
 pub(super) fn seconds(cx: &Context<'_>, index: usize) -> Result<Timeout, Refusal> {
     let seconds = std::str::from_utf8(cx.args.at(index)).ok().and_then(|it| it.parse::<f64>().ok());
     let seconds = seconds
         .filter(|it| !it.is_nan())
+        .or_else(|| parse_score(cx.args.at(index)))
         .ok_or(Refusal::text("ERR timeout is not a float or out of range"))?;
     of_millis(cx, (seconds * 1000.0).ceil() as i64)
 }
@@ -84,11 +87,17 @@ pub(crate) async fn retry(cx: &mut Context<'_>) -> bool {
     let mark = cx.reply.mark();
     client::tracking::remember(cx);
     cx.session.set_special(special::RETRYING, true);
+    let began = cx.shared.host.env.clock.monotonic();
     let outcome = cx.info.handler.run(cx).await;
     cx.session.set_special(special::RETRYING, false);
     if let Err(refusal) = outcome {
         metering::count_failed(cx.stats(), cx.info.number);
         refuse(cx, mark, refusal);
+    }
+    let time = cx.shared.host.env.clock.monotonic().saturating_sub(began);
+    if metering::is_slow(cx.shared, time) {
+        let taken = TimedCalls { number: cx.info.number, calls: 1, time };
+        metering::note_slow(cx.shared, cx.session, taken, cx.args);
     }
     cx.session.blocked.take().is_none()
 }
