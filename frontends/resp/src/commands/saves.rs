@@ -1,9 +1,12 @@
 //! Saves and the end of the server: SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE and SHUTDOWN.
 
+use std::time::Duration;
+
 use ferrokit_engine::ErrorKind;
 
 use super::table::{CommandInfo, category, flag};
 use super::{Context, Handler, Outcome, Refusal};
+use crate::client::Ending;
 use crate::saves::Purpose;
 use crate::shutdown::ShutdownFlags;
 
@@ -149,8 +152,23 @@ pub(super) async fn shutdown(cx: &mut Context<'_>) -> Outcome {
         return Err(Refusal::text("ERR Errors trying to SHUTDOWN. Check logs."));
     }
     cx.shared.request_shutdown();
+    wait_for_stop(cx).await;
     cx.session.is_closing = true;
     Ok(())
+}
+
+/// Keeps the connection until its worker has stopped listening, because the client takes its end for
+/// that of the server. The wait is short: a program that embeds the server may ignore the request.
+async fn wait_for_stop(cx: &Context<'_>) {
+    const STEP: Duration = Duration::from_millis(2);
+    const STEPS_MAX: usize = 100;
+    for _ in 0..STEPS_MAX {
+        let is_stopping = !matches!(cx.session.client.ending(), Ending::Open);
+        tokio::time::sleep(STEP).await;
+        if is_stopping {
+            return;
+        }
+    }
 }
 
 fn abort(cx: &mut Context<'_>) -> Outcome {
