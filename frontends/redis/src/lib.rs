@@ -6,11 +6,15 @@
 //! | [`store`] | [`Store`]: an engine with databases, locks, watches and an observer |
 //! | [`db`] | [`Db`]: one caller's view of one database, and the basic operations |
 //! | [`strings`], [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
+//! | [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`sort`] | the commands on collections |
+//! | `collection` | how collections are stored: heads, pages, tables and trees |
+//! | [`waiters`] | [`Waiter`]: the queues of blocking commands |
+//! | `encoding_limits` | [`EncodingLimit`]: the `*-max-*` parameters |
 //! | `parts`, `string_parts` | reads and edits of parts of values, and of strings |
 //! | [`rewrite`] | atomic changes of a string by a caller's own function |
 //! | `read_many` | consistent reads of several keys |
 //! | `scan_cursors` | SCAN, with cursors that stay valid |
-//! | [`transaction`] | [`Transaction`]: atomic changes of several keys |
+//! | [`transaction`], `overlay` | [`Transaction`]: atomic changes of several keys |
 //! | [`watch`] | [`WatchList`]: the keys that a client watches |
 //! | `stripes`, `claims` | the locks of keys: of one key for a write, of several for a transaction |
 //! | `named_locks`, `key_name` | which claim holds which keys of a stripe |
@@ -25,7 +29,7 @@
 //! | [`dump`] | the payloads of DUMP and RESTORE |
 //! | [`hyperloglog`] | HyperLogLog in the format of Redis |
 //! | [`lcs`] | the longest common subsequence |
-//! | [`decimal`], [`integer`], [`glob`] | numbers and patterns in the syntax of Redis |
+//! | [`decimal`], [`integer`], [`score`], [`glob`] | numbers and patterns in the syntax of Redis |
 
 #![forbid(unsafe_code)]
 
