@@ -3,14 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ferrokit_engine::{Durability, EngineUrl, Env, Error as EngineError, KvEngine};
+use ferrokit_engine::eviction::EvictionPolicy;
+use ferrokit_engine::{
+    DataLimit, Durability, EngineUrl, Env, Error as EngineError, KvEngine, block_on,
+};
 use ferrokit_redis::Store;
-use ferrokit_storage::{Host, IoBackend};
+use ferrokit_storage::{Host, IoBackend, ThreadBackground};
 
-use crate::backup;
 use crate::error::Result;
 use crate::handle::Ferrokit;
 use crate::oneshot::oneshot;
+use crate::{backup, pages};
 
 enum Engine {
     Url(String),
@@ -145,12 +148,18 @@ impl Builder {
     /// # Errors
     /// - `InvalidArgument` for an invalid URL, an engine that is not compiled in, and an unknown or
     ///   unsuitable option.
+    /// - `InvalidArgument` for a `data_limit` that evicts, if the store has large
+    ///   [collections](crate::collections#space). The limit of an engine that is already open
+    ///   counts as evicting.
     /// - `Unsupported` for a durability that the engine lacks.
     /// - `Locked` if the directory is already open.
     /// - The engine's errors.
     pub async fn open(self) -> Result<Ferrokit> {
         let is_stepped = self.host.as_ref().is_some_and(|host| host.background.is_stepped());
-        if is_stepped || matches!(self.engine, Engine::Opened(_)) {
+        if matches!(self.engine, Engine::Opened(_)) {
+            return self.assemble()?.check().await;
+        }
+        if is_stepped {
             return self.open_blocking();
         }
         let given = self.env.as_ref().or(self.host.as_ref().map(|host| &host.env));
@@ -169,7 +178,15 @@ impl Builder {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_blocking(self) -> Result<Ferrokit> {
-        let (engine, env) = match self.engine {
+        let unchecked = self.assemble()?;
+        match unchecked.host.clone() {
+            Some(host) => host.wait(unchecked.check()),
+            None => block_on(unchecked.check()),
+        }
+    }
+
+    fn assemble(self) -> Result<Unchecked> {
+        let (engine, env, host, may_evict) = match self.engine {
             Engine::Opened(engine) => {
                 let has_files = self.directory.is_some() || self.checkpoint.is_some();
                 if self.io.is_some() || self.host.is_some() || has_files {
@@ -177,7 +194,8 @@ impl Builder {
                                    checkpoint are for URLs";
                     return Err(EngineError::invalid("open", message).into());
                 }
-                (engine, self.env.unwrap_or_else(Env::system))
+                let is_limited = engine.stats().get("data_limit_bytes").is_some();
+                (engine, self.env.unwrap_or_else(Env::system), None, is_limited)
             }
             Engine::Url(url) => {
                 let mut host = match (self.host, self.io) {
@@ -208,7 +226,10 @@ impl Builder {
                     // This also refuses a path that was probably not meant to be a URL.
                     None => ferrokit_engines::open(&host, &url)?,
                 };
-                (engine, host.env)
+                // Opening has taken the options out of the parsed URL.
+                let limit = DataLimit::from_url(&EngineUrl::parse(&url)?)?;
+                let may_evict = limit.is_some_and(|it| it.policy != EvictionPolicy::NoEviction);
+                (engine, host.env.clone(), Some(host), may_evict)
             }
         };
         let store = Store::without_accesses(engine, &env);
@@ -218,6 +239,40 @@ impl Builder {
         if let Some(bytes) = self.string_bytes_max {
             store.set_string_bytes_max(bytes);
         }
-        Ok(Ferrokit::over(store))
+        Ok(Unchecked { store, host, may_evict })
+    }
+}
+
+/// A store whose pages have not been looked at, and to which nothing has been written yet.
+struct Unchecked {
+    store: Store,
+    /// `None` if the caller has opened the engine.
+    host: Option<Host>,
+    may_evict: bool,
+}
+
+impl Unchecked {
+    async fn check(self) -> Result<Ferrokit> {
+        let engine = &**self.store.engine();
+        if self.may_evict
+            && let Err(error) = pages::check_evictable(engine).await
+        {
+            if self.host.is_some() {
+                // The refusal tells the caller more than a failure to close would.
+                _ = engine.close().await;
+            }
+            return Err(error.into());
+        }
+        // A damaged block here must not make the other keys unreachable.
+        let may_have_pages = pages::may_exist(engine).await.unwrap_or(true);
+        let background = match self.host {
+            Some(host) => host.background,
+            None => Arc::new(ThreadBackground::new(self.store.env())),
+        };
+        let kv = Ferrokit::over(self.store, background);
+        if may_have_pages {
+            kv.shared.upkeep.start();
+        }
+        Ok(kv)
     }
 }

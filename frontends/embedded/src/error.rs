@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use ferrokit_redis::streams::GroupRefusal;
 use ferrokit_redis::{Refusal, RefusalKind};
 
 /// `Result` with this crate's [`Error`].
@@ -24,7 +25,7 @@ pub enum ErrorKind {
     NotFinite,
     /// A string would become longer than the limit.
     TooLong,
-    /// The key to rename does not exist.
+    /// The operation needs a key that does not exist.
     NoSuchKey,
     /// There is no database with this number.
     NoSuchDatabase,
@@ -36,6 +37,8 @@ pub enum ErrorKind {
     Refused,
     /// An error of the engine: see [`engine_error`](Error::engine_error).
     Engine(ferrokit_engine::ErrorKind),
+    /// The stream has no consumer group of this name.
+    NoSuchGroup,
 }
 
 /// The error of an operation. Its text includes that of the cause. So it has no
@@ -93,6 +96,11 @@ impl From<ferrokit_engine::Error> for Error {
     }
 }
 
+/// Whether the text of a refusal begins with `code`.
+pub(crate) fn has_code(refusal: &Refusal, code: &str) -> bool {
+    matches!(refusal, Refusal::Text(text) if text.starts_with(code))
+}
+
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         let (kind, message) = match refusal.kind() {
@@ -115,6 +123,12 @@ impl From<Refusal> for Error {
             RefusalKind::NoSuchKey => (ErrorKind::NoSuchKey, "there is no such key"),
             RefusalKind::NoSuchDatabase => {
                 (ErrorKind::NoSuchDatabase, "there is no database of that number")
+            }
+            _ if has_code(&refusal, "NOGROUP") => {
+                (ErrorKind::NoSuchGroup, "there is no such consumer group")
+            }
+            _ if has_code(&refusal, &GroupRefusal::NO_STREAM.into_text()) => {
+                (ErrorKind::NoSuchKey, "there is no such stream")
             }
             _ => {
                 return match refusal {

@@ -1,14 +1,16 @@
 //! [`Ferrokit`]: the handle of a store.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
+use async_lock::OnceCell;
 use ferrokit_engine::{
     Capabilities, Durability, KeyspaceId, KeyspaceLen, KvEngine, Stats, UnixMillis,
 };
 use ferrokit_redis::{ClientId, Db, Refusal, Store, Tally};
+use ferrokit_storage::Background;
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::upkeep::Upkeep;
 use crate::watch::Watches;
 
 /// Runs one operation of a view `$db` of the handle `$kv`, and waits until what it saw and wrote is
@@ -30,19 +32,11 @@ pub(crate) use run;
 
 /// The state that all handles of a store share.
 pub(crate) struct Shared {
-    pub(crate) store: Store,
+    pub(crate) store: Arc<Store>,
     pub(crate) watches: Arc<Watches>,
-    /// Whether a task is running [`Ferrokit::collect_expired`].
-    is_collecting: AtomicBool,
-}
-
-/// Clears the flag when a collection ends or is dropped.
-struct CollectionGuard<'a>(&'a AtomicBool);
-
-impl Drop for CollectionGuard<'_> {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::Release);
-    }
+    pub(crate) upkeep: Upkeep,
+    /// Set when the store is closed, which ends waiting operations.
+    pub(crate) closed: OnceCell<()>,
 }
 
 /// A handle of one database of a store. Clones are cheap and refer to the same store. A handle can
@@ -75,11 +69,13 @@ impl std::fmt::Debug for Ferrokit {
 }
 
 impl Ferrokit {
-    pub(crate) fn over(store: Store) -> Self {
+    pub(crate) fn over(store: Store, background: Arc<dyn Background>) -> Self {
+        let store = Arc::new(store);
+        let upkeep = Upkeep::new(Arc::clone(&store), background);
         let watches = Arc::new(Watches::new(store.databases()));
         // The store is new, so it has no other observer.
         let _only_one = store.set_observer(Arc::clone(&watches) as _);
-        let shared = Arc::new(Shared { store, watches, is_collecting: AtomicBool::new(false) });
+        let shared = Arc::new(Shared { store, watches, upkeep, closed: OnceCell::new() });
         Self { shared, keyspace: KeyspaceId::DEFAULT, durability: None }
     }
 
@@ -187,7 +183,8 @@ impl Ferrokit {
     /// Expired keys are absent without it, and their space is freed when an operation meets them.
     /// Call it some times a second if keys expire that no operation touches again, as in a cache.
     /// It does nothing while another task is running it. `hybridlog` needs no such calls, because
-    /// it frees space when its memory runs short.
+    /// it frees space when its memory runs short. Nor do the pages of large
+    /// [collections](crate::collections#space), which are freed in the background.
     ///
     /// ```
     /// # ferrokit::block_on(async {
@@ -204,11 +201,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn collect_expired(&self, entries: usize) -> Result<()> {
-        if self.shared.is_collecting.swap(true, Ordering::AcqRel) {
-            return Ok(());
-        }
-        let _turn = CollectionGuard(&self.shared.is_collecting);
-        Ok(self.shared.store.run_expiry_cycle(entries).await?)
+        Ok(self.shared.upkeep.run_cycle(entries).await?)
     }
 
     /// Makes all earlier writes at [`Durability::Os`] or above durable at `level`.
@@ -221,7 +214,7 @@ impl Ferrokit {
 
     /// Closes the store for all its handles. On completion, all writes at [`Durability::Os`] and
     /// above are on the device, and the directory can be opened again. Later operations return
-    /// `Closed`, and watches end. Closing twice is not an error.
+    /// `Closed`, as do waiting ones, and watches end. Closing twice is not an error.
     ///
     /// If the last handle is dropped without closing, the effect on durability is that of a crash
     /// of the process: every write keeps the durability that it had.
@@ -229,6 +222,8 @@ impl Ferrokit {
     /// # Errors
     /// The engine's errors. Completed writes keep their durability.
     pub async fn close(&self) -> Result<()> {
+        self.shared.upkeep.stop();
+        _ = self.shared.closed.set(()).await;
         let closed = self.engine().close().await;
         self.shared.watches.close();
         Ok(closed?)
@@ -245,6 +240,7 @@ impl Ferrokit {
 
     /// The outcome of an operation, after all that it saw and wrote is durable.
     pub(crate) async fn settle<T>(&self, tally: Tally, outcome: Result<T, Refusal>) -> Result<T> {
+        self.shared.upkeep.note_operation();
         if let Err(Refusal::Engine(error)) = outcome {
             return Err(error.into());
         }

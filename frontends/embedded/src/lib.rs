@@ -23,6 +23,8 @@
 //! | [`builder`] | [`Builder`], [`open`]: the options of a store, and how it is opened |
 //! | [`handle`] | [`Ferrokit`]: the handle of a database |
 //! | `strings`, `keys` | its operations on strings, and on keys of any type |
+//! | [`collections`] | handles of lists, hashes, sets, sorted sets and streams |
+//! | `pages`, `upkeep` | the pages of large collections: checks at opening, deletion in the background |
 //! | [`scan`], [`sweep`] | [`Scan`], [`Keys`]: streams over keys, ordered and unordered |
 //! | [`batch`], [`transaction`] | [`Batch`], [`Transaction`]: atomic changes of several keys |
 //! | [`snapshot`], `backup` | [`Snapshot`]; checkpoints, and new stores made from them |
@@ -32,8 +34,8 @@
 //!
 //! # Any executor, or none
 //! The futures are `Send`, need no particular runtime and start no task. tokio, smol and
-//! [`block_on`] all run them. Engines start threads; so do opening a store and waiting for the
-//! expiry of a watched key.
+//! [`block_on`] all run them. Engines start threads; so do opening a store, waiting for a
+//! timeout or the expiry of a watched key, and freeing the space of collections.
 //!
 //! An operation whose data are in memory is usually ready at the first poll. A task that works for
 //! long is made to wait now and then, so that other tasks of its thread can run and a timeout
@@ -55,21 +57,28 @@ pub mod batch;
 pub mod blocking;
 pub mod builder;
 mod chunks;
+pub mod collections;
 pub mod error;
 pub mod handle;
 mod keys;
 mod oneshot;
 mod operations;
 pub mod options;
+mod pages;
 pub mod scan;
 pub mod snapshot;
 mod strings;
 pub mod sweep;
 pub mod transaction;
+mod upkeep;
 pub mod watch;
 
 pub use batch::Batch;
 pub use builder::Builder;
+pub use collections::{
+    Consumer, Elements, End, Group, GroupStart, Hash, List, Set, SortedSet, Stream, StreamEntry,
+    StreamId,
+};
 pub use error::{Error, ErrorKind, Result};
 pub use handle::Ferrokit;
 pub use options::{SetOptions, SetOutcome, Swap, Ttl, Update};

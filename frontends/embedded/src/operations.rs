@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ferrokit_engine::Entry;
+use ferrokit_redis::decimal::Number;
 use ferrokit_redis::{Db, Expiry, ManyVisitor, Refusal, Result, Rewrite, Value, pace};
 
 use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update};
@@ -66,11 +67,13 @@ pub(crate) async fn get_range(db: &mut Db<'_>, key: &[u8], start: i64, end: i64)
     Ok(part)
 }
 
+/// Converts by way of decimal text, which Redis reads exactly: 0.1 is a tenth.
+pub(crate) fn decimal(number: f64) -> Result<Number> {
+    Number::parse(number.to_string().as_bytes()).ok_or(Refusal::NOT_A_FLOAT)
+}
+
 pub(crate) async fn incr_by_float(db: &mut Db<'_>, key: &[u8], delta: f64) -> Result<f64> {
-    // As decimal text, which Redis reads exactly: 0.1 is a tenth.
-    let text = delta.to_string();
-    let delta = ferrokit_redis::decimal::Number::parse(text.as_bytes());
-    let sum = db.incr_by_float(key, delta.ok_or(Refusal::NOT_A_FLOAT)?).await?;
+    let sum = db.incr_by_float(key, decimal(delta)?).await?;
     sum.parse().map_err(|_| Refusal::NOT_FINITE)
 }
 

@@ -14,9 +14,9 @@ use crate::handle::Ferrokit;
 use crate::operations::owned;
 
 /// The default number of entries in a chunk.
-const CHUNK_ENTRIES: usize = 256;
+pub(crate) const CHUNK_ENTRIES: usize = 256;
 /// The most entries in a chunk. Other tasks of the thread wait while it is read.
-const CHUNK_ENTRIES_MAX: usize = 1000;
+pub(crate) const CHUNK_ENTRIES_MAX: usize = 1000;
 /// Key and value bytes in a chunk.
 const CHUNK_BYTES: usize = 1 << 20;
 

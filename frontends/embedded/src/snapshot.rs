@@ -20,6 +20,9 @@ const KEYS_PER_READ: usize = 256;
 /// A consistent view of the store at one moment. No later write, flush or expiry changes what it
 /// reads, and all of it is durable at the level it was written with. Clones refer to the same
 /// snapshot. Dropping the last one frees the older versions that it needed.
+///
+/// A snapshot has the keys of collections, but cannot read their elements. A
+/// [transaction](Ferrokit::transaction) gives a consistent view of those.
 #[derive(Clone)]
 pub struct Snapshot {
     pub(crate) view: Arc<dyn EngineSnapshot>,

@@ -57,7 +57,6 @@ impl Fetch for FetchKeys {
 /// A key that exists from the beginning to the end is returned at least once, possibly more often.
 /// A key that is added or removed meanwhile may be missing. The stream ends even under constant
 /// writes.
-/// that is new or removed meanwhile comes or does not. It ends even under constant writes.
 pub struct Keys {
     chunks: Chunks<FetchKeys>,
 }

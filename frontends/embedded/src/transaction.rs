@@ -1,5 +1,6 @@
 //! [`Transaction`]: reads and changes several keys atomically.
 
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,10 +23,12 @@ use crate::options::{SetOptions, SetOutcome, Ttl, Update, after};
 /// keys can be used freely.
 #[must_use = "dropped without a commit, it changes nothing"]
 pub struct Transaction<'a> {
-    kv: &'a Ferrokit,
-    inner: ferrokit_redis::Transaction<'a>,
+    pub(crate) kv: &'a Ferrokit,
+    pub(crate) inner: ferrokit_redis::Transaction<'a>,
     /// Sorted.
-    keys: Vec<Bytes>,
+    pub(crate) keys: Vec<Bytes>,
+    /// Moves between collections that may have written only one of the two.
+    pub(crate) unfinished_moves: AtomicUsize,
 }
 
 /// Runs one operation on a key inside a transaction.
@@ -33,7 +36,7 @@ macro_rules! inside {
     ($transaction:expr, $key:expr, |$db:ident, $name:ident| $operation:expr) => {{
         let transaction: &mut Transaction<'_> = $transaction;
         let $name: &[u8] = $key.as_ref();
-        transaction.check($name)?;
+        check_locked(&transaction.keys, $name)?;
         transaction.kv.shared.store.pause().await;
         let mut tally = Tally::default();
         let outcome = {
@@ -74,26 +77,36 @@ impl Ferrokit {
         keys.dedup();
         let locked = KeySet::of(keys.iter().map(|key| (self.keyspace, &key[..])));
         let begun = ferrokit_redis::Transaction::begin(&self.shared.store, locked).await;
-        Transaction { kv: self, inner: begun.with_durability(self.durability()), keys }
+        Transaction {
+            kv: self,
+            inner: begun.with_durability(self.durability()),
+            keys,
+            unfinished_moves: AtomicUsize::new(0),
+        }
     }
 }
 
-impl Transaction<'_> {
-    fn check(&self, key: &[u8]) -> Result<()> {
-        if self.keys.binary_search_by(|known| known[..].cmp(key)).is_ok() {
-            return Ok(());
-        }
-        let message = format!("the transaction was not begun with \"{}\"", key.escape_ascii());
-        Err(Error::new(ErrorKind::NotInTransaction, message))
+/// Fails unless `key` is among the sorted keys of a transaction.
+pub(crate) fn check_locked(keys: &[Bytes], key: &[u8]) -> Result<()> {
+    if keys.binary_search_by(|known| known[..].cmp(key)).is_ok() {
+        return Ok(());
     }
+    let message = format!("the transaction was not begun with \"{}\"", key.escape_ascii());
+    Err(Error::new(ErrorKind::NotInTransaction, message))
+}
 
+impl Transaction<'_> {
     /// Makes all writes visible at once, and completes when they are durable.
     ///
     /// # Errors
     /// `InvalidArgument` if the writes exceed the engine's largest batch, and `Unsupported`:
     /// nothing was written. After other errors of the engine, either all writes took effect or
-    /// none.
+    /// none. `Refused`, with nothing written, if a move between collections was cancelled or failed
+    /// in the engine.
     pub async fn commit(self) -> Result<()> {
+        if self.unfinished_moves.into_inner() > 0 {
+            return Err(Error::new(ErrorKind::Refused, "a move of the transaction did not finish"));
+        }
         let mut tally = Tally::default();
         let outcome = self.inner.commit(ClientId::default(), &mut tally).await;
         self.kv.settle(tally, outcome).await

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_engine::{Entry, KeyspaceId, UnixMillis};
 use ferrokit_redis::{
-    ClientId, Event, Interest, KeySet, Observer, Refusal, Store, Transaction, Value,
+    ClientId, Event, Interest, KeySet, Observer, Refusal, Store, Transaction, Type, Value,
 };
 
 use crate::error::{Error, ErrorKind, Result};
@@ -177,15 +177,17 @@ fn tell_all(database: &OfDatabase, told: Told) {
 /// The state of a key at one moment.
 struct KeyState {
     value: Result<Option<Bytes>>,
+    kind: Option<Type>,
     expire_at: Option<UnixMillis>,
 }
 
 /// Reads the key. An error ends the watch.
 async fn look(kv: &Ferrokit, key: &[u8]) -> Result<KeyState> {
-    let mut state = KeyState { value: Ok(None), expire_at: None };
+    let mut state = KeyState { value: Ok(None), kind: None, expire_at: None };
     let mut visit = |entry: Entry<'_>| {
         let string = Value::decode(entry.value).as_string();
         state.value = string.map(|bytes| Some(owned(bytes))).ok_or(Refusal::WRONG_TYPE.into());
+        state.kind = Value::decode(entry.value).kind();
         state.expire_at = entry.expire_at;
     };
     run!(kv, db => db.peek(key, &mut visit))?;
@@ -248,7 +250,7 @@ type Waiting = Pin<Box<dyn Future<Output = Result<Option<KeyState>>> + Send>>;
 /// Each item is the key's value after a change, and is durable. If changes follow each other faster
 /// than they are read, only the last one is certain to be returned. The stream ends when the store
 /// is closed, and after an error of the engine. If the key gets a value of another type, the item
-/// is the error `WrongType`, and the watch goes on.
+/// is the error `WrongType`, and the watch goes on. Use [`changed`](Self::changed) for collections.
 pub struct Watch {
     kv: Ferrokit,
     key: Bytes,
@@ -315,10 +317,20 @@ impl Watch {
 
     /// The next change; see [`Watch`].
     pub async fn next(&mut self) -> Option<Result<Option<Bytes>>> {
-        poll_fn(|cx| self.poll_change(cx)).await
+        poll_fn(|cx| self.poll_value(cx)).await
     }
 
-    fn poll_change(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Option<Bytes>>>> {
+    /// Like [`next`](Self::next) for a key of any type: returns the key's type instead of its value.
+    /// Every write to a collection is a change, also the delivery of entries to a consumer group.
+    pub async fn changed(&mut self) -> Option<Result<Option<Type>>> {
+        poll_fn(|cx| self.poll_change(cx).map_ok(|state| state.kind)).await
+    }
+
+    fn poll_value(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Option<Bytes>>>> {
+        self.poll_change(cx).map(|change| change.map(|state| state?.value))
+    }
+
+    fn poll_change(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<KeyState>>> {
         if self.is_over {
             return Poll::Ready(None);
         }
@@ -331,7 +343,7 @@ impl Watch {
         Poll::Ready(match change {
             Ok(Some(state)) => {
                 self.expire_at = state.expire_at;
-                Some(state.value)
+                Some(Ok(state))
             }
             Ok(None) => {
                 self.is_over = true;
@@ -349,6 +361,6 @@ impl futures_core::Stream for Watch {
     type Item = Result<Option<Bytes>>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_change(cx)
+        self.poll_value(cx)
     }
 }

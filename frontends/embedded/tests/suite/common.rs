@@ -40,6 +40,11 @@ impl Case {
         self.host.wait(future)
     }
 
+    /// Runs a test body that uses `?`. It has to be `Send`, as users need for spawning.
+    pub(crate) fn run(&self, body: impl Future<Output = ferrokit::Result<()>> + Send) {
+        self.wait(body).unwrap();
+    }
+
     pub(crate) fn close(self) {
         self.host.wait(self.kv.close()).unwrap();
     }
@@ -84,4 +89,9 @@ pub(crate) use on_engine;
 /// The value as text, for comparisons.
 pub(crate) fn text(value: Option<ferrokit::Bytes>) -> Option<String> {
     value.map(|bytes| String::from_utf8(bytes.to_vec()).unwrap())
+}
+
+/// Ascending names, enough of them for a collection to have pages.
+pub(crate) fn many_names() -> Vec<String> {
+    (0..300).map(|number| format!("{number:0100}")).collect()
 }

@@ -17,8 +17,11 @@ macro_rules! example {
 example!(backup, "../../examples/backup.rs");
 example!(counters, "../../examples/counters.rs");
 example!(engine_swap, "../../examples/engine_swap.rs");
+example!(event_log, "../../examples/event_log.rs");
+example!(leaderboard, "../../examples/leaderboard.rs");
 example!(login_cache, "../../examples/login_cache.rs");
 example!(queue, "../../examples/queue.rs");
+example!(reliable_queue, "../../examples/reliable_queue.rs");
 
 /// Runs `body` with a directory of its own.
 fn with_directory(name: &str, body: impl FnOnce(&str)) {
@@ -62,5 +65,16 @@ fn the_login_cache_example_runs() {
 fn the_queue_example_runs() {
     with_directory("queue", |directory| {
         smol::block_on(queue::run(&format!("lsm:{directory}"))).unwrap();
+    });
+}
+
+#[test]
+fn the_examples_of_collections_run() {
+    with_directory("collections", |directory| {
+        for url in ["memory:", &format!("lsm:{directory}")] {
+            leaderboard::run(url).unwrap();
+            smol::block_on(reliable_queue::run(url)).unwrap();
+            block_on(event_log::run(url)).unwrap();
+        }
     });
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 mod backup;
+mod collections;
 mod common;
 mod durability;
 mod examples;
@@ -11,8 +12,10 @@ mod fairness;
 mod keys;
 mod model;
 mod opening;
+mod pages;
 mod races;
 mod ranges;
 mod several_keys;
 mod strings;
+mod waiting;
 mod watches;

@@ -12,6 +12,8 @@
 //! # Ok::<(), ferrokit::Error>(())
 //! ```
 
+mod collections;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use bytes::Bytes;
 use ferrokit_engine::{CheckpointInfo, Durability, KeyspaceLen, UnixMillis, block_on};
 use ferrokit_redis::Type;
 
+pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream};
 use crate::error::Result;
 use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update};
 use crate::{Batch, Builder, IntoKeyRange};
@@ -65,6 +68,7 @@ macro_rules! blocking {
         )*
     };
 }
+use blocking;
 
 impl Ferrokit {
     /// The handle with futures.
@@ -153,7 +157,8 @@ impl Ferrokit {
     }
 
     /// Begins a transaction; see [`transaction`](crate::Ferrokit::transaction). Its own operations
-    /// are futures, to be waited for with [`block_on`].
+    /// are futures, to be waited for with [`block_on`]. Its collections have blocking forms:
+    /// `transaction.list("jobs").blocking()`.
     pub fn transaction(
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
@@ -231,6 +236,13 @@ impl<S> Iter<S> {
     #[must_use]
     pub fn with(self, tell: impl FnOnce(S) -> S) -> Self {
         Self(tell(self.0))
+    }
+}
+
+impl Iter<crate::Watch> {
+    /// Waits for the next change of a key of any type; see [`changed`](crate::Watch::changed).
+    pub fn changed(&mut self) -> Option<Result<Option<Type>>> {
+        block_on(self.0.changed())
     }
 }
 

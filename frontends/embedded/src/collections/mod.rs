@@ -1,0 +1,147 @@
+//! Handles of collections: [`List`], [`Hash`](struct@Hash), [`Set`], [`SortedSet`] and [`Stream`].
+//!
+//! ```
+//! # ferrokit::block_on(async {
+//! let kv = ferrokit::open("memory:").await?;
+//! kv.list("jobs").push_back("resize").await?;
+//!
+//! let mut start = kv.transaction(["jobs", "running"]).await;
+//! if let Some(job) = start.list("jobs").pop_front().await? {
+//!     start.hash("running").set(job, "worker 1").await?;
+//! }
+//! start.commit().await?;
+//! assert!(kv.hash("running").contains("resize").await?);
+//! # kv.close().await
+//! # }).unwrap();
+//! ```
+//!
+//! A handle only names a key, and is cheap to make and to clone. An absent key is an empty
+//! collection. Removing the last element removes the key, except for a stream. Each operation is
+//! atomic, and as durable as those of the [`Ferrokit`] that made the handle. Operations on keys, such
+//! as [`del`](Ferrokit::del) and [`expire`](Ferrokit::expire), work on collections too.
+//!
+//! The lifetime of a handle is that of its [`Transaction`], and `'static` outside of one.
+//!
+//! # Errors
+//! Every operation fails with `WrongType` for a key of another type, with `NotInTransaction` for a
+//! key that its transaction has not locked, and with the engine's errors.
+//!
+//! # Waiting
+//! A method whose name begins with `wait_` waits until it has something to return, or until its
+//! timeout is over. A timeout of `None` never ends; one of zero tries once. Closing the store ends
+//! the wait with `Closed`.
+//!
+//! - The waiters of a key are served in the order of their arrival. A call that does not wait may
+//!   overtake them. A waiting future that is neither polled nor dropped holds up those behind it.
+//! - A call that times out has taken nothing. For that the timeout interrupts no attempt, not even
+//!   one that waits for a transaction to release the key.
+//! - Inside a transaction no other writer can reach the key. So the call tries once, and returns.
+//!
+//! # Cancellation
+//! A future that is dropped while it waits for an element takes nothing, and the next waiter moves
+//! up. A future that is dropped while its write is being applied or made durable may have taken its
+//! element without returning it:
+//!
+//! | operation | the element is then |
+//! |---|---|
+//! | a pop | lost |
+//! | a move | in the destination |
+//! | a read of a [`Consumer`] | pending for that consumer |
+//!
+//! So prefer the `timeout` argument to an executor's timeout, and use a move or a consumer group for
+//! work that must not be lost. A transaction refuses to commit if one of its moves was cut short.
+//!
+//! # Space
+//! A large collection is stored in many pages. Removing or overwriting its key takes constant time,
+//! and so does its expiry. A background thread deletes the pages afterwards. It searches for those
+//! of overwritten and expired keys only while the store is in use.
+//!
+//! With a `data_limit` in the URL each collection stays one value, so that it is evicted as a whole.
+//! The engine's largest value then limits its size.
+
+mod consumer;
+mod elements;
+mod group;
+mod hash;
+mod list;
+mod set;
+mod sorted_ranges;
+mod sorted_set;
+mod stream;
+mod target;
+mod wait;
+
+pub use ferrokit_redis::End;
+pub use ferrokit_redis::sets::SetOperation;
+pub use ferrokit_redis::sorted_sets::{AddConditions, Added, Aggregate, Combination};
+pub use ferrokit_redis::streams::{ConsumerInfo, Delivery, GroupInfo, PendingEntry, StreamId};
+
+pub use self::consumer::Consumer;
+pub use self::elements::Elements;
+pub use self::group::{Group, GroupStart};
+pub use self::hash::Hash;
+pub use self::list::List;
+pub use self::set::Set;
+pub use self::sorted_set::SortedSet;
+pub use self::stream::{Stream, StreamEntry};
+use self::target::Target;
+use crate::{Ferrokit, Transaction, blocking};
+
+/// Defines the methods that make handles, and those that all handles have.
+macro_rules! handles {
+    ($($method:ident -> $handle:ident, $noun:literal;)*) => {$(
+        impl Ferrokit {
+            #[doc = concat!("A handle of the ", $noun, " under a key.")]
+            pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
+                $handle(Target::new(self, key.as_ref()))
+            }
+        }
+
+        impl Transaction<'_> {
+            #[doc = concat!("A handle of the ", $noun, " under a key of this transaction.")]
+            pub fn $method(&mut self, key: impl AsRef<[u8]>) -> $handle<'_> {
+                $handle(Target::inside(self, key.as_ref()))
+            }
+        }
+
+        impl blocking::Ferrokit {
+            #[doc = concat!("A handle of the ", $noun, " under a key.")]
+            pub fn $method(&self, key: impl AsRef<[u8]>) -> blocking::$handle<'static> {
+                self.as_async().$method(key).blocking()
+            }
+        }
+
+        impl $handle<'_> {
+            /// The key.
+            pub fn key(&self) -> &bytes::Bytes {
+                &self.0.key
+            }
+
+            #[doc = concat!("Whether the ", $noun, " is empty or absent.")]
+            pub async fn is_empty(&self) -> crate::Result<bool> {
+                Ok(self.len().await? == 0)
+            }
+        }
+    )*};
+}
+
+handles! {
+    list -> List, "list";
+    hash -> Hash, "hash";
+    unordered_set -> Set, "set";
+    sorted_set -> SortedSet, "sorted set";
+    stream -> Stream, "stream";
+}
+
+fn slices(items: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
+    items.iter().map(AsRef::as_ref).collect()
+}
+
+fn pairs(items: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Vec<(&[u8], &[u8])> {
+    items.iter().map(|(name, value)| (name.as_ref(), value.as_ref())).collect()
+}
+
+/// A count or an index for ferrokit-redis, where a negative one has another meaning.
+fn signed(number: usize) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}

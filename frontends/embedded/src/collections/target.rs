@@ -1,0 +1,131 @@
+//! [`Target`]: the key of a handle, and the store or transaction in which its operations run.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use async_lock::{Mutex, MutexGuard};
+use bytes::Bytes;
+use ferrokit_redis::transaction::Overlay;
+use ferrokit_redis::{Db, Tally};
+
+use crate::transaction::check_locked;
+use crate::{Ferrokit, Result, Transaction};
+
+/// Runs one operation of a view `$db`, and waits until what it saw and wrote is durable.
+macro_rules! on {
+    ($target:expr, |$db:ident, $key:pat_param| $operation:expr) => {{
+        let mut call = $target.call().await?;
+        let outcome = {
+            let (mut $db, $key) = call.view();
+            $crate::collections::target::boxed($operation).await
+        };
+        call.settle(outcome).await
+    }};
+}
+pub(super) use on;
+
+pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Keeps the large, deeply nested futures of collections out of the callers' own.
+pub(super) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
+    Box::pin(future)
+}
+
+#[derive(Clone)]
+pub(super) struct Target<'a> {
+    pub(super) kv: Ferrokit,
+    pub(super) key: Bytes,
+    transaction: Option<Arc<Borrowed<'a>>>,
+}
+
+/// What a handle borrows from its transaction.
+struct Borrowed<'a> {
+    /// Clones of the handle take turns.
+    overlay: Mutex<&'a mut Overlay>,
+    keys: &'a [Bytes],
+    unfinished_moves: &'a AtomicUsize,
+}
+
+/// One running operation.
+pub(super) struct Call<'t, 'a> {
+    pub(super) target: &'t Target<'a>,
+    overlay: Option<MutexGuard<'t, &'a mut Overlay>>,
+    tally: Tally,
+}
+
+impl std::fmt::Debug for Target<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.key.fmt(f)
+    }
+}
+
+impl<'a> Target<'a> {
+    pub(super) fn new(kv: &Ferrokit, key: &[u8]) -> Self {
+        Self { kv: kv.clone(), key: Bytes::copy_from_slice(key), transaction: None }
+    }
+
+    pub(super) fn inside(transaction: &'a mut Transaction<'_>, key: &[u8]) -> Self {
+        let Transaction { kv, inner, keys, unfinished_moves } = transaction;
+        let borrowed = Borrowed { overlay: Mutex::new(inner.overlay()), keys, unfinished_moves };
+        Self { transaction: Some(Arc::new(borrowed)), ..Self::new(kv, key) }
+    }
+
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// Returns a key, if an operation may use it.
+    pub(super) fn admit<'k>(&self, key: &'k [u8]) -> Result<&'k [u8]> {
+        self.transaction.iter().try_for_each(|borrowed| check_locked(borrowed.keys, key))?;
+        Ok(key)
+    }
+
+    /// Returns this key and then the others, if an operation may use them.
+    pub(super) fn with<'k>(&'k self, others: &'k [impl AsRef<[u8]>]) -> Result<Vec<&'k [u8]>> {
+        let keys = std::iter::once(&self.key[..]).chain(others.iter().map(AsRef::as_ref));
+        keys.map(|key| self.admit(key)).collect()
+    }
+
+    pub(super) async fn call(&self) -> Result<Call<'_, 'a>> {
+        self.admit(&self.key)?;
+        self.kv.shared.store.pause().await;
+        let overlay = match &self.transaction {
+            Some(borrowed) => Some(borrowed.overlay.lock().await),
+            None => None,
+        };
+        Ok(Call { target: self, overlay, tally: Tally::default() })
+    }
+
+    /// Runs a move. That is two writes to a transaction, which must not commit only the first.
+    pub(super) async fn moving<T>(
+        &self,
+        operation: Boxed<'_, ferrokit_redis::Result<T>>,
+    ) -> ferrokit_redis::Result<T> {
+        let Some(borrowed) = &self.transaction else { return operation.await };
+        borrowed.unfinished_moves.fetch_add(1, Ordering::Relaxed);
+        let outcome = operation.await;
+        if !matches!(outcome, Err(ferrokit_redis::Refusal::Engine(_))) {
+            borrowed.unfinished_moves.fetch_sub(1, Ordering::Relaxed);
+        }
+        outcome
+    }
+}
+
+impl Call<'_, '_> {
+    pub(super) fn view(&mut self) -> (Db<'_>, &[u8]) {
+        let db = self.target.kv.view(&mut self.tally);
+        match &mut self.overlay {
+            Some(overlay) => (db.inside(overlay), &self.target.key),
+            None => (db, &self.target.key),
+        }
+    }
+
+    pub(super) async fn settle<T>(self, outcome: ferrokit_redis::Result<T>) -> Result<T> {
+        drop(self.overlay);
+        if self.tally.changes > 0 {
+            self.target.kv.shared.upkeep.start();
+        }
+        self.target.kv.settle(self.tally, outcome).await
+    }
+}

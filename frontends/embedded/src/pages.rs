@@ -1,0 +1,36 @@
+//! What opening a store has to know about the pages of large collections.
+
+use ferrokit_engine::{Entry, Error, KeyspaceId, KvEngine, ReadOptions, Result, SweepCursor};
+
+/// Here ferrokit-redis keeps a record for each collection with pages, under its 64-bit id.
+const OWNERS: KeyspaceId = KeyspaceId(17);
+/// A key in [`OWNERS`] that is written before the first page.
+const HAS_PAGED: &[u8] = b"paged";
+const SWEPT_AT_ONCE: usize = 256;
+
+/// Whether the store has ever had pages.
+pub(crate) async fn may_exist(engine: &dyn KvEngine) -> Result<bool> {
+    if engine.capabilities().max_keyspaces <= OWNERS.0 {
+        return Ok(false);
+    }
+    Ok(engine.get_with(OWNERS, HAS_PAGED, &ReadOptions::APPLIED, &mut |_| {}).await?.found > 0)
+}
+
+/// Fails if the store has pages, which an evicting engine would take out of their collections. It
+/// only reads, and only writes evict.
+pub(crate) async fn check_evictable(engine: &dyn KvEngine) -> Result<()> {
+    let (mut next, mut has_pages) = (may_exist(engine).await?.then(SweepCursor::start), false);
+    while let Some(cursor) = next {
+        let mut visit = |key: &[u8], _: Entry<'_>| has_pages |= key.len() == size_of::<u64>();
+        next = engine
+            .sweep(OWNERS, &cursor, SWEPT_AT_ONCE, &ReadOptions::APPLIED, &mut visit)
+            .await?
+            .next;
+        if has_pages {
+            let message = "the store has large collections, and a data_limit that evicts would \
+                           remove parts of them; open it by a URL without eviction";
+            return Err(Error::invalid("open", message));
+        }
+    }
+    Ok(())
+}
