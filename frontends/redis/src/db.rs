@@ -496,6 +496,12 @@ impl<'s> Db<'s> {
         self.begin(self.key_set(keys.iter().copied())).await
     }
 
+    /// Passes on the outcome of a command's second write. If that has failed, the transaction must
+    /// not commit the first.
+    pub(crate) fn all_or_nothing<T>(&mut self, second: Result<T>) -> Result<T> {
+        second.inspect_err(|failure| self.overlay.iter_mut().for_each(|it| it.spoil(failure)))
+    }
+
     /// These keys of this database.
     pub fn key_set<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) -> KeySet {
         let keyspace = self.keyspace;

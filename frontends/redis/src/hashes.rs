@@ -22,7 +22,9 @@ impl Db<'_> {
     pub async fn hash_set(&mut self, key: &[u8], fields: &[(&[u8], &[u8])]) -> Result<usize> {
         let mut hash = self.write_collection(key, Type::Hash).await?;
         let added = put_all(&mut hash, fields).await?;
-        commit(&mut hash, "hset").await?;
+        if !fields.is_empty() {
+            commit(&mut hash, "hset").await?;
+        }
         Ok(added)
     }
 

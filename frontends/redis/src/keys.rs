@@ -239,7 +239,8 @@ impl Db<'_> {
         }
         db.put_as_new(to, &copied.value, copied.expire_at).await?;
         db.hand_pages_over(&copied.value, to);
-        db.remove_value(from).await?;
+        let removed = db.remove_value(from).await;
+        db.all_or_nothing(removed)?;
         db.happened(Event::generic("rename_from"), from);
         db.happened(Event::generic("rename_to"), to);
         self.commit(scope).await?;
@@ -295,7 +296,8 @@ impl Db<'_> {
         let mut destination = db.at(keyspace);
         destination.put_as_new(key, &copied.value, copied.expire_at).await?;
         db.hand_pages_over(&copied.value, key);
-        db.remove_value(key).await?;
+        let removed = db.remove_value(key).await;
+        db.all_or_nothing(removed)?;
         db.happened(Event::generic("move_from"), key);
         db.at(keyspace).happened(Event::generic("move_to"), key);
         self.commit(scope).await?;

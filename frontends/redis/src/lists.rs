@@ -111,7 +111,8 @@ impl Db<'_> {
         };
         // The push comes first, so that a list that is rotated never becomes empty.
         db.list_push(to.0, to.1, &[&element], false).await?;
-        db.list_pop(from.0, from.1, 1, &mut |_| {}).await?;
+        let popped = db.list_pop(from.0, from.1, 1, &mut |_| {}).await;
+        db.all_or_nothing(popped)?;
         // As in Redis, a move counts as one change.
         db.tally.changes = db.tally.changes.saturating_sub(1);
         self.commit(scope).await?;

@@ -10,7 +10,7 @@ use crate::db::Tally;
 use crate::events::{ClientId, Event};
 use crate::key_name::{KeyName, NameHasher};
 use crate::pace::give_way;
-use crate::refusal::Result;
+use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
 /// The pages of new collections are written ahead in batches of this size.
@@ -57,9 +57,21 @@ pub struct Overlay {
     pub(crate) new_collections: BTreeSet<CollectionId>,
     events: Vec<(Event, KeyspaceId, Box<[u8]>)>,
     last_write: WriteStamp,
+    /// Why a command stopped between two of its writes. The commit then fails.
+    failure: Option<Refusal>,
+    pub(crate) frozen_at: Option<UnixMillis>,
 }
 
 impl Overlay {
+    /// Keeps the keys that the transaction writes from expiring after `now`, until it commits.
+    pub fn freeze_time(&mut self, now: UnixMillis) {
+        self.frozen_at = Some(now);
+    }
+
+    pub(crate) fn spoil(&mut self, failure: &Refusal) {
+        self.failure = Some(failure.clone());
+    }
+
     pub(crate) fn get(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&PendingWrite> {
         if self.entries.is_empty() {
             return None;
@@ -142,6 +154,9 @@ impl Overlay {
         client: ClientId,
         tally: &mut Tally,
     ) -> Result<()> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
         if !self.entries.is_empty() {
             let written = self.write_entries(store, options, tally).await;
             // A write that fails may leave pages too.

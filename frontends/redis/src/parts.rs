@@ -133,7 +133,8 @@ impl Db<'_> {
         spans: &[Span],
         visit: &mut VisitParts<'_>,
     ) -> Result<bool> {
-        let now = self.store.now();
+        let now =
+            self.overlay.as_ref().and_then(|it| it.frozen_at).unwrap_or_else(|| self.store.now());
         let pending = self.pending(key).filter(|it| !Entry::is_expired_at(it.expire_at, now));
         let Some(pending) = pending else { return Ok(false) };
         let entry = |value| Entry { value, expire_at: pending.expire_at, sequence: None };

@@ -121,7 +121,8 @@ impl Db<'_> {
         }
         if is_member && from != to {
             db.set_remove(from, &[member]).await?;
-            db.set_add(to, &[member]).await?;
+            let added = db.set_add(to, &[member]).await;
+            db.all_or_nothing(added)?;
         }
         self.commit(scope).await?;
         Ok(is_member)

@@ -245,6 +245,7 @@ pub(super) async fn exec(cx: &mut Context<'_>) -> Outcome {
         cx.reply.null_array();
         return Ok(());
     }
+    transaction.overlay().freeze_time(shared.now());
     cx.reply.array(queue.requests.len());
     cx.session.set_special(special::EXECUTING, true);
     for (info, request) in &queue.requests {
