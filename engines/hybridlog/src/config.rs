@@ -63,8 +63,7 @@ pub struct HybridLogConfig {
     /// `index_max`: bytes the buckets may grow to by doubling; overflow buckets add a fraction, and
     /// while the index grows the next smaller one is kept beside it.
     pub index_bytes_max: u64,
-    /// `slack`: percent of room that a value gets beyond its length when it outgrew its record. An
-    /// edited value of 128 to 1,200 bytes gets four times as much.
+    /// `slack`: percent of room that a value gets beyond its length when it outgrew its record.
     pub slack_percent: u32,
     /// `garbage`: the percentage of dead bytes at which background compaction starts, however much
     /// room is left. It refers to the pages on disk if there is a directory, else to those in

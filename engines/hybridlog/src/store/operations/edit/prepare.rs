@@ -23,9 +23,6 @@ use crate::store::{Name, Store};
 /// A value of more than so many pieces is cut up when an edit has to move it. From then on, only
 /// the pieces that are touched move or come from the disk.
 const UNCUT_PIECES_MAX: usize = 4;
-/// Values of these lengths get more room. They are mostly halves of pages that have split and will
-/// fill again, and each move on the way would leave a dead record.
-const SMALL_PAGE_BYTES: Range<usize> = 128..1200;
 
 /// An edit whose records are mutable and have room.
 pub(crate) struct PreparedEdit<'g> {
@@ -224,9 +221,7 @@ impl Store {
             ..blueprint(name, stored, old.expire_at, room)
         };
         // Room in proportion to the length makes appends cost a constant on average.
-        let factor = if SMALL_PAGE_BYTES.contains(&room) { 4 } else { 1 };
-        let slack =
-            if room > value.len() { factor * room * self.sizes.slack_percent / 100 } else { 0 };
+        let slack = if room > value.len() { room * self.sizes.slack_percent / 100 } else { 0 };
         let old_pieces = Manifest::words_of(Stored { bytes: &value, is_long: old.is_long });
         let old_words = self
             .move_record_of(name, present, &self.with_slack(plan, slack))
