@@ -176,7 +176,11 @@ proc wrapped_start_server {options {code undefined}} {
     set kept $::tags
     set run [expr {$code eq "undefined" ? $code : [list run_each $code]}]
     set depth [llength $::servers]
+    # An exception must reach the test around the block: if the suite goes on, it ends two servers.
+    set was_durable $::durable
+    set ::durable [expr {$::test_in_hand eq ""}]
     set failed [catch {uplevel 1 [list suite_start_server $options $run]} result info]
+    set ::durable $was_durable
     set ::tags $kept
     if {$failed == 1 && $::test_in_hand eq "" && $code ne "undefined"} {
         set ::servers [lrange $::servers 0 [expr {$depth - 1}]]
