@@ -6,7 +6,7 @@ local error, pcall, type, loadstring, concat = error, pcall, type, loadstring, t
 
 -- These reach files, change functions that outlive a script, or make finalizers.
 dofile, loadfile, print, getfenv, setfenv, newproxy = nil
--- The old name needs the guard, too.
+-- gfind is the old name of gmatch, and needs the same limit on patterns.
 string.gfind = string.gmatch
 
 local function unwrap_error(ok, ...)
@@ -35,7 +35,8 @@ function xpcall(body, handler)
   return handle_error(handler, pcall(body))
 end
 
--- No script runs while the parser does, and loadstring refuses bytecode.
+-- Lua's own load accepts bytecode, and calls the reader inside the parser, where a garbage
+-- collection can free the chunk's name. This one reads the whole text first.
 function load(reader, name)
   local ok, code = pcall(function()
     local pieces = {}
@@ -66,7 +67,7 @@ end
 loading_api.register_function, redis.register_function = redis.register_function, nil
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
 
--- Effects are always what is logged, and there is never a debugger.
+-- These do nothing: the server always logs a script's writes, not its text, and has no debugger.
 function redis.replicate_commands() return true end
 function redis.breakpoint() return false end
 function redis.debug() end

@@ -15,7 +15,7 @@ use crate::run_state::RunState;
 /// A value on the stack.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Value<'s> {
-    /// Also what lies beyond the top.
+    /// Nil, or an index beyond the top of the stack.
     Nil,
     Boolean(bool),
     Number(f64),
@@ -35,7 +35,7 @@ pub(crate) struct Reference(i32);
 pub(crate) struct Stack<'s> {
     pub(super) lua: *mut lua_State,
     pub(super) shared: &'s Shared,
-    /// Slots up to this index exist without asking.
+    /// Slots up to this index exist without a call of `lua_checkstack`.
     granted: i32,
 }
 

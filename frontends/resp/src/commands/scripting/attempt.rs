@@ -151,7 +151,8 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
     async fn lock_keys(&mut self, info: &CommandInfo, args: Command<'_>) -> Result<(), Stop> {
         let Locks::Some { transaction, undeclared } = &mut self.locks else { return Ok(()) };
         if !key_specs::has_keys(info) {
-            // Others may look at whole databases, which writes the transaction out.
+            // Other commands without keys may read a whole database. That commits the earlier
+            // writes, after which the script could not run again.
             let is_repeatable = info.flags & flag::PUBSUB != 0
                 || matches!(info.name, "ping" | "echo" | "time" | "select");
             return if is_repeatable { Ok(()) } else { Err(NEEDS_ALL_KEYS) };
