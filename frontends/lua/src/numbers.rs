@@ -43,10 +43,17 @@ pub(crate) fn shortest(number: f64) -> String {
     }
 }
 
-/// C's `%g` with so many digits.
+/// C's `%g` with 1 to 14 significant digits.
 pub(crate) fn general(number: f64, digits: i32) -> String {
     if number.fract() == 0.0 && (1.0..10_f64.powi(digits)).contains(&number.abs()) {
         return (number as i64).to_string();
+    }
+    if (1e-4..1e14).contains(&number.abs()) {
+        // The shortest form is much cheaper than rounding, and is the same if it fits.
+        let text = number.to_string();
+        if text.len() <= digits as usize {
+            return text;
+        }
     }
     let scientific = format!("{number:.*e}", digits as usize - 1);
     let Some((mantissa, exponent)) = split(&scientific) else { return scientific.to_lowercase() };

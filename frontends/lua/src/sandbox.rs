@@ -19,6 +19,7 @@ const GUARDS: &[(&str, &[&str], Native)] = &[
     ("_G", &["rawset", "setmetatable"], refuse_view),
     ("table", &["insert"], refuse_view),
     ("_G", &["rawget", "next"], look_through_view),
+    ("table", &["foreach"], look_through_view),
     ("_G", &["pairs"], copy_view),
     ("_G", &["unpack"], check_range),
     ("_G", &["collectgarbage"], note_collector),

@@ -160,3 +160,34 @@ fn the_libraries_give_the_results_of_redis() {
         ("return table.concat(redis.call(0.1, 1e15, 1e100), ' ')", "0.1 1000000000000000 1e+100"),
     ]);
 }
+
+#[test]
+fn bit_operations_round_large_numbers_as_redis_does() {
+    check(&[
+        ("return {bit.tobit(2^52 + 3), bit.tobit(1/0)}", ":2\r\n:0\r\n"),
+        ("return bit.tobit(1e20)", ":2025163840\r\n"),
+        ("return {bit.tobit(-2.5), bit.tobit(2^32 - 1)}", ":-2\r\n:-1\r\n"),
+    ]);
+}
+
+#[test]
+fn a_table_with_keys_beyond_31_bits_is_a_json_object() {
+    check(&[
+        ("return cjson.encode({[1700000000000] = 1})", r#"{"1700000000000":1}"#),
+        ("return cjson.encode({[2^31 - 1] = 1})", "excessively sparse array"),
+    ]);
+}
+
+#[test]
+fn fractions_in_json_are_those_of_redis() {
+    check(&[
+        ("return cjson.encode({1.5, 1e-4, 1e-5, 0.1 + 0.2})", "[1.5,0.0001,1e-05,0.3]"),
+        ("return cjson.encode(cjson.decode('[-.5]'))", "[-0.5]"),
+        ("return cjson.decode('.5')", "invalid token"),
+    ]);
+}
+
+#[test]
+fn foreach_visits_a_library() {
+    check(&[("return table.foreach(bit, function(_, value) return type(value) end)", "function")]);
+}

@@ -18,8 +18,10 @@ pub(super) const FUNCTIONS: Functions = &[
     ("tohex", to_hex),
 ];
 
+/// Adding 2^52 + 2^51 leaves the rounded integer in the low bits of the mantissa. Beyond 2^51 the
+/// result is inexact but equals Redis', which matters to hash functions that multiply.
 fn bits(stack: &Stack<'_>, index: i32) -> Result<i32, Raise> {
-    Ok(stack.number_argument(index)?.round_ties_even() as i64 as i32)
+    Ok((stack.number_argument(index)? + 6_755_399_441_055_744.0).to_bits() as i32)
 }
 
 fn fold(stack: &Stack<'_>, combine: fn(i32, i32) -> i32) -> Returned {

@@ -204,7 +204,8 @@ fn number(text: &[u8], is_lenient: bool) -> Option<(f64, &[u8])> {
             let rest = text.get(run(start + 2, u8::is_ascii_hexdigit)..)?;
             return Some((if text.starts_with(b"-") { -size } else { size }, rest));
         }
-        [b'0'..=b'9', ..] => {
+        [b'.', ..] if start == 0 => return None,
+        [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => {
             let mantissa = run(skip(run(start, u8::is_ascii_digit), b"."), u8::is_ascii_digit);
             let digits = skip(mantissa + 1, b"+-");
             let end = run(digits, u8::is_ascii_digit);

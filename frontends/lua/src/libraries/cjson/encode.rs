@@ -4,6 +4,9 @@ use super::{DEPTH_MAX, Settings, Switch, require_one_argument};
 use crate::ffi::{Raise, Returned, Stack, Value};
 use crate::numbers;
 
+/// As in Redis, a table with a higher key, such as a time in milliseconds, is an object.
+const ARRAY_LEN_MAX: usize = i32::MAX as usize;
+
 pub(super) fn encode(stack: &mut Stack<'_>) -> Returned {
     require_one_argument(stack)?;
     let mut encoder = Encoder { out: Vec::new(), settings: stack.run().json };
@@ -37,7 +40,9 @@ impl Encoder {
             return Err(format!("Cannot serialise, excessive nesting ({depth})").into());
         }
         let shape = stack.shape(table);
-        let Some(len @ 1..) = shape.last_position else { return self.object(stack, table, depth) };
+        let Some(len @ 1..=ARRAY_LEN_MAX) = shape.last_position else {
+            return self.object(stack, table, depth);
+        };
         let ratio = self.settings.sparse_ratio as usize;
         if ratio > 0 && len > shape.entries * ratio && len > self.settings.sparse_safe_len as usize
         {
