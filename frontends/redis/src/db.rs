@@ -208,9 +208,9 @@ impl<'s> Db<'s> {
         key: &'a [u8],
         visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
     ) -> Result<bool> {
-        if self.pending(key).is_some() {
+        if self.reads_through_overlay(key) {
             let mut visit = |parts: Parts<'_>| visit(whole(parts));
-            return Box::pin(self.peek_pending(key, &[Span::ALL], &mut visit)).await;
+            return Box::pin(self.peek_inside(key, &[Span::ALL], &mut visit)).await;
         }
         if self.store.is_too_long(key) {
             return Ok(false);

@@ -3,7 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
 
-use ferrokit_engine::{Edit, EditBatch, KeyspaceId, Splices, UnixMillis, WriteBatch, WriteOptions};
+use ferrokit_engine::{
+    Edit, EditBatch, Entry, KeyspaceId, Splices, UnixMillis, WriteBatch, WriteOptions,
+};
 
 use crate::collection::{CollectionId, id_of};
 use crate::db::Tally;
@@ -25,7 +27,8 @@ pub(crate) struct PendingWrite {
     /// What the commit writes instead of the value.
     pub(crate) edit: Option<PendingEdit>,
     pub(crate) expire_at: Option<UnixMillis>,
-    stamp: WriteStamp,
+    /// `None` for the copy of a value that was only read.
+    stamp: Option<WriteStamp>,
 }
 
 impl PendingWrite {
@@ -63,7 +66,8 @@ pub struct Overlay {
 }
 
 impl Overlay {
-    /// Keeps the keys that the transaction writes from expiring after `now`, until it commits.
+    /// Keeps the keys that the transaction has read or written from expiring before its commit. For
+    /// that it copies a value that is about to expire.
     pub fn freeze_time(&mut self, now: UnixMillis) {
         self.frozen_at = Some(now);
     }
@@ -112,6 +116,13 @@ impl Overlay {
         pending.expire_at = expire_at;
     }
 
+    /// Keeps the copy of a stored value, which the commit does not write.
+    pub(crate) fn keep_copy(&mut self, keyspace: KeyspaceId, key: &[u8], entry: Entry<'_>) {
+        let pending = self.write_to(keyspace, key);
+        (pending.value, pending.expire_at, pending.stamp) =
+            (Some(entry.value.to_vec()), entry.expire_at, None);
+    }
+
     pub(crate) fn delete(&mut self, keyspace: KeyspaceId, key: &[u8]) {
         let pending = self.write_to(keyspace, key);
         (pending.value, pending.edit, pending.expire_at) = (None, None, None);
@@ -120,13 +131,13 @@ impl Overlay {
     /// The write that gave a key its state. `None` if this transaction has not written the key, or
     /// if the write is already in the engine.
     pub fn stamp(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<WriteStamp> {
-        self.get(keyspace, key).map(|overlaid| overlaid.stamp)
+        self.get(keyspace, key)?.stamp
     }
 
     /// Returns the state of a key for the next write to change.
     pub(crate) fn write_to(&mut self, keyspace: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
         let place = *self.places.entry(KeyName::new(keyspace, key)).or_insert_with_key(|name| {
-            let (name, stamp) = (name.clone(), WriteStamp::default());
+            let (name, stamp) = (name.clone(), None);
             self.entries.push(PendingWrite {
                 name,
                 value: None,
@@ -138,7 +149,7 @@ impl Overlay {
         });
         self.last_write.0 += 1;
         let pending = &mut self.entries[place];
-        pending.stamp = self.last_write;
+        pending.stamp = Some(self.last_write);
         pending
     }
 
@@ -157,23 +168,28 @@ impl Overlay {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        if !self.entries.is_empty() {
+        if self.written().next().is_some() {
             let written = self.write_entries(store, options, tally).await;
             // A write that fails may leave pages too.
             self.new_collections.iter().for_each(|id| store.paging.reclaimer.note_pages(*id));
             written?;
-            for entry in self.entries.drain(..).filter(|entry| entry.collection().is_none()) {
-                let KeyName { keyspace, key, .. } = entry.name;
-                store.tell_modified(keyspace, &key, client);
-                entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, &key, at));
-            }
-            self.places.clear();
-            self.new_collections.clear();
         }
+        for entry in self.written().filter(|entry| entry.collection().is_none()) {
+            let KeyName { keyspace, ref key, .. } = entry.name;
+            store.tell_modified(keyspace, key, client);
+            entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
+        }
+        self.entries.clear();
+        self.places.clear();
+        self.new_collections.clear();
         for (event, keyspace, key) in self.events.drain(..) {
             store.tell_event(event, keyspace, &key);
         }
         Ok(())
+    }
+
+    fn written(&self) -> impl Iterator<Item = &PendingWrite> {
+        self.entries.iter().filter(|entry| entry.stamp.is_some())
     }
 
     async fn write_entries(
@@ -190,7 +206,7 @@ impl Overlay {
             Box::pin(self.write_ahead(store, &options, &mut batch.writes)).await?;
             _latches = store.paging.exclude_readers_of(collections).await;
         }
-        for entry in self.entries.iter().filter(|entry| !self.is_unreachable(entry)) {
+        for entry in self.written().filter(|entry| !self.is_unreachable(entry)) {
             let (KeyName { keyspace, key, .. }, expire_at) = (&entry.name, entry.expire_at);
             match (&entry.edit, &entry.value) {
                 (Some(pending), _) => {
@@ -200,7 +216,7 @@ impl Overlay {
                 (None, None) => _ = batch.writes.delete(*keyspace, key),
             }
         }
-        let keys = self.entries.iter().filter(|entry| entry.collection().is_none());
+        let keys = self.written().filter(|entry| entry.collection().is_none());
         let _under_way = store
             .stripes
             .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));

@@ -21,14 +21,19 @@ const COPIED_BYTES_MAX: usize = 256;
 /// A transaction also copies a value that expires this soon, because its edits would need the value
 /// at the commit.
 const EXPIRY_MARGIN_MILLIS: u64 = 60_000;
+/// A longer value can expire even if the time is frozen, so that a read of a part stays cheap.
+const FROZEN_BYTES_MAX: usize = 1 << 20;
 
 type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
 
 impl Store {
     /// Whether a transaction may keep an edit of a value with this expiry, instead of the value.
     pub(crate) fn may_commit_edit(&self, expire_at: Option<UnixMillis>) -> bool {
-        self.engine().as_edit_batches().is_some()
-            && expire_at.is_none_or(|at| at > self.now().plus(EXPIRY_MARGIN_MILLIS))
+        self.engine().as_edit_batches().is_some() && !self.expires_soon(expire_at)
+    }
+
+    fn expires_soon(&self, expire_at: Option<UnixMillis>) -> bool {
+        expire_at.is_some_and(|at| at <= self.now().plus(EXPIRY_MARGIN_MILLIS))
     }
 }
 
@@ -45,8 +50,8 @@ impl Db<'_> {
         spans: &[Span],
         visit: &mut VisitParts<'_>,
     ) -> Result<bool> {
-        if self.pending(key).is_some() {
-            return Box::pin(self.peek_pending(key, spans, visit)).await;
+        if self.reads_through_overlay(key) {
+            return Box::pin(self.peek_inside(key, spans, visit)).await;
         }
         self.peek_stored(key, spans, visit).await
     }
@@ -126,8 +131,41 @@ impl Db<'_> {
         Ok(seen.found > 0)
     }
 
-    /// Reads a key that the transaction has written.
-    pub(crate) async fn peek_pending(
+    #[inline]
+    pub(crate) fn reads_through_overlay(&self, key: &[u8]) -> bool {
+        self.overlay
+            .as_deref()
+            .is_some_and(|it| it.frozen_at.is_some() || self.pending(key).is_some())
+    }
+
+    /// Reads a key that the transaction has written, or any key if its time is frozen.
+    pub(crate) async fn peek_inside(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        visit: &mut VisitParts<'_>,
+    ) -> Result<bool> {
+        if self.pending(key).is_none() {
+            let (store, keyspace, mut needs_copy) = (self.store, self.keyspace, false);
+            let mut unless_expiring = |parts: Parts<'_>| {
+                needs_copy =
+                    parts.value_len() <= FROZEN_BYTES_MAX && store.expires_soon(parts.expire_at);
+                if !needs_copy {
+                    visit(parts);
+                }
+            };
+            let is_there = self.peek_stored(key, spans, &mut unless_expiring).await?;
+            let Some(overlay) = self.overlay.as_deref_mut().filter(|_| needs_copy) else {
+                return Ok(is_there);
+            };
+            let mut keep = |entry: Entry<'_>| overlay.keep_copy(keyspace, key, entry);
+            store.engine().get_with(keyspace, key, &ReadOptions::APPLIED, &mut keep).await?;
+        }
+        self.peek_pending(key, spans, visit).await
+    }
+
+    /// Reads a key that the overlay has.
+    async fn peek_pending(
         &mut self,
         key: &[u8],
         spans: &[Span],

@@ -44,7 +44,7 @@ pub struct SortOptions<'a> {
     /// Begins with the highest.
     pub is_descending: bool,
     /// Sorts a set by its bytes in spite of [`SortBy::Nothing`], since it has no order of its own.
-    /// A stored result always is.
+    /// STORE implies this.
     pub is_deterministic: bool,
     /// Sorted elements that are passed over.
     pub skipped: usize,

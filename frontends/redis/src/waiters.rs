@@ -80,7 +80,8 @@ pub(crate) struct Waiters {
 impl Queues {
     /// Begins a round, or asks for another after the running one.
     fn signal(&mut self, name: &KeyName, writer: ClientId) {
-        // If the writer is a served waiter, as with BLMOVE, its own cause waits for the next key too.
+        // A served BLMOVE writes its destination. The clients whose writes have served it then wait
+        // for that round too.
         let mut writers = vec![(writer, self.last_arrival)];
         if let Some(cause) =
             self.trying.get(&writer).filter(|key| *key != name).and_then(|key| self.by_key.get(key))

@@ -85,7 +85,8 @@ impl Consumer<'_> {
     ) -> Result<Vec<StreamEntry>> {
         let (keys, mut entries) = ([&self.stream.key[..]], Vec::new());
         let mut keep = |item: ReadItem<'_>| entries.extend(StreamEntry::of_item(item));
-        let mut read = GroupRead { name: self.name(), count, acknowledges: false, is_retry: false };
+        let mut read =
+            GroupRead { name: self.name(), count, skips_pending: false, is_retry: false };
         until_some!(self.stream, Wait::new(&keys, Awaited::AnyWrite, timeout), |db, _| async {
             let streams = db.stream_read_group(&keys, &[after], read, &mut keep).await?;
             read.is_retry = true;

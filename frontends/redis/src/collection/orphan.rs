@@ -128,8 +128,8 @@ async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
             batch.delete(keyspace, key);
         }
         if !batch.is_empty() {
-            // An engine that does not look would count an absent key as removed. One that looks may
-            // not log the delete, and leave the key to the unlogged write.
+            // Without `report_existed`, an engine may count an absent key as removed. With it, an
+            // engine may not log the delete of a key that an unlogged write has removed.
             write(db, &batch, !may_be_unlogged).await?;
         }
     }

@@ -182,7 +182,7 @@ impl Progress {
     /// Collects the ids of the next owner records.
     async fn sweep(&mut self, db: &mut Db<'_>) -> Result<()> {
         let (reclaimer, engine) = (&db.store.paging.reclaimer, db.store.engine().capabilities());
-        // A hashed engine visits the entries of all keyspaces, which a store of strings is spared.
+        // On a hashed engine a sweep visits all keyspaces, so a store that never had pages skips it.
         self.is_swept = engine.max_keyspaces <= OWNERS.0 || !db.has(HAS_PAGED).await?;
         if !self.is_swept {
             let mut note = |key: &[u8], _: Entry<'_>| {

@@ -40,7 +40,7 @@ pub struct GroupRead<'a> {
     /// The most entries of each stream.
     pub count: usize,
     /// NOACK: new entries do not become pending.
-    pub acknowledges: bool,
+    pub skips_pending: bool,
     /// Whether the caller has waited. A stream that has the consumer and no new entries is then left
     /// unchanged, because waiters that wrote to it would wake each other for ever.
     pub is_retry: bool,
@@ -127,7 +127,7 @@ async fn deliver_new(
     let mut deliver = |entry: EntryRef<'_>| {
         group.entries_read = state.count_read(len, group.last_id, entry.id, group.entries_read);
         group.last_id = entry.id;
-        if !read.acknowledges {
+        if !read.skips_pending {
             pending_ids.push(entry.id);
         }
         visit(ReadItem::Entry(entry));

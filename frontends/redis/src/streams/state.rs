@@ -1,6 +1,6 @@
 //! [`State`]: the ids and counters of a stream, and what they say about a group's progress.
 //!
-//! The note has a fixed length, so that only its changed bytes are logged. It consists of
+//! It is stored in the head with a fixed length, so that only its changed bytes are logged: as
 //! little-endian words of 8 bytes, in the order of [`State::words`].
 
 use super::STATE;

@@ -75,7 +75,8 @@ fn default_limit(store: &Store) -> usize {
     }
 }
 
-/// Returns how many entries the nodes have that may go, and the node behind them if it was read.
+/// Returns the number of entries in the nodes that can be removed whole, and the next node if it
+/// was read.
 async fn whole_nodes(
     stream: &mut Collection<'_>,
     state: &State,

@@ -224,7 +224,7 @@ fn a_thousand_idle_connections_cost_little() {
     let server = ChildServer::start(&["--engine", "memory:"]);
     let mut active = server.client();
     active.check("PING", "+PONG\r\n");
-    let before: u64 = info_field(&mut active, "used_memory_rss").parse().unwrap();
+    let before = server.allocated_resident_bytes();
     let mut idle: Vec<Client> = (0..1000)
         .map(|_| {
             let mut client = server.client();
@@ -233,7 +233,7 @@ fn a_thousand_idle_connections_cost_little() {
         })
         .collect();
     assert_eq!(info_field(&mut active, "connected_clients"), "1001");
-    let after: u64 = info_field(&mut active, "used_memory_rss").parse().unwrap();
+    let after = server.allocated_resident_bytes();
     let each = after.saturating_sub(before) / 1000;
     println!("{each} bytes per idle connection");
     assert!(each < 4 << 10, "{each} bytes each");

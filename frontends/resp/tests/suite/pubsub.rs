@@ -305,7 +305,7 @@ fn subscribers_may_leave_at_any_moment() {
 fn an_idle_subscriber_does_not_time_out_and_costs_little() {
     let server = ChildServer::start(&["--engine", "memory:", "--timeout", "1"]);
     let mut active = server.client();
-    let before: u64 = info_field(&mut active, "used_memory_rss").parse().unwrap();
+    let before = server.allocated_resident_bytes();
     let mut idle: Vec<Client> = (0..500)
         .map(|_| {
             let mut client = server.client();
@@ -315,7 +315,7 @@ fn an_idle_subscriber_does_not_time_out_and_costs_little() {
         .collect();
     let mut plain = server.client();
     assert_eq!(active.ask("PUBLISH c m").integer(), 500);
-    let after: u64 = info_field(&mut active, "used_memory_rss").parse().unwrap();
+    let after = server.allocated_resident_bytes();
     let each = after.saturating_sub(before) / 500;
     println!("{each} bytes per idle subscriber");
     assert!(each < 5 << 10, "{each} bytes each");

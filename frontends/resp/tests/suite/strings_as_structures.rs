@@ -341,7 +341,8 @@ fn a_payload_is_restored_with_its_time_to_live() {
         let busy = "-BUSYKEY Target key name already exists.\r\n";
         restore(&mut client, "0", INTEGER, &["REPLACE"], "+OK\r\n");
         client.check("INCR k", ":128\r\n");
-        restore(&mut client, "0", LIST, &["REPLACE"], "-ERR Bad data format\r\n");
+        restore(&mut client, "0", LIST, &["REPLACE"], "+OK\r\n");
+        client.check("TYPE k", "+list\r\n");
         restore(&mut client, "0", LETTERS, &[], busy);
         restore(&mut client, "0", LETTERS, &["REPLACE", "ABSTTL"], "+OK\r\n");
         client.check("STRLEN k", ":100\r\n");

@@ -337,6 +337,13 @@ impl ChildServer {
         Self { child, port, log: lines }
     }
 
+    /// The resident memory without the program's code, which is paged in as it runs.
+    pub(crate) fn allocated_resident_bytes(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
+        let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
+        words.nth(1).unwrap().parse::<u64>().unwrap() << 10
+    }
+
     pub(crate) fn client(&self) -> Client {
         Client::connect(self.port)
     }

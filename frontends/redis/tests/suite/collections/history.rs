@@ -94,7 +94,7 @@ async fn add_and_deliver(db: &mut Db<'_>, millis: u64, fields: &[(&[u8], &[u8])]
     let name = ConsumerName { group: &millis.to_be_bytes(), consumer: b"worker" };
     let position = GroupPosition { last_id: Some(StreamId::MIN), entries_read: None };
     inside.stream_create_group(b"stream", name.group, position, false).await?;
-    let read = GroupRead { name, count: 70, acknowledges: false, is_retry: false };
+    let read = GroupRead { name, count: 70, skips_pending: false, is_retry: false };
     inside.stream_read_group(&[b"stream"], &[None], read, &mut |_| {}).await?;
     db.commit(scope).await
 }

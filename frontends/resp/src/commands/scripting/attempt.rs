@@ -8,7 +8,6 @@ use ferrokit_redis::Transaction;
 
 use super::effects::{Effect, Effects};
 use super::execution::Program;
-use super::expiries::Expiries;
 use crate::commands::client::tracking;
 use crate::commands::table::{self, CommandInfo, category, flag};
 use crate::commands::{
@@ -19,7 +18,7 @@ use crate::resp::{Arguments, Command, ParseLimits, Parsed, Protocol, Reply, pars
 use crate::scripts::{Kind, Watchdog};
 use crate::shared::special;
 
-pub(super) const CONFLICT: Stop = Stop("a key of the script is locked, or has expired");
+pub(super) const CONFLICT: Stop = Stop("a key of the script is locked");
 pub(super) const NEEDS_ALL_KEYS: Stop = Stop("the script needs all keys");
 
 /// A script that holds back more than this runs again with all keys, and then holds back nothing.
@@ -44,7 +43,6 @@ pub(super) struct Attempt<'a, 'c, 's> {
     locks: Locks<'a, 's>,
     watchdog: Watchdog<'c>,
     effects: Effects,
-    expiries: Expiries,
     /// The reply to the first TIME.
     time: Option<Box<[u8]>>,
     arguments: Arguments,
@@ -59,8 +57,11 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
     pub(super) fn new(
         cx: &'a mut Context<'c>,
         program: &Program<'_>,
-        locks: Locks<'a, 's>,
+        mut locks: Locks<'a, 's>,
     ) -> Self {
+        if let Locks::Some { transaction, .. } | Locks::All(transaction) = &mut locks {
+            transaction.overlay().freeze_time(cx.shared.now());
+        }
         let kind =
             if matches!(program.entry, Entry::Script(_)) { Kind::Eval } else { Kind::Function };
         let is_full = cx.session.found_no_room && !cx.shared.is_within_data_limit();
@@ -68,7 +69,6 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
             locks,
             watchdog: Watchdog::new(cx.shared, kind, cx.args),
             effects: Effects::default(),
-            expiries: Expiries::default(),
             time: None,
             arguments: Arguments::new(),
             reply: Reply::default(),
@@ -94,9 +94,6 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
                     self.watchdog.begin_write()?;
                 }
                 self.run(info, args).await?;
-                if self.expiries.has_lost_key(&self.cx.db) {
-                    return Err(CONFLICT);
-                }
                 if info.name == "time" {
                     self.repeat_first_time();
                 }
@@ -168,7 +165,6 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
                     return Err(CONFLICT);
                 }
             }
-            self.expiries.note(&mut self.cx.db.at(keyspace), key).await;
         }
         Ok(())
     }

@@ -3,7 +3,6 @@
 mod attempt;
 mod effects;
 mod execution;
-mod expiries;
 mod rows;
 
 use std::sync::Arc;

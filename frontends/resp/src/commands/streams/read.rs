@@ -58,7 +58,7 @@ pub(super) async fn in_group(cx: &mut Context<'_>) -> Outcome {
         name,
         // Behind earlier waiters, the command takes nothing but still makes its consumer known.
         count: if can_wait && !waiting::may_try(cx, &request.keys) { 0 } else { request.count },
-        acknowledges: request.acknowledges,
+        skips_pending: request.skips_pending,
         is_retry: waiting::is_retry(cx),
     };
     let mut stream_mark = mark;
@@ -77,7 +77,7 @@ struct Request<'c> {
     name: Option<ConsumerName<'c>>,
     count: usize,
     block: Option<Timeout>,
-    acknowledges: bool,
+    skips_pending: bool,
     keys: Slices<'c>,
 }
 
@@ -99,7 +99,7 @@ impl<'c> Request<'c> {
                 next += 3;
             } else if cx.is(next, "noack") {
                 only_in_group(is_in_group, "NOACK")?;
-                request.acknowledges = true;
+                request.skips_pending = true;
                 next += 1;
             } else {
                 return Err(Refusal::SYNTAX);
