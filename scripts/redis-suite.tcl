@@ -244,7 +244,10 @@ proc wait_server_started {config_file stdout pid} {
         if {[catch {exec kill -0 $pid}]} break
         after 50
     }
-    error "the server does not start: [exec tail -n 3 $stdout]"
+    set last_words [exec tail -n 3 $stdout]
+    # A server that was killed may hold its port for a moment. The suite then takes another.
+    if {[string match "*Address already in use*" $last_words]} { return 1 }
+    error "the server does not start: $last_words"
 }
 
 # A "server" of a unit is the one that is up: emptied, and set as the unit wants it.
