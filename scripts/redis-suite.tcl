@@ -9,15 +9,17 @@
 # The suite's own runner gives up a unit at its first exception. Here every top-level command of a
 # unit, and of the blocks in it, is run on its own: what fails is told, and the rest goes on.
 #
-# Usage: tclsh redis-suite.tcl UNIT TAGS SKIPFILE ONLYFILE against PORT
-#        tclsh redis-suite.tcl UNIT TAGS SKIPFILE ONLYFILE start SERVER ENGINE FOLDER PORT PORTS
+# Usage: tclsh redis-suite.tcl UNIT SKIPFILE ONLYFILE against PORT
+#        tclsh redis-suite.tcl UNIT SKIPFILE ONLYFILE start SERVER ENGINE FOLDER PORT PORTS
 # The working directory is the suite's. A file has a name (or /regexp) of a test in each line; those of
 # an empty ONLYFILE are all. Either all tests go to the server at a port, and those that ask for one of
 # their own are skipped; or each block of tests gets a server of its own, as its configuration wants it.
 
-lassign $::argv unit tag_filter skip_file only_file mode
-set mode_arguments [lrange $::argv 5 end]
-set ::argv [list --client 0 --tags $tag_filter --skipfile $skip_file]
+lassign $::argv unit skip_file only_file mode
+set mode_arguments [lrange $::argv 4 end]
+set ::argv [list --client 0 --skipfile $skip_file]
+# Of the tests that are tagged as slow, only those of collections are run.
+if {![regexp {/(list.*|set|sort)$} $unit]} { lappend ::argv --tags -slow }
 set in [open $only_file r]
 foreach name [split [read $in] "\n"] {
     if {$name ne ""} { lappend ::argv --only $name }
