@@ -222,10 +222,15 @@ proc spawn_server {config_file stdout stderr args} {
 }
 
 # Whether a server listens and has opened its engine.
-proc is_ready {port} {
+proc is_ready {port password} {
     return [expr {![catch {
         set connection [socket $::host $port]
         fconfigure $connection -translation binary
+        if {$password ne ""} {
+            puts -nonewline $connection "AUTH $password\r\n"
+            flush $connection
+            gets $connection
+        }
         puts -nonewline $connection "PING\r\n"
         flush $connection
         set reply [gets $connection]
@@ -236,8 +241,9 @@ proc is_ready {port} {
 # Waits until a server is ready, and notes in its log what the suite looks for there.
 proc wait_server_started {config_file stdout pid} {
     set port [exec sed -n {s/^port //p} $config_file]
+    set password [exec sed -n {s/^requirepass //p} $config_file]
     for {set tries 0} {$tries < 600} {incr tries} {
-        if {[is_ready $port]} {
+        if {[is_ready $port $password]} {
             set out [open $stdout a]
             puts $out "Ready to accept connections"
             close $out
