@@ -41,8 +41,8 @@ pub struct GroupRead<'a> {
     pub count: usize,
     /// NOACK: new entries do not become pending.
     pub acknowledges: bool,
-    /// Whether the caller has waited. A stream that has the consumer and no new entries is then left
-    /// unchanged, because waiters that wrote to it would wake each other for ever.
+    /// Whether the caller has waited. A stream without new entries is then left unchanged, because
+    /// waiters that wrote to it would wake each other for ever.
     pub is_retry: bool,
 }
 
@@ -135,9 +135,7 @@ async fn deliver_new(
     let delivered = entries::visit_after(stream, after, read.count, &mut deliver).await?;
     if delivered > 0 {
         group.save(stream, read.name.group).await?;
-    } else if read.is_retry
-        && Consumer::find(stream, group.owner, read.name.consumer).await?.is_some()
-    {
+    } else if read.is_retry {
         return Ok(0);
     }
     let mut consumer = Consumer::seen_now(stream, group.owner, read.name.consumer).await?;
