@@ -52,6 +52,14 @@ struct Queue {
     later_writers: Writers,
 }
 
+impl Queue {
+    /// Whether a write has come during a round that only a newcomer has caused. What it brought
+    /// belongs to the next round, which begins with the first waiter.
+    fn owes_first_waiter(&self) -> bool {
+        self.writers.is_empty() && !self.later_writers.is_empty()
+    }
+}
+
 /// Clients that have written, each with the last waiter that had arrived by then.
 type Writers = BTreeMap<ClientId, Arrival>;
 
@@ -277,7 +285,13 @@ impl Waiter {
                     continue;
                 }
             }
-            self.all.queues().trying.insert(self.client, name.clone());
+            let mut queues = self.all.queues();
+            if queues.by_key.get(name).is_some_and(Queue::owes_first_waiter) {
+                drop(queues);
+                self.pass(index, true);
+                continue;
+            }
+            queues.trying.insert(self.client, name.clone());
             self.tried = Some(index);
             return Ok(());
         }
@@ -332,5 +346,32 @@ impl Drop for Waiter {
                 }
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::Context;
+
+    use ferrokit_storage::sim::SimMachine;
+
+    use super::*;
+    use crate::End;
+
+    #[test]
+    fn a_write_before_the_first_try_of_a_newcomer_goes_to_the_earlier_waiter() {
+        let (host, mut tally) = (SimMachine::new(1).host(), Tally::default());
+        let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
+        let mut db = store.db(KeyspaceId(0), ClientId(1), &mut tally);
+        let has_turn = |waiter: &mut Waiter| {
+            pin!(waiter.turn(&store)).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        };
+        let mut earlier = db.wait_for(&[b"k"], Awaited::Type(Type::List));
+        assert!(!has_turn(&mut earlier));
+        let mut newcomer = db.wait_for(&[b"k"], Awaited::Type(Type::List));
+        host.wait(db.list_push(b"k", End::Back, &[b"job"], false)).unwrap();
+        assert!(!has_turn(&mut newcomer));
+        assert!(has_turn(&mut earlier));
     }
 }
