@@ -143,7 +143,8 @@ impl Garbage {
         (state.forgotten.newest? <= watermark()).then(|| state.forgotten.clone())
     }
 
-    /// Records a step of the walk for forgotten tombstones, unless they have changed since `before`.
+    /// Records a step of the walk for forgotten tombstones, unless they have changed since
+    /// `before`.
     pub(crate) fn walked(&self, before: &Forgotten, next: Option<SweepCursor>) {
         let mut state = self.state();
         if state.forgotten == *before {

@@ -1,4 +1,5 @@
-//! An event log with two consumer groups. Each group gets every event, and gives it to one consumer.
+//! An event log with two consumer groups. Each group gets every event, and gives it to one
+//! consumer.
 //!
 //!     cargo run --example event_log -- lsm:./events
 

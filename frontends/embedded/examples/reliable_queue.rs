@@ -1,7 +1,7 @@
 //! A queue that loses no job if its worker dies, on smol.
 //!
-//! A worker moves each job to a list of its own, and removes it from there together with storing the
-//! result. After a restart it puts back what that list still has.
+//! A worker moves each job to a list of its own, and removes it from there together with storing
+//! the result. After a restart it puts back what that list still has.
 //!
 //!     cargo run --example reliable_queue -- lsm:./jobs
 

@@ -320,8 +320,9 @@ impl Watch {
         poll_fn(|cx| self.poll_value(cx)).await
     }
 
-    /// Like [`next`](Self::next) for a key of any type: returns the key's type instead of its value.
-    /// Every write to a collection is a change, also the delivery of entries to a consumer group.
+    /// Like [`next`](Self::next) for a key of any type: returns the key's type instead of its
+    /// value. Every write to a collection is a change, also the delivery of entries to a consumer
+    /// group.
     pub async fn changed(&mut self) -> Option<Result<Option<Type>>> {
         poll_fn(|cx| self.poll_change(cx).map_ok(|state| state.kind)).await
     }

@@ -243,8 +243,8 @@ impl Store {
     }
 
     /// One step of the cycle. It visits about `budget` entries of each database that may have
-    /// expiries, handles the deadlines that are due, and deletes pages of collections that are gone.
-    /// One task should call it about ten times a second.
+    /// expiries, handles the deadlines that are due, and deletes pages of collections that are
+    /// gone. One task should call it about ten times a second.
     ///
     /// # Errors
     /// The engine's errors.

@@ -94,8 +94,8 @@ impl Db<'_> {
         Ok(sum)
     }
 
-    /// HINCRBYFLOAT: returns the sum in its stored form. Fails if the value is no number, or the sum
-    /// is not finite.
+    /// HINCRBYFLOAT: returns the sum in its stored form. Fails if the value is no number, or the
+    /// sum is not finite.
     pub async fn hash_incr_by_float(
         &mut self,
         key: &[u8],

@@ -59,8 +59,8 @@ impl Db<'_> {
         Ok(len)
     }
 
-    /// LPOP and RPOP: visits and removes up to `count` elements, and returns how many. `None` if the
-    /// key is absent.
+    /// LPOP and RPOP: visits and removes up to `count` elements, and returns how many. `None` if
+    /// the key is absent.
     pub async fn list_pop(
         &mut self,
         key: &[u8],
@@ -124,8 +124,8 @@ impl Db<'_> {
         Ok(Deque::len(&self.read_collection(key, Type::List).await?))
     }
 
-    /// LRANGE and LINDEX: visits the elements from `start` to `stop`, and returns how many. Both are
-    /// included, and negative ones count from the end.
+    /// LRANGE and LINDEX: visits the elements from `start` to `stop`, and returns how many. Both
+    /// are included, and negative ones count from the end.
     pub async fn list_range(
         &mut self,
         key: &[u8],

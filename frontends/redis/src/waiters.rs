@@ -190,8 +190,8 @@ impl Store {
         self.waiters.writers_in_rounds.load(Ordering::Acquire) > 0
     }
 
-    /// Completes when the waiters that a client's writes have woken have had their turns. The client
-    /// must hold no lock and no [`Waiter`].
+    /// Completes when the waiters that a client's writes have woken have had their turns. The
+    /// client must hold no lock and no [`Waiter`].
     pub async fn waiters_served(&self, writer: ClientId) {
         poll_fn(|cx| match self.waiters.queues().open_rounds.get_mut(&writer) {
             Some((_, waker)) => {
@@ -297,8 +297,8 @@ impl Waiter {
         }
     }
 
-    /// Returns the index of a key whose turn this waiter has, once no earlier waiter has the turn of
-    /// another.
+    /// Returns the index of a key whose turn this waiter has, once no earlier waiter has the turn
+    /// of another.
     async fn next_turn(&self) -> usize {
         poll_fn(|cx| {
             let mut queues = self.all.queues();

@@ -229,7 +229,8 @@ impl Shared {
             }
             let now = clock.monotonic();
             if now >= *slice_ends.get_or_insert(now.saturating_add(time_max.unwrap_or(SLICE))) {
-                // Even at the end of its budget: the next command of a pipeline would have a new one.
+                // Even at the end of its budget: the next command of a pipeline would have a new
+                // one.
                 tokio::task::yield_now().await;
                 if time_max.is_some() && may_stop {
                     return Ok(true);

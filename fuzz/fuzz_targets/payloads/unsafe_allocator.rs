@@ -1,5 +1,5 @@
-//! A global allocator that measures the peak of live bytes. The limit of libFuzzer applies to single
-//! allocations, and misses many small ones.
+//! A global allocator that measures the peak of live bytes. The limit of libFuzzer applies to
+//! single allocations, and misses many small ones.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

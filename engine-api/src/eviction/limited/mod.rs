@@ -60,9 +60,9 @@ impl DataLimit {
 /// limit or with none.
 ///
 /// A write that stores a value first evicts keys until the usage is within the limit. If the policy
-/// finds none, it fails with `OutOfSpace`. So the usage exceeds the limit only by the latest writes,
-/// and by what a search [tolerates](DataLimit::tolerates). An ingestion counts as one write. Reads,
-/// deletes, and edits that do not lengthen a value always work.
+/// finds none, it fails with `OutOfSpace`. So the usage exceeds the limit only by the latest
+/// writes, and by what a search [tolerates](DataLimit::tolerates). An ingestion counts as one
+/// write. Reads, deletes, and edits that do not lengthen a value always work.
 pub struct Limited(Arc<Shared>);
 
 /// What an engine shares with its transactions.

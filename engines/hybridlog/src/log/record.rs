@@ -519,7 +519,8 @@ impl<'a> Record<'a> {
                 let state = self.words[STATE].load(Ordering::Acquire);
                 let copied = copy(header, state, out);
                 fence(Ordering::Acquire);
-                // A whole write may lie between the first two loads, so the flags are compared, too.
+                // A whole write may lie between the first two loads, so the flags are compared,
+                // too.
                 let flags = Header::LATCHED | Header::TOMBSTONE | Header::LONG;
                 let is_torn = (self.header().0 ^ header.0) & flags != 0
                     || self.words[STATE].load(Ordering::Relaxed) != state;

@@ -26,8 +26,8 @@ impl Consumer<'_> {
         self.deliver(None, count, AT_ONCE).await
     }
 
-    /// Like [`read`](Self::read), but [waits](super#waiting) for an entry. Removing the group or the
-    /// stream ends the wait with `NoSuchGroup`.
+    /// Like [`read`](Self::read), but [waits](super#waiting) for an entry. Removing the group or
+    /// the stream ends the wait with `NoSuchGroup`.
     pub async fn wait_read(
         &self,
         count: usize,
@@ -55,7 +55,8 @@ impl Consumer<'_> {
     }
 
     /// Takes over up to `count` pending entries whose last delivery is at least `idle_min` ago. The
-    /// result is empty only if there are none. Entries that the stream has lost cease to be pending.
+    /// result is empty only if there are none. Entries that the stream has lost cease to be
+    /// pending.
     pub async fn claim_idle(&self, count: usize, idle_min: Duration) -> Result<Vec<StreamEntry>> {
         let (name, options) = (self.name(), idle_for(idle_min));
         let (mut next_id, mut entries) = ((count > 0).then_some(StreamId::MIN), Vec::new());

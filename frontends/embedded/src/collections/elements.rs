@@ -45,10 +45,12 @@ impl<C: Cursor> AnyCursor<C::Item> for C {
 /// A [`Stream`](futures_core::Stream) of elements of a collection.
 ///
 /// The elements are read in chunks, when they are needed. Each chunk is consistent in itself, and
-/// writers may come between two chunks. A transaction keeps other writers away from the whole range.
+/// writers may come between two chunks. A transaction keeps other writers away from the whole
+/// range.
 ///
-/// Writers may have to wait while a chunk is read. So after `poll_next` has returned `Pending`, poll
-/// the stream again or drop it. A dropped [`next`](Self::next) holds nothing, and loses no element.
+/// Writers may have to wait while a chunk is read. So after `poll_next` has returned `Pending`,
+/// poll the stream again or drop it. A dropped [`next`](Self::next) holds nothing, and loses no
+/// element.
 #[must_use = "a stream reads nothing until it is polled"]
 pub struct Elements<'a, T> {
     target: Target<'a>,

@@ -10,8 +10,8 @@ use crate::error::has_code;
 use crate::operations::owned;
 use crate::{ErrorKind, Result};
 
-/// Consumers that share the entries of a [`Stream`](super::Stream). Each entry is delivered to one of
-/// them, and is *pending* until it is acknowledged.
+/// Consumers that share the entries of a [`Stream`](super::Stream). Each entry is delivered to one
+/// of them, and is *pending* until it is acknowledged.
 ///
 /// An operation that needs the group fails with `NoSuchGroup` without it, or with `NoSuchKey` if it
 /// also needs the absent stream. The [module](super) describes other errors.
@@ -44,8 +44,8 @@ impl GroupStart {
 }
 
 impl<'a> Group<'a> {
-    /// Creates the group, and the stream if that is absent. Returns `false`, and changes nothing, if
-    /// the group exists.
+    /// Creates the group, and the stream if that is absent. Returns `false`, and changes nothing,
+    /// if the group exists.
     pub async fn create(&self, start: GroupStart) -> Result<bool> {
         on!(self.stream, |db, key| async {
             match db.stream_create_group(key, &self.name, start.position(), true).await {

@@ -17,8 +17,8 @@
 //!
 //! A handle only names a key, and is cheap to make and to clone. An absent key is an empty
 //! collection. Removing the last element removes the key, except for a stream. Each operation is
-//! atomic, and as durable as those of the [`Ferrokit`] that made the handle. Operations on keys, such
-//! as [`del`](Ferrokit::del) and [`expire`](Ferrokit::expire), work on collections too.
+//! atomic, and as durable as those of the [`Ferrokit`] that made the handle. Operations on keys,
+//! such as [`del`](Ferrokit::del) and [`expire`](Ferrokit::expire), work on collections too.
 //!
 //! The lifetime of a handle is that of its [`Transaction`], and `'static` outside of one.
 //!
@@ -48,16 +48,17 @@
 //! | a move | in the destination |
 //! | a read of a [`Consumer`] | pending for that consumer |
 //!
-//! So prefer the `timeout` argument to an executor's timeout, and use a move or a consumer group for
-//! work that must not be lost. A transaction refuses to commit if one of its moves was cut short.
+//! So prefer the `timeout` argument to an executor's timeout, and use a move or a consumer group
+//! for work that must not be lost. A transaction refuses to commit if one of its moves was cut
+//! short.
 //!
 //! # Space
 //! A large collection is stored in many pages. Removing or overwriting its key takes constant time,
 //! and so does its expiry. A background thread deletes the pages afterwards. It searches for those
 //! of overwritten and expired keys only while the store is in use.
 //!
-//! With a `data_limit` in the URL each collection stays one value, so that it is evicted as a whole.
-//! The engine's largest value then limits its size.
+//! With a `data_limit` in the URL each collection stays one value, so that it is evicted as a
+//! whole. The engine's largest value then limits its size.
 
 mod consumer;
 mod elements;

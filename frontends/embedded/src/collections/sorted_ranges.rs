@@ -98,7 +98,8 @@ impl Span {
 }
 
 /// Many members may share a score, so a range of scores goes on at an offset within the last score.
-/// Each chunk overlaps the one before, which proves that removals have not made the offset too large.
+/// Each chunk overlaps the one before, which proves that removals have not made the offset too
+/// large.
 #[derive(Clone)]
 struct Unread {
     span: Span,

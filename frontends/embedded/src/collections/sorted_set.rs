@@ -125,7 +125,8 @@ impl SortedSet<'_> {
     }
 
     /// The union, intersection or difference of this sorted set and those under other keys, in
-    /// ascending order. Members of a plain set have the score 1. It locks the keys, as a write does.
+    /// ascending order. Members of a plain set have the score 1. It locks the keys, as a write
+    /// does.
     pub async fn combine(
         &self,
         combination: impl Into<Combination> + Send,

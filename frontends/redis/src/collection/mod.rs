@@ -96,8 +96,8 @@ impl Db<'_> {
         read.map(|()| collection)
     }
 
-    /// Opens a collection for changes, and locks its key until the commit. It counts no hit or miss,
-    /// so transactions also use it for a second look at a key.
+    /// Opens a collection for changes, and locks its key until the commit. It counts no hit or
+    /// miss, so transactions also use it for a second look at a key.
     ///
     /// # Errors
     /// `WRONG_TYPE`; the engine's errors.

@@ -86,7 +86,8 @@ pub(super) async fn seems_owned(db: &mut Db<'_>, id: CollectionId) -> Result<boo
     }
 }
 
-/// Decides under the owner's lock whether pages are orphans. If so, no command can reach them again.
+/// Decides under the owner's lock whether pages are orphans. If so, no command can reach them
+/// again.
 pub(super) async fn judge(db: &mut Db<'_>, id: CollectionId) -> Result<Verdict> {
     let store = db.store;
     let Some(key) = owner(db, id).await? else { return Ok(Verdict::Deleted) };

@@ -78,8 +78,8 @@ impl Paging {
 }
 
 impl Store {
-    /// Whether collections may have pages. If the engine lacks their keyspaces, or evicts entries by
-    /// itself, each collection stays one value.
+    /// Whether collections may have pages. If the engine lacks their keyspaces, or evicts entries
+    /// by itself, each collection stays one value.
     pub(super) fn may_page(&self) -> bool {
         *self.paging.is_possible.get_or_init(|| {
             self.engine().capabilities().max_keyspaces > OWNERS.0

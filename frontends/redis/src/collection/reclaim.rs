@@ -120,8 +120,8 @@ impl Store {
         self.paging.reclaimer.has_work.load(Ordering::Relaxed)
     }
 
-    /// Looks at one collection, or deletes one batch of pages. The expiry cycle does this by itself;
-    /// a caller that lacks space can do it at once.
+    /// Looks at one collection, or deletes one batch of pages. The expiry cycle does this by
+    /// itself; a caller that lacks space can do it at once.
     ///
     /// # Errors
     /// The engine's errors.
@@ -182,7 +182,8 @@ impl Progress {
     /// Collects the ids of the next owner records.
     async fn sweep(&mut self, db: &mut Db<'_>) -> Result<()> {
         let (reclaimer, engine) = (&db.store.paging.reclaimer, db.store.engine().capabilities());
-        // On a hashed engine a sweep visits all keyspaces, so a store that never had pages skips it.
+        // On a hashed engine a sweep visits all keyspaces, so a store that never had pages skips
+        // it.
         self.is_swept = engine.max_keyspaces <= OWNERS.0 || !db.has(HAS_PAGED).await?;
         if !self.is_swept {
             let mut note = |key: &[u8], _: Entry<'_>| {

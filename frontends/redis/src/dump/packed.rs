@@ -39,8 +39,8 @@ impl<'a> Item<'a> {
 /// Receives the items of a packed string.
 pub(super) type Visit<'a> = dyn FnMut(Item<'_>) -> Result<(), DumpError> + 'a;
 
-/// Reads a ziplist: its size, the offset of its last item, a count, the items and [`END`]. Each item
-/// begins with the size of the previous one.
+/// Reads a ziplist: its size, the offset of its last item, a count, the items and [`END`]. Each
+/// item begins with the size of the previous one.
 pub(super) fn read_ziplist(bytes: &[u8], visit: &mut Visit<'_>) -> Result<(), DumpError> {
     let mut input = Input(bytes);
     require(take_size(&mut input)? == bytes.len())?;

@@ -1,7 +1,7 @@
 //! Reads and writes the payloads of all types.
 //!
-//! The reader takes every encoding up to Redis 7.2. The writer uses the plain ones, a count and then
-//! strings, which Redis packs by its own limits when it restores them.
+//! The reader takes every encoding up to Redis 7.2. The writer uses the plain ones, a count and
+//! then strings, which Redis packs by its own limits when it restores them.
 
 use std::collections::HashSet;
 

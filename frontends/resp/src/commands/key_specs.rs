@@ -19,7 +19,8 @@ enum Place {
     Range { first: usize, last: i32, step: usize },
     /// The argument at this index says how many keys follow it.
     Counted(usize),
-    /// Behind a keyword, which is searched from an index on: one key, or the first half of the rest.
+    /// Behind a keyword, which is searched from an index on: one key, or the first half of the
+    /// rest.
     Behind { keyword: &'static str, from: usize, takes_half: bool },
     /// The position depends on other arguments.
     Unknown,

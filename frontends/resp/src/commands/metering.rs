@@ -182,7 +182,8 @@ fn note(shared: &Shared, session: &Session, taken: TimedCalls, args: Option<Comm
         shared.latency.add(event, at_secs, micros / 1000);
     }
     let slower_than = shared.settings.slowlog_log_slower_than.get();
-    // The commands of a transaction are logged, not EXEC. One that waits is logged when it is served.
+    // The commands of a transaction are logged, not EXEC. One that waits is logged when it is
+    // served.
     let is_logged = u64::try_from(slower_than).is_ok_and(|slower_than| micros >= slower_than)
         && info.flags & flag::SKIP_SLOWLOG == 0
         && (info.flags & flag::BLOCKING == 0 || session.blocked.is_none());

@@ -157,8 +157,9 @@ pub(super) async fn shutdown(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// Keeps the connection until its worker has stopped listening, because the client takes its end for
-/// that of the server. The wait is short: a program that embeds the server may ignore the request.
+/// Keeps the connection until its worker has stopped listening, because the client takes its end
+/// for that of the server. The wait is short: a program that embeds the server may ignore the
+/// request.
 async fn wait_for_stop(cx: &Context<'_>) {
     const STEP: Duration = Duration::from_millis(2);
     const STEPS_MAX: usize = 100;

@@ -160,7 +160,8 @@ fn commands_of_many_pages_are_linearizable() {
     });
 }
 
-/// The commands of the load, of which every fourth is the same. The list grows by one in each round.
+/// The commands of the load, of which every fourth is the same. The list grows by one in each
+/// round.
 fn load_command(number: usize) -> String {
     let round = number / 4;
     match number % 4 {

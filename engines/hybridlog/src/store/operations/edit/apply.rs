@@ -9,7 +9,8 @@ use crate::store::Store;
 use crate::store::operations::long::Manifest;
 use crate::store::operations::scratch::Scratch;
 
-/// Up to this many splices each move only the bytes behind them. More work on one copy of the value.
+/// Up to this many splices each move only the bytes behind them. More work on one copy of the
+/// value.
 const SPLICES_IN_PLACE: usize = 8;
 
 /// A prepared edit with the latches of its records.
