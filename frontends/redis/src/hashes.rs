@@ -1,4 +1,4 @@
-//! Commands on hashes: HSET, HGET, HINCRBY, HSCAN and others. A hash is a [`Table`].
+//! Commands on hashes: HSET, HGET, HINCRBY, HSCAN and others. A hash is a `Table`.
 
 use std::ops::ControlFlow;
 

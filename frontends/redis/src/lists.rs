@@ -1,4 +1,4 @@
-//! Commands on lists: LPUSH, LPOP, LRANGE, LMOVE and others. A list is a [`Deque`].
+//! Commands on lists: LPUSH, LPOP, LRANGE, LMOVE and others. A list is a `Deque`.
 
 use std::ops::{ControlFlow, Range};
 

@@ -1,4 +1,4 @@
-//! Commands on sets: SADD, SPOP, SINTER and others. A set is a [`Table`] without values.
+//! Commands on sets: SADD, SPOP, SINTER and others. A set is a `Table` without values.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
