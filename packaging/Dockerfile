@@ -1,16 +1,34 @@
 # docker build -f packaging/Dockerfile -t ferrokit-server .
 # docker run -p 6379:6379 -v ferrokit:/data -e FERROKIT_REQUIREPASS=secret ferrokit-server
+#
+# docker build -f packaging/Dockerfile --build-arg PROGRAM=ferrokit-node -t ferrokit-node .
+# docker run -p 7420:7420 -v ferrokit-node:/data -v "$PWD/tokens:/run/tokens:ro" ferrokit-node --token-file /run/tokens
+ARG PROGRAM=ferrokit-server
+
 FROM rust:1-bookworm AS build
+ARG PROGRAM
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked -p ferrokit-server
+RUN cargo build --release --locked -p "$PROGRAM"
 
-FROM debian:bookworm-slim
+FROM debian:bookworm-slim AS base
+ARG PROGRAM
 RUN useradd --system --home-dir /data --create-home ferrokit
-COPY --from=build /source/target/release/ferrokit-server /usr/bin/ferrokit-server
+COPY --from=build /source/target/release/$PROGRAM /usr/bin/$PROGRAM
 USER ferrokit
 VOLUME /data
+
+FROM base AS ferrokit-server
 # Other machines than the container are refused until FERROKIT_REQUIREPASS is set.
 ENV FERROKIT_BIND="* -::*" FERROKIT_DIR=/data FERROKIT_ENGINE=hybridlog:./db
 EXPOSE 6379
 ENTRYPOINT ["ferrokit-server"]
+
+FROM base AS ferrokit-node
+WORKDIR /data
+# At this address the node starts only with tokens or TLS.
+ENV FERROKIT_NODE_LISTEN=0.0.0.0:7420
+EXPOSE 7420
+ENTRYPOINT ["ferrokit-node"]
+
+FROM $PROGRAM

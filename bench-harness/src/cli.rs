@@ -20,6 +20,7 @@ use crate::record::json_error;
 use crate::report::{self, ReportOptions};
 use crate::subject::Adapter;
 use crate::table::table;
+use crate::transactions::{TransactionAdapter, TransactionArgs};
 use crate::watch::Watch;
 use crate::workload::{NAMED, Workload};
 
@@ -75,6 +76,11 @@ enum Command {
     },
     /// Measure servers over sockets, relative to one of them.
     Server(crate::server::ServerArgs),
+    /// Measures transactions and views, beside bare engines and peers.
+    Transactions(TransactionArgs),
+    /// The server `empty-grpc`, which `server` starts.
+    #[command(hide = true)]
+    EmptyGrpc(crate::server::grpc::EmptyArgs),
     /// Make an HTML page with plots, or Markdown, from the results that `--json` wrote.
     Report(ReportOptions),
     /// Tell whether engines or servers have become slower. The exit code is 1 if one has, and 2 if
@@ -197,12 +203,12 @@ fn parse_workloads(text: &str) -> Result<Workloads, String> {
     }
 }
 
-fn default_directory() -> String {
+pub(crate) fn default_directory() -> String {
     std::env::temp_dir().join("ferrokit-bench").to_string_lossy().into_owned()
 }
 
 /// Sizes are written as in engine URLs.
-fn parse_bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
     let parse = || EngineUrl::parse(&format!("size:?size={text}"))?.take_bytes("size");
     match parse() {
         Ok(Some(bytes)) => Ok(bytes),
@@ -212,6 +218,11 @@ fn parse_bytes(text: &str) -> Result<u64, String> {
 
 /// Runs the program, with `adapters` beside the ferrokit engines.
 pub fn main(adapters: &[Adapter]) -> ExitCode {
+    main_with_transactions(adapters, &[])
+}
+
+/// Like [`main`], with `peers` for the command `transactions`.
+pub fn main_with_transactions(adapters: &[Adapter], peers: &[TransactionAdapter]) -> ExitCode {
     let result = match Cli::parse().command {
         Command::Run { engine, rounds, pages, options } => {
             compare(adapters, vec![engine], None, rounds, &pages, options)
@@ -221,6 +232,8 @@ pub fn main(adapters: &[Adapter]) -> ExitCode {
         }
         Command::Advise { needs, rounds, options } => advise(adapters, needs, rounds, options),
         Command::Server(arguments) => arguments.run(),
+        Command::Transactions(arguments) => arguments.run(peers),
+        Command::EmptyGrpc(arguments) => arguments.run(),
         Command::Report(options) => report::write(&options),
         Command::Diff(options) => return diff_results(&options),
         Command::List => {

@@ -13,6 +13,7 @@
 //! | [`plan`], [`driver`] | one run: its parameters, and its execution with a check of every answer |
 //! | [`compare`] | interleaved rounds of several engines, each in a process of its own |
 //! | [`advise`] | recommends an engine for a workload on this machine |
+//! | [`transactions`] | transactions and views, beside bare engines and peers |
 //! | [`server`] | servers over sockets |
 //! | [`measurement`], [`record`] | the results of a run, and the lines of the JSON output |
 //! | [`usage`], [`sampler`], [`cgroup`] | processor time, memory and bytes; samples every second; memory limits |
@@ -45,6 +46,7 @@ pub mod stream;
 pub mod subject;
 pub mod table;
 pub mod trace;
+pub mod transactions;
 pub mod usage;
 pub mod watch;
 pub mod workload;

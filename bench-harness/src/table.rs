@@ -100,6 +100,6 @@ fn heading(comparison: &Comparison, workload: &Workload) -> String {
     )
 }
 
-fn shown(ratio: Ratio) -> String {
+pub(crate) fn shown(ratio: Ratio) -> String {
     format!("{:.2} ({:.2}-{:.2})", ratio.median, ratio.min, ratio.max)
 }

@@ -301,3 +301,32 @@ fn advice_names_an_engine_and_why_others_are_left_out() {
     let (output, lines) = bench("no-advice", &["advise", "--rounds", "0"]);
     assert!(!output.status.success() && lines.is_empty());
 }
+
+#[test]
+fn every_row_of_transactions_runs_and_checks_its_stores() {
+    let directory = std::env::temp_dir().join(format!("ferrokit-bench-txn-{}", std::process::id()));
+    let arguments = "transactions --rows single,plain,synced,conflicts,long-view,versions \
+                     --engines hybridlog-memory,lsm --records 500 --clients 4 --memory 64MiB \
+                     --rounds 1 --round-seconds 0.01 --view-seconds 0.05 --no-settle --directory";
+    let output = Command::new(env!("CARGO_BIN_EXE_ferrokit-bench"))
+        .args(arguments.split(' '))
+        .arg(&directory)
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    for (part, times) in [
+        ("single-key", 2),
+        ("plain ", 4),
+        ("5 reads", 1),
+        ("goodput", 4),
+        ("versions: ", 4),
+        ("view is unchanged", 2),
+        ("holds all", 4),
+        ("holds all 0", 0),
+    ] {
+        assert_eq!(text.matches(part).count(), times, "{part}: {text}");
+    }
+    // Fails if a store is left over.
+    std::fs::remove_dir(&directory).unwrap();
+}

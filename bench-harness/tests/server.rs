@@ -176,19 +176,29 @@ fn a_stop_ends_a_run() {
     assert_eq!(error.kind(), ErrorKind::Closed);
 }
 
-/// Ferrokit's server, built for one of its own tests. That has the features with which a test of
+/// A program, built for one of its own tests. That has the features with which a test of
 /// the whole workspace has already built it.
-fn ferrokit_server() -> PathBuf {
+fn built(program: &str, test: &str) -> PathBuf {
     let bench = Path::new(env!("CARGO_BIN_EXE_ferrokit-bench"));
     let profile_directory = bench.parent().unwrap();
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["test", "-q", "--workspace", "--no-run", "--test", "data_limit", "--target-dir"]);
+    // The build script of ring watches these. With a test's values, its dependents would be rebuilt.
+    for (name, _) in std::env::vars() {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(name);
+        }
+    }
+    cargo.args(["test", "-q", "--workspace", "--no-run", "--test", test, "--target-dir"]);
     cargo.arg(profile_directory.parent().unwrap());
     if profile_directory.ends_with("release") {
         cargo.arg("--release");
     }
     assert!(cargo.status().unwrap().success());
-    profile_directory.join("ferrokit-server")
+    profile_directory.join(program)
+}
+
+fn ferrokit_server() -> PathBuf {
+    built("ferrokit-server", "data_limit")
 }
 
 struct Bench {
@@ -459,4 +469,29 @@ fn a_server_that_does_not_start_is_reported_with_its_log() {
     bench.command.arg("--ferrokit-server").arg(&script);
     bench.fails("the disk is on fire");
     std::fs::remove_file(&script).unwrap();
+}
+
+#[test]
+fn the_node_and_its_baselines_run_the_commands_that_they_have() {
+    let node = built("ferrokit-node", "suite");
+    let arguments = "--servers node,embedded,empty-grpc --engine memory --durability memory \
+                     --commands get,commit --connections 3 --pipeline 2";
+    let mut bench = Bench::new("node", arguments);
+    bench.command.arg("--ferrokit-node").arg(node);
+    let (output, lines) = bench.run();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let runs = of(&lines, "server");
+    let count = |name: &str| runs.iter().filter(|run| run["workload"] == name).count();
+    assert_eq!((count("get"), count("commit")), (6, 4));
+    assert_eq!(of(&lines, "server_ratio").len(), 3);
+}
+
+#[test]
+fn an_open_loop_over_grpc_keeps_to_its_rate() {
+    let arguments = "--servers empty-grpc --commands get --connections 8 --pipeline 1 --rate 5000";
+    let (output, lines) = Bench::new("grpc-rate", arguments).run();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(of(&lines, "server")[0]["ops_per_s"].as_f64().unwrap() < 5010.0);
+    Bench::new("mixed", "--servers empty-grpc,redis").fails("\"redis\" is none of");
+    Bench::new("commit", "--servers redis --commands commit").fails("commit is for node");
 }

@@ -15,6 +15,7 @@
 //! | [`inventory`], [`eviction`] | data limits and eviction |
 //! | [`fallback`] | operations that an engine can build from its others |
 //! | [`ordered`], [`bulk`], [`snapshot`], [`checkpoint`], [`changes`], [`transaction`] | the extension traits |
+//! | [`mutation`] | atomic operations of transactions |
 //! | [`capabilities`], [`stats`] | what an engine can do, its limits and its figures |
 //! | [`env`](mod@env) | clock, timer, randomness and threads |
 //! | [`error`] | the one error type |
@@ -42,6 +43,7 @@ pub mod ext;
 pub mod fallback;
 mod forward;
 pub mod inventory;
+pub mod mutation;
 pub mod op;
 pub mod options;
 pub mod ordered;
@@ -68,6 +70,7 @@ pub use error::{Advice, Error, ErrorKind, Result};
 pub use eviction::{DataLimit, EvictionPolicy, Limited};
 pub use ext::KvEngineExt;
 pub use inventory::{Candidate, Inventory, Usage, VisitCandidate};
+pub use mutation::{Mutation, StampAt, Versionstamp};
 pub use op::{Op, WaitsAlone, block_on, may_block};
 pub use options::{
     CommitTicket, Completion, Durability, KeyspaceLen, ReadOptions, Seen, WriteOptions, Written,

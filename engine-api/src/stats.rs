@@ -13,6 +13,7 @@ pub struct Stat {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Stats {
     entries: Vec<Stat>,
+    labels: Vec<(&'static str, String)>,
 }
 
 impl Stats {
@@ -25,6 +26,17 @@ impl Stats {
     pub fn push(&mut self, name: &'static str, value: u64) -> &mut Self {
         self.entries.push(Stat { name, value });
         self
+    }
+
+    /// Adds a text, such as the name of the thing that a figure is about.
+    pub fn push_label(&mut self, name: &'static str, text: impl Into<String>) -> &mut Self {
+        self.labels.push((name, text.into()));
+        self
+    }
+
+    /// Returns the text of that name.
+    pub fn label(&self, name: &str) -> Option<&str> {
+        self.labels.iter().find(|(of, _)| *of == name).map(|(_, text)| &text[..])
     }
 
     /// Returns the figure of that name.

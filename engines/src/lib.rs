@@ -113,9 +113,10 @@ const ENGINES: &[EngineInfo] = &[
         description: "wraps an engine: versions, snapshots, serializable transactions",
         example: "mvcc+memory:",
         open: Open::Wrapper(|host, url| {
-            use ferrokit_mvcc::{Mvcc, MvccOptions};
+            use ferrokit_mvcc::{Mvcc, MvccOptions, ViewOptions};
             let options = MvccOptions::from_url(url, Arc::clone(&host.env.clock))?;
-            Ok(Box::new(|engine| Ok(Mvcc::new(engine, options)?)))
+            let views = ViewOptions::default().with_url(url)?;
+            Ok(Box::new(|engine| Ok(Mvcc::with_views(engine, options, views)?)))
         }),
     },
 ];

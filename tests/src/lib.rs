@@ -18,13 +18,15 @@
 //! | [`model`] | random sequences against a reference |
 //! | [`crash`], [`faults`] | a crash or a fault at every I/O of a workload |
 //! | [`linearizability`] | recorded concurrent histories through a checker |
+//! | [`isolation`] | concurrent transactions on any store, checked for strict serializability |
 //! | [`kill9`] | a process that writes at full speed and is killed again and again |
 //! | [`metamorphic`] | other options and other machines must give the same results |
 //!
 //! # Environment
 //! - `FERROKIT_CASES`: how many random sequences the model cases run (default 24).
 //! - `FERROKIT_SEED`: the seed of random choices. Every failure prints its seed.
-//! - `FERROKIT_SOAK=1`: crash and fault cases visit every I/O instead of an even sample.
+//! - `FERROKIT_SOAK=1`: crash and fault cases visit every I/O instead of an even sample, and
+//!   histories of transactions are longer.
 //! - `FERROKIT_CASE_SECONDS`: when a case counts as hanging (default 600).
 
 #![forbid(unsafe_code)]
@@ -36,6 +38,7 @@ pub mod cases;
 pub mod crash;
 pub mod factory;
 pub mod faults;
+pub mod isolation;
 pub mod kill9;
 pub mod lab;
 pub mod linearizability;
@@ -67,7 +70,7 @@ macro_rules! suite {
         $crate::suite!($name, $factory, on: $machine, groups: [
             point, batch, update, sweep, keyspace, scan, bulk, snapshot, ttl, clock, durability, checkpoint,
             changes, transactions, limits, errors, cancellation, concurrency, lifecycle,
-            edits, eviction, model, crash, faults, linearizability, metamorphic,
+            edits, eviction, model, crash, faults, linearizability, metamorphic, anomalies, histories,
         ]);
     };
     ($name:ident, $factory:expr, on: $machine:ident, groups: [$($group:ident),* $(,)?]) => {
@@ -128,6 +131,12 @@ macro_rules! suite {
     };
     (@group transactions, $factory:expr, $machine:expr) => {
         mod transactions { use super::*; $crate::__suite_transactions!($factory, $machine); }
+    };
+    (@group anomalies, $factory:expr, $machine:expr) => {
+        mod anomalies { use super::*; $crate::__suite_anomalies!($factory, $machine); }
+    };
+    (@group histories, $factory:expr, $machine:expr) => {
+        mod histories { use super::*; $crate::__suite_histories!($factory, $machine); }
     };
     (@group limits, $factory:expr, $machine:expr) => {
         mod limits { use super::*; $crate::__suite_limits!($factory, $machine); }

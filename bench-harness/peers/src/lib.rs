@@ -41,6 +41,7 @@ mod skiplist;
 mod slatedb;
 mod sled;
 mod surrealkv;
+pub mod transactions;
 
 /// Every adapter.
 pub const PEERS: &[Adapter] = &[

@@ -4,5 +4,8 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ferrokit_bench::cli::main(ferrokit_bench_peers::PEERS)
+    ferrokit_bench::cli::main_with_transactions(
+        ferrokit_bench_peers::PEERS,
+        ferrokit_bench_peers::transactions::PEERS,
+    )
 }

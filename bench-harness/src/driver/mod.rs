@@ -19,7 +19,9 @@ use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
 
-use ferrokit_engine::{Clock, Durability, Env, Error, ErrorKind, KvEngine, Result, block_on};
+use ferrokit_engine::{
+    Clock, Durability, Env, Error, ErrorKind, KvEngine, Result, Timer, block_on,
+};
 use ferrokit_storage::{Host, IoBackend};
 use hdrhistogram::Histogram;
 
@@ -33,6 +35,7 @@ use crate::usage::{Usage, disk_bytes, flush_files};
 use crate::workload::{Kind, Shape};
 
 pub use opening::load_and_wait;
+pub(crate) use operation::wrong;
 
 /// The longest latency that is recorded, an hour.
 const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
@@ -129,7 +132,7 @@ pub fn run(
         if done.is_empty() {
             run.load(plan.threads)?;
             sync(&*subject.engine)?;
-            run.settle()?;
+            settle(run.timer)?;
         }
         done.push(stream);
         let measured = run.measure(env, plan, &before_opening, &subject.settings);
@@ -174,7 +177,7 @@ fn sync(engine: &dyn KvEngine) -> Result<()> {
 /// A running benchmark.
 struct Run<'a> {
     clock: &'a dyn Clock,
-    timer: &'a dyn ferrokit_engine::Timer,
+    timer: &'a dyn Timer,
     durability: Durability,
     engine: &'a dyn KvEngine,
     stream: &'a Stream,
@@ -247,7 +250,7 @@ impl Run<'_> {
         let samples = sampler.finish(timed.elapsed())?;
 
         sync(self.engine)?;
-        self.settle()?;
+        settle(self.timer)?;
         let settled = Usage::now()?;
 
         let (reads, writes) = (Latency::of(&timed.reads), Latency::of(&timed.writes));
@@ -280,30 +283,6 @@ impl Run<'_> {
         })
     }
 
-    /// Waits until the engine's background work is done, for a minute at most.
-    fn settle(&self) -> Result<()> {
-        let mut quiet = 0;
-        // Without the checks themselves, which cost this thread milliseconds each.
-        let others_cpu_s =
-            |usage: &Usage| -> Result<f64> { Ok(usage.cpu_s - Usage::thread_cpu_s()?) };
-        let mut before = Usage::now()?;
-        let mut cpu_before = others_cpu_s(&before)?;
-        for _ in 0..SETTLE_LOOKS_MAX {
-            block_on(self.timer.sleep(SETTLE_LOOK_EVERY));
-            let now = Usage::now()?;
-            let cpu = others_cpu_s(&now)?;
-            let share = (cpu - cpu_before) / SETTLE_LOOK_EVERY.as_secs_f64();
-            let written = now.written_bytes.saturating_sub(before.written_bytes);
-            let is_quiet = share < SETTLED_CPU_SHARE && written < SETTLED_WRITTEN_BYTES;
-            quiet = if is_quiet { quiet + 1 } else { 0 };
-            if quiet == SETTLED_LOOKS {
-                break;
-            }
-            (before, cpu_before) = (now, cpu);
-        }
-        Ok(())
-    }
-
     /// Waits until every entry with an expiry has expired.
     fn wait_for_expiry(&self) -> Result<()> {
         if self.stream.expires() {
@@ -311,6 +290,29 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+/// Waits until the engine's background work is done, for a minute at most.
+pub(crate) fn settle(timer: &dyn Timer) -> Result<()> {
+    let mut quiet = 0;
+    // Without the checks themselves, which cost this thread milliseconds each.
+    let others_cpu_s = |usage: &Usage| -> Result<f64> { Ok(usage.cpu_s - Usage::thread_cpu_s()?) };
+    let mut before = Usage::now()?;
+    let mut cpu_before = others_cpu_s(&before)?;
+    for _ in 0..SETTLE_LOOKS_MAX {
+        block_on(timer.sleep(SETTLE_LOOK_EVERY));
+        let now = Usage::now()?;
+        let cpu = others_cpu_s(&now)?;
+        let share = (cpu - cpu_before) / SETTLE_LOOK_EVERY.as_secs_f64();
+        let written = now.written_bytes.saturating_sub(before.written_bytes);
+        let is_quiet = share < SETTLED_CPU_SHARE && written < SETTLED_WRITTEN_BYTES;
+        quiet = if is_quiet { quiet + 1 } else { 0 };
+        if quiet == SETTLED_LOOKS {
+            break;
+        }
+        (before, cpu_before) = (now, cpu);
+    }
+    Ok(())
 }
 
 fn os_error(error: std::io::Error) -> Error {

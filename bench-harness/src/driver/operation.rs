@@ -22,7 +22,7 @@ pub(super) const LIFE_MAX: Duration = Duration::from_millis(1000);
 
 /// The error of a wrong answer.
 #[cold]
-pub(super) fn wrong(key: &[u8], what: impl Into<String>) -> Error {
+pub(crate) fn wrong(key: &[u8], what: impl Into<String>) -> Error {
     Error::new(ErrorKind::Corruption, "bench.verify", format!("wrong answer: {}", what.into()))
         .with_key(key)
 }

@@ -9,11 +9,13 @@ use clap::Args;
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::{Host, IoBackend};
 
-use super::command::ServerCommand;
+use super::command::Workload;
+use super::grpc;
 use super::limits::raise_descriptors;
 use super::locate::locate;
+use super::output::ServerSeries;
 use super::plan::ServerPlan;
-use super::rounds::Rounds;
+use super::rounds::{Interleaved, Rounds};
 use super::stop::Stop;
 use super::subject::{ServerKind, Subject};
 use crate::distribution::Distribution;
@@ -28,7 +30,8 @@ const ROUNDS_MAX: usize = 1000;
 #[derive(Debug, Args)]
 pub struct ServerArgs {
     /// The servers, separated by commas: ferrokit (with each --engine), ferrokit:ENGINE, redis,
-    /// valkey, memcached. A server that is not installed is skipped.
+    /// valkey, memcached. Or those of gRPC: node and embedded (engines as for ferrokit), etcd,
+    /// empty-grpc. A server that is not installed is skipped.
     #[arg(long, value_delimiter = ',', default_value = "ferrokit,redis,valkey,memcached")]
     servers: Vec<String>,
     /// The engines of ferrokit, by name or URL without a path, separated by commas.
@@ -36,7 +39,7 @@ pub struct ServerArgs {
     engine: Vec<String>,
     /// The commands that the clients send.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "set,get")]
-    commands: Vec<ServerCommand>,
+    commands: Vec<Workload>,
     /// Connections, all client threads together.
     #[arg(long, value_delimiter = ',', default_value = "50")]
     connections: Vec<usize>,
@@ -55,9 +58,10 @@ pub struct ServerArgs {
     /// The distribution of accesses over records.
     #[arg(long, value_enum, default_value = "uniform")]
     distribution: Distribution,
-    /// What an answered write survives: nothing, the end of the process, or a power failure.
-    #[arg(long, value_enum, default_value = "memory")]
-    durability: Promise,
+    /// What an answered write survives: nothing, the end of the process, or a power failure
+    /// [default: memory; synced for the servers of gRPC].
+    #[arg(long, value_enum)]
+    durability: Option<Promise>,
     /// Rounds of each command. The table has the medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -77,6 +81,9 @@ pub struct ServerArgs {
     /// The program of ferrokit's server [default: the one beside this program].
     #[arg(long, value_name = "PATH")]
     ferrokit_server: Option<PathBuf>,
+    /// The program of ferrokit's node [default: the one beside this program].
+    #[arg(long, value_name = "PATH")]
+    ferrokit_node: Option<PathBuf>,
     /// Adds to a server's command line, and can be repeated: redis="--io-threads 2".
     #[arg(long, value_name = "SERVER=ARGUMENTS", value_parser = parse_arguments)]
     server_args: Vec<(String, Vec<String>)>,
@@ -122,7 +129,7 @@ impl ServerArgs {
             let message = format!("--rounds {} is not in 1 to {ROUNDS_MAX}", self.rounds);
             return Err(Error::invalid("bench.server", message));
         }
-        let plans = self.plans();
+        let plans = self.plans(&self.commands);
         plans.iter().try_for_each(ServerPlan::check)?;
         let connections = plans.iter().map(|plan| plan.connections).max().unwrap_or(0) as u64;
         raise_descriptors(connections + SPARE_DESCRIPTORS)?;
@@ -130,30 +137,87 @@ impl ServerArgs {
         let parent = std::path::absolute(&self.directory)
             .map_err(|error| Error::io("bench.server", error).with_file(&self.directory))?;
         let directory = parent.join(format!("server-{}", std::process::id()));
-        let subjects = self.subjects(&host, &directory.join("engine").display().to_string())?;
-        let baseline = self.baseline(&subjects)?;
-        let mut json = self.json_file()?;
-        let machine = Machine::here(&host.env, &parent.display().to_string(), false);
-        write_record(&mut json, &Record::Machine(machine))?;
-        let stop = Stop::on_signals(&host.env)?;
-        let rounds = Rounds { subjects, baseline, plans, rounds: self.rounds, directory };
-        let figures = if self.rounds == 1 { "one round" } else { "medians of the rounds" };
-        println!("{figures}; the servers:");
-        if let Some(plan) = rounds.plans.first() {
-            for subject in &rounds.subjects {
-                println!("  {}: {}", subject.name, subject.settings(plan));
-            }
-        }
-        let done =
-            rounds.run(&host.env, &stop, &mut json, &mut |table| println!("{}", table.trim_end()));
-        remove_if_empty(&rounds.directory);
+        let done = match self.is_grpc() {
+            true => self.run_grpc(&host, &directory),
+            false => self.run_plans(&host, &directory, plans),
+        };
+        remove_if_empty(&directory);
         remove_if_empty(&parent);
         done
     }
 
-    fn plans(&self) -> Vec<ServerPlan> {
+    fn is_grpc(&self) -> bool {
+        self.servers.iter().any(|name| grpc::Kind::from_name(split_engine(name).0).is_some())
+    }
+
+    fn durability(&self) -> Promise {
+        self.durability.unwrap_or(if self.is_grpc() { Promise::Synced } else { Promise::Memory })
+    }
+
+    fn run_plans(&self, host: &Host, directory: &Path, plans: Vec<ServerPlan>) -> Result<()> {
+        if self.commands.contains(&Workload::Commit) {
+            return Err(Error::invalid("bench.server", "commit is for node and embedded"));
+        }
+        let subjects = self.subjects(host, &directory.join("engine").display().to_string())?;
+        let baseline = self.baseline(subjects.iter().map(|it| it.name.as_str()).collect())?;
+        let (mut json, stop) = self.begin(host, directory)?;
+        if let Some(plan) = plans.first() {
+            subjects.iter().for_each(|it| println!("  {}: {}", it.name, it.settings(plan)));
+        }
+        let rounds = Rounds {
+            subjects,
+            baseline,
+            plans,
+            rounds: self.rounds,
+            directory: directory.to_owned(),
+        };
+        rounds.run(&host.env, &stop, &mut json, &mut |table| println!("{}", table.trim_end()))
+    }
+
+    fn run_grpc(&self, host: &Host, directory: &Path) -> Result<()> {
+        let selection = grpc::Selection {
+            engines: &self.engine,
+            node: self.ferrokit_node.as_deref(),
+            extra: self.extra_arguments()?,
+            promise: self.durability(),
+            scratch: directory.join("engine").display().to_string(),
+        };
+        let subjects = selection.subjects(host, &self.servers)?;
+        let baseline = self.baseline(subjects.iter().map(|it| it.name.as_str()).collect())?;
+        let (mut json, stop) = self.begin(host, directory)?;
+        if let Some(plan) = self.plans(&self.commands).first() {
+            subjects.iter().for_each(|it| println!("  {}: {}", it.name, it.settings(plan)));
+        }
+        for &workload in &self.commands {
+            for plan in &self.plans(&[workload]) {
+                let mut all: Vec<_> = subjects
+                    .iter()
+                    .map(|it| ServerSeries::new(&it.name, it.settings(plan)))
+                    .collect();
+                let run =
+                    |index: usize| subjects[index].measure(host, workload, plan, directory, &stop);
+                let interleaved =
+                    Interleaved { workload: workload.name(), plan, rounds: self.rounds, baseline };
+                println!("{}", interleaved.run(&mut all, &mut json, &run)?.trim_end());
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins both outputs, and takes over the signals.
+    fn begin(&self, host: &Host, directory: &Path) -> Result<(Box<dyn Write>, Stop)> {
+        let mut json = self.json_file()?;
+        let parent = directory.parent().unwrap_or(directory).display().to_string();
+        write_record(&mut json, &Record::Machine(Machine::here(&host.env, &parent, false)))?;
+        let stop = Stop::on_signals(&host.env)?;
+        let figures = if self.rounds == 1 { "one round" } else { "medians of the rounds" };
+        println!("{figures}; the servers:");
+        Ok((json, stop))
+    }
+
+    fn plans(&self, workloads: &[Workload]) -> Vec<ServerPlan> {
         let mut plans = Vec::new();
-        for &command in &self.commands {
+        for command in workloads.iter().map(|workload| workload.command()) {
             for &connections in &self.connections {
                 for &pipeline in &self.pipeline {
                     plans.extend(self.rate.iter().map(|rate| ServerPlan {
@@ -166,7 +230,7 @@ impl ServerArgs {
                         records: self.records,
                         value_bytes: self.value_size,
                         distribution: self.distribution,
-                        durability: self.durability,
+                        durability: self.durability(),
                         seed: self.seed,
                     }));
                 }
@@ -180,10 +244,7 @@ impl ServerArgs {
         let extra = self.extra_arguments()?;
         let mut subjects: Vec<Subject> = Vec::new();
         for name in &self.servers {
-            let (kind_name, engine) = match name.split_once(':') {
-                Some((kind_name, engine)) => (kind_name, Some(engine)),
-                None => (name.as_str(), None),
-            };
+            let (kind_name, engine) = split_engine(name);
             let kind = ServerKind::from_name(kind_name)
                 .filter(|kind| engine.is_none() || *kind == ServerKind::Ferrokit)
                 .ok_or_else(|| unknown(name))?;
@@ -201,7 +262,7 @@ impl ServerArgs {
             let arguments = extra.get(kind_name).copied().unwrap_or_default();
             for engine in engines {
                 let program = program.clone();
-                match Subject::new(host, kind, program, engine, self.durability, scratch) {
+                match Subject::new(host, kind, program, engine, self.durability(), scratch) {
                     Ok(subject) if subjects.iter().any(|other| other.name == subject.name) => {
                         let message = format!("{} is named twice", subject.name);
                         return Err(Error::invalid("bench.server", message));
@@ -209,7 +270,7 @@ impl ServerArgs {
                     Ok(subject) => subjects.push(subject.with_arguments(arguments)),
                     Err(error) if error.kind() == ErrorKind::Unsupported => {
                         let engine = engine.map_or(String::new(), |engine| format!(":{engine}"));
-                        let promise = self.durability.name();
+                        let promise = self.durability().name();
                         println!("{kind_name}{engine}: cannot keep durability {promise}: {error}");
                     }
                     Err(error) => return Err(error),
@@ -244,20 +305,19 @@ impl ServerArgs {
         }
     }
 
-    fn baseline(&self, subjects: &[Subject]) -> Result<usize> {
-        if subjects.is_empty() {
+    fn baseline(&self, names: Vec<&str>) -> Result<usize> {
+        if names.is_empty() {
             return Err(Error::new(
                 ErrorKind::NotFound,
                 "bench.server",
                 "none of the servers is there; build ferrokit's with `cargo build --release -p \
-                 ferrokit-server`",
+                 ferrokit-server -p ferrokit-node`",
             ));
         }
-        let index_of = |name: &str| subjects.iter().position(|subject| subject.name == name);
+        let index_of = |name: &str| names.iter().position(|other| *other == name);
         match &self.baseline {
             None => Ok(index_of("redis").unwrap_or(0)),
             Some(name) => index_of(name).ok_or_else(|| {
-                let names: Vec<&str> = subjects.iter().map(|subject| &subject.name[..]).collect();
                 let message = format!("--baseline {name} is none of {}", names.join(", "));
                 Error::invalid("bench.server", message)
             }),
@@ -272,9 +332,15 @@ impl ServerArgs {
     }
 }
 
+/// Splits `ferrokit:lsm` into the server and its engine.
+pub(super) fn split_engine(name: &str) -> (&str, Option<&str>) {
+    name.split_once(':').map_or((name, None), |(server, engine)| (server, Some(engine)))
+}
+
 fn unknown(name: &str) -> Error {
     let message = format!(
-        "\"{name}\" is no server; there are ferrokit, ferrokit:ENGINE, redis, valkey, memcached"
+        "\"{name}\" is no server; there are ferrokit, ferrokit:ENGINE, redis, valkey, memcached, \
+         node, etcd, empty-grpc, embedded"
     );
     Error::invalid("bench.server", message)
 }

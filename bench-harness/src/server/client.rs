@@ -24,9 +24,9 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// Events that are read from the kernel at a time.
 const EVENTS: usize = 256;
 /// How often the client checks for a stop while nothing happens.
-const STOP_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const STOP_INTERVAL: Duration = Duration::from_millis(100);
 /// A server that answers nothing for this long counts as dead.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// When operations begin.
 #[derive(Debug, Clone, Copy)]
@@ -49,7 +49,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// When this client's operation `number` begins.
-    fn begin(&self, number: u64) -> Duration {
+    pub(super) fn begin(&self, number: u64) -> Duration {
         let of_all = number * self.clients + self.client;
         self.start + Duration::from_nanos((of_all as f64 * self.interval_ns) as u64)
     }

@@ -44,3 +44,37 @@ impl std::fmt::Display for ServerCommand {
         f.write_str(self.name())
     }
 }
+
+/// A command on the command line: a [`ServerCommand`], or one that only the node has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Workload {
+    /// Overwrites a present record.
+    Set,
+    /// Reads a present record.
+    Get,
+    /// Adds one to a present decimal number.
+    Incr,
+    /// Overwrites 10 records in one request, which counts as one operation.
+    Mset,
+    /// Overwrites 2 records in a transaction. For node and embedded.
+    Commit,
+}
+
+impl Workload {
+    /// The command in its plan. A commit is a write of several keys.
+    pub(super) const fn command(self) -> ServerCommand {
+        match self {
+            Self::Set => ServerCommand::Set,
+            Self::Get => ServerCommand::Get,
+            Self::Incr => ServerCommand::Incr,
+            Self::Mset | Self::Commit => ServerCommand::Mset,
+        }
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Commit => "commit",
+            _ => self.command().name(),
+        }
+    }
+}

@@ -8,8 +8,12 @@ use super::subject::ServerKind;
 /// Finds a server's program. `ferrokit-server` is looked for beside this program and in cargo's
 /// directories, then on the `PATH`; the others only on the `PATH`.
 pub(super) fn locate(kind: ServerKind) -> Option<PathBuf> {
-    let name = kind.program();
-    let beside = (kind == ServerKind::Ferrokit).then(beside_this_program).into_iter().flatten();
+    locate_program(kind.program())
+}
+
+/// Like [`locate`], by the program's name.
+pub(super) fn locate_program(name: &str) -> Option<PathBuf> {
+    let beside = name.starts_with("ferrokit").then(beside_this_program).into_iter().flatten();
     let path = env::var_os("PATH").unwrap_or_default();
     beside
         .chain(env::split_paths(&path))

@@ -32,13 +32,13 @@ const SWEEP_BYTES: usize = 4 << 20;
 /// The most overwritten records that are read back.
 const VERIFIED_RECORDS_MAX: usize = 100_000;
 /// The most operations of the warm-up, which has a tenth of the measured ones.
-const WARMUP_OPERATIONS_MAX: u64 = 50_000;
+pub(super) const WARMUP_OPERATIONS_MAX: u64 = 50_000;
 /// A server is settled if it uses less than a tenth of a core for this long.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 /// The longest wait for a server to settle.
 const SETTLE_PATIENCE: Duration = Duration::from_secs(30);
 /// From the start of the clients until the first operation of an open loop is due.
-const OPEN_LOOP_LEAD: Duration = Duration::from_millis(5);
+pub(super) const OPEN_LOOP_LEAD: Duration = Duration::from_millis(5);
 
 /// A running server.
 pub struct Target<'a> {
@@ -94,7 +94,7 @@ pub fn measure(
     let run = Run { env, plan, target, stop: &stop.nested(), dataset: &dataset };
     let requests = run.requests()?;
     run.load()?;
-    run.settle()?;
+    settle(env, run.stop, target.usage)?;
     let mut clients = run.clients(&requests)?;
     let warmup = run.warm_up(&mut clients)?;
 
@@ -104,14 +104,7 @@ pub fn measure(
 
     drop(clients);
     run.verify(&requests, warmup + plan.operations)?;
-    Ok(ServerMeasurement {
-        operations: plan.operations,
-        elapsed_s: timed.end.saturating_sub(timed.begin).as_secs_f64(),
-        latency_ns: Latency::of(&timed.latency_ns)
-            .ok_or_else(|| Error::invalid("bench.server", "the run has no operations"))?,
-        cpu_s: after.cpu_ns.saturating_sub(before.cpu_ns) as f64 / 1e9,
-        rss_bytes: after.resident_bytes,
-    })
+    measurement(plan, &timed, before, after)
 }
 
 struct Run<'a> {
@@ -204,22 +197,6 @@ impl<'a> Run<'a> {
         Ok(counted)
     }
 
-    /// Waits until the server has finished the work that the load has caused.
-    fn settle(&self) -> Result<()> {
-        let deadline = self.clock().monotonic() + SETTLE_PATIENCE;
-        let busy_ns = SETTLE_INTERVAL.as_nanos() as u64 / 10;
-        let mut before = (self.target.usage)()?;
-        while self.clock().monotonic() < deadline {
-            self.stop.sleep(self.env, SETTLE_INTERVAL)?;
-            let after = (self.target.usage)()?;
-            if after.cpu_ns.saturating_sub(before.cpu_ns) < busy_ns {
-                break;
-            }
-            before = after;
-        }
-        Ok(())
-    }
-
     /// Returns how many operations it did.
     fn warm_up(&self, clients: &mut [Client<'_>]) -> Result<u64> {
         let operations = (self.plan.operations / 10).min(WARMUP_OPERATIONS_MAX);
@@ -270,20 +247,7 @@ impl<'a> Run<'a> {
                 .map(|thread| thread.join().unwrap_or_else(|_| Err(wrong_answer("a panic"))))
                 .collect()
         });
-        let mut all = Timed {
-            begin: Duration::MAX,
-            end: Duration::ZERO,
-            latency_ns: Histogram::new_with_bounds(1, LATENCY_NS_MAX, LATENCY_DIGITS)
-                .map_err(|error| Error::invalid("bench.server", error.to_string()))?,
-        };
-        for timed in all_or_cause(results)? {
-            all.begin = all.begin.min(timed.begin);
-            all.end = all.end.max(timed.end);
-            all.latency_ns
-                .add(&timed.latency_ns)
-                .map_err(|error| Error::invalid("bench.server", error.to_string()))?;
-        }
-        Ok(all)
+        merge(results)
     }
 
     /// Reads back what was written: every counter, or up to [`VERIFIED_RECORDS_MAX`] records.
@@ -327,4 +291,58 @@ fn all_or_cause(results: Vec<Result<Timed>>) -> Result<Vec<Timed>> {
         }
     }
     cause.map_or(Ok(timed), Err)
+}
+
+/// Waits until the server has finished the work that the load has caused.
+pub(super) fn settle(
+    env: &Env,
+    stop: &Stop,
+    usage: &dyn Fn() -> Result<ServerUsage>,
+) -> Result<()> {
+    let deadline = env.clock.monotonic() + SETTLE_PATIENCE;
+    let busy_ns = SETTLE_INTERVAL.as_nanos() as u64 / 10;
+    let mut before = usage()?;
+    while env.clock.monotonic() < deadline {
+        stop.sleep(env, SETTLE_INTERVAL)?;
+        let after = usage()?;
+        if after.cpu_ns.saturating_sub(before.cpu_ns) < busy_ns {
+            break;
+        }
+        before = after;
+    }
+    Ok(())
+}
+
+/// The results of all client threads as one.
+pub(super) fn merge(results: Vec<Result<Timed>>) -> Result<Timed> {
+    let mut all = Timed {
+        begin: Duration::MAX,
+        end: Duration::ZERO,
+        latency_ns: Histogram::new_with_bounds(1, LATENCY_NS_MAX, LATENCY_DIGITS)
+            .map_err(|error| Error::invalid("bench.server", error.to_string()))?,
+    };
+    for timed in all_or_cause(results)? {
+        all.begin = all.begin.min(timed.begin);
+        all.end = all.end.max(timed.end);
+        all.latency_ns
+            .add(&timed.latency_ns)
+            .map_err(|error| Error::invalid("bench.server", error.to_string()))?;
+    }
+    Ok(all)
+}
+
+pub(super) fn measurement(
+    plan: &ServerPlan,
+    timed: &Timed,
+    before: ServerUsage,
+    after: ServerUsage,
+) -> Result<ServerMeasurement> {
+    Ok(ServerMeasurement {
+        operations: plan.operations,
+        elapsed_s: timed.end.saturating_sub(timed.begin).as_secs_f64(),
+        latency_ns: Latency::of(&timed.latency_ns)
+            .ok_or_else(|| Error::invalid("bench.server", "the run has no operations"))?,
+        cpu_s: after.cpu_ns.saturating_sub(before.cpu_ns) as f64 / 1e9,
+        rss_bytes: after.resident_bytes,
+    })
 }

@@ -10,6 +10,7 @@
 //! | `client`, `connection` | closed and open loops over non-blocking sockets |
 //! | `requests`, `check` | requests generated before the run; the check of the replies |
 //! | [`protocol`], `resp`, `memcached` | the wire protocols |
+//! | `grpc` | the node, etcd and their baselines |
 //!
 //! Client and server share the machine's cores, so operations per second depend on both. Operations
 //! per second *of the server's CPU time* do not include the client, and show what a server costs.
@@ -24,6 +25,7 @@ mod client;
 pub mod command;
 mod connection;
 mod engine;
+pub(crate) mod grpc;
 mod limits;
 mod locate;
 pub mod measure;

@@ -6,7 +6,6 @@ use std::io::Write;
 use ferrokit_engine::{Error, ErrorKind, Result};
 use serde::Serialize;
 
-use super::command::ServerCommand;
 use super::measure::ServerMeasurement;
 use super::plan::ServerPlan;
 use crate::distribution::Distribution;
@@ -28,6 +27,10 @@ pub struct ServerSeries {
 }
 
 impl ServerSeries {
+    pub(super) fn new(name: &str, settings: String) -> Self {
+        Self { name: name.to_owned(), settings, measurements: Vec::new(), unsupported: None }
+    }
+
     fn figures(&self, figure: impl Fn(&ServerMeasurement) -> f64) -> Vec<f64> {
         self.measurements.iter().map(figure).collect()
     }
@@ -45,7 +48,7 @@ enum Line<'a> {
     Server {
         server: &'a str,
         settings: &'a str,
-        workload: ServerCommand,
+        workload: &'a str,
         parameters: Parameters,
         round: usize,
         seed: u64,
@@ -61,7 +64,7 @@ enum Line<'a> {
     /// One server relative to the baseline, over all rounds.
     #[serde(rename = "server_ratio")]
     Ratio {
-        workload: ServerCommand,
+        workload: &'a str,
         server: &'a str,
         baseline: &'a str,
         parameters: Parameters,
@@ -108,10 +111,21 @@ pub fn write_measurement(
     round: usize,
     measurement: &ServerMeasurement,
 ) -> Result<()> {
+    write_measurement_of(plan.command.name(), json, plan, series, round, measurement)
+}
+
+pub(super) fn write_measurement_of(
+    workload: &str,
+    json: &mut dyn Write,
+    plan: &ServerPlan,
+    series: &ServerSeries,
+    round: usize,
+    measurement: &ServerMeasurement,
+) -> Result<()> {
     let line = Line::Server {
         server: &series.name,
         settings: &series.settings,
-        workload: plan.command,
+        workload,
         parameters: Parameters::of(plan),
         round,
         seed: plan.seed,
@@ -137,12 +151,22 @@ pub fn write_ratios(
     baseline: &ServerSeries,
     all: &[ServerSeries],
 ) -> Result<()> {
+    write_ratios_of(plan.command.name(), json, plan, baseline, all)
+}
+
+pub(super) fn write_ratios_of(
+    workload: &str,
+    json: &mut dyn Write,
+    plan: &ServerPlan,
+    baseline: &ServerSeries,
+    all: &[ServerSeries],
+) -> Result<()> {
     for series in all.iter().filter(|series| series.name != baseline.name) {
         let ops_per_s = series.ratio(baseline, ServerMeasurement::ops_per_s);
         let ops_per_cpu_s = series.ratio(baseline, ServerMeasurement::ops_per_cpu_s);
         if ops_per_s.is_some() {
             let line = Line::Ratio {
-                workload: plan.command,
+                workload,
                 server: &series.name,
                 baseline: &baseline.name,
                 parameters: Parameters::of(plan),
@@ -165,7 +189,16 @@ fn write_line(json: &mut dyn Write, line: &Line<'_>) -> Result<()> {
 
 /// The table of one command driven in one way: medians over the rounds.
 pub fn table(plan: &ServerPlan, baseline: &ServerSeries, all: &[ServerSeries]) -> String {
-    let mut out = heading(plan);
+    table_of(plan.command.name(), plan, baseline, all)
+}
+
+pub(super) fn table_of(
+    workload: &str,
+    plan: &ServerPlan,
+    baseline: &ServerSeries,
+    all: &[ServerSeries],
+) -> String {
+    let mut out = heading(workload, plan);
     let width = all.iter().map(|series| series.name.len()).max().unwrap_or(0).max(6);
     let _ = writeln!(
         out,
@@ -210,11 +243,11 @@ pub fn table(plan: &ServerPlan, baseline: &ServerSeries, all: &[ServerSeries]) -
     out
 }
 
-fn heading(plan: &ServerPlan) -> String {
+fn heading(workload: &str, plan: &ServerPlan) -> String {
     format!(
         "\n{}: {}, durability {}, {} client threads\n{} records of {} + {} bytes, {} accesses, {} \
          operations, seed {}\n",
-        plan.command,
+        workload,
         plan.driving(),
         plan.durability.name(),
         plan.threads,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use ferrokit_engine::{Env, Error, ErrorKind, Result};
 
 use super::measure::{ServerMeasurement, Target, measure};
-use super::output::{ServerSeries, table, write_measurement, write_ratios};
+use super::output::{ServerSeries, table_of, write_measurement_of, write_ratios_of};
 use super::plan::ServerPlan;
 use super::running::RunningServer;
 use super::stop::Stop;
@@ -41,43 +41,19 @@ impl Rounds {
     ) -> Result<()> {
         self.plans.iter().try_for_each(ServerPlan::check)?;
         for plan in &self.plans {
-            let mut all: Vec<ServerSeries> =
-                self.subjects.iter().map(|s| series(s, plan)).collect();
-            for round in 0..self.rounds {
-                for (subject, series) in self.subjects.iter().zip(&mut all) {
-                    if series.unsupported.is_some() {
-                        continue;
-                    }
-                    eprint!(
-                        "{}, {}, round {}/{} {} ... ",
-                        plan.command,
-                        plan.driving(),
-                        round + 1,
-                        self.rounds,
-                        subject.name
-                    );
-                    match self.run_one(env, stop, subject, plan) {
-                        Ok(measurement) => {
-                            eprintln!("{:.0} operations/s", measurement.ops_per_s());
-                            write_measurement(json, plan, series, round, &measurement)?;
-                            series.measurements.push(measurement);
-                        }
-                        Err(error) if error.kind() == ErrorKind::Unsupported => {
-                            eprintln!("cannot: {error}");
-                            series.unsupported = Some(error.to_string());
-                        }
-                        Err(error) => {
-                            eprintln!("failed");
-                            return Err(error);
-                        }
-                    }
-                }
-            }
-            let baseline = all.get(self.baseline).ok_or_else(|| {
-                Error::invalid("bench.server", "the baseline is none of the servers")
-            })?;
-            write_ratios(json, plan, baseline, &all)?;
-            report(&table(plan, baseline, &all));
+            let mut all: Vec<ServerSeries> = self
+                .subjects
+                .iter()
+                .map(|s| ServerSeries::new(&s.name, s.settings(plan)))
+                .collect();
+            let run = |index: usize| self.run_one(env, stop, &self.subjects[index], plan);
+            let interleaved = Interleaved {
+                workload: plan.command.name(),
+                plan,
+                rounds: self.rounds,
+                baseline: self.baseline,
+            };
+            report(&interleaved.run(&mut all, json, &run)?);
         }
         Ok(())
     }
@@ -105,11 +81,57 @@ impl Rounds {
     }
 }
 
-fn series(subject: &Subject, plan: &ServerPlan) -> ServerSeries {
-    ServerSeries {
-        name: subject.name.clone(),
-        settings: subject.settings(plan),
-        measurements: Vec::new(),
-        unsupported: None,
+/// The rounds of one plan.
+pub(super) struct Interleaved<'a> {
+    pub(super) workload: &'a str,
+    pub(super) plan: &'a ServerPlan,
+    pub(super) rounds: usize,
+    pub(super) baseline: usize,
+}
+
+impl Interleaved<'_> {
+    /// Returns the table. `run_one` measures the server with an index of `all`.
+    pub(super) fn run(
+        &self,
+        all: &mut [ServerSeries],
+        json: &mut dyn Write,
+        run_one: &dyn Fn(usize) -> Result<ServerMeasurement>,
+    ) -> Result<String> {
+        let (workload, plan) = (self.workload, self.plan);
+        for round in 0..self.rounds {
+            for (index, series) in all.iter_mut().enumerate() {
+                if series.unsupported.is_some() {
+                    continue;
+                }
+                eprint!(
+                    "{}, {}, round {}/{} {} ... ",
+                    workload,
+                    plan.driving(),
+                    round + 1,
+                    self.rounds,
+                    series.name
+                );
+                match run_one(index) {
+                    Ok(measurement) => {
+                        eprintln!("{:.0} operations/s", measurement.ops_per_s());
+                        write_measurement_of(workload, json, plan, series, round, &measurement)?;
+                        series.measurements.push(measurement);
+                    }
+                    Err(error) if error.kind() == ErrorKind::Unsupported => {
+                        eprintln!("cannot: {error}");
+                        series.unsupported = Some(error.to_string());
+                    }
+                    Err(error) => {
+                        eprintln!("failed");
+                        return Err(error);
+                    }
+                }
+            }
+        }
+        let baseline = all
+            .get(self.baseline)
+            .ok_or_else(|| Error::invalid("bench.server", "the baseline is none of the servers"))?;
+        write_ratios_of(workload, json, plan, baseline, all)?;
+        Ok(table_of(workload, plan, baseline, all))
     }
 }

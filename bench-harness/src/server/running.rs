@@ -63,8 +63,12 @@ impl RunningServer {
         stop: &Stop,
     ) -> Result<Self> {
         for attempt in 1.. {
-            let mut server = Self::spawn(env, subject, plan, directory)?;
-            match server.wait_until_ready(subject.kind, stop) {
+            let port = if subject.kind == ServerKind::Ferrokit { 0 } else { free_port()? };
+            let mut command = Command::new(subject.program());
+            command.args(subject.arguments(plan, port, &data_directory(directory)));
+            let mut server = Self::spawn(env, &subject.name, command, directory)?;
+            server.address.set_port(port);
+            match server.wait_until_ready(&|server| server.is_ready(subject.kind), stop) {
                 Ok(()) => return Ok(server),
                 Err(error) if error.kind() == ErrorKind::Conflict && attempt < PORTS_TRIED => {}
                 Err(error) => return Err(server.explained(error)),
@@ -73,21 +77,39 @@ impl RunningServer {
         Err(Error::invalid("bench.server.start", "no port was tried"))
     }
 
-    fn spawn(env: &Env, subject: &Subject, plan: &ServerPlan, directory: &Path) -> Result<Self> {
+    /// Starts a server that chooses its port, and logs its address in a line with `marker`.
+    pub(super) fn start_announced(
+        env: &Env,
+        name: &str,
+        command: Command,
+        marker: &str,
+        directory: &Path,
+        stop: &Stop,
+    ) -> Result<Self> {
+        let mut server = Self::spawn(env, name, command, directory)?;
+        let is_ready = |server: &mut Self| {
+            let log = server.log();
+            let mut lines = log.split_inclusive('\n').filter(|line| line.contains(marker));
+            let port =
+                lines.find_map(|line| port_after(line, "127.0.0.1:").filter(|port| *port != 0));
+            port.inspect(|port| server.address.set_port(*port)).is_some()
+        };
+        server.wait_until_ready(&is_ready, stop).map_err(|error| server.explained(error))?;
+        Ok(server)
+    }
+
+    fn spawn(env: &Env, name: &str, mut command: Command, directory: &Path) -> Result<Self> {
         let failed = |error| {
             Error::io("bench.server.start", error).with_file(&directory.display().to_string())
         };
-        let data = directory.join("data");
+        let data = data_directory(directory);
         DirBuilder::new().recursive(true).create(&data).map_err(failed)?;
         let log = OpenOptions::new()
             .create_new(true)
             .write(true)
             .open(directory.join("log"))
             .map_err(failed)?;
-        let port = if subject.kind == ServerKind::Ferrokit { 0 } else { free_port()? };
-        let mut command = Command::new(subject.program());
         command
-            .args(subject.arguments(plan, port, &data.display().to_string()))
             .current_dir(directory)
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(failed)?)
@@ -96,21 +118,25 @@ impl RunningServer {
         die_with_parent(&mut command);
         let child = command.spawn().map_err(|error| {
             Error::io("bench.server.start", error)
-                .with_file(&subject.program().display().to_string())
+                .with_file(&command.get_program().to_string_lossy())
         })?;
         Ok(Self {
             env: env.clone(),
             child,
-            name: subject.name.clone(),
+            name: name.to_owned(),
             directory: directory.to_owned(),
-            address: SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
+            address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         })
     }
 
     /// `Conflict` if the server ends by itself, as it does when its port is taken.
-    fn wait_until_ready(&mut self, kind: ServerKind, stop: &Stop) -> Result<()> {
+    fn wait_until_ready(
+        &mut self,
+        is_ready: &dyn Fn(&mut Self) -> bool,
+        stop: &Stop,
+    ) -> Result<()> {
         let deadline = self.env.clock.monotonic() + START_PATIENCE;
-        while !self.is_ready(kind) {
+        while !is_ready(self) {
             if self.has_ended()? {
                 return Err(Error::new(ErrorKind::Conflict, "bench.server.start", "it ended"));
             }
@@ -127,10 +153,7 @@ impl RunningServer {
         // The process that answers on the port must be this server.
         let (request, field) = match kind {
             ServerKind::Ferrokit => {
-                let port = self.log().split_once(READY_LINE).and_then(|(_, rest)| {
-                    // The number is complete when another character follows it.
-                    rest.split_once(|next: char| !next.is_ascii_digit())?.0.parse().ok()
-                });
+                let port = port_after(&self.log(), READY_LINE);
                 port.inspect(|port| self.address.set_port(*port));
                 return port.is_some();
             }
@@ -231,6 +254,16 @@ impl Drop for RunningServer {
             eprintln!("ferrokit-bench: {} stays: {error}", self.directory.display());
         }
     }
+}
+
+/// Where a server that runs in `directory` keeps its data.
+pub(super) fn data_directory(directory: &Path) -> String {
+    directory.join("data").display().to_string()
+}
+
+fn port_after(text: &str, prefix: &str) -> Option<u16> {
+    // The number is complete when another character follows it.
+    text.split_once(prefix)?.1.split_once(|next: char| !next.is_ascii_digit())?.0.parse().ok()
 }
 
 /// A port that is free at this moment.

@@ -196,10 +196,10 @@ fn memcached_arguments(plan: &ServerPlan, port: u16) -> Vec<String> {
     words
 }
 
-fn connections(plan: &ServerPlan) -> String {
+pub(super) fn connections(plan: &ServerPlan) -> String {
     (plan.connections + SPARE_CONNECTIONS).to_string()
 }
 
-fn words(options: &[(&str, &str)]) -> Vec<String> {
+pub(super) fn words(options: &[(&str, &str)]) -> Vec<String> {
     options.iter().flat_map(|(name, value)| [*name, *value]).map(str::to_owned).collect()
 }

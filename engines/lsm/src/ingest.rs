@@ -77,6 +77,9 @@ struct State {
 #[derive(Default)]
 pub(crate) struct SharedState {
     state: Mutex<State>,
+    /// Whether the caller has dropped the ingest. The job holds it while the tables take effect, so
+    /// they never do after the drop.
+    is_dropped: Mutex<bool>,
 }
 
 impl SharedState {
@@ -182,6 +185,7 @@ struct LsmIngest {
 
 impl Drop for LsmIngest {
     fn drop(&mut self) {
+        *self.shared.is_dropped.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.shared.lock().is_over = true;
         self.tree.ingests.wake_one(&self.shared);
     }
@@ -359,7 +363,8 @@ impl IngestJob {
             return tree.flush_failure.get().map_or(Ok(JobProgress::Idle), Err);
         }
         self.finish_table()?;
-        let installed = install(tree, self.keyspace, self.physical, &mut self.tables)?;
+        let installed =
+            install(tree, &self.ingest, self.keyspace, self.physical, &mut self.tables)?;
         if installed.is_some() {
             self.hold = None;
             let mut state = self.ingest.lock();
@@ -439,6 +444,7 @@ fn is_in_memtables(view: &View, range: &StoredRange) -> bool {
 /// keys.
 fn install(
     tree: &Tree,
+    ingest: &SharedState,
     keyspace: KeyspaceId,
     physical: PhysicalKeyspace,
     new: &mut Vec<NewTable>,
@@ -447,6 +453,10 @@ fn install(
         // The manifest lock protects changes of the table set.
         let _manifest = tree.lock_manifest();
         let mut writer = tree.lock_writer();
+        let is_dropped = ingest.is_dropped.lock().unwrap_or_else(PoisonError::into_inner);
+        if *is_dropped {
+            return Err(Error::new(ErrorKind::Closed, "lsm.ingest", "the ingest was dropped"));
+        }
         check_feeds(tree)?;
         let view = tree.view.load_full();
         if view.keyspaces.physical(keyspace) != physical {

@@ -1,31 +1,37 @@
 //! [`Mvcc`]: the engine contract, implemented over an inner engine.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{
-    BatchOp, Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Durability, EditBatch,
-    EditBatches, EditValue, Entry, Inventory, KeyEdit, KeyspaceId, KeyspaceLen, KvEngine, KvRead,
-    Op, Ordered, Parts, ReadOptions, Result, Seen, Snapshots, Span, Stats, SweepCursor, Swept,
-    Transactions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    Bulk, Capabilities, Changes, Checkpoint, CheckpointInfo, CommitTicket, Direction, Durability,
+    EditBatch, EditBatches, EditValue, Error, Inventory, KeyRange, KeyspaceId, KeyspaceLen,
+    KvEngine, KvRead, Op, Ordered, Parts, ReadOptions, Result, ScanLimits, Scanned, Seen, Sequence,
+    Snapshots, Span, Stats, SweepCursor, Swept, Transactions, UnixMillis, WriteBatch, WriteOptions,
+    Written,
 };
 
-use crate::commit::{CommitContext, KeyWrite, NewValue};
+use crate::bulk::RangeWrite;
 use crate::core::Core;
-use crate::edits::inner_spans;
-use crate::options::MvccOptions;
-use crate::record::Header;
+use crate::feed::Feeds;
+use crate::layout::Layout;
+use crate::name::Name;
+use crate::options::{MvccOptions, ViewOptions};
+use crate::reads::{Visit, VisitIndexed, VisitKeyed};
+use crate::record::{META, MetaKey};
+use crate::recovery::recover;
+use crate::timestamps::{TIMESTAMP_MAX, Timestamps};
+use crate::writes::{KeyRequest, Request, UpdateValue};
 
-/// An engine that adds versions, snapshots and transactions to the engine it wraps. See the
-/// documentation of the crate.
+/// An engine that adds snapshots and transactions to the engine it wraps. All writes must go
+/// through the wrapper.
 pub struct Mvcc {
     pub(crate) core: Arc<Core>,
+    feeds: Feeds,
 }
 
 impl Mvcc {
-    /// Wraps `engine`. The wrapper must be the only writer: `engine` may hold only what a wrapper
-    /// wrote, and must not be written to directly. Opening writes nothing.
+    /// Wraps `engine` as `mvcc+` does: each value is stored with a header. `engine` may hold only
+    /// what such a wrapper wrote. Opening writes nothing.
     ///
     /// # Errors
     /// - `InvalidArgument` for options out of their range, for an inner engine with fewer than 4
@@ -35,171 +41,110 @@ impl Mvcc {
     /// - `VersionTooNew` for a store in a newer format.
     /// - The errors of the inner engine.
     pub fn new(engine: Arc<dyn KvEngine>, options: MvccOptions) -> Result<Arc<Self>> {
-        Ok(Arc::new(Self { core: Core::open(engine, options)? }))
+        Self::with_views(engine, options, ViewOptions::default())
     }
 
-    /// Removes up to about `budget` versions that no open view needs, and returns how many it
-    /// removed. Every write removes some as well; call this when there are no writes.
+    /// Like [`new`](Self::new), with options for snapshots and transactions.
     ///
     /// # Errors
-    /// `Closed`.
+    /// As [`new`](Self::new).
+    pub fn with_views(
+        engine: Arc<dyn KvEngine>,
+        options: MvccOptions,
+        views: ViewOptions,
+    ) -> Result<Arc<Self>> {
+        let recovered = recover(&*engine)?;
+        let counter = Name::new(META, &MetaKey::ReservedTimestamps.encode());
+        let timestamps = Timestamps::new(recovered.last, Some(counter));
+        Core::new(engine, Layout::Headers(recovered.keyspaces), timestamps, options, views)
+            .map(Self::over)
+    }
+
+    /// Wraps `engine` without changing how entries are stored. The store can also be opened without
+    /// the wrapper. Opening neither reads nor writes.
+    ///
+    /// An entry that the inner engine lets expire or evicts disappears from open views too, except
+    /// from read-only ones over an engine with snapshots. A serializable transaction that writes
+    /// conflicts if an entry that it has read expires before its commit. Neither happens after
+    /// [`Transactions::begin`] if the inner engine has transactions of its own.
+    ///
+    /// Timestamps begin at the clock's nanoseconds. With a `counter`, the first commit of a
+    /// transaction reserves them under that key. Then they also rise across a restart with a clock
+    /// that was set back.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for options out of their range, and for a counter beyond the limits.
+    pub fn transparent(
+        engine: Arc<dyn KvEngine>,
+        options: MvccOptions,
+        views: ViewOptions,
+        counter: Option<(KeyspaceId, &[u8])>,
+    ) -> Result<Arc<Self>> {
+        if let Some((keyspace, key)) = counter {
+            engine.capabilities().check_key("mvcc", keyspace, key)?;
+        }
+        let now_ns = options.clock.now().0.saturating_mul(1_000_000).min(TIMESTAMP_MAX / 2);
+        let timestamps =
+            Timestamps::new(now_ns, counter.map(|(keyspace, key)| Name::new(keyspace, key)));
+        Core::new(engine, Layout::Transparent, timestamps, options, views).map(Self::over)
+    }
+
+    fn over(core: Core) -> Arc<Self> {
+        let core = Arc::new(core);
+        Arc::new(Self { feeds: Feeds(Arc::clone(&core)), core })
+    }
+
+    /// The timestamp of the last commit. While a [`History`](crate::History) is kept, a view at it
+    /// sees every write that has completed.
+    pub fn last_timestamp(&self) -> Sequence {
+        Sequence(self.core.timestamps.last())
+    }
+
+    /// Makes all later commits have timestamps above `timestamp`, so that a view can read at it.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a timestamp near 2^63 or above; those of a write.
+    pub async fn advance_to(&self, timestamp: Sequence) -> Result<()> {
+        self.core.reserve(timestamp.0, false).await?;
+        self.core.between_commits(|| self.core.timestamps.raise(timestamp.0)).await
+    }
+
+    /// Removes about `budget` versions that no open view needs, and returns how many it removed.
+    /// Every write removes some as well; call this when there are no writes.
+    ///
+    /// # Errors
+    /// `Closed`; those of a write.
     pub fn collect(&self, budget: usize) -> Op<'_, usize> {
         Op::start(async move {
             self.core.check_open("collect")?;
-            Ok(self.core.collect(budget).await)
+            self.core.release_spares().await?;
+            let mut resolver = self.core.resolver();
+            let before = resolver.versions.len;
+            resolver.close_overdue();
+            let trash = resolver.collect(budget);
+            let collected = before - resolver.versions.len;
+            drop((resolver, trash));
+            Ok(collected)
         })
     }
 
-    async fn write_one(
+    async fn write_checkpoint(
         &self,
-        operation: &'static str,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        value: Option<(NewValue<'_>, Option<UnixMillis>)>,
-        options: WriteOptions,
-    ) -> Result<Written> {
-        let core = &self.core;
-        let shared = core.lock_shared().await;
-        let physical = core.physical(keyspace);
-        let stripes = core.lock([(physical.id, key)].into_iter()).await?;
-        let (mut newest, mut existed, mut seen) = (None, None, CommitTicket::NONE);
-        if options.report_existed {
-            let (read, ticket) = core.read_newest(&[(physical.id, key)], true).await?;
-            seen = ticket;
-            let now = core.now();
-            existed = Some(
-                read.iter()
-                    .flatten()
-                    .any(|version| core.is_live(physical.id, key, &version.header, now)),
-            );
-            newest = Some(read);
-        }
-        let context =
-            CommitContext { shared, stripes, newest, unchanged: Vec::new(), reader: None };
-        let key_write = KeyWrite { physical, key, value };
-        let written = core.commit(operation, &[key_write], context, &options).await?;
-        let ticket = core.complete(options.completion, written.ticket.join(seen)).await?;
-        Ok(Written { existed, ticket, ..written })
-    }
-
-    async fn update_one(
-        &self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        options: WriteOptions,
-        change: &mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + '_),
-    ) -> Result<Written> {
-        let core = &self.core;
-        let shared = core.lock_shared().await;
-        let physical = core.physical(keyspace);
-        let stripes = core.lock([(physical.id, key)].into_iter()).await?;
-        let (newest, seen) = core.read_newest(&[(physical.id, key)], true).await?;
-        let now = core.now();
-        let stored = newest.iter().flatten().next();
-        let current = stored.filter(|version| core.is_live(physical.id, key, &version.header, now));
-        let existed = Some(current.is_some());
-        let mut new = Vec::new();
-        let entry = current.map(|version| version.header.entry(version.value()));
-        let value = match change(entry, &mut new) {
-            Update::Keep => {
-                if let (Some(version), None) = (stored, current) {
-                    core.found_dead(physical.id, key, &version.header);
-                    core.remove_dead(1).await;
-                }
-                drop((stripes, shared));
-                let ticket = core.complete(options.completion, seen).await?;
-                return Ok(Written { existed, sequence: None, ticket });
-            }
-            Update::Delete => None,
-            Update::Put { expire_at } => {
-                core.capabilities.check_value("update", key, &new)?;
-                Some((NewValue::Whole(&new), expire_at))
-            }
+        base: Option<&str>,
+        directory: &str,
+    ) -> Result<CheckpointInfo> {
+        let Core { inner, layout, stripes, timestamps, .. } = &*self.core;
+        let missing = || Error::unsupported("checkpoint", "the inner engine has none");
+        let inner = inner.as_checkpoint().ok_or_else(missing)?;
+        let applied = stripes.lock(stripes.all()).await.map(|_all| Sequence(timestamps.last()))?;
+        let info = match base {
+            Some(base) => inner.checkpoint_upon(base, directory).await?,
+            None => inner.checkpoint(directory).await?,
         };
-        let newest = Some(newest);
-        let context =
-            CommitContext { shared, stripes, newest, unchanged: Vec::new(), reader: None };
-        let key_write = KeyWrite { physical, key, value };
-        let written = core.commit("update", &[key_write], context, &options).await?;
-        let ticket = core.complete(options.completion, written.ticket.join(seen)).await?;
-        Ok(Written { existed, ticket, ..written })
-    }
-
-    async fn write_batch(
-        &self,
-        batch: &WriteBatch,
-        edits: Vec<KeyEdit<'_>>,
-        options: WriteOptions,
-    ) -> Result<Written> {
-        if batch.is_empty() && edits.is_empty() {
-            return Ok(Written::default());
-        }
-        let core = &self.core;
-        let shared = core.lock_shared().await;
-        let map = core.keyspaces.current();
-        // If a batch writes a key twice, the later write wins.
-        let mut last: HashMap<(KeyspaceId, &[u8]), usize> = HashMap::new();
-        for (index, op) in batch.iter().enumerate() {
-            last.insert((op.keyspace(), op.key()), index);
-        }
-        let key_writes: Vec<KeyWrite<'_>> = batch
-            .iter()
-            .enumerate()
-            .filter(|(index, op)| last.get(&(op.keyspace(), op.key())) == Some(index))
-            .map(|(_, op)| KeyWrite {
-                physical: Arc::clone(map.physical(op.keyspace())),
-                key: op.key(),
-                value: match op {
-                    BatchOp::Put { value, expire_at, .. } => {
-                        Some((NewValue::Whole(value), expire_at))
-                    }
-                    BatchOp::Delete { .. } => None,
-                },
-            })
-            .chain(edits.iter().map(|edit| KeyWrite {
-                physical: Arc::clone(map.physical(edit.keyspace)),
-                key: edit.key,
-                value: Some((NewValue::Edited(edit.splices), edit.expire_at)),
-            }))
-            .collect();
-        drop(map);
-        let stripes = core.lock(key_writes.iter().map(KeyWrite::target)).await?;
-        let seen = core.check_edits(&edits, batch.bytes()).await?;
-        let context =
-            CommitContext { shared, stripes, newest: None, unchanged: Vec::new(), reader: None };
-        let written = core.commit("write", &key_writes, context, &options).await?;
-        let ticket = core.complete(options.completion, written.ticket.join(seen)).await?;
-        Ok(Written { ticket, ..written })
-    }
-
-    fn check_write(
-        &self,
-        operation: &'static str,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        options: &WriteOptions,
-    ) -> Result<()> {
-        self.core.check_writable(operation, options)?;
-        self.core.capabilities.check_key(operation, keyspace, key)
-    }
-}
-
-impl Drop for Mvcc {
-    fn drop(&mut self) {
-        // Detached commits, whose callers have dropped them, hold the core. Without an engine no
-        // task polls them, so they would never end.
-        self.core.drop_detached();
-    }
-}
-
-/// Like [`Op::start`], after checks that need no waiting.
-pub(crate) fn start_checked<'a, T>(
-    checked: Result<()>,
-    future: impl Future<Output = Result<T>> + Send + 'a,
-) -> Op<'a, T> {
-    match checked {
-        Ok(()) => Op::start(future),
-        Err(error) => Op::err(error),
+        Ok(CheckpointInfo {
+            sequence: if layout.has_headers() { Some(applied) } else { info.sequence },
+            ..info
+        })
     }
 }
 
@@ -210,21 +155,10 @@ impl KvRead for Mvcc {
         keyspace: KeyspaceId,
         key: &'a [u8],
         options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
+        visit: &'a mut Visit<'a>,
     ) -> Op<'a, Seen> {
-        let (core, options) = (&self.core, *options);
-        let checked =
-            core.check_open("get").and_then(|()| core.capabilities.check_key("get", keyspace, key));
-        start_checked(checked, async move {
-            let _shared = core.lock_shared().await;
-            let physical = core.physical(keyspace);
-            let mut shown = LiveEntries::new(core, physical.id);
-            core.finish_detached(physical.id, &[key]).await?;
-            let mut decode = |entry: Entry<'_>| shown.show(key, entry, &mut *visit);
-            let seen =
-                core.inner.get_with(physical.inner_keyspace(), key, &options, &mut decode).await?;
-            Ok(Seen { found: shown.finish().await?, ticket: seen.ticket })
-        })
+        let (core, options) = (&*self.core, *options);
+        core.after_decided(Some(&[key]), move || core.reader().get(keyspace, key, options, visit))
     }
 
     fn get_many_with<'a>(
@@ -232,35 +166,16 @@ impl KvRead for Mvcc {
         keyspace: KeyspaceId,
         keys: &'a [&'a [u8]],
         options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
+        visit: &'a mut VisitIndexed<'a>,
     ) -> Op<'a, Seen> {
-        let (core, options) = (&self.core, *options);
-        let checked = core
-            .check_open("get_many")
-            .and_then(|()| core.capabilities.check_keyspace("get_many", keyspace))
-            .and_then(|()| {
-                keys.iter()
-                    .try_for_each(|key| core.capabilities.check_key("get_many", keyspace, key))
-            });
-        start_checked(checked, async move {
-            let _shared = core.lock_shared().await;
-            let physical = core.physical(keyspace);
-            let mut shown = LiveEntries::new(core, physical.id);
-            core.finish_detached(physical.id, keys).await?;
-            let mut decode = |index: usize, entry: Entry<'_>| {
-                let key = keys.get(index).copied().unwrap_or_default();
-                shown.show(key, entry, |entry| visit(index, entry));
-            };
-            let seen = core
-                .inner
-                .get_many_with(physical.inner_keyspace(), keys, &options, &mut decode)
-                .await?;
-            Ok(Seen { found: shown.finish().await?, ticket: seen.ticket })
+        let (core, options) = (&*self.core, *options);
+        core.after_decided(Some(keys), move || {
+            core.reader().get_many(keyspace, keys, options, visit)
         })
     }
 
     fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
-        self.core.prefetch(&self.core.keyspaces.current(), keyspace, keys)
+        self.core.prefetch(keyspace, keys)
     }
 
     fn sweep<'a>(
@@ -269,69 +184,33 @@ impl KvRead for Mvcc {
         cursor: &'a SweepCursor,
         budget: usize,
         options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+        visit: &'a mut VisitKeyed<'a>,
     ) -> Op<'a, Swept> {
-        let (core, options) = (&self.core, *options);
-        let checked = core
-            .check_open("sweep")
-            .and_then(|()| core.capabilities.check_keyspace("sweep", keyspace));
-        start_checked(checked, async move {
-            let _shared = core.lock_shared().await;
-            let physical = core.physical(keyspace);
-            let mut shown = LiveEntries::new(core, physical.id);
-            let mut decode = |key: &[u8], entry: Entry<'_>| {
-                shown.show(key, entry, |entry| visit(key, entry));
-            };
-            let inner = &core.inner;
-            let swept = inner
-                .sweep(physical.inner_keyspace(), cursor, budget, &options, &mut decode)
-                .await?;
-            Ok(Swept { next: swept.next, visited: shown.finish().await?, ticket: swept.ticket })
+        let (core, options) = (&*self.core, *options);
+        core.after_decided(None, move || {
+            core.reader().sweep(keyspace, cursor, budget, options, visit)
         })
     }
 
     fn as_ordered(&self) -> Option<&dyn Ordered> {
-        None
+        self.core.inner.as_ordered().map(|_| self as _)
     }
 }
 
-/// Passes newest versions to a visitor, without their headers. Deleted and expired ones are
-/// skipped.
-struct LiveEntries<'c> {
-    core: &'c Core,
-    physical: u32,
-    now: UnixMillis,
-    count: usize,
-    dead: usize,
-    failed: Option<ferrokit_engine::Error>,
-}
-
-impl<'c> LiveEntries<'c> {
-    fn new(core: &'c Core, physical: u32) -> Self {
-        Self { core, physical, now: core.now(), count: 0, dead: 0, failed: None }
-    }
-
-    fn show(&mut self, key: &[u8], entry: Entry<'_>, visit: impl FnOnce(Entry<'_>)) {
-        match Header::decode(entry.value) {
-            Err(error) => self.failed = Some(error.with_key(key)),
-            Ok((header, value)) if self.core.is_live(self.physical, key, &header, self.now) => {
-                self.count += 1;
-                visit(header.entry(value));
-            }
-            Ok((header, _)) => {
-                self.dead += 1;
-                self.core.found_dead(self.physical, key, &header);
-            }
-        }
-    }
-
-    /// Removes the versions that were found dead, and returns how many entries the visitor has
-    /// seen.
-    async fn finish(self) -> Result<usize> {
-        if self.dead > 0 {
-            self.core.remove_dead(self.dead).await;
-        }
-        self.failed.map_or(Ok(self.count), Err)
+impl Ordered for Mvcc {
+    fn scan_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        range: &'a KeyRange,
+        direction: Direction,
+        limits: ScanLimits,
+        options: &ReadOptions,
+        visit: &'a mut VisitKeyed<'a>,
+    ) -> Op<'a, Scanned> {
+        let (core, options) = (&*self.core, *options);
+        core.after_decided(None, move || {
+            core.reader().scan(keyspace, range, direction, limits, options, visit)
+        })
     }
 }
 
@@ -346,14 +225,12 @@ impl KvEngine for Mvcc {
         visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
         let (core, options) = (&self.core, *options);
-        let checked = core
-            .check_open("get_parts")
-            .and_then(|()| core.capabilities.check_key("get_parts", keyspace, key));
-        start_checked(checked, async move {
-            let _shared = core.lock_shared().await;
-            let (physical, spans) = (core.physical(keyspace), inner_spans(spans));
-            core.finish_detached(physical.id, &[key]).await?;
-            core.read_parts(physical.id, key, &spans, &options, |_, parts| visit(parts)).await
+        core.after_decided(Some(&[key]), move || match core.layout {
+            Layout::Transparent => core.inner.get_parts_with(keyspace, key, spans, &options, visit),
+            Layout::Headers(_) => Op::start(async move {
+                let keyspace = core.check("get_parts", keyspace, &[key])?;
+                core.read_parts(keyspace, key, spans, &options, visit).await
+            }),
         })
     }
 
@@ -363,10 +240,18 @@ impl KvEngine for Mvcc {
         cursor: &'a SweepCursor,
         budget: usize,
         options: &ReadOptions,
-        visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
+        visit: &'a mut VisitKeyed<'a>,
     ) -> Op<'a, Swept> {
-        // The expiry is in the header of the inner value.
-        self.sweep(keyspace, cursor, budget, options, visit)
+        match self.core.layout {
+            Layout::Transparent => {
+                let (core, options) = (&*self.core, *options);
+                core.after_decided(None, move || {
+                    core.inner.sweep_keys(keyspace, cursor, budget, &options, visit)
+                })
+            }
+            // The expiry is part of the stored value.
+            Layout::Headers(_) => self.sweep(keyspace, cursor, budget, options, visit),
+        }
     }
 
     fn put<'a>(
@@ -377,19 +262,7 @@ impl KvEngine for Mvcc {
         expire_at: Option<UnixMillis>,
         options: &WriteOptions,
     ) -> Op<'a, Written> {
-        let checked = self
-            .check_write("put", keyspace, key, options)
-            .and_then(|()| self.core.capabilities.check_value("put", key, value));
-        start_checked(
-            checked,
-            self.write_one(
-                "put",
-                keyspace,
-                key,
-                Some((NewValue::Whole(value), expire_at)),
-                *options,
-            ),
-        )
+        self.core.write(Request::Key(keyspace, key, KeyRequest::Put(value, expire_at)), *options)
     }
 
     fn delete<'a>(
@@ -398,8 +271,7 @@ impl KvEngine for Mvcc {
         key: &'a [u8],
         options: &WriteOptions,
     ) -> Op<'a, Written> {
-        let checked = self.check_write("delete", keyspace, key, options);
-        start_checked(checked, self.write_one("delete", keyspace, key, None, *options))
+        self.core.write(Request::Key(keyspace, key, KeyRequest::Delete), *options)
     }
 
     fn update<'a>(
@@ -407,10 +279,9 @@ impl KvEngine for Mvcc {
         keyspace: KeyspaceId,
         key: &'a [u8],
         options: &WriteOptions,
-        change: &'a mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a),
+        change: &'a mut UpdateValue<'a>,
     ) -> Op<'a, Written> {
-        let checked = self.check_write("update", keyspace, key, options);
-        start_checked(checked, self.update_one(keyspace, key, *options, change))
+        self.core.write(Request::Key(keyspace, key, KeyRequest::Update(change)), *options)
     }
 
     fn edit<'a>(
@@ -421,36 +292,23 @@ impl KvEngine for Mvcc {
         options: &WriteOptions,
         change: &'a mut EditValue<'a>,
     ) -> Op<'a, Written> {
-        let checked = self.check_write("edit", keyspace, key, options);
-        start_checked(checked, self.core.edit(keyspace, key, spans, *options, change))
+        self.core.write(Request::Key(keyspace, key, KeyRequest::Edit(spans, change)), *options)
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, options: &WriteOptions) -> Op<'a, Written> {
-        let checked = self
-            .core
-            .check_writable("write", options)
-            .and_then(|()| self.core.capabilities.check_batch("write", batch));
-        start_checked(checked, self.write_batch(batch, Vec::new(), *options))
+        self.core.write(Request::Batch(batch), *options)
     }
 
     fn committed(&self, ticket: CommitTicket) -> Op<'_, ()> {
-        match self.core.check_open("committed") {
-            Ok(()) => self.core.inner.committed(ticket),
-            Err(error) => Op::err(error),
-        }
+        self.core.inner.committed(ticket)
     }
 
     fn sync(&self, level: Durability) -> Op<'_, ()> {
-        match self.core.check_open("sync") {
-            Ok(()) => self.core.inner.sync(level),
-            Err(error) => Op::err(error),
-        }
+        self.core.inner.sync(level)
     }
 
     fn clear_keyspace(&self, keyspace: KeyspaceId, options: &WriteOptions) -> Op<'_, Written> {
-        let checked = self.check_write("clear_keyspace", keyspace, b"", options);
-        let options = *options;
-        start_checked(checked, async move { self.core.clear(keyspace, options).await })
+        Op::start(self.core.write_range(keyspace, RangeWrite::Clear, *options))
     }
 
     fn swap_keyspaces(
@@ -459,69 +317,59 @@ impl KvEngine for Mvcc {
         b: KeyspaceId,
         options: &WriteOptions,
     ) -> Op<'_, Written> {
-        let checked = self
-            .check_write("swap_keyspaces", a, b"", options)
-            .and_then(|()| self.core.capabilities.check_keyspace("swap_keyspaces", b));
-        let options = *options;
-        start_checked(checked, async move { self.core.swap(a, b, options).await })
+        Op::start(self.core.write_range(a, RangeWrite::Swap(b), *options))
     }
 
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
-        let core = &self.core;
-        let checked = core
-            .check_open("keyspace_len")
-            .and_then(|()| core.capabilities.check_keyspace("keyspace_len", keyspace));
-        start_checked(checked, async move {
-            let _shared = core.lock_shared().await;
-            // The inner engine also counts tombstones that open views need.
-            let len = core.inner.keyspace_len(core.physical(keyspace).inner_keyspace()).await?;
-            Ok(KeyspaceLen { entries: len.entries, exact: false })
-        })
+        let keyspace = self.core.check("keyspace_len", keyspace, &[]);
+        keyspace.map_or_else(Op::err, |keyspace| self.core.inner.keyspace_len(keyspace))
     }
 
     fn capabilities(&self) -> &Capabilities {
         &self.core.capabilities
     }
 
-    /// The wrapper's figures, whose names begin with `mvcc_`, then the inner engine's.
+    /// The wrapper's figures, whose names begin with `mvcc_`, then the inner engine's. The label
+    /// `mvcc_oldest_view` has the name of the oldest view.
     fn stats(&self) -> Stats {
-        let core = &self.core;
-        let (views, oldest) = core.views();
-        let (versions, dead_keys) = core.garbage.len();
-        let mut stats = Stats::new();
+        let (core, mut stats) = (&self.core, Stats::new());
+        let inner = core.inner.stats();
+        // The inner engine may be a wrapper too, which keeps the versions of snapshots.
+        let total = |name, own: u64| own + inner.get(name).unwrap_or(0);
+        let resolver = core.resolver();
+        let oldest = resolver.views.describe_oldest(core.options.clock.monotonic(), true);
         stats
-            .push("mvcc_last_timestamp", core.oracle.last().0)
-            .push("mvcc_views_open", views as u64)
-            .push("mvcc_oldest_view_timestamp", oldest.map_or(0, |(at, _)| at.0))
-            .push("mvcc_oldest_view_age_ms", oldest.map_or(0, |(_, age_ms)| age_ms))
-            .push("mvcc_versions_kept", versions as u64)
-            .push("mvcc_dead_heads", dead_keys as u64)
-            .push("mvcc_collected", core.collected.load(Ordering::Relaxed));
-        for stat in core.inner.stats().iter() {
-            stats.push(stat.name, stat.value);
+            .push("mvcc_last_timestamp", core.timestamps.last())
+            .push("mvcc_views_open", resolver.views.len() as u64)
+            .push("mvcc_oldest_view_timestamp", oldest.as_ref().map_or(0, |it| it.id.timestamp))
+            .push("mvcc_oldest_view_age_ms", oldest.as_ref().map_or(0, |it| it.age_ms))
+            .push("mvcc_versions_kept", total("mvcc_versions_kept", resolver.versions.len as u64))
+            .push("mvcc_version_bytes", total("mvcc_version_bytes", resolver.versions.bytes as u64))
+            // Always zero. It is kept for programs that read it.
+            .push("mvcc_dead_heads", 0)
+            .push("mvcc_collected", total("mvcc_collected", resolver.versions.collected))
+            .push("mvcc_conflicts", resolver.conflicts)
+            .push("mvcc_watches", resolver.watches.len() as u64)
+            .push("mvcc_prepared", resolver.intents.len() as u64);
+        drop(resolver);
+        if let Some(oldest) = oldest {
+            stats.push_label("mvcc_oldest_view", oldest.to_string());
+        }
+        for stat in inner.iter() {
+            if stats.get(stat.name).is_none() {
+                stats.push(stat.name, stat.value);
+            }
         }
         stats
     }
 
     fn close(&self) -> Op<'_, ()> {
-        let core = &self.core;
-        Op::start(async move {
-            if core.check_open("close").is_ok() {
-                // Waits until running operations have ended. Meanwhile it polls detached commits.
-                let exclusive = core.operation_lock.lock_exclusive(|| core.poll_detached()).await;
-                core.close();
-                // An entry that was found expired must not reappear in the next run, whose clock
-                // may be behind.
-                core.remove_dead(usize::MAX).await;
-                drop(exclusive);
-            }
-            // The inner engine is closed even if the wrapper was closed before.
-            core.inner.close().await
-        })
+        self.core.close();
+        self.core.inner.close()
     }
 
     fn as_bulk(&self) -> Option<&dyn Bulk> {
-        None
+        self.core.inner.as_bulk().map(|_| self as _)
     }
 
     fn as_snapshots(&self) -> Option<&dyn Snapshots> {
@@ -529,19 +377,22 @@ impl KvEngine for Mvcc {
     }
 
     fn as_checkpoint(&self) -> Option<&dyn Checkpoint> {
-        None
+        self.core.inner.as_checkpoint().map(|_| self as _)
     }
 
     fn as_changes(&self) -> Option<&dyn Changes> {
-        None
+        let inner = self.core.inner.as_changes()?;
+        Some(if self.core.layout.has_headers() { &self.feeds } else { inner })
     }
 
     fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
-        Some(self)
+        (self.core.layout.has_headers() || self.core.inner.as_edit_batches().is_some())
+            .then_some(self)
     }
 
     fn as_inventory(&self) -> Option<&dyn Inventory> {
-        self.core.inner.as_inventory().map(|_| self as _)
+        let inner = self.core.inner.as_inventory()?;
+        Some(if self.core.layout.has_headers() { self } else { inner })
     }
 
     fn as_transactions(&self) -> Option<&dyn Transactions> {
@@ -551,10 +402,16 @@ impl KvEngine for Mvcc {
 
 impl EditBatches for Mvcc {
     fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
-        let checked = self
-            .core
-            .check_writable("write_edits", options)
-            .and_then(|()| self.core.capabilities.check_edit_batch("write_edits", batch));
-        start_checked(checked, self.write_batch(&batch.writes, batch.edits().collect(), *options))
+        self.core.write(Request::Edits(batch), *options)
+    }
+}
+
+impl Checkpoint for Mvcc {
+    fn checkpoint<'a>(&'a self, directory: &'a str) -> Op<'a, CheckpointInfo> {
+        Op::start(self.write_checkpoint(None, directory))
+    }
+
+    fn checkpoint_upon<'a>(&'a self, base: &'a str, directory: &'a str) -> Op<'a, CheckpointInfo> {
+        Op::start(self.write_checkpoint(Some(base), directory))
     }
 }

@@ -1,46 +1,48 @@
-//! Versions, snapshots and transactions over any ferrokit engine.
+//! Snapshots and transactions over any ferrokit engine.
 //!
-//! [`Mvcc`] wraps an engine, ordered or not, and is an engine itself. The newest version of a key
-//! is stored at the key, so a point read is one read of the inner engine. Older versions lie in a
-//! keyspace of their own, linked from newest to oldest. They exist only while a snapshot or
-//! transaction needs them.
-//!
-//! [`Snapshots`](ferrokit_engine::Snapshots) are consistent views.
-//! [`Transactions`](ferrokit_engine::Transactions) are optimistic, with snapshot isolation or
-//! serializable: the first committer wins.
+//! [`Mvcc`] wraps an engine, ordered or not, and is an engine itself. The inner engine holds the
+//! newest version of each key. Older versions lie in memory, and only while a *view* needs them: a
+//! snapshot or a transaction. Transactions are optimistic, and the first committer wins.
 //!
 //! | module | subject |
 //! |---|---|
-//! | `record` | the stored bytes: headers, keys of older versions, meta entries |
-//! | `oracle` | timestamps of commits, open views, the watermark |
-//! | `operation_lock`, `stripes`, `wait_list` | locks that are held across waits |
-//! | `keyspaces` | which physical keyspace holds which keyspace: clear and swap |
-//! | `commit`, `garbage` | the write path, and the removal of versions |
-//! | `edits` | partial reads and edits, which pass on to the inner engine |
-//! | `inventory` | the usage and the keys, for a data limit |
-//! | `core` | the shared state, and commits that outlive their callers |
-//! | `engine`, `view`, `transaction` | the traits of the engine contract |
+//! | `engine`, `reads`, `writes` | the engine contract: plain reads and writes |
+//! | `transaction`, `view` | transactions, and their reads at a timestamp |
+//! | `commit`, `bulk` | the write path for keys, and for ranges and keyspaces |
+//! | `resolver` | open views, older versions, conflicts, watches |
+//! | `gate`, `stripes`, `timestamps` | how writers are ordered |
+//! | `layout`, `record`, `recovery`, `spares` | what the inner engine stores |
+//! | `feed`, `inventory` | the change feed, and data limits |
 //!
-//! `docs/design.md` describes the stored bytes, the invariants, and what survives a crash.
+//! `docs/design.md` describes the mechanism, the stored bytes, and what survives a crash.
 
 #![forbid(unsafe_code)]
 
+mod bulk;
 mod commit;
 mod core;
-mod edits;
 mod engine;
-mod garbage;
+mod feed;
+mod gate;
+mod image;
 mod inventory;
-mod keyspaces;
-mod operation_lock;
+mod layout;
+mod name;
 mod options;
-mod oracle;
+mod reads;
 mod record;
+mod recovery;
+mod resolver;
+mod spares;
 mod stripes;
+mod timestamps;
 mod transaction;
 mod view;
 mod wait_list;
+mod writes;
 
 pub use engine::Mvcc;
-pub use keyspaces::holds_versions;
-pub use options::MvccOptions;
+pub use options::{MvccOptions, ViewOptions};
+pub use recovery::holds_versions;
+pub use transaction::{BeginOptions, Committed, DeferredUpdate, MvccTransaction, Prepared};
+pub use view::History;

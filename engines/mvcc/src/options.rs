@@ -1,7 +1,8 @@
-//! [`MvccOptions`]: the limits of the wrapper, and how a URL sets them.
+//! [`MvccOptions`] and [`ViewOptions`]: the limits of the wrapper, and how a URL sets them.
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferrokit_engine::{Clock, EngineUrl, Env, Error, Result};
 
@@ -60,20 +61,27 @@ impl MvccOptions {
     /// # Errors
     /// `InvalidArgument` for a number out of its range.
     pub fn from_url(url: &EngineUrl, clock: Arc<dyn Clock>) -> Result<Self> {
-        let mut options = Self { clock, ..Self::default() };
+        Self { clock, ..Self::default() }.with_url(url)
+    }
+
+    /// Like [`from_url`](Self::from_url), with these options as the defaults.
+    ///
+    /// # Errors
+    /// As [`from_url`](Self::from_url).
+    pub fn with_url(mut self, url: &EngineUrl) -> Result<Self> {
         for (name, field) in [
-            ("mvcc_stripes", &mut options.stripes),
-            ("mvcc_waiters", &mut options.max_waiters),
-            ("mvcc_views", &mut options.max_views),
-            ("mvcc_versions", &mut options.max_versions),
-            ("mvcc_reads", &mut options.max_reads),
+            ("mvcc_stripes", &mut self.stripes),
+            ("mvcc_waiters", &mut self.max_waiters),
+            ("mvcc_views", &mut self.max_views),
+            ("mvcc_versions", &mut self.max_versions),
+            ("mvcc_reads", &mut self.max_reads),
         ] {
             if let Some(number) = url.take_number(name)? {
                 *field = usize::try_from(number).unwrap_or(usize::MAX);
             }
         }
-        options.check()?;
-        Ok(options)
+        self.check()?;
+        Ok(self)
     }
 
     /// Refuses numbers out of their range.
@@ -92,6 +100,49 @@ impl MvccOptions {
         in_range("mvcc_views", self.max_views, 1 << 20)?;
         in_range("mvcc_versions", self.max_versions, 1 << 32)?;
         in_range("mvcc_reads", self.max_reads, 1 << 24)
+    }
+}
+
+/// Options of the snapshots and transactions of a wrapper.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ViewOptions {
+    /// The memory for older versions. Beyond it, writes get `Busy` until the oldest view is closed.
+    pub version_bytes: usize,
+    /// After this time a transaction that may write fails with `Conflict`, and keeps no versions.
+    pub max_age: Option<Duration>,
+    /// Watches that may wait at a time. One more gets `Busy`.
+    pub max_watches: usize,
+    /// Whether read-only views are snapshots of the inner engine, if it has them.
+    pub uses_inner_versions: bool,
+}
+
+impl Default for ViewOptions {
+    fn default() -> Self {
+        Self {
+            version_bytes: 1 << 30,
+            max_age: None,
+            max_watches: 1 << 16,
+            uses_inner_versions: true,
+        }
+    }
+}
+
+impl ViewOptions {
+    /// Takes `mvcc_version_memory`, `mvcc_age`, `mvcc_watches` and `mvcc_inner_versions` from a URL.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a value that is not a size, a duration, a number or a boolean.
+    pub fn with_url(self, url: &EngineUrl) -> Result<Self> {
+        let size = |number| usize::try_from(number).unwrap_or(usize::MAX);
+        Ok(Self {
+            version_bytes: url.take_bytes("mvcc_version_memory")?.map_or(self.version_bytes, size),
+            max_age: url.take_duration("mvcc_age")?.or(self.max_age),
+            max_watches: url.take_number("mvcc_watches")?.map_or(self.max_watches, size),
+            uses_inner_versions: url
+                .take_bool("mvcc_inner_versions")?
+                .unwrap_or(self.uses_inner_versions),
+        })
     }
 }
 

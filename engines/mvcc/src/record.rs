@@ -1,10 +1,10 @@
-//! The stored bytes: the header before every value, the keys of older versions, and the entries of
-//! the meta keyspace. All integers are little-endian; `docs/design.md` has the tables.
+//! The stored bytes of `mvcc+`: the header before every value, and the entries of the meta
+//! keyspace. All integers are little-endian; `docs/design.md` has the tables.
 
-use ferrokit_engine::{
-    Entry, Error, ErrorKind, KeyspaceId, Parts, Result, Sequence, Span, UnixMillis,
-};
+use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result, Span, UnixMillis};
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::timestamps::Timestamp;
 
 /// The format of headers and meta entries.
 pub(crate) const FORMAT: u8 = 1;
@@ -12,12 +12,10 @@ pub(crate) const FORMAT: u8 = 1;
 pub(crate) const HEADER_BYTES: usize = 32;
 /// The header as a part of a stored value.
 pub(crate) const HEADER_SPAN: Span = Span::at(0, HEADER_BYTES);
-/// Bytes that the key of an older version has in addition to the user's key.
-pub(crate) const VERSION_KEY_BYTES: usize = 12;
 
 /// The inner keyspace of the meta entries: geometry, reserved timestamps, keyspace map.
 pub(crate) const META: KeyspaceId = KeyspaceId(0);
-/// The inner keyspace of all older versions.
+/// The inner keyspace in which earlier releases kept older versions.
 pub(crate) const HISTORY: KeyspaceId = KeyspaceId(1);
 /// The number of inner keyspaces before the physical ones.
 pub(crate) const RESERVED_KEYSPACES: u32 = 2;
@@ -27,55 +25,30 @@ const FLAG_EXPIRES: u8 = 2;
 const KNOWN_FLAGS: u8 = FLAG_TOMBSTONE | FLAG_EXPIRES;
 
 const _: () = assert!(HEADER_BYTES == 1 + 1 + 2 + 4 + 8 + 8 + 8);
-const _: () = assert!(VERSION_KEY_BYTES == 4 + 8);
 
-/// The number of a commit. Timestamps rise in the order in which commits take effect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Timestamp(pub(crate) u64);
-
-impl Timestamp {
-    /// Smaller than the timestamp of any commit. As a link it is the end of the chain.
-    pub(crate) const NONE: Self = Self(0);
-
-    pub(crate) fn sequence(self) -> Sequence {
-        Sequence(self.0)
-    }
-}
-
-/// A version without its value.
+/// What precedes a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) timestamp: Timestamp,
-    /// The next older version that a view may need.
-    pub(crate) previous: Timestamp,
     pub(crate) expire_at: Option<UnixMillis>,
-    pub(crate) is_tombstone: bool,
 }
 
 impl Header {
-    /// Appends the header and the value.
-    pub(crate) fn encode(&self, value: &[u8], out: &mut Vec<u8>) {
+    #[inline]
+    pub(crate) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
-        let mut flags = 0;
-        if self.is_tombstone {
-            flags |= FLAG_TOMBSTONE;
-        }
-        if self.expire_at.is_some() {
-            flags |= FLAG_EXPIRES;
-        }
         bytes[0] = FORMAT;
-        bytes[1] = flags;
-        bytes[8..16].copy_from_slice(&self.timestamp.0.to_le_bytes());
-        bytes[16..24].copy_from_slice(&self.previous.0.to_le_bytes());
+        bytes[1] = if self.expire_at.is_some() { FLAG_EXPIRES } else { 0 };
+        bytes[8..16].copy_from_slice(&self.timestamp.to_le_bytes());
         let expire_at = self.expire_at.map_or(0, |at| at.0);
         bytes[24..32].copy_from_slice(&expire_at.to_le_bytes());
         let check = checksum(&bytes);
         bytes[4..8].copy_from_slice(&check.to_le_bytes());
-        out.extend_from_slice(&bytes);
-        out.extend_from_slice(value);
+        bytes
     }
 
     /// Splits a stored record into header and value.
+    #[inline]
     pub(crate) fn decode(record: &[u8]) -> Result<(Self, &[u8])> {
         let Some((header, value)) = record.split_first_chunk::<HEADER_BYTES>() else {
             return Err(corrupt("a record is shorter than its header"));
@@ -93,45 +66,14 @@ impl Header {
         if bytes[0] == 0 || flags & !KNOWN_FLAGS != 0 || bytes[2] != 0 || bytes[3] != 0 {
             return Err(corrupt("a version's header has unknown flags"));
         }
-        let header = Self {
-            timestamp: Timestamp(u64_at(&bytes, 8)),
-            previous: Timestamp(u64_at(&bytes, 16)),
-            expire_at: (flags & FLAG_EXPIRES != 0).then(|| UnixMillis(u64_at(&bytes, 24))),
-            is_tombstone: flags & FLAG_TOMBSTONE != 0,
+        let expire_at = match flags {
+            0 => None,
+            FLAG_EXPIRES => Some(UnixMillis(u64_at(&bytes, 24))),
+            // A tombstone of an earlier release is absent and removable, as an expired entry is.
+            _ => Some(UnixMillis(0)),
         };
-        if header.previous >= header.timestamp {
-            return Err(corrupt("a version is linked to one that is not older"));
-        }
-        Ok((header, value))
+        Ok((Self { timestamp: u64_at(&bytes, 8), expire_at }, value))
     }
-
-    /// Splits the parts of a stored record, which include [`HEADER_SPAN`], into header and value.
-    pub(crate) fn decode_parts(stored: Parts<'_>) -> Result<(Self, Parts<'_>)> {
-        let (header, _) = Self::decode(stored.span(HEADER_SPAN).unwrap_or_default())?;
-        let mut parts = stored.behind(HEADER_BYTES);
-        (parts.expire_at, parts.sequence) = (header.expire_at, Some(header.timestamp.sequence()));
-        Ok((header, parts))
-    }
-
-    /// Whether the version is neither a tombstone nor expired at `now`.
-    pub(crate) fn is_live_at(&self, now: UnixMillis) -> bool {
-        !self.is_tombstone && !Entry::is_expired_at(self.expire_at, now)
-    }
-
-    /// The entry that a reader gets for this version and its `value`.
-    pub(crate) fn entry<'v>(&self, value: &'v [u8]) -> Entry<'v> {
-        Entry { value, expire_at: self.expire_at, sequence: Some(self.timestamp.sequence()) }
-    }
-}
-
-/// The key of an older version: `physical keyspace (4) | user key | timestamp (8)`. Both ends have
-/// a fixed length, so no two versions share a key.
-pub(crate) fn version_key(physical: u32, key: &[u8], timestamp: Timestamp) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(key.len() + VERSION_KEY_BYTES);
-    bytes.extend_from_slice(&physical.to_le_bytes());
-    bytes.extend_from_slice(key);
-    bytes.extend_from_slice(&timestamp.0.to_le_bytes());
-    bytes
 }
 
 /// A key of the meta keyspace.
@@ -145,7 +87,7 @@ pub(crate) enum MetaKey {
     Clock,
     /// The physical keyspace of this keyspace, if it is not the one with the same number.
     Mapping(u32),
-    /// A physical keyspace that no keyspace uses, and that must be emptied before one does.
+    /// A spare that an earlier release has used. Today every spare is emptied before its use.
     Retired(u32),
 }
 
@@ -205,6 +147,7 @@ pub(crate) fn decode_meta(value: &[u8]) -> Result<u64> {
     }
 }
 
+#[inline]
 fn checksum(bytes: &[u8]) -> u32 {
     (xxh3_64(bytes) & u64::from(u32::MAX)) as u32
 }
@@ -232,21 +175,15 @@ mod tests {
     use super::*;
 
     fn header() -> Header {
-        Header {
-            timestamp: Timestamp(0x0102_0304_0506_0708),
-            previous: Timestamp(9),
-            expire_at: Some(UnixMillis(77)),
-            is_tombstone: false,
-        }
+        Header { timestamp: 0x0102_0304_0506_0708, expire_at: Some(UnixMillis(77)) }
     }
 
     #[test]
     fn a_record_reads_back_and_its_bytes_are_where_the_document_says() {
-        let mut record = Vec::new();
-        header().encode(b"value", &mut record);
+        let record = [&header().encode()[..], b"value"].concat();
         assert_eq!((record[0], record[1], &record[2..4]), (1, FLAG_EXPIRES, &[0, 0][..]));
         assert_eq!(record[8..16], [8, 7, 6, 5, 4, 3, 2, 1]);
-        assert_eq!(record[16..24], [9, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(record[16..24], [0; 8]);
         assert_eq!(record[24..32], [77, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(&record[32..], b"value");
         assert_eq!(Header::decode(&record).unwrap(), (header(), &b"value"[..]));
@@ -254,8 +191,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_of_a_header_is_found() {
-        let mut record = Vec::new();
-        header().encode(b"", &mut record);
+        let record = [&header().encode()[..], b""].concat();
         for bit in 0..HEADER_BYTES * 8 {
             let mut flipped = record.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);

@@ -1,168 +1,233 @@
-//! [`Stripes`]: locks for keys, held across waits. Each key hashes to one of a fixed number of
-//! stripes.
+//! [`Stripes`]: locks for keys, held across waits. Each key hashes to one of a fixed number.
 //!
-//! Lock order: first the operation lock, then stripes in rising order, each at most once, then the
-//! short mutexes of garbage, keyspaces and oracle. A short mutex is never held across a wait. Only
-//! one pair of them nests: the oracle's is taken under the garbage's.
+//! A stripe also tells views the timestamp of its last tracked commit. A view that is not older
+//! reads the stripe's keys from the inner engine without any lock.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU8, AtomicU64};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::timestamps::Timestamp;
+
+const FREE: u8 = 0;
+const HELD: u8 = 1;
+/// Held, and the queue may have waiters.
+const CONTENDED: u8 = 2;
+/// Set beside a timestamp until the inner engine has answered the commit's write.
+const APPLYING: u64 = 1 << 63;
+/// A holder usually needs less time than it takes to suspend and wake a task.
+const SPINS: usize = 64;
+
+pub(crate) type Indexes = SmallVec<[u32; 4]>;
 
 /// A fixed number of fair locks: a released stripe goes to the task that has waited longest.
 pub(crate) struct Stripes {
-    stripes: Box<[Mutex<Stripe>]>,
+    stripes: Box<[Stripe]>,
+    queues: Box<[Mutex<Queue>]>,
     max_waiters: usize,
 }
 
 #[derive(Default)]
 struct Stripe {
-    is_held: bool,
+    state: AtomicU8,
+    /// Only the holder changes it.
+    last_commit: AtomicU64,
+}
+
+#[derive(Default)]
+struct Queue {
     /// The waiter that the stripe was handed to, until it is polled and takes it.
     granted: Option<u64>,
     next_waiter: u64,
-    queue: VecDeque<(u64, Waker)>,
+    waiters: VecDeque<(u64, Waker)>,
 }
 
 /// The held stripes. Dropping it hands each to the first waiter in its queue.
-pub(crate) struct StripeGuard {
-    owner: Arc<Stripes>,
-    held: Vec<usize>,
+pub(crate) struct StripeGuard<'s> {
+    owner: &'s Stripes,
+    held: Indexes,
 }
 
 impl Stripes {
-    /// Creates `stripes` stripes, and one more for the meta keyspace, the last in the lock order.
+    /// Creates `stripes` stripes, and one more for the wrapper's own entries.
     pub(crate) fn new(stripes: usize, max_waiters: usize) -> Self {
-        let stripes = (0..=stripes).map(|_| Mutex::default()).collect();
-        Self { stripes, max_waiters }
+        let queues = (0..=stripes).map(|_| Mutex::default()).collect();
+        Self { stripes: (0..=stripes).map(|_| Stripe::default()).collect(), queues, max_waiters }
     }
 
-    /// The stripe of a key in a physical keyspace.
-    pub(crate) fn of(&self, physical: u32, key: &[u8]) -> usize {
-        let stripes = self.meta() as u64;
-        (xxh3_64_with_seed(key, u64::from(physical)) % stripes) as usize
+    /// The stripe of a key. It is the same in all keyspaces, so that a swap does not change it.
+    #[inline]
+    pub(crate) fn of(&self, key: &[u8]) -> u32 {
+        (((xxh3_64(key) >> 32) * u64::from(self.meta())) >> 32) as u32
     }
 
-    /// The stripe of the meta keyspace.
-    pub(crate) fn meta(&self) -> usize {
-        self.stripes.len() - 1
+    /// The stripes of all keys.
+    pub(crate) fn all(&self) -> Indexes {
+        (0..self.meta()).collect()
     }
 
-    fn stripe(&self, index: usize) -> MutexGuard<'_, Stripe> {
-        self.stripes[index].lock().unwrap_or_else(PoisonError::into_inner)
+    /// The stripe of the wrapper's own entries, the last in the lock order.
+    pub(crate) fn meta(&self) -> u32 {
+        self.stripes.len() as u32 - 1
     }
 
-    /// Locks the stripes in rising order. `poll_detached` is called before each wait.
-    ///
-    /// # Errors
-    /// `Busy` if too many tasks wait for one of them.
-    pub(crate) async fn lock(
-        self: &Arc<Self>,
-        mut indexes: Vec<usize>,
-        poll_detached: impl Fn(),
-    ) -> Result<StripeGuard> {
+    /// Whether the inner engine has the keys of a stripe exactly as a view at `at` sees them.
+    #[inline]
+    pub(crate) fn is_current(&self, index: u32, at: Timestamp) -> bool {
+        self.stripes[index as usize].last_commit.load(Acquire) <= at
+    }
+
+    /// Whether a commit up to `at` has not reached the inner engine yet.
+    #[inline]
+    pub(crate) fn is_applying(&self, index: u32, at: Timestamp) -> bool {
+        let commit = self.stripes[index as usize].last_commit.load(Acquire);
+        commit & APPLYING != 0 && commit & !APPLYING <= at
+    }
+
+    /// Waits until the inner engine has the commits up to `at` of these stripes.
+    pub(crate) async fn settle(&self, indexes: std::ops::Range<u32>, at: Timestamp) -> Result<()> {
+        for index in indexes {
+            if self.is_applying(index, at) {
+                self.lock_one(index).await?;
+            }
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn try_lock(&self, index: u32) -> Option<StripeGuard<'_>> {
+        self.try_take(index)
+            .then(|| StripeGuard { owner: self, held: Indexes::from_buf_and_len([index; 4], 1) })
+    }
+
+    pub(crate) async fn lock_one(&self, index: u32) -> Result<StripeGuard<'_>> {
+        self.lock(Indexes::from_slice(&[index])).await
+    }
+
+    /// Locks the stripes in rising order. Fails with `Busy` if too many tasks wait for one.
+    pub(crate) async fn lock(&self, mut indexes: Indexes) -> Result<StripeGuard<'_>> {
         indexes.sort_unstable();
         indexes.dedup();
-        let mut guard =
-            StripeGuard { owner: Arc::clone(self), held: Vec::with_capacity(indexes.len()) };
+        let mut guard = StripeGuard { owner: self, held: Indexes::with_capacity(indexes.len()) };
         for index in indexes {
-            let mut wait = Wait { owner: self, index, waiter: None };
-            poll_fn(|cx| wait.poll(cx, &poll_detached)).await?;
+            if !self.try_take(index) && !self.spin(index) {
+                let mut wait = Wait { owner: self, index, waiter: None };
+                poll_fn(|cx| wait.poll(cx)).await?;
+            }
             guard.held.push(index);
         }
         Ok(guard)
     }
 
-    fn release(&self, index: usize) {
-        let mut stripe = self.stripe(index);
-        match stripe.queue.pop_front() {
-            None => stripe.is_held = false,
+    #[inline]
+    fn try_take(&self, index: u32) -> bool {
+        self.stripes[index as usize].state.compare_exchange(FREE, HELD, Acquire, Relaxed).is_ok()
+    }
+
+    fn spin(&self, index: u32) -> bool {
+        (0..SPINS).any(|_| {
+            std::hint::spin_loop();
+            self.stripes[index as usize].state.load(Relaxed) == FREE && self.try_take(index)
+        })
+    }
+
+    fn queue(&self, index: u32) -> MutexGuard<'_, Queue> {
+        self.queues[index as usize].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[inline]
+    fn release(&self, index: u32) {
+        let Stripe { state, last_commit } = &self.stripes[index as usize];
+        last_commit.store(last_commit.load(Relaxed) & !APPLYING, Release);
+        if state.compare_exchange(HELD, FREE, Release, Relaxed).is_err() {
+            self.hand_over(index);
+        }
+    }
+
+    #[cold]
+    fn hand_over(&self, index: u32) {
+        let mut queue = self.queue(index);
+        match queue.waiters.pop_front() {
+            None => self.stripes[index as usize].state.store(FREE, Release),
             Some((waiter, waker)) => {
-                stripe.granted = Some(waiter);
-                drop(stripe);
+                queue.granted = Some(waiter);
+                drop(queue);
                 waker.wake();
             }
         }
     }
+}
 
-    /// Wakes every waiter, so that each polls the detached commits.
-    pub(crate) fn wake_all(&self) {
-        for index in 0..self.stripes.len() {
-            let wakers: Vec<Waker> =
-                self.stripe(index).queue.iter().map(|(_, waker)| waker.clone()).collect();
-            wakers.into_iter().for_each(Waker::wake);
+impl StripeGuard<'_> {
+    /// Tells views that a commit is about to write keys of these stripes.
+    pub(crate) fn announce(&self, timestamp: Timestamp) {
+        for index in &self.held {
+            let commit = &self.owner.stripes[*index as usize].last_commit;
+            // A prepared transaction may commit below the timestamp of another key of the stripe.
+            commit.store(timestamp.max(commit.load(Relaxed) & !APPLYING) | APPLYING, Release);
         }
+    }
+}
+
+impl Drop for StripeGuard<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.held.iter().for_each(|index| self.owner.release(*index));
     }
 }
 
 /// A place in the queue of a stripe. Dropping it leaves the queue.
 struct Wait<'s> {
     owner: &'s Stripes,
-    index: usize,
+    index: u32,
     waiter: Option<u64>,
 }
 
 impl Wait<'_> {
-    fn poll(&mut self, cx: &Context<'_>, poll_detached: &impl Fn()) -> Poll<Result<()>> {
-        if self.try_take(cx)? {
+    /// Takes the stripe if it is free or was handed to this waiter. Otherwise joins its queue.
+    fn poll(&mut self, cx: &Context<'_>) -> Poll<Result<()>> {
+        let mut queue = self.owner.queue(self.index);
+        let Some(waiter) = self.waiter else {
+            if self.owner.stripes[self.index as usize].state.swap(CONTENDED, AcqRel) == FREE {
+                return Poll::Ready(Ok(()));
+            }
+            if queue.waiters.len() >= self.owner.max_waiters {
+                let message = "too many writers wait for this key";
+                return Poll::Ready(Err(Error::new(ErrorKind::Busy, "mvcc.lock", message)));
+            }
+            let waiter = *self.waiter.insert(queue.next_waiter);
+            queue.next_waiter += 1;
+            queue.waiters.push_back((waiter, cx.waker().clone()));
+            return Poll::Pending;
+        };
+        if queue.granted == Some(waiter) {
+            (queue.granted, self.waiter) = (None, None);
             return Poll::Ready(Ok(()));
         }
-        poll_detached();
-        if self.try_take(cx)? { Poll::Ready(Ok(())) } else { Poll::Pending }
-    }
-
-    /// Takes the stripe if it is free or was handed to this waiter. Otherwise joins its queue.
-    fn try_take(&mut self, cx: &Context<'_>) -> Result<bool> {
-        let mut stripe = self.owner.stripe(self.index);
-        let Some(waiter) = self.waiter else {
-            if !stripe.is_held {
-                stripe.is_held = true;
-                return Ok(true);
-            }
-            if stripe.queue.len() >= self.owner.max_waiters {
-                let message = "too many writers wait for this key";
-                return Err(Error::new(ErrorKind::Busy, "mvcc.lock", message));
-            }
-            let waiter = stripe.next_waiter;
-            stripe.next_waiter += 1;
-            stripe.queue.push_back((waiter, cx.waker().clone()));
-            self.waiter = Some(waiter);
-            return Ok(false);
-        };
-        if stripe.granted == Some(waiter) {
-            stripe.granted = None;
-            self.waiter = None;
-            return Ok(true);
+        if let Ok(place) = queue.waiters.binary_search_by_key(&waiter, |(queued, _)| *queued) {
+            queue.waiters[place].1.clone_from(cx.waker());
         }
-        if let Some((_, waker)) = stripe.queue.iter_mut().find(|(queued, _)| *queued == waiter) {
-            waker.clone_from(cx.waker());
-        }
-        Ok(false)
+        Poll::Pending
     }
 }
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
         let Some(waiter) = self.waiter else { return };
-        let mut stripe = self.owner.stripe(self.index);
-        if stripe.granted == Some(waiter) {
-            stripe.granted = None;
-            drop(stripe);
+        let mut queue = self.owner.queue(self.index);
+        if queue.granted == Some(waiter) {
+            queue.granted = None;
+            drop(queue);
             self.owner.release(self.index);
         } else {
-            stripe.queue.retain(|(queued, _)| *queued != waiter);
-        }
-    }
-}
-
-impl Drop for StripeGuard {
-    fn drop(&mut self) {
-        for &index in &self.held {
-            self.owner.release(index);
+            queue.waiters.retain(|(queued, _)| *queued != waiter);
         }
     }
 }
@@ -172,17 +237,17 @@ mod tests {
     use super::*;
     use std::pin::Pin;
 
-    type Locking<'a> = Pin<Box<dyn Future<Output = Result<StripeGuard>> + Send + 'a>>;
+    type Locking<'a> = Pin<Box<dyn Future<Output = Result<StripeGuard<'a>>> + Send + 'a>>;
 
-    fn lock(stripes: &Arc<Stripes>, indexes: Vec<usize>) -> Locking<'_> {
-        Box::pin(stripes.lock(indexes, || {}))
+    fn lock(stripes: &Stripes, indexes: Vec<u32>) -> Locking<'_> {
+        Box::pin(stripes.lock(indexes.into()))
     }
 
-    fn poll(future: &mut Locking<'_>) -> Poll<Result<StripeGuard>> {
+    fn poll<'a>(future: &mut Locking<'a>) -> Poll<Result<StripeGuard<'a>>> {
         future.as_mut().poll(&mut Context::from_waker(Waker::noop()))
     }
 
-    fn taken(poll: Poll<Result<StripeGuard>>) -> StripeGuard {
+    fn taken(poll: Poll<Result<StripeGuard<'_>>>) -> StripeGuard<'_> {
         match poll {
             Poll::Ready(guard) => guard.unwrap(),
             Poll::Pending => panic!("still waiting"),
@@ -191,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_stripe_goes_to_the_longest_waiter() {
-        let stripes = Arc::new(Stripes::new(4, 8));
+        let stripes = Stripes::new(4, 8);
         let first = taken(poll(&mut lock(&stripes, vec![1, 1])));
         let (mut second, mut third) = (lock(&stripes, vec![1]), lock(&stripes, vec![0, 1]));
         assert!(poll(&mut second).is_pending() && poll(&mut third).is_pending());
@@ -208,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_waiter_that_gives_up_passes_the_stripe_on() {
-        let stripes = Arc::new(Stripes::new(4, 8));
+        let stripes = Stripes::new(4, 8);
         let first = taken(poll(&mut lock(&stripes, vec![2])));
         let (mut second, mut third) = (lock(&stripes, vec![2]), lock(&stripes, vec![2]));
         assert!(poll(&mut second).is_pending() && poll(&mut third).is_pending());
@@ -227,7 +292,7 @@ mod tests {
 
     #[test]
     fn a_queue_is_bounded() {
-        let stripes = Arc::new(Stripes::new(1, 1));
+        let stripes = Stripes::new(1, 1);
         let _held = taken(poll(&mut lock(&stripes, vec![0])));
         let mut waiting = lock(&stripes, vec![0]);
         assert!(poll(&mut waiting).is_pending());

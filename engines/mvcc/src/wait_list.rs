@@ -1,7 +1,7 @@
 //! [`WaitList`]: tasks that wait for a change of some state.
 
 use std::sync::{Mutex, PoisonError};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 
 /// The wakers of waiting tasks. Every change wakes them all, and each checks the state again.
 #[derive(Default)]
@@ -10,9 +10,19 @@ pub(crate) struct WaitList {
 }
 
 impl WaitList {
-    /// Registers the task. The caller must check the state again afterwards, or it could miss a
-    /// change.
-    pub(crate) fn register(&self, cx: &Context<'_>) {
+    /// Waits until a condition holds. The code that makes it true must wake the list.
+    pub(crate) async fn until(&self, holds: impl Fn() -> bool) {
+        std::future::poll_fn(move |cx| {
+            if holds() {
+                return Poll::Ready(());
+            }
+            self.register(cx);
+            if holds() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    fn register(&self, cx: &Context<'_>) {
         let mut wakers = self.wakers.lock().unwrap_or_else(PoisonError::into_inner);
         if !wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
             wakers.push(cx.waker().clone());

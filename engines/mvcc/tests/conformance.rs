@@ -1,69 +1,98 @@
-//! The conformance suite on the wrapper, over an ordered and an unordered engine.
+//! The conformance suite on the wrapper, over each engine.
+
+mod engines;
 
 use std::sync::Arc;
 
 use ferrokit_conformance::{EngineFactory, Options, suite};
 use ferrokit_engine::{KvEngine, Result};
-use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
-use ferrokit_mvcc::{Mvcc, MvccOptions};
+use ferrokit_mvcc::{Mvcc, MvccOptions, ViewOptions};
 use ferrokit_storage::Host;
 
-fn wrap(host: &Host, inner: Arc<dyn KvEngine>, options: &Options) -> Result<Arc<dyn KvEngine>> {
-    let mut wrapping = MvccOptions { clock: Arc::clone(&host.env.clock), ..MvccOptions::default() };
-    if options.is_tiny() {
-        // So few stripes that different keys share one.
-        wrapping.stripes = 3;
-    }
-    Ok(Mvcc::new(inner, wrapping)?)
+enum Over {
+    Headers(&'static str),
+    /// Its writes are tracked at first, and direct after a while.
+    Transparent(&'static str),
 }
 
-struct OverMemory;
-
-impl EngineFactory for OverMemory {
-    fn name(&self) -> &'static str {
-        "mvcc_over_memory"
-    }
-
-    fn open(&self, host: &Host, _directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
-        wrap(host, MemoryEngine::open(host, MemoryConfig::default())?, options)
-    }
-
-    fn durable(&self) -> bool {
-        false
-    }
-
-    fn expires_by_system_clock(&self) -> bool {
-        true
-    }
-}
-
-struct OverHybridLog;
-
-impl EngineFactory for OverHybridLog {
-    fn name(&self) -> &'static str {
-        "mvcc_over_hybridlog"
-    }
-
-    fn open(&self, host: &Host, _directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
-        let mut config = HybridLogConfig { keyspaces: 16, ..HybridLogConfig::default() };
+impl Over {
+    fn wrap(
+        &self,
+        host: &Host,
+        inner: Arc<dyn KvEngine>,
+        options: &Options,
+    ) -> Result<Arc<dyn KvEngine>> {
+        let mut wrapping =
+            MvccOptions { clock: Arc::clone(&host.env.clock), ..MvccOptions::default() };
         if options.is_tiny() {
-            config.memory_bytes = 8 << 20;
-            config.page_bytes = 32 << 10;
-            config.index_bytes = 64;
-            config.index_bytes_max = 1 << 20;
+            // So few stripes that different keys share one.
+            wrapping.stripes = 3;
         }
-        wrap(host, HybridLogEngine::open(host, config)?, options)
+        let mut views = ViewOptions::default();
+        views.uses_inner_versions = !matches!(self, Self::Headers("memory"));
+        if let Self::Headers(_) = self {
+            return Ok(Mvcc::with_views(inner, wrapping, views)?);
+        }
+        let engine = Mvcc::transparent(inner, wrapping, views, None)?;
+        host.wait(engine.keep_history())?;
+        Ok(engine)
+    }
+}
+
+impl EngineFactory for Over {
+    fn name(&self) -> &'static str {
+        let (Self::Headers(name) | Self::Transparent(name)) = self;
+        name
+    }
+
+    fn open(&self, host: &Host, directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
+        self.wrap(host, engines::open(host, self.name(), directory)?, options)
+    }
+
+    fn restore(
+        &self,
+        host: &Host,
+        directory: &str,
+        options: &Options,
+    ) -> Result<Arc<dyn KvEngine>> {
+        if self.name() != "memory" {
+            return self.open(host, directory, options);
+        }
+        let config =
+            MemoryConfig { checkpoint: Some(directory.to_owned()), ..MemoryConfig::default() };
+        self.wrap(host, MemoryEngine::open(host, config)?, options)
     }
 
     fn durable(&self) -> bool {
-        false
+        matches!(self.name(), "lsm" | "hybridlog" | "logmap")
     }
 
     fn expires_by_system_clock(&self) -> bool {
         true
     }
+
+    fn exclusions(&self) -> &[(&'static str, &'static str)] {
+        const WHY: &str = "without headers, the inner engine's expiry reaches into views";
+        const IN_TRANSACTIONS: (&str, &str) =
+            ("transactions::expiry_is_that_of_its_beginning", WHY);
+        match self {
+            Self::Headers(_) | Self::Transparent("memory") => &[],
+            Self::Transparent("lsm") => &[IN_TRANSACTIONS],
+            Self::Transparent(_) => &[
+                IN_TRANSACTIONS,
+                ("snapshot::expiry_is_that_of_its_opening", WHY),
+                ("model::random_sequences_with_snapshots", WHY),
+            ],
+        }
+    }
 }
 
-suite!(mvcc_over_memory, OverMemory);
-suite!(mvcc_over_hybridlog, OverHybridLog);
+suite!(mvcc_over_memory, Over::Headers("memory"));
+suite!(mvcc_over_dash, Over::Headers("dash"));
+suite!(mvcc_over_logmap, Over::Headers("logmap"));
+suite!(mvcc_over_hybridlog, Over::Headers("hybridlog"));
+suite!(mvcc_over_lsm, Over::Headers("lsm"));
+suite!(transparent_over_memory, Over::Transparent("memory"));
+suite!(transparent_over_lsm, Over::Transparent("lsm"));
+suite!(transparent_over_hybridlog, Over::Transparent("hybridlog in memory"));

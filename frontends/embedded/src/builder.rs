@@ -2,18 +2,26 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferrokit_engine::eviction::EvictionPolicy;
 use ferrokit_engine::{
     DataLimit, Durability, EngineUrl, Env, Error as EngineError, KvEngine, block_on,
 };
+use ferrokit_mvcc::{Mvcc, MvccOptions, ViewOptions};
 use ferrokit_redis::Store;
+use ferrokit_redis::optimistic::TIMESTAMP_COUNTER;
 use ferrokit_storage::{Host, IoBackend, ThreadBackground};
+use ferrokit_transact::RetryPolicy;
 
 use crate::error::Result;
 use crate::handle::Ferrokit;
 use crate::oneshot::oneshot;
 use crate::{backup, pages};
+
+/// Snapshots and optimistic transactions that may be open at a time.
+const VIEWS_MAX: usize = 1 << 20;
+const TRANSACTION_AGE_MAX: Duration = Duration::from_secs(60);
 
 enum Engine {
     Url(String),
@@ -45,6 +53,11 @@ pub struct Builder {
     string_bytes_max: Option<usize>,
     directory: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
+    retry_policy: RetryPolicy,
+    mvcc: MvccOptions,
+    views: ViewOptions,
+    /// Not in `views`, which also hold for the transactions of [`Ferrokit::engine`].
+    age_max: Option<Duration>,
 }
 
 impl Builder {
@@ -75,7 +88,8 @@ impl Builder {
 
     /// A store over an engine that is already open. Unless the engine uses the system's
     /// environment, also pass its environment to [`env`](Self::env): store and engine need the same
-    /// clock.
+    /// clock. Transactions are not isolated from writes that go to `engine` directly; use
+    /// [`Ferrokit::engine`] for those.
     pub fn with_engine(engine: Arc<dyn KvEngine>) -> Self {
         Self::over(Engine::Opened(engine))
     }
@@ -90,6 +104,10 @@ impl Builder {
             string_bytes_max: None,
             directory: None,
             checkpoint: None,
+            retry_policy: RetryPolicy::default(),
+            mvcc: MvccOptions { max_views: VIEWS_MAX, ..MvccOptions::default() },
+            views: ViewOptions::default(),
+            age_max: Some(TRANSACTION_AGE_MAX),
         }
     }
 
@@ -126,6 +144,33 @@ impl Builder {
     /// may make. The default is the engine's limit, at most 512 MiB.
     pub fn string_bytes_max(mut self, bytes: usize) -> Self {
         self.string_bytes_max = Some(bytes);
+        self
+    }
+
+    /// How often [`transact`](Ferrokit::transact) runs a transaction again, and how long it pauses.
+    pub fn retry_policy(mut self, policy: RetryPolicy) -> Self {
+        self.retry_policy = policy;
+        self
+    }
+
+    /// The age at which an [optimistic transaction](crate::optimistic) fails with a retryable error,
+    /// so that a forgotten one keeps no memory. The default is a minute, and `None` is no limit.
+    /// Read-only transactions have none. The option `mvcc_age` of a URL takes precedence.
+    pub fn transaction_age_max(mut self, age: Option<Duration>) -> Self {
+        self.age_max = age;
+        self
+    }
+
+    /// How many replaced values are kept in memory for open transactions and snapshots, from 1 to
+    /// 2^32. The default is 2^20. Beyond it, writes fail with `Busy` until the oldest reader ends.
+    pub fn versions_max(mut self, versions: usize) -> Self {
+        self.mvcc.max_versions = versions;
+        self
+    }
+
+    /// Like [`versions_max`](Self::versions_max), for their memory. The default is 1 GiB.
+    pub fn version_bytes_max(mut self, bytes: usize) -> Self {
+        self.views.version_bytes = bytes;
         self
     }
 
@@ -185,7 +230,8 @@ impl Builder {
         }
     }
 
-    fn assemble(self) -> Result<Unchecked> {
+    fn assemble(mut self) -> Result<Unchecked> {
+        self.mvcc.check()?;
         let (engine, env, host, may_evict) = match self.engine {
             Engine::Opened(engine) => {
                 let has_files = self.directory.is_some() || self.checkpoint.is_some();
@@ -227,25 +273,38 @@ impl Builder {
                     None => ferrokit_engines::open(&host, &url)?,
                 };
                 // Opening has taken the options out of the parsed URL.
-                let limit = DataLimit::from_url(&EngineUrl::parse(&url)?)?;
+                let parsed = EngineUrl::parse(&url)?;
+                // The limits of `mvcc+` also hold for the transactions of this store.
+                (self.mvcc, self.views) =
+                    (self.mvcc.with_url(&parsed)?, self.views.with_url(&parsed)?);
+                let limit = DataLimit::from_url(&parsed)?;
                 let may_evict = limit.is_some_and(|it| it.policy != EvictionPolicy::NoEviction);
                 (engine, host.env.clone(), Some(host), may_evict)
             }
         };
-        let store = Store::without_accesses(engine, &env);
+        let counter = Some(TIMESTAMP_COUNTER).filter(|(keyspace, key)| {
+            engine.capabilities().check_key("open", *keyspace, key).is_ok()
+        });
+        let options = MvccOptions { clock: Arc::clone(&env.clock), ..self.mvcc };
+        let age_max = self.views.max_age.or(self.age_max);
+        let mvcc = Mvcc::transparent(engine, options, self.views, counter)?;
+        let store = Store::without_accesses(Arc::clone(&mvcc) as _, &env);
         if let Some(level) = self.durability {
             store.set_durability(level)?;
         }
         if let Some(bytes) = self.string_bytes_max {
             store.set_string_bytes_max(bytes);
         }
-        Ok(Unchecked { store, host, may_evict })
+        Ok(Unchecked { store, mvcc, retry_policy: self.retry_policy, age_max, host, may_evict })
     }
 }
 
 /// A store whose pages have not been looked at, and to which nothing has been written yet.
 struct Unchecked {
     store: Store,
+    mvcc: Arc<Mvcc>,
+    retry_policy: RetryPolicy,
+    age_max: Option<Duration>,
     /// `None` if the caller has opened the engine.
     host: Option<Host>,
     may_evict: bool,
@@ -269,7 +328,7 @@ impl Unchecked {
             Some(host) => host.background,
             None => Arc::new(ThreadBackground::new(self.store.env())),
         };
-        let kv = Ferrokit::over(self.store, background);
+        let kv = Ferrokit::over(self.store, self.mvcc, self.retry_policy, self.age_max, background);
         if may_have_pages {
             kv.shared.upkeep.start();
         }

@@ -66,10 +66,17 @@ impl Error {
         self.source.as_ref()
     }
 
-    /// Whether the engine lacks a capability that the operation needs: ordered keys, snapshots,
-    /// checkpoints or a durability.
+    /// Whether the engine lacks a capability that the operation needs: ordered keys, checkpoints
+    /// or a durability.
     pub fn is_unsupported(&self) -> bool {
         self.kind == ErrorKind::Engine(ferrokit_engine::ErrorKind::Unsupported)
+    }
+
+    /// Whether an [optimistic transaction](crate::optimistic) has lost a conflict or was too old. It
+    /// had no effect, and may succeed if it is run again.
+    pub fn is_retryable(&self) -> bool {
+        // Not `Busy`: the engine contract allows such a write to have taken effect.
+        self.kind == ErrorKind::Engine(ferrokit_engine::ErrorKind::Conflict)
     }
 
     /// Whether the store was closed.
@@ -89,8 +96,20 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+impl ferrokit_transact::TxnError for Error {
+    fn is_retryable(&self) -> bool {
+        self.is_retryable()
+    }
+}
+
+/// The operation of an error that carries `WrongType` from a mutation through the engine.
+pub(crate) const MUTATE_COLLECTION: &str = "mutate a collection";
+
 impl From<ferrokit_engine::Error> for Error {
     fn from(source: ferrokit_engine::Error) -> Self {
+        if source.operation() == MUTATE_COLLECTION {
+            return Refusal::WRONG_TYPE.into();
+        }
         let kind = ErrorKind::Engine(source.kind());
         Self { kind, message: Cow::Borrowed(""), source: Some(source) }
     }

@@ -1,13 +1,16 @@
 //! [`Ferrokit`]: the handle of a store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_lock::OnceCell;
 use ferrokit_engine::{
     Capabilities, Durability, KeyspaceId, KeyspaceLen, KvEngine, Stats, UnixMillis,
 };
+use ferrokit_mvcc::Mvcc;
 use ferrokit_redis::{ClientId, Db, Refusal, Store, Tally};
 use ferrokit_storage::Background;
+use ferrokit_transact::RetryPolicy;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::upkeep::Upkeep;
@@ -33,6 +36,10 @@ pub(crate) use run;
 /// The state that all handles of a store share.
 pub(crate) struct Shared {
     pub(crate) store: Arc<Store>,
+    /// The engine of `store`.
+    pub(crate) mvcc: Arc<Mvcc>,
+    pub(crate) retry_policy: RetryPolicy,
+    pub(crate) transaction_age_max: Option<Duration>,
     pub(crate) watches: Arc<Watches>,
     pub(crate) upkeep: Upkeep,
     /// Set when the store is closed, which ends waiting operations.
@@ -69,13 +76,27 @@ impl std::fmt::Debug for Ferrokit {
 }
 
 impl Ferrokit {
-    pub(crate) fn over(store: Store, background: Arc<dyn Background>) -> Self {
+    pub(crate) fn over(
+        store: Store,
+        mvcc: Arc<Mvcc>,
+        retry_policy: RetryPolicy,
+        transaction_age_max: Option<Duration>,
+        background: Arc<dyn Background>,
+    ) -> Self {
         let store = Arc::new(store);
         let upkeep = Upkeep::new(Arc::clone(&store), background);
         let watches = Arc::new(Watches::new(store.databases()));
         // The store is new, so it has no other observer.
         let _only_one = store.set_observer(Arc::clone(&watches) as _);
-        let shared = Arc::new(Shared { store, watches, upkeep, closed: OnceCell::new() });
+        let shared = Arc::new(Shared {
+            store,
+            mvcc,
+            retry_policy,
+            transaction_age_max,
+            watches,
+            upkeep,
+            closed: OnceCell::new(),
+        });
         Self { shared, keyspace: KeyspaceId::DEFAULT, durability: None }
     }
 
@@ -124,7 +145,8 @@ impl Ferrokit {
     }
 
     /// The engine, for what this crate does not offer. Values in it have the stored form of
-    /// ferrokit-redis. Writes that bypass this crate also bypass its locks.
+    /// ferrokit-redis. Writes that bypass this crate also bypass its locks. The engine is wrapped,
+    /// so that it has snapshots and transactions.
     pub fn engine(&self) -> &Arc<dyn KvEngine> {
         self.shared.store.engine()
     }

@@ -27,6 +27,7 @@
 //! | `pages`, `upkeep` | the pages of large collections: checks at opening, deletion in the background |
 //! | [`scan`], [`sweep`] | [`Scan`], [`Keys`]: streams over keys, ordered and unordered |
 //! | [`batch`], [`transaction`] | [`Batch`], [`Transaction`]: atomic changes of several keys |
+//! | [`optimistic`] | [`Ferrokit::transact`]: serializable transactions over any keys |
 //! | [`snapshot`], `backup` | [`Snapshot`]; checkpoints, and new stores made from them |
 //! | [`watch`] | [`Watch`]: the changes of a key |
 //! | [`blocking`] | the same API without futures |
@@ -63,6 +64,7 @@ pub mod handle;
 mod keys;
 mod oneshot;
 mod operations;
+pub mod optimistic;
 pub mod options;
 mod pages;
 pub mod scan;
@@ -81,6 +83,7 @@ pub use collections::{
 };
 pub use error::{Error, ErrorKind, Result};
 pub use handle::Ferrokit;
+pub use optimistic::OptimisticTransaction;
 pub use options::{SetOptions, SetOutcome, Swap, Ttl, Update};
 pub use scan::{IntoKeyRange, Scan};
 pub use snapshot::Snapshot;
@@ -93,12 +96,20 @@ pub use bytes::Bytes;
 pub use ferrokit_engine as engine;
 pub use ferrokit_engine::{
     Capabilities, CheckpointInfo, Clock, Durability, Env, Error as EngineError,
-    ErrorKind as EngineErrorKind, Isolation, KeyRange, KeyspaceLen, KvEngine, Random, Sequence,
-    Spawner, Stat, Stats, Tier, Timer, UnixMillis, block_on,
+    ErrorKind as EngineErrorKind, Isolation, KeyRange, KeyspaceLen, KvEngine, Random, Savepoint,
+    Sequence, Spawner, Stat, Stats, Tier, Timer, UnixMillis, block_on,
 };
 pub use ferrokit_engines::{EngineInfo, engines};
 pub use ferrokit_redis::Type;
 pub use ferrokit_storage::{Host, IoBackend};
+/// The transaction API that this crate shares with the client of a node.
+pub use ferrokit_transact as transact;
+pub use ferrokit_transact::{
+    Changed, Direction, Directories, Directory, Entries, Mutation, RangeOptions, RetryPolicy,
+    StampAt, Subspace, Transact, Txn, TxnError, Versionstamp, tuple,
+};
+#[cfg(feature = "serde")]
+pub use ferrokit_transact::{TypedEntries, TypedMap};
 
 /// Opens a store over the engine that a URL names. [`Builder`] has more options.
 ///

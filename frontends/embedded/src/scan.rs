@@ -18,7 +18,7 @@ pub(crate) const CHUNK_ENTRIES: usize = 256;
 /// The most entries in a chunk. Other tasks of the thread wait while it is read.
 pub(crate) const CHUNK_ENTRIES_MAX: usize = 1000;
 /// Key and value bytes in a chunk.
-const CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 /// What a scan can range over: `..`, `"a".."b"`, `"a"..="b"`, `"a"..`, `.."b"`, a [`KeyRange`].
 pub trait IntoKeyRange {
@@ -131,7 +131,7 @@ impl Fetch for FetchEntries {
 }
 
 #[cold]
-fn no_order(engine: &str) -> EngineError {
+pub(crate) fn no_order(engine: &str) -> EngineError {
     EngineError::unsupported("scan", format!("the keys of \"{engine}\" have no order; try keys()"))
 }
 

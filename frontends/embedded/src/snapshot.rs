@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ferrokit_engine::{
-    Clock, Entry, Error as EngineError, KeyspaceId, ReadOptions, Snapshot as EngineSnapshot,
-    UnixMillis,
+    Clock, Entry, KeyspaceId, ReadOptions, Snapshot as EngineSnapshot, UnixMillis,
 };
 use ferrokit_redis::pace::{note_work, pause};
 use ferrokit_redis::{Refusal, Value};
@@ -22,7 +21,8 @@ const KEYS_PER_READ: usize = 256;
 /// snapshot. Dropping the last one frees the older versions that it needed.
 ///
 /// A snapshot has the keys of collections, but cannot read their elements. A
-/// [transaction](Ferrokit::transaction) gives a consistent view of those.
+/// [read-only transaction](Ferrokit::read_only) can. On an engine without snapshots of its own, both
+/// lose the keys that [expire or are evicted](crate::optimistic#expiry-and-eviction).
 #[derive(Clone)]
 pub struct Snapshot {
     pub(crate) view: Arc<dyn EngineSnapshot>,
@@ -55,16 +55,9 @@ impl Ferrokit {
     /// ```
     ///
     /// # Errors
-    /// `Unsupported` if the engine has no snapshots; `Busy` if too many are open; the engine's
-    /// errors.
+    /// `Busy` if too many are open; the engine's errors.
     pub async fn snapshot(&self) -> Result<Snapshot> {
-        let engine = self.engine();
-        let snapshots = engine.as_snapshots().ok_or_else(|| {
-            let name = engine.capabilities().engine;
-            let message = format!("the engine \"{name}\" has none; mvcc+{name} has");
-            EngineError::unsupported("snapshot", message)
-        })?;
-        let view = snapshots.snapshot().await?;
+        let view = self.shared.mvcc.named_snapshot("snapshot").await?;
         let clock = Arc::clone(&self.shared.store.env().clock);
         Ok(Snapshot { view, keyspace: self.keyspace, databases: self.databases(), clock })
     }

@@ -15,7 +15,8 @@ use crate::options::{SetOptions, SetOutcome, Ttl, Update, after};
 /// Several locked keys. No other writer changes them until the transaction commits or is dropped.
 /// It sees its own writes; others see all of them at once, or none.
 ///
-/// Writers of these keys wait meanwhile; writers of other keys do not.
+/// Writers of these keys wait meanwhile; writers of other keys do not. If the keys are not known in
+/// advance, use [`Ferrokit::transact`].
 ///
 /// **The task that holds the transaction must change these keys only through it.** Any other write,
 /// watch or lock of one of them would wait for the task itself. That includes a flush and a swap,

@@ -22,11 +22,12 @@ async fn shown() -> Result<()> {
         println!("{key:?} is {user:?}'s");
     }
 
-    let mut transfer = kv.transaction(["alice", "bob"]).await; // all or nothing
-    if transfer.incr_by("alice", -30).await? >= 0 {
-        transfer.incr_by("bob", 30).await?;
-        transfer.commit().await?;
-    }
+    kv.transact(|txn| async move {
+        // serializable, and run again after a conflict
+        let greeting = txn.get("greeting").await?.unwrap_or_default();
+        txn.list("outbox").push_back(greeting).await
+    })
+    .await?;
     kv.checkpoint("./backup").await?; // while reads and writes go on
     kv.close().await?;
     // It ends here.
@@ -57,7 +58,7 @@ fn what_the_readme_shows_works() {
     let kv = block_on(ferrokit::open("lsm:./backup")).unwrap();
     assert_eq!(block_on(kv.get("greeting")).unwrap().unwrap(), "hello");
     assert!(block_on(kv.exists("session:7")).unwrap());
-    assert!(!block_on(kv.exists("bob")).unwrap());
+    assert_eq!(block_on(kv.list("outbox").pop_front()).unwrap().unwrap(), "hello");
     block_on(kv.close()).unwrap();
     std::fs::remove_dir_all(directory).unwrap();
 }

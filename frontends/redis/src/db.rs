@@ -9,8 +9,8 @@
 //! A key that is too long for the engine is absent, and cannot be written.
 
 use ferrokit_engine::{
-    CommitTicket, Durability, Entry, KeyspaceId, Parts, ReadOptions, Span, UnixMillis, Update,
-    WriteOptions,
+    CommitTicket, Durability, Entry, KeyspaceId, KvRead, Parts, ReadOptions, Span, UnixMillis,
+    Update, WriteOptions,
 };
 
 use crate::events::{ClientId, Event, EventClass, Interest};
@@ -81,6 +81,8 @@ pub struct Db<'s> {
     pub(crate) client: ClientId,
     pub(crate) tally: &'s mut Tally,
     pub(crate) overlay: Option<&'s mut Overlay>,
+    /// What the overlay lies upon, if not the engine.
+    pub(crate) base: Option<&'s dyn KvRead>,
     notes_accesses: bool,
     /// `None` uses the store's durability.
     durability: Option<Durability>,
@@ -100,6 +102,7 @@ impl<'s> Db<'s> {
             client,
             tally,
             overlay: None,
+            base: None,
             notes_accesses: true,
             durability: None,
         }
@@ -159,6 +162,7 @@ impl<'s> Db<'s> {
             client: self.client,
             tally: self.tally,
             overlay: self.overlay.as_deref_mut(),
+            base: self.base,
             notes_accesses: self.notes_accesses,
             durability: self.durability,
         }
@@ -302,7 +306,7 @@ impl<'s> Db<'s> {
         let reclaimer = &self.store.paging.reclaimer;
         let id = if reclaimer.has_pages() { self.peek_collection_id(key).await? } else { None };
         let existed = self.remove_value(key).await?;
-        reclaimer.suspect(id.unwrap_or(0));
+        self.suspect(id.unwrap_or(0));
         Ok(existed)
     }
 
@@ -525,6 +529,7 @@ impl<'s> Db<'s> {
             client: self.client,
             tally: self.tally,
             overlay,
+            base: self.base,
             notes_accesses: self.notes_accesses,
             durability: self.durability,
         }

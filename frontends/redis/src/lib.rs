@@ -15,6 +15,7 @@
 //! | `read_many` | consistent reads of several keys |
 //! | `scan_cursors` | SCAN, with cursors that stay valid |
 //! | [`transaction`], `overlay` | [`Transaction`]: atomic changes of several keys |
+//! | [`optimistic`] | commands inside an optimistic transaction of the engine |
 //! | [`watch`] | [`WatchList`]: the keys that a client watches |
 //! | `stripes`, `claims` | the locks of keys: of one key for a write, of several for a transaction |
 //! | `named_locks`, `key_name` | which claim holds which keys of a stripe |
@@ -58,6 +59,7 @@ pub mod keys;
 pub mod lcs;
 pub mod lists;
 mod named_locks;
+pub mod optimistic;
 mod overlay;
 pub mod pace;
 mod parts;

@@ -21,7 +21,7 @@ const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
 /// The last state that a transaction has given to a key.
 #[derive(Debug)]
 pub(crate) struct PendingWrite {
-    name: KeyName,
+    pub(crate) name: KeyName,
     /// The whole value, if the transaction has it. Without a value or an edit, the key is deleted.
     pub(crate) value: Option<Vec<u8>>,
     /// What the commit writes instead of the value.
@@ -58,6 +58,8 @@ pub struct Overlay {
     places: HashMap<KeyName, usize, BuildHasherDefault<NameHasher>>,
     /// The collections that get their first pages.
     pub(crate) new_collections: BTreeSet<CollectionId>,
+    /// The collections that lose their heads when an optimistic transaction commits.
+    pub(crate) suspects: Vec<CollectionId>,
     events: Vec<(Event, KeyspaceId, Box<[u8]>)>,
     last_write: WriteStamp,
     /// Why a command stopped between two of its writes. The commit then fails.
@@ -188,7 +190,7 @@ impl Overlay {
         Ok(())
     }
 
-    fn written(&self) -> impl Iterator<Item = &PendingWrite> {
+    pub(crate) fn written(&self) -> impl Iterator<Item = &PendingWrite> {
         self.entries.iter().filter(|entry| entry.stamp.is_some())
     }
 

@@ -146,6 +146,13 @@ impl Db<'_> {
         visit: &mut VisitParts<'_>,
     ) -> Result<bool> {
         if self.pending(key).is_none() {
+            if let Some(base) = self.base.filter(|_| !self.store.is_too_long(key)) {
+                let mut visit = |entry: Entry<'_>| visit(Parts::of(entry, spans));
+                let seen =
+                    base.get_with(self.keyspace, key, &ReadOptions::APPLIED, &mut visit).await?;
+                self.tally.join(seen.ticket);
+                return Ok(seen.found > 0);
+            }
             let (store, keyspace, mut needs_copy) = (self.store, self.keyspace, false);
             let mut unless_expiring = |parts: Parts<'_>| {
                 needs_copy =
@@ -244,6 +251,8 @@ impl Db<'_> {
         let pending = self.pending(key).filter(|_| old.is_some());
         let commits_edit = match pending {
             Some(pending) => pending.edit.is_some(),
+            // An optimistic transaction takes only whole values.
+            None if self.base.is_some() => false,
             None => len > COPIED_BYTES_MAX && self.store.may_commit_edit(old_expiry),
         };
         // Each read goes through all edits so far. From some number on, one copy is cheaper.

@@ -142,7 +142,7 @@ fn is_integer(bytes: &[u8]) -> bool {
 
 /// The stored form of a string. It is copied to `scratch` only if it needs a mark.
 #[inline]
-pub(crate) fn encode_string<'a>(bytes: &'a [u8], scratch: &'a mut Vec<u8>) -> &'a [u8] {
+pub fn encode_string<'a>(bytes: &'a [u8], scratch: &'a mut Vec<u8>) -> &'a [u8] {
     match bytes.first() {
         Some(&first) if first >= FIRST_MARK => {
             scratch.clear();

@@ -12,8 +12,8 @@ use ferrokit_server::cli::{self, Invocation};
 use ferrokit_server::logs::Logs;
 use ferrokit_server::supervisor::Supervisor;
 use ferrokit_server::{Server, StopSignal, background, start_up};
+use ferrokit_service::signals::{Signals, Stop};
 use ferrokit_storage::Host;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The log says that the engine is being opened if that takes longer than this.
 const LOG_OPENING_AFTER: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ fn serve(line: &cli::CommandLine) -> Result<()> {
     let reason = runtime.block_on(async {
         loop {
             let signal = tokio::select! {
-                signal = signals.received(&config.logs) => signal,
+                signal = received(&mut signals, &config.logs) => signal,
                 () = server.shutdown_requested() => return "SHUTDOWN",
             };
             if server.prepare_shutdown(signal) {
@@ -129,7 +129,7 @@ async fn opened(
     loop {
         tokio::select! {
             opened = &mut opened => return opened.map(|()| None),
-            signal = signals.received(logs) => return Ok(Some(signal.name())),
+            signal = received(signals, logs) => return Ok(Some(signal.name())),
             () = server.shutdown_requested() => return Ok(Some("SHUTDOWN")),
             () = &mut is_told, if !is_told.is_elapsed() => {
                 supervisor.loading();
@@ -139,29 +139,10 @@ async fn opened(
     }
 }
 
-struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    hang_up: Signal,
-}
-
-impl Signals {
-    fn new() -> std::io::Result<Self> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hang_up: signal(SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for a signal to stop. SIGHUP reopens the log file meanwhile.
-    async fn received(&mut self, logs: &Logs) -> StopSignal {
-        loop {
-            tokio::select! {
-                _ = self.terminate.recv() => return StopSignal::Terminate,
-                _ = self.interrupt.recv() => return StopSignal::Interrupt,
-                _ = self.hang_up.recv() => logs.reopen(),
-            }
-        }
+/// Waits for a signal to stop. SIGHUP reopens the log file meanwhile.
+async fn received(signals: &mut Signals, logs: &Logs) -> StopSignal {
+    match signals.received(|| logs.reopen()).await {
+        Stop::Terminate => StopSignal::Terminate,
+        Stop::Interrupt => StopSignal::Interrupt,
     }
 }

@@ -89,7 +89,7 @@ impl Server {
             server.threads.push(spawned.map_err(|error| Error::io("server.start", error))?);
         }
         server.metrics =
-            metrics.map(|socket| socket.serve(Arc::clone(&server.shared))).transpose()?;
+            metrics.map(|socket| crate::metrics::serve(socket, &server.shared)).transpose()?;
         server.opened = Mutex::new(Some(opening::begin(&server.shared, config)?));
         Ok(server)
     }
@@ -109,7 +109,7 @@ impl Server {
 
     /// The address of `/metrics`, if metrics are served.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
-        self.metrics.as_ref().map(|metrics| metrics.address)
+        self.metrics.as_ref().map(MetricsServer::address)
     }
 
     /// The port it listens on.

@@ -1,10 +1,8 @@
 //! [`Supervisor`]: tells systemd about the server's state, and writes the file with the process ID.
 
-use std::io;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
-
 use ferrokit_engine::{Error, Result};
+pub(crate) use ferrokit_service::systemd::SOCKET_VARIABLE;
+use ferrokit_service::systemd::Systemd;
 use ferrokit_storage::Host;
 use ferrokit_storage::atomic_file::{replace_file, split};
 
@@ -12,12 +10,9 @@ use crate::settings::Settings;
 use crate::settings::change::absolute;
 use crate::settings::choices::Supervised;
 
-/// The variable that names systemd's socket.
-pub(crate) const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
-
 /// Reports the server's state to systemd and the PID file, if they are configured.
 pub struct Supervisor {
-    socket: Option<SocketAddr>,
+    systemd: Systemd,
     pid_file: Option<String>,
     has_written: bool,
     host: Host,
@@ -29,14 +24,14 @@ impl Supervisor {
     /// # Errors
     /// `InvalidArgument` for `supervised systemd` where systemd did not start the process.
     pub fn new(settings: &Settings, host: &Host) -> Result<Self> {
-        let name = match settings.supervised.get() {
-            Supervised::No => None,
-            Supervised::Auto | Supervised::Systemd => std::env::var(SOCKET_VARIABLE).ok(),
+        let systemd = match settings.supervised.get() {
+            Supervised::No => Ok(Systemd::default()),
+            Supervised::Auto | Supervised::Systemd => Systemd::from_environment(),
         };
-        let socket = name.map(|name| address(&name)).transpose().map_err(|error| {
+        let systemd = systemd.map_err(|error| {
             Error::invalid("--supervised", format!("{SOCKET_VARIABLE}: {error}"))
         })?;
-        if socket.is_none() && settings.supervised.get() == Supervised::Systemd {
+        if !systemd.is_present() && settings.supervised.get() == Supervised::Systemd {
             return Err(Error::invalid(
                 "--supervised",
                 format!("{SOCKET_VARIABLE} is not set; use auto where systemd may be absent"),
@@ -45,12 +40,12 @@ impl Supervisor {
         let pid_file = Some(settings.pidfile.to_text()).filter(|path| !path.is_empty());
         // The file is removed at the end, when the working directory may be another.
         let pid_file = pid_file.map(|path| absolute(&path));
-        Ok(Self { socket, pid_file, has_written: false, host: host.clone() })
+        Ok(Self { systemd, pid_file, has_written: false, host: host.clone() })
     }
 
     /// Reports that the server is opening its engine.
     pub fn loading(&self) {
-        self.tell("STATUS=Opening the engine\n");
+        self.systemd.loading();
     }
 
     /// Reports that the server is ready. As in Redis, a PID file that cannot be written does not
@@ -67,28 +62,19 @@ impl Supervisor {
                 }
             }
         }
-        self.tell("READY=1\nSTATUS=Ready to accept connections\n");
+        self.systemd.ready();
         Ok(())
     }
 
     /// Reports that the server is about to end.
     pub fn stopping(&self) {
-        self.tell("STOPPING=1\nSTATUS=Stopping\n");
+        self.systemd.stopping();
     }
 
     fn write_number(&self, path: &str) -> Result<()> {
         let (directory, name) = split(path);
         let number = format!("{}\n", std::process::id()).into_bytes();
         self.host.wait(replace_file(self.host.fs.as_ref(), directory, name, number))
-    }
-
-    fn tell(&self, state: &str) {
-        let Some(address) = &self.socket else { return };
-        let told = UnixDatagram::unbound()
-            .and_then(|socket| socket.send_to_addr(state.as_bytes(), address));
-        if let Err(error) = told {
-            tracing::warn!(%error, "systemd was not told");
-        }
     }
 }
 
@@ -98,12 +84,5 @@ impl Drop for Supervisor {
             // The file may have been removed already.
             let _ = self.host.fs.remove_file(path);
         }
-    }
-}
-
-fn address(name: &str) -> io::Result<SocketAddr> {
-    match name.strip_prefix('@') {
-        Some(name) => SocketAddr::from_abstract_name(name),
-        None => SocketAddr::from_pathname(name),
     }
 }

@@ -18,6 +18,7 @@ mod prelude {
     };
 }
 
+pub mod anomalies;
 pub mod batch;
 pub mod bulk;
 pub mod cancellation;
@@ -29,6 +30,7 @@ pub mod durability;
 pub mod edits;
 pub mod errors;
 pub mod eviction;
+pub mod histories;
 pub mod keyspace;
 pub mod lifecycle;
 pub mod limits;

@@ -1,6 +1,7 @@
 //! Crashes at every I/O of a workload. The recovered state must be a prefix of the log with every
 //! acknowledged write. No batch may be there in part, and no value that was never written.
 
+mod transactions;
 mod workload;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,6 +21,8 @@ group! { crash, __suite_crash:
     a_death_of_the_process_at_every_io: Durable | Simulated,
     a_power_cut_under_concurrent_writers: Synced | Simulated,
     a_power_cut_while_closing: Synced | Simulated,
+    a_power_cut_among_transactions: Transactions | Synced | Simulated,
+    a_death_of_the_process_among_transactions: Transactions | Durable | Simulated,
 }
 
 /// The number of places where the workload crashes, unless every place is requested.
@@ -94,6 +97,14 @@ fn a_power_cut_at_every_io(lab: &Lab) {
 
 fn a_death_of_the_process_at_every_io(lab: &Lab) {
     check_cuts(lab, |_| vec![CrashMode::ProcessKill], Durability::Os);
+}
+
+fn a_power_cut_among_transactions(lab: &Lab) {
+    transactions::check_cuts(lab, |place| power_cuts(place).to_vec(), Durability::Synced);
+}
+
+fn a_death_of_the_process_among_transactions(lab: &Lab) {
+    transactions::check_cuts(lab, |_| vec![CrashMode::ProcessKill], Durability::Os);
 }
 
 fn a_power_cut_during_recovery(lab: &Lab) {

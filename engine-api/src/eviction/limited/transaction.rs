@@ -41,6 +41,43 @@ impl Transaction for LimitedTransaction {
         self.inner.delete(keyspace, key)
     }
 
+    fn mutate(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        mutation: Mutation,
+        operand: &[u8],
+    ) -> Result<()> {
+        self.inner.mutate(keyspace, key, mutation, operand)?;
+        self.stored.push((keyspace, key.into()));
+        Ok(())
+    }
+
+    fn put_versionstamped(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        value: &[u8],
+        expire_at: Option<UnixMillis>,
+        place: StampAt,
+    ) -> Result<()> {
+        self.inner.put_versionstamped(keyspace, key, value, expire_at, place)?;
+        self.stored.push((keyspace, key.into()));
+        Ok(())
+    }
+
+    fn add_read_conflict(&self, keyspace: KeyspaceId, range: &KeyRange) -> Result<()> {
+        self.inner.add_read_conflict(keyspace, range)
+    }
+
+    fn add_write_conflict(&mut self, keyspace: KeyspaceId, range: &KeyRange) -> Result<()> {
+        self.inner.add_write_conflict(keyspace, range)
+    }
+
+    fn watch(&self, keyspace: KeyspaceId, key: &[u8]) -> Op<'static, ()> {
+        self.inner.watch(keyspace, key)
+    }
+
     fn savepoint(&mut self) -> Savepoint {
         self.inner.savepoint()
     }

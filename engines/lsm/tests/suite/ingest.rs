@@ -233,3 +233,23 @@ fn deletes_right_after_an_ingest_are_counted() {
     }
     assert_eq!(host.wait(engine.keyspace_len(KS)).unwrap().entries, 17);
 }
+
+#[test]
+fn a_dropped_ingest_does_not_take_effect_after_a_read_has_missed_it() {
+    let machine = SimMachine::new(37);
+    let (host, engine) = open(&machine);
+    for round in 0..300_u32 {
+        let (key, mut ingest) = (round.to_be_bytes(), host.wait(engine.ingest(KS)).unwrap());
+        host.wait(ingest.put(&key, b"", None)).unwrap();
+        let (finish, before) = (ferrokit_engine::Op::start(ingest.finish()), machine.io_count());
+        let mut found = false;
+        std::thread::scope(|scope| {
+            let job = scope.spawn(|| host.settle());
+            // The drop must fall between the last writes of the table and its installation.
+            while machine.io_count() <= before + u64::from(round % 4) && !job.is_finished() {}
+            drop(finish);
+            found = host.wait(engine.get(KS, &key)).unwrap().is_some();
+        });
+        assert_eq!(host.wait(engine.get(KS, &key)).unwrap().is_some(), found, "round {round}");
+    }
+}

@@ -13,6 +13,7 @@
 //! ```
 
 mod collections;
+mod optimistic;
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use ferrokit_engine::{CheckpointInfo, Durability, KeyspaceLen, UnixMillis, block
 use ferrokit_redis::Type;
 
 pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream};
+pub use self::optimistic::OptimisticTransaction;
 use crate::error::Result;
 use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update};
 use crate::{Batch, Builder, IntoKeyRange};

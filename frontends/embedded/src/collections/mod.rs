@@ -20,7 +20,8 @@
 //! atomic, and as durable as those of the [`Ferrokit`] that made the handle. Operations on keys,
 //! such as [`del`](Ferrokit::del) and [`expire`](Ferrokit::expire), work on collections too.
 //!
-//! The lifetime of a handle is that of its [`Transaction`], and `'static` outside of one.
+//! The lifetime of a handle is that of its [`Transaction`], and `'static` outside of one. A
+//! handle of an [`OptimisticTransaction`] keeps that open, like a clone.
 //!
 //! # Errors
 //! Every operation fails with `WrongType` for a key of another type, with `NotInTransaction` for a
@@ -35,7 +36,7 @@
 //!   overtake them. A waiting future that is neither polled nor dropped holds up those behind it.
 //! - A call that times out has taken nothing. For that the timeout interrupts no attempt, not even
 //!   one that waits for a transaction to release the key.
-//! - Inside a transaction no other writer can reach the key. So the call tries once, and returns.
+//! - A transaction sees no other writer of the key. So inside one the call tries once, and returns.
 //!
 //! # Cancellation
 //! A future that is dropped while it waits for an element takes nothing, and the next waiter moves
@@ -49,7 +50,7 @@
 //! | a read of a [`Consumer`] | pending for that consumer |
 //!
 //! So prefer the `timeout` argument to an executor's timeout, and use a move or a consumer group
-//! for work that must not be lost. A transaction refuses to commit if one of its moves was cut
+//! for work that must not be lost. A [`Transaction`] refuses to commit if one of its moves was cut
 //! short.
 //!
 //! # Space
@@ -86,7 +87,8 @@ pub use self::set::Set;
 pub use self::sorted_set::SortedSet;
 pub use self::stream::{Stream, StreamEntry};
 use self::target::Target;
-use crate::{Ferrokit, Transaction, blocking};
+pub(crate) use self::target::boxed;
+use crate::{Ferrokit, OptimisticTransaction, Transaction, blocking};
 
 /// Defines the methods that make handles, and those that all handles have.
 macro_rules! handles {
@@ -102,6 +104,20 @@ macro_rules! handles {
             #[doc = concat!("A handle of the ", $noun, " under a key of this transaction.")]
             pub fn $method(&mut self, key: impl AsRef<[u8]>) -> $handle<'_> {
                 $handle(Target::inside(self, key.as_ref()))
+            }
+        }
+
+        impl OptimisticTransaction {
+            #[doc = concat!("A handle of the ", $noun, " under a key, inside this transaction.")]
+            pub fn $method(&self, key: impl AsRef<[u8]>) -> $handle<'static> {
+                $handle(Target::optimistic(self, key.as_ref()))
+            }
+        }
+
+        impl blocking::OptimisticTransaction {
+            #[doc = concat!("A handle of the ", $noun, " under a key, inside this transaction.")]
+            pub fn $method(&self, key: impl AsRef<[u8]>) -> blocking::$handle<'static> {
+                self.as_async().$method(key).blocking()
             }
         }
 

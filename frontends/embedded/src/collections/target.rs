@@ -9,8 +9,9 @@ use bytes::Bytes;
 use ferrokit_redis::transaction::Overlay;
 use ferrokit_redis::{Db, Tally};
 
+use crate::optimistic::Command;
 use crate::transaction::check_locked;
-use crate::{Ferrokit, Result, Transaction};
+use crate::{Ferrokit, OptimisticTransaction, Result, Transaction};
 
 /// Runs one operation of a view `$db`, and waits until what it saw and wrote is durable.
 macro_rules! on {
@@ -28,7 +29,7 @@ pub(super) use on;
 pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Keeps the large, deeply nested futures of collections out of the callers' own.
-pub(super) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
+pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
     Box::pin(future)
 }
 
@@ -36,7 +37,21 @@ pub(super) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed
 pub(super) struct Target<'a> {
     pub(super) kv: Ferrokit,
     pub(super) key: Bytes,
-    transaction: Option<Arc<Borrowed<'a>>>,
+    scope: Scope<'a>,
+}
+
+#[derive(Clone)]
+enum Scope<'a> {
+    Store,
+    Locking(Arc<Borrowed<'a>>),
+    Optimistic(OptimisticTransaction),
+}
+
+/// What a running operation holds of its [`Scope`].
+enum Held<'t, 'a> {
+    Nothing,
+    Overlay(MutexGuard<'t, &'a mut Overlay>),
+    Command(Box<Command<'t>>),
 }
 
 /// What a handle borrows from its transaction.
@@ -50,7 +65,7 @@ struct Borrowed<'a> {
 /// One running operation.
 pub(super) struct Call<'t, 'a> {
     pub(super) target: &'t Target<'a>,
-    overlay: Option<MutexGuard<'t, &'a mut Overlay>>,
+    held: Held<'t, 'a>,
     tally: Tally,
 }
 
@@ -62,22 +77,28 @@ impl std::fmt::Debug for Target<'_> {
 
 impl<'a> Target<'a> {
     pub(super) fn new(kv: &Ferrokit, key: &[u8]) -> Self {
-        Self { kv: kv.clone(), key: Bytes::copy_from_slice(key), transaction: None }
+        Self { kv: kv.clone(), key: Bytes::copy_from_slice(key), scope: Scope::Store }
     }
 
     pub(super) fn inside(transaction: &'a mut Transaction<'_>, key: &[u8]) -> Self {
         let Transaction { kv, inner, keys, unfinished_moves } = transaction;
         let borrowed = Borrowed { overlay: Mutex::new(inner.overlay()), keys, unfinished_moves };
-        Self { transaction: Some(Arc::new(borrowed)), ..Self::new(kv, key) }
+        Self { scope: Scope::Locking(Arc::new(borrowed)), ..Self::new(kv, key) }
+    }
+
+    pub(super) fn optimistic(transaction: &OptimisticTransaction, key: &[u8]) -> Self {
+        Self { scope: Scope::Optimistic(transaction.clone()), ..Self::new(transaction.kv(), key) }
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {
-        self.transaction.is_some()
+        !matches!(self.scope, Scope::Store)
     }
 
     /// Returns a key, if an operation may use it.
     pub(super) fn admit<'k>(&self, key: &'k [u8]) -> Result<&'k [u8]> {
-        self.transaction.iter().try_for_each(|borrowed| check_locked(borrowed.keys, key))?;
+        if let Scope::Locking(borrowed) = &self.scope {
+            check_locked(borrowed.keys, key)?;
+        }
         Ok(key)
     }
 
@@ -90,11 +111,12 @@ impl<'a> Target<'a> {
     pub(super) async fn call(&self) -> Result<Call<'_, 'a>> {
         self.admit(&self.key)?;
         self.kv.shared.store.pause().await;
-        let overlay = match &self.transaction {
-            Some(borrowed) => Some(borrowed.overlay.lock().await),
-            None => None,
+        let held = match &self.scope {
+            Scope::Store => Held::Nothing,
+            Scope::Locking(borrowed) => Held::Overlay(borrowed.overlay.lock().await),
+            Scope::Optimistic(transaction) => Held::Command(Box::new(transaction.command().await?)),
         };
-        Ok(Call { target: self, overlay, tally: Tally::default() })
+        Ok(Call { target: self, held, tally: Tally::default() })
     }
 
     /// Runs a move. That is two writes to a transaction, which must not commit only the first.
@@ -102,7 +124,7 @@ impl<'a> Target<'a> {
         &self,
         operation: Boxed<'_, ferrokit_redis::Result<T>>,
     ) -> ferrokit_redis::Result<T> {
-        let Some(borrowed) = &self.transaction else { return operation.await };
+        let Scope::Locking(borrowed) = &self.scope else { return operation.await };
         borrowed.unfinished_moves.fetch_add(1, Ordering::Relaxed);
         let outcome = operation.await;
         if !matches!(outcome, Err(ferrokit_redis::Refusal::Engine(_))) {
@@ -115,16 +137,20 @@ impl<'a> Target<'a> {
 impl Call<'_, '_> {
     pub(super) fn view(&mut self) -> (Db<'_>, &[u8]) {
         let db = self.target.kv.view(&mut self.tally);
-        match &mut self.overlay {
-            Some(overlay) => (db.inside(overlay), &self.target.key),
-            None => (db, &self.target.key),
+        match &mut self.held {
+            Held::Overlay(overlay) => (db.inside(overlay), &self.target.key),
+            Held::Command(command) => (command.view(db), &self.target.key),
+            Held::Nothing => (db, &self.target.key),
         }
     }
 
     pub(super) async fn settle<T>(self, outcome: ferrokit_redis::Result<T>) -> Result<T> {
-        drop(self.overlay);
         if self.tally.changes > 0 {
             self.target.kv.shared.upkeep.start();
+        }
+        match self.held {
+            Held::Command(command) => return Box::pin(command.finish(self.tally, outcome)).await,
+            held => drop(held),
         }
         self.target.kv.settle(self.tally, outcome).await
     }

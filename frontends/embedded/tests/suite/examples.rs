@@ -15,6 +15,7 @@ macro_rules! example {
 }
 
 example!(backup, "../../examples/backup.rs");
+example!(transfers, "../../examples/transfers.rs");
 example!(counters, "../../examples/counters.rs");
 example!(engine_swap, "../../examples/engine_swap.rs");
 example!(event_log, "../../examples/event_log.rs");
@@ -72,6 +73,7 @@ fn the_queue_example_runs() {
 fn the_examples_of_collections_run() {
     with_directory("collections", |directory| {
         for url in ["memory:", &format!("lsm:{directory}")] {
+            block_on(transfers::run(url)).unwrap();
             leaderboard::run(url).unwrap();
             smol::block_on(reliable_queue::run(url)).unwrap();
             block_on(event_log::run(url)).unwrap();

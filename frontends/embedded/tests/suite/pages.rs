@@ -18,7 +18,7 @@ on_every_engine!(
 const SECOND: Duration = Duration::from_secs(1);
 const CACHE: &str = "lsm:data?data_limit=8KiB&eviction=allkeys-lru";
 
-fn has_pages(case: &Case) -> bool {
+pub(crate) fn has_pages(case: &Case) -> bool {
     let (mut next, mut found, options) =
         (Some(SweepCursor::start()), false, ReadOptions::default());
     while let Some(cursor) = next {
@@ -39,7 +39,7 @@ fn fill(case: &Case) {
     assert!(has_pages(case));
 }
 
-fn let_time_pass(case: &Case) {
+pub(crate) fn let_time_pass(case: &Case) {
     for _ in 0..2 {
         case.machine.clock().advance(SECOND);
         case.wait(case.kv.exists("any key")).unwrap();

@@ -182,3 +182,44 @@ fn a_watcher_sees_the_last_state_and_dropped_futures_hold_nothing_back() {
     watcher.join().unwrap();
     assert_eq!(number(&kv, "n"), (THREADS * ROUNDS) as i64);
 }
+
+/// Writers of three kinds move amounts between the fields of a hash with pages, and count that.
+#[test]
+fn optimistic_transactions_respect_commands_and_locks() {
+    const MOVES: usize = 25;
+    fn total(hash: &ferrokit::blocking::Hash<'_>) -> i64 {
+        let all = hash.get_all().unwrap();
+        all.values().map(|it| str::from_utf8(it).unwrap().parse::<i64>().unwrap()).sum()
+    }
+    fn work(kv: &ferrokit::blocking::Ferrokit) -> ferrokit::Result<()> {
+        let field = |number: usize| format!("{:0500}", number % 40);
+        for round in 0..MOVES {
+            let transfer = |hash: ferrokit::blocking::Hash<'_>| {
+                hash.incr_by(field(round), -1).and(hash.incr_by(field(round + 20), 1))
+            };
+            kv.transact(|txn| {
+                transfer(txn.hash("accounts"))?;
+                txn.list("log").push_back(field(round))?;
+                txn.incr_by("n", 1)
+            })?;
+            assert_eq!(total(&kv.hash("accounts")), 0);
+            kv.list("log").push_back(field(round))?;
+            kv.incr("n")?;
+            let mut locking = kv.transaction(["accounts", "n"]);
+            transfer(locking.hash("accounts").blocking())?;
+            block_on(locking.incr_by("n", 1))?;
+            block_on(locking.commit())?;
+            assert_eq!(total(&kv.read_only()?.hash("accounts")), 0);
+        }
+        Ok(())
+    }
+    race(
+        "optimistic",
+        |kv| work(&kv.clone().into()).unwrap(),
+        |kv| {
+            assert_eq!(number(kv, "n") as usize, 3 * THREADS * MOVES);
+            let log = block_on(kv.list("log").range(..).to_vec()).unwrap();
+            assert_eq!(log.len(), 2 * THREADS * MOVES);
+        },
+    );
+}

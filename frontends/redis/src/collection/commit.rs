@@ -55,9 +55,9 @@ impl Collection<'_> {
         if is_removed {
             store.forget_accesses(self.hash);
             self.db.notify(Event::generic("del"), key);
-            store.paging.reclaimer.suspect(self.draft.header.id);
+            self.db.suspect(self.draft.header.id);
         }
-        store.paging.reclaimer.suspect(self.replaced_id);
+        self.db.suspect(self.replaced_id);
         self.claim = None;
         Ok(())
     }

@@ -35,7 +35,7 @@ pub use self::deque::End;
 use self::draft::{Change, Draft, Place};
 pub(crate) use self::element::{Element, push_number, take_number};
 pub(crate) use self::header::{CollectionId, Encoding, Header};
-pub(crate) use self::pages::id_of;
+pub(crate) use self::pages::{OWNERS, id_of};
 pub(crate) use self::paging::Paging;
 pub(crate) use self::table::Table;
 pub(crate) use self::tree::Tree;

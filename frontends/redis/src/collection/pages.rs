@@ -66,8 +66,8 @@ impl Collection<'_> {
             Some(pending) => pending.value.as_deref().into_iter().for_each(keep),
             None => {
                 let mut visit = |entry: Entry<'_>| keep(entry.value);
-                let read =
-                    self.db.store.engine().get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
+                let source = self.db.base.unwrap_or(&**self.db.store.engine());
+                let read = source.get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
                 self.db.tally.join(read.await?.ticket);
             }
         }

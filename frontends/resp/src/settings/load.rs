@@ -5,12 +5,10 @@
 //! environment, the command line. Only `save` accumulates, as in Redis: its first line replaces the
 //! default, further lines add to it, and an empty one clears it.
 
-use std::fs::OpenOptions;
-use std::io::{self, Read};
+use ferrokit_engine::Result;
+pub(crate) use ferrokit_service::config_file::{FILE_BYTES_MAX, refused};
+use ferrokit_service::{config_file, encoding, toml};
 
-use ferrokit_engine::{Error, Result};
-
-use super::encoding;
 use super::includes;
 use super::unsupported::{self, Unsupported};
 use super::words::split_line;
@@ -18,8 +16,6 @@ use super::{Row, Settings, row};
 
 /// How deep includes may be nested.
 const INCLUDE_DEPTH_MAX: usize = 16;
-/// The largest configuration file.
-pub(super) const FILE_BYTES_MAX: usize = 16 << 20;
 
 /// The source of a line, for error messages.
 #[derive(Debug, Clone)]
@@ -42,8 +38,7 @@ impl Origin {
 
 /// The environment variable of a parameter.
 pub(crate) fn variable(name: &str) -> String {
-    let name: String = name.replace('-', "_").to_ascii_uppercase();
-    format!("{VARIABLE_PREFIX}{name}")
+    config_file::variable(VARIABLE_PREFIX, name)
 }
 
 const VARIABLE_PREFIX: &str = "FERROKIT_";
@@ -86,7 +81,7 @@ impl<'s> Loader<'s> {
         if depth > INCLUDE_DEPTH_MAX {
             return Err(refused(format!("{path}: includes are nested too deep; is it a circle?")));
         }
-        let text = read(path).map_err(|error| {
+        let text = config_file::read(path).map_err(|error| {
             refused(format!("{path}: the configuration file cannot be read: {error}"))
         })?;
         self.text_at(path, &text, depth)
@@ -98,12 +93,9 @@ impl<'s> Loader<'s> {
     }
 
     fn text_at(&mut self, name: &str, text: &[u8], depth: usize) -> Result<()> {
-        let (_, text) = encoding::split_mark(text);
-        encoding::check(text).map_err(|why| refused(format!("{name}: {why}")))?;
+        let text = config_file::content(name, text)?;
         if is_toml(name) {
-            let text = std::str::from_utf8(text)
-                .map_err(|_| refused(format!("{name}: it is not UTF-8, as TOML must be")))?;
-            return super::toml::lines(name, text)?.into_iter().try_for_each(|(line, words)| {
+            return toml::lines(name, text)?.into_iter().try_for_each(|(line, words)| {
                 let origin = Origin::File { name: name.to_owned(), line };
                 self.line(&words, &origin)
             });
@@ -201,18 +193,4 @@ impl<'s> Loader<'s> {
 /// Whether a file of that name holds TOML.
 pub(super) fn is_toml(name: &str) -> bool {
     name.to_ascii_lowercase().ends_with(".toml")
-}
-
-fn read(path: &str) -> io::Result<Vec<u8>> {
-    let mut text = Vec::new();
-    let file = OpenOptions::new().read(true).open(path)?;
-    file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut text)?;
-    if text.len() > FILE_BYTES_MAX {
-        return Err(io::Error::other("it is larger than 16 MiB"));
-    }
-    Ok(text)
-}
-
-pub(crate) fn refused(text: String) -> Error {
-    Error::invalid("configuration", text)
 }

@@ -14,20 +14,18 @@
 //! | [`unsupported`] | parameters of Redis that have no meaning here |
 //! | [`change`] | how a value takes effect in a running server |
 //! | [`load`], [`rewrite`] | reading configuration, CONFIG REWRITE |
-//! | [`toml`], [`encoding`], [`includes`], [`words`] | the formats of configuration files |
+//! | [`includes`], [`words`] | the formats of configuration files |
 //! | [`units`] | sizes such as `10mb` |
 //!
 //! Lock order: the lock of the settings, then whatever [`Change::Applied`] takes.
 
 pub(crate) mod change;
 pub(crate) mod choices;
-mod encoding;
 mod includes;
 pub(crate) mod list;
 pub(crate) mod load;
 mod parameters;
 pub(crate) mod rewrite;
-mod toml;
 pub(crate) mod units;
 pub(crate) mod unsupported;
 pub(crate) mod value;

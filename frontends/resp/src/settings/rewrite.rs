@@ -5,11 +5,11 @@
 //! are added at the end. The file is replaced atomically and keeps its owner and mode.
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_service::encoding;
 use ferrokit_storage::Fs;
 use ferrokit_storage::atomic_file::{read_file, rewrite_file, split};
 use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
-use super::encoding;
 use super::load::{FILE_BYTES_MAX, is_toml};
 use super::value::{Hint, ParameterValue};
 use super::words::{of_value, push_quoted, split_line};

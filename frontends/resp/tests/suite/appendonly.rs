@@ -52,13 +52,10 @@ fn without_the_log_data_is_there_after_an_orderly_end() {
             client.check("CONFIG GET save", SAVE);
             client.check("FLUSHALL", OK);
             write_keys(&mut client);
-            let takes_checkpoints = !engine.starts_with("mvcc");
             if end.starts_with('-') {
                 signal(&server, end);
-            } else if takes_checkpoints || end == "SHUTDOWN" {
-                client.send(format!("{end}\r\n").as_bytes());
             } else {
-                continue;
+                client.send(format!("{end}\r\n").as_bytes());
             }
             client.expect_end();
             server.expect_success();
@@ -96,11 +93,12 @@ fn without_the_log_and_save_points_nothing_is_logged_until_that_changes() {
         let options = ["--engine", engine.as_str(), "--appendonly", "no", "--save", ""];
         let server = ChildServer::start(&options);
         let mut client = server.client();
+        // With its first write, mvcc logs a reservation of timestamps.
+        client.check("SET last first", OK);
         let before = info_field(&mut client, "engine_log_records");
         write_keys(&mut client);
         let is_logged = info_field(&mut client, "engine_log_records") != before;
-        // This engine takes no checkpoints, so it must log.
-        assert_eq!(is_logged, engine.starts_with("mvcc"), "{engine}");
+        assert!(!is_logged, "{engine}");
         client.check("CONFIG SET appendonly yes", OK);
         client.check("SET last v", OK);
         let is_done = |client: &mut Client| {

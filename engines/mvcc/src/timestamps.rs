@@ -1,0 +1,125 @@
+//! [`Timestamps`]: the numbers of commits. They are reserved in the inner engine before their use,
+//! so that a later run continues above them.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
+
+use ferrokit_engine::{Entry, Error, ErrorKind, ReadOptions, Result, WriteBatch, WriteOptions};
+
+use crate::core::Core;
+use crate::name::Name;
+use crate::record::{decode_meta, encode_meta};
+
+pub(crate) type Timestamp = u64;
+
+/// A stripe needs the highest bit for itself.
+pub(crate) const TIMESTAMP_MAX: Timestamp = (1 << 63) - 2 * RESERVED;
+/// Timestamps reserved at a time.
+const RESERVED: u64 = 1 << 26;
+/// More than the commits that may have checked the reservation and not taken a timestamp yet.
+const MARGIN: u64 = 1 << 20;
+
+/// A value on cache lines of its own.
+#[repr(align(128))]
+pub(crate) struct Padded<T>(pub(crate) T);
+
+pub(crate) struct Timestamps {
+    last: Padded<AtomicU64>,
+    /// The end of the reservation, less the margin. Zero before the first one of this run.
+    usable: AtomicU64,
+    /// The entry that stores the reservation.
+    counter: Option<Name>,
+}
+
+impl Timestamps {
+    pub(crate) fn new(last: Timestamp, counter: Option<Name>) -> Self {
+        let usable = if counter.is_some() { 0 } else { TIMESTAMP_MAX };
+        Self { last: Padded(last.min(TIMESTAMP_MAX).into()), usable: usable.into(), counter }
+    }
+
+    #[inline]
+    pub(crate) fn last(&self) -> Timestamp {
+        self.last.0.load(Acquire)
+    }
+
+    /// The timestamp of a direct write.
+    #[inline]
+    pub(crate) fn next(&self) -> Timestamp {
+        self.last.0.fetch_add(1, AcqRel) + 1
+    }
+
+    /// The caller holds the resolver.
+    pub(crate) fn raise(&self, timestamp: Timestamp) {
+        self.last.0.fetch_max(timestamp, AcqRel);
+    }
+
+    #[inline]
+    pub(crate) fn is_reserved(&self, timestamp: Timestamp) -> bool {
+        timestamp < self.usable.load(Acquire)
+    }
+
+    pub(crate) fn has_reservation(&self) -> bool {
+        self.is_reserved(0)
+    }
+}
+
+impl Core {
+    /// Reserves the next timestamps, and those up to `wanted`.
+    ///
+    /// Returns `false` if the device is full and the caller `may_do_without`. Work that frees space
+    /// stores no timestamp, so it may have one that the next run uses again.
+    #[inline]
+    pub(crate) async fn reserve(&self, wanted: Timestamp, may_do_without: bool) -> Result<bool> {
+        if self.timestamps.is_reserved(wanted.max(self.timestamps.last())) {
+            return Ok(true);
+        }
+        match Box::pin(self.extend_reservation(wanted)).await {
+            Err(error) if may_do_without && error.kind() == ErrorKind::OutOfSpace => Ok(false),
+            extended => extended.map(|()| true),
+        }
+    }
+
+    /// Reserves for a write outside a transaction. A transparent wrapper stores no timestamp for
+    /// it, and leaves its counter alone until a transaction has needed that.
+    #[inline]
+    pub(crate) async fn reserve_plain(&self, only_removes: bool) -> Result<bool> {
+        let is_needed = self.layout.has_headers() || self.timestamps.has_reservation();
+        Ok(is_needed && self.reserve(0, only_removes).await?)
+    }
+
+    async fn extend_reservation(&self, wanted: Timestamp) -> Result<()> {
+        let (timestamps, _meta) =
+            (&self.timestamps, self.stripes.lock_one(self.stripes.meta()).await?);
+        let highest = || wanted.max(timestamps.last());
+        let Some(counter) = timestamps.counter.as_ref().filter(|_| highest() < TIMESTAMP_MAX)
+        else {
+            let message = format!("{} is beyond the last timestamp, {TIMESTAMP_MAX}", highest());
+            return Err(Error::invalid("mvcc.reserve", message));
+        };
+        let mut batch = WriteBatch::new();
+        if !timestamps.has_reservation() {
+            self.continue_after(counter).await?;
+            self.empty_leftovers().await?;
+            self.layout.put_geometry(&mut batch);
+        } else if timestamps.is_reserved(highest()) {
+            return Ok(());
+        }
+        let end = highest() + RESERVED;
+        batch.put(counter.keyspace, &counter.key, &encode_meta(end), None);
+        let options = WriteOptions::with_durability(self.capabilities.strongest_durability);
+        self.inner.write(&batch, &options).await?;
+        timestamps.usable.store(end - MARGIN, Release);
+        Ok(())
+    }
+
+    async fn continue_after(&self, counter: &Name) -> Result<()> {
+        let mut stored = Ok(0);
+        let mut visit = |entry: Entry<'_>| stored = decode_meta(entry.value);
+        self.inner
+            .get_with(counter.keyspace, &counter.key, &ReadOptions::APPLIED, &mut visit)
+            .await?;
+        let _resolver = self.resolver();
+        self.timestamps.raise(stored?.min(TIMESTAMP_MAX));
+        Ok(())
+    }
+}

@@ -1,0 +1,288 @@
+//! Committing a transaction, at once or in two phases.
+
+use std::sync::PoisonError;
+
+use ferrokit_engine::{Completion, Error, KeyspaceId, Result, Sequence, WriteOptions, Written};
+
+use super::MvccTransaction;
+use super::buffer::{Buffer, Pending};
+use super::reads::Observed;
+use crate::commit::{Applied, KeyWrite, NewValue, stamp};
+use crate::core::{Access, Core, conflict};
+use crate::image::Version;
+use crate::name::{Name, NameSet};
+use crate::resolver::{Claim, Intent};
+use crate::stripes::Indexes;
+use crate::timestamps::Timestamp;
+
+/// The result of a commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Committed {
+    /// The place of the transaction in the serial order. `None` if it wrote nothing, or only
+    /// removed keys from a device that is too full to reserve timestamps.
+    pub timestamp: Option<Sequence>,
+    /// The sequence number and the ticket of its write.
+    pub written: Written,
+}
+
+impl MvccTransaction {
+    /// Like [`Transaction::commit`](ferrokit_engine::Transaction::commit), and returns the timestamp.
+    ///
+    /// # Errors
+    /// As that method. After `Conflict`, `InvalidArgument` and `Unsupported` nothing was written.
+    pub async fn commit_with(mut self, options: WriteOptions) -> Result<Committed> {
+        self.run_commit(None, &options).await
+    }
+
+    /// Commits at a timestamp that the caller has chosen.
+    ///
+    /// # Errors
+    /// As [`commit_with`](Self::commit_with); `Conflict` if the timestamp is not after the last.
+    pub async fn commit_at(
+        mut self,
+        timestamp: Sequence,
+        options: WriteOptions,
+    ) -> Result<Committed> {
+        self.run_commit(Some(timestamp.0), &options).await
+    }
+
+    /// The first phase of a distributed commit: validates the transaction and keeps it valid.
+    ///
+    /// # Errors
+    /// As [`commit_with`](Self::commit_with); `Unsupported` if a key has a versionstamp.
+    pub async fn prepare(mut self) -> Result<Prepared> {
+        self.check_write(KeyspaceId::DEFAULT, &[], &[])?;
+        if !self.buffer.stamped_keys.is_empty() {
+            return Err(Error::unsupported(
+                "prepare",
+                "a versionstamped key is unknown before the decision",
+            ));
+        }
+        let mut claim = self.claim(None)?;
+        let (core, buffer) = (&*self.view.core, &mut self.buffer);
+        let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let access = core.lock(buffer.stripes(core)).await?;
+        core.reserve(0, false).await?;
+        buffer.read_stored(core, &access, observed).await?;
+        core.complete(Completion::Durable, observed.ticket).await?;
+        let mut writes =
+            NameSet { keys: buffer.keys.keys().cloned().collect(), ranges: claim.ranges.clone() };
+        writes.sort();
+        let keys: Vec<_> = buffer
+            .keys
+            .keys()
+            .map(|it| KeyWrite::new(it.keyspace, &it.key, NewValue::Deleted))
+            .collect();
+        let mut resolver = core.resolver();
+        resolver.validate(&keys, Some(&claim))?;
+        resolver.check_room(1, 0)?;
+        let timestamp = core.timestamps.next();
+        resolver.intents.push(Intent {
+            timestamp,
+            reads: std::mem::take(&mut claim.unchanged),
+            writes,
+        });
+        let trash = resolver.close(claim.view);
+        drop((resolver, trash, access, keys));
+        Ok(Prepared { transaction: self, claim: Claim { is_prepared: true, ..claim }, timestamp })
+    }
+
+    pub(super) async fn run_commit(
+        &mut self,
+        timestamp: Option<Timestamp>,
+        options: &WriteOptions,
+    ) -> Result<Committed> {
+        self.view.core.check_writable("commit", options)?;
+        let mut applied = Applied::default();
+        if !self.buffer.is_empty() {
+            let mut claim = self.claim(timestamp)?;
+            applied = self.write_out(&mut claim, options).await?;
+            self.view.is_closed = claim.is_closed;
+        }
+        self.finish(applied, options).await
+    }
+
+    fn claim(&mut self, timestamp: Option<Timestamp>) -> Result<Claim> {
+        self.view.check_age()?;
+        let (core, observed) =
+            (&self.view.core, self.observed.get_mut().unwrap_or_else(PoisonError::into_inner));
+        // An atomic operation would miss that entry. If the view has lost it, a later read may have, too.
+        if core.has_expired(observed.first_expiry)
+            && (!self.view.keeps_expired() || self.buffer.keys.values().any(Pending::needs_stored))
+        {
+            return Err(conflict("an entry that was read has expired; begin again"));
+        }
+        let mut unchanged = std::mem::take(&mut observed.names);
+        unchanged.shrink_to(core.options.max_reads);
+        if !self.allows_blind_writes {
+            let set = self.buffer.keys.iter().filter(|(_, it)| matches!(it, Pending::Value(_)));
+            let unread: Vec<_> = set
+                .map(|(name, _)| name)
+                .filter(|name| !unchanged.contains(name))
+                .cloned()
+                .collect();
+            unchanged.keys.extend(unread);
+            unchanged.keys.sort_unstable();
+        }
+        let ranges = std::mem::take(&mut self.buffer.ranges);
+        Ok(Claim {
+            view: self.view.id,
+            unchanged,
+            ranges,
+            timestamp,
+            is_prepared: false,
+            is_closed: false,
+        })
+    }
+
+    async fn write_out(&mut self, claim: &mut Claim, options: &WriteOptions) -> Result<Applied> {
+        let (core, buffer) = (&*self.view.core, &mut self.buffer);
+        let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let access = core.lock(buffer.stripes(core)).await?;
+        if core.has_feeds() || buffer.keys.values().any(Pending::needs_stored) {
+            Box::pin(buffer.read_stored(core, &access, observed)).await?;
+        }
+        if !buffer.stamped_keys.is_empty() {
+            core.reserve(0, false).await?;
+            buffer.stamp_keys(*claim.timestamp.get_or_insert_with(|| core.timestamps.last() + 1));
+        }
+        let mut writes = buffer.writes(&mut observed.copies);
+        core.commit(&access, &mut writes, Some(claim), options).await
+    }
+
+    async fn finish(&mut self, mut applied: Applied, options: &WriteOptions) -> Result<Committed> {
+        let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
+        applied.written.ticket = applied.written.ticket.join(observed.ticket);
+        Ok(Committed {
+            timestamp: applied.timestamp,
+            written: self.view.core.finish(applied, options).await?,
+        })
+    }
+}
+
+impl Buffer {
+    fn stripes(&self, core: &Core) -> Indexes {
+        if !self.stamped_keys.is_empty() {
+            // The keys depend on the timestamp. With all stripes, no other commit takes the next.
+            return core.stripes.all();
+        }
+        // Any stripe keeps out the writes of whole ranges.
+        let any = self.keys.is_empty().then_some(0);
+        self.keys.keys().map(|name| core.stripes.of(&name.key)).chain(any).collect()
+    }
+
+    /// Runs the deferred updates on the newest versions, and lets feeds see expiries.
+    async fn read_stored(
+        &mut self,
+        core: &Core,
+        access: &Access<'_>,
+        observed: &mut Observed,
+    ) -> Result<()> {
+        let mut bytes = 0;
+        for (name, pending) in &mut self.keys {
+            if core.has_feeds() {
+                core.remove_if_expired(access, name.keyspace, &name.key).await;
+            }
+            if pending.needs_stored() {
+                let version = core.read_version(name.keyspace, &name.key).await?;
+                let current =
+                    version.image.clone().filter(|image| !core.has_expired(image.expire_at));
+                *pending = Pending::Value(pending.apply(&name.key, current)?);
+                observed.ticket = observed.ticket.join(version.ticket);
+                observed.copies.push((name.clone(), version));
+            }
+            if let Pending::Value(Some(image)) = pending {
+                bytes += name.key.len() + image.value.len();
+                core.capabilities.check_value("commit", &name.key, &image.value)?;
+                core.capabilities.check_batch_bytes("commit", bytes)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn stamp_keys(&mut self, timestamp: Timestamp) {
+        for (mut name, offset, image) in self.stamped_keys.drain(..) {
+            stamp(&mut name.key, offset, timestamp);
+            self.keys.insert(name, Pending::Value(Some(image)));
+        }
+    }
+
+    /// The writes, after the deferred updates have run. Validation proves the `copies` to be the newest.
+    fn writes(&self, copies: &mut Vec<(Name, Version)>) -> Vec<KeyWrite<'_>> {
+        let write = |(name, pending)| {
+            let (name, pending): (&Name, &Pending) = (name, pending);
+            let value = match pending {
+                Pending::Value(Some(image)) => NewValue::Whole(&image.value, image.expire_at),
+                Pending::Stamped(image, at) => {
+                    NewValue::Stamped(&image.value, *at, image.expire_at)
+                }
+                _ => NewValue::Deleted,
+            };
+            KeyWrite::new(name.keyspace, &name.key, value)
+        };
+        let mut writes: Vec<_> = self.keys.iter().map(write).collect();
+        for (name, version) in copies.drain(..) {
+            if let Ok(at) =
+                writes.binary_search_by(|it| (it.keyspace, it.key).cmp(&(name.keyspace, &name.key)))
+            {
+                writes[at].replaced = Some(version);
+            }
+        }
+        writes
+    }
+}
+
+/// A valid transaction that waits for a decision. Dropping it aborts it.
+///
+/// Meanwhile, transactions that would invalidate it conflict, and such plain writes get `Busy`. Views
+/// at or after its timestamp wait as they open. It does not survive a crash: the caller's log must
+/// have its writes. No view reads before the timestamps of a new run, so recovery can commit them
+/// at the decided timestamp or at the next, whichever is later.
+#[must_use = "dropping it aborts the transaction"]
+pub struct Prepared {
+    transaction: MvccTransaction,
+    claim: Claim,
+    timestamp: Timestamp,
+}
+
+impl Prepared {
+    /// The earliest timestamp at which it can commit.
+    pub fn timestamp(&self) -> Sequence {
+        Sequence(self.timestamp)
+    }
+
+    /// Commits. Other transactions may already have committed at or after `timestamp`.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a timestamp before [`timestamp`](Self::timestamp); those of a write.
+    pub async fn commit_at(
+        mut self,
+        timestamp: Sequence,
+        options: WriteOptions,
+    ) -> Result<Committed> {
+        self.transaction.view.core.check_writable("commit", &options)?;
+        if timestamp.0 < self.timestamp {
+            return Err(Error::invalid(
+                "commit",
+                "the timestamp is before that of the preparation",
+            ));
+        }
+        self.claim.timestamp = Some(timestamp.0);
+        let applied = self.transaction.write_out(&mut self.claim, &options).await?;
+        self.release();
+        self.transaction.finish(applied, &options).await
+    }
+
+    fn release(&self) {
+        let core = &self.transaction.view.core;
+        core.resolver().intents.retain(|intent| intent.timestamp != self.timestamp);
+        core.undecided.wake_all();
+    }
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        self.release();
+    }
+}

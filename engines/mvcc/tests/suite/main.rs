@@ -1,0 +1,15 @@
+//! What the wrapper does beyond the conformance suite.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cancellation;
+mod checker;
+mod common;
+#[path = "../engines/mod.rs"]
+mod engines;
+mod full_disk;
+mod model;
+mod operations;
+mod races;
+mod timestamps;
+mod transactions;

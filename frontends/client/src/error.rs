@@ -1,0 +1,125 @@
+//! [`Error`]: why an operation failed, and whether it had an effect.
+
+use std::fmt;
+
+use ferrokit_engine::ErrorKind as EngineKind;
+use ferrokit_proto::v1::Reason;
+use ferrokit_transact::TxnError;
+use tonic::{Code, Status};
+
+/// `Result` with the client's [`Error`].
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The kind of an error. A failed write had no effect, unless its kind says otherwise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// Another writer changed what the transaction read. It can be run again.
+    Conflict,
+    /// The transaction outlived the node's limit, or the node. It can be run again.
+    TooOld,
+    /// No node answered in time, or it stayed busy.
+    Unavailable,
+    /// The answer to a write was lost. It may have been applied, or may still be.
+    OutcomeUnknown,
+    /// A key, a value or a transaction exceeds its limit.
+    TooLarge,
+    /// An argument or an option is wrong.
+    InvalidArgument,
+    /// The token is wrong, or the namespace is closed.
+    Denied,
+    /// The node or its engine cannot do this.
+    Unsupported,
+    /// The node's engine failed. A write may have been applied.
+    Storage,
+}
+
+/// The error of the client. Its source is the gRPC status, or the error of a layer.
+#[derive(Debug)]
+pub struct Error {
+    kind: ErrorKind,
+    message: String,
+    source: Option<Box<dyn std::error::Error + Send + Sync>>,
+}
+
+impl Error {
+    /// The kind.
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self { kind, message: message.into(), source: None }
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::InvalidArgument, message)
+    }
+
+    pub(crate) fn within(self, context: impl fmt::Display) -> Self {
+        Self { message: format!("{context}: {}", self.message), ..self }
+    }
+
+    pub(crate) fn into_unknown(self) -> Self {
+        Self { kind: ErrorKind::OutcomeUnknown, ..self.within("the outcome is unknown") }
+    }
+}
+
+/// An error and its sources.
+pub(crate) fn causes<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
+    std::iter::successors(Some(error), |error| error.source())
+}
+
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        let kind = match (Reason::of(&status), status.code()) {
+            (Reason::Conflict, _) => ErrorKind::Conflict,
+            (Reason::TooOld | Reason::IdExpired, _) => ErrorKind::TooOld,
+            (Reason::KeyTooLarge | Reason::ValueTooLarge | Reason::TransactionTooLarge, _) => {
+                ErrorKind::TooLarge
+            }
+            (Reason::Storage, _) => ErrorKind::Storage,
+            (_, Code::InvalidArgument) => ErrorKind::InvalidArgument,
+            (_, Code::PermissionDenied | Code::Unauthenticated) => ErrorKind::Denied,
+            (_, Code::Unimplemented) => ErrorKind::Unsupported,
+            _ => ErrorKind::Unavailable,
+        };
+        // The outer errors of the network say little, such as "transport error".
+        let cause = causes(&status).skip(1).last();
+        let message = cause.map_or_else(|| status.message().to_owned(), ToString::to_string);
+        Self { kind, message, source: Some(status.into()) }
+    }
+}
+
+impl From<ferrokit_engine::Error> for Error {
+    fn from(error: ferrokit_engine::Error) -> Self {
+        let kind = match error.kind() {
+            EngineKind::Conflict => ErrorKind::Conflict,
+            EngineKind::Busy => ErrorKind::Unavailable,
+            EngineKind::InvalidArgument | EngineKind::NotFound => ErrorKind::InvalidArgument,
+            EngineKind::Unsupported | EngineKind::VersionTooNew => ErrorKind::Unsupported,
+            _ => ErrorKind::Storage,
+        };
+        Self { kind, message: error.to_string(), source: Some(error.into()) }
+    }
+}
+
+impl TxnError for Error {
+    fn is_retryable(&self) -> bool {
+        matches!(self.kind, ErrorKind::Conflict | ErrorKind::TooOld)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.source.as_deref().map(|source| source as _)
+    }
+}

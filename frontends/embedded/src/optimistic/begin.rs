@@ -1,0 +1,171 @@
+//! Beginning transactions, and running them until they commit.
+
+use std::convert::Infallible;
+use std::panic::Location;
+use std::sync::Arc;
+
+use async_lock::Mutex;
+use ferrokit_engine::CommitTicket;
+use ferrokit_mvcc::BeginOptions;
+use ferrokit_redis::optimistic::WriteSet;
+
+use super::{Mode, Open, OptimisticTransaction, Shared, State};
+use crate::{Error, Ferrokit, Result};
+
+impl Ferrokit {
+    /// Runs `body` in an [optimistic transaction](crate::optimistic), and commits it. After a
+    /// conflict it runs `body` again, so `body` should have no other effects.
+    ///
+    /// # Errors
+    /// Those of `body`, after a rollback; those of the [commit](OptimisticTransaction::commit). A
+    /// retryable error is returned when the [policy](crate::Builder::retry_policy) gives up.
+    #[track_caller]
+    pub fn transact<T: Send, F>(
+        &self,
+        mut body: impl FnMut(OptimisticTransaction) -> F + Send,
+    ) -> impl Future<Output = Result<T>> + Send
+    where
+        F: Future<Output = Result<T>> + Send,
+    {
+        let mut attempts = Attempts::new(self, caller());
+        async move {
+            loop {
+                let txn = attempts.begin().await?;
+                let outcome = body(txn.clone()).await.map(Ok::<T, Infallible>);
+                if let Some(Ok(value)) = attempts.conclude(txn, outcome).await? {
+                    return Ok(value);
+                }
+            }
+        }
+    }
+
+    /// Like [`transact`](Self::transact), for a body with errors of its own. If it returns
+    /// `Ok(Err(_))`, the transaction is rolled back, and that is the result.
+    ///
+    /// # Errors
+    /// As [`transact`](Self::transact).
+    #[track_caller]
+    pub fn try_transact<T: Send, E: Send, F>(
+        &self,
+        mut body: impl FnMut(OptimisticTransaction) -> F + Send,
+    ) -> impl Future<Output = Result<Result<T, E>>> + Send
+    where
+        F: Future<Output = Result<Result<T, E>>> + Send,
+    {
+        let mut attempts = Attempts::new(self, caller());
+        async move {
+            loop {
+                let txn = attempts.begin().await?;
+                let outcome = body(txn.clone()).await;
+                if let Some(outcome) = attempts.conclude(txn, outcome).await? {
+                    return Ok(outcome);
+                }
+            }
+        }
+    }
+
+    /// Begins an [optimistic transaction](crate::optimistic) that the caller commits.
+    ///
+    /// # Errors
+    /// `Busy` if too many are open; `Closed`.
+    #[track_caller]
+    pub fn begin(&self) -> impl Future<Output = Result<OptimisticTransaction>> + Send {
+        self.begin_in(Mode::Manual, caller())
+    }
+
+    /// Begins a transaction that only reads. It never conflicts, has no limit of age, and needs no
+    /// commit. Its writes and watches fail with `InvalidArgument`.
+    ///
+    /// # Errors
+    /// `Busy` if too many are open; the engine's errors.
+    #[track_caller]
+    pub fn read_only(&self) -> impl Future<Output = Result<OptimisticTransaction>> + Send {
+        self.read_only_named(caller())
+    }
+
+    /// Like [`read_only`](Self::read_only), with a name for statistics and errors. Other
+    /// transactions are named after the source file that began them.
+    ///
+    /// # Errors
+    /// As [`read_only`](Self::read_only).
+    pub async fn read_only_named(&self, name: &'static str) -> Result<OptimisticTransaction> {
+        self.begin_in(Mode::ReadOnly, name).await
+    }
+
+    async fn begin_in(&self, mode: Mode, name: &'static str) -> Result<OptimisticTransaction> {
+        self.shared.store.pause().await;
+        let options = BeginOptions::default().blind_writes().name(name);
+        let options = if mode == Mode::ReadOnly { options.read_only() } else { options };
+        let options = self.shared.transaction_age_max.map_or(options, |age| options.max_age(age));
+        let open = Open {
+            mvcc: self.shared.mvcc.begin_with(options).await?,
+            written: WriteSet::default(),
+            savepoints: Vec::new(),
+            has_deferred_values: false,
+            is_torn: false,
+        };
+        let state = Mutex::new(State { open: Some(open), seen: CommitTicket::NONE });
+        let shared = Arc::new(Shared { kv: self.clone(), mode, state });
+        Ok(OptimisticTransaction { shared, adds_conflicts: true })
+    }
+}
+
+/// The source file of the caller.
+#[track_caller]
+pub(crate) fn caller() -> &'static str {
+    Location::caller().file()
+}
+
+/// The runs of one body, async or blocking.
+pub(crate) struct Attempts<'k> {
+    kv: &'k Ferrokit,
+    name: &'static str,
+    retries: u32,
+}
+
+impl<'k> Attempts<'k> {
+    pub(crate) fn new(kv: &'k Ferrokit, name: &'static str) -> Self {
+        Self { kv, name, retries: 0 }
+    }
+
+    pub(crate) fn begin(&self) -> impl Future<Output = Result<OptimisticTransaction>> + Send {
+        self.kv.begin_in(Mode::Managed, self.name)
+    }
+
+    /// Commits or rolls back, as the outcome of the body demands. `None` if the body must run again.
+    pub(crate) async fn conclude<T, E>(
+        &mut self,
+        txn: OptimisticTransaction,
+        mut outcome: Result<Result<T, E>>,
+    ) -> Result<Option<Result<T, E>>> {
+        if matches!(outcome, Ok(Ok(_))) {
+            match txn.run_commit().await {
+                Ok(_) => return outcome.map(Some),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        let may_retry = outcome.as_ref().is_err_and(Error::is_retryable);
+        if self.give_up_attempt(txn, may_retry).await? { Ok(None) } else { outcome.map(Some) }
+    }
+
+    /// Rolls back, and returns whether another attempt follows.
+    async fn give_up_attempt(
+        &mut self,
+        txn: OptimisticTransaction,
+        may_retry: bool,
+    ) -> Result<bool> {
+        let (seen, shared) = (txn.end().await, &*self.kv.shared);
+        let env = shared.store.env();
+        let pause = shared.retry_policy.pause(self.retries, env.random.next_u64());
+        let Some(pause) = pause.filter(|_| may_retry) else {
+            // The outcome of the body may tell of what it has read.
+            shared.store.committed(seen).await?;
+            return Ok(false);
+        };
+        if !pause.is_zero() {
+            env.timer.sleep(pause).await;
+        }
+        self.retries += 1;
+        Ok(true)
+    }
+}

@@ -1,0 +1,285 @@
+//! [`OptimisticTransaction`]: serializable transactions over any keys, on every engine.
+//!
+//! ```
+//! # ferrokit::block_on(async {
+//! let kv = ferrokit::open("memory:").await?;
+//! kv.list("jobs").push_back("resize").await?;
+//!
+//! kv.transact(|txn| async move {
+//!     if let Some(job) = txn.list("jobs").pop_front().await? {
+//!         txn.set(job, "running").await?;
+//!     }
+//!     Ok(())
+//! })
+//! .await?;
+//! assert!(kv.read_only().await?.exists("resize").await?);
+//! # kv.close().await
+//! # }).unwrap();
+//! ```
+//!
+//! A transaction reads the database as it was at the beginning, with its own writes on top. It
+//! locks nothing until it commits. The commit fails with a [retryable](Error::is_retryable) error
+//! if any other writer has changed what the transaction read. A write alone causes no conflict.
+//!
+//! Two transactions that change the same collection conflict. For a key that many writers change,
+//! prefer [`mutate`](OptimisticTransaction::mutate), a plain operation or a locking
+//! [`Transaction`](crate::Transaction). Like every write, a commit waits for the locking
+//! transactions that hold its keys. If its own task holds one of those, it waits forever.
+//!
+//! # Durability
+//! A commit completes when all that the transaction read and wrote is durable. After
+//! [`begin`](Ferrokit::begin) each read also waits until what it saw is durable. The reads inside
+//! [`transact`](Ferrokit::transact) do not, which is faster. It waits once, before it returns a
+//! result or an error.
+//!
+//! # Errors and cancellation
+//! Every operation can fail with the engine's errors, and with `Refused` once the transaction has
+//! ended. An operation that fails or is dropped takes effect as a whole or not at all. If it
+//! was stopped between two writes, as by a limit, the transaction refuses to go on and to commit.
+//!
+//! # Limits
+//! The writes must fit into one [batch](crate::Capabilities::max_batch_bytes) of the engine. The
+//! builder limits the [age](crate::Builder::transaction_age_max) of transactions, and the
+//! [replaced values](crate::Builder::versions_max) that are kept for them. The label
+//! `mvcc_oldest_view` of [`Ferrokit::stats`] names the oldest transaction.
+//!
+//! On an engine without snapshots of its own, a flush copies the database to memory while a
+//! read-only transaction or a snapshot is open. The copies count as replaced values.
+//!
+//! # Expiry and eviction
+//! A key that expires or is evicted disappears from open transactions too. Read-only ones keep it
+//! if the engine has snapshots of its own, as `lsm`, `memory` and `mvcc+` do. A commit conflicts if
+//! a key that was read has expired since. An eviction is no conflict.
+
+mod begin;
+mod commands;
+mod ranges;
+mod traits;
+mod values;
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+
+use async_lock::{Mutex, MutexGuard};
+use ferrokit_engine::ErrorKind::{Conflict, InvalidArgument, Unsupported};
+use ferrokit_engine::{CommitTicket, Savepoint, Transaction as _, Versionstamp};
+use ferrokit_mvcc::MvccTransaction;
+use ferrokit_redis::optimistic::{Mark, WriteSet};
+
+pub(crate) use self::begin::{Attempts, caller};
+pub(crate) use self::commands::Command;
+use crate::{Error, ErrorKind, Ferrokit, Result};
+
+/// A strictly serializable transaction on one database; see the [module](self).
+///
+/// Clones are handles of the same transaction, and their operations take turns. Dropping the last
+/// handle rolls it back.
+#[derive(Clone)]
+#[must_use = "dropped without a commit, it changes nothing"]
+pub struct OptimisticTransaction {
+    shared: Arc<Shared>,
+    adds_conflicts: bool,
+}
+
+struct Shared {
+    kv: Ferrokit,
+    mode: Mode,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// Begun by `begin`.
+    Manual,
+    /// Begun by `transact`, which waits for the durability of all reads at its end.
+    Managed,
+    ReadOnly,
+}
+
+struct State {
+    /// `None` once the transaction has ended.
+    open: Option<Open>,
+    /// Covers all that was read.
+    seen: CommitTicket,
+}
+
+struct Open {
+    mvcc: MvccTransaction,
+    /// Has every key that `mvcc` will write.
+    written: WriteSet,
+    /// Ascending.
+    savepoints: Vec<(Savepoint, Mark)>,
+    /// Whether a value is only decided by the commit. Reading such a value may fail.
+    has_deferred_values: bool,
+    /// Whether an operation is between two of its writes, or has stopped there.
+    is_torn: bool,
+}
+
+/// The right of one operation to use an open transaction.
+struct Turn<'t> {
+    shared: &'t Shared,
+    state: MutexGuard<'t, State>,
+}
+
+impl std::fmt::Debug for OptimisticTransaction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OptimisticTransaction")
+            .field("database", &self.kv().keyspace.0)
+            .field("mode", &self.shared.mode)
+            .finish_non_exhaustive()
+    }
+}
+
+impl OptimisticTransaction {
+    /// Makes all writes visible at once, and completes when they are durable. Returns the
+    /// versionstamp, if there were writes. The body of [`transact`](Ferrokit::transact) gets
+    /// `Refused`. Use [`begin`](Ferrokit::begin) to learn the versionstamp.
+    ///
+    /// # Errors
+    /// Nothing was written after a [retryable](Error::is_retryable) error, `WrongType` from a
+    /// [mutation](Self::mutate), `Refused`, `InvalidArgument` and `Unsupported`. After other errors
+    /// of the engine, either all writes took effect or none.
+    pub async fn commit(self) -> Result<Option<Versionstamp>> {
+        if self.shared.mode == Mode::Managed {
+            return Err(Error::new(ErrorKind::Refused, "transact commits when its body returns"));
+        }
+        self.run_commit().await
+    }
+
+    /// Discards all writes, and ends the transaction for all its handles.
+    pub async fn rollback(self) {
+        self.end().await;
+    }
+
+    /// Marks the writes so far, for [`rollback_to`](Self::rollback_to).
+    pub async fn savepoint(&self) -> Result<Savepoint> {
+        let open = &mut *self.turn().await?;
+        let savepoint = open.mvcc.savepoint();
+        if open.savepoints.last().is_none_or(|(last, _)| *last != savepoint) {
+            open.savepoints.push((savepoint, open.written.mark()));
+        }
+        Ok(savepoint)
+    }
+
+    /// Undoes the writes after a savepoint of this transaction. All reads still count for conflicts.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a savepoint that was itself rolled back.
+    pub async fn rollback_to(&self, savepoint: Savepoint) -> Result<()> {
+        let open = &mut *self.turn().await?;
+        open.mvcc.rollback_to(savepoint)?;
+        open.savepoints.truncate(open.savepoints.partition_point(|(it, _)| *it <= savepoint));
+        if let Some((_, mark)) = open.savepoints.last() {
+            open.written.rollback_to(*mark);
+        }
+        Ok(())
+    }
+
+    /// A handle of the same transaction whose [`get`](Self::get) and [`range`](Self::range) cause no
+    /// conflict. Its other operations still do: a collection must not be changed on a stale read.
+    pub fn without_conflicts(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), adds_conflicts: false }
+    }
+
+    pub(crate) fn kv(&self) -> &Ferrokit {
+        &self.shared.kv
+    }
+
+    async fn turn(&self) -> Result<Turn<'_>> {
+        let shared = &*self.shared;
+        shared.kv.shared.store.pause().await;
+        let state = match shared.state.try_lock() {
+            Some(state) => state,
+            None => Box::pin(shared.state.lock()).await,
+        };
+        match &state.open {
+            None => Err(ended()),
+            Some(Open { is_torn: true, .. }) => Err(Error::new(
+                ErrorKind::Refused,
+                "an operation of the transaction did not finish",
+            )),
+            Some(_) => Ok(Turn { shared, state }),
+        }
+    }
+
+    /// Returns the ticket of all that was read.
+    async fn end(&self) -> CommitTicket {
+        let mut state = self.shared.state.lock().await;
+        state.open = None;
+        state.seen
+    }
+
+    async fn run_commit(&self) -> Result<Option<Versionstamp>> {
+        let (kv, store) = (self.kv(), &*self.kv().shared.store);
+        let Open { mvcc, mut written, .. } =
+            self.turn().await?.state.open.take().ok_or_else(ended)?;
+        let guard = written.lock(store, kv.durability).await;
+        let committed = match mvcc.commit_with(guard.options()).await {
+            Ok(committed) => committed,
+            Err(error) if matches!(error.kind(), Conflict | InvalidArgument | Unsupported) => {
+                guard.refused();
+                return Err(self.shared.reveal(error).await);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let stamp = committed.timestamp.map(Versionstamp::of);
+        // The locks are released before the wait, so that the writers of a key share a sync.
+        match stamp {
+            Some(stamp) => guard.applied(stamp),
+            None => drop(guard),
+        }
+        kv.shared.upkeep.note_operation();
+        store.committed(committed.written.ticket).await?;
+        Ok(stamp)
+    }
+}
+
+impl Shared {
+    /// Converts an error of the engine. That of a mutation tells of a value, and has no ticket for
+    /// it. So all earlier writes are made durable first.
+    async fn reveal(&self, error: ferrokit_engine::Error) -> Error {
+        let error = Error::from(error);
+        if error.kind() != ErrorKind::WrongType {
+            return error;
+        }
+        self.kv.sync(self.kv.capabilities().strongest_durability).await.err().unwrap_or(error)
+    }
+}
+
+impl Turn<'_> {
+    /// Ends an operation that has read what the ticket covers, or has failed in the engine.
+    async fn settle(mut self, seen: ferrokit_engine::Result<CommitTicket>) -> Result<()> {
+        if let Ok(ticket) = seen {
+            self.state.seen = self.state.seen.join(ticket);
+        }
+        drop(self.state);
+        match seen {
+            Ok(_) if self.shared.mode == Mode::Managed => Ok(()),
+            Ok(ticket) => Ok(self.shared.kv.shared.store.committed(ticket).await?),
+            Err(error) => Err(Box::pin(self.shared.reveal(error)).await),
+        }
+    }
+
+    /// Brackets several writes that belong together. A read-only transaction refuses the first.
+    fn set_torn(&mut self, is_torn: bool) {
+        self.is_torn = is_torn && self.shared.mode != Mode::ReadOnly;
+    }
+}
+
+impl Deref for Turn<'_> {
+    type Target = Open;
+
+    fn deref(&self) -> &Open {
+        self.state.open.as_ref().expect("only an open transaction gives turns")
+    }
+}
+
+impl DerefMut for Turn<'_> {
+    fn deref_mut(&mut self) -> &mut Open {
+        self.state.open.as_mut().expect("only an open transaction gives turns")
+    }
+}
+
+fn ended() -> Error {
+    Error::new(ErrorKind::Refused, "the transaction has ended")
+}

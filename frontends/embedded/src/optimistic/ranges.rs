@@ -1,0 +1,132 @@
+//! Operations of a transaction on ranges of keys.
+
+use ferrokit_engine::{
+    Direction, Entry, KeyRange, KvRead, ReadOptions, ScanLimits, Transaction as _,
+};
+use ferrokit_redis::Expiry;
+use ferrokit_redis::pace::note_work;
+use ferrokit_transact::{Entries, Page, RangeOptions};
+
+use super::OptimisticTransaction;
+use super::values::string_of;
+use crate::operations::owned;
+use crate::scan::{CHUNK_BYTES, CHUNK_ENTRIES, no_order};
+use crate::{Error, IntoKeyRange, Result};
+
+const CHUNK: ScanLimits = ScanLimits { entries: CHUNK_ENTRIES, bytes: CHUNK_BYTES };
+
+impl OptimisticTransaction {
+    /// The strings of a range of keys, in key order. Collections are skipped. The transaction
+    /// depends on the part that was fetched. On an unordered engine the stream has the error
+    /// `Unsupported`.
+    pub fn range(&self, range: impl IntoKeyRange) -> Entries<Error> {
+        self.range_with(range, RangeOptions::default())
+    }
+
+    /// Like [`range`](Self::range), with a direction and a limit.
+    pub fn range_with(&self, range: impl IntoKeyRange, options: RangeOptions) -> Entries<Error> {
+        let (txn, range) = (self.clone(), range.into_key_range());
+        Entries::repeatable(move || txn.clone().fetch(range.clone(), options))
+    }
+
+    /// Removes the keys of a range, of any type. That reads the range, and each key counts towards
+    /// the size of the transaction.
+    ///
+    /// # Errors
+    /// `Unsupported` if the engine is unordered.
+    pub async fn clear_range(&self, range: impl IntoKeyRange + Send) -> Result<()> {
+        self.clear_keys(range.into_key_range()).await
+    }
+
+    /// Makes the transaction depend on the strings of a range as if it had read them. The engine
+    /// need not be ordered.
+    pub async fn add_read_conflict(&self, range: impl IntoKeyRange + Send) -> Result<()> {
+        Ok(self
+            .turn()
+            .await?
+            .mvcc
+            .add_read_conflict(self.kv().keyspace, &range.into_key_range())?)
+    }
+
+    /// Makes other optimistic transactions conflict as if this one wrote every key of a range.
+    pub async fn add_write_conflict(&self, range: impl IntoKeyRange + Send) -> Result<()> {
+        Ok(self
+            .turn()
+            .await?
+            .mvcc
+            .add_write_conflict(self.kv().keyspace, &range.into_key_range())?)
+    }
+
+    async fn fetch(self, range: KeyRange, options: RangeOptions) -> Result<Page<Error>> {
+        let (turn, mut entries) = (self.turn().await?, Vec::new());
+        let (keyspace, wanted) = (self.kv().keyspace, options.limit.unwrap_or(usize::MAX));
+        let scanned = {
+            let unnoted = turn.mvcc.without_conflicts();
+            let source: &dyn KvRead = if self.adds_conflicts { &turn.mvcc } else { &unnoted };
+            let ordered = source.as_ordered().ok_or_else(|| self.no_order())?;
+            if wanted == 0 {
+                return Ok((entries, None));
+            }
+            let mut visit = |key: &[u8], entry: Entry<'_>| {
+                entries.extend(string_of(entry).map(|value| (owned(key), owned(value))));
+            };
+            let limits = ScanLimits { entries: wanted.min(CHUNK_ENTRIES), ..CHUNK };
+            ordered
+                .scan_with(
+                    keyspace,
+                    &range,
+                    options.direction,
+                    limits,
+                    &ReadOptions::APPLIED,
+                    &mut visit,
+                )
+                .await
+        };
+        turn.settle(scanned.as_ref().map(|it| it.ticket).map_err(Clone::clone)).await?;
+        let (scanned, left) = (scanned?, wanted.saturating_sub(entries.len()));
+        note_work(scanned.visited);
+        let rest = scanned.rest.filter(|_| left > 0);
+        Ok((entries, rest.map(|rest| self.range_with(rest, options.limit(left)))))
+    }
+
+    async fn clear_keys(&self, range: KeyRange) -> Result<()> {
+        let (mut turn, keyspace) = (self.turn().await?, self.kv().keyspace);
+        turn.mvcc.as_ordered().ok_or_else(|| self.no_order())?;
+        turn.set_torn(true);
+        let mut keys = Vec::new();
+        // The scan could fail on these values, so they go first.
+        if turn.has_deferred_values {
+            keys.extend(turn.written.keys_in(keyspace, &range).map(owned));
+            keys.sort_unstable();
+            keys.dedup();
+        }
+        let mut rest = Some(range);
+        loop {
+            for key in keys.drain(..) {
+                turn.mvcc.delete(keyspace, &key)?;
+                turn.written.note(keyspace, &key, Expiry::Remove);
+            }
+            let (Some(range), Some(ordered)) = (rest, turn.mvcc.as_ordered()) else { break };
+            let mut visit = |key: &[u8], _: Entry<'_>| keys.push(owned(key));
+            let scan = ordered.scan_with(
+                keyspace,
+                &range,
+                Direction::Forward,
+                CHUNK,
+                &ReadOptions::APPLIED,
+                &mut visit,
+            );
+            let scanned = scan.await?;
+            // Later reads of these keys see only the deletes, so no ticket is needed.
+            rest = scanned.rest;
+            note_work(scanned.visited);
+            self.kv().shared.store.pause().await;
+        }
+        turn.set_torn(false);
+        Ok(())
+    }
+
+    fn no_order(&self) -> Error {
+        no_order(self.kv().capabilities().engine).into()
+    }
+}

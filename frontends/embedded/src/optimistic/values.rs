@@ -1,0 +1,172 @@
+//! Operations on one key that go straight to the engine's transaction, in Redis' stored form.
+
+use std::future::ready;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use ferrokit_engine::{
+    Entry, Error as EngineError, KvRead, Mutation, ReadOptions, StampAt, Transaction as _, Update,
+};
+use ferrokit_mvcc::DeferredUpdate;
+use ferrokit_redis::pace::note_bytes;
+use ferrokit_redis::value::encode_string;
+use ferrokit_redis::{Expiry, Refusal, Value};
+use ferrokit_transact::Changed;
+
+use super::OptimisticTransaction;
+use crate::error::MUTATE_COLLECTION;
+use crate::operations::owned;
+use crate::{EngineErrorKind, Error, ErrorKind, Result};
+
+impl OptimisticTransaction {
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// `WrongType`; `InvalidArgument` for a value that waits for its versionstamp.
+    pub async fn get(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
+        self.read(key.as_ref(), self.adds_conflicts).await
+    }
+
+    /// Sets the value of a key, whatever it held before. It does not expire.
+    pub async fn set(
+        &self,
+        key: impl AsRef<[u8]> + Send,
+        value: impl AsRef<[u8]> + Send,
+    ) -> Result<()> {
+        let mut turn = self.turn().await?;
+        let (keyspace, key, value) = (self.kv().keyspace, key.as_ref(), value.as_ref());
+        note_bytes(value.len());
+        turn.mvcc.put(keyspace, key, encode_string(value, &mut Vec::new()), None)?;
+        turn.written.note(keyspace, key, Expiry::Remove);
+        Ok(())
+    }
+
+    /// Removes a key of any type. Unlike [`del`](Self::del), it does not read the key.
+    pub async fn clear(&self, key: impl AsRef<[u8]> + Send) -> Result<()> {
+        let mut turn = self.turn().await?;
+        turn.mvcc.delete(self.kv().keyspace, key.as_ref())?;
+        turn.written.note(self.kv().keyspace, key.as_ref(), Expiry::Remove);
+        Ok(())
+    }
+
+    /// Changes the string that a key has at the commit, without a conflict. The expiry stays.
+    ///
+    /// # Errors
+    /// `WrongType` for a collection, from the commit at the latest.
+    pub async fn mutate(
+        &self,
+        key: impl AsRef<[u8]> + Send,
+        mutation: Mutation,
+        operand: impl AsRef<[u8]> + Send,
+    ) -> Result<()> {
+        let mut turn = self.turn().await?;
+        let (keyspace, key, operand) = (self.kv().keyspace, key.as_ref(), operand.as_ref());
+        let update = deferred(mutation, owned(operand));
+        turn.mvcc.update_at_commit(keyspace, key, operand.len(), update)?;
+        turn.written.note(keyspace, key, Expiry::Keep);
+        turn.has_deferred_values = true;
+        Ok(())
+    }
+
+    /// Adds to a little-endian counter of 8 bytes, without a conflict. That is not the decimal
+    /// counter of [`incr_by`](Self::incr_by).
+    ///
+    /// # Errors
+    /// As [`mutate`](Self::mutate).
+    pub async fn add(&self, key: impl AsRef<[u8]> + Send, delta: i64) -> Result<()> {
+        self.mutate(key, Mutation::Add, delta.to_le_bytes()).await
+    }
+
+    /// Sets a value, with the commit's versionstamp in the key or in the value. The transaction's
+    /// own reads miss such a key, and refuse such a value. The commit does not lock such a key, so
+    /// other writers must not guess it.
+    ///
+    /// Versionstamps rise from commit to commit, also across a restart. If the engine evicts or has
+    /// fewer than 18 keyspaces, they do so across a restart only if the clock does.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a place outside the key or the value.
+    pub async fn set_versionstamped(
+        &self,
+        key: impl AsRef<[u8]> + Send,
+        value: impl AsRef<[u8]> + Send,
+        place: StampAt,
+    ) -> Result<()> {
+        let (mut turn, mut scratch) = (self.turn().await?, Vec::new());
+        let (keyspace, key, value) = (self.kv().keyspace, key.as_ref(), value.as_ref());
+        place.check(key, value)?;
+        let stored = match place {
+            // Timestamps are below 2^63, so a stamp never begins with a mark.
+            StampAt::Value(0) => value,
+            _ => encode_string(value, &mut scratch),
+        };
+        match place {
+            StampAt::Key(offset) => {
+                turn.mvcc.put_versionstamped(keyspace, key, stored, None, place)?;
+                turn.written.note_stamped(keyspace, key, offset);
+            }
+            StampAt::Value(offset) => {
+                let place = StampAt::Value(offset + (stored.len() - value.len()));
+                turn.mvcc.put_versionstamped(keyspace, key, stored, None, place)?;
+                turn.written.note(keyspace, key, Expiry::Remove);
+                turn.has_deferred_values = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a future that completes once another writer has written a key since this transaction
+    /// began. Await it after the commit. The value may be the same as before.
+    /// [`Ferrokit::watch`](crate::Ferrokit::watch) also reports expiries and collections.
+    ///
+    /// # Errors
+    /// `WrongType` for a collection; `Busy` if 65,536 such watches are waiting.
+    pub async fn watch(&self, key: impl AsRef<[u8]> + Send) -> Result<Changed<Error>> {
+        let key = key.as_ref();
+        // A collection can change in its pages alone. A versionstamped value is an unreadable string.
+        if let Err(error) = self.read(key, false).await
+            && error.kind() != ErrorKind::Engine(EngineErrorKind::InvalidArgument)
+        {
+            return Err(error);
+        }
+        let watch = self.turn().await?.mvcc.watch(self.kv().keyspace, key);
+        let mut changed: Changed<Error> = Box::pin(async { Ok(watch.await?) });
+        // A refusal must reach the caller before the commit.
+        if let Poll::Ready(outcome) = changed.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        {
+            outcome?;
+            changed = Box::pin(ready(Ok(())));
+        }
+        Ok(changed)
+    }
+
+    async fn read(&self, key: &[u8], adds_conflict: bool) -> Result<Option<Bytes>> {
+        let (turn, mut value) = (self.turn().await?, None);
+        if key.len() > self.kv().capabilities().max_key_bytes {
+            return Ok(None);
+        }
+        let seen = {
+            let mut visit = |entry: Entry<'_>| value = Some(string_of(entry).map(owned));
+            let unnoted = turn.mvcc.without_conflicts();
+            let source: &dyn KvRead = if adds_conflict { &turn.mvcc } else { &unnoted };
+            source.get_with(self.kv().keyspace, key, &ReadOptions::APPLIED, &mut visit).await
+        };
+        turn.settle(seen.map(|seen| seen.ticket)).await?;
+        value.map(|string| string.ok_or_else(|| Refusal::WRONG_TYPE.into())).transpose()
+    }
+}
+
+pub(super) fn string_of(entry: Entry<'_>) -> Option<&[u8]> {
+    Value::decode(entry.value).as_string()
+}
+
+/// A mutation of a string in its stored form.
+fn deferred(mutation: Mutation, operand: Bytes) -> DeferredUpdate {
+    Box::new(move |entry, out| {
+        let wrong_type = || EngineError::invalid(MUTATE_COLLECTION, "");
+        let current = entry.map(|entry| string_of(entry).ok_or_else(wrong_type)).transpose()?;
+        let Some(value) = mutation.apply(current, &operand) else { return Ok(Update::Delete) };
+        out.extend_from_slice(encode_string(&value, &mut Vec::new()));
+        Ok(Update::Put { expire_at: entry.and_then(|entry| entry.expire_at) })
+    })
+}

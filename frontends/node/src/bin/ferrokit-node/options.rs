@@ -1,0 +1,141 @@
+//! [`Options`]: every option of a serving node. The comments are its help.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::{ArgAction, Args, ValueEnum};
+use ferrokit_node::{Config, Tls};
+use ferrokit_service::log::{Format, LevelFilter, Log};
+
+use crate::units::{Size, Time};
+use crate::{Outcome, sources};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// A file of options in TOML
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// The engine, its directory and its options
+    #[arg(long, value_name = "URL", default_value_t = Config::default().engine)]
+    engine: String,
+    /// Where clients connect, separated by commas. Only loopback works without tokens or TLS
+    #[arg(long, value_name = "IP:PORT", action = ArgAction::Set, value_delimiter = ',')]
+    #[arg(default_values_t = Config::default().listen)]
+    listen: Vec<SocketAddr>,
+    /// Threads that serve connections; 0 is one for each core
+    #[arg(long, value_name = "NUMBER", default_value_t = Config::default().threads)]
+    threads: usize,
+    /// Tokens, one on each line. A client must present one of them
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// The node's certificate chain in PEM. With it, only TLS is served
+    #[arg(long, value_name = "FILE")]
+    tls_cert_file: Option<PathBuf>,
+    /// The private key of that certificate in PEM
+    #[arg(long, value_name = "FILE")]
+    tls_key_file: Option<PathBuf>,
+    /// Authorities in PEM. A client must present a certificate from one of them
+    #[arg(long, value_name = "FILE")]
+    tls_client_ca_file: Option<PathBuf>,
+    /// The most connections at a time
+    #[arg(long, value_name = "NUMBER", default_value_t = Config::default().max_connections)]
+    max_connections: usize,
+    /// The most watches at a time
+    #[arg(long, value_name = "NUMBER", default_value_t = Config::default().max_watches)]
+    max_watches: usize,
+    /// The most backups at a time
+    #[arg(long, value_name = "NUMBER", default_value_t = Config::default().max_backups)]
+    max_backups: usize,
+    /// Memory for requests and answers in flight
+    #[arg(long, value_name = "SIZE", default_value_t = Size(Config::default().buffer_bytes))]
+    buffer_bytes: Size,
+    /// How long a transaction may take from its first read
+    #[arg(long, value_name = "TIME", default_value_t = Time(Config::default().transaction_age))]
+    transaction_age: Time,
+    /// How long a handshake, half a request or an unread answer is waited for
+    #[arg(long, value_name = "TIME", default_value_t = Time(Config::default().stall_timeout))]
+    stall_timeout: Time,
+    /// How long calls may go on after SIGTERM
+    #[arg(long, value_name = "TIME", default_value = "10s")]
+    pub(crate) shutdown_timeout: Time,
+    /// Where /metrics and /health are served over HTTP, without authentication
+    #[arg(long, value_name = "IP:PORT")]
+    pub(crate) metrics_addr: Option<String>,
+    /// A file for the log instead of standard error. SIGHUP opens it again
+    #[arg(long, value_name = "FILE")]
+    logfile: Option<String>,
+    /// The least important events that are logged
+    #[arg(long, value_name = "LEVEL", value_enum, default_value = "info")]
+    loglevel: LogLevel,
+    /// The format of the log
+    #[arg(long, value_name = "FORMAT", value_enum, default_value = "text")]
+    log_format: LogFormat,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum LogLevel {
+    Trace,
+    Debug,
+    Info,
+    Warn,
+    Error,
+    Off,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum LogFormat {
+    Text,
+    Json,
+}
+
+impl Options {
+    pub(crate) fn start_log(&self) -> Outcome<Log> {
+        let level = match self.loglevel {
+            LogLevel::Trace => LevelFilter::TRACE,
+            LogLevel::Debug => LevelFilter::DEBUG,
+            LogLevel::Info => LevelFilter::INFO,
+            LogLevel::Warn => LevelFilter::WARN,
+            LogLevel::Error => LevelFilter::ERROR,
+            LogLevel::Off => LevelFilter::OFF,
+        };
+        let format = match self.log_format {
+            LogFormat::Text => Format::Text,
+            LogFormat::Json => Format::Json,
+        };
+        Ok(Log::start(self.logfile.as_deref().unwrap_or_default(), level, format)?)
+    }
+
+    /// The library's configuration, with the secrets read from their files.
+    pub(crate) fn node_config(&self) -> Outcome<Config> {
+        let mut config = Config::default();
+        config.engine.clone_from(&self.engine);
+        config.listen.clone_from(&self.listen);
+        config.threads = self.threads;
+        config.tls = self.tls()?;
+        if let Some(path) = &self.token_file {
+            config.tokens = sources::tokens(path)?;
+        }
+        config.max_connections = self.max_connections;
+        config.max_watches = self.max_watches;
+        config.max_backups = self.max_backups;
+        config.buffer_bytes = self.buffer_bytes.0;
+        config.transaction_age = self.transaction_age.0;
+        config.stall_timeout = self.stall_timeout.0;
+        Ok(config)
+    }
+
+    // The parser cannot check this: the files may be named by different sources.
+    fn tls(&self) -> Outcome<Option<Tls>> {
+        match (&self.tls_cert_file, &self.tls_key_file, self.tls_client_ca_file.as_deref()) {
+            (None, None, None) => Ok(None),
+            (Some(certificate), Some(key), authorities) => Ok(Some(Tls {
+                certificate_pem: sources::read("tls-cert-file", certificate)?,
+                key_pem: sources::read("tls-key-file", key)?,
+                client_ca_pem: authorities
+                    .map(|path| sources::read("tls-client-ca-file", path))
+                    .transpose()?,
+            })),
+            _ => Err("TLS needs both --tls-cert-file and --tls-key-file".into()),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Runs a node until a signal stops it.
+
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+
+use ferrokit_engine::Env;
+use ferrokit_node::{Config, Monitor, Node};
+use ferrokit_service::log::Log;
+use ferrokit_service::metrics::{MetricsSocket, Observed, metric};
+use ferrokit_service::signals::Signals;
+use ferrokit_service::systemd::{SOCKET_VARIABLE, Systemd};
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+use crate::options::Options;
+use crate::{Outcome, block_on, sources};
+
+pub(crate) fn run(options: &Options) -> Outcome {
+    let config = options.node_config()?;
+    let log = options.start_log()?;
+    tracing::debug!(?config, "starting");
+    // They are no error: Kubernetes sets such variables for a service named ferrokit-node.
+    let unknown = sources::unknown_variables();
+    if !unknown.is_empty() {
+        tracing::warn!(names = %unknown.join(","), "unknown variables are ignored");
+    }
+    raise_file_limit();
+    let systemd =
+        Systemd::from_environment().map_err(|error| format!("{SOCKET_VARIABLE}: {error}"))?;
+    let report = Arc::new(Report::default());
+    if let Some(socket) = MetricsSocket::bind(options.metrics_addr.as_deref().unwrap_or_default())?
+    {
+        // Its thread answers until the process ends.
+        let server = socket.serve(Arc::<Report>::clone(&report), Env::system().spawner.as_ref())?;
+        tracing::info!(address = %server.address(), "metrics are served");
+    }
+    let node = block_on(until_signal(config, &log, &systemd, &report))?;
+    systemd.stopping();
+    if let Some(node) = node {
+        node.drain(options.shutdown_timeout.0)?;
+    }
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Returns no node if the signal came while the engine was being opened. That leaves the engine's
+/// files as a crash would.
+async fn until_signal(
+    config: Config,
+    log: &Log,
+    systemd: &Systemd,
+    report: &Report,
+) -> Outcome<Option<Node>> {
+    // The handlers come first, so that from the node's first answer on a signal drains it.
+    let mut signals = Signals::new()?;
+    systemd.loading();
+    let node = tokio::select! {
+        biased;
+        node = tokio::task::spawn_blocking(move || Node::start(config)) => node??,
+        signal = signals.received(|| log.reopen()) => {
+            tracing::info!(?signal, "stopping before the engine is open");
+            return Ok(None);
+        }
+    };
+    report.0.get_or_init(|| node.monitor());
+    let addresses: Vec<String> = node.addresses().iter().map(ToString::to_string).collect();
+    // Scripts wait for this line and take the addresses from it: the manual promises it.
+    tracing::info!(listen = %addresses.join(","), "ready to accept connections");
+    systemd.ready();
+    let signal = signals.received(|| log.reopen()).await;
+    tracing::info!(?signal, "stopping");
+    Ok(Some(node))
+}
+
+/// Under the usual soft limit of 1024, connections could leave the engine no file to open.
+fn raise_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::warn!(%error, "the limit of open files is not raised");
+    }
+}
+
+/// Answers for the node, also before its engine is open.
+#[derive(Default)]
+struct Report(OnceLock<Monitor>);
+
+impl Observed for Report {
+    fn metrics(&self) -> Pin<Box<dyn Future<Output = String> + '_>> {
+        let monitor = self.0.get();
+        let mut text = monitor.map(Monitor::metrics).unwrap_or_default();
+        let help = "Whether the engine is not open yet";
+        metric(&mut text, "node_loading", "gauge", help, monitor.is_none().into());
+        Box::pin(std::future::ready(text))
+    }
+
+    fn trouble(&self) -> Option<String> {
+        match self.0.get() {
+            Some(monitor) => monitor.health().err(),
+            None => Some("the engine is not open yet".to_owned()),
+        }
+    }
+}

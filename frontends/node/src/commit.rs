@@ -1,0 +1,114 @@
+//! [`Commit`]: a commit request that has been checked.
+
+use bytes::Bytes;
+use ferrokit_engine::{KeyspaceId, Mutation, Sequence, StampAt};
+use ferrokit_proto::TransactionId;
+use ferrokit_proto::v1::{self, CommitRequest, Limits, Operation, Range, Reason};
+use tonic::Result;
+
+pub(crate) struct Commit {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) id: Option<TransactionId>,
+    pub(crate) read_timestamp: Option<Sequence>,
+    pub(crate) after_timestamp: Option<Sequence>,
+    pub(crate) read_keys: Vec<Bytes>,
+    pub(crate) read_ranges: Vec<Range>,
+    pub(crate) writes: Vec<Write>,
+    pub(crate) write_conflicts: Vec<Range>,
+    pub(crate) items: usize,
+    pub(crate) bytes: usize,
+}
+
+pub(crate) enum Write {
+    Set(Bytes, Bytes),
+    Clear(Bytes),
+    ClearRange(Range),
+    Stamped(Bytes, Bytes, StampAt),
+    Mutate(Bytes, Mutation, Bytes),
+}
+
+impl Commit {
+    pub(crate) fn check(
+        keyspace: KeyspaceId,
+        request: CommitRequest,
+        limits: &Limits,
+    ) -> Result<Self> {
+        let CommitRequest { read_keys, mut read_ranges, writes, .. } = request;
+        let mut write_conflicts = request.write_conflict_ranges;
+        let reads = read_keys.len() + read_ranges.len();
+        if request.read_timestamp == 0 && reads > 0 {
+            return Err(Reason::Invalid.status("a commit with reads needs their read_timestamp"));
+        }
+        let id = request.transaction_id[..].try_into().ok().map(TransactionId);
+        if id.is_none() && !request.transaction_id.is_empty() {
+            return Err(Reason::Invalid.status("a transaction id has 16 bytes"));
+        }
+        let (items, mut bytes) = (reads + writes.len() + write_conflicts.len(), 0);
+        for key in &read_keys {
+            limits.check_key(key)?;
+            bytes += key.len();
+        }
+        for range in read_ranges.iter().chain(&write_conflicts) {
+            limits.check_range(range)?;
+            bytes += range.bytes();
+        }
+        for write in &writes {
+            bytes += write.key.len() + write.value.len() + write.end.as_ref().map_or(0, Bytes::len);
+        }
+        limits.check_transaction(items, bytes)?;
+        read_ranges.retain(|range| !range.is_empty());
+        write_conflicts.retain(|range| !range.is_empty());
+        let writes =
+            writes.into_iter().map(|it| Write::check(it, limits)).collect::<Result<_>>()?;
+        let given = |timestamp| (timestamp > 0).then_some(Sequence(timestamp));
+        Ok(Self {
+            keyspace,
+            id,
+            read_timestamp: given(request.read_timestamp),
+            after_timestamp: given(request.after_timestamp),
+            read_keys,
+            read_ranges,
+            writes,
+            write_conflicts,
+            items,
+            bytes,
+        })
+    }
+
+    pub(crate) fn clears_ranges(&self) -> bool {
+        self.writes.iter().any(|write| matches!(write, Write::ClearRange(_)))
+    }
+}
+
+impl Write {
+    fn check(write: v1::Write, limits: &Limits) -> Result<Self> {
+        let v1::Write { operation, key, value, end, stamp_offset } = write;
+        let operation = Operation::try_from(operation)
+            .map_err(|_| Reason::Invalid.status(format!("there is no operation {operation}")))?;
+        if operation != Operation::ClearRange {
+            limits.check_key(&key)?;
+        }
+        limits.check_value(&value)?;
+        Ok(match (operation, operation.mutation(), end, stamp_offset as usize) {
+            (_, Some(mutation), None, 0) => Self::Mutate(key, mutation, value),
+            (Operation::Set, _, None, 0) => Self::Set(key, value),
+            (Operation::Clear, _, None, 0) if value.is_empty() => Self::Clear(key),
+            (Operation::ClearRange, _, end, 0) if value.is_empty() => {
+                let range = Range { begin: key, end };
+                limits.check_range(&range)?;
+                Self::ClearRange(range)
+            }
+            (Operation::SetVersionstampedKey, _, None, at) => {
+                Self::Stamped(key, value, StampAt::Key(at))
+            }
+            (Operation::SetVersionstampedValue, _, None, at) => {
+                Self::Stamped(key, value, StampAt::Value(at))
+            }
+            _ => {
+                let message =
+                    format!("{} has a field that it does not use", operation.as_str_name());
+                return Err(Reason::Invalid.status(message));
+            }
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! [`Window`]: the timestamps that can be read. Its lower end only rises.
+//!
+//! It is a queue of slices of time. Each keeps the versions from its beginning on. While no read
+//! timestamps are handed out the queue is empty, and writes keep no versions.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ferrokit_engine::{Clock, Sequence};
+use ferrokit_proto::v1::Reason;
+use tonic::Result;
+
+use crate::lock;
+use crate::storage::{Retained, Storage};
+
+const SLICES_PER_AGE: u32 = 10;
+
+pub(super) struct Window {
+    storage: Arc<dyn Storage>,
+    clock: Arc<dyn Clock>,
+    age: Duration,
+    /// Locked before `slices`.
+    extending: tokio::sync::Mutex<()>,
+    slices: Mutex<VecDeque<Slice>>,
+}
+
+struct Slice {
+    retained: Retained,
+    /// Until then it hands out timestamps.
+    end: Duration,
+}
+
+impl Window {
+    pub(super) fn new(storage: Arc<dyn Storage>, clock: Arc<dyn Clock>, age: Duration) -> Self {
+        Self { storage, clock, age, extending: Default::default(), slices: Mutex::default() }
+    }
+
+    pub(super) async fn read_timestamp(&self) -> Result<Sequence> {
+        if let Some(timestamp) = self.current() {
+            return Ok(timestamp);
+        }
+        let _extending = self.extending.lock().await;
+        if let Some(timestamp) = self.current() {
+            return Ok(timestamp);
+        }
+        let retained = self.storage.retain().await?;
+        let (timestamp, end) = (retained.from, self.clock.monotonic() + self.age / SLICES_PER_AGE);
+        lock(&self.slices).push_back(Slice { retained, end });
+        Ok(timestamp)
+    }
+
+    pub(super) fn check(&self, timestamp: Sequence) -> Result<()> {
+        if lock(&self.slices).front().is_some_and(|oldest| oldest.retained.from <= timestamp) {
+            return Ok(());
+        }
+        Err(Reason::TooOld.status(format!(
+            "the read timestamp is no longer kept: it lasts up to {:?}, and not across a restart",
+            self.age
+        )))
+    }
+
+    /// Drops the slices that are too old. If versions outgrow their memory it drops half of all,
+    /// because writers must not wait for idle transactions.
+    pub(super) fn slide(&self) {
+        if lock(&self.slices).is_empty() {
+            return;
+        }
+        let (is_crowded, now) = (self.storage.is_crowded(), self.clock.monotonic());
+        let mut slices = lock(&self.slices);
+        let old = slices.partition_point(|slice| slice.end + self.age < now);
+        let least = if is_crowded { slices.len().div_ceil(2) } else { 0 };
+        let dropped: Vec<_> = slices.drain(..old.max(least)).collect();
+        drop((slices, dropped));
+    }
+
+    fn current(&self) -> Option<Sequence> {
+        let slices = lock(&self.slices);
+        (self.clock.monotonic() < slices.back()?.end).then(|| self.storage.last_timestamp())
+    }
+}

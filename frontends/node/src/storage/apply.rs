@@ -1,0 +1,159 @@
+//! Applying a commit as one mvcc transaction.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_engine::{
+    Direction, Error, KeyRange, KeyspaceId, KvEngine, KvRead, Mutation, ReadOptions, Result,
+    ScanLimits, Sequence, StampAt, Tier, Transaction, UnixMillis, Update, Versionstamp,
+};
+use ferrokit_mvcc::{BeginOptions, DeferredUpdate, MvccTransaction};
+use ferrokit_proto::TransactionId;
+use ferrokit_proto::v1::{Limits, Namespace, Reason};
+
+use super::local::Store;
+use super::{ID_RETENTION_MS, keyspace_of};
+use crate::commit::{Commit, Write};
+
+/// Maps the ids of recent commits to their versionstamps.
+pub(super) const RECORDS: KeyspaceId = keyspace_of(Namespace::InternalTxn);
+pub(super) const RECORD_BYTES: usize = size_of::<TransactionId>() + Versionstamp::BYTES;
+/// A record outlives its id by this time, so the clock may be set back by as much.
+const CLOCK_MARGIN_MS: u64 = 60_000;
+const ATTEMPTS_MAX: usize = 8;
+const EXPIRY_STEPS_MAX: usize = 64;
+
+const RESULT_OF_MUTATION: &str = "atomic operation";
+const READS_OF_MUTATIONS: &str = "atomic operations";
+
+/// Tells apart the limits that only show while a commit is applied.
+pub(super) fn reason_of_invalid(error: &Error) -> Reason {
+    match error.operation() {
+        RESULT_OF_MUTATION => Reason::ValueTooLarge,
+        READS_OF_MUTATIONS | "delete_range" => Reason::TransactionTooLarge,
+        _ => Reason::Invalid,
+    }
+}
+
+impl Store {
+    pub(super) async fn apply(&self, commit: &Commit) -> tonic::Result<Option<Sequence>> {
+        // Bounds the work of clearing ranges. By then a read timestamp is too old for good.
+        let time = Duration::from_millis(2 * self.description.limits.transaction_age_ms + 1000);
+        let options = BeginOptions::default().blind_writes().name("commit");
+        let options = if commit.clears_ranges() { options.max_age(time) } else { options };
+        if let Some(timestamp) = commit.read_timestamp {
+            return self.attempt(commit, options.timestamp(timestamp)).await;
+        }
+        // A conflict promises that no copy of the request will commit. Without a read timestamp a
+        // copy could, so the client must not hear of one.
+        let deadline = self.clock.monotonic() + time;
+        for _ in 0..ATTEMPTS_MAX {
+            match self.attempt(commit, options).await {
+                Err(status) if Reason::of(&status) == Reason::Conflict => {}
+                outcome => return outcome,
+            }
+            if self.clock.monotonic() > deadline {
+                break;
+            }
+        }
+        Err(Reason::Busy.status("the ranges to clear keep changing, or take too long to read"))
+    }
+
+    /// Scans the expired records, which come first. An engine such as logmap keeps an expired entry
+    /// in memory until an operation meets it. Other engines drop it in a compaction or a purge.
+    pub(super) async fn remove_expired_records(&self) -> Result<()> {
+        let is_in_memory = self.mvcc.capabilities().tiers == [Tier::Memory];
+        let Some(ordered) = self.mvcc.as_ordered().filter(|_| is_in_memory) else { return Ok(()) };
+        let time = self.clock.now().0.saturating_sub(ID_RETENTION_MS + CLOCK_MARGIN_MS);
+        let mut range = KeyRange::half_open(&[], &TransactionId::first_at(UnixMillis(time)).0);
+        for _ in 0..EXPIRY_STEPS_MAX {
+            let (limits, options) = (ScanLimits::entries(1), ReadOptions::APPLIED);
+            let scanned = ordered
+                .scan_with(RECORDS, &range, Direction::Forward, limits, &options, &mut |_, _| ())
+                .await?;
+            let Some(rest) = scanned.rest else { break };
+            range = rest;
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    async fn attempt(
+        &self,
+        commit: &Commit,
+        options: BeginOptions,
+    ) -> tonic::Result<Option<Sequence>> {
+        let mut txn = self.begin(options).await?;
+        self.report(add_conflicts(&mut txn, commit))?;
+        self.report(add_writes(&mut txn, commit, self.description.limits).await)?;
+        Ok(self.report(txn.commit_with(self.write_options).await)?.timestamp)
+    }
+}
+
+fn add_conflicts(txn: &mut MvccTransaction, commit: &Commit) -> Result<()> {
+    let keyspace = commit.keyspace;
+    commit.read_keys.iter().try_for_each(|key| txn.add_read_conflict_key(keyspace, key))?;
+    commit.read_ranges.iter().try_for_each(|it| txn.add_read_conflict(keyspace, &it.into()))?;
+    commit.write_conflicts.iter().try_for_each(|it| txn.add_write_conflict(keyspace, &it.into()))
+}
+
+async fn add_writes(txn: &mut MvccTransaction, commit: &Commit, limits: Limits) -> Result<()> {
+    let keyspace = commit.keyspace;
+    let mut room = (limits.transaction_bytes as usize).saturating_sub(commit.bytes);
+    let (mut mutated, mut read_bytes) = (HashSet::new(), None);
+    for write in &commit.writes {
+        match write {
+            Write::Set(key, value) => txn.put(keyspace, key, value, None)?,
+            Write::Clear(key) => txn.delete(keyspace, key)?,
+            Write::ClearRange(range) if range.is_empty() => {}
+            Write::ClearRange(range) => {
+                let bytes = Box::pin(txn.delete_range(keyspace, &range.into(), room)).await?;
+                room = room.saturating_sub(bytes);
+            }
+            Write::Stamped(key, value, at) => {
+                txn.put_versionstamped(keyspace, key, value, None, *at)?
+            }
+            Write::Mutate(key, mutation, operand) => {
+                let counter = mutated
+                    .insert(&key[..])
+                    .then(|| Arc::clone(read_bytes.get_or_insert_default()));
+                let update = limited(*mutation, operand.clone(), counter, limits);
+                txn.update_at_commit(keyspace, key, operand.len(), update)?;
+            }
+        }
+    }
+    let Some(id) = commit.id else { return Ok(()) };
+    let expiry = Some(id.time().plus(ID_RETENTION_MS + CLOCK_MARGIN_MS));
+    txn.put_versionstamped(RECORDS, &id.0, &[0; Versionstamp::BYTES], expiry, StampAt::Value(0))
+}
+
+/// A mutation within the node's limits. The first of each key counts the value that it reads,
+/// because a short request could otherwise load gigabytes.
+fn limited(
+    mutation: Mutation,
+    operand: Bytes,
+    read_bytes: Option<Arc<AtomicU64>>,
+    limits: Limits,
+) -> DeferredUpdate {
+    let Limits { value_bytes, transaction_bytes, .. } = limits;
+    Box::new(move |entry, out| {
+        let bytes = entry.map_or(0, |entry| entry.value.len() as u64);
+        let total = read_bytes.as_ref().map(|sum| sum.fetch_add(bytes, Ordering::Relaxed) + bytes);
+        if total > Some(transaction_bytes) {
+            let message = format!("the values to change have more than {transaction_bytes} bytes");
+            return Err(Error::invalid(READS_OF_MUTATIONS, message));
+        }
+        let Some(value) = mutation.apply(entry.map(|entry| entry.value), &operand) else {
+            return Ok(Update::Delete);
+        };
+        if value.len() as u64 > value_bytes {
+            let message = format!("the result has more than {value_bytes} bytes");
+            return Err(Error::invalid(RESULT_OF_MUTATION, message));
+        }
+        *out = value;
+        Ok(Update::Put { expire_at: None })
+    })
+}

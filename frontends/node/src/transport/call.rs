@@ -1,0 +1,234 @@
+//! One call: its admission, its deadline, its cancellation, and the pace of its answer.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use ferrokit_proto::v1::Reason;
+use h2::server::SendResponse;
+use h2::{RecvStream, SendStream};
+use http::{HeaderMap, Request, Response, Uri};
+use http_body::Body as _;
+use http_body_util::BodyExt;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+use tonic::body::Body;
+use tonic::{Result, Status};
+use tracing::Instrument;
+
+use super::budget::Charge;
+use super::connection::Connection;
+use super::request;
+use super::routes::Method;
+
+/// The task of a call, its stream, and a short answer.
+const CALL_BYTES: usize = 6 << 10;
+/// An answer up to this size needs no further charge. So that of a write is never refused.
+const SHORT_ANSWER_BYTES: usize = 1 << 10;
+/// What HTTP/2 needs to queue a message.
+const MESSAGE_OVERHEAD_BYTES: usize = 256;
+/// With so much queued, a call waits until it is written.
+const QUEUED_BYTES_MAX: usize = 4 << 10;
+
+struct Call {
+    connection: Arc<Connection>,
+    method: Method,
+    charge: Arc<Charge>,
+    /// The node's uptime when the call came, and when it must end.
+    started: Duration,
+    deadline: Option<Duration>,
+    respond: SendResponse<Outgoing>,
+    /// Present once the headers are sent.
+    stream: Option<SendStream<Outgoing>>,
+}
+
+/// A message in the queue of HTTP/2, which drops it when it is written.
+pub(super) struct Outgoing {
+    bytes: Bytes,
+    _charge: Arc<Charge>,
+    _written: Option<oneshot::Sender<()>>,
+}
+
+pub(super) fn start(
+    connection: &Arc<Connection>,
+    request: Request<RecvStream>,
+    mut respond: SendResponse<Outgoing>,
+) {
+    let ((head, body), monitor) = (request.into_parts(), &connection.transport.monitor);
+    match admit(connection, &head) {
+        Ok((method, timeout, charge)) => {
+            let span = tracing::debug_span!(
+                "call", ?method, peer = %connection.peer,
+                traceparent = head.headers.get("traceparent").and_then(|it| it.to_str().ok())
+            );
+            let (connection, started) = (Arc::clone(connection), monitor.uptime());
+            let deadline = timeout.map(|timeout| started + timeout);
+            let call =
+                Call { connection, method, charge, started, deadline, respond, stream: None };
+            tokio::task::spawn_local(call.run(body).instrument(span));
+        }
+        Err(status) => {
+            tracing::debug!(peer = %connection.peer, error = status.message(), "a call was refused");
+            monitor.count_failure(&status);
+            _ = respond.send_response(status.into_http(), true);
+        }
+    }
+}
+
+fn admit(
+    connection: &Connection,
+    head: &http::request::Parts,
+) -> Result<(Method, Option<Duration>, Arc<Charge>)> {
+    let method = Method::of(head.uri.path());
+    if connection.transport.access.admits(&head.headers) {
+        connection.is_trusted.store(true, Ordering::Relaxed);
+    } else if !method.is_some_and(Method::is_health) {
+        return Err(Reason::Unauthenticated.status("the token is missing or wrong"));
+    }
+    let method = method.ok_or_else(|| Reason::Unsupported.status("the node has no such method"))?;
+    Ok((method, request::check_head(head)?, connection.account.charge(CALL_BYTES)?))
+}
+
+impl Call {
+    async fn run(mut self, body: RecvStream) {
+        if let Err(status) = self.answer(body).await {
+            tracing::debug!(code = ?status.code(), error = status.message(), "failed");
+            self.connection.transport.monitor.count_failure(&status);
+            self.send_failure(status);
+        }
+        let monitor = &self.connection.transport.monitor;
+        let micros = monitor.uptime().saturating_sub(self.started).as_micros() as u64;
+        monitor.count_call(self.connection.worker, self.method, micros);
+        tracing::debug!(micros, "ended");
+    }
+
+    async fn answer(&mut self, body: RecvStream) -> Result<()> {
+        let (charge, patience) =
+            (Arc::clone(&self.charge), self.connection.transport.stall_timeout);
+        let body = tokio::select! {
+            biased;
+            body = request::receive(self.method, body, &charge) => body?,
+            status = self.interruption(Some(patience)) => return Err(status),
+        };
+        if self.time_left() == Some(Duration::ZERO) {
+            return Err(Status::deadline_exceeded("the deadline has passed"));
+        }
+        let mut request = Request::new(body);
+        *request.uri_mut() = Uri::from_static(self.method.path());
+        let response = self.connection.transport.routes.call(self.method, request);
+        let may_stop = self.method.may_be_interrupted();
+        let Ok(response) = tokio::select! {
+            biased;
+            response = response => response,
+            status = self.interruption(None), if may_stop => return Err(status),
+        };
+        let (head, body) = response.into_parts();
+        check_status(&head.headers)?;
+        let sent = self.respond.send_response(Response::from_parts(head, ()), body.is_end_stream());
+        self.stream = Some(sent.map_err(request::gone)?);
+        self.send_body(body).await
+    }
+
+    /// Asks for the next message only when the client has taken the earlier ones.
+    async fn send_body(&mut self, mut body: Body) -> Result<()> {
+        let (mut queued, mut charged) = (0, SHORT_ANSWER_BYTES);
+        loop {
+            let frame = tokio::select! {
+                biased;
+                frame = body.frame() => frame.transpose()?,
+                status = self.interruption(None) => return Err(status),
+            };
+            let (Some(frame), Some(stream)) = (frame, &mut self.stream) else { return Ok(()) };
+            let bytes = match frame.into_data() {
+                Ok(bytes) => bytes,
+                Err(frame) => {
+                    let trailers = frame.into_trailers().unwrap_or_default();
+                    check_status(&trailers)?;
+                    return stream.send_trailers(trailers).map_err(request::gone);
+                }
+            };
+            // The charge does not shrink, because the encoder keeps its buffer.
+            queued += bytes.len() + MESSAGE_OVERHEAD_BYTES;
+            if queued > charged {
+                self.charge.add(queued - charged)?;
+                charged = queued;
+            }
+            let (_written, written) = (queued > QUEUED_BYTES_MAX).then(oneshot::channel).unzip();
+            let message = Outgoing { bytes, _charge: Arc::clone(&self.charge), _written };
+            stream.send_data(message, false).map_err(request::gone)?;
+            if let Some(written) = written {
+                self.wait_for(written).await?;
+                queued = 0;
+            }
+        }
+    }
+
+    async fn wait_for(&mut self, written: oneshot::Receiver<()>) -> Result<()> {
+        let status = tokio::select! {
+            biased;
+            status = self.interruption(Some(self.connection.transport.stall_timeout)) => status,
+            _ = written => return Ok(()),
+        };
+        // Trailers would queue behind the message. A reset frees it.
+        self.respond.send_reset(h2::Reason::CANCEL);
+        Err(status)
+    }
+
+    /// Completes if the client cancels, the deadline passes, or `patience` runs out. A call that
+    /// never waits does not poll this, and so sets no timer.
+    async fn interruption(&mut self, patience: Option<Duration>) -> Status {
+        let limits = [
+            self.time_left().zip(Some("the deadline has passed")),
+            patience.zip(Some("the client has stalled")),
+        ];
+        let reset = poll_fn(|cx| match &mut self.stream {
+            Some(stream) => stream.poll_reset(cx),
+            None => self.respond.poll_reset(cx),
+        });
+        match limits.into_iter().flatten().min() {
+            None => _ = reset.await,
+            Some((time, message)) => tokio::select! {
+                _ = reset => {}
+                () = sleep(time) => return Status::deadline_exceeded(message),
+            },
+        }
+        Status::cancelled("the client has cancelled the call")
+    }
+
+    fn time_left(&self) -> Option<Duration> {
+        Some(self.deadline?.saturating_sub(self.connection.transport.monitor.uptime()))
+    }
+
+    /// Sending fails only if the stream is already closed.
+    fn send_failure(&mut self, status: Status) {
+        let mut trailers = HeaderMap::new();
+        match &mut self.stream {
+            None => _ = self.respond.send_response(status.into_http(), true),
+            Some(stream) => {
+                _ = status.add_header(&mut trailers).map(|()| stream.send_trailers(trailers))
+            }
+        }
+    }
+}
+
+/// Returns the failure that a service has put into headers or trailers.
+fn check_status(headers: &HeaderMap) -> Result<()> {
+    let failed = headers.get(Status::GRPC_STATUS).filter(|code| *code != "0");
+    failed.and_then(|_| Status::from_header_map(headers)).map_or(Ok(()), Err)
+}
+
+impl Buf for Outgoing {
+    fn remaining(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.bytes.advance(count);
+    }
+}

@@ -1,0 +1,106 @@
+//! [`Connection`]: one HTTP/2 connection, from its handshake to its end.
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ferrokit_proto::CALLS_PER_CONNECTION;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+use tonic::codegen::StdError;
+
+use super::Transport;
+use super::budget::Account;
+use super::call::{self, Outgoing};
+
+const WINDOW_BYTES: u32 = 512 << 10;
+const HEADERS_BYTES_MAX: u32 = 8 << 10;
+/// Finds clients whose machine has gone, and so ends their watches.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+/// How long a draining node waits for an idle client to confirm the end.
+const LINGER: Duration = Duration::from_millis(250);
+
+trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+type Http2 = h2::server::Connection<Box<dyn Io>, Outgoing>;
+
+pub(super) struct Connection {
+    pub(super) transport: Arc<Transport>,
+    pub(super) account: Arc<Account>,
+    pub(super) peer: SocketAddr,
+    pub(super) worker: usize,
+    /// Whether a call has passed the check of tokens. Other connections cannot keep their place.
+    pub(super) is_trusted: AtomicBool,
+}
+
+impl Connection {
+    pub(super) async fn serve(
+        self: Arc<Self>,
+        stream: std::net::TcpStream,
+    ) -> Result<(), StdError> {
+        let (controller, stall_timeout) =
+            (&self.transport.controller, self.transport.stall_timeout);
+        let mut resigned = controller.resigned();
+        let mut probation = pin!(async {
+            sleep(stall_timeout).await;
+            if self.is_trusted.load(Ordering::Relaxed) {
+                std::future::pending::<()>().await;
+            }
+        });
+        let mut http2 = tokio::select! {
+            http2 = self.handshake(stream) => http2?,
+            () = &mut probation => return Err("the handshake took too long".into()),
+            _ = &mut resigned => return Ok(()),
+        };
+        tokio::select! {
+            biased;
+            ended = self.accept_calls(&mut http2) => return ended,
+            () = probation => {}
+            _ = resigned => {}
+        }
+        http2.graceful_shutdown();
+        let mut was_idle = self.account.is_idle();
+        loop {
+            if let Ok(ended) = timeout(LINGER, self.accept_calls(&mut http2)).await {
+                return ended;
+            }
+            let is_idle = self.account.is_idle();
+            if was_idle && is_idle || !self.is_trusted.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            was_idle = is_idle;
+        }
+    }
+
+    async fn handshake(&self, stream: std::net::TcpStream) -> Result<Http2, StdError> {
+        stream.set_nodelay(true)?;
+        SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
+        let stream = TcpStream::from_std(stream)?;
+        let io: Box<dyn Io> = match &self.transport.access.tls {
+            Some(tls) => Box::new(tls.accept(stream).await?),
+            None => Box::new(stream),
+        };
+        let handshake = h2::server::Builder::new()
+            .max_concurrent_streams(CALLS_PER_CONNECTION)
+            // A client may cancel all its calls at once.
+            .max_pending_accept_reset_streams(CALLS_PER_CONNECTION as usize)
+            .max_concurrent_reset_streams(CALLS_PER_CONNECTION as usize)
+            .max_header_list_size(HEADERS_BYTES_MAX)
+            .initial_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .handshake(io);
+        Ok(handshake.await?)
+    }
+
+    async fn accept_calls(self: &Arc<Self>, http2: &mut Http2) -> Result<(), StdError> {
+        while let Some((request, respond)) = http2.accept().await.transpose()? {
+            call::start(self, request, respond);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,32 @@
+//! From sockets to tonic's services.
+//!
+//! The node drives HTTP/2 itself, because it must account for the memory of a call from its first
+//! byte until its answer is written, and end the calls of clients that stall.
+
+mod access;
+mod budget;
+mod call;
+mod connection;
+mod listener;
+mod request;
+mod routes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use self::access::Access;
+pub(crate) use self::budget::{Budget, LARGEST_CALL_BYTES};
+pub(crate) use self::listener::Listener;
+pub(crate) use self::routes::{Method, Routes};
+use crate::controller::Controller;
+use crate::monitor::Monitor;
+
+/// What all connections share.
+pub(crate) struct Transport {
+    pub(crate) routes: Routes,
+    pub(crate) access: Access,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) controller: Arc<dyn Controller>,
+    pub(crate) monitor: Monitor,
+    pub(crate) stall_timeout: Duration,
+}

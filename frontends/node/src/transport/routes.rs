@@ -1,0 +1,112 @@
+//! [`Routes`]: the service of each [`Method`].
+
+use std::convert::Infallible;
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_proto::v1::node_server::NodeServer;
+use http::{Request, Response};
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, Service};
+use tonic_health::pb::health_server::HealthServer;
+use tonic_health::server::{HealthReporter, HealthService};
+
+use super::request::{MESSAGE_BYTES_MAX, SHORT_MESSAGE_BYTES_MAX};
+use crate::proxy::Proxy;
+
+macro_rules! methods {
+    ($($name:ident = $path:literal,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Method {
+            $($name,)*
+        }
+
+        impl Method {
+            pub(crate) const ALL: &[Self] = &[$(Self::$name,)*];
+
+            pub(super) fn path(self) -> &'static str {
+                match self {
+                    $(Self::$name => $path,)*
+                }
+            }
+        }
+    };
+}
+
+methods! {
+    Get = "/ferrokit.v1.Node/Get",
+    Set = "/ferrokit.v1.Node/Set",
+    Commit = "/ferrokit.v1.Node/Commit",
+    GetRange = "/ferrokit.v1.Node/GetRange",
+    Begin = "/ferrokit.v1.Node/Begin",
+    GetReadVersion = "/ferrokit.v1.Node/GetReadVersion",
+    Watch = "/ferrokit.v1.Node/Watch",
+    Clear = "/ferrokit.v1.Node/Clear",
+    ClearRange = "/ferrokit.v1.Node/ClearRange",
+    Status = "/ferrokit.v1.Node/Status",
+    Backup = "/ferrokit.v1.Node/Backup",
+    HealthCheck = "/grpc.health.v1.Health/Check",
+    HealthWatch = "/grpc.health.v1.Health/Watch",
+    Reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    ReflectionAlpha = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+}
+
+impl Method {
+    pub(super) fn of(path: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|method| method.path() == path)
+    }
+
+    pub(super) fn is_health(self) -> bool {
+        matches!(self, Self::HealthCheck | Self::HealthWatch)
+    }
+
+    /// A commit that has begun runs to its end, so that a copy of it finds its outcome.
+    pub(super) fn may_be_interrupted(self) -> bool {
+        !matches!(self, Self::Commit | Self::ClearRange)
+    }
+}
+
+type Answer = BoxFuture<Response<Body>, Infallible>;
+type Route = Box<dyn Fn(Request<Body>) -> Answer + Send + Sync>;
+
+pub(crate) struct Routes {
+    node: Route,
+    health: Route,
+    reflection: Route,
+    reflection_alpha: Route,
+}
+
+impl Routes {
+    pub(crate) fn new(proxy: impl Proxy, health: HealthReporter) -> Result<Self> {
+        let reflection = || {
+            tonic_reflection::server::Builder::configure()
+                .register_encoded_file_descriptor_set(ferrokit_proto::FILE_DESCRIPTOR_SET)
+                .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+        };
+        let failed = |error| Error::invalid("node.reflection", format!("{error}"));
+        let current = reflection().build_v1().map_err(failed)?;
+        let alpha = reflection().build_v1alpha().map_err(failed)?;
+        Ok(Self {
+            node: route(NodeServer::new(proxy).max_decoding_message_size(MESSAGE_BYTES_MAX)),
+            health: route(HealthServer::new(HealthService::from_health_reporter(health))),
+            reflection: route(current.max_decoding_message_size(SHORT_MESSAGE_BYTES_MAX)),
+            reflection_alpha: route(alpha.max_decoding_message_size(SHORT_MESSAGE_BYTES_MAX)),
+        })
+    }
+
+    pub(super) fn call(&self, method: Method, request: Request<Body>) -> Answer {
+        let route = match method {
+            Method::HealthCheck | Method::HealthWatch => &self.health,
+            Method::Reflection => &self.reflection,
+            Method::ReflectionAlpha => &self.reflection_alpha,
+            _ => &self.node,
+        };
+        route(request)
+    }
+}
+
+/// Generated services are always ready.
+fn route(
+    service: impl Service<Request<Body>, Future = Answer> + Clone + Send + Sync + 'static,
+) -> Route {
+    Box::new(move |request| service.clone().call(request))
+}

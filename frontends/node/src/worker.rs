@@ -1,0 +1,59 @@
+//! [`Worker`]: a thread with a runtime of its own, so that a call never changes threads.
+//!
+//! Its tasks run in a `LocalSet`. The end of a sync wakes many calls from another thread. A set then
+//! takes one system call for all of them, where the runtime takes one for each.
+
+use std::thread::JoinHandle;
+
+use ferrokit_engine::{Env, Error, Result};
+use futures_util::future::BoxFuture;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::mpsc;
+use tokio::task::{LocalSet, spawn_local};
+
+/// The threads of a worker for long commits. They bound the memory of clearing ranges.
+const LONG_COMMITS_MAX: usize = 4;
+
+enum Order {
+    Run(BoxFuture<'static, ()>),
+    Stop,
+}
+
+#[derive(Clone)]
+pub(crate) struct Worker {
+    /// The limit of connections bounds this queue.
+    orders: mpsc::UnboundedSender<Order>,
+    pub(crate) runtime: Handle,
+}
+
+impl Worker {
+    pub(crate) fn start(env: &Env, name: &str) -> Result<(Self, JoinHandle<()>)> {
+        let failed = |error| Error::io("node.start", error);
+        let mut builder = Builder::new_current_thread();
+        builder.enable_all().max_blocking_threads(LONG_COMMITS_MAX).thread_name("node-commit");
+        let runtime = builder.build().map_err(failed)?;
+        let (orders, mut received) = mpsc::unbounded_channel();
+        let worker = Self { orders, runtime: runtime.handle().clone() };
+        let serve = async move {
+            while let Some(Order::Run(task)) = received.recv().await {
+                spawn_local(task);
+            }
+        };
+        let run = Box::new(move || {
+            // Unfinished tasks are dropped with the set, and may use the runtime then.
+            let _context = runtime.enter();
+            LocalSet::new().block_on(&runtime, serve);
+        });
+        Ok((worker, env.spawner.spawn(name, run).map_err(failed)?))
+    }
+
+    /// A worker that has stopped drops the task.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        _ = self.orders.send(Order::Run(Box::pin(task)));
+    }
+
+    /// Ends the thread, and drops its tasks.
+    pub(crate) fn stop(&self) {
+        _ = self.orders.send(Order::Stop);
+    }
+}

@@ -1,0 +1,72 @@
+//! TLS and tokens.
+
+use ferrokit_client::ErrorKind;
+use ferrokit_node::Tls;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+
+use crate::support::{Served, config, connect, kind};
+
+/// Each has a key and its self-signed certificate for `node.test`.
+const OWN: &[u8] = include_bytes!("../fixtures/self-signed.pem");
+const STRANGER: &[u8] = include_bytes!("../fixtures/stranger.pem");
+
+fn tls(client_ca: Option<&[u8]>) -> Option<Tls> {
+    Some(Tls {
+        certificate_pem: OWN.into(),
+        key_pem: OWN.into(),
+        client_ca_pem: client_ca.map(Vec::from),
+    })
+}
+
+#[test]
+fn only_this_machine_is_served_without_tls_or_a_token() {
+    let mut config = config("memory:");
+    config.listen.push(([0, 0, 0, 0], 0).into());
+    assert!(config.check().unwrap_err().to_string().contains("set TLS or a token"));
+    for (token, is_valid) in [("", false), ("secret", true)] {
+        config.tokens = vec![token.into()];
+        assert_eq!(config.check().is_ok(), is_valid);
+    }
+    (config.tokens, config.tls) = (Vec::new(), tls(None));
+    config.check().unwrap();
+}
+
+#[tokio::test]
+async fn all_but_health_needs_a_whole_token() {
+    let served = Served::with("memory:", |config| config.tokens = vec!["old".into(), "new".into()]);
+    let with = async |token: Option<&str>| {
+        connect(served.address(), &|it| it.token = token.map(String::from)).await
+    };
+    for wrong in [None, Some(""), Some("ol"), Some("older"), Some("OLD")] {
+        assert_eq!(kind(with(wrong).await), ErrorKind::Denied);
+    }
+    for right in ["old", "new"] {
+        with(Some(right)).await.unwrap().watch("a").await.unwrap();
+    }
+    HealthClient::new(served.channel()).check(HealthCheckRequest::default()).await.unwrap();
+}
+
+#[tokio::test]
+async fn both_sides_check_certificates() {
+    let simple = Served::with("memory:", |config| config.tls = tls(None));
+    let mutual = Served::with("memory:", |config| config.tls = tls(Some(OWN)));
+    for (served, ca, name, identity, connects) in [
+        (&simple, OWN, "node.test", None, true),
+        (&simple, OWN, "other.test", None, false),
+        (&simple, STRANGER, "node.test", None, false),
+        (&mutual, OWN, "node.test", Some(OWN), true),
+        (&mutual, OWN, "node.test", Some(STRANGER), false),
+        (&mutual, OWN, "node.test", None, false),
+    ] {
+        let identity_pem = identity.map(|pem| (pem.into(), pem.into()));
+        let tls = ferrokit_client::Tls {
+            ca_pem: ca.into(),
+            identity_pem,
+            server_name: Some(name.into()),
+        };
+        let client = connect(served.address(), &|it| it.tls = Some(tls.clone())).await;
+        assert_eq!(client.is_ok(), connects, "{client:?}");
+    }
+    assert_eq!(kind(connect(simple.address(), &|_| ()).await), ErrorKind::Unavailable);
+}

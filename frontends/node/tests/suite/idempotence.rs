@@ -1,0 +1,126 @@
+//! Commits that arrive more than once, and answers that never do.
+
+use std::time::Duration;
+
+use ferrokit_client::{ErrorKind, Txn};
+use ferrokit_proto::v1::{BeginRequest, CommitRequest, Operation, Reason};
+use futures_util::future::join_all;
+
+use crate::relay::{Network, Relay};
+use crate::support::{LSM, Served, commit, connect, kind, reason, until, write};
+
+/// Appends to a key. If it `reads`, it conflicts with its own first copy.
+async fn append(served: &Served, reads: bool) -> CommitRequest {
+    let begun = served.stub().begin(BeginRequest::default()).await.unwrap().into_inner();
+    let mut request = commit(vec![write(Operation::Append, "log", "x")]);
+    request.transaction_id = begun.transaction_id;
+    if reads {
+        (request.read_timestamp, request.read_keys) = (begun.read_timestamp, vec!["log".into()]);
+    }
+    request
+}
+
+async fn send(served: &Served, request: &CommitRequest) -> tonic::Result<Vec<u8>> {
+    Ok(served.stub().commit(request.clone()).await?.into_inner().versionstamp.into())
+}
+
+#[tokio::test]
+async fn copies_get_the_first_result_until_the_id_expires() {
+    for reads in [false, true] {
+        let served = Served::new(LSM);
+        let mut request = append(&served, reads).await;
+        // A long commit, so that the copies overlap.
+        request.writes.extend((0..1000).map(|key| write(Operation::Set, key.to_string(), "")));
+        let stamps = join_all([(); 8].map(|()| send(&served, &request))).await;
+        let stamp = stamps[0].clone().unwrap();
+        assert_eq!(stamp.len(), 10);
+        stamps.into_iter().for_each(|other| assert_eq!(other.unwrap(), stamp));
+        served.outlive_transactions().await;
+        assert_eq!(send(&served, &request).await.unwrap(), stamp);
+
+        let served = served.after_power_loss();
+        served.machine.clock().advance(Duration::from_secs(280));
+        assert_eq!(send(&served, &request).await.unwrap(), stamp);
+        served.machine.clock().advance(Duration::from_secs(80));
+        assert_eq!(reason(send(&served, &request).await), Reason::IdExpired);
+        assert_eq!(served.client().await.get("log").await.unwrap().unwrap(), "x");
+    }
+}
+
+#[tokio::test]
+async fn a_commit_that_was_too_old_stays_so_on_an_idle_store_and_after_a_restart() {
+    let served = Served::new(LSM);
+    let first = append(&served, true).await;
+    served.outlive_transactions().await;
+    assert_eq!(reason(send(&served, &first).await), Reason::TooOld);
+    let second = append(&served, true).await;
+    assert_eq!(reason(send(&served, &first).await), Reason::TooOld);
+
+    let served = served.after_power_loss();
+    let third = append(&served, true).await;
+    assert_eq!(reason(send(&served, &second).await), Reason::TooOld);
+    send(&served, &third).await.unwrap();
+}
+
+#[tokio::test]
+async fn after_a_lost_answer_and_a_restart_the_closure_does_not_run_again() {
+    let served = Served::new(LSM);
+    let relay = &Relay::to(served.address()).await;
+    let (client, mut runs) = (connect(relay.address, &|_| ()).await.unwrap(), 0);
+    let transaction = client.run_transaction(|txn| {
+        runs += 1;
+        assert_eq!(runs, 1);
+        async move {
+            txn.get("count").await?;
+            relay.set(Network::LosesAnswers);
+            txn.add("count", 1).await
+        }
+    });
+    let (outcome, _served) = tokio::join!(transaction, async {
+        until(&|| served.calls("Commit") == 1).await;
+        let served = served.after_power_loss();
+        relay.cut(Some(served.address()));
+        served
+    });
+    outcome.unwrap();
+    assert_eq!(client.get("count").await.unwrap().unwrap()[..], 1_i64.to_le_bytes());
+}
+
+#[tokio::test]
+async fn what_cannot_be_found_out_is_called_unknown() {
+    let served = Served::new("memory:");
+    let relay = Relay::to(served.address()).await;
+    let client = connect(relay.address, &|_| ()).await.unwrap();
+    let lose_answer = async |method, downtime| {
+        relay.set(Network::LosesAnswers);
+        until(&|| served.calls(method) == 1).await;
+        served.machine.clock().advance(Duration::from_secs(downtime));
+        relay.cut(Some(served.address()));
+    };
+    assert_eq!(
+        kind(tokio::join!(lose_answer("Set", 0), client.set("a", "1")).1),
+        ErrorKind::OutcomeUnknown
+    );
+    client.status().await.unwrap();
+    assert_eq!(served.calls("Set"), 1, "a write without an id is not sent again");
+    let add = || client.run_transaction(|txn| async move { txn.add("count", 1).await });
+    assert_eq!(kind(tokio::join!(lose_answer("Commit", 600), add()).1), ErrorKind::OutcomeUnknown);
+
+    // A client with a wrong idea of the node's time learns the right one.
+    served.machine.clock().advance(Duration::from_secs(3600));
+    add().await.unwrap();
+    assert_eq!(client.get("count").await.unwrap().unwrap()[..], 2_i64.to_le_bytes());
+}
+
+#[tokio::test]
+async fn expired_records_leave_an_engine_that_does_not_look_for_them() {
+    let served = Served::new("logmap:/data");
+    let (client, bytes) = (served.client().await, || served.metric("engine_data_bytes"));
+    let add = || client.run_transaction(|txn| async move { txn.add("count", 1).await });
+    add().await.unwrap();
+    let with_one_record = bytes();
+    add().await.unwrap();
+    served.machine.clock().advance(Duration::from_secs(400));
+    add().await.unwrap();
+    until(&|| bytes() == with_one_record).await;
+}

@@ -1,0 +1,16 @@
+//! The node, its client and its program, over real sockets.
+
+#![cfg(test)]
+#![expect(clippy::disallowed_methods, reason = "real processes, their files and their time")]
+
+mod access;
+mod api;
+mod hostile;
+mod idempotence;
+mod isolation;
+mod lifecycle;
+mod process;
+mod program;
+mod relay;
+mod support;
+mod transactions;

@@ -1,0 +1,29 @@
+//! The gRPC API of ferrokit-node: what is generated from `node.proto`, and the rules that node and
+//! client share. Rust programs usually want `ferrokit-client`.
+
+#![forbid(unsafe_code)]
+
+mod codec;
+mod convert;
+mod limits;
+mod reason;
+mod transaction_id;
+
+pub use limits::{KEY_BYTES_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_ITEMS_MAX, VALUE_BYTES_MAX};
+pub use reason::REASON_HEADER;
+pub use transaction_id::TransactionId;
+
+/// The package `ferrokit.v1`.
+#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated")]
+pub mod v1 {
+    tonic::include_proto!("ferrokit.v1");
+}
+
+/// The compiled `.proto` with its comments, for reflection.
+pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");
+
+/// The port of a node, unless another is given.
+pub const DEFAULT_PORT: u16 = 7420;
+
+/// The calls that a connection carries at a time. HTTP/2 makes further ones wait in the client.
+pub const CALLS_PER_CONNECTION: u32 = 256;

@@ -1,0 +1,42 @@
+//! How a [`Reason`] travels in a gRPC status.
+
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
+
+use crate::v1::Reason;
+
+/// The metadata that names the reason of a failure.
+pub const REASON_HEADER: &str = "ferrokit-reason";
+
+impl Reason {
+    /// The reason of a failure. It is `Unspecified` for those of the network.
+    pub fn of(status: &Status) -> Self {
+        let name = status.metadata().get(REASON_HEADER).and_then(|name| name.to_str().ok());
+        name.and_then(Self::from_str_name).unwrap_or_default()
+    }
+
+    /// A failure with this reason.
+    #[cold]
+    pub fn status(self, message: impl Into<String>) -> Status {
+        let mut status = Status::new(self.code(), message);
+        status.metadata_mut().insert(REASON_HEADER, MetadataValue::from_static(self.as_str_name()));
+        status
+    }
+
+    fn code(self) -> Code {
+        match self {
+            Self::Unspecified => Code::Unknown,
+            Self::Conflict | Self::TooOld => Code::Aborted,
+            Self::WrongEpoch | Self::IdExpired => Code::FailedPrecondition,
+            Self::Busy => Code::ResourceExhausted,
+            Self::Draining => Code::Unavailable,
+            Self::KeyTooLarge | Self::ValueTooLarge | Self::TransactionTooLarge | Self::Invalid => {
+                Code::InvalidArgument
+            }
+            Self::Denied => Code::PermissionDenied,
+            Self::Unauthenticated => Code::Unauthenticated,
+            Self::Unsupported => Code::Unimplemented,
+            Self::Storage => Code::Internal,
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Commands inside an optimistic transaction of the engine.
+//!
+//! A command [reads from the transaction](Db::upon) and takes no locks. It writes to an [`Overlay`]
+//! of its own, which the transaction [absorbs](WriteSet::absorb) when the command has succeeded. So
+//! a command that fails or is dropped leaves nothing behind.
+//!
+//! Other commands read and then write under the claim of a key, and read pages under their latch.
+//! The commit must not come in between, so it [takes both](WriteSet::lock) for what it writes. It
+//! needs no lock for what it only read: the engine validates that.
+//!
+//! The observer learns of modified keys. Keyspace events are not sent.
+
+use async_lock::RwLockWriteGuard;
+use ferrokit_engine::{
+    Durability, KeyRange, KeyspaceId, KvRead, Result, Transaction, UnixMillis, Versionstamp,
+    WriteOptions,
+};
+use smallvec::SmallVec;
+
+use crate::claims::{Claim, Claimed};
+use crate::collection::{CollectionId, OWNERS, id_of};
+use crate::key_name::KeyName;
+use crate::overlay::Overlay;
+use crate::stripes::BatchWrite;
+use crate::{ClientId, Db, Expiry, Store};
+
+/// An entry that no command reads or removes, for the counter of commit timestamps. Its key is too
+/// short to be taken for the owner record of a collection.
+pub const TIMESTAMP_COUNTER: (KeyspaceId, &[u8]) = (OWNERS, b"stamps");
+
+/// Up to this many writes, repeated ones are merged only by the commit.
+const UNMERGED_MIN: usize = 1024;
+
+impl<'s> Db<'s> {
+    /// This view, reading from `base` instead of the engine, and writing to `overlay`. The time of
+    /// `base` is `now`. Commands on whole databases must not be used with it.
+    #[must_use]
+    pub fn upon(mut self, base: &'s dyn KvRead, now: UnixMillis, overlay: &'s mut Overlay) -> Self {
+        // This also sends every read through the overlay.
+        overlay.freeze_time(now);
+        self.base = Some(base);
+        self.inside(overlay)
+    }
+
+    /// Names a collection whose head this command removes. 0 is ignored.
+    #[inline]
+    pub(crate) fn suspect(&mut self, id: CollectionId) {
+        match self.overlay.as_deref_mut() {
+            // No claim keeps the reclaimer from looking before the commit.
+            Some(overlay) if id != 0 && self.base.is_some() => overlay.suspects.push(id),
+            _ => self.store.paging.reclaimer.suspect(id),
+        }
+    }
+}
+
+/// The keys that an optimistic transaction has written.
+#[derive(Debug, Default)]
+pub struct WriteSet {
+    writes: SmallVec<[(KeyName, Expiry); 2]>,
+    /// Keys with the offsets of their versionstamps.
+    stamped: Vec<(KeyName, usize)>,
+    suspects: Vec<CollectionId>,
+    merged_len: usize,
+    /// Writes must then keep their places. The transaction limits their number.
+    is_marked: bool,
+}
+
+/// A state of a [`WriteSet`] that it can go back to.
+#[derive(Debug, Clone, Copy)]
+pub struct Mark {
+    writes: usize,
+    stamped: usize,
+    suspects: usize,
+}
+
+impl WriteSet {
+    /// Records a write that the transaction has accepted.
+    pub fn note(&mut self, keyspace: KeyspaceId, key: &[u8], expiry: Expiry) {
+        self.writes.push((KeyName::new(keyspace, key), expiry));
+        if !self.is_marked && self.writes.len() > UNMERGED_MIN.max(2 * self.merged_len) {
+            self.merge();
+        }
+    }
+
+    /// Records the write of a key that gets the versionstamp at `offset`. It is not locked, because
+    /// nobody knows it before the commit.
+    pub fn note_stamped(&mut self, keyspace: KeyspaceId, key: &[u8], offset: usize) {
+        self.stamped.push((KeyName::new(keyspace, key), offset));
+    }
+
+    /// Gives the writes of a finished command to the transaction that it ran [upon](Db::upon).
+    ///
+    /// # Errors
+    /// Those of [`Transaction::put`]. The transaction may then have some of the writes, and must
+    /// not commit.
+    pub fn absorb(&mut self, overlay: &Overlay, transaction: &mut dyn Transaction) -> Result<()> {
+        for write in overlay.written() {
+            let KeyName { keyspace, ref key, .. } = write.name;
+            match &write.value {
+                Some(value) => transaction.put(keyspace, key, value, write.expire_at)?,
+                None => transaction.delete(keyspace, key)?,
+            }
+            self.note(keyspace, key, write.expire_at.map_or(Expiry::Remove, Expiry::At));
+        }
+        self.suspects.extend(&overlay.suspects);
+        Ok(())
+    }
+
+    /// The written keys of a range.
+    pub fn keys_in(&self, keyspace: KeyspaceId, range: &KeyRange) -> impl Iterator<Item = &[u8]> {
+        let names = self.writes.iter().map(|(name, _)| name);
+        names
+            .filter(move |it| it.keyspace == keyspace && range.contains(&it.key))
+            .map(|it| &*it.key)
+    }
+
+    /// The present state, for a savepoint of the transaction.
+    pub fn mark(&mut self) -> Mark {
+        self.is_marked = true;
+        Mark {
+            writes: self.writes.len(),
+            stamped: self.stamped.len(),
+            suspects: self.suspects.len(),
+        }
+    }
+
+    /// Forgets the writes after a mark.
+    pub fn rollback_to(&mut self, mark: Mark) {
+        self.writes.truncate(mark.writes);
+        self.stamped.truncate(mark.stamped);
+        self.suspects.truncate(mark.suspects);
+    }
+
+    /// Takes the locks for the commit. A durability of `None` is that of the store.
+    pub async fn lock<'s>(
+        &'s mut self,
+        store: &'s Store,
+        durability: Option<Durability>,
+    ) -> CommitGuard<'s> {
+        self.merge();
+        let claim = match &self.writes[..] {
+            [] => None,
+            [(name, _)] => Some(store.stripes.claim(Claimed::One(name.clone())).await),
+            _ => {
+                let names = self.keys().map(|(name, _)| name.clone()).collect();
+                Some(store.stripes.claim(Claimed::Keys(names)).await)
+            }
+        };
+        let (mut options, mut latches) = (store.write_options(durability), Vec::new());
+        let collections: Vec<_> = self.collections().collect();
+        if !collections.is_empty() {
+            options = store.logged(&options);
+            latches = Box::pin(store.paging.exclude_readers_of(collections)).await;
+        }
+        let keys = self.keys().map(|(name, _)| (name.hash, name.keyspace, &*name.key));
+        CommitGuard {
+            under_way: Some(store.stripes.write_claimed(keys)),
+            store,
+            set: self,
+            options,
+            _latches: latches,
+            _claim: claim,
+        }
+    }
+
+    /// Sorts the writes, and leaves one for each key.
+    fn merge(&mut self) {
+        self.writes.sort_by(|a, b| a.0.cmp(&b.0));
+        self.writes.dedup_by(|later, kept| {
+            let is_same = later.0 == kept.0;
+            if is_same && later.1 != Expiry::Keep {
+                kept.1 = later.1;
+            }
+            is_same
+        });
+        self.merged_len = self.writes.len();
+    }
+
+    /// The writes to databases.
+    fn keys(&self) -> impl Iterator<Item = &(KeyName, Expiry)> {
+        self.writes.iter().filter(|(name, _)| id_of(name.keyspace, &name.key).is_none())
+    }
+
+    fn collections(&self) -> impl Iterator<Item = CollectionId> {
+        self.writes.iter().filter_map(|(name, _)| id_of(name.keyspace, &name.key))
+    }
+}
+
+/// The locks of a commit. Dropping the guard tells waiters, the observer and the reclaimer of the
+/// writes, because a commit that has failed or was cancelled may have taken effect too.
+pub struct CommitGuard<'s> {
+    store: &'s Store,
+    set: &'s WriteSet,
+    options: WriteOptions,
+    /// `None` if there is nothing to tell.
+    under_way: Option<BatchWrite<'s>>,
+    _latches: Vec<RwLockWriteGuard<'s, ()>>,
+    _claim: Option<Claim<'s>>,
+}
+
+impl CommitGuard<'_> {
+    /// The options to commit with. They do not wait for durability.
+    pub fn options(&self) -> WriteOptions {
+        self.options
+    }
+
+    /// Ends a commit that certainly wrote nothing.
+    pub fn refused(mut self) {
+        self.under_way = None;
+    }
+
+    /// Ends a commit that was applied.
+    pub fn applied(self, stamp: Versionstamp) {
+        for (name, offset) in &self.set.stamped {
+            let mut key = name.key.clone();
+            key.iter_mut().skip(*offset).zip(stamp.0).for_each(|(place, byte)| *place = byte);
+            self.store.tell_modified(name.keyspace, &key, ClientId::default());
+        }
+    }
+}
+
+impl Drop for CommitGuard<'_> {
+    fn drop(&mut self) {
+        // The write ends in its stripes before the waiters are told.
+        if self.under_way.take().is_none() {
+            return;
+        }
+        let reclaimer = &self.store.paging.reclaimer;
+        self.set.collections().for_each(|id| reclaimer.note_pages(id));
+        self.set.suspects.iter().for_each(|id| reclaimer.suspect(*id));
+        for (name, expiry) in self.set.keys() {
+            self.store.tell_modified(name.keyspace, &name.key, ClientId::default());
+            if let Expiry::At(at) = *expiry {
+                self.store.note_expiry(name.keyspace, &name.key, at);
+            }
+        }
+    }
+}

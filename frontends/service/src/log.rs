@@ -1,0 +1,146 @@
+//! [`Log`]: the destination, format and level of the log.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, IsTerminal, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use ferrokit_engine::{Error, Result};
+pub use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, Registry, reload};
+
+type Filter = reload::Handle<LevelFilter, Registry>;
+
+/// How events are written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// A line for people.
+    Text,
+    /// A JSON object on a line.
+    Json,
+}
+
+/// The log of the process, if it was set up. Clones refer to the same log.
+#[derive(Debug, Clone, Default)]
+pub struct Log {
+    filter: Option<Arc<Filter>>,
+    output: Option<Output>,
+}
+
+impl Log {
+    /// Sets up the log in a file, or on standard error if `path` is empty. It is coloured only on a
+    /// terminal.
+    ///
+    /// Call it once in a process: a second log has no effect.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the file cannot be opened.
+    pub fn start(path: &str, level: LevelFilter, format: Format) -> Result<Self> {
+        let output = Output::open(path)?;
+        let is_colour_unwanted =
+            std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let is_terminal = output.0.is_none() && io::stderr().is_terminal();
+        let layer = tracing_subscriber::fmt::layer()
+            .with_writer(output.clone())
+            .with_ansi(is_terminal && !is_colour_unwanted)
+            // Such errors would go to standard error, and cause a panic where that is closed.
+            .log_internal_errors(false);
+        let (filter, handle) = reload::Layer::new(level);
+        let layer = match format {
+            Format::Text => layer.boxed(),
+            Format::Json => layer.json().boxed(),
+        };
+        // This fails only if the process has a log already.
+        let _ = tracing_subscriber::registry().with(filter).with(layer).try_init();
+        Ok(Self { filter: Some(Arc::new(handle)), output: Some(output) })
+    }
+
+    /// Changes the level.
+    pub fn set_level(&self, level: LevelFilter) {
+        if let Some(filter) = &self.filter {
+            // This fails only when the log is gone, at the very end.
+            let _ = filter.reload(level);
+        }
+    }
+
+    /// Opens the file again after it was moved away. If that fails, the log stays where it is.
+    pub fn reopen(&self) {
+        let reopened = self.output.as_ref().map_or(Ok(()), Output::reopen);
+        if let Err(error) = reopened {
+            tracing::error!(%error, "the log is not opened again");
+        }
+    }
+}
+
+/// A file that is appended to, or standard error.
+#[derive(Debug, Clone)]
+struct Output(Option<Arc<LogFile>>);
+
+#[derive(Debug)]
+struct LogFile {
+    path: PathBuf,
+    file: Mutex<Arc<File>>,
+}
+
+impl Output {
+    fn open(path: &str) -> Result<Self> {
+        if path.is_empty() {
+            return Ok(Self(None));
+        }
+        let file = append_to(Path::new(path)).map_err(|error| {
+            Error::invalid("--logfile", format!("\"{path}\": {error}; choose another file"))
+        })?;
+        let file = Mutex::new(Arc::new(file));
+        // The path is made absolute: the file may be reopened from another working directory.
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
+        Ok(Self(Some(Arc::new(LogFile { path, file }))))
+    }
+
+    fn reopen(&self) -> io::Result<()> {
+        if let Some(log) = &self.0 {
+            let file = Arc::new(append_to(&log.path)?);
+            *log.file.lock().unwrap_or_else(PoisonError::into_inner) = file;
+        }
+        Ok(())
+    }
+}
+
+fn append_to(path: &Path) -> io::Result<File> {
+    OpenOptions::new().append(true).create(true).open(path)
+}
+
+/// The destination of one event.
+enum LogWriter {
+    File(Arc<File>),
+    Error(io::Stderr),
+}
+
+impl Write for LogWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::File(file) => file.as_ref().write(bytes),
+            Self::Error(error) => error.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<'a> MakeWriter<'a> for Output {
+    type Writer = LogWriter;
+
+    fn make_writer(&'a self) -> LogWriter {
+        match &self.0 {
+            Some(log) => {
+                let file = log.file.lock().unwrap_or_else(PoisonError::into_inner);
+                LogWriter::File(Arc::clone(&file))
+            }
+            None => LogWriter::Error(io::stderr()),
+        }
+    }
+}
