@@ -286,21 +286,25 @@ impl Core {
         self.table.purge_segment(hash, &self.liveness(&writer), &crossbeam_epoch::pin())
     }
 
-    fn liveness<'a>(&self, writer: &'a WriterGuard<'a>) -> RecordLiveness<'a> {
-        RecordLiveness { writer, now: self.clock.now() }
+    fn liveness<'a>(&'a self, writer: &'a WriterGuard<'a>) -> RecordLiveness<'a> {
+        RecordLiveness { writer, clock: &*self.clock }
     }
 }
 
-/// Decides which records are dead at one moment. It holds a writer's guard, so that no keyspace is
-/// cleared meanwhile.
+/// Decides which records are dead. It holds a writer's guard, so that no keyspace is cleared
+/// meanwhile.
 struct RecordLiveness<'a> {
     writer: &'a WriterGuard<'a>,
-    now: UnixMillis,
+    /// Read for each record. An earlier reading could be from before the clock was set back, and
+    /// would then remove live records that were written since.
+    clock: &'a dyn Clock,
 }
 
 impl Liveness for RecordLiveness<'_> {
     fn is_dead(&self, header: &RecordHeader) -> bool {
-        Entry::is_expired_at(header.expire_at, self.now) || self.writer.is_stale(header.physical)
+        self.writer.is_stale(header.physical)
+            || header.expire_at.is_some()
+                && Entry::is_expired_at(header.expire_at, self.clock.now())
     }
 
     fn dropped(&self, header: &RecordHeader) {
@@ -347,5 +351,27 @@ impl Change for Assign<'_> {
 
     fn value(&self) -> &[u8] {
         self.value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_storage::sim::SimMachine;
+
+    use super::*;
+    use crate::{DashConfig, DashEngine};
+
+    #[test]
+    fn a_running_purge_keeps_an_entry_from_after_the_clock_was_set_back() {
+        let machine = SimMachine::new(1);
+        let engine = DashEngine::open(&machine.host(), DashConfig::default()).unwrap();
+        let (core, start) = (&engine.core, machine.clock().now());
+        let writer = core.keyspaces.begin_write();
+        let liveness = core.liveness(&writer);
+        let probe = core.probe(writer.physical(KeyspaceId::DEFAULT), b"k");
+        let header = RecordHeader::new(&probe, 0, Some(UnixMillis(start.0 - 10)));
+        assert!(liveness.is_dead(&header));
+        machine.clock().set_wall(UnixMillis(start.0 - 20));
+        assert!(!liveness.is_dead(&header));
     }
 }

@@ -44,7 +44,7 @@ const CURSOR_BYTES: usize = 9;
 /// Every operation is ready at once. The data live in memory and do not survive the process: the
 /// engine promises [`Durability::Memory`].
 pub struct DashEngine {
-    core: Arc<Core>,
+    pub(crate) core: Arc<Core>,
 }
 
 impl DashEngine {
