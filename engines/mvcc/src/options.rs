@@ -16,7 +16,7 @@ pub struct MvccOptions {
     /// Lock stripes that keys are hashed to, from 1 to 65536. With more stripes, fewer writers of
     /// different keys wait for each other.
     pub stripes: usize,
-    /// Writers that may wait for one stripe. One more gets `Busy`.
+    /// Writers that may wait for one stripe, and as many readers. One more gets `Busy`.
     pub max_waiters: usize,
     /// Snapshots and transactions that may be open at a time. One more gets `Busy`.
     pub max_views: usize,

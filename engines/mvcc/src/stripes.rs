@@ -2,6 +2,9 @@
 //!
 //! A stripe also tells views the timestamp of its last tracked commit. A view that is not older
 //! reads the stripe's keys from the inner engine without any lock.
+//!
+//! A read that waits for a running commit never takes the stripe. So a scan or a watch that its task
+//! no longer polls holds up no writer.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -47,6 +50,8 @@ struct Queue {
     granted: Option<u64>,
     next_waiter: u64,
     waiters: VecDeque<(u64, Waker)>,
+    /// The reads that wait for the next release.
+    readers: VecDeque<(u64, Waker)>,
 }
 
 /// The held stripes. Dropping it hands each to the first waiter in its queue.
@@ -94,8 +99,13 @@ impl Stripes {
     /// Waits until the inner engine has the commits up to `at` of these stripes.
     pub(crate) async fn settle(&self, indexes: std::ops::Range<u32>, at: Timestamp) -> Result<()> {
         for index in indexes {
-            if self.is_applying(index, at) {
-                self.lock_one(index).await?;
+            let is_still_applying = |_| {
+                std::hint::spin_loop();
+                self.is_applying(index, at)
+            };
+            if self.is_applying(index, at) && (0..SPINS).all(is_still_applying) {
+                let mut wait = ReadWait { owner: self, index, at, reader: None };
+                poll_fn(|cx| wait.poll(cx)).await?;
             }
         }
         Ok(())
@@ -154,14 +164,13 @@ impl Stripes {
     #[cold]
     fn hand_over(&self, index: u32) {
         let mut queue = self.queue(index);
-        match queue.waiters.pop_front() {
+        let (next, readers) = (queue.waiters.pop_front(), std::mem::take(&mut queue.readers));
+        match next {
             None => self.stripes[index as usize].state.store(FREE, Release),
-            Some((waiter, waker)) => {
-                queue.granted = Some(waiter);
-                drop(queue);
-                waker.wake();
-            }
+            Some((waiter, _)) => queue.granted = Some(waiter),
         }
+        drop(queue);
+        next.into_iter().chain(readers).for_each(|(_, waker)| waker.wake());
     }
 }
 
@@ -199,8 +208,7 @@ impl Wait<'_> {
                 return Poll::Ready(Ok(()));
             }
             if queue.waiters.len() >= self.owner.max_waiters {
-                let message = "too many writers wait for this key";
-                return Poll::Ready(Err(Error::new(ErrorKind::Busy, "mvcc.lock", message)));
+                return Poll::Ready(Err(busy("too many writers wait for this key")));
             }
             let waiter = *self.waiter.insert(queue.next_waiter);
             queue.next_waiter += 1;
@@ -232,10 +240,60 @@ impl Drop for Wait<'_> {
     }
 }
 
+/// A wait until a stripe has no running commit up to `at`. Dropping it leaves the queue.
+struct ReadWait<'s> {
+    owner: &'s Stripes,
+    index: u32,
+    at: Timestamp,
+    reader: Option<u64>,
+}
+
+impl ReadWait<'_> {
+    fn poll(&mut self, cx: &Context<'_>) -> Poll<Result<()>> {
+        let mut queue = self.owner.queue(self.index);
+        let Some(reader) = self.reader else {
+            // The release of a contended stripe looks at the queue.
+            let state = &self.owner.stripes[self.index as usize].state;
+            if state.compare_exchange(HELD, CONTENDED, AcqRel, Acquire) == Err(FREE)
+                || !self.owner.is_applying(self.index, self.at)
+            {
+                return Poll::Ready(Ok(()));
+            }
+            if queue.readers.len() >= self.owner.max_waiters {
+                return Poll::Ready(Err(busy("too many readers wait for this key")));
+            }
+            let reader = *self.reader.insert(queue.next_waiter);
+            queue.next_waiter += 1;
+            queue.readers.push_back((reader, cx.waker().clone()));
+            return Poll::Pending;
+        };
+        let Ok(place) = queue.readers.binary_search_by_key(&reader, |(queued, _)| *queued) else {
+            self.reader = None;
+            return Poll::Ready(Ok(()));
+        };
+        queue.readers[place].1.clone_from(cx.waker());
+        Poll::Pending
+    }
+}
+
+impl Drop for ReadWait<'_> {
+    fn drop(&mut self) {
+        if let Some(reader) = self.reader {
+            self.owner.queue(self.index).readers.retain(|(queued, _)| *queued != reader);
+        }
+    }
+}
+
+#[cold]
+fn busy(message: &'static str) -> Error {
+    Error::new(ErrorKind::Busy, "mvcc.lock", message)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::pin::Pin;
+    use std::sync::Arc;
 
     type Locking<'a> = Pin<Box<dyn Future<Output = Result<StripeGuard<'a>>> + Send + 'a>>;
 
@@ -288,6 +346,31 @@ mod tests {
         drop(taken(poll(&mut lock(&stripes, vec![1]))));
         drop(held);
         drop(taken(poll(&mut lock(&stripes, vec![2]))));
+    }
+
+    #[test]
+    fn a_release_wakes_the_readers_and_their_number_is_bounded() {
+        struct Woken(AtomicU8);
+        impl std::task::Wake for Woken {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Relaxed);
+            }
+        }
+        let (stripes, woken) = (Stripes::new(1, 1), Arc::new(Woken(AtomicU8::new(0))));
+        let waker = Waker::from(Arc::clone(&woken));
+        let (mut idle, mut cx) = (Context::from_waker(Waker::noop()), Context::from_waker(&waker));
+        let held = taken(poll(&mut lock(&stripes, vec![0])));
+        held.announce(5);
+        let [mut dropped, mut refused, mut kept] =
+            [(); 3].map(|()| Box::pin(stripes.settle(0..1, 5)));
+        assert!(dropped.as_mut().poll(&mut cx).is_pending());
+        assert!(matches!(refused.as_mut().poll(&mut cx), Poll::Ready(Err(_))));
+        drop(dropped);
+        assert!(kept.as_mut().poll(&mut idle).is_pending());
+        assert!(kept.as_mut().poll(&mut cx).is_pending());
+        drop(held);
+        assert_eq!(woken.0.load(Relaxed), 1);
+        assert!(matches!(kept.as_mut().poll(&mut cx), Poll::Ready(Ok(()))));
     }
 
     #[test]

@@ -266,8 +266,8 @@ impl View {
             {
                 return events.locate(keyspace, self.id.timestamp);
             }
-            // A swap holds all stripes.
-            self.core.stripes.lock_one(0).await?;
+            // A swap is a running commit on every stripe.
+            self.core.stripes.settle(0..1, Timestamp::MAX).await?;
         }
     }
 

@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 
 use ferrokit_engine::*;
+use ferrokit_memory::{MemoryConfig, MemoryEngine};
 use ferrokit_mvcc::{Mvcc, MvccOptions, ViewOptions};
+use ferrokit_storage::sim::SimMachine;
 
 use crate::common::*;
 
-/// An engine whose puts and batches wait until the test lets them pass.
+/// An engine whose puts, batches and swaps wait until the test lets them pass.
 struct Slow {
     inner: Arc<dyn KvEngine>,
     state: Mutex<State>,
@@ -28,9 +30,13 @@ impl Slow {
     }
 
     fn enqueue(&self, batch: WriteBatch) -> Op<'_, Written> {
+        self.delay(move || self.inner.write(&batch, &WRITE).wait())
+    }
+
+    fn delay<'a>(&'a self, write: impl Fn() -> Result<Written> + Send + 'a) -> Op<'a, Written> {
         Op::start(poll_fn(move |_| match self.state.lock().unwrap().is_slow {
             true => Poll::Pending,
-            false => Poll::Ready(self.inner.write(&batch, &WRITE).wait()),
+            false => Poll::Ready(write()),
         }))
     }
 }
@@ -126,8 +132,8 @@ impl KvEngine for Slow {
         self.inner.clear_keyspace(keyspace, options)
     }
 
-    fn swap_keyspaces(&self, a: KeyspaceId, b: KeyspaceId, o: &WriteOptions) -> Op<'_, Written> {
-        self.inner.swap_keyspaces(a, b, o)
+    fn swap_keyspaces(&self, a: KeyspaceId, b: KeyspaceId, _: &WriteOptions) -> Op<'_, Written> {
+        self.delay(move || self.inner.swap_keyspaces(a, b, &WRITE).wait())
     }
 
     fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
@@ -147,7 +153,7 @@ impl KvEngine for Slow {
     }
 
     fn as_bulk(&self) -> Option<&dyn Bulk> {
-        None
+        self.inner.as_bulk()
     }
 
     fn as_snapshots(&self) -> Option<&dyn Snapshots> {
@@ -169,10 +175,14 @@ impl KvEngine for Slow {
 
 /// Both layouts, each with the key `k`.
 fn open() -> [(Arc<Slow>, Arc<Mvcc>); 2] {
+    open_on(&SimMachine::new(1))
+}
+
+fn open_on(machine: &SimMachine) -> [(Arc<Slow>, Arc<Mvcc>); 2] {
     [true, false].map(|has_headers| {
-        let inner = over_memory(MvccOptions::default()).inner;
-        let (slow, options) =
-            (Arc::new(Slow { inner, state: Mutex::default() }), MvccOptions::default());
+        let inner = MemoryEngine::open(&machine.host(), MemoryConfig::default()).unwrap();
+        let slow = Arc::new(Slow { inner, state: Mutex::default() });
+        let options = MvccOptions { clock: machine.host().env.clock, ..MvccOptions::default() };
         let engine = match has_headers {
             true => Mvcc::new(slow.clone(), options).unwrap(),
             false => {
@@ -235,6 +245,50 @@ fn only_a_later_read_of_its_key_waits_for_a_tracked_write() {
 }
 
 #[test]
+fn reads_and_watches_that_are_not_polled_hold_up_no_writer() {
+    for (slow, engine) in open() {
+        let earlier = begin(&engine, Isolation::Serializable);
+        let write = engine.put(KS, b"k", b"new", None, &WRITE);
+        let later = begin(&engine, Isolation::Serializable);
+        let (options, start) = (ReadOptions::default(), SweepCursor::start());
+        let mut visit = |entry: Entry<'_>| assert_eq!(entry.value, b"new");
+        let mut ignore = |_: &[u8], _: Entry<'_>| {};
+        let mut watch = earlier.watch(KS, b"k");
+        let mut read = later.get_with(KS, b"k", &options, &mut visit);
+        let mut sweep = engine.sweep(KS, &start, 9, &options, &mut ignore);
+        assert!(poll(&mut watch).is_pending());
+        slow.set_slow(false);
+        write.wait().unwrap();
+        assert!(engine.put(KS, b"k", b"newest", None, &WRITE).is_ready());
+        assert!(poll(&mut watch).is_ready() && poll(&mut sweep).is_ready());
+        assert!(matches!(poll(&mut read), Poll::Ready(Ok(Seen { found: 1, .. }))));
+    }
+}
+
+#[test]
+fn a_view_waits_for_a_swap_and_refuses_its_keyspaces_if_it_is_dropped() {
+    for is_dropped in [false, true] {
+        for (slow, engine) in open() {
+            let (view, options) = (engine.snapshot().wait().unwrap(), ReadOptions::default());
+            let swap = engine.swap_keyspaces(KS, KeyspaceId(1), &WRITE);
+            let mut visit = |entry: Entry<'_>| assert_eq!(entry.value, b"old");
+            let read = view.get_with(KS, b"k", &options, &mut visit);
+            assert!(!read.is_ready());
+            slow.set_slow(false);
+            if is_dropped {
+                drop(swap);
+                assert_eq!(read.wait().unwrap_err().kind(), ErrorKind::Conflict);
+                assert_eq!(get(&*engine.snapshot().wait().unwrap(), b"k").unwrap(), b"old");
+            } else {
+                swap.wait().unwrap();
+                assert_eq!(read.wait().unwrap().found, 1);
+            }
+            assert_eq!(get_in(&*view, KeyspaceId(2), b"k"), None);
+        }
+    }
+}
+
+#[test]
 fn writes_and_commits_return_the_ticket_of_what_they_saw() {
     for (slow, engine) in open() {
         let seen = CommitTicket::at(77, Durability::Synced);
@@ -259,10 +313,12 @@ fn the_timestamp_does_not_advance_during_a_commit_of_versionstamped_keys() {
         transaction.put_versionstamped(KS, &[0; 10], b"", None, StampAt::Key(0)).unwrap();
         let commit = transaction.commit(&WRITE);
         let mut advance = Op::start(engine.advance_to(Sequence(engine.last_timestamp().0 + 1)));
-        assert!(poll(&mut advance).is_pending());
+        let mut ingest = engine.ingest(KS);
+        assert!(poll(&mut advance).is_pending() && poll(&mut ingest).is_pending());
         slow.set_slow(false);
         commit.wait().unwrap();
         advance.wait().unwrap();
+        ingest.wait().unwrap();
     }
 }
 

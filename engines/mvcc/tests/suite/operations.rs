@@ -219,3 +219,25 @@ fn a_transparent_wrapper_keeps_expired_entries_where_the_inner_transactions_do()
         expect_conflict(second);
     }
 }
+
+#[test]
+fn a_data_limit_passes_on_every_operation_of_a_transaction() {
+    let Bench { machine, engine, .. } = over_memory(MvccOptions::default());
+    let limit = DataLimit { bytes: 1 << 20, policy: EvictionPolicy::NoEviction };
+    let limited = block_on(Limited::new(engine.clone(), limit, &machine.host().env)).unwrap();
+    let [mut writer, mut reader] = [(); 2].map(|()| {
+        limited.as_transactions().unwrap().begin(&TransactionOptions::default()).wait().unwrap()
+    });
+    let (range, mut watch) = (KeyRange::prefix(b"r"), reader.watch(KS, b"n"));
+    reader.add_read_conflict(KS, &range).unwrap();
+    reader.put(KS, b"other", b"", None).unwrap();
+    writer.add_write_conflict(KS, &range).unwrap();
+    writer.mutate(KS, b"n", Mutation::Add, &[1]).unwrap();
+    writer.put_versionstamped(KS, b"stamp", &[0; 10], None, StampAt::Value(0)).unwrap();
+    assert!(poll(&mut watch).is_pending());
+    commit(writer).unwrap();
+    watch.wait().unwrap();
+    expect_conflict(reader);
+    assert_eq!(get(&*engine, b"n").unwrap(), [1]);
+    assert_eq!(get(&*engine, b"stamp").unwrap(), Versionstamp::of(engine.last_timestamp()).0);
+}
