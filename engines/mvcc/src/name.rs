@@ -1,5 +1,6 @@
 //! [`Name`]: a key with its inner keyspace, and ranges of such names.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ferrokit_engine::{KeyRange, KeyspaceId};
@@ -78,15 +79,38 @@ impl NameSet {
         });
     }
 
-    /// Sorts the set. If it has more than `max` members, whole keyspaces take their place.
+    /// Sorts the set. While it has more than `max` members, the keyspace with the most of them takes
+    /// their place.
     pub(crate) fn shrink_to(&mut self, max: usize) {
         self.sort();
         if self.len() > max {
-            let starts = self.ranges.drain(..).map(|range| range.start);
-            let names = self.keys.drain(..).chain(starts);
-            self.ranges = names.map(|name| Name::range(name.keyspace, &KeyRange::ALL)).collect();
-            self.sort();
+            self.widen(max);
         }
+    }
+
+    #[cold]
+    fn widen(&mut self, max: usize) {
+        self.remove_covered_keys();
+        let mut counts = BTreeMap::<KeyspaceId, usize>::new();
+        for name in self.keys.iter().chain(self.ranges.iter().map(|range| &range.start)) {
+            *counts.entry(name.keyspace).or_default() += 1;
+        }
+        let (mut counts, mut len) = (Vec::from_iter(counts), self.len());
+        counts.sort_unstable_by_key(|(_, count)| *count);
+        while len > max
+            && let Some((keyspace, count)) = counts.pop()
+        {
+            self.ranges.push(Name::range(keyspace, &KeyRange::ALL));
+            len -= count - 1;
+        }
+        self.sort();
+        self.remove_covered_keys();
+    }
+
+    fn remove_covered_keys(&mut self) {
+        let mut keys = std::mem::take(&mut self.keys);
+        keys.retain(|name| !self.contains(name));
+        self.keys = keys;
     }
 
     pub(crate) fn contains(&self, name: &Name) -> bool {

@@ -24,7 +24,7 @@ pub struct MvccOptions {
     /// oldest view is closed.
     pub max_versions: usize,
     /// Keys that a serializable transaction remembers to have read. After more reads it depends on
-    /// the whole keyspaces it has read from: any write to them is a conflict.
+    /// the whole keyspaces that it has read most: any write to them is a conflict.
     pub max_reads: usize,
 }
 

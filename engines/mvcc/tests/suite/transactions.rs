@@ -88,6 +88,21 @@ fn more_reads_than_remembered_depend_on_the_keyspace() {
 }
 
 #[test]
+fn many_reads_of_one_keyspace_leave_those_of_another_exact() {
+    let Bench { engine, .. } = over_memory(MvccOptions { max_reads: 4, ..MvccOptions::default() });
+    let other = KeyspaceId(1);
+    for (keyspace, key, is_refused) in [(other, b"b", false), (other, b"a", true), (KS, b"b", true)]
+    {
+        let mut transaction = begin(&engine, Isolation::Serializable);
+        get_in(&*transaction, other, b"a");
+        (0..40).for_each(|n| _ = get(&*transaction, &[n]));
+        transaction.put(KS, b"mine", b"1", None).unwrap();
+        engine.put(keyspace, key, b"1", None, &WRITE).wait().unwrap();
+        assert_eq!(commit(transaction).is_err(), is_refused, "{keyspace:?}, {key:?}");
+    }
+}
+
+#[test]
 fn clear_and_swap_conflict_with_what_was_touched() {
     let Bench { engine, .. } = over_hybridlog();
     let (b, c) = (KeyspaceId(1), KeyspaceId(2));

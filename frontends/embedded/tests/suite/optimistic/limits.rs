@@ -42,6 +42,20 @@ fn only_conflicts_are_retried_and_only_as_often_as_the_policy_says() {
     assert_eq!(kv.get("n").unwrap().unwrap(), "3");
 }
 
+/// The first pages of a store are announced by a write outside the transaction.
+#[test]
+fn a_transaction_with_very_many_reads_makes_the_first_large_collection() {
+    let case = Case::open("mvcc+memory:?mvcc_reads=32", SimMachine::new(7));
+    case.run(async {
+        let txn = case.kv.begin().await?;
+        for number in 0..40 {
+            txn.get(number.to_string()).await?;
+        }
+        txn.list("k").push_many(End::Back, many_names()).await?;
+        txn.commit().await.map(drop)
+    });
+}
+
 #[test]
 fn writers_grow_too_old_and_readers_are_named() {
     let (kv, machine) = open(|builder| builder.transaction_age_max(Some(SECOND)));
