@@ -41,6 +41,13 @@ pub trait Txn: Clone + Send + Sync + 'static {
         self.range_with(range, RangeOptions::default())
     }
 
+    /// Whether a range has any key. That includes keys which [`range`](Self::range) skips, such as
+    /// the collections of an embedded store. The engine must be ordered.
+    fn has_keys(&self, range: KeyRange) -> impl Future<Output = Result<bool, Self::Error>> + Send {
+        let mut entries = self.range_with(range, RangeOptions::default().limit(1));
+        async move { Ok(entries.next().await.transpose()?.is_some()) }
+    }
+
     /// A handle of the same transaction whose reads cause no conflict.
     #[must_use]
     fn without_conflicts(&self) -> Self;

@@ -124,6 +124,7 @@ impl OptimisticTransaction {
         clear(key: impl AsRef<[u8]> + Send) -> ();
         clear_range(range: impl IntoKeyRange + Send) -> ();
         exists(key: impl AsRef<[u8]> + Send) -> bool;
+        has_keys(range: impl IntoKeyRange + Send) -> bool;
         expire(key: impl AsRef<[u8]> + Send, ttl: Duration) -> bool;
         ttl(key: impl AsRef<[u8]> + Send) -> Ttl;
         persist(key: impl AsRef<[u8]> + Send) -> bool;

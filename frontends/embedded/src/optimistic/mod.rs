@@ -175,8 +175,9 @@ impl OptimisticTransaction {
         Ok(())
     }
 
-    /// A handle of the same transaction whose [`get`](Self::get) and [`range`](Self::range) cause no
-    /// conflict. Its other operations still do: a collection must not be changed on a stale read.
+    /// A handle of the same transaction whose [`get`](Self::get), [`range`](Self::range) and
+    /// [`has_keys`](Self::has_keys) cause no conflict. Its other operations still do: a collection
+    /// must not be changed on a stale read.
     pub fn without_conflicts(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), adds_conflicts: false }
     }

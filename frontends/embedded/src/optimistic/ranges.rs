@@ -1,7 +1,8 @@
 //! Operations of a transaction on ranges of keys.
 
 use ferrokit_engine::{
-    Direction, Entry, KeyRange, KvRead, ReadOptions, ScanLimits, Transaction as _,
+    CommitTicket, Direction, Entry, KeyRange, KvRead, ReadOptions, ScanLimits, Scanned,
+    Transaction as _,
 };
 use ferrokit_redis::Expiry;
 use ferrokit_redis::pace::note_work;
@@ -27,6 +28,22 @@ impl OptimisticTransaction {
     pub fn range_with(&self, range: impl IntoKeyRange, options: RangeOptions) -> Entries<Error> {
         let (txn, range) = (self.clone(), range.into_key_range());
         Entries::repeatable(move || txn.clone().fetch(range.clone(), options))
+    }
+
+    /// Whether a range has a key of any type.
+    ///
+    /// # Errors
+    /// `Unsupported` if the engine is unordered.
+    pub async fn has_keys(&self, range: impl IntoKeyRange + Send) -> Result<bool> {
+        let mut rest = Some(range.into_key_range());
+        while let Some(range) = rest {
+            let scanned = self.scan(&range, Direction::Forward, 1, &mut |_, _| {}).await?;
+            if scanned.visited > 0 {
+                return Ok(true);
+            }
+            rest = scanned.rest;
+        }
+        Ok(false)
     }
 
     /// Removes the keys of a range, of any type. That reads the range, and each key counts towards
@@ -58,35 +75,41 @@ impl OptimisticTransaction {
     }
 
     async fn fetch(self, range: KeyRange, options: RangeOptions) -> Result<Page<Error>> {
-        let (turn, mut entries) = (self.turn().await?, Vec::new());
-        let (keyspace, wanted) = (self.kv().keyspace, options.limit.unwrap_or(usize::MAX));
+        let (wanted, mut entries) = (options.limit.unwrap_or(usize::MAX), Vec::new());
+        let mut visit = |key: &[u8], entry: Entry<'_>| {
+            entries.extend(string_of(entry).map(|value| (owned(key), owned(value))));
+        };
+        let scanned = self.scan(&range, options.direction, wanted, &mut visit).await?;
+        let left = wanted.saturating_sub(entries.len());
+        let rest = scanned.rest.filter(|_| left > 0);
+        Ok((entries, rest.map(|rest| self.range_with(rest, options.limit(left)))))
+    }
+
+    /// Visits one chunk of at most `wanted` keys of any type.
+    async fn scan(
+        &self,
+        range: &KeyRange,
+        direction: Direction,
+        wanted: usize,
+        visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send + '_),
+    ) -> Result<Scanned> {
+        let (turn, keyspace) = (self.turn().await?, self.kv().keyspace);
         let scanned = {
             let unnoted = turn.mvcc.without_conflicts();
             let source: &dyn KvRead = if self.adds_conflicts { &turn.mvcc } else { &unnoted };
             let ordered = source.as_ordered().ok_or_else(|| self.no_order())?;
             if wanted == 0 {
-                return Ok((entries, None));
+                return Ok(Scanned { visited: 0, rest: None, ticket: CommitTicket::NONE });
             }
-            let mut visit = |key: &[u8], entry: Entry<'_>| {
-                entries.extend(string_of(entry).map(|value| (owned(key), owned(value))));
-            };
             let limits = ScanLimits { entries: wanted.min(CHUNK_ENTRIES), ..CHUNK };
             ordered
-                .scan_with(
-                    keyspace,
-                    &range,
-                    options.direction,
-                    limits,
-                    &ReadOptions::APPLIED,
-                    &mut visit,
-                )
+                .scan_with(keyspace, range, direction, limits, &ReadOptions::APPLIED, visit)
                 .await
         };
         turn.settle(scanned.as_ref().map(|it| it.ticket).map_err(Clone::clone)).await?;
-        let (scanned, left) = (scanned?, wanted.saturating_sub(entries.len()));
+        let scanned = scanned?;
         note_work(scanned.visited);
-        let rest = scanned.rest.filter(|_| left > 0);
-        Ok((entries, rest.map(|rest| self.range_with(rest, options.limit(left)))))
+        Ok(scanned)
     }
 
     async fn clear_keys(&self, range: KeyRange) -> Result<()> {

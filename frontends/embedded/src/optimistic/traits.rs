@@ -58,6 +58,7 @@ impl Txn for OptimisticTransaction {
         get(key: impl AsRef<[u8]> + Send) -> Option<Bytes>;
         set(key: impl AsRef<[u8]> + Send, value: impl AsRef<[u8]> + Send) -> ();
         clear(key: impl AsRef<[u8]> + Send) -> ();
+        has_keys(range: KeyRange) -> bool;
         clear_range(range: KeyRange) -> ();
         mutate(
             key: impl AsRef<[u8]> + Send,

@@ -69,6 +69,21 @@ async fn concurrent_allocations_are_unique_and_avoid_other_keys() -> Outcome {
 }
 
 #[tokio::test]
+async fn a_directory_does_not_adopt_a_collection() -> Outcome {
+    let kv = ferrokit::open("memory:").await?;
+    let (tree, txn) = (Directories::new(&kv), kv.begin().await?);
+    for number in 0..64 {
+        txn.list(Subspace::new(number)?.pack("jobs")?).push_back("job").await?;
+    }
+    tree.create(&txn, &["a"], b"").await?;
+    tree.remove(&txn, &["a"]).await?;
+    for number in 0..64 {
+        assert!(txn.exists(Subspace::new(number)?.pack("jobs")?).await?, "{number}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn directories_need_an_ordered_engine() -> Outcome {
     let (store, tree) = open("dash:?capacity=64MiB").await;
     refused(tree.exists(&store.begin().await?, &["a"]).await, "order");

@@ -39,8 +39,8 @@ impl Directories {
     ///
     /// The tree owns the keys that begin with `0xfe` or with `0x14..=0x1c`. Printable text never
     /// does, but a tuple that begins with an integer may. Allocation skips prefixes that have
-    /// strings. It does not see collections, such as lists. Removing a directory removes every key
-    /// with its prefix. If the store has such keys, use [`under`](Self::under).
+    /// keys at that time. Removing a directory removes every key with its prefix. If other code
+    /// writes such keys, use [`under`](Self::under).
     pub fn new(store: &impl Transact) -> Self {
         Self::under(store, Subspace::default())
     }

@@ -114,7 +114,7 @@ impl Nodes {
             let Some(number) = allocator::allocate(txn, &space, &self.env).await? else { continue };
             let subspace = self.content.child(number)?;
             // The application's own keys share the store. A directory must not adopt them.
-            if first_value(txn, subspace.prefix()).await?.is_none() {
+            if !txn.has_keys(KeyRange::prefix(subspace.prefix())).await? {
                 return Ok(subspace);
             }
         }
