@@ -16,13 +16,15 @@ use crate::operations::owned;
 /// Keys per read of the engine, so that the task can pause in between.
 const KEYS_PER_READ: usize = 256;
 
-/// A consistent view of the store at one moment. No later write, flush or expiry changes what it
-/// reads, and all of it is durable at the level it was written with. Clones refer to the same
-/// snapshot. Dropping the last one frees the older versions that it needed.
+/// A consistent view of the store at one moment. No later write or flush changes what it reads,
+/// and all of it is durable at the level it was written with. Clones refer to the same snapshot.
+/// Dropping the last one frees the older versions that it needed.
 ///
 /// A snapshot has the keys of collections, but cannot read their elements. A
-/// [read-only transaction](Ferrokit::read_only) can. On an engine without snapshots of its own, both
-/// lose the keys that [expire or are evicted](crate::optimistic#expiry-and-eviction).
+/// [read-only transaction](Ferrokit::read_only) can.
+///
+/// On `lsm`, `memory` and `mvcc+`, it keeps the keys that expire or are evicted later. On other
+/// engines it [loses them](crate::optimistic#expiry-and-eviction).
 #[derive(Clone)]
 pub struct Snapshot {
     pub(crate) view: Arc<dyn EngineSnapshot>,

@@ -10,7 +10,7 @@ mod watches;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ferrokit_engine::{Clock, Error, ErrorKind, KeyspaceId, Result};
+use ferrokit_engine::{Clock, Error, ErrorKind, KeyspaceId, Result, UnixMillis};
 
 use self::events::Events;
 pub(crate) use self::events::{Location, Move};
@@ -65,6 +65,8 @@ pub(crate) struct Claim {
     pub(crate) unchanged: NameSet,
     /// The ranges that count as written.
     pub(crate) ranges: Vec<Range<Name>>,
+    /// From this time on the commit conflicts, because an entry that it depends on has expired.
+    pub(crate) expire_at: Option<UnixMillis>,
     /// The timestamp to commit at, if not the next.
     pub(crate) timestamp: Option<Timestamp>,
     pub(crate) is_prepared: bool,
@@ -200,10 +202,13 @@ impl Resolver {
             names.any(|name| intent.reads.contains(&name) || intent.writes.contains(&name))
         };
         let is_held = self.intents.iter().any(is_held);
-        let Some(Claim { view, unchanged, ranges, .. }) = claim else {
+        let Some(Claim { view, unchanged, ranges, expire_at, .. }) = claim else {
             return if is_held { Err(held()) } else { Ok(()) };
         };
         self.check_view(*view)?;
+        if expire_at.is_some_and(|at| at <= self.clock.now()) {
+            return Err(read_expired());
+        }
         let (versions, since) = (&self.versions, view.timestamp);
         if is_held
             || unchanged.keys.iter().any(|it| versions.is_written(it.keyspace, &it.key, since))
@@ -358,6 +363,11 @@ impl Resolver {
 #[cold]
 pub(crate) fn too_old() -> Error {
     conflict("the transaction is older than its limit; begin it again")
+}
+
+#[cold]
+pub(crate) fn read_expired() -> Error {
+    conflict("an entry that was read has expired; begin again")
 }
 
 #[cold]

@@ -8,7 +8,7 @@ use super::MvccTransaction;
 use super::buffer::{Buffer, Pending};
 use super::reads::Observed;
 use crate::commit::{Applied, KeyWrite, NewValue, stamp};
-use crate::core::{Access, Core, conflict};
+use crate::core::{Access, Core};
 use crate::image::Version;
 use crate::name::{Name, NameSet};
 use crate::resolver::{Claim, Intent};
@@ -107,12 +107,10 @@ impl MvccTransaction {
         self.view.check_age()?;
         let (core, observed) =
             (&self.view.core, self.observed.get_mut().unwrap_or_else(PoisonError::into_inner));
-        // An atomic operation would miss that entry. If the view has lost it, a later read may have, too.
-        if core.has_expired(observed.first_expiry)
-            && (!self.view.keeps_expired() || self.buffer.keys.values().any(Pending::needs_stored))
-        {
-            return Err(conflict("an entry that was read has expired; begin again"));
-        }
+        // An atomic operation would miss an expired entry. So would a read, if the view has lost it.
+        let expire_at = observed.first_expiry.filter(|_| {
+            !self.view.keeps_expired() || self.buffer.keys.values().any(Pending::needs_stored)
+        });
         let mut unchanged = std::mem::take(&mut observed.names);
         unchanged.shrink_to(core.options.max_reads);
         if !self.allows_blind_writes {
@@ -130,6 +128,7 @@ impl MvccTransaction {
             view: self.view.id,
             unchanged,
             ranges,
+            expire_at,
             timestamp,
             is_prepared: false,
             is_closed: false,

@@ -21,6 +21,7 @@ pub use self::commit::{Committed, Prepared};
 use self::reads::{Observed, Reads};
 use crate::image::Image;
 use crate::name::Name;
+use crate::resolver::read_expired;
 use crate::view::View;
 
 const KEYS_PER_STEP: usize = 1024;
@@ -54,6 +55,18 @@ impl MvccTransaction {
     /// Reads that cause no conflict. They see the transaction's own writes.
     pub fn without_conflicts(&self) -> impl ferrokit_engine::KvRead + '_ {
         Reads { transaction: self, adds_conflicts: false }
+    }
+
+    /// Checks that no entry has left the view since it was read. That can happen in a
+    /// [transparent](crate::Mvcc::transparent) wrapper. Only a commit with writes checks it by itself.
+    ///
+    /// # Errors
+    /// `Conflict` if such an entry has expired. Only reads that can cause a conflict count.
+    pub fn check_expiry(&self) -> Result<()> {
+        if !self.view.keeps_expired() && self.view.core.has_expired(self.observed().first_expiry) {
+            return Err(read_expired());
+        }
+        Ok(())
     }
 
     /// Like [`Transaction::add_read_conflict`] for one key.

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
+use std::time::Duration;
 
 use ferrokit_engine::*;
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
@@ -262,6 +263,27 @@ fn reads_and_watches_that_are_not_polled_hold_up_no_writer() {
         assert!(engine.put(KS, b"k", b"newest", None, &WRITE).is_ready());
         assert!(poll(&mut watch).is_ready() && poll(&mut sweep).is_ready());
         assert!(matches!(poll(&mut read), Poll::Ready(Ok(Seen { found: 1, .. }))));
+    }
+}
+
+#[test]
+fn a_read_entry_that_expires_while_the_commit_waits_is_a_conflict() {
+    let machine = SimMachine::new(1);
+    for (slow, engine) in open_on(&machine) {
+        slow.set_slow(false);
+        engine.put(KS, b"n", &[10], Some(machine.clock().now().plus(10)), &WRITE).wait().unwrap();
+        let mut transaction = begin(&engine, Isolation::Serializable);
+        assert_eq!(get(&*transaction, b"n").unwrap(), [10]);
+        transaction.mutate(KS, b"n", Mutation::Add, &[1]).unwrap();
+        transaction.mutate(KS, b"k", Mutation::Append, b"!").unwrap();
+        slow.set_slow(true);
+        let write = engine.put(KS, b"k", b"new", None, &WRITE);
+        let commit = transaction.commit(&WRITE);
+        machine.clock().advance(Duration::from_millis(10));
+        slow.set_slow(false);
+        write.wait().unwrap();
+        assert_eq!(commit.wait().unwrap_err().kind(), ErrorKind::Conflict);
+        assert_eq!(get(&*engine, b"n"), None);
     }
 }
 

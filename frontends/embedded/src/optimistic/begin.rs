@@ -74,7 +74,8 @@ impl Ferrokit {
     }
 
     /// Begins a transaction that only reads. It never conflicts, has no limit of age, and needs no
-    /// commit. Its writes and watches fail with `InvalidArgument`.
+    /// commit. Its writes and watches fail with `InvalidArgument`. On some engines it loses the keys
+    /// that [expire](crate::optimistic#expiry-and-eviction).
     ///
     /// # Errors
     /// `Busy` if too many are open; the engine's errors.
@@ -143,6 +144,9 @@ impl<'k> Attempts<'k> {
                 Ok(_) => return outcome.map(Some),
                 Err(error) => outcome = Err(error),
             }
+        } else if let Err(error) = txn.check_expiry().await {
+            // The body may have failed because the key has vanished.
+            outcome = Err(error);
         }
         let may_retry = outcome.as_ref().is_err_and(Error::is_retryable);
         if self.give_up_attempt(txn, may_retry).await? { Ok(None) } else { outcome.map(Some) }

@@ -46,10 +46,21 @@
 //! On an engine without snapshots of its own, a flush copies the database to memory while a
 //! read-only transaction or a snapshot is open. The copies count as replaced values.
 //!
+//! On `hybridlog` and `logmap`, a flush or a swap of databases may wait for the log. If it is dropped
+//! then, open transactions and snapshots may get a retryable error when they read those databases.
+//!
 //! # Expiry and eviction
-//! A key that expires or is evicted disappears from open transactions too. Read-only ones keep it
-//! if the engine has snapshots of its own, as `lsm`, `memory` and `mvcc+` do. A commit conflicts if
-//! a key that was read has expired since. An eviction is no conflict.
+//! A key that expires or is evicted disappears from open transactions too, even between two reads.
+//! - If a key that was read has expired since, the commit conflicts, with or without writes.
+//!   [`transact`](Ferrokit::transact) then runs its body again, also if that has failed.
+//! - A key that expires before its first read is absent, while other keys have their older values.
+//!   A commit with writes conflicts if those have changed. One without writes does not.
+//! - An eviction is no conflict.
+//!
+//! [Read-only](Ferrokit::read_only) transactions and [snapshots](Ferrokit::snapshot) keep such keys
+//! on `lsm`, `memory` and `mvcc+`, which have snapshots of their own. Prefer them for a long read of
+//! keys that expire. On `hybridlog`, `dash` and `logmap` they lose the keys without an error, and the
+//! stream of a collection that expires ends early. Put `mvcc+` before such an engine if that matters.
 
 mod begin;
 mod commands;
@@ -203,6 +214,12 @@ impl OptimisticTransaction {
         }
     }
 
+    /// Fails if a key that was read has expired, so that later reads may have missed it.
+    async fn check_expiry(&self) -> Result<()> {
+        let state = self.shared.state.lock().await;
+        Ok(state.open.as_ref().map_or(Ok(()), |open| open.mvcc.check_expiry())?)
+    }
+
     /// Returns the ticket of all that was read.
     async fn end(&self) -> CommitTicket {
         let mut state = self.shared.state.lock().await;
@@ -214,6 +231,8 @@ impl OptimisticTransaction {
         let (kv, store) = (self.kv(), &*self.kv().shared.store);
         let Open { mvcc, mut written, .. } =
             self.turn().await?.state.open.take().ok_or_else(ended)?;
+        // The engine checks this only if there are writes.
+        mvcc.check_expiry()?;
         let guard = written.lock(store, kv.durability).await;
         let committed = match mvcc.commit_with(guard.options()).await {
             Ok(committed) => committed,

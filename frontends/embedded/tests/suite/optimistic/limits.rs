@@ -42,6 +42,25 @@ fn only_conflicts_are_retried_and_only_as_often_as_the_policy_says() {
     assert_eq!(kv.get("n").unwrap().unwrap(), "3");
 }
 
+#[test]
+fn a_body_that_has_seen_a_key_vanish_runs_again_even_without_writes() {
+    let (kv, machine) = open(|builder| builder);
+    let read_twice = |txn: &blocking::OptimisticTransaction| {
+        let first = txn.exists("lease")?;
+        machine.clock().advance(SECOND);
+        Ok([first, txn.exists("lease")?])
+    };
+    kv.set_ex("lease", "", SECOND).unwrap();
+    assert_eq!(kv.transact(read_twice).unwrap(), [false; 2]);
+    kv.set_ex("lease", "", SECOND).unwrap();
+    assert_eq!(kv.try_transact(|txn| read_twice(txn).map(Err::<(), _>)).unwrap(), Err([false; 2]));
+    kv.set_ex("lease", "", SECOND).unwrap();
+    let (txn, reader) = (kv.begin().unwrap(), kv.read_only().unwrap());
+    assert_eq!(read_twice(&txn).unwrap(), [true, false]);
+    assert!(txn.commit().unwrap_err().is_retryable());
+    assert_eq!((read_twice(&reader).unwrap(), reader.commit().unwrap()), ([true; 2], None));
+}
+
 /// The first pages of a store are announced by a write outside the transaction.
 #[test]
 fn a_transaction_with_very_many_reads_makes_the_first_large_collection() {
