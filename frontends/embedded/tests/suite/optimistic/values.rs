@@ -13,6 +13,7 @@ on_every_engine!(
     ranges_are_merged_validated_and_cleared,
     watches_tell_only_of_what_was_committed,
     a_commit_waits_for_a_locking_transaction,
+    readers_keep_an_expired_key_on_the_engines_that_are_documented,
 );
 
 fn only_reads_conflict(case: &Case) {
@@ -167,5 +168,17 @@ fn a_commit_waits_for_a_locking_transaction(case: &Case) {
         commit.await?;
         assert_eq!(kv.get("k").await?.unwrap(), "first second");
         Ok(())
+    });
+}
+
+fn readers_keep_an_expired_key_on_the_engines_that_are_documented(case: &Case) {
+    let kv = &case.kv;
+    case.run(async {
+        kv.set_ex("k", "", SECOND).await?;
+        let (reader, snapshot) = (kv.read_only().await?, kv.snapshot().await?);
+        case.machine.clock().advance(SECOND);
+        let is_kept = matches!(kv.capabilities().engine, "lsm" | "memory" | "mvcc");
+        assert_eq!([reader.exists("k").await?, snapshot.exists("k").await?], [is_kept; 2]);
+        reader.commit().await.map(drop)
     });
 }
