@@ -77,7 +77,11 @@ impl Core {
     }
 
     pub(crate) async fn lock(&self, indexes: Indexes) -> Result<Access<'_>> {
-        let stripes = self.stripes.lock(indexes).await?;
+        let free = if let [index] = indexes[..] { self.stripes.try_lock(index) } else { None };
+        let stripes = match free {
+            Some(stripes) => stripes,
+            None => self.stripes.lock(indexes).await?,
+        };
         let pass = self.gate.enter();
         if pass.is_none() && !self.gate.is_closed() {
             Box::pin(self.gate.close()).await;

@@ -82,7 +82,9 @@ impl NameSet {
     /// Sorts the set. While it has more than `max` members, the keyspace with the most of them takes
     /// their place.
     pub(crate) fn shrink_to(&mut self, max: usize) {
-        self.sort();
+        if self.keys.len() > 1 || !self.ranges.is_empty() {
+            self.sort();
+        }
         if self.len() > max {
             self.widen(max);
         }

@@ -94,10 +94,16 @@ impl Views {
     /// that is likely to be closed last.
     pub(super) fn needing(&self, life: Range<Timestamp>, except: Option<ViewId>) -> Option<ViewId> {
         let end = ViewId::first_at(life.end);
-        self.histories.range(..end).next_back().copied().or_else(|| {
-            let newest = self.open.range(..end).map(|(id, _)| *id).rfind(|id| Some(*id) != except);
-            newest.filter(|id| id.timestamp >= life.start)
-        })
+        if self.histories.first().is_some_and(|oldest| *oldest < end) {
+            return self.histories.range(..end).next_back().copied();
+        }
+        // Mostly the newest view is the answer, and that needs no search.
+        let (&last, _) = self.open.last_key_value()?;
+        let newest = match last < end && Some(last) != except {
+            true => Some(last),
+            false => self.open.range(..end).map(|(id, _)| *id).rfind(|id| Some(*id) != except),
+        };
+        newest.filter(|id| id.timestamp >= life.start)
     }
 
     pub(super) fn give(&mut self, owner: ViewId, version: VersionId) {

@@ -3,6 +3,7 @@
 use std::sync::PoisonError;
 
 use ferrokit_engine::{Completion, Error, KeyspaceId, Result, Sequence, WriteOptions, Written};
+use smallvec::SmallVec;
 
 use super::MvccTransaction;
 use super::buffer::{Buffer, Pending};
@@ -114,14 +115,16 @@ impl MvccTransaction {
         let mut unchanged = std::mem::take(&mut observed.names);
         unchanged.shrink_to(core.options.max_reads);
         if !self.allows_blind_writes {
-            let set = self.buffer.keys.iter().filter(|(_, it)| matches!(it, Pending::Value(_)));
-            let unread: Vec<_> = set
-                .map(|(name, _)| name)
-                .filter(|name| !unchanged.contains(name))
-                .cloned()
-                .collect();
-            unchanged.keys.extend(unread);
-            unchanged.keys.sort_unstable();
+            let mut unread = Vec::new();
+            for (name, pending) in &self.buffer.keys {
+                if matches!(pending, Pending::Value(_)) && !unchanged.contains(name) {
+                    unread.push(name.clone());
+                }
+            }
+            if !unread.is_empty() {
+                unchanged.keys.extend(unread);
+                unchanged.keys.sort_unstable();
+            }
         }
         let ranges = std::mem::take(&mut self.buffer.ranges);
         Ok(Claim {
@@ -166,9 +169,13 @@ impl Buffer {
             // The keys depend on the timestamp. With all stripes, no other commit takes the next.
             return core.stripes.all();
         }
-        // Any stripe keeps out the writes of whole ranges.
-        let any = self.keys.is_empty().then_some(0);
-        self.keys.keys().map(|name| core.stripes.of(&name.key)).chain(any).collect()
+        let mut stripes = Indexes::new();
+        self.keys.keys().for_each(|name| stripes.push(core.stripes.of(&name.key)));
+        if stripes.is_empty() {
+            // Any stripe keeps out the writes of whole ranges.
+            stripes.push(0);
+        }
+        stripes
     }
 
     /// Runs the deferred updates on the newest versions, and lets feeds see expiries.
@@ -208,9 +215,9 @@ impl Buffer {
     }
 
     /// The writes, after the deferred updates have run. Validation proves the `copies` to be the newest.
-    fn writes(&self, copies: &mut Vec<(Name, Version)>) -> Vec<KeyWrite<'_>> {
-        let write = |(name, pending)| {
-            let (name, pending): (&Name, &Pending) = (name, pending);
+    fn writes(&self, copies: &mut Vec<(Name, Version)>) -> SmallVec<[KeyWrite<'_>; 1]> {
+        let mut writes = SmallVec::<[KeyWrite<'_>; 1]>::with_capacity(self.keys.len());
+        for (name, pending) in &self.keys {
             let value = match pending {
                 Pending::Value(Some(image)) => NewValue::Whole(&image.value, image.expire_at),
                 Pending::Stamped(image, at) => {
@@ -218,9 +225,8 @@ impl Buffer {
                 }
                 _ => NewValue::Deleted,
             };
-            KeyWrite::new(name.keyspace, &name.key, value)
-        };
-        let mut writes: Vec<_> = self.keys.iter().map(write).collect();
+            writes.push(KeyWrite::new(name.keyspace, &name.key, value));
+        }
         for (name, version) in copies.drain(..) {
             if let Ok(at) =
                 writes.binary_search_by(|it| (it.keyspace, it.key).cmp(&(name.keyspace, &name.key)))
