@@ -79,8 +79,8 @@ impl NameSet {
         });
     }
 
-    /// Sorts the set. While it has more than `max` members, the keyspace with the most of them takes
-    /// their place.
+    /// Sorts the set. While it has more than `max` members, the keyspace with the most of them
+    /// takes their place.
     pub(crate) fn shrink_to(&mut self, max: usize) {
         if self.keys.len() > 1 || !self.ranges.is_empty() {
             self.sort();

@@ -3,8 +3,8 @@
 //! A stripe also tells views the timestamp of its last tracked commit. A view that is not older
 //! reads the stripe's keys from the inner engine without any lock.
 //!
-//! A read that waits for a running commit never takes the stripe. So a scan or a watch that its task
-//! no longer polls holds up no writer.
+//! A read that waits for a running commit never takes the stripe. So a scan or a watch that its
+//! task no longer polls holds up no writer.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -108,7 +108,8 @@ impl MvccTransaction {
         self.view.check_age()?;
         let (core, observed) =
             (&self.view.core, self.observed.get_mut().unwrap_or_else(PoisonError::into_inner));
-        // An atomic operation would miss an expired entry. So would a read, if the view has lost it.
+        // An atomic operation would miss an expired entry. So would a read, if the view has lost
+        // it.
         let expire_at = observed.first_expiry.filter(|_| {
             !self.view.keeps_expired() || self.buffer.keys.values().any(Pending::needs_stored)
         });

@@ -58,7 +58,8 @@ impl MvccTransaction {
     }
 
     /// Checks that no entry has left the view since it was read. That can happen in a
-    /// [transparent](crate::Mvcc::transparent) wrapper. Only a commit with writes checks it by itself.
+    /// [transparent](crate::Mvcc::transparent) wrapper. Only a commit with writes checks it by
+    /// itself.
     ///
     /// # Errors
     /// `Conflict` if such an entry has expired. Only reads that can cause a conflict count.

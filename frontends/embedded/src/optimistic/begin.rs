@@ -74,8 +74,8 @@ impl Ferrokit {
     }
 
     /// Begins a transaction that only reads. It never conflicts, has no limit of age, and needs no
-    /// commit. Its writes and watches fail with `InvalidArgument`. On some engines it loses the keys
-    /// that [expire](crate::optimistic#expiry-and-eviction).
+    /// commit. Its writes and watches fail with `InvalidArgument`. On some engines it loses the
+    /// keys that [expire](crate::optimistic#expiry-and-eviction).
     ///
     /// # Errors
     /// `Busy` if too many are open; the engine's errors.

@@ -46,8 +46,9 @@
 //! On an engine without snapshots of its own, a flush copies the database to memory while a
 //! read-only transaction or a snapshot is open. The copies count as replaced values.
 //!
-//! On `hybridlog` and `logmap`, a flush or a swap of databases may wait for the log. If it is dropped
-//! then, open transactions and snapshots may get a retryable error when they read those databases.
+//! On `hybridlog` and `logmap`, a flush or a swap of databases may wait for the log. If it is
+//! dropped then, open transactions and snapshots may get a retryable error when they read those
+//! databases.
 //!
 //! # Expiry and eviction
 //! A key that expires or is evicted disappears from open transactions too, even between two reads.
@@ -58,9 +59,10 @@
 //! - An eviction is no conflict.
 //!
 //! [Read-only](Ferrokit::read_only) transactions and [snapshots](Ferrokit::snapshot) keep such keys
-//! on `lsm`, `memory` and `mvcc+`, which have snapshots of their own. Prefer them for a long read of
-//! keys that expire. On `hybridlog`, `dash` and `logmap` they lose the keys without an error, and the
-//! stream of a collection that expires ends early. Put `mvcc+` before such an engine if that matters.
+//! on `lsm`, `memory` and `mvcc+`, which have snapshots of their own. Prefer them for a long read
+//! of keys that expire. On `hybridlog`, `dash` and `logmap` they lose the keys without an error,
+//! and the stream of a collection that expires ends early. Put `mvcc+` before such an engine if
+//! that matters.
 
 mod begin;
 mod commands;
