@@ -78,6 +78,16 @@ impl Commit {
     pub(crate) fn clears_ranges(&self) -> bool {
         self.writes.iter().any(|write| matches!(write, Write::ClearRange(_)))
     }
+
+    /// The atomic operations whose result may be as long as the stored value. That of the others is
+    /// as long as their operand.
+    pub(crate) fn rewrites(&self) -> usize {
+        use Mutation::{Append, ByteMax, ByteMin, CompareAndClear};
+        let is_rewrite = |write: &&Write| {
+            matches!(write, Write::Mutate(_, Append | ByteMin | ByteMax | CompareAndClear, _))
+        };
+        self.writes.iter().filter(is_rewrite).count()
+    }
 }
 
 impl Write {

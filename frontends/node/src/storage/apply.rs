@@ -89,7 +89,11 @@ impl Store {
         let mut txn = self.begin(options).await?;
         self.report(add_conflicts(&mut txn, commit))?;
         self.report(add_writes(&mut txn, commit, self.description.limits).await)?;
-        Ok(self.report(txn.commit_with(self.write_options).await)?.timestamp)
+        // The transaction holds the results of its atomic operations, which no call is charged for.
+        // So it ends before the wait for the device.
+        let committed = self.report(txn.commit_with(self.write_options.applied()).await)?;
+        self.report(self.mvcc.committed(committed.written.ticket).await)?;
+        Ok(committed.timestamp)
     }
 }
 

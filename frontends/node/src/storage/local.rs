@@ -8,8 +8,8 @@ use ferrokit_engine::{
     ScanLimits, Sequence, Stats, Transaction, WriteOptions, block_on,
 };
 use ferrokit_mvcc::{BeginOptions, Mvcc, MvccTransaction};
-use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::{self, BackupResponse, CommitRequest, KeyValue, Operation, Range, Reason};
+use ferrokit_proto::{TransactionId, VALUE_BYTES_MAX};
 use futures_util::stream::BoxStream;
 use tonic::{Code, Result, Status, async_trait};
 
@@ -227,7 +227,8 @@ impl Storage for LocalStorage {
     }
 
     async fn apply(&self, commit: Commit) -> Result<Option<Sequence>> {
-        let is_short = commit.items <= SHORT_COMMIT_ITEMS && commit.bytes <= SHORT_COMMIT_BYTES;
+        let bytes = commit.bytes.saturating_add(commit.rewrites().saturating_mul(VALUE_BYTES_MAX));
+        let is_short = commit.items <= SHORT_COMMIT_ITEMS && bytes <= SHORT_COMMIT_BYTES;
         if is_short && !commit.clears_ranges() {
             return self.0.apply(&commit).await;
         }
@@ -247,4 +248,41 @@ impl Storage for LocalStorage {
 
 pub(super) fn copy(key: &[u8], entry: Entry<'_>) -> KeyValue {
     KeyValue { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(entry.value) }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_storage::sim::SimMachine;
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::Config;
+
+    #[test]
+    fn a_short_request_that_may_rewrite_megabytes_waits_for_a_thread() {
+        let config = Config { engine: "memory:".into(), ..Config::default() };
+        let storage = LocalStorage::open(&SimMachine::new(1).threaded_host(), &config).unwrap();
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.max_blocking_threads(1).build().unwrap().block_on(async {
+            // Long commits queue behind this task.
+            let (_release, released) = tokio::sync::oneshot::channel::<()>();
+            tokio::task::spawn_blocking(|| released.blocking_recv());
+            for (operation, keys, is_short) in [
+                (Operation::Add, 100, true),
+                (Operation::Append, 10, true),
+                (Operation::Append, 11, false),
+                (Operation::ByteMin, 11, false),
+                (Operation::ByteMax, 11, false),
+                (Operation::CompareAndClear, 11, false),
+            ] {
+                let write = v1::Write { operation: operation.into(), ..Default::default() };
+                let writes =
+                    (0..keys).map(|key| v1::Write { key: vec![key].into(), ..write.clone() });
+                let request = CommitRequest { writes: writes.collect(), ..Default::default() };
+                let commit = Commit::check(KeyspaceId(0), request, &storage.description().limits);
+                let applied = storage.apply(commit.unwrap()).now_or_never().transpose().unwrap();
+                assert_eq!(applied.is_some(), is_short, "{keys} of {operation:?}");
+            }
+        });
+    }
 }

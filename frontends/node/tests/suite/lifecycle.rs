@@ -55,6 +55,16 @@ async fn a_write_whose_sync_failed_is_never_shown() {
 }
 
 #[tokio::test]
+async fn a_commit_whose_sync_failed_is_not_acknowledged() {
+    let served = Served::new(LSM);
+    let client = served.client().await;
+    let add = || client.run_transaction(|txn| async move { txn.add("count", 1).await });
+    add().await.unwrap();
+    served.machine.set_faults(FaultPlan::new().on(OpKind::Sync, "", FaultKind::Error, u64::MAX));
+    assert_eq!(kind(add().await), ErrorKind::Storage);
+}
+
+#[tokio::test]
 async fn a_full_store_can_be_read_and_emptied() {
     let served = Served::new("memory:?data_limit=250KiB");
     let client = served.client().await;
