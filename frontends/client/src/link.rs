@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use ferrokit_proto::CALLS_PER_CONNECTION;
 use ferrokit_proto::v1::node_client::NodeClient;
 use ferrokit_proto::v1::{StatusRequest, StatusResponse};
@@ -16,6 +17,7 @@ pub(crate) type Stub = NodeClient<Channel>;
 
 pub(crate) struct Link {
     pub(crate) epoch: u64,
+    pub(crate) store_id: Bytes,
     endpoint: Endpoint,
     authorization: Option<AsciiMetadataValue>,
     for_calls: Vec<Stub>,
@@ -32,6 +34,7 @@ impl Link {
     ) -> tonic::Result<(Self, StatusResponse)> {
         let link = Self {
             epoch: 0,
+            store_id: Bytes::new(),
             endpoint: endpoint.clone(),
             authorization,
             for_calls: (0..connections).map(|_| Stub::new(endpoint.connect_lazy())).collect(),
@@ -39,7 +42,7 @@ impl Link {
             for_streams: Mutex::default(),
         };
         let status = link.stub().status(link.request(StatusRequest {})).await?.into_inner();
-        Ok((Self { epoch: status.shard_epoch, ..link }, status))
+        Ok((Self { epoch: status.shard_epoch, store_id: status.store_id.clone(), ..link }, status))
     }
 
     pub(crate) fn stub(&self) -> Stub {

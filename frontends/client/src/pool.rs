@@ -58,7 +58,8 @@ struct Progress {
     effect: Effect,
     deadline: Duration,
     resends: u32,
-    may_be_applied: bool,
+    /// The id of the store that may have applied the call.
+    applied_by: Option<Bytes>,
 }
 
 impl Pool {
@@ -97,11 +98,15 @@ impl Pool {
         attempt: &(dyn Fn(Arc<Link>) -> Attempt<'a, T> + Sync),
     ) -> Result<T> {
         let deadline = self.env.clock.monotonic().saturating_add(self.options.timeout);
-        let mut progress = Progress { effect, deadline, resends: 0, may_be_applied: false };
+        let mut progress = Progress { effect, deadline, resends: 0, applied_by: None };
         let left = || deadline.saturating_sub(self.env.clock.monotonic());
         loop {
             let error = match self.link(left()).await {
                 Err(error) => error,
+                // A store that was restored from a backup may have the writes, but not their id.
+                Ok(link) if progress.applied_by.as_ref().is_some_and(|id| *id != link.store_id) => {
+                    return Err(another_store().into_unknown());
+                }
                 Ok(link) => {
                     let time = left().min(self.options.request_timeout);
                     match within(time, attempt(Arc::clone(&link))).await {
@@ -124,9 +129,9 @@ impl Pool {
         }
         match reason {
             // These hold for all copies of a commit, also for those still on their way.
-            Reason::Conflict | Reason::TooOld => progress.may_be_applied = false,
-            Reason::Unspecified if progress.effect != Effect::None => {
-                progress.may_be_applied |= !causes(&status).any(|it| it.is::<ConnectError>());
+            Reason::Conflict | Reason::TooOld => progress.applied_by = None,
+            Reason::Unspecified if progress.effect != Effect::None && was_connected(&status) => {
+                progress.applied_by = Some(link.store_id.clone());
             }
             _ => {}
         }
@@ -139,14 +144,15 @@ impl Pool {
             .pause(progress.resends, self.env.random.next_u64())
             .unwrap_or(policy.longest_pause);
         progress.resends = progress.resends.saturating_add(1);
-        let is_safe = !(progress.may_be_applied && progress.effect == Effect::EachTime);
+        let may_be_applied = progress.applied_by.is_some();
+        let is_safe = !(may_be_applied && progress.effect == Effect::EachTime);
         // An attempt without time for its answer would only make the outcome unknown.
         let margin = self.options.request_timeout.min(self.options.timeout) / 10;
         let has_time = self.env.clock.monotonic() + pause + margin < progress.deadline;
         if error.kind() == ErrorKind::Unavailable && is_safe && has_time {
             return Ok(pause);
         }
-        Err(if progress.may_be_applied { error.into_unknown() } else { error })
+        Err(if may_be_applied { error.into_unknown() } else { error })
     }
 
     async fn link(&self, time: Duration) -> Result<Arc<Link>> {
@@ -187,9 +193,7 @@ impl Pool {
         let mut node = lock(&self.node);
         match &node.store {
             Some((id, _)) if *id == status.store_id => {}
-            Some((_, first)) if *first != index => {
-                return Err(Error::new(ErrorKind::Unavailable, "the node has another store"));
-            }
+            Some((_, first)) if *first != index => return Err(another_store()),
             // An operator may replace the store at an address, for example from a backup.
             _ => node.store = Some((status.store_id, index)),
         }
@@ -197,6 +201,14 @@ impl Pool {
         node.time = (status.time_ms, self.env.clock.monotonic());
         Ok(Arc::clone(node.link.insert(Arc::new(link))))
     }
+}
+
+fn another_store() -> Error {
+    Error::new(ErrorKind::Unavailable, "the node has another store")
+}
+
+fn was_connected(failure: &Status) -> bool {
+    !causes(failure).any(|it| it.is::<ConnectError>())
 }
 
 pub(crate) async fn within<T, E: From<Status>>(

@@ -113,6 +113,35 @@ async fn what_cannot_be_found_out_is_called_unknown() {
 }
 
 #[tokio::test]
+async fn a_commit_whose_answer_was_lost_is_not_sent_to_a_restored_store() {
+    for reads in [false, true] {
+        let (served, restored) = (Served::new("memory:"), Served::new("memory:"));
+        // A backup has the writes of a commit, but not the record of its id.
+        restored.client().await.set("count", 1_i64.to_le_bytes()).await.unwrap();
+        let relay = &Relay::to(served.address()).await;
+        let (client, mut runs) = (connect(relay.address, &|_| ()).await.unwrap(), 0);
+        let transaction = client.run_transaction(|txn| {
+            runs += 1;
+            async move {
+                if reads {
+                    txn.get("count").await?;
+                }
+                if runs == 1 {
+                    relay.set(Network::LosesAnswers);
+                }
+                txn.add("count", 1).await
+            }
+        });
+        let (outcome, ()) = tokio::join!(transaction, async {
+            until(&|| served.calls("Commit") == 1).await;
+            relay.cut(Some(restored.address()));
+        });
+        assert_eq!(client.get("count").await.unwrap().unwrap()[..], 1_i64.to_le_bytes());
+        assert_eq!(kind(outcome), ErrorKind::OutcomeUnknown);
+    }
+}
+
+#[tokio::test]
 async fn expired_records_leave_an_engine_that_does_not_look_for_them() {
     let served = Served::new("logmap:/data");
     let (client, bytes) = (served.client().await, || served.metric("engine_data_bytes"));
