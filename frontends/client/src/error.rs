@@ -60,6 +60,10 @@ impl Error {
         Self { message: format!("{context}: {}", self.message), ..self }
     }
 
+    pub(crate) fn with_advice(self, advice: impl fmt::Display) -> Self {
+        Self { message: format!("{} ({advice})", self.message), ..self }
+    }
+
     pub(crate) fn into_unknown(self) -> Self {
         Self { kind: ErrorKind::OutcomeUnknown, ..self.within("the outcome is unknown") }
     }

@@ -187,6 +187,7 @@ impl Pool {
     async fn choose(&self, index: usize) -> Result<Arc<Link>> {
         let Options { connections, request_timeout, .. } = self.options;
         let opening = Link::open(&self.endpoints[index], self.authorization.clone(), connections);
+        let opening = async { opening.await.map_err(|status| self.explain(status)) };
         // A silent endpoint must leave time for the others.
         let share = self.options.timeout / self.endpoints.len() as u32;
         let (link, status) = within(request_timeout.min(share), opening).await?;
@@ -200,6 +201,17 @@ impl Pool {
         node.limits = status.limits.unwrap_or_default();
         node.time = (status.time_ms, self.env.clock.monotonic());
         Ok(Arc::clone(node.link.insert(Arc::new(link))))
+    }
+
+    /// Names the usual causes if a node has closed a new connection. The network does not tell them.
+    fn explain(&self, status: Status) -> Error {
+        let is_closed = Reason::of(&status) == Reason::Unspecified && was_connected(&status);
+        let error = Error::from(status);
+        if !is_closed || error.kind() != ErrorKind::Unavailable {
+            return error;
+        }
+        let wish = if self.options.tls.is_some() { "a trusted client certificate" } else { "TLS" };
+        error.with_advice(format!("the node may need {wish}, or be at its max-connections"))
     }
 }
 

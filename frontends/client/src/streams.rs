@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_proto::v1::{
-    BackupRequest, GetRangeRequest, GetRangeResponse, WatchRequest, WatchResponse,
+    BackupRequest, GetRangeRequest, GetRangeResponse, Reason, WatchRequest, WatchResponse,
 };
 use ferrokit_transact::{Direction, Entries, KeyRange, Page, RangeOptions};
-use tonic::Streaming;
+use tonic::{Status, Streaming};
 
 use crate::BackupPage;
 use crate::client::Client;
@@ -30,13 +30,22 @@ struct Messages<T> {
 impl<T> Messages<T> {
     async fn next(&mut self) -> Result<Option<T>> {
         match self.first.take() {
-            None => Ok(self.rest.message().await?),
+            None => self.rest.message().await.map_err(explain),
             first => Ok(first),
         }
     }
 
     async fn next_in_time(&mut self) -> Result<Option<T>> {
         within(self.timeout, self.next()).await
+    }
+}
+
+/// Names the usual causes of a broken stream. A reset does not tell them.
+fn explain(status: Status) -> Error {
+    match Reason::of(&status) {
+        Reason::Unspecified => Error::from(status)
+            .with_advice("the node may be gone, or the stream was unread for its stall-timeout"),
+        _ => status.into(),
     }
 }
 

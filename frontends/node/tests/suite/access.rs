@@ -67,6 +67,11 @@ async fn both_sides_check_certificates() {
         };
         let client = connect(served.address(), &|it| it.tls = Some(tls.clone())).await;
         assert_eq!(client.is_ok(), connects, "{client:?}");
+        if let Err(error) = client {
+            assert!(error.to_string().contains("certificate"), "{error}");
+        }
     }
-    assert_eq!(kind(connect(simple.address(), &|_| ()).await), ErrorKind::Unavailable);
+    let error = connect(simple.address(), &|_| ()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Unavailable);
+    assert!(error.to_string().contains("TLS"), "{error}");
 }

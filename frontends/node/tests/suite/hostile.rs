@@ -172,9 +172,13 @@ async fn stalled_calls_and_silent_connections_are_ended() {
     try_join_all(silent).await.unwrap();
     assert_eq!(status(half).await.code(), Code::DeadlineExceeded);
     until(&|| served.metric("engine_mvcc_views_open") == 0).await;
-    while let Ok(page) = backup.next().await {
-        assert!(page.is_some(), "the backup is not complete");
-    }
+    let error = loop {
+        match backup.next().await {
+            Ok(page) => assert!(page.is_some(), "the backup is not complete"),
+            Err(error) => break error,
+        }
+    };
+    assert!(error.to_string().contains("stall-timeout"), "{error}");
     assert_eq!(
         (watch.next().await.unwrap(), served.calls("Watch")),
         (None, 0),
@@ -186,7 +190,8 @@ async fn stalled_calls_and_silent_connections_are_ended() {
 async fn connections_are_limited() {
     let served = Served::with("memory:", |config| config.max_connections = 2);
     let (first, second) = (served.client().await, served.client().await);
-    connect(served.address(), &|_| ()).await.unwrap_err();
+    let error = connect(served.address(), &|_| ()).await.unwrap_err();
+    assert!(error.to_string().contains("max-connections"), "{error}");
     assert_undisturbed(&first).await;
     drop(second);
     until(&|| served.metric("node_connections") == 1).await;
