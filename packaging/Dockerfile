@@ -3,6 +3,7 @@
 #
 # docker build -f packaging/Dockerfile --build-arg PROGRAM=ferrokit-node -t ferrokit-node .
 # docker run -p 7420:7420 -v ferrokit-node:/data -v "$PWD/tokens:/run/tokens:ro" ferrokit-node --token-file /run/tokens
+# The node runs as the user ferrokit, which must be able to read that file.
 ARG PROGRAM=ferrokit-server
 
 FROM rust:1-bookworm AS build

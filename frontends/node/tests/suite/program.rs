@@ -6,7 +6,10 @@ use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use ferrokit_client::{Transact, Txn};
+use ferrokit_proto::v1::GetRequest;
+use ferrokit_proto::v1::node_client::NodeClient;
 use rustix::process::Signal;
+use tonic::transport::Endpoint;
 
 use crate::process::{Directory, PATIENCE, Process, ends, eventually};
 use crate::support::{LSM, Served};
@@ -79,6 +82,8 @@ fn a_bad_configuration_is_refused_with_its_place() {
         ("--config f", &b"\nthread = 1"[..], "f, line 2: thread: unknown option"),
         ("--config f", b"threads = -1", "f, line 1: threads: invalid value"),
         ("--config f", b"threads = [1, 2]", "one value"),
+        ("--config f", b"max-watches = 1\n[a]\nmax_watches = 2", "line 3: max-watches: line 1"),
+        ("--config f", b"logfile = false", "logfile: it is no switch"),
         ("--config f", b"buffer-bytes = '99999999999TiB'", "such as 256MiB"),
         ("--config f", b"\xFF\xFEa\0", "UTF-16"),
         ("--config f", b"# \xE9", "not UTF-8"),
@@ -120,6 +125,17 @@ fn metrics_and_health_are_served() {
     let metrics = node.http("/metrics");
     assert!(metrics.contains("\nferrokit_node_loading 0\n"), "{metrics}");
     assert!(metrics.contains("\nferrokit_engine_"), "{metrics}");
+}
+
+#[tokio::test]
+async fn a_call_is_logged_with_its_trace() {
+    let directory = Directory::new();
+    let node = directory.serve("--engine memory: --loglevel debug");
+    let url = format!("http://{}", node.logged("ready to accept connections listen="));
+    let mut request = tonic::Request::new(GetRequest::default());
+    request.metadata_mut().insert("traceparent", "00-abc-def-01".parse().unwrap());
+    NodeClient::new(Endpoint::from_shared(url).unwrap().connect_lazy()).get(request).await.unwrap();
+    assert!(node.logged("call{method=Get peer=127.0.0.1:").contains("00-abc-def-01"));
 }
 
 #[test]

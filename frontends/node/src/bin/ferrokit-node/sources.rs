@@ -4,6 +4,7 @@
 //! Variables and lines of the file become flags in front of those of the command line. So an option
 //! is declared and parsed in one place.
 
+use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -83,14 +84,21 @@ fn names(command: &Command) -> impl Iterator<Item = &str> {
 
 fn flags_of_file(command: &Command, path: &Path) -> Outcome<Vec<OsString>> {
     let (file, mut flags) = (path.display().to_string(), Vec::new());
+    let mut lines = HashMap::new();
     for (line, words) in toml::lines(&file, &read("config", path)?)? {
         let Some((name, values)) = words.split_first() else { continue };
         let name = String::from_utf8_lossy(name).into_owned();
-        let flag = match values {
+        let earlier = lines.insert(name.clone(), line);
+        let flag = match (values, earlier) {
             _ if !names(command).any(|known| known == name) => {
                 Err("unknown option; ferrokit-node --help lists them".to_owned())
             }
-            [value] => flag(command, &name, OsStr::from_bytes(value)),
+            (_, Some(earlier)) => Err(format!("line {earlier} sets it too")),
+            // `true` and `false` arrive as these words, which would otherwise name a file.
+            ([value], _) if value == b"yes" || value == b"no" => {
+                Err("it is no switch; give it a value, or leave it out".to_owned())
+            }
+            ([value], _) => flag(command, &name, OsStr::from_bytes(value)),
             _ if name == "listen" => flag(command, &name, OsStr::from_bytes(&values.join(&b','))),
             _ => Err("it takes one value".to_owned()),
         };
