@@ -161,6 +161,16 @@ fn version_6_is_read() {
     ));
 }
 
+/// Its journal has edits in both forms.
+#[test]
+fn version_6_with_short_edits_is_read() {
+    check_fixture(&fixture!(
+        "v6-short-edits": "CURRENT", "checkpoint-0000000000000001", "index-0000000000000001",
+        "segment-0000000000000000", "segment-0000000000000001", "segment-0000000000000002",
+        "log/log-000000000000a020.log",
+    ));
+}
+
 #[expect(clippy::disallowed_methods, reason = "a fixture is written to the real disk")]
 #[test]
 fn the_present_format_is_read() {
