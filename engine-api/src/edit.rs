@@ -89,6 +89,11 @@ impl Edit {
         self.encoded.clear();
     }
 
+    /// Returns the bytes that the buffer has allocated.
+    pub fn capacity(&self) -> usize {
+        self.encoded.capacity()
+    }
+
     /// Returns the splices so far.
     #[inline]
     pub fn splices(&self) -> Splices<'_> {

@@ -276,7 +276,7 @@ impl Journal {
         durability: Durability,
     ) -> Result<CommitTicket> {
         let ticket = self.append_unnoted(time, change, durability)?;
-        self.core.pending().note(hash, ticket);
+        self.core.note_pending(hash, ticket);
         Ok(ticket)
     }
 
@@ -324,7 +324,7 @@ impl Journal {
         let effect = effect_of(frees_space);
         let ticket = self.core.append(&[&record], durability, effect)?.ticket(durability);
         for hash in hashes {
-            self.core.pending().note(hash, ticket);
+            self.core.note_pending(hash, ticket);
         }
         Ok(ticket)
     }

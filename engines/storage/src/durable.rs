@@ -112,6 +112,15 @@ impl DurableCore {
         &self.pending
     }
 
+    /// [Notes](PendingCommits::note) the ticket of a write, unless the log has reached it already.
+    /// That is usual at `Os` while the end of the log is mapped.
+    #[inline]
+    pub fn note_pending(&self, key_hash: u64, ticket: CommitTicket) {
+        if !matches!(self.log.is_committed(ticket), Ok(true)) {
+            self.pending.note(key_hash, ticket);
+        }
+    }
+
     /// Returns the notifier for all state changes that an operation may wait for.
     #[inline]
     pub fn progress(&self) -> &Notify {

@@ -25,6 +25,8 @@ use crate::fs::WriteMapping;
 
 /// Bytes of a window; a multiple of every page size.
 const WINDOW_BYTES: u64 = 256 << 10;
+/// How far ahead of the writer the window is loaded into the processor's cache.
+const PREFETCH_AHEAD_BYTES: usize = 512;
 
 /// Mapped, writable pages of a file. Only one thread writes at a time.
 pub(crate) struct Window {
@@ -111,7 +113,22 @@ impl Window {
         // memory of this process, of which the window is no part. One byte more would hit another
         // mapping. Readers of the file go through the kernel meanwhile.
         unsafe { self.base.as_ptr().add(at).copy_from_nonoverlapping(data.as_ptr(), count) };
+        self.prefetch(at + PREFETCH_AHEAD_BYTES, count.min(PREFETCH_AHEAD_BYTES));
         count
+    }
+
+    /// Another thread has populated the pages, so each cache line is a miss. The unlock after a
+    /// write would wait for it.
+    fn prefetch(&self, at: usize, len: usize) {
+        #[cfg(target_arch = "x86_64")]
+        for line in (at..self.len.min(at + len)).step_by(64) {
+            use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+            // SAFETY: a prefetch neither faults nor changes anything, whatever the address; SSE is
+            // part of every x86-64.
+            unsafe { _mm_prefetch::<_MM_HINT_T0>(self.base.as_ptr().wrapping_add(line).cast()) };
+        }
+        #[cfg(not(target_arch = "x86_64"))]
+        let _ = (at, len);
     }
 }
 

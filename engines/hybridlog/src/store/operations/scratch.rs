@@ -3,12 +3,15 @@
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 
-/// A larger buffer is freed after use: each thread keeps two, outside the configured memory.
+use ferrokit_engine::Edit;
+
+/// A larger buffer is freed after use: each thread keeps three, outside the configured memory.
 const MAX_KEPT_BYTES: usize = 1 << 20;
 
 thread_local! {
     /// An update needs two: for the value it changes, and for the new one.
     static KEPT: [Cell<Vec<u8>>; 2] = const { [Cell::new(Vec::new()), Cell::new(Vec::new())] };
+    static KEPT_EDIT: Cell<Edit> = const { Cell::new(Edit::new()) };
 }
 
 /// An initially empty buffer. The thread that drops it keeps the allocation for reuse.
@@ -46,6 +49,43 @@ impl Deref for Scratch {
 impl DerefMut for Scratch {
     #[inline]
     fn deref_mut(&mut self) -> &mut Vec<u8> {
+        &mut self.0
+    }
+}
+
+/// As [`Scratch`], for an edit.
+pub(crate) struct ScratchEdit(Edit);
+
+impl ScratchEdit {
+    #[inline]
+    pub(crate) fn take() -> Self {
+        Self(KEPT_EDIT.try_with(Cell::take).unwrap_or_default())
+    }
+}
+
+impl Drop for ScratchEdit {
+    #[inline]
+    fn drop(&mut self) {
+        let mut edit = std::mem::take(&mut self.0);
+        if edit.capacity() <= MAX_KEPT_BYTES {
+            edit.clear();
+            let _ = KEPT_EDIT.try_with(|kept| kept.set(edit));
+        }
+    }
+}
+
+impl Deref for ScratchEdit {
+    type Target = Edit;
+
+    #[inline]
+    fn deref(&self) -> &Edit {
+        &self.0
+    }
+}
+
+impl DerefMut for ScratchEdit {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Edit {
         &mut self.0
     }
 }

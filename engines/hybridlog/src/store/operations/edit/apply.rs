@@ -1,6 +1,7 @@
 //! The last steps of an [edit](super): latching its records, and writing into them.
 
 use ferrokit_engine::Splices;
+use smallvec::SmallVec;
 
 use super::prepare::{PreparedEdit, Way};
 use crate::interrupt::{Attempt, Interrupt};
@@ -16,7 +17,7 @@ const SPLICES_IN_PLACE: usize = 8;
 /// A prepared edit with the latches of its records.
 pub(crate) struct LatchedEdit<'g> {
     prepared: &'g PreparedEdit<'g>,
-    pieces: Vec<(u32, Latched<'g>)>,
+    pieces: SmallVec<[(u32, Latched<'g>); 2]>,
     record: Latched<'g>,
 }
 
@@ -38,7 +39,7 @@ impl Store {
         prepared: &'g PreparedEdit<'g>,
         record: Latched<'g>,
     ) -> Attempt<LatchedEdit<'g>> {
-        let mut pieces = Vec::new();
+        let mut pieces = SmallVec::new();
         if let Way::InPieces(_, addresses) = &prepared.way {
             for &(number, address) in addresses {
                 pieces.push((number, self.log.record(address).latch().ok_or(Interrupt::Again)?));

@@ -20,7 +20,7 @@ use ferrokit_engine::{
 pub(super) use self::prepare::PreparedEdit;
 use super::chain::{Cold, Found, Lookup};
 use super::parts::{PartsRead, lent_parts};
-use super::scratch::Scratch;
+use super::scratch::{Scratch, ScratchEdit};
 use super::write::{Intent, Outcome, WriteTarget};
 use crate::epoch::Guard;
 use crate::index::table::Access;
@@ -88,7 +88,7 @@ impl Store {
         present: Present<'_>,
         change: &mut EditValue<'_>,
     ) -> Attempt<Outcome> {
-        let (mut bytes, mut edit) = (Scratch::take(), Edit::new());
+        let (mut bytes, mut edit) = (Scratch::take(), ScratchEdit::take());
         let copied = match &present {
             Present::InMemory(found, latched) => {
                 self.latched_parts(read, found, latched, &mut bytes)?

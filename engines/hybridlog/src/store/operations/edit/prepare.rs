@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use ferrokit_engine::{Capabilities, EditEffect, KeyEdit, Result, Splices};
+use smallvec::SmallVec;
 
 use super::Present;
 use crate::address::LogicalAddress;
@@ -24,6 +25,9 @@ use crate::store::{Name, Store};
 /// the pieces that are touched move or come from the disk.
 const UNCUT_PIECES_MAX: usize = 4;
 
+/// The numbers and addresses of the pieces that an edit writes into. Most edits need one.
+pub(super) type Pieces = SmallVec<[(u32, LogicalAddress); 2]>;
+
 /// An edit whose records are mutable and have room.
 pub(crate) struct PreparedEdit<'g> {
     pub(crate) name: Name<'g>,
@@ -43,7 +47,7 @@ pub(super) enum Way<'g> {
     /// The key's record holds the value.
     InRecord,
     /// The edit writes into these pieces, by ascending number.
-    InPieces(Manifest, Vec<(u32, LogicalAddress)>),
+    InPieces(Manifest, Pieces),
     /// The edit moves bytes of a long value, or writes too many. Its result has new pieces.
     NewPieces(&'g Unlinked),
     /// The new expiry has passed.
@@ -263,16 +267,13 @@ impl Store {
         manifest: Manifest,
         splices: Splices<'_>,
         effect: EditEffect,
-    ) -> Option<Vec<(u32, LogicalAddress)>> {
+    ) -> Option<Pieces> {
         let written = splices.iter().map(|it| it.offset..it.offset + it.inserted.len());
         let added: Range<usize> = manifest.len..effect.len;
-        let mut pieces = effect.only_writes.then(Vec::new)?;
-        let ranges = written.chain(std::iter::once(added));
-        pieces.extend(
-            ranges
-                .flat_map(|it| manifest.pieces_in(it))
-                .map(|(number, _)| (number, LogicalAddress::NULL)),
-        );
+        let mut pieces = effect.only_writes.then(Pieces::new)?;
+        for range in written.chain(std::iter::once(added)) {
+            manifest.pieces_in(range).for_each(|(it, _)| pieces.push((it, LogicalAddress::NULL)));
+        }
         pieces.sort_unstable();
         pieces.dedup();
         (pieces.len() * manifest.piece_bytes <= self.log.page_words() * 8).then_some(pieces)
@@ -285,8 +286,8 @@ impl Store {
         target: &WriteTarget<'_>,
         manifest: Manifest,
         new_len: usize,
-        mut pieces: Vec<(u32, LogicalAddress)>,
-    ) -> Attempt<Vec<(u32, LogicalAddress)>> {
+        mut pieces: Pieces,
+    ) -> Attempt<Pieces> {
         let words = (pieces.len() * manifest.piece_bytes / 8) as u64;
         let mut gathered = Gathered::default();
         for (number, address) in &mut pieces {
