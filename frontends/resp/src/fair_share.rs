@@ -113,6 +113,11 @@ impl Turn {
         self.count(now);
     }
 
+    /// The time taken since the connection was last queued.
+    pub(crate) fn cost(&self) -> Duration {
+        self.cost
+    }
+
     pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }

@@ -1,11 +1,33 @@
 //! [`LoadMeter`] measures the [`Load`] of a worker.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use crate::scaling::Load;
 
 /// A load covers at least this time. A worker whose round takes as long is blocked.
 pub(crate) const WINDOW: Duration = Duration::from_millis(25);
+
+/// A batch is long if its commands take more than this on average.
+const QUICK_COMMAND_TIME: Duration = Duration::from_micros(50);
+
+/// The batches of a worker in the current window.
+#[derive(Default)]
+pub(crate) struct Work {
+    commands: Cell<u64>,
+    /// The time of the long batches.
+    long: Cell<Duration>,
+}
+
+impl Work {
+    #[inline]
+    pub(crate) fn count_batch(&self, commands: u64, time: Duration) {
+        self.commands.set(self.commands.get() + commands);
+        if time > QUICK_COMMAND_TIME.saturating_mul(commands as u32) {
+            self.long.set(self.long.get() + time);
+        }
+    }
+}
 
 /// The rounds of this thread in the current window.
 pub(crate) struct LoadMeter {
@@ -28,6 +50,7 @@ impl LoadMeter {
         &mut self,
         began: Duration,
         now: Duration,
+        work: &Work,
         is_spread: bool,
     ) -> Option<Load> {
         let (round, window) = (now.saturating_sub(began), now.saturating_sub(self.since));
@@ -42,7 +65,13 @@ impl LoadMeter {
             .zip(waited)
             .map_or(0.0, |(before, after)| after.saturating_sub(before).div_duration_f32(window));
         *self = Self { waited, ..Self::new(now) };
-        Some(Load { busy, waiting, is_blocked: round >= WINDOW })
+        Some(Load {
+            busy,
+            waiting,
+            long: work.long.take().div_duration_f32(window),
+            commands_per_second: work.commands.take() as f32 / window.as_secs_f32(),
+            is_blocked: round >= WINDOW,
+        })
     }
 }
 

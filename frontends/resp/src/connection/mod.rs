@@ -348,13 +348,14 @@ impl Connection {
         let Some(workspace) = &mut self.workspace else { return BatchEnd::Over };
         let (worker, session) = (&self.worker, &mut self.state.session);
         workspace.reply.set_limit(session.client.output_limit());
-        let mark = workspace.reply.mark();
+        let (mark, cost) = (workspace.reply.mark(), self.turn.cost());
         let mut batch = Batch::new(worker, session, workspace, &mut self.turn);
         let ran = batch.run().await;
         let (replies, commands, offset) = (batch.replies, batch.commands, batch.offset);
         let (tally, has_pushes) = (batch.tally, batch.has_pushes);
         workspace.input.consume(offset);
         worker.stats().commands.add(commands);
+        worker.work.count_batch(commands, self.turn.cost().saturating_sub(cost));
         worker.stats().add(&tally);
         session.client.sizes.unsent.store(workspace.reply.unsent().len(), Ordering::Relaxed);
         session.show_memory();

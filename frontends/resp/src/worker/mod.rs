@@ -29,7 +29,7 @@ use crate::connection;
 use crate::connection_state::ConnectionState;
 use crate::fair_share::{FairShare, Turn};
 use crate::incoming::Incoming;
-use crate::load_meter::LoadMeter;
+use crate::load_meter::{LoadMeter, Work};
 use crate::outgoing::Outgoing;
 use crate::placement::{Arrivals, Placement};
 use crate::polled_ring;
@@ -60,6 +60,7 @@ pub(crate) struct Worker {
     pub(crate) index: usize,
     pub(crate) workspaces: WorkspacePool,
     pub(crate) fair_share: FairShare,
+    pub(crate) work: Work,
     socket_ring: Rc<SocketRing>,
     pub(crate) incoming: Incoming,
     pub(crate) outgoing: Outgoing,
@@ -74,6 +75,7 @@ impl Worker {
             index,
             workspaces: WorkspacePool::default(),
             fair_share: FairShare::new(Arc::clone(clock)),
+            work: Work::default(),
             incoming: Incoming::new(Arc::clone(clock), Rc::clone(&socket_ring)),
             outgoing: Outgoing::new(Arc::clone(clock), Rc::clone(&socket_ring)),
             socket_ring,
@@ -94,7 +96,7 @@ impl Worker {
         self.outgoing.flush(self.stats());
         self.placement.end_round(self.index);
         let now = clock.monotonic();
-        if let Some(load) = meter.count(began, now, self.placement.is_spread()) {
+        if let Some(load) = meter.count(began, now, &self.work, self.placement.is_spread()) {
             self.placement.report(self.index, now, load);
         }
         outcome
