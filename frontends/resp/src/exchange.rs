@@ -16,7 +16,7 @@ use crate::incoming::Receipt;
 use crate::worker::Worker;
 use crate::workspace::Workspace;
 
-/// The most bytes of requests that are read while an earlier one is delayed.
+/// The most bytes of requests that are read while CLIENT PAUSE delays an earlier one.
 const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
 
 /// How an exchange ended.
@@ -45,6 +45,9 @@ pub(crate) enum Purpose {
     Drain,
     /// Keep sending while a request is delayed.
     Hold,
+    /// Keep sending and reading while a command waits. Unread requests would hide the end of the
+    /// connection, and a waiting pop would take an element that no client gets.
+    Watch,
 }
 
 /// One exchange with the client.
@@ -75,10 +78,10 @@ impl Exchange<'_> {
         match self.purpose {
             Purpose::Drain if unsent == 0 => return Poll::Ready(Exchanged::Sent),
             Purpose::Relieve if unsent <= self.soft_bytes => return Poll::Ready(Exchanged::Sent),
-            Purpose::Hold => {
-                let is_over = ending == Ending::Finish || self.has_left(cx);
-                return if is_over { Poll::Ready(Exchanged::Ended) } else { Poll::Pending };
+            Purpose::Hold | Purpose::Watch if ending == Ending::Finish => {
+                return Poll::Ready(Exchanged::Ended);
             }
+            Purpose::Hold | Purpose::Watch => return self.poll_end(cx),
             Purpose::Drain | Purpose::Relieve => return Poll::Pending,
             Purpose::Read if ending == Ending::Finish => return Poll::Ready(Exchanged::Ended),
             Purpose::Read if unsent > self.soft_bytes => return Poll::Pending,
@@ -122,18 +125,26 @@ impl Exchange<'_> {
         Ok(())
     }
 
-    /// Whether the client has closed the connection. Its requests are read first, up to a bound:
-    /// they would hide the end, and a waiting pop would take an element that no client gets.
-    fn has_left(&mut self, cx: &mut Context<'_>) -> bool {
-        while self.workspace.input.unread().len() < HELD_INPUT_BYTES_MAX {
-            self.workspace.input.make_room(0);
-            match self.poll_receive(cx) {
-                Poll::Ready(Ok(0) | Err(_)) => return true,
-                Poll::Ready(Ok(bytes)) => self.worker.stats().input_bytes.add(bytes as u64),
-                Poll::Pending => break,
+    /// Reads requests without running them, to learn whether the client has closed the connection.
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Exchanged> {
+        let limit = self.worker.shared.parse_limits().request_bytes;
+        loop {
+            let unread = self.workspace.input.unread().len();
+            self.client.sizes.input.store(unread, Ordering::Relaxed);
+            match self.purpose {
+                Purpose::Hold if unread >= HELD_INPUT_BYTES_MAX => return Poll::Pending,
+                Purpose::Watch if unread > limit => {
+                    let client = &self.client.peer;
+                    tracing::warn!(%client, "disconnected: input beyond client-query-buffer-limit");
+                    return Poll::Ready(Exchanged::Cut);
+                }
+                _ => self.workspace.input.make_room(0),
+            }
+            match ready!(self.poll_receive(cx)) {
+                Ok(0) | Err(_) => return Poll::Ready(Exchanged::Ended),
+                Ok(bytes) => self.worker.stats().input_bytes.add(bytes as u64),
             }
         }
-        false
     }
 
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {

@@ -44,7 +44,7 @@ impl Connection {
             // In this order, so that a client that has left takes no element.
             let turn = tokio::select! {
                 biased;
-                outcome = self.exchange(Purpose::Hold, 0) => return outcome,
+                outcome = self.exchange(Purpose::Watch, 0) => return outcome,
                 () = &mut over => break,
                 turn = turn => turn,
             };

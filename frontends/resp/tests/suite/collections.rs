@@ -43,12 +43,22 @@ fn waiters_are_served_in_their_order_before_the_pusher_goes_on() {
 fn a_waiter_that_has_left_takes_nothing() {
     let server = TestServer::on("memory:");
     let (mut pusher, mut waiter) = (server.client(), waiting(&server, "BZPOPMIN k 0"));
-    // A further request must not hide the end of the connection.
-    waiter.send(b"PING\r\n");
+    // Further requests must not hide the end of the connection.
+    waiter.send(&b"PING\r\n".repeat(400_000));
     drop(waiter);
     until("the waiter is gone", || info_field(&mut pusher, "total_blocking_keys") == "0");
     pusher.ask("ZADD k 1 a");
     assert_eq!(pusher.ask("ZCARD k").integer(), 1);
+}
+
+#[test]
+fn a_waiter_that_sends_beyond_the_limit_is_disconnected() {
+    let server = TestServer::on("memory:");
+    let mut observer = server.client();
+    observer.check("CONFIG SET client-query-buffer-limit 1mb", "+OK\r\n");
+    let mut waiter = waiting(&server, "BLPOP k 0");
+    waiter.send(&[b'\n'; (1 << 20) + 1]);
+    until("the waiter is gone", || info_field(&mut observer, "total_blocking_keys") == "0");
 }
 
 #[test]
@@ -195,7 +205,9 @@ fn commands_kept(client: &mut Client) -> usize {
 #[test]
 fn kill_9_under_load_loses_and_doubles_nothing() {
     let kills = std::env::var("FERROKIT_KILL9_ROUNDS").map_or(3, |rounds| rounds.parse().unwrap());
-    for engine in ["hybridlog:DIR?memory=1MiB&page=16KiB", "lsm:DIR?memtable=64KiB", "mvcc+lsm:DIR"]
+    let hybridlog = "hybridlog:DIR?memory=1MiB&page=16KiB";
+    for engine in
+        [hybridlog, "lsm:DIR?memtable=64KiB", "mvcc+lsm:DIR", &format!("mvcc+{hybridlog}")]
     {
         let (directory, mut answered) = (Directory::new(), 0);
         let engine = engine.replace("DIR", &directory.path());
