@@ -169,7 +169,8 @@ impl AccessTable {
     }
 
     /// Loads the buckets of some keys into the cache, so that the misses overlap.
-    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+    #[inline]
+    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         std::hint::black_box(
             hashes.fold(0, |all, hash| all ^ self.bucket(hash).0[0].load(Relaxed)),
         );

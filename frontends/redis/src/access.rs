@@ -4,9 +4,11 @@
 //! The store's [`AccessTable`] holds up to 32,768 keys until it is told to
 //! [reserve](Store::reserve_accesses) more.
 
+use ferrokit_engine::KeyspaceId;
 #[cfg(doc)]
 use ferrokit_engine::eviction::AccessTable;
 pub use ferrokit_engine::eviction::FrequencyOptions;
+use smallvec::SmallVec;
 
 use crate::store::Store;
 use crate::stripes::KeyHash;
@@ -18,6 +20,26 @@ impl Store {
         if let Some(accesses) = &self.accesses {
             accesses.reserve(keys);
         }
+    }
+
+    /// Loads what the store keeps about these keys into the processor's cache, so that the misses of
+    /// the commands that follow overlap.
+    pub fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) {
+        let hashes = self.prefetch_accesses(keyspace, keys);
+        self.stripes.prefetch(&hashes);
+    }
+
+    /// Loads the last accesses of these keys into the processor's cache. Returns their hashes.
+    pub(crate) fn prefetch_accesses(
+        &self,
+        keyspace: KeyspaceId,
+        keys: &[&[u8]],
+    ) -> SmallVec<[KeyHash; 32]> {
+        let hashes: SmallVec<_> = keys.iter().map(|key| KeyHash::of(keyspace, key)).collect();
+        if let Some(accesses) = &self.accesses {
+            accesses.prefetch(hashes.iter().map(|hash: &KeyHash| hash.0));
+        }
+        hashes
     }
 
     /// Records an access of a key that is present.

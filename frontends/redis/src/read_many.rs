@@ -75,8 +75,9 @@ impl Db<'_> {
                 self.store.pause().await;
             }
             let first = part * KEYS_PER_READ;
+            let hashes = self.store.prefetch_accesses(self.keyspace, keys);
             let mut visit = |index: usize, entry: Entry<'_>| {
-                self.touch(keys[index]);
+                self.touch_hashed(hashes[index]);
                 visitor.visit(first + index, entry);
             };
             let seen = engine.get_many_with(self.keyspace, keys, &options, &mut visit).await?;

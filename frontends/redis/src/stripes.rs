@@ -122,6 +122,12 @@ impl Stripes {
         self.stripe(hash.stripe())
     }
 
+    /// Loads the stripes of some keys into the processor's cache.
+    pub(crate) fn prefetch(&self, hashes: &[KeyHash]) {
+        let words = hashes.iter().map(|hash| self.of(*hash).word.load(Ordering::Relaxed));
+        std::hint::black_box(words.fold(0, |all, word| all ^ word));
+    }
+
     /// Begins a write of one key. Waits while a claim holds the key.
     #[inline]
     pub(crate) async fn write<'s>(

@@ -227,8 +227,10 @@ impl<'b> Batch<'b> {
         keys.extend(arguments.place(1).and_then(|(start, len)| first.get(start..start + len)));
         let rest = unread.get(at..).unwrap_or_default();
         self.prefetched = at + lookahead.fill(limits, rest, |key| keys.push(key));
+        keys.dedup();
         if keys.len() > 1 {
             engine.prefetch(keyspace, &keys);
+            self.worker.shared.store.prefetch(keyspace, &keys);
         }
         scratch.give_back_keys(keys);
     }
