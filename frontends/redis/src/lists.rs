@@ -7,6 +7,7 @@ use crate::db::{Db, VisitBytes};
 use crate::encoding_limits::EncodingLimit;
 use crate::events::{Event, EventClass};
 use crate::refusal::{Refusal, Result};
+use crate::store::Store;
 use crate::value::Type;
 
 /// Which occurrences of an element LPOS returns.
@@ -49,13 +50,19 @@ impl Db<'_> {
         elements: &[&[u8]],
         only_if_present: bool,
     ) -> Result<usize> {
+        let event = if end == End::Front { "lpush" } else { "rpush" };
+        if let [element] = elements
+            && let Some(len) = self.push_in_head(key, end, element, list_event(event)).await?
+        {
+            return Ok(len);
+        }
         let mut list = self.write_collection(key, Type::List).await?;
         if elements.is_empty() || only_if_present && !list.exists() {
             return Ok(Deque::len(&list));
         }
         push_all(&mut list, end, elements).await?;
         let len = Deque::len(&list);
-        commit(&mut list, if end == End::Front { "lpush" } else { "rpush" }).await?;
+        commit(&mut list, event).await?;
         Ok(len)
     }
 
@@ -68,12 +75,19 @@ impl Db<'_> {
         count: usize,
         visit: &mut VisitBytes<'_>,
     ) -> Result<Option<usize>> {
+        let event = if end == End::Front { "lpop" } else { "rpop" };
+        if count == 1
+            && let Some(element) = self.pop_in_head(key, end, list_event(event)).await?
+        {
+            visit(&element);
+            return Ok(Some(1));
+        }
         let mut list = self.write_collection(key, Type::List).await?;
         if !list.exists() || count == 0 {
             return Ok(list.exists().then_some(0));
         }
         let popped = Deque::pop(&mut list, end, count, visit).await?;
-        commit(&mut list, if end == End::Front { "lpop" } else { "rpop" }).await?;
+        commit(&mut list, event).await?;
         Ok(Some(popped))
     }
 
@@ -239,22 +253,31 @@ pub(crate) async fn push_all(
 
 async fn commit(list: &mut Collection<'_>, event: &'static str) -> Result<()> {
     choose_encoding(list, None);
-    list.notify(Event::new(EventClass::LIST, event));
+    list.notify(list_event(event));
     list.commit().await
 }
 
-/// As in Redis, a list is a listpack up to the limit, and again when it has shrunk to half of it.
+fn list_event(name: &'static str) -> Event {
+    Event::new(EventClass::LIST, name)
+}
+
 fn choose_encoding(list: &mut Collection<'_>, coming: Option<&[u8]>) {
+    let len = Deque::len(list) + usize::from(coming.is_some());
+    let bytes = Deque::bytes(list) + coming.map_or(0, <[u8]>::len);
+    list.set_encoding(list_encoding(list.store(), list.encoding(), len, bytes));
+}
+
+/// As in Redis, a list is a listpack up to the limit, and again when it has shrunk to half of it.
+pub(crate) fn list_encoding(store: &Store, old: Encoding, len: usize, bytes: usize) -> Encoding {
     const LISTPACK_OVERHEAD_BYTES: usize = 7;
-    let (elements_max, bytes_max) = match list.store().encoding_limit(EncodingLimit::ListSize) {
+    let (elements_max, bytes_max) = match store.encoding_limit(EncodingLimit::ListSize) {
         limit @ 0.. => (limit.max(1) as usize, 8192),
         limit => (usize::MAX, 2048 << limit.unsigned_abs().min(5)),
     };
-    let share = if list.encoding() == Encoding::Large { 2 } else { 1 };
-    let len = Deque::len(list) + usize::from(coming.is_some());
-    let bytes = Deque::bytes(list) + coming.map_or(0, <[u8]>::len) + LISTPACK_OVERHEAD_BYTES;
-    let is_small = len <= elements_max / share && bytes <= bytes_max / share;
-    list.set_encoding(if is_small { Encoding::Listpack } else { Encoding::Large });
+    let share = if old == Encoding::Large { 2 } else { 1 };
+    let is_small =
+        len <= elements_max / share && bytes + LISTPACK_OVERHEAD_BYTES <= bytes_max / share;
+    if is_small { Encoding::Listpack } else { Encoding::Large }
 }
 
 async fn find(

@@ -65,6 +65,8 @@ pub struct Overlay {
     /// Why a command stopped between two of its writes. The commit then fails.
     failure: Option<Refusal>,
     pub(crate) frozen_at: Option<UnixMillis>,
+    /// The keys with an expiry that were read in frozen time, and not copied.
+    pub(crate) uncopied: BTreeSet<KeyName>,
 }
 
 impl Overlay {
@@ -178,11 +180,15 @@ impl Overlay {
         }
         for entry in self.written().filter(|entry| entry.collection().is_none()) {
             let KeyName { keyspace, ref key, .. } = entry.name;
-            store.tell_modified(keyspace, key, client);
+            match entry.edit.is_some() && entry.expire_at.is_none() {
+                true => store.tell_edited(keyspace, key, client),
+                false => store.tell_modified(keyspace, key, client),
+            }
             entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
         }
         self.entries.clear();
         self.places.clear();
+        self.uncopied.clear();
         self.new_collections.clear();
         for (event, keyspace, key) in self.events.drain(..) {
             store.tell_event(event, keyspace, &key);

@@ -10,6 +10,7 @@ use ferrokit_engine::{
 };
 
 use crate::db::{Db, Decision};
+use crate::key_name::KeyName;
 use crate::overlay::{PendingEdit, PendingWrite};
 use crate::pace::note_bytes;
 use crate::refusal::{Refusal, Result};
@@ -21,19 +22,22 @@ const COPIED_BYTES_MAX: usize = 256;
 /// A transaction also copies a value that expires this soon, because its edits would need the value
 /// at the commit.
 const EXPIRY_MARGIN_MILLIS: u64 = 60_000;
-/// A longer value can expire even if the time is frozen, so that a read of a part stays cheap.
-const FROZEN_BYTES_MAX: usize = 1 << 20;
+/// A read copies a value above this length only within the shorter margin, so that reads of parts
+/// stay cheap.
+const LONG_BYTES: usize = 1 << 20;
+const LONG_EXPIRY_MARGIN_MILLIS: u64 = 1000;
 
 type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
 
 impl Store {
     /// Whether a transaction may keep an edit of a value with this expiry, instead of the value.
     pub(crate) fn may_commit_edit(&self, expire_at: Option<UnixMillis>) -> bool {
-        self.engine().as_edit_batches().is_some() && !self.expires_soon(expire_at)
+        self.engine().as_edit_batches().is_some()
+            && !self.expires_within(EXPIRY_MARGIN_MILLIS, expire_at)
     }
 
-    fn expires_soon(&self, expire_at: Option<UnixMillis>) -> bool {
-        expire_at.is_some_and(|at| at <= self.now().plus(EXPIRY_MARGIN_MILLIS))
+    fn expires_within(&self, millis: u64, expire_at: Option<UnixMillis>) -> bool {
+        expire_at.is_some_and(|at| at <= self.now().plus(millis))
     }
 }
 
@@ -153,22 +157,46 @@ impl Db<'_> {
                 self.tally.join(seen.ticket);
                 return Ok(seen.found > 0);
             }
-            let (store, keyspace, mut needs_copy) = (self.store, self.keyspace, false);
-            let mut unless_expiring = |parts: Parts<'_>| {
-                needs_copy =
-                    parts.value_len() <= FROZEN_BYTES_MAX && store.expires_soon(parts.expire_at);
-                if !needs_copy {
-                    visit(parts);
-                }
-            };
-            let is_there = self.peek_stored(key, spans, &mut unless_expiring).await?;
-            let Some(overlay) = self.overlay.as_deref_mut().filter(|_| needs_copy) else {
+            if let Some(is_there) = self.peek_or_copy(key, spans, visit).await? {
                 return Ok(is_there);
-            };
-            let mut keep = |entry: Entry<'_>| overlay.keep_copy(keyspace, key, entry);
-            store.engine().get_with(keyspace, key, &ReadOptions::APPLIED, &mut keep).await?;
+            }
         }
         self.peek_pending(key, spans, visit).await
+    }
+
+    /// Reads a stored key in frozen time. If it is about to expire, this copies it to the overlay
+    /// instead, and returns `None`.
+    async fn peek_or_copy(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        visit: &mut VisitParts<'_>,
+    ) -> Result<Option<bool>> {
+        let (store, keyspace) = (self.store, self.keyspace);
+        let (mut has_expiry, mut needs_copy) = (false, false);
+        let mut unless_expiring = |parts: Parts<'_>| {
+            let is_long = parts.value_len() > LONG_BYTES;
+            let margin = if is_long { LONG_EXPIRY_MARGIN_MILLIS } else { EXPIRY_MARGIN_MILLIS };
+            has_expiry = parts.expire_at.is_some();
+            needs_copy = store.expires_within(margin, parts.expire_at);
+            if !needs_copy {
+                visit(parts);
+            }
+        };
+        let mut is_there = self.peek_stored(key, spans, &mut unless_expiring).await?;
+        let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(Some(is_there)) };
+        if needs_copy {
+            let mut keep = |entry: Entry<'_>| overlay.keep_copy(keyspace, key, entry);
+            let read = store.engine().get_with(keyspace, key, &ReadOptions::APPLIED, &mut keep);
+            is_there = read.await?.found > 0;
+        } else if has_expiry {
+            overlay.uncopied.insert(KeyName::new(keyspace, key));
+        }
+        // To go on without the key would make an APPEND, for example, begin a value without expiry.
+        if !is_there && overlay.uncopied.contains(&KeyName::new(keyspace, key)) {
+            return Err(vanished(key));
+        }
+        Ok((!needs_copy).then_some(is_there))
     }
 
     /// Reads a key that the overlay has.
@@ -300,6 +328,6 @@ fn push_edited(out: &mut Vec<u8>, old: Parts<'_>, edit: &Edit, range: Range<usiz
 }
 
 fn vanished(key: &[u8]) -> Refusal {
-    let why = "a key has expired or was evicted while the transaction was editing it";
+    let why = "a key has expired or was evicted while the transaction was using it";
     Error::new(ErrorKind::NotFound, "transaction", why).with_key(key).into()
 }

@@ -307,8 +307,17 @@ impl Store {
         }
     }
 
+    /// Tells the reclaimer, the waiters and the observer of a write that has ended.
     #[inline]
     pub(crate) fn tell_modified(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
+        self.paging.reclaimer.note_write(key);
+        self.tell_edited(keyspace, key, client);
+    }
+
+    /// Like [`tell_modified`](Self::tell_modified), for a write that has kept the expiry and has
+    /// named any pages that it made orphans.
+    #[inline]
+    pub(crate) fn tell_edited(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
         self.waiters.signal(keyspace, key, client);
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()

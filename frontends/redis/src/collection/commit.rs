@@ -2,17 +2,22 @@
 //! transaction.
 
 use ferrokit_engine::{
-    Edit, EditBatch, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions, Written,
+    Edit, EditBatch, Error, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions, Written,
 };
 
 use super::Collection;
 use super::draft::{Buffer, Change};
+use super::header::Header;
 use super::pages::{OWNERS, PAGES};
 use crate::events::Event;
 use crate::refusal::Result;
 use crate::store::Store;
 use crate::transaction::Overlay;
 use crate::value::Type;
+
+/// A list or a stream that has shrunk into its head gives up its pages, if they are more than these.
+/// A queue that often outgrows its head by a little uses the same few again.
+const FREE_NODES_KEPT: u32 = 16;
 
 /// A changed value with its key.
 #[derive(Clone, Copy)]
@@ -31,7 +36,7 @@ impl Collection<'_> {
     /// The engine's errors.
     pub(crate) async fn commit(&mut self) -> Result<()> {
         let is_removed = self.finish_head();
-        let pages = if is_removed { 0 } else { self.draft.changed_pages().count() };
+        let pages = if self.keeps_pages() { self.draft.changed_pages().count() } else { 0 };
         let is_changed = self.draft.is_changed();
         if is_removed && !self.exists || !is_changed && self.draft.events.is_empty() {
             return Ok(());
@@ -44,7 +49,7 @@ impl Collection<'_> {
             Box::pin(self.write_by_overlay()).await?;
         } else {
             self.write_directly(pages).await?;
-            store.tell_modified(self.db.keyspace, key, self.db.client);
+            store.tell_edited(self.db.keyspace, key, self.db.client);
         }
         self.db.tally.changes += 1;
         if !self.exists {
@@ -73,11 +78,30 @@ impl Collection<'_> {
         if !draft.is_changed() {
             return false;
         }
-        draft.new_header.clear();
-        draft.header.push(self.kind, &mut draft.new_header);
-        draft.head.splice(0..draft.header_len, &draft.new_header);
-        draft.header_len = draft.new_header.len();
+        let header = &mut draft.header;
+        // A table keeps its id, because the cursors of its listings depend on the seed.
+        if matches!(self.kind, Type::List | Type::Stream)
+            && header.nodes > FREE_NODES_KEPT
+            && header.sections.iter().all(|it| it.shape == 0)
+            && !self.has_new_id
+        {
+            self.replaced_id = header.id;
+            *header = Header {
+                encoding: header.encoding,
+                sections: header.sections,
+                ..Header::default()
+            };
+        }
+        let header = header.encode(self.kind);
+        draft.head.splice(0..draft.header_len, &header);
+        draft.header_len = header.len();
         false
+    }
+
+    /// Whether the head still names its pages after the commit. Otherwise they stay as they are,
+    /// until the reclaimer deletes them.
+    fn keeps_pages(&self) -> bool {
+        self.draft.head.change != Change::Removed && self.draft.header.id != 0
     }
 
     fn head_write(&self) -> Write<'_> {
@@ -89,9 +113,8 @@ impl Collection<'_> {
         }
     }
 
-    /// The pages of a removed collection stay as they are, until the reclaimer deletes them.
     fn for_each_page_write(&self, mut take: impl FnMut(Write<'_>)) {
-        if self.draft.head.change != Change::Removed {
+        if self.keeps_pages() {
             for (number, buffer) in self.draft.changed_pages() {
                 take(Write {
                     keyspace: PAGES,
@@ -109,7 +132,7 @@ impl Collection<'_> {
         let (store, id) = (self.db.store, self.draft.header.id);
         let (mut callers, mut own) = (self.db.overlay.take(), Overlay::default());
         let overlay = callers.as_deref_mut().unwrap_or(&mut own);
-        if self.has_new_id && self.draft.head.change != Change::Removed {
+        if self.has_new_id && self.keeps_pages() {
             overlay.new_collections.insert(id);
             overlay.put(OWNERS, &id.to_be_bytes(), self.key, None);
         }
@@ -157,6 +180,10 @@ impl Collection<'_> {
             // The head has expired since it was read, and takes the command's changes with it.
             Err(error) if error.kind() == ErrorKind::NotFound && self.expire_at.is_some() => {
                 Ok(None)
+            }
+            Err(error) if error.kind() == ErrorKind::InvalidArgument => {
+                let why = "the changes exceed a batch of the engine; make them in smaller steps";
+                Err(Error::invalid("collection", why).with_key(self.key).with_source(error).into())
             }
             written => Ok(Some(written?)),
         }

@@ -9,7 +9,8 @@ use std::ops::{ControlFlow, Range};
 use super::Collection;
 use super::draft::Place;
 use super::element::{Element, elements, len_of_first};
-use super::tree::{Tree, Visit};
+use super::header::{Header, Section};
+use super::tree::{NODE_BYTES_MAX, Tree, Visit, is_overfull};
 use crate::refusal::Result;
 
 /// A buffer that has reached one of these is full.
@@ -17,6 +18,8 @@ const BUFFER_BYTES: usize = 1024;
 const BUFFER_ELEMENTS: usize = 64;
 /// The longest element in a buffer.
 const SHORT_BYTES_MAX: usize = 160;
+/// No longer element shares the head with another.
+pub(super) const HEAD_ELEMENT_BYTES_MAX: usize = NODE_BYTES_MAX;
 
 /// An end of a list or of another sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,12 +57,12 @@ pub(crate) struct Deque;
 
 impl Deque {
     pub(crate) fn len(collection: &Collection<'_>) -> usize {
-        FRONT.len(collection) + MIDDLE.len(collection) + BACK.len(collection)
+        size(&collection.draft.header).0
     }
 
     /// The bytes of all elements, with two or three for each one's lengths.
     pub(crate) fn bytes(collection: &Collection<'_>) -> usize {
-        [FRONT, MIDDLE, BACK].iter().map(|part| part.section(collection).weight).sum()
+        size(&collection.draft.header).1
     }
 
     /// As [`Tree::rank`].
@@ -129,7 +132,7 @@ impl Deque {
         let is_buffered = encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;
         if !is_buffered && buffer.count > 0 {
             Box::pin(spill(collection, end, buffer.count)).await?;
-        } else if buffer.count >= BUFFER_ELEMENTS || buffer.len >= BUFFER_BYTES {
+        } else if is_full(&buffer) {
             // Some stay, so that a pop that follows does not fetch the others back.
             Box::pin(spill(collection, end, buffer.count * 7 / 8)).await?;
         }
@@ -192,6 +195,36 @@ impl Deque {
         }
         Ok(ranks.len())
     }
+}
+
+/// Returns the [length](Deque::len) and the [bytes](Deque::bytes) of a deque.
+pub(super) fn size(header: &Header) -> (usize, usize) {
+    let parts = [FRONT, MIDDLE, BACK].map(|part| &header.sections[part.0]);
+    (parts.iter().map(|it| it.count).sum(), parts.iter().map(|it| it.weight).sum())
+}
+
+/// Returns the section at whose end [`Deque::push`] puts an element, if no other changes for it.
+pub(super) fn section_for_push(header: &Header, end: End, encoded_len: usize) -> Option<usize> {
+    let (middle, buffer) = (&header.sections[MIDDLE.0], &header.sections[end.buffer().0]);
+    if middle.shape > 0 {
+        return (encoded_len <= SHORT_BYTES_MAX && !is_full(buffer)).then_some(end.buffer().0);
+    }
+    let fits = !is_overfull(middle.len + encoded_len, middle.count + 1);
+    (fits && buffer.count == 0).then_some(MIDDLE.0)
+}
+
+/// Returns the section that has the element at an end, if no other changes without that element.
+pub(super) fn section_for_pop(header: &Header, end: End) -> Option<usize> {
+    let (middle, buffer) = (&header.sections[MIDDLE.0], &header.sections[end.buffer().0]);
+    match size(header).0 {
+        ..2 => None,
+        _ if buffer.count > 0 => Some(end.buffer().0),
+        _ => (middle.shape == 0 && middle.count > 0).then_some(MIDDLE.0),
+    }
+}
+
+fn is_full(buffer: &Section) -> bool {
+    buffer.count >= BUFFER_ELEMENTS || buffer.len >= BUFFER_BYTES
 }
 
 /// Returns the ranks within each part that make up these ranks of the whole.

@@ -117,8 +117,7 @@ pub(super) struct Draft {
     /// The indexes of the pages beyond [`PAGES_KEPT`].
     indexes: HashMap<PageNumber, usize>,
     pub(super) events: Vec<Event>,
-    /// Buffers for the commit.
-    pub(super) new_header: Vec<u8>,
+    /// A buffer for the commit.
     pub(super) batch: EditBatch,
 }
 

@@ -9,7 +9,7 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 /// Encoded elements that are about to be inserted.
-pub(super) type Encoded = SmallVec<[u8; 96]>;
+pub(crate) type Encoded = SmallVec<[u8; 96]>;
 
 /// An element of a table or a tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,6 +7,8 @@
 //!
 //! The fields in brackets are left out if the number before them is 0.
 
+use std::ops::Deref;
+
 use super::element::{push_number, take_number};
 use crate::value::Type;
 
@@ -98,10 +100,11 @@ impl Header {
         Some(header)
     }
 
-    /// Appends the mark and the header.
-    pub(super) fn push(&self, kind: Type, out: &mut Vec<u8>) {
-        out.extend_from_slice(&[kind.mark(), FORMAT, self.encoding as u8]);
-        let mut push = |numbers: &[u64]| numbers.iter().for_each(|it| push_number(out, *it));
+    /// Returns the mark and the header.
+    pub(super) fn encode(&self, kind: Type) -> EncodedHeader {
+        let mut out = EncodedHeader { bytes: [0; HEADER_BYTES_MAX], len: 0 };
+        out.extend([kind.mark(), FORMAT, self.encoding as u8]);
+        let mut push = |numbers: &[u64]| numbers.iter().for_each(|it| push_number(&mut out, *it));
         push(&[self.id]);
         if self.id != 0 {
             push(&[
@@ -120,6 +123,7 @@ impl Header {
                 push(&[section.weight as u64]);
             }
         }
+        out
     }
 
     /// The bytes of the elements that lie in pages.
@@ -128,6 +132,30 @@ impl Header {
             .iter()
             .filter(|it| it.shape > 0)
             .fold(self.outside_bytes, |bytes, it| bytes + it.weight)
+    }
+}
+
+/// The bytes of a header.
+pub(super) struct EncodedHeader {
+    bytes: [u8; HEADER_BYTES_MAX],
+    len: usize,
+}
+
+impl Extend<u8> for EncodedHeader {
+    #[inline(always)]
+    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
+        for byte in bytes {
+            self.bytes[self.len] = byte;
+            self.len += 1;
+        }
+    }
+}
+
+impl Deref for EncodedHeader {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes[..self.len]
     }
 }
 

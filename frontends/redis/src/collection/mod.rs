@@ -15,11 +15,13 @@ mod deque;
 mod draft;
 mod element;
 mod header;
+mod list_ends;
 mod orphan;
 mod ownership;
 mod pages;
 mod paging;
 mod reclaim;
+mod registry;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -58,7 +60,7 @@ pub(crate) struct Collection<'c> {
     pub(crate) expire_at: Option<UnixMillis>,
     draft: LentDraft,
     has_new_id: bool,
-    /// The pages of the value that this collection replaces.
+    /// The pages of the value that this collection replaces, or those that it has given up.
     replaced_id: CollectionId,
     /// Keeps writers from changing the pages while a reader outside a transaction uses them.
     latch: Option<RwLockReadGuard<'c, ()>>,

@@ -5,9 +5,9 @@
 
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{Durability, Entry, KeyspaceId, WriteBatch, WriteOptions};
+use ferrokit_engine::{Durability, Entry, KeyspaceId, Parts, UnixMillis, WriteBatch, WriteOptions};
 
-use super::header::CollectionId;
+use super::header::{CollectionId, Header};
 use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
 use crate::db::Db;
 use crate::pace::note_work;
@@ -63,27 +63,29 @@ fn databases() -> impl Iterator<Item = KeyspaceId> {
     (0..DATABASES).map(KeyspaceId)
 }
 
-async fn has_head(db: &mut Db<'_>, id: CollectionId, key: &[u8]) -> Result<bool> {
+/// Returns the expiry of the head that has these pages under a key. `None` if there is no such head.
+pub(super) async fn head_expiry(
+    db: &mut Db<'_>,
+    id: CollectionId,
+    key: &[u8],
+) -> Result<Option<Option<UnixMillis>>> {
     for keyspace in databases() {
-        if db.at(keyspace).peek_collection_id(key).await? == Some(id) {
-            return Ok(true);
+        let mut expiry = None;
+        let mut visit =
+            |head: Parts<'_>| expiry = (Header::id_in(head) == id).then_some(head.expire_at);
+        db.at(keyspace).peek_parts(key, &[Header::SPAN], &mut visit).await?;
+        if expiry.is_some() {
+            return Ok(expiry);
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
-async fn owner(db: &mut Db<'_>, id: CollectionId) -> Result<Option<Vec<u8>>> {
+/// Returns the key that the owner record of these pages names.
+pub(super) async fn owner(db: &mut Db<'_>, id: CollectionId) -> Result<Option<Vec<u8>>> {
     let mut key = None;
     db.at(OWNERS).peek(&id.to_be_bytes(), &mut |entry| key = Some(entry.value.to_vec())).await?;
     Ok(key)
-}
-
-/// Whether pages seem to have their head. It takes no lock.
-pub(super) async fn seems_owned(db: &mut Db<'_>, id: CollectionId) -> Result<bool> {
-    match owner(db, id).await? {
-        Some(key) => has_head(db, id, &key).await,
-        None => Ok(false),
-    }
 }
 
 /// Decides under the owner's lock whether pages are orphans. If so, no command can reach them
@@ -96,7 +98,7 @@ pub(super) async fn judge(db: &mut Db<'_>, id: CollectionId) -> Result<Verdict> 
     let Some(_locked) = Transaction::try_begin(store, keys).await else {
         return Ok(Verdict::InUse);
     };
-    if owner(db, id).await?.as_ref() != Some(&key) || has_head(db, id, &key).await? {
+    if owner(db, id).await?.as_ref() != Some(&key) || head_expiry(db, id, &key).await?.is_some() {
         return Ok(Verdict::Owned);
     }
     // A reader that saw the head before it expired either has the latch by now, or reads again

@@ -57,9 +57,8 @@ impl Db<'_> {
         let Some(header) = Header::take(&mut contents).filter(|it| it.id != 0) else {
             return Ok(stored);
         };
-        let (old_id, id, mut head) = (header.id, self.new_collection_id().await?, Vec::new());
-        Header { id, ..header }.push(kind, &mut head);
-        head.extend_from_slice(contents);
+        let (old_id, id) = (header.id, self.new_collection_id().await?);
+        let head = [&Header { id, ..header }.encode(kind), contents].concat();
         self.hand_pages_over(&head, key);
         for kind in [PageKind::Node, PageKind::Bucket] {
             for number in 0.. {

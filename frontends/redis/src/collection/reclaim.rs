@@ -1,10 +1,17 @@
 //! [`Reclaimer`]: finds the pages of collections whose head is gone, and has them deleted.
 //!
 //! DEL, SET, expiry and FLUSHDB remove only a head, so they take the same time for any size. The
-//! pages are then [orphans](super::orphan). A command that knows this names the collection as a
-//! *suspect*. A *patrol* finds the others: it looks at a few collections in each cycle, and goes on
-//! while it finds orphans. For that the ids of all collections with pages are kept in memory. After
-//! the store is opened, one sweep over the owner records collects them.
+//! pages are then [orphans](super::orphan). They are found in three ways:
+//!
+//! - A command that has read the head names the collection as a *suspect*.
+//! - Any other write of the head's key, and the head's expiry, ask for a *check*. The [`Registry`]
+//!   knows both without a read.
+//! - A *patrol* checks all collections in turn, for what a crash or a failure has left. It hurries
+//!   after an opening or a flush, and while it finds orphans.
+//!
+//! After the store is opened, one sweep over the owner records fills the registry.
+//!
+//! Lock order: `progress`, then `tasks`, then the registry.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,16 +23,20 @@ use ferrokit_engine::{Entry, SweepCursor};
 use super::header::CollectionId;
 use super::orphan::{self, Orphan, Verdict};
 use super::pages::{HAS_PAGED, OWNERS, id_of};
+use super::registry::Registry;
 use crate::db::{Db, Tally};
 use crate::events::ClientId;
 use crate::pace::note_work;
 use crate::refusal::Result;
 use crate::store::Store;
 
-/// The patrol rests after this many collections without an orphan.
+/// A patrol in a hurry rests after this many collections without an orphan. Otherwise it checks one
+/// in each cycle, so that an idle store hardly reads its disk.
 const PATROLLED_AT_ONCE: usize = 64;
 /// Entries in one step of the sweep.
 const SWEPT_AT_ONCE: usize = 256;
+/// Expired collections that are taken from the registry at a time.
+const EXPIRED_AT_ONCE: usize = 256;
 /// How long one cycle may sweep, and how long it may delete. Both pause in between.
 const SWEEP_TIME_MAX: Duration = Duration::from_millis(5);
 const CYCLE_TIME_MAX: Duration = Duration::from_millis(50);
@@ -33,20 +44,19 @@ const CYCLE_TIME_MAX: Duration = Duration::from_millis(50);
 /// Finds and deletes orphans.
 #[derive(Default)]
 pub(crate) struct Reclaimer {
-    ids: Mutex<Ids>,
+    registry: Registry,
+    tasks: Mutex<Tasks>,
     /// Whether a step may have something to do.
     has_work: AtomicBool,
-    /// Whether a collection with pages was made or met.
-    has_pages: AtomicBool,
     progress: async_lock::Mutex<Progress>,
 }
 
 #[derive(Default)]
-struct Ids {
-    all: BTreeSet<CollectionId>,
+struct Tasks {
     suspects: BTreeSet<CollectionId>,
     /// Suspects that were in use. The next cycle looks at them again.
     postponed: Vec<CollectionId>,
+    checks: BTreeSet<CollectionId>,
     /// The patrol continues from this id, for so many collections.
     patrol_at: CollectionId,
     patrol_left: usize,
@@ -57,59 +67,91 @@ struct Progress {
     orphan: Option<Orphan>,
     cursor: SweepCursor,
     is_swept: bool,
+    /// The collections that the patrol has yet to check after the sweep.
+    first_lap_left: usize,
 }
 
 enum Task {
     Judge(CollectionId),
+    Check(CollectionId),
     Patrol(CollectionId),
 }
 
 impl Reclaimer {
-    /// Records a collection that has pages.
+    /// Records a collection that has pages. A check finds its key and its expiry.
     pub(crate) fn note_pages(&self, id: CollectionId) {
-        self.has_pages.store(true, Ordering::Relaxed);
-        self.ids().all.insert(id);
+        if self.registry.add(id) {
+            self.check(vec![id]);
+        }
+    }
+
+    /// Records a write that may have replaced, moved or removed a head, or changed its expiry.
+    #[inline]
+    pub(crate) fn note_write(&self, key: &[u8]) {
+        if self.has_pages() {
+            self.check(self.registry.owned_by(key));
+        }
     }
 
     /// Names a collection that has probably lost its head. 0 is ignored.
     #[inline]
     pub(crate) fn suspect(&self, id: CollectionId) {
         if id != 0 {
-            self.add_work(|ids| _ = ids.suspects.insert(id));
+            self.add_work(|tasks| _ = tasks.suspects.insert(id));
         }
     }
 
     /// Has the patrol look at the next `count` collections.
     pub(crate) fn patrol(&self, count: usize) {
-        self.add_work(|ids| ids.patrol_left = ids.patrol_left.max(count).min(ids.all.len()));
+        let count = count.min(self.registry.len());
+        self.add_work(|tasks| tasks.patrol_left = tasks.patrol_left.max(count));
     }
 
     /// Whether it is worth reading a value before it is removed, to learn of its pages.
     #[inline]
     pub(crate) fn has_pages(&self) -> bool {
-        self.has_pages.load(Ordering::Relaxed)
+        !self.registry.is_unused()
     }
 
-    fn add_work(&self, add: impl FnOnce(&mut Ids)) {
-        let mut ids = self.ids();
-        add(&mut ids);
-        self.has_work.fetch_or(ids.patrol_left > 0 || !ids.suspects.is_empty(), Ordering::Relaxed);
+    fn check(&self, ids: Vec<CollectionId>) {
+        if !ids.is_empty() {
+            self.add_work(|tasks| tasks.checks.extend(ids));
+        }
+    }
+
+    fn add_work(&self, add: impl FnOnce(&mut Tasks)) {
+        let mut tasks = self.tasks();
+        add(&mut tasks);
+        let is_idle =
+            tasks.patrol_left == 0 && tasks.suspects.is_empty() && tasks.checks.is_empty();
+        self.has_work.fetch_or(!is_idle, Ordering::Relaxed);
     }
 
     fn next_task(&self) -> Option<Task> {
-        let mut ids = self.ids();
-        let task = ids.suspects.pop_first().map(Task::Judge).or_else(|| {
-            ids.patrol_left = ids.patrol_left.checked_sub(1)?;
-            let id = *ids.all.range(ids.patrol_at..).next().or(ids.all.first())?;
-            ids.patrol_at = id.wrapping_add(1);
+        let mut tasks = self.tasks();
+        let task = tasks.suspects.pop_first().map(Task::Judge);
+        let task = task.or_else(|| tasks.checks.pop_first().map(Task::Check)).or_else(|| {
+            let left = std::mem::take(&mut tasks.patrol_left).checked_sub(1)?;
+            let id = self.registry.next_from(tasks.patrol_at)?;
+            (tasks.patrol_left, tasks.patrol_at) = (left, id.wrapping_add(1));
             Some(Task::Patrol(id))
         });
         self.has_work.store(task.is_some(), Ordering::Relaxed);
         task
     }
 
-    fn ids(&self) -> MutexGuard<'_, Ids> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Whether pages seem to have their head. It takes no lock, and updates the registry.
+    async fn seems_owned(&self, db: &mut Db<'_>, id: CollectionId) -> Result<bool> {
+        let Some(key) = orphan::owner(db, id).await? else { return Ok(false) };
+        // Before the head is read, so that a write after the read asks for another check.
+        self.registry.set_owner(id, &key);
+        let expiry = orphan::head_expiry(db, id, &key).await?;
+        self.registry.set_expiry(id, expiry.flatten());
+        Ok(expiry.is_some())
+    }
+
+    fn tasks(&self) -> MutexGuard<'_, Tasks> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -141,10 +183,18 @@ impl Store {
             progress.sweep(&mut self.db(OWNERS, ClientId::default(), &mut tally)).await?;
             self.pause().await;
         }
+        let patrolled = progress.first_lap_left.min(PATROLLED_AT_ONCE);
+        progress.first_lap_left -= patrolled;
         drop(progress);
-        reclaimer.add_work(|ids| ids.suspects.extend(ids.postponed.drain(..)));
-        reclaimer.patrol(PATROLLED_AT_ONCE);
-        while self.may_reclaim() && clock.monotonic() < start + CYCLE_TIME_MAX {
+        reclaimer.add_work(|tasks| tasks.suspects.extend(tasks.postponed.drain(..)));
+        reclaimer.patrol(patrolled.max(1));
+        while clock.monotonic() < start + CYCLE_TIME_MAX {
+            if reclaimer.tasks().checks.is_empty() {
+                reclaimer.check(reclaimer.registry.take_expired(self.now(), EXPIRED_AT_ONCE));
+            }
+            if !self.may_reclaim() {
+                break;
+            }
             self.reclaim_step(&mut tally).await?;
         }
         Ok(self.committed(tally.ticket).await?)
@@ -158,19 +208,21 @@ impl Progress {
         if let Some(orphan) = self.orphan.take() {
             self.orphan = orphan.delete_some(db).await?;
             if self.orphan.is_none() {
-                reclaimer.ids().all.remove(&orphan.id);
+                reclaimer.registry.remove(orphan.id);
             }
             return Ok(());
         }
         let (id, is_patrol) = match reclaimer.next_task() {
             Some(Task::Judge(id)) => (id, false),
-            Some(Task::Patrol(id)) if !orphan::seems_owned(db, id).await? => (id, true),
+            Some(Task::Check(id)) if !reclaimer.seems_owned(db, id).await? => (id, false),
+            Some(Task::Patrol(id)) if !reclaimer.seems_owned(db, id).await? => (id, true),
             _ => return Ok(()),
         };
         match orphan::judge(db, id).await? {
-            Verdict::Owned => {}
-            Verdict::Deleted => _ = reclaimer.ids().all.remove(&id),
-            Verdict::InUse => reclaimer.ids().postponed.push(id),
+            // The head may have moved since the check.
+            Verdict::Owned => _ = reclaimer.seems_owned(db, id).await?,
+            Verdict::Deleted => reclaimer.registry.remove(id),
+            Verdict::InUse => reclaimer.tasks().postponed.push(id),
             Verdict::Orphaned(orphan) => {
                 self.orphan = Some(orphan);
                 reclaimer.patrol(if is_patrol { PATROLLED_AT_ONCE } else { 0 });
@@ -179,18 +231,22 @@ impl Progress {
         Ok(())
     }
 
-    /// Collects the ids of the next owner records.
+    /// Registers the collections of the next owner records.
     async fn sweep(&mut self, db: &mut Db<'_>) -> Result<()> {
-        let (reclaimer, engine) = (&db.store.paging.reclaimer, db.store.engine().capabilities());
+        let (registry, engine) =
+            (&db.store.paging.reclaimer.registry, db.store.engine().capabilities());
         // On a hashed engine a sweep visits all keyspaces, so a store that never had pages skips
         // it.
         self.is_swept = engine.max_keyspaces <= OWNERS.0 || !db.has(HAS_PAGED).await?;
         if !self.is_swept {
-            let mut note = |key: &[u8], _: Entry<'_>| {
-                id_of(OWNERS, key).into_iter().for_each(|id| reclaimer.note_pages(id))
+            let mut note = |key: &[u8], owner: Entry<'_>| {
+                if let Some(id) = id_of(OWNERS, key).filter(|id| registry.add(*id)) {
+                    registry.set_owner(id, owner.value);
+                }
             };
-            let next = db.sweep_keys(&self.cursor, SWEPT_AT_ONCE, &mut note).await?.next;
+            let next = db.sweep(&self.cursor, SWEPT_AT_ONCE, &mut note).await?.next;
             (self.is_swept, self.cursor) = (next.is_none(), next.unwrap_or_default());
+            self.first_lap_left = registry.len();
             note_work(SWEPT_AT_ONCE);
         }
         Ok(())

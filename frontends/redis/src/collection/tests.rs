@@ -198,3 +198,51 @@ fn a_deque_is_a_list() {
         assert_eq!((expected.len(), Deque::len(collection)), (0, model.len()));
     });
 }
+
+/// The twin gets the same commands by way of a draft.
+#[test]
+fn most_pushes_and_pops_edit_only_the_head_and_agree_with_a_draft() {
+    let (host, mut tally) = (SimMachine::new(7).host(), Tally::default());
+    let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
+    let mut db = store.db(KeyspaceId(0), ClientId(0), &mut tally);
+    let below = |bound: u64| host.env.random.next_u64() % bound;
+    let (event, mut in_head) = (Event::generic("test"), 0);
+    block_on(async {
+        for step in 0..12_000 {
+            let end = [End::Front, End::Back][below(2) as usize];
+            let mut twin = db.write_collection(b"twin", Type::List).await.unwrap();
+            // The list grows to some pages and is emptied again, four times.
+            if below(10) < [8, 1][step / 1500 % 2] {
+                let value = format!("{step:00$}", [5, 40, 200][below(41) as usize / 20]);
+                crate::lists::push_all(&mut twin, end, &[value.as_bytes()]).await.unwrap();
+                twin.commit().await.unwrap();
+                let len = Deque::len(&twin);
+                drop(twin);
+                let pushed = db.push_in_head(b"list", end, value.as_bytes(), event).await.unwrap();
+                in_head += usize::from(pushed.is_some());
+                let pushed = match pushed {
+                    Some(len) => len,
+                    None => db.list_push(b"list", end, &[value.as_bytes()], false).await.unwrap(),
+                };
+                assert_eq!(pushed, len, "step {step}");
+            } else {
+                let (mut expected, mut popped) = (Vec::new(), Vec::new());
+                Deque::pop(&mut twin, end, 1, &mut |it| expected = it.to_vec()).await.unwrap();
+                twin.commit().await.unwrap();
+                drop(twin);
+                match db.pop_in_head(b"list", end, event).await.unwrap() {
+                    Some(element) => (popped, in_head) = (element.to_vec(), in_head + 1),
+                    None => _ = db.list_pop(b"list", end, 1, &mut |it| popped = it.to_vec()).await,
+                }
+                assert_eq!(popped, expected, "step {step}");
+            }
+            let mut sizes = Vec::new();
+            for key in [b"list", b"twin"] {
+                let list = db.read_collection(key, Type::List).await.unwrap();
+                sizes.push((Deque::len(&list), Deque::bytes(&list)));
+            }
+            assert_eq!(sizes[0], sizes[1], "step {step}");
+        }
+    });
+    assert!(in_head > 9000, "{in_head}");
+}

@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+use std::time::Duration;
+
 use ferrokit_engine::{KeyspaceId, UnixMillis};
 use ferrokit_redis::bits::{self, BitRange, FieldProgram, RangeUnit};
 use ferrokit_redis::{ClientId, Db, KeySet, Store, Tally, Transaction};
@@ -10,6 +12,7 @@ use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;
 
 const KEY: &[u8] = b"k";
+const LONG: usize = 2 << 20;
 
 fn open(seed: u64) -> (Host, Store) {
     let host = SimMachine::new(seed).host();
@@ -115,5 +118,26 @@ fn small_changes_of_a_long_string_log_little() {
             assert!(db.expire(KEY, UnixMillis(1 << 50), Default::default()).await.unwrap());
         }));
         assert!((1..500).contains(&(logged() - before)), "{} bytes", logged() - before);
+    }
+}
+
+/// A long value that expires within a second is copied. One with more time is not, so a transaction
+/// that takes as long must fail.
+#[test]
+fn a_long_value_does_not_silently_expire_inside_a_transaction() {
+    for (millis_left, appended) in [(500, Some(LONG + 1)), (1500, None)] {
+        let (machine, mut tally) = (SimMachine::new(1), Tally::default());
+        let host = machine.host();
+        let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
+        host.wait(async {
+            let mut db = store.db(KeyspaceId(0), ClientId(0), &mut tally);
+            db.set(KEY, &vec![0; LONG], Some(store.now().plus(millis_left))).await.unwrap();
+            let mut transaction = Transaction::begin(&store, db.key_set([KEY])).await;
+            transaction.overlay().freeze_time(store.now());
+            let mut db = db.inside(transaction.overlay());
+            assert_eq!(db.strlen(KEY).await.unwrap(), LONG);
+            machine.clock().advance(Duration::from_secs(2));
+            assert_eq!(db.append(KEY, b"x").await.ok(), appended);
+        });
     }
 }

@@ -11,10 +11,10 @@ use crate::refusal::Result;
 
 /// The limits of a node, unless it has too few elements to be split. A command copies and searches
 /// each node on its way, so nodes are smaller than a disk would like.
-const NODE_BYTES_MAX: usize = 2048;
+pub(crate) const NODE_BYTES_MAX: usize = 2048;
 const LEAF_ELEMENTS_MAX: usize = 128;
 
-pub(super) fn is_overfull(bytes: usize, elements: usize) -> bool {
+pub(crate) fn is_overfull(bytes: usize, elements: usize) -> bool {
     elements > 1 && (bytes > NODE_BYTES_MAX || elements > LEAF_ELEMENTS_MAX)
 }
 

@@ -11,6 +11,7 @@ use std::ops::{ControlFlow, Range};
 
 use smallvec::SmallVec;
 
+pub(super) use self::balance::{NODE_BYTES_MAX, is_overfull};
 use self::descent::{Leaf, Seek};
 use super::Collection;
 use super::deque::End;
@@ -173,10 +174,7 @@ impl Tree {
         section.weight = (section.weight + encoded.len()).saturating_sub(range.len());
         leaf.count_in(collection, added);
         let len = len - range.len() + encoded.len();
-        if !encoded.is_empty()
-            && balance::is_overfull(len, leaf.count)
-            && collection.store().may_page()
-        {
+        if !encoded.is_empty() && is_overfull(len, leaf.count) && collection.store().may_page() {
             return Box::pin(self.overflow(collection, leaf, range, encoded, end)).await;
         }
         collection.draft.splice(leaf.place, range, encoded);

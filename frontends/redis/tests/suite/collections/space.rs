@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::{ClientId, Db, End, EvictionPolicy, Result, Tally};
-use ferrokit_storage::sim::SimMachine;
+use ferrokit_storage::sim::{CrashMode, SimMachine};
 
 use super::history::{FILLING_STEPS, STATES};
-use super::{Case, HYBRIDLOG, LSM, PAGES};
+use super::{Case, HYBRIDLOG, LSM, OWNERS, PAGES, elements, slices};
 
 #[test]
 fn pages_follow_their_head_and_go_when_it_goes() {
@@ -41,6 +41,74 @@ fn pages_follow_their_head_and_go_when_it_goes() {
         .unwrap();
         case.machine.clock().advance(Duration::from_secs(1));
         case.assert_all_reclaimed();
+    }
+}
+
+/// Gives pages to 300 lists, whose keys are their numbers, and lets the reclaimer come to rest.
+fn with_many_lists(url: &str) -> Case {
+    let case = Case::open(url, SimMachine::new(1));
+    for key in (0..300_u16).map(u16::to_be_bytes) {
+        case.run(async |db| db.list_push(&key, End::Back, &[&[7; 1500][..]; 2], false).await)
+            .unwrap();
+    }
+    (0..10).for_each(|_| case.reclaim().unwrap());
+    case
+}
+
+#[test]
+fn the_next_cycle_finds_the_pages_of_a_replaced_or_expired_head_among_many() {
+    let case = with_many_lists("memory:");
+    let (owners, soon) = (case.entries(OWNERS).len(), case.store.now().plus(500));
+    case.run(async |db| {
+        db.set(&[0, 1], b"a string", None).await?;
+        db.set_many(&[(&[0, 2], b"a string"), (b"other", b"")], false).await?;
+        db.rename(&[0, 3], &[0, 4], false).await?;
+        db.expire(&[0, 5], soon, Default::default()).await?;
+        db.expire(&[0, 6], soon, Default::default()).await?;
+        db.rename(&[0, 6], b"expiring", false).await?;
+        db.rename(&[0, 7], b"renamed", false).await
+    })
+    .unwrap();
+    case.reclaim().unwrap();
+    assert_eq!(case.entries(OWNERS).len(), owners - 3);
+    case.run(async |db| db.set(b"renamed", b"a string", None).await).unwrap();
+    case.machine.clock().advance(Duration::from_secs(1));
+    case.reclaim().unwrap();
+    assert_eq!(case.entries(OWNERS).len(), owners - 6);
+}
+
+#[test]
+fn after_an_opening_the_patrol_learns_the_expiries_and_then_hardly_reads() {
+    let case = with_many_lists(HYBRIDLOG);
+    let soon = case.store.now().plus(5000);
+    case.run(async |db| db.expire(&[0, 1], soon, Default::default()).await).unwrap();
+    let case = Case::open(HYBRIDLOG, case.machine.crash(CrashMode::ProcessKill));
+    (0..20).for_each(|_| case.reclaim().unwrap());
+    let owners = case.entries(OWNERS).len();
+    case.machine.clock().advance(Duration::from_secs(6));
+    case.reclaim().unwrap();
+    assert_eq!(case.entries(OWNERS).len(), owners - 1);
+    while case.store.may_expire(KeyspaceId(0)) {
+        case.reclaim().unwrap();
+    }
+    let reads = case.machine.read_count();
+    (0..10).for_each(|_| case.reclaim().unwrap());
+    assert!(case.machine.read_count() - reads <= 40, "{}", case.machine.read_count() - reads);
+}
+
+#[test]
+fn a_list_that_is_trimmed_into_its_head_gives_up_its_pages() {
+    for url in [HYBRIDLOG, LSM] {
+        let (case, all) = (Case::open(url, SimMachine::new(1)), elements(0..2000));
+        for _ in 0..2 {
+            case.run(async |db| db.list_push(b"k", End::Back, &slices(&all), false).await).unwrap();
+            case.run(async |db| db.list_trim(b"k", -3, -1).await).unwrap();
+            case.assert_all_reclaimed();
+            let mut left = Vec::new();
+            case.run(async |db| db.list_range(b"k", 0, -1, |it| left.push(it.to_vec())).await)
+                .unwrap();
+            assert_eq!(left, all[1997..]);
+        }
     }
 }
 
