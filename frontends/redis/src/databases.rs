@@ -87,9 +87,10 @@ impl Db<'_> {
     /// changed. Only keys that exist before or after count.
     async fn touch_watched(&mut self, keyspace: KeyspaceId, by: Option<KeyspaceId>) -> Result<()> {
         for key in self.store().stripes.watched_keys(keyspace) {
-            let mut is_affected = self.at(keyspace).has(&key).await?;
-            if let Some(by) = by {
-                is_affected |= self.at(by).has(&key).await?;
+            let mut is_affected = false;
+            for of in std::iter::once(keyspace).chain(by) {
+                // Past the overlay, where a copy of the key would outlive the flush or the swap.
+                is_affected |= self.at(of).peek_stored(&key, &[], &mut |_| {}).await?;
             }
             if is_affected {
                 self.store().stripes.touch(keyspace, &key);

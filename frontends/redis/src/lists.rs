@@ -50,9 +50,8 @@ impl Db<'_> {
         elements: &[&[u8]],
         only_if_present: bool,
     ) -> Result<usize> {
-        let event = if end == End::Front { "lpush" } else { "rpush" };
         if let [element] = elements
-            && let Some(len) = self.push_in_head(key, end, element, list_event(event)).await?
+            && let Some(len) = self.push_in_head(key, end, element).await?
         {
             return Ok(len);
         }
@@ -62,7 +61,7 @@ impl Db<'_> {
         }
         push_all(&mut list, end, elements).await?;
         let len = Deque::len(&list);
-        commit(&mut list, event).await?;
+        commit(&mut list, if end == End::Front { "lpush" } else { "rpush" }).await?;
         Ok(len)
     }
 
@@ -75,9 +74,8 @@ impl Db<'_> {
         count: usize,
         visit: &mut VisitBytes<'_>,
     ) -> Result<Option<usize>> {
-        let event = if end == End::Front { "lpop" } else { "rpop" };
         if count == 1
-            && let Some(element) = self.pop_in_head(key, end, list_event(event)).await?
+            && let Some(element) = self.pop_in_head(key, end).await?
         {
             visit(&element);
             return Ok(Some(1));
@@ -87,7 +85,7 @@ impl Db<'_> {
             return Ok(list.exists().then_some(0));
         }
         let popped = Deque::pop(&mut list, end, count, visit).await?;
-        commit(&mut list, event).await?;
+        commit(&mut list, if end == End::Front { "lpop" } else { "rpop" }).await?;
         Ok(Some(popped))
     }
 
@@ -253,12 +251,8 @@ pub(crate) async fn push_all(
 
 async fn commit(list: &mut Collection<'_>, event: &'static str) -> Result<()> {
     choose_encoding(list, None);
-    list.notify(list_event(event));
+    list.notify(Event::new(EventClass::LIST, event));
     list.commit().await
-}
-
-fn list_event(name: &'static str) -> Event {
-    Event::new(EventClass::LIST, name)
 }
 
 fn choose_encoding(list: &mut Collection<'_>, coming: Option<&[u8]>) {

@@ -114,7 +114,7 @@ impl Db<'_> {
     }
 
     #[inline]
-    async fn peek_stored(
+    pub(crate) async fn peek_stored(
         &mut self,
         key: &[u8],
         spans: &[Span],

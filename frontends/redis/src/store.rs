@@ -314,7 +314,7 @@ impl Store {
         self.tell_edited(keyspace, key, client);
     }
 
-    /// Like [`tell_modified`](Self::tell_modified), for a write that has kept the expiry and has
+    /// Like [`tell_modified`](Self::tell_modified), for a write that has set no new expiry and has
     /// named any pages that it made orphans.
     #[inline]
     pub(crate) fn tell_edited(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {

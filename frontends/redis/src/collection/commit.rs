@@ -182,7 +182,7 @@ impl Collection<'_> {
                 Ok(None)
             }
             Err(error) if error.kind() == ErrorKind::InvalidArgument => {
-                let why = "the changes exceed a batch of the engine; make them in smaller steps";
+                let why = "the engine refuses these changes as one batch; try smaller steps";
                 Err(Error::invalid("collection", why).with_key(self.key).with_source(error).into())
             }
             written => Ok(Some(written?)),

@@ -18,7 +18,7 @@ const BUFFER_BYTES: usize = 1024;
 const BUFFER_ELEMENTS: usize = 64;
 /// The longest element in a buffer.
 const SHORT_BYTES_MAX: usize = 160;
-/// No longer element shares the head with another.
+/// A longer element never shares the head with another.
 pub(super) const HEAD_ELEMENT_BYTES_MAX: usize = NODE_BYTES_MAX;
 
 /// An end of a list or of another sequence.

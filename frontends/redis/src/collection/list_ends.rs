@@ -11,7 +11,7 @@ use super::deque::{self, End};
 use super::element::{Element, Encoded, elements};
 use super::header::Header;
 use crate::db::Db;
-use crate::events::Event;
+use crate::events::{EventClass, Interest};
 use crate::lists::list_encoding;
 use crate::refusal::Result;
 use crate::store::Store;
@@ -34,7 +34,6 @@ impl Db<'_> {
         key: &[u8],
         end: End,
         value: &[u8],
-        event: Event,
     ) -> Result<Option<usize>> {
         if value.len() > deque::HEAD_ELEMENT_BYTES_MAX {
             return Ok(None);
@@ -45,16 +44,11 @@ impl Db<'_> {
             let at = end.ranks(0, head.header.sections[section].len);
             Some(head.splice(store, section, at, &encoded, edit))
         };
-        self.edit_head(key, Header::SPAN, event, push).await
+        self.edit_head(key, Header::SPAN, push).await
     }
 
     /// Pops an element. `None` if nothing was done.
-    pub(crate) async fn pop_in_head(
-        &mut self,
-        key: &[u8],
-        end: End,
-        event: Event,
-    ) -> Result<Option<Encoded>> {
+    pub(crate) async fn pop_in_head(&mut self, key: &[u8], end: End) -> Result<Option<Encoded>> {
         let store = self.store;
         let pop = |head: Head<'_>, edit: &mut Edit| {
             let section = deque::section_for_pop(&head.header, end)?;
@@ -64,7 +58,7 @@ impl Db<'_> {
             head.splice(store, section, range, &[], edit);
             Some(Encoded::from_slice(popped.value))
         };
-        self.edit_head(key, POPPED_FROM, event, pop).await
+        self.edit_head(key, POPPED_FROM, pop).await
     }
 
     /// Edits the head of a list, unless `change` returns `None`.
@@ -72,10 +66,11 @@ impl Db<'_> {
         &mut self,
         key: &[u8],
         span: Span,
-        event: Event,
         change: impl Fn(Head<'_>, &mut Edit) -> Option<T> + Sync,
     ) -> Result<Option<T>> {
-        if self.overlay.is_some() {
+        // Only a claim sends the events of several writers in the order of their writes.
+        let has_event = self.store.interest().includes(Interest::in_events(EventClass::LIST));
+        if has_event || self.overlay.is_some() {
             return Ok(None);
         }
         let mut outcome = None;
@@ -92,7 +87,6 @@ impl Db<'_> {
             self.touch(key);
             self.tally.changes += 1;
             self.store.tell_edited(self.keyspace, key, self.client);
-            self.notify(event, key);
         }
         Ok(outcome)
     }

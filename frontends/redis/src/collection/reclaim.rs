@@ -54,7 +54,7 @@ pub(crate) struct Reclaimer {
 #[derive(Default)]
 struct Tasks {
     suspects: BTreeSet<CollectionId>,
-    /// Suspects that were in use. The next cycle looks at them again.
+    /// Suspects that were in use, or whose step has failed. The next cycle looks at them again.
     postponed: Vec<CollectionId>,
     checks: BTreeSet<CollectionId>,
     /// The patrol continues from this id, for so many collections.
@@ -71,10 +71,11 @@ struct Progress {
     first_lap_left: usize,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Task {
-    Judge(CollectionId),
-    Check(CollectionId),
-    Patrol(CollectionId),
+    Judge,
+    Check,
+    Patrol,
 }
 
 impl Reclaimer {
@@ -127,20 +128,20 @@ impl Reclaimer {
         self.has_work.fetch_or(!is_idle, Ordering::Relaxed);
     }
 
-    fn next_task(&self) -> Option<Task> {
+    fn next_task(&self) -> Option<(CollectionId, Task)> {
         let mut tasks = self.tasks();
-        let task = tasks.suspects.pop_first().map(Task::Judge);
-        let task = task.or_else(|| tasks.checks.pop_first().map(Task::Check)).or_else(|| {
+        let task = tasks.suspects.pop_first().zip(Some(Task::Judge));
+        let task = task.or_else(|| tasks.checks.pop_first().zip(Some(Task::Check))).or_else(|| {
             let left = std::mem::take(&mut tasks.patrol_left).checked_sub(1)?;
             let id = self.registry.next_from(tasks.patrol_at)?;
             (tasks.patrol_left, tasks.patrol_at) = (left, id.wrapping_add(1));
-            Some(Task::Patrol(id))
+            Some((id, Task::Patrol))
         });
         self.has_work.store(task.is_some(), Ordering::Relaxed);
         task
     }
 
-    /// Whether pages seem to have their head. It takes no lock, and updates the registry.
+    /// Whether pages seem to have their head. It claims no key, and updates the registry.
     async fn seems_owned(&self, db: &mut Db<'_>, id: CollectionId) -> Result<bool> {
         let Some(key) = orphan::owner(db, id).await? else { return Ok(false) };
         // Before the head is read, so that a write after the read asks for another check.
@@ -183,11 +184,11 @@ impl Store {
             progress.sweep(&mut self.db(OWNERS, ClientId::default(), &mut tally)).await?;
             self.pause().await;
         }
-        let patrolled = progress.first_lap_left.min(PATROLLED_AT_ONCE);
-        progress.first_lap_left -= patrolled;
+        let patrolled = progress.first_lap_left.clamp(1, PATROLLED_AT_ONCE);
         drop(progress);
         reclaimer.add_work(|tasks| tasks.suspects.extend(tasks.postponed.drain(..)));
-        reclaimer.patrol(patrolled.max(1));
+        reclaimer.patrol(patrolled);
+        let mut outcome = Ok(());
         while clock.monotonic() < start + CYCLE_TIME_MAX {
             if reclaimer.tasks().checks.is_empty() {
                 reclaimer.check(reclaimer.registry.take_expired(self.now(), EXPIRED_AT_ONCE));
@@ -195,37 +196,50 @@ impl Store {
             if !self.may_reclaim() {
                 break;
             }
-            self.reclaim_step(&mut tally).await?;
+            // A collection that always fails must not keep the others waiting.
+            outcome = outcome.and(self.reclaim_step(&mut tally).await);
         }
-        Ok(self.committed(tally.ticket).await?)
+        outcome.and(Ok(self.committed(tally.ticket).await?))
     }
 }
 
 impl Progress {
-    /// What fails here is met again by the patrol.
     async fn step(&mut self, db: &mut Db<'_>) -> Result<()> {
         let reclaimer = &db.store.paging.reclaimer;
-        if let Some(orphan) = self.orphan.take() {
-            self.orphan = orphan.delete_some(db).await?;
-            if self.orphan.is_none() {
-                reclaimer.registry.remove(orphan.id);
-            }
+        let (id, done) = if let Some(orphan) = self.orphan.take() {
+            (orphan.id, self.delete_some(db, orphan).await)
+        } else if let Some((id, task)) = reclaimer.next_task() {
+            (id, self.look_at(db, id, task).await)
+        } else {
+            return Ok(());
+        };
+        done.inspect_err(|_| reclaimer.tasks().postponed.push(id))
+    }
+
+    async fn delete_some(&mut self, db: &mut Db<'_>, orphan: Orphan) -> Result<()> {
+        self.orphan = orphan.delete_some(db).await?;
+        if self.orphan.is_none() {
+            db.store.paging.reclaimer.registry.remove(orphan.id);
+        }
+        Ok(())
+    }
+
+    async fn look_at(&mut self, db: &mut Db<'_>, id: CollectionId, task: Task) -> Result<()> {
+        let reclaimer = &db.store.paging.reclaimer;
+        if task == Task::Patrol {
+            self.first_lap_left = self.first_lap_left.saturating_sub(1);
+        }
+        if task != Task::Judge && reclaimer.seems_owned(db, id).await? {
             return Ok(());
         }
-        let (id, is_patrol) = match reclaimer.next_task() {
-            Some(Task::Judge(id)) => (id, false),
-            Some(Task::Check(id)) if !reclaimer.seems_owned(db, id).await? => (id, false),
-            Some(Task::Patrol(id)) if !reclaimer.seems_owned(db, id).await? => (id, true),
-            _ => return Ok(()),
-        };
         match orphan::judge(db, id).await? {
-            // The head may have moved since the check.
-            Verdict::Owned => _ = reclaimer.seems_owned(db, id).await?,
+            // The head may have moved since the last check, and may be gone again already.
+            Verdict::Owned if reclaimer.seems_owned(db, id).await? => {}
+            Verdict::Owned | Verdict::InUse => reclaimer.tasks().postponed.push(id),
             Verdict::Deleted => reclaimer.registry.remove(id),
-            Verdict::InUse => reclaimer.tasks().postponed.push(id),
             Verdict::Orphaned(orphan) => {
                 self.orphan = Some(orphan);
-                reclaimer.patrol(if is_patrol { PATROLLED_AT_ONCE } else { 0 });
+                reclaimer.patrol(if task == Task::Patrol { PATROLLED_AT_ONCE } else { 0 });
             }
         }
         Ok(())

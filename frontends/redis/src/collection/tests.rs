@@ -206,7 +206,7 @@ fn most_pushes_and_pops_edit_only_the_head_and_agree_with_a_draft() {
     let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
     let mut db = store.db(KeyspaceId(0), ClientId(0), &mut tally);
     let below = |bound: u64| host.env.random.next_u64() % bound;
-    let (event, mut in_head) = (Event::generic("test"), 0);
+    let mut in_head = 0;
     block_on(async {
         for step in 0..12_000 {
             let end = [End::Front, End::Back][below(2) as usize];
@@ -218,7 +218,7 @@ fn most_pushes_and_pops_edit_only_the_head_and_agree_with_a_draft() {
                 twin.commit().await.unwrap();
                 let len = Deque::len(&twin);
                 drop(twin);
-                let pushed = db.push_in_head(b"list", end, value.as_bytes(), event).await.unwrap();
+                let pushed = db.push_in_head(b"list", end, value.as_bytes()).await.unwrap();
                 in_head += usize::from(pushed.is_some());
                 let pushed = match pushed {
                     Some(len) => len,
@@ -230,7 +230,7 @@ fn most_pushes_and_pops_edit_only_the_head_and_agree_with_a_draft() {
                 Deque::pop(&mut twin, end, 1, &mut |it| expected = it.to_vec()).await.unwrap();
                 twin.commit().await.unwrap();
                 drop(twin);
-                match db.pop_in_head(b"list", end, event).await.unwrap() {
+                match db.pop_in_head(b"list", end).await.unwrap() {
                     Some(element) => (popped, in_head) = (element.to_vec(), in_head + 1),
                     None => _ = db.list_pop(b"list", end, 1, &mut |it| popped = it.to_vec()).await,
                 }

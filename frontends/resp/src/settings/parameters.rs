@@ -66,7 +66,7 @@ settings! {
     /// The longest argument.
     "proto-max-bulk-len" Change::Applied(change::string_limit), proto_max_bulk_len: Memory =
         Memory::new(512 << 20, 1 << 20, REQUEST_BYTES_MAX);
-    /// The longest request.
+    /// The longest request, and the most input behind a command that waits.
     "client-query-buffer-limit" Change::AtOnce, client_query_buffer_limit: Memory =
         Memory::new(1 << 30, 1 << 20, REQUEST_BYTES_MAX);
 

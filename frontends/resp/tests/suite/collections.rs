@@ -62,6 +62,19 @@ fn a_waiter_that_sends_beyond_the_limit_is_disconnected() {
 }
 
 #[test]
+fn a_watched_key_with_an_expiry_does_not_outlive_a_flush_in_a_transaction() {
+    let server = TestServer::on("memory:");
+    let (mut client, mut watcher) = (server.client(), server.client());
+    watcher.check("WATCH k", "+OK\r\n");
+    for seconds in [30, 1000] {
+        client.send(
+            format!("SET k 5 EX {seconds}\r\nMULTI\r\nFLUSHDB\r\nINCR k\r\nEXEC\r\n").as_bytes(),
+        );
+        client.expect(b"+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n:1\r\n");
+    }
+}
+
+#[test]
 fn a_pusher_does_not_wait_for_consumers_that_return() {
     let server = TestServer::on("memory:");
     let rotations = "BLMOVE k k LEFT RIGHT 0\r\nINCR turns\r\n".repeat(3000);
