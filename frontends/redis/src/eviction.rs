@@ -64,8 +64,7 @@ impl Store {
             Box::pin(self.reclaim_step(tally)).await?;
             return Ok(EvictionStep::Searching);
         }
-        // The expiry cycle clears a database's flag while it begins a round.
-        let has_expiries = |id| self.may_expire(id) || self.expiry_figures(id).keys > 0;
+        let has_expiries = |id| self.may_expire(id);
         if policy.is_volatile() && !(0..self.databases()).map(KeyspaceId).any(has_expiries) {
             return Ok(EvictionStep::Exhausted);
         }

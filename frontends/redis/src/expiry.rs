@@ -15,7 +15,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ferrokit_engine::{Entry, KeyspaceId, SweepCursor, UnixMillis};
@@ -51,8 +51,9 @@ pub struct ExpiryFigures {
 
 /// The expiry schedule of a store: which databases have expiries, and the deadlines.
 pub(crate) struct ExpirySchedule {
-    /// One bit per database: whether it may have keys with an expiry.
-    may_expire: AtomicU32,
+    /// Two bits for each database. The lower half says that it needs another round, and the upper
+    /// half that one is running.
+    may_expire: AtomicU64,
     is_paused: AtomicBool,
     rounds: Mutex<Vec<Round>>,
     deadlines: Mutex<Deadlines>,
@@ -137,7 +138,7 @@ impl ExpirySchedule {
     /// At first every database may have expiries. A round through it shows whether it has.
     pub(crate) fn new(databases: u32) -> Self {
         Self {
-            may_expire: AtomicU32::new(u32::MAX),
+            may_expire: AtomicU64::new(u32::MAX.into()),
             is_paused: AtomicBool::new(false),
             rounds: Mutex::new(vec![Round::default(); databases as usize]),
             deadlines: Mutex::default(),
@@ -153,8 +154,31 @@ impl ExpirySchedule {
         self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn bit(keyspace: KeyspaceId) -> u32 {
-        1_u32.checked_shl(keyspace.0).unwrap_or(0)
+    fn bit(keyspace: KeyspaceId) -> u64 {
+        1_u32.checked_shl(keyspace.0).unwrap_or(0).into()
+    }
+
+    fn running_bit(keyspace: KeyspaceId) -> u64 {
+        Self::bit(keyspace) << 32
+    }
+
+    /// A write that sets an expiry from here on asks for another round.
+    fn begin_round(&self, keyspace: KeyspaceId) {
+        self.may_expire.fetch_or(Self::running_bit(keyspace), Ordering::AcqRel);
+        self.may_expire.fetch_and(!Self::bit(keyspace), Ordering::AcqRel);
+    }
+
+    /// Keeps a round's state for the next step, or ends the round.
+    fn keep_round(&self, keyspace: KeyspaceId, round: Round) {
+        if round.cursor.is_start() {
+            if round.last.keys > 0 {
+                self.note_database(keyspace);
+            }
+            self.may_expire.fetch_and(!Self::running_bit(keyspace), Ordering::AcqRel);
+        }
+        if let Some(place) = self.rounds().get_mut(keyspace.0 as usize) {
+            *place = round;
+        }
     }
 
     /// Restarts the round of a database, because the database was swapped or the round failed.
@@ -228,7 +252,8 @@ impl Store {
 
     /// Whether the cycle visits a database.
     pub fn may_expire(&self, keyspace: KeyspaceId) -> bool {
-        self.expiry_schedule.may_expire.load(Ordering::Acquire) & ExpirySchedule::bit(keyspace) != 0
+        let bits = ExpirySchedule::bit(keyspace) | ExpirySchedule::running_bit(keyspace);
+        self.expiry_schedule.may_expire.load(Ordering::Acquire) & bits != 0
     }
 
     /// Statistics about the expiries of a database.
@@ -269,16 +294,11 @@ impl Store {
             return Ok(());
         };
         if round.cursor.is_start() {
-            // A write that sets an expiry from here on sets the bit again.
-            self.expiry_schedule
-                .may_expire
-                .fetch_and(!ExpirySchedule::bit(keyspace), Ordering::AcqRel);
+            self.expiry_schedule.begin_round(keyspace);
         }
         // For an empty database, an engine may have to visit the entries of all databases.
         if round.cursor.is_start() && self.engine().keyspace_len(keyspace).await?.entries == 0 {
-            if let Some(place) = self.expiry_schedule.rounds().get_mut(keyspace.0 as usize) {
-                *place = Round::default();
-            }
+            self.expiry_schedule.keep_round(keyspace, Round::default());
             return Ok(());
         }
         let (now, keeps) = (self.now(), self.keeps_deadlines());
@@ -318,12 +338,7 @@ impl Store {
                 round = Round { last, ..Round::default() };
             }
         }
-        if !round.cursor.is_start() || round.last.keys > 0 {
-            self.expiry_schedule.note_database(keyspace);
-        }
-        if let Some(place) = self.expiry_schedule.rounds().get_mut(keyspace.0 as usize) {
-            *place = round;
-        }
+        self.expiry_schedule.keep_round(keyspace, round);
         for (key, at) in found {
             self.meet_deadline(keyspace, &key, at).await?;
         }

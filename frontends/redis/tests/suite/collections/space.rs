@@ -88,9 +88,9 @@ fn after_an_opening_the_patrol_learns_the_expiries_and_then_hardly_reads() {
     case.machine.clock().advance(Duration::from_secs(6));
     case.reclaim().unwrap();
     assert_eq!(case.entries(OWNERS).len(), owners - 1);
-    while case.store.may_expire(KeyspaceId(0)) {
-        case.reclaim().unwrap();
-    }
+    // The database takes several cycles to sweep, and has no expiry left.
+    (0..40).for_each(|_| case.reclaim().unwrap());
+    assert!(!case.store.may_expire(KeyspaceId(0)));
     let reads = case.machine.read_count();
     (0..10).for_each(|_| case.reclaim().unwrap());
     assert!(case.machine.read_count() - reads <= 40, "{}", case.machine.read_count() - reads);
