@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use crate::placement::Seat;
 use crate::scaling::Load;
 
 /// A load covers at least this time. A worker whose round takes as long is blocked.
@@ -17,11 +18,15 @@ pub(crate) struct Work {
     commands: Cell<u64>,
     /// The time of the long batches.
     long: Cell<Duration>,
+    has_newcomers: Cell<bool>,
 }
 
 impl Work {
     #[inline]
-    pub(crate) fn count_batch(&self, commands: u64, time: Duration) {
+    pub(crate) fn count_batch(&self, commands: u64, time: Duration, seat: Seat) {
+        if matches!(seat, Seat::Unassigned { .. }) {
+            self.has_newcomers.set(true);
+        }
         self.commands.set(self.commands.get() + commands);
         if time > QUICK_COMMAND_TIME.saturating_mul(commands as u32) {
             self.long.set(self.long.get() + time);
@@ -70,6 +75,7 @@ impl LoadMeter {
             waiting,
             long: work.long.take().div_duration_f32(window),
             commands_per_second: work.commands.take() as f32 / window.as_secs_f32(),
+            has_newcomers: work.has_newcomers.take(),
             is_blocked: round >= WINDOW,
         })
     }

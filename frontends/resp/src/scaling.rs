@@ -44,6 +44,9 @@ const LONG_SHARE_MAX: f32 = 0.3;
 /// third; later, the commands may be others than before.
 const TRIAL_TIMES: [Duration; 3] =
     [Duration::from_millis(30), Duration::from_millis(80), Duration::from_secs(1)];
+/// New connections run on all workers until they have their seats, which spoils the measure of the
+/// serving ones. A full worker waits for that, but no longer than this.
+const NEWCOMERS_TIME: Duration = Duration::from_millis(100);
 /// The bounds of the pause before the workers spread again.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -55,9 +58,11 @@ pub(crate) struct Load {
     pub(crate) busy: f32,
     /// It waited for a processor.
     pub(crate) waiting: f32,
-    /// It ran long commands.
+    /// It ran long commands, or waited for a processor in the middle of a batch.
     pub(crate) long: f32,
     pub(crate) commands_per_second: f32,
+    /// It served connections that have no seat yet.
+    pub(crate) has_newcomers: bool,
     /// It did not poll its sockets for a long time.
     pub(crate) is_blocked: bool,
 }
@@ -78,7 +83,7 @@ impl Total {
         *self = Self {
             windows: self.windows * kept + 1.0,
             busy: self.busy * kept + sum(|load| load.busy),
-            long: self.long * kept + sum(|load| load.long),
+            long: self.long * kept + sum(|load| (load.long - load.waiting).max(0.0)),
             commands_per_second: self.commands_per_second * kept
                 + sum(|load| load.commands_per_second),
         };
@@ -126,7 +131,10 @@ pub(crate) struct Scaling {
     /// Before this time a full worker is no reason to spread.
     paused_until: Duration,
     pause: Duration,
-    /// The last few windows in a row in which a worker was full.
+    full_since: Option<Duration>,
+    /// Whether a worker was full in the last window, and none had newcomers.
+    was_steady: bool,
+    /// The last window, and the steady ones right before it.
     full: Total,
     trial: Option<Trial>,
 }
@@ -166,11 +174,15 @@ impl Scaling {
         }
         let is_full = loads.iter().any(|load| load.busy >= FULL);
         let needed = whole(loads.iter().map(|load| load.busy).sum::<f32>() / COMFORTABLE);
-        self.full.add(loads, if is_full { 0.75 } else { 0.0 });
+        let is_steady = is_full && !loads.iter().any(|load| load.has_newcomers);
+        let was_steady = std::mem::replace(&mut self.was_steady, is_steady);
+        self.full.add(loads, if was_steady { 0.75 } else { 0.0 });
+        self.full_since = is_full.then(|| self.full_since.unwrap_or(now));
+        let has_waited = self.full_since.is_some_and(|since| now >= since + NEWCOMERS_TIME);
         if is_full || needed >= loads.len() {
             self.light_at = self.light_at.max(now + LIGHT_TIME);
         }
-        if is_full && now >= self.paused_until {
+        if (is_steady || has_waited) && now >= self.paused_until {
             self.workers
         } else if now >= self.light_at {
             needed
@@ -235,6 +247,12 @@ mod tests {
             assert_eq!(history[..40], [4; 40]);
             assert_eq!(history[40..], [needed; 360]);
         }
+    }
+
+    #[test]
+    fn constant_newcomers_delay_the_spreading_only_briefly() {
+        let history = history_of(1, |_| Load { busy: 1.0, has_newcomers: true, ..Load::default() });
+        assert_eq!((&history[..4], &history[4..]), (&[1; 4][..], &[4; 396][..]));
     }
 
     #[test]

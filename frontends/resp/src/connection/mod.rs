@@ -355,7 +355,7 @@ impl Connection {
         let (tally, has_pushes) = (batch.tally, batch.has_pushes);
         workspace.input.consume(offset);
         worker.stats().commands.add(commands);
-        worker.work.count_batch(commands, self.turn.cost().saturating_sub(cost));
+        worker.work.count_batch(commands, self.turn.cost().saturating_sub(cost), self.state.seat);
         worker.stats().add(&tally);
         session.client.sizes.unsent.store(workspace.reply.unsent().len(), Ordering::Relaxed);
         session.show_memory();
