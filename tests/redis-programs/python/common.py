@@ -35,4 +35,6 @@ def worker(module, *arguments):
         process = subprocess.Popen(command, stdout=log, stderr=log)
     yield
     process.terminate()
-    equal(process.wait(PATIENCE_SECS), 0)
+    # A worker of RQ may sleep for a minute before it stops, beside redis-server too: its thread for
+    # commands can read the reply to UNSUBSCRIBE before it is told to end.
+    equal(process.wait(60 + PATIENCE_SECS), 0)
