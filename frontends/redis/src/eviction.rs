@@ -59,6 +59,7 @@ impl Store {
         samples: usize,
         tally: &mut Tally,
     ) -> Result<EvictionStep> {
+        self.note_expired_collections();
         if self.may_reclaim() {
             // The last victim may have been a collection whose pages still count.
             Box::pin(self.reclaim_step(tally)).await?;

@@ -182,6 +182,11 @@ impl Shared {
         tally: &mut Tally,
     ) -> Result<bool, Refusal> {
         let evicts = self.settings.maxmemory_policy.get() != EvictionPolicy::NoEviction;
+        self.store.note_expired_collections();
+        if !needs_memory && self.store.may_reclaim() {
+            // The reclaimer may wait for a busy key, and a read must not.
+            return Ok(true);
+        }
         if !evicts || self.is_exhausted() {
             while needs_memory && self.store.may_reclaim() && !self.is_within_data_limit() {
                 self.store.reclaim_step(tally).await?;

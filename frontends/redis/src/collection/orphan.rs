@@ -12,7 +12,7 @@ use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
 use crate::db::Db;
 use crate::pace::note_work;
 use crate::refusal::Result;
-use crate::store::DATABASES;
+use crate::store::{DATABASES, Store};
 use crate::transaction::{KeySet, Transaction};
 
 /// Pages of each kind in one batch of deletes.
@@ -32,12 +32,20 @@ pub(super) enum Verdict {
     Deleted,
     /// They have their head.
     Owned,
-    /// A command holds their key or reads them.
-    InUse,
-    Orphaned(Orphan),
+    /// A command holds their key, which is this one, or reads them.
+    InUse(Vec<u8>),
+    /// No command can reach them.
+    Orphaned,
 }
 
 impl Orphan {
+    /// Counts the pages of a collection that has been [judged](judge).
+    pub(super) async fn find(db: &mut Db<'_>, id: CollectionId) -> Result<Self> {
+        let nodes = count_pages(db, id, PageKind::Node).await?;
+        let buckets = count_pages(db, id, PageKind::Bucket).await?;
+        Ok(Self { id, nodes, buckets })
+    }
+
     /// Deletes the last pages, and returns the rest.
     pub(super) async fn delete_some(mut self, db: &mut Db<'_>) -> Result<Option<Self>> {
         let mut batch = WriteBatch::new();
@@ -61,6 +69,10 @@ impl Orphan {
 /// An owner record names no database, so that SWAPDB need not change it.
 fn databases() -> impl Iterator<Item = KeyspaceId> {
     (0..DATABASES).map(KeyspaceId)
+}
+
+fn heads(key: &[u8]) -> impl Iterator<Item = (KeyspaceId, &[u8])> {
+    databases().map(move |keyspace| (keyspace, key))
 }
 
 /// Returns the expiry of the head that has these pages under a key. `None` if there is no such head.
@@ -88,36 +100,46 @@ pub(super) async fn owner(db: &mut Db<'_>, id: CollectionId) -> Result<Option<Ve
     Ok(key)
 }
 
-/// Decides under the owner's lock whether pages are orphans. If so, no command can reach them
-/// again.
+/// Decides whether pages are orphans, unless their key or their latch is in use. If they are, no
+/// command can reach them again.
 pub(super) async fn judge(db: &mut Db<'_>, id: CollectionId) -> Result<Verdict> {
-    let store = db.store;
     let Some(key) = owner(db, id).await? else { return Ok(Verdict::Deleted) };
-    let heads = || databases().map(|keyspace| (keyspace, &key[..]));
-    let keys = KeySet::of(heads());
-    let Some(_locked) = Transaction::try_begin(store, keys).await else {
-        return Ok(Verdict::InUse);
+    let Some(_locked) = Transaction::try_begin(db.store, KeySet::of(heads(&key))).await else {
+        return Ok(Verdict::InUse(key));
     };
-    if owner(db, id).await?.as_ref() != Some(&key) || head_expiry(db, id, &key).await?.is_some() {
+    if !is_headless(db, id, &key).await? {
         return Ok(Verdict::Owned);
+    }
+    if db.store.paging.latch(id).try_write().is_none() {
+        return Ok(Verdict::InUse(key));
+    }
+    log_heads(db, &key).await?;
+    Ok(Verdict::Orphaned)
+}
+
+/// Locks a key in all databases. It waits in line with the key's writers.
+pub(super) async fn lock_heads<'s>(store: &'s Store, key: &[u8]) -> Transaction<'s> {
+    Transaction::begin(store, KeySet::of(heads(key))).await
+}
+
+/// Whether pages belong to a key that has no head for them. If so, no new reader can reach them.
+/// The caller has [locked](lock_heads) the key.
+pub(super) async fn is_headless(db: &mut Db<'_>, id: CollectionId, key: &[u8]) -> Result<bool> {
+    if owner(db, id).await?.as_deref() != Some(key) || head_expiry(db, id, key).await?.is_some() {
+        return Ok(false);
     }
     // A reader that saw the head before it expired either has the latch by now, or reads again
     // because of this empty write.
-    drop(store.stripes.write_batch(heads()));
-    if store.paging.latch(id).try_write().is_none() {
-        return Ok(Verdict::InUse);
-    }
-    if store.engine().capabilities().strongest_durability > Durability::Memory {
-        log_heads(db, &key).await?;
-    }
-    let nodes = count_pages(db, id, PageKind::Node).await?;
-    let buckets = count_pages(db, id, PageKind::Bucket).await?;
-    Ok(Verdict::Orphaned(Orphan { id, nodes, buckets }))
+    drop(db.store.stripes.write_batch(heads(key)));
+    Ok(true)
 }
 
 /// Makes sure that a crash cannot bring the head back without its pages. It may have ended by a
 /// write that was not logged, or by an expiry that a clock which is set back would undo.
-async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
+pub(super) async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
+    if db.store.engine().capabilities().strongest_durability == Durability::Memory {
+        return Ok(());
+    }
     let may_be_unlogged = db.store.paging.has_unlogged_writes.load(Ordering::Relaxed);
     for keyspace in databases() {
         let mut batch = WriteBatch::new();

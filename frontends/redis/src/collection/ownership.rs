@@ -28,6 +28,7 @@ impl Db<'_> {
 
     /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
     pub(super) async fn new_collection_id(&mut self) -> Result<CollectionId> {
+        Box::pin(self.store.help_reclaimer(self.tally)).await;
         if !self.store.paging.reclaimer.has_pages() {
             let options = self.store.logged(&self.write_options());
             self.store.engine().put(OWNERS, HAS_PAGED, &[], None, &options).await?;

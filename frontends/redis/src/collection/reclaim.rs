@@ -11,11 +11,17 @@
 //!
 //! After the store is opened, one sweep over the owner records fills the registry.
 //!
-//! Lock order: `progress`, then `tasks`, then the registry.
+//! A key that clients rebuild all the time is never free. So the suspects of a *busy* key are
+//! collected, and the reclaimer waits in line for the key, to judge them all in one turn.
+//!
+//! Lock order: `progress` or `line`, then `tasks`, then the registry.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use ferrokit_engine::{Entry, SweepCursor};
@@ -40,6 +46,18 @@ const EXPIRED_AT_ONCE: usize = 256;
 /// How long one cycle may sweep, and how long it may delete. Both pause in between.
 const SWEEP_TIME_MAX: Duration = Duration::from_millis(5);
 const CYCLE_TIME_MAX: Duration = Duration::from_millis(50);
+/// How long a cycle waits for a busy key, for each of its suspects. So the wait grows until it is
+/// long enough for the key's commands, however slow they are.
+const CYCLE_PATIENCE: Duration = Duration::from_millis(50);
+/// The same for a caller that would otherwise evict a key or refuse a write.
+const URGENT_PATIENCE: Duration = Duration::from_secs(1);
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// A cycle does not wait for a key with fewer suspects. One long transaction may hold it.
+const SUSPECTS_WORTH_WAITING: usize = 4;
+/// With more collections than these waiting, a command that makes another one first helps.
+const BACKLOG_MAX: usize = 64;
+/// The steps of that help. Judging and deleting a small collection takes up to four.
+const HELPING_STEPS: usize = 16;
 
 /// Finds and deletes orphans.
 #[derive(Default)]
@@ -49,17 +67,33 @@ pub(crate) struct Reclaimer {
     /// Whether a step may have something to do.
     has_work: AtomicBool,
     progress: async_lock::Mutex<Progress>,
+    /// Held while waiting for a busy key.
+    line: async_lock::Mutex<()>,
 }
 
 #[derive(Default)]
 struct Tasks {
+    /// Collections that have been judged, and wait to be deleted.
+    orphans: BTreeSet<CollectionId>,
     suspects: BTreeSet<CollectionId>,
-    /// Suspects that were in use, or whose step has failed. The next cycle looks at them again.
+    /// Suspects that were in use, by their key.
+    busy: BTreeMap<Vec<u8>, BTreeSet<CollectionId>>,
+    /// Suspects whose key stayed in use, or whose step has failed. The next cycle looks at them again.
     postponed: Vec<CollectionId>,
     checks: BTreeSet<CollectionId>,
     /// The patrol continues from this id, for so many collections.
     patrol_at: CollectionId,
     patrol_left: usize,
+}
+
+impl Tasks {
+    fn is_idle(&self) -> bool {
+        self.patrol_left == 0 && self.backlog() == 0 && self.busy.is_empty()
+    }
+
+    fn backlog(&self) -> usize {
+        self.orphans.len() + self.suspects.len() + self.checks.len()
+    }
 }
 
 #[derive(Default)]
@@ -71,8 +105,50 @@ struct Progress {
     first_lap_left: usize,
 }
 
+/// What one turn on a busy key has found.
+#[derive(Default)]
+struct Judged {
+    has_had_turn: bool,
+    suspects: BTreeSet<CollectionId>,
+    orphans: BTreeSet<CollectionId>,
+}
+
+/// Why a step is taken.
+#[derive(Clone, Copy)]
+enum Urgency {
+    Cycle,
+    LackOfSpace,
+}
+
+impl Urgency {
+    /// How long to wait for a key with so many suspects, if at all.
+    fn patience(self, suspects: usize) -> Option<Duration> {
+        let for_each = match self {
+            Self::Cycle if suspects < SUSPECTS_WORTH_WAITING => return None,
+            Self::Cycle => CYCLE_PATIENCE,
+            Self::LackOfSpace => URGENT_PATIENCE,
+        };
+        let suspects = u32::try_from(suspects).unwrap_or(u32::MAX);
+        Some(for_each.saturating_mul(suspects).min(WAIT_MAX))
+    }
+}
+
+/// Awaits `work`, unless the deadline passes first.
+async fn before<T>(
+    mut deadline: Pin<&mut (dyn Future<Output = ()> + Send)>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let mut work = pin!(work);
+    poll_fn(|cx| match work.as_mut().poll(cx) {
+        Poll::Ready(done) => Poll::Ready(Some(done)),
+        Poll::Pending => deadline.as_mut().poll(cx).map(|()| None),
+    })
+    .await
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Task {
+    Delete,
     Judge,
     Check,
     Patrol,
@@ -123,21 +199,20 @@ impl Reclaimer {
     fn add_work(&self, add: impl FnOnce(&mut Tasks)) {
         let mut tasks = self.tasks();
         add(&mut tasks);
-        let is_idle =
-            tasks.patrol_left == 0 && tasks.suspects.is_empty() && tasks.checks.is_empty();
-        self.has_work.fetch_or(!is_idle, Ordering::Relaxed);
+        self.has_work.fetch_or(!tasks.is_idle(), Ordering::Relaxed);
     }
 
     fn next_task(&self) -> Option<(CollectionId, Task)> {
         let mut tasks = self.tasks();
-        let task = tasks.suspects.pop_first().zip(Some(Task::Judge));
+        let task = tasks.orphans.pop_first().zip(Some(Task::Delete));
+        let task = task.or_else(|| tasks.suspects.pop_first().zip(Some(Task::Judge)));
         let task = task.or_else(|| tasks.checks.pop_first().zip(Some(Task::Check))).or_else(|| {
             let left = std::mem::take(&mut tasks.patrol_left).checked_sub(1)?;
             let id = self.registry.next_from(tasks.patrol_at)?;
             (tasks.patrol_left, tasks.patrol_at) = (left, id.wrapping_add(1));
             Some((id, Task::Patrol))
         });
-        self.has_work.store(task.is_some(), Ordering::Relaxed);
+        self.has_work.store(task.is_some() || !tasks.is_idle(), Ordering::Relaxed);
         task
     }
 
@@ -149,6 +224,69 @@ impl Reclaimer {
         let expiry = orphan::head_expiry(db, id, &key).await?;
         self.registry.set_expiry(id, expiry.flatten());
         Ok(expiry.is_some())
+    }
+
+    /// Waits for the busy key with the most suspects, and judges them. The suspects that it finds
+    /// no orphans are left to the next cycle.
+    async fn judge_busy_key(&self, db: &mut Db<'_>, urgency: Urgency) -> Result<()> {
+        let _in_line = self.line.lock().await;
+        let Some((key, count)) = self.busiest_key() else { return Ok(()) };
+        let mut judged = Judged::default();
+        let outcome = match urgency.patience(count) {
+            Some(patience) => self.judge_in_turn(db, &key, patience, &mut judged).await,
+            None => Ok(()),
+        };
+        self.add_work(|tasks| {
+            let suspects = tasks.busy.remove(&key).unwrap_or_default();
+            for id in suspects {
+                if judged.orphans.contains(&id) {
+                    tasks.orphans.insert(id);
+                } else if judged.has_had_turn && !judged.suspects.contains(&id) {
+                    // It has come during the turn.
+                    tasks.suspects.insert(id);
+                } else {
+                    tasks.postponed.push(id);
+                }
+            }
+        });
+        outcome
+    }
+
+    fn busiest_key(&self) -> Option<(Vec<u8>, usize)> {
+        let tasks = self.tasks();
+        let (key, suspects) = tasks.busy.iter().max_by_key(|(_, suspects)| suspects.len())?;
+        Some((key.clone(), suspects.len()))
+    }
+
+    async fn judge_in_turn(
+        &self,
+        db: &mut Db<'_>,
+        key: &[u8],
+        patience: Duration,
+        judged: &mut Judged,
+    ) -> Result<()> {
+        let store = db.store;
+        let mut deadline = store.env().timer.sleep(patience);
+        let Some(_locked) = before(deadline.as_mut(), orphan::lock_heads(store, key)).await else {
+            return Ok(());
+        };
+        judged.has_had_turn = true;
+        judged.suspects = self.tasks().busy.get(key).cloned().unwrap_or_default();
+        let mut orphans = BTreeSet::new();
+        for id in judged.suspects.iter().copied() {
+            if !orphan::is_headless(db, id, key).await? {
+                continue;
+            }
+            if before(deadline.as_mut(), store.paging.exclude_readers(id)).await.is_none() {
+                break;
+            }
+            orphans.insert(id);
+        }
+        if !orphans.is_empty() {
+            orphan::log_heads(db, key).await?;
+        }
+        judged.orphans = orphans;
+        Ok(())
     }
 
     fn tasks(&self) -> MutexGuard<'_, Tasks> {
@@ -164,14 +302,51 @@ impl Store {
     }
 
     /// Looks at one collection, or deletes one batch of pages. The expiry cycle does this by
-    /// itself; a caller that lacks space can do it at once.
+    /// itself; a caller that lacks space can do it at once. A step may wait some seconds for a key,
+    /// so the caller should hold none.
     ///
     /// # Errors
     /// The engine's errors.
     pub async fn reclaim_step(&self, tally: &mut Tally) -> Result<()> {
+        self.reclaim_step_for(Urgency::LackOfSpace, tally).await
+    }
+
+    /// Asks for a check of the collections that have expired. Their pages count as data until the
+    /// reclaimer has seen them, so a caller that lacks space does this before it
+    /// [asks](Self::may_reclaim).
+    pub fn note_expired_collections(&self) {
+        let reclaimer = &self.paging.reclaimer;
+        if reclaimer.has_pages() && reclaimer.tasks().checks.is_empty() {
+            reclaimer.check(reclaimer.registry.take_expired(self.now(), EXPIRED_AT_ONCE));
+        }
+    }
+
+    async fn reclaim_step_for(&self, urgency: Urgency, tally: &mut Tally) -> Result<()> {
         self.pause().await;
-        let mut progress = self.paging.reclaimer.progress.lock().await;
-        progress.step(&mut self.db(OWNERS, ClientId::default(), tally)).await
+        let reclaimer = &self.paging.reclaimer;
+        let mut db = self.db(OWNERS, ClientId::default(), tally);
+        let has_worked = reclaimer.progress.lock().await.step(&mut db).await?;
+        // Under a steady load there may always be other work.
+        if !has_worked || reclaimer.busiest_key().is_some_and(|(_, count)| count > BACKLOG_MAX) {
+            Box::pin(reclaimer.judge_busy_key(&mut db, urgency)).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets a command that makes a collection pay for the removal of others, if the cycle has
+    /// fallen behind. It waits for no key, because the command holds some.
+    pub(super) async fn help_reclaimer(&self, tally: &mut Tally) {
+        let reclaimer = &self.paging.reclaimer;
+        for _ in 0..HELPING_STEPS {
+            if reclaimer.tasks().backlog() <= BACKLOG_MAX {
+                return;
+            }
+            let mut progress = reclaimer.progress.lock().await;
+            // The cycle repeats a step that has failed, and reports the error.
+            if progress.step(&mut self.db(OWNERS, ClientId::default(), tally)).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// The reclaimer's part of the expiry cycle.
@@ -190,30 +365,30 @@ impl Store {
         reclaimer.patrol(patrolled);
         let mut outcome = Ok(());
         while clock.monotonic() < start + CYCLE_TIME_MAX {
-            if reclaimer.tasks().checks.is_empty() {
-                reclaimer.check(reclaimer.registry.take_expired(self.now(), EXPIRED_AT_ONCE));
-            }
+            self.note_expired_collections();
             if !self.may_reclaim() {
                 break;
             }
             // A collection that always fails must not keep the others waiting.
-            outcome = outcome.and(self.reclaim_step(&mut tally).await);
+            outcome = outcome.and(self.reclaim_step_for(Urgency::Cycle, &mut tally).await);
         }
         outcome.and(Ok(self.committed(tally.ticket).await?))
     }
 }
 
 impl Progress {
-    async fn step(&mut self, db: &mut Db<'_>) -> Result<()> {
+    /// Returns whether there was a task. Busy keys are none.
+    async fn step(&mut self, db: &mut Db<'_>) -> Result<bool> {
         let reclaimer = &db.store.paging.reclaimer;
         let (id, done) = if let Some(orphan) = self.orphan.take() {
             (orphan.id, self.delete_some(db, orphan).await)
         } else if let Some((id, task)) = reclaimer.next_task() {
             (id, self.look_at(db, id, task).await)
         } else {
-            return Ok(());
+            return Ok(false);
         };
-        done.inspect_err(|_| reclaimer.tasks().postponed.push(id))
+        done.inspect_err(|_| reclaimer.tasks().postponed.push(id))?;
+        Ok(true)
     }
 
     async fn delete_some(&mut self, db: &mut Db<'_>, orphan: Orphan) -> Result<()> {
@@ -226,6 +401,10 @@ impl Progress {
 
     async fn look_at(&mut self, db: &mut Db<'_>, id: CollectionId, task: Task) -> Result<()> {
         let reclaimer = &db.store.paging.reclaimer;
+        if task == Task::Delete {
+            self.orphan = Some(Orphan::find(db, id).await?);
+            return Ok(());
+        }
         if task == Task::Patrol {
             self.first_lap_left = self.first_lap_left.saturating_sub(1);
         }
@@ -235,10 +414,13 @@ impl Progress {
         match orphan::judge(db, id).await? {
             // The head may have moved since the last check, and may be gone again already.
             Verdict::Owned if reclaimer.seems_owned(db, id).await? => {}
-            Verdict::Owned | Verdict::InUse => reclaimer.tasks().postponed.push(id),
+            Verdict::Owned => reclaimer.tasks().postponed.push(id),
+            Verdict::InUse(key) => {
+                reclaimer.add_work(|tasks| _ = tasks.busy.entry(key).or_default().insert(id));
+            }
             Verdict::Deleted => reclaimer.registry.remove(id),
-            Verdict::Orphaned(orphan) => {
-                self.orphan = Some(orphan);
+            Verdict::Orphaned => {
+                self.orphan = Some(Orphan::find(db, id).await?);
                 reclaimer.patrol(if task == Task::Patrol { PATROLLED_AT_ONCE } else { 0 });
             }
         }

@@ -1,5 +1,6 @@
 //! Tests of Redis semantics, without a server. They are one program, which builds faster than many.
 
+mod busy_keys;
 mod collections;
 mod events;
 mod listing;
