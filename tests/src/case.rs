@@ -1,5 +1,6 @@
 //! [`Case`]: a named check, what it needs, and how it is run.
 
+use std::any::Any;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -116,7 +117,7 @@ impl Need {
 }
 
 /// Why a case does not run: a missing need, or an exclusion by the factory.
-fn obstacle(lab: &Lab, group: &Group, case: &Case, facts: &Offers) -> Option<String> {
+pub(crate) fn obstacle(lab: &Lab, group: &Group, case: &Case, facts: &Offers) -> Option<String> {
     let (factory, machine) = (lab.factory(), lab.machine());
     let missing = case.needs.iter().find_map(|need| need.missing(factory, machine, facts));
     missing.or_else(|| {
@@ -146,7 +147,12 @@ pub fn run_case<F: EngineFactory>(factory: F, machine: Machine, group: &'static 
         println!("skipped: {}: {reason}", lab.title());
         return;
     }
-    within_time_limit(lab, case.run);
+    let title = lab.title();
+    match run_on_thread(lab, case.run) {
+        Ok(Outcome::Passed) => {}
+        Ok(Outcome::Skipped(reason)) => println!("skipped: {title}: {reason}"),
+        Err(panic) => resume_unwind(panic),
+    }
 }
 
 /// Prints how many cases of `groups` run, and which are skipped for what reason. It is part of
@@ -177,7 +183,12 @@ pub fn summarize<F: EngineFactory>(factory: F, machine: Machine, groups: &[&'sta
         skipped.join("\n")
     ));
     assert!(total > skipped.len(), "no case applies");
-    for (name, _) in lab.factory().exclusions() {
+    check_exclusions(lab.factory(), groups);
+}
+
+/// Panics if a factory excludes a case that does not exist.
+pub(crate) fn check_exclusions(factory: &dyn EngineFactory, groups: &[&'static Group]) {
+    for (name, _) in factory.exclusions() {
         let is_there = groups.iter().any(|group| {
             group.cases.iter().any(|case| name.split_once("::") == Some((group.name, case.name)))
         });
@@ -185,15 +196,14 @@ pub fn summarize<F: EngineFactory>(factory: F, machine: Machine, groups: &[&'sta
     }
 }
 
-/// Runs a case on a thread of its own, so that a case that hangs fails.
-fn within_time_limit(lab: Lab, run: fn(&Lab)) {
-    match run_on_thread(lab, run) {
-        Ok(()) => {}
-        Err(panic) => resume_unwind(panic),
-    }
+/// How a case has ended without failing.
+pub(crate) enum Outcome {
+    Passed,
+    Skipped(String),
 }
 
-fn run_on_thread(lab: Lab, run: fn(&Lab)) -> std::thread::Result<()> {
+/// Runs a case on a thread of its own, so that a case that hangs fails.
+pub(crate) fn run_on_thread(lab: Lab, run: fn(&Lab)) -> std::thread::Result<Outcome> {
     let seconds = std::env::var("FERROKIT_CASE_SECONDS")
         .ok()
         .and_then(|text| text.parse().ok())
@@ -202,6 +212,7 @@ fn run_on_thread(lab: Lab, run: fn(&Lab)) -> std::thread::Result<()> {
     let (sender, receiver) = channel();
     let body = move || {
         let result = catch_unwind(AssertUnwindSafe(|| run(&lab)));
+        let result = result.map(|()| lab.skipped().map_or(Outcome::Passed, Outcome::Skipped));
         // A lab's directory is removed before the test ends.
         drop(lab);
         let _ = sender.send(result);
@@ -234,12 +245,21 @@ pub fn check_case<F: EngineFactory>(
     let lab = Lab::new(Arc::new(factory), machine, format!("{}::{name}", group.name));
     lab.check_machine()?;
     let facts = lab.offers();
-    match obstacle(&lab, group, case, &facts) {
-        Some(reason) => Err(format!("skipped: {reason}")),
-        None => run_on_thread(lab, case.run).map_err(|panic| match panic.downcast::<String>() {
-            Ok(text) => *text,
-            Err(panic) => (*panic.downcast::<&str>().unwrap_or(Box::new("a panic"))).to_owned(),
-        }),
+    let outcome = match obstacle(&lab, group, case, &facts) {
+        Some(reason) => Outcome::Skipped(reason),
+        None => run_on_thread(lab, case.run).map_err(panic_text)?,
+    };
+    match outcome {
+        Outcome::Passed => Ok(()),
+        Outcome::Skipped(reason) => Err(format!("skipped: {reason}")),
+    }
+}
+
+/// The message of a panic.
+pub(crate) fn panic_text(panic: Box<dyn Any + Send>) -> String {
+    match panic.downcast::<String>() {
+        Ok(text) => *text,
+        Err(panic) => (*panic.downcast::<&str>().unwrap_or(Box::new("a panic"))).to_owned(),
     }
 }
 

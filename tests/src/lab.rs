@@ -1,7 +1,7 @@
 //! [`Lab`]: the factory and the kind of machine with which a case opens engines.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ferrokit_engine::{Capabilities, Clock, Env, UnixMillis};
@@ -29,6 +29,7 @@ pub struct Lab {
     machine: Machine,
     title: String,
     seed: u64,
+    skipped: OnceLock<String>,
 }
 
 /// An engine's capabilities, and the extensions that they do not list.
@@ -45,7 +46,16 @@ impl Lab {
             .ok()
             .and_then(|text| text.parse().ok())
             .unwrap_or(0x5eed_f0e5);
-        Self { factory, machine, title, seed }
+        Self { factory, machine, title, seed, skipped: OnceLock::new() }
+    }
+
+    /// Records that the case cannot check anything here, so that it does not count as passed.
+    pub fn skip(&self, reason: &str) {
+        self.skipped.get_or_init(|| reason.to_owned());
+    }
+
+    pub(crate) fn skipped(&self) -> Option<String> {
+        self.skipped.get().cloned()
     }
 
     /// Engine, machine, group and case, for messages.

@@ -1,13 +1,17 @@
-//! The conformance suite for ferrokit engines. An engine uses it with one line:
+//! The conformance suite for ferrokit engines. An engine has a test program with `harness = false`:
 //!
 //! ```text
-//! ferrokit_conformance::suite!(lsm, LsmFactory);
-//! ferrokit_conformance::suite!(lsm_threads, LsmFactory, on: Threads);
-//! ferrokit_conformance::suite!(dash, DashFactory, groups: [point, batch, update, sweep]);
+//! fn main() -> ExitCode {
+//!     ferrokit_conformance::run([
+//!         Suite::new("lsm", LsmFactory),
+//!         Suite::new("lsm_threads", LsmFactory).on(Machine::Threads).extended(),
+//!         Suite::new("lsm_counting", CountingFactory).groups(&["point", "batch"]),
+//!     ])
+//! }
 //! ```
 //!
-//! Each line expands to a module with one named `#[test]` per case, such as
-//! `lsm::point::put_then_get`. The test `summary` prints which cases are skipped, and why.
+//! Each case is a test such as `lsm::point::put_then_get`. A case that needs what the engine lacks
+//! is ignored, with the reason. [`suite!`] is for programs with Rust's own harness.
 //!
 //! | module | subject |
 //! |---|---|
@@ -23,7 +27,7 @@
 //! | [`metamorphic`] | other options and other machines must give the same results |
 //!
 //! # Environment
-//! - `FERROKIT_CASES`: how many random sequences the model cases run (default 24).
+//! - `FERROKIT_CASES`: how many random sequences the model cases run (default 12).
 //! - `FERROKIT_SEED`: the seed of random choices. Every failure prints its seed.
 //! - `FERROKIT_SOAK=1`: crash and fault cases visit every I/O instead of an even sample, and
 //!   histories of transactions are longer.
@@ -46,15 +50,18 @@ pub mod metamorphic;
 pub mod model;
 mod parts;
 mod random;
+mod runner;
 pub mod world;
 
 pub use case::{Case, Group, Need, check_case, run_case, summarize};
 pub use factory::{EngineFactory, Options, Size};
 pub use lab::{Lab, Machine};
 pub use random::Rng;
+pub use runner::{Suite, run};
 pub use world::World;
 
-/// Expands to one `#[test]` per case for the engine of a factory. See the crate's documentation.
+/// Expands to one `#[test]` per case for the engine of a factory. Rust's own harness counts a
+/// skipped case as passed, and only the test `summary` names it; [`run`] does better.
 ///
 /// `suite!(name, factory)` may be followed by `on: Sim | Threads | Uring` (the machine, `Sim` by
 /// default) and `groups: [..]` (all by default), in this order. `factory` is an expression.

@@ -1,11 +1,15 @@
-//! The conformance suite on the memory engine, on every kind of machine.
+//! The conformance suite on the memory engine, and on the small engine that tests the suite.
 
+mod journal;
+
+use std::process::ExitCode;
 use std::sync::Arc;
 
-use ferrokit_conformance::{EngineFactory, Options, suite};
+use ferrokit_conformance::{EngineFactory, Machine, Options, Suite};
 use ferrokit_engine::{DataLimit, EvictionPolicy, KvEngine, Limited, Result};
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
 use ferrokit_storage::Host;
+use journal::JournalFactory;
 
 struct MemoryFactory;
 
@@ -31,10 +35,6 @@ impl EngineFactory for MemoryFactory {
         Ok(MemoryEngine::open(host, MemoryConfig { checkpoint, ..MemoryConfig::default() })?)
     }
 }
-
-suite!(memory, MemoryFactory);
-suite!(memory_threads, MemoryFactory, on: Threads);
-suite!(memory_uring, MemoryFactory, on: Uring);
 
 /// Below its limit, a limited engine keeps the whole contract.
 struct LimitedFactory;
@@ -62,4 +62,32 @@ impl EngineFactory for LimitedFactory {
     }
 }
 
-suite!(limited, LimitedFactory, groups: [point, batch, update, bulk, transactions, errors, model]);
+fn main() -> ExitCode {
+    ferrokit_conformance::run([
+        Suite::new("memory", MemoryFactory),
+        Suite::new("memory_threads", MemoryFactory).on(Machine::Threads).extended(),
+        Suite::new("memory_uring", MemoryFactory).on(Machine::Uring).extended(),
+        Suite::new("limited", LimitedFactory).groups(&[
+            "point",
+            "batch",
+            "update",
+            "bulk",
+            "transactions",
+            "errors",
+            "model",
+        ]),
+        Suite::new("journal", JournalFactory(None)),
+        Suite::new("journal_threads", JournalFactory(None))
+            .on(Machine::Threads)
+            .groups(&[
+                "point",
+                "batch",
+                "durability",
+                "cancellation",
+                "concurrency",
+                "lifecycle",
+                "metamorphic",
+            ])
+            .extended(),
+    ])
+}

@@ -1,8 +1,9 @@
 //! Each planted fault, with the cases that must find it.
 
-use ferrokit_conformance::{Machine, cases, check_case};
+mod journal;
 
-use crate::{Fault, JournalFactory};
+use ferrokit_conformance::{Machine, cases, check_case};
+use journal::{Fault, JournalFactory};
 
 /// How often a case is repeated if it finds the fault only in some thread interleavings.
 const RUNS_MAX: usize = 50;

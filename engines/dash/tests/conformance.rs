@@ -1,8 +1,9 @@
 //! The conformance suite. What dash does not support must return `Unsupported`.
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
-use ferrokit_conformance::{EngineFactory, Options, suite};
+use ferrokit_conformance::{EngineFactory, Machine, Options, Suite};
 use ferrokit_dash::{DashConfig, DashEngine};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_storage::Host;
@@ -32,5 +33,9 @@ impl EngineFactory for DashFactory {
     }
 }
 
-suite!(dash, DashFactory);
-suite!(dash_threads, DashFactory, on: Threads);
+fn main() -> ExitCode {
+    ferrokit_conformance::run([
+        Suite::new("dash", DashFactory),
+        Suite::new("dash_threads", DashFactory).on(Machine::Threads).extended(),
+    ])
+}

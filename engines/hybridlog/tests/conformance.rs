@@ -1,8 +1,9 @@
 //! Runs the shared conformance suite, with the groups that this engine supports.
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
-use ferrokit_conformance::{EngineFactory, Options, suite};
+use ferrokit_conformance::{EngineFactory, Machine, Options, Suite};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Host;
@@ -38,14 +39,6 @@ impl EngineFactory for HybridLogFactory {
         true
     }
 }
-
-suite!(hybridlog, HybridLogFactory, groups: [point, batch, update, sweep, keyspace, scan, ttl, clock, edits, eviction, model, linearizability]);
-suite!(
-    hybridlog_threads,
-    HybridLogFactory,
-    on: Threads,
-    groups: [point, batch, update, sweep, keyspace, scan, ttl, clock]
-);
 
 /// With a directory: durable, and larger than memory.
 struct OnDisk;
@@ -151,9 +144,31 @@ impl EngineFactory for TinyTiers {
     }
 }
 
-suite!(hybridlog_disk, OnDisk);
-suite!(hybridlog_tiny, TinyOnDisk);
-suite!(hybridlog_tiers, TinyTiers);
-suite!(hybridlog_disk_on_threads, OnDisk, on: Threads);
-suite!(hybridlog_tiny_on_threads, TinyOnDisk, on: Threads);
-suite!(hybridlog_tiers_on_threads, TinyTiers, on: Threads);
+fn main() -> ExitCode {
+    ferrokit_conformance::run([
+        Suite::new("hybridlog", HybridLogFactory).groups(&[
+            "point",
+            "batch",
+            "update",
+            "sweep",
+            "keyspace",
+            "scan",
+            "ttl",
+            "clock",
+            "edits",
+            "eviction",
+            "model",
+            "linearizability",
+        ]),
+        Suite::new("hybridlog_threads", HybridLogFactory)
+            .on(Machine::Threads)
+            .groups(&["point", "batch", "update", "sweep", "keyspace", "scan", "ttl", "clock"])
+            .extended(),
+        Suite::new("hybridlog_disk", OnDisk).extended(),
+        Suite::new("hybridlog_tiny", TinyOnDisk),
+        Suite::new("hybridlog_tiers", TinyTiers).extended(),
+        Suite::new("hybridlog_disk_on_threads", OnDisk).on(Machine::Threads).extended(),
+        Suite::new("hybridlog_tiny_on_threads", TinyOnDisk).on(Machine::Threads).extended(),
+        Suite::new("hybridlog_tiers_on_threads", TinyTiers).on(Machine::Threads).extended(),
+    ])
+}

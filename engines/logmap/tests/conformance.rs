@@ -1,8 +1,9 @@
 //! Runs the conformance suite on logmap.
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
-use ferrokit_conformance::{EngineFactory, Options};
+use ferrokit_conformance::{EngineFactory, Machine, Options, Suite};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_logmap::{LogMapConfig, LogMapEngine};
 use ferrokit_storage::Host;
@@ -32,5 +33,9 @@ impl EngineFactory for LogMap {
     }
 }
 
-ferrokit_conformance::suite!(logmap, LogMap);
-ferrokit_conformance::suite!(logmap_on_threads, LogMap, on: Threads);
+fn main() -> ExitCode {
+    ferrokit_conformance::run([
+        Suite::new("logmap", LogMap),
+        Suite::new("logmap_on_threads", LogMap).on(Machine::Threads).extended(),
+    ])
+}

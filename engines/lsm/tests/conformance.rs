@@ -2,10 +2,11 @@
 
 mod varied;
 
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_conformance::{EngineFactory, Options};
+use ferrokit_conformance::{EngineFactory, Machine, Options, Suite};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_lsm::{CompactionStyle, FilterKind, LsmConfig, LsmEngine};
 use ferrokit_storage::{Compression, Host};
@@ -176,18 +177,52 @@ impl EngineFactory for VariedLsm {
     }
 }
 
-ferrokit_conformance::suite!(lsm, Lsm);
-ferrokit_conformance::suite!(lsm_tiny, TinyLsm);
-ferrokit_conformance::suite!(lsm_counting, CountingLsm, groups: [
-    point, batch, update, edits, keyspace, bulk, ttl, clock, durability, changes, concurrency,
-    lifecycle,
-]);
-ferrokit_conformance::suite!(lsm_varied, VariedLsm, groups: [
-    bulk, snapshot, ttl, clock, durability, checkpoint, model, crash, faults, linearizability, metamorphic,
-]);
-// The other groups run on threads with tiny parts.
-ferrokit_conformance::suite!(lsm_on_threads, Lsm, on: Threads, groups: [
-    point, batch, durability, cancellation, concurrency, lifecycle, metamorphic,
-]);
-ferrokit_conformance::suite!(lsm_on_uring, Lsm, on: Uring);
-ferrokit_conformance::suite!(lsm_tiny_on_threads, TinyLsm, on: Threads);
+fn main() -> ExitCode {
+    ferrokit_conformance::run([
+        Suite::new("lsm", Lsm),
+        Suite::new("lsm_tiny", TinyLsm).extended(),
+        Suite::new("lsm_counting", CountingLsm).groups(&[
+            "point",
+            "batch",
+            "update",
+            "edits",
+            "keyspace",
+            "bulk",
+            "ttl",
+            "clock",
+            "durability",
+            "changes",
+            "concurrency",
+            "lifecycle",
+        ]),
+        Suite::new("lsm_varied", VariedLsm)
+            .groups(&[
+                "bulk",
+                "snapshot",
+                "ttl",
+                "clock",
+                "durability",
+                "checkpoint",
+                "model",
+                "crash",
+                "faults",
+                "linearizability",
+                "metamorphic",
+            ])
+            .extended(),
+        Suite::new("lsm_on_threads", Lsm)
+            .on(Machine::Threads)
+            .groups(&[
+                "point",
+                "batch",
+                "durability",
+                "cancellation",
+                "concurrency",
+                "lifecycle",
+                "metamorphic",
+            ])
+            .extended(),
+        Suite::new("lsm_on_uring", Lsm).on(Machine::Uring).extended(),
+        Suite::new("lsm_tiny_on_threads", TinyLsm).on(Machine::Threads).extended(),
+    ])
+}

@@ -2,9 +2,10 @@
 
 mod engines;
 
+use std::process::ExitCode;
 use std::sync::Arc;
 
-use ferrokit_conformance::{EngineFactory, Options, suite};
+use ferrokit_conformance::{EngineFactory, Options, Suite};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
 use ferrokit_mvcc::{Mvcc, MvccOptions, ViewOptions};
@@ -88,11 +89,16 @@ impl EngineFactory for Over {
     }
 }
 
-suite!(mvcc_over_memory, Over::Headers("memory"));
-suite!(mvcc_over_dash, Over::Headers("dash"));
-suite!(mvcc_over_logmap, Over::Headers("logmap"));
-suite!(mvcc_over_hybridlog, Over::Headers("hybridlog"));
-suite!(mvcc_over_lsm, Over::Headers("lsm"));
-suite!(transparent_over_memory, Over::Transparent("memory"));
-suite!(transparent_over_lsm, Over::Transparent("lsm"));
-suite!(transparent_over_hybridlog, Over::Transparent("hybridlog in memory"));
+fn main() -> ExitCode {
+    ferrokit_conformance::run([
+        Suite::new("mvcc_over_memory", Over::Headers("memory")),
+        Suite::new("mvcc_over_dash", Over::Headers("dash")).extended(),
+        Suite::new("mvcc_over_logmap", Over::Headers("logmap")).extended(),
+        Suite::new("mvcc_over_hybridlog", Over::Headers("hybridlog")).extended(),
+        Suite::new("mvcc_over_lsm", Over::Headers("lsm")),
+        Suite::new("transparent_over_memory", Over::Transparent("memory")).extended(),
+        Suite::new("transparent_over_lsm", Over::Transparent("lsm")),
+        Suite::new("transparent_over_hybridlog", Over::Transparent("hybridlog in memory"))
+            .extended(),
+    ])
+}

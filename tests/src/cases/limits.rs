@@ -43,7 +43,7 @@ fn a_longer_key_is_refused_everywhere(lab: &Lab) {
     let world = lab.open();
     let max = world.capabilities().max_key_bytes;
     if max > AFFORDABLE_BYTES {
-        return println!("keys may have {max} bytes: not tried");
+        return lab.skip(&format!("keys may have {max} bytes"));
     }
     world.put(b"k", b"v");
     let long = vec![b'k'; max + 1];
@@ -113,7 +113,7 @@ fn a_batch_of_too_many_writes_is_refused(lab: &Lab) {
     let world = lab.open();
     let max = world.capabilities().max_batch_ops;
     if max > 1 << 21 {
-        return println!("a batch may have {max} writes: not tried");
+        return lab.skip(&format!("a batch may have {max} writes"));
     }
     let mut batch = WriteBatch::new();
     for n in 0..=max {
@@ -128,7 +128,7 @@ fn a_batch_of_too_many_bytes_is_refused(lab: &Lab) {
     let world = lab.open();
     let facts = world.capabilities().clone();
     if facts.max_batch_bytes > 4 * AFFORDABLE_BYTES {
-        return println!("a batch may have {} bytes: not tried", facts.max_batch_bytes);
+        return lab.skip(&format!("a batch may have {} bytes", facts.max_batch_bytes));
     }
     let value = vec![7; facts.max_value_bytes.min(1 << 20)];
     let mut batch = WriteBatch::new();
@@ -136,7 +136,7 @@ fn a_batch_of_too_many_bytes_is_refused(lab: &Lab) {
         batch.put(KS, &key(batch.len()), &value, None);
     }
     if batch.len() > facts.max_batch_ops {
-        return println!("a batch reaches its number of writes first: not tried");
+        return lab.skip("a batch reaches its number of writes first");
     }
     let op = world.engine().write(&batch, &world.write_options());
     expect_error(world.wait(op), ErrorKind::InvalidArgument);

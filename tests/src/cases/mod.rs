@@ -43,3 +43,35 @@ pub mod ttl;
 pub mod update;
 
 pub use crate::{crash, faults, linearizability, metamorphic, model};
+
+/// All groups.
+pub static GROUPS: &[&crate::case::Group] = &[
+    &point::GROUP,
+    &batch::GROUP,
+    &update::GROUP,
+    &sweep::GROUP,
+    &keyspace::GROUP,
+    &scan::GROUP,
+    &bulk::GROUP,
+    &snapshot::GROUP,
+    &ttl::GROUP,
+    &clock::GROUP,
+    &durability::GROUP,
+    &checkpoint::GROUP,
+    &changes::GROUP,
+    &transactions::GROUP,
+    &limits::GROUP,
+    &errors::GROUP,
+    &cancellation::GROUP,
+    &concurrency::GROUP,
+    &lifecycle::GROUP,
+    &edits::GROUP,
+    &eviction::GROUP,
+    &model::GROUP,
+    &crash::GROUP,
+    &faults::GROUP,
+    &linearizability::GROUP,
+    &metamorphic::GROUP,
+    &anomalies::GROUP,
+    &histories::GROUP,
+];

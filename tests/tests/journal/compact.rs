@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use ferrokit_engine::{Entry, KeyspaceId, Result, UnixMillis};
 use ferrokit_storage::{Host, OpenMode};
 
-use crate::Fault;
-use crate::record::{Record, Write};
-use crate::segments::{self, Segment, Strictness};
+use super::Fault;
+use super::record::{Record, Write};
+use super::segments::{self, Segment, Strictness};
 
 /// Merges two adjacent sealed segments. They must not include the oldest one.
 pub(crate) fn merge(

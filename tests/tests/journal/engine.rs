@@ -9,9 +9,9 @@ use std::task::Poll;
 use ferrokit_engine::*;
 use ferrokit_storage::{Host, JobHandle};
 
-use crate::Fault;
-use crate::record::Write;
-use crate::store::{IN_MEMORY, Store};
+use super::Fault;
+use super::record::Write;
+use super::store::{IN_MEMORY, Store};
 
 /// The engine.
 pub(crate) struct JournalEngine {
@@ -249,7 +249,7 @@ impl JournalEngine {
         }
         if self.has(Fault::BatchSeenHalf) {
             for write in &writes {
-                crate::store::apply(&self.store.memory, std::slice::from_ref(write))?;
+                super::store::apply(&self.store.memory, std::slice::from_ref(write))?;
                 std::thread::yield_now();
             }
             return Ok(self.store.append(&mut state, &writes, options.durability));

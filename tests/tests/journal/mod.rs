@@ -1,16 +1,15 @@
-//! Tests of the suite itself. A small durable engine must pass it. The same engine with one fault
-//! at a time must fail the cases that are named for the fault.
+//! A small durable engine, to test the suite itself. It must pass the suite. With one fault at a
+//! time, it must fail the cases that are named for the fault.
 
 mod compact;
 mod engine;
-mod mutants;
 mod record;
 mod segments;
 mod store;
 
 use std::sync::Arc;
 
-use ferrokit_conformance::{EngineFactory, Options, suite};
+use ferrokit_conformance::{EngineFactory, Options};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_storage::Host;
 
@@ -18,7 +17,7 @@ use engine::JournalEngine;
 
 /// A fault that can be planted in the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fault {
+pub(crate) enum Fault {
     /// Commits do not sync.
     SyncSkipped,
     /// `Os` writes are acknowledged while they are still in a buffer.
@@ -62,7 +61,7 @@ enum Fault {
 }
 
 /// Opens the engine, with or without a fault.
-struct JournalFactory(Option<Fault>);
+pub(crate) struct JournalFactory(pub(crate) Option<Fault>);
 
 impl EngineFactory for JournalFactory {
     fn name(&self) -> &'static str {
@@ -78,8 +77,3 @@ impl EngineFactory for JournalFactory {
         true
     }
 }
-
-suite!(journal, JournalFactory(None));
-suite!(journal_threads, JournalFactory(None), on: Threads, groups: [
-    point, batch, durability, cancellation, concurrency, lifecycle, metamorphic,
-]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferrokit_engine::{Error, Result};
 use ferrokit_storage::{File, Host, OpenMode};
 
-use crate::record::Record;
+use super::record::Record;
 
 /// The content of a segment's file.
 pub(crate) struct Segment {
@@ -105,7 +105,7 @@ pub(crate) fn read(
 fn torn(bytes: &[u8]) -> Option<(Record, usize)> {
     (25..bytes.len()).rev().find_map(|end| {
         let mut copy = bytes[..end].to_vec();
-        let payload_bytes = (end - crate::record::HEADER_BYTES) as u32;
+        let payload_bytes = (end - super::record::HEADER_BYTES) as u32;
         copy[..4].copy_from_slice(&payload_bytes.to_le_bytes());
         Record::decode(&copy, false).filter(|(record, _)| !record.writes.is_empty())
     })

@@ -12,10 +12,10 @@ use ferrokit_engine::{
 use ferrokit_memory::{MemoryConfig, MemoryEngine};
 use ferrokit_storage::{DirLock, File, Host, Progress};
 
-use crate::Fault;
-use crate::compact;
-use crate::record::{Record, Write};
-use crate::segments::{self, Strictness};
+use super::Fault;
+use super::compact;
+use super::record::{Record, Write};
+use super::segments::{self, Strictness};
 
 /// A clock that never goes back. Recovery sets the times that it must not go behind.
 pub(crate) struct FloorClock {
