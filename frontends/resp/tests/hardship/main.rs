@@ -16,6 +16,7 @@ mod client;
 mod device;
 mod model;
 mod server;
+mod steady;
 mod wire;
 
 use std::hash::{BuildHasher, RandomState};
