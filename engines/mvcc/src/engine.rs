@@ -19,7 +19,7 @@ use crate::options::{MvccOptions, ViewOptions};
 use crate::reads::{Visit, VisitIndexed, VisitKeyed};
 use crate::record::{META, MetaKey};
 use crate::recovery::recover;
-use crate::timestamps::{TIMESTAMP_MAX, Timestamps};
+use crate::timestamps::{Timestamps, long_start, short_start};
 use crate::writes::{KeyRequest, Request, UpdateValue};
 
 /// An engine that adds snapshots and transactions to the engine it wraps. All writes must go
@@ -68,7 +68,8 @@ impl Mvcc {
     /// conflicts if an entry that it has read expires before its commit. Neither happens after
     /// [`Transactions::begin`] if the inner engine has transactions of its own.
     ///
-    /// Timestamps begin at the clock's nanoseconds. With a `counter`, the first commit of a
+    /// Timestamps begin at the clock's nanoseconds, unless they are
+    /// [short](ViewOptions::has_short_timestamps). With a `counter`, the first commit of a
     /// transaction reserves them under that key. Then they also rise across a restart with a clock
     /// that was set back.
     ///
@@ -83,9 +84,10 @@ impl Mvcc {
         if let Some((keyspace, key)) = counter {
             engine.capabilities().check_key("mvcc", keyspace, key)?;
         }
-        let now_ns = options.clock.now().0.saturating_mul(1_000_000).min(TIMESTAMP_MAX / 2);
+        let now = options.clock.now();
+        let start = if views.has_short_timestamps { short_start(now) } else { long_start(now) };
         let timestamps =
-            Timestamps::new(now_ns, counter.map(|(keyspace, key)| Name::new(keyspace, key)));
+            Timestamps::new(start, counter.map(|(keyspace, key)| Name::new(keyspace, key)));
         Core::new(engine, Layout::Transparent, timestamps, options, views).map(Self::over)
     }
 

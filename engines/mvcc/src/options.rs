@@ -115,6 +115,9 @@ pub struct ViewOptions {
     pub max_watches: usize,
     /// Whether read-only views are snapshots of the inner engine, if it has them.
     pub uses_inner_versions: bool,
+    /// Whether the timestamps of a transparent wrapper begin at the clock's microseconds, so that
+    /// a double holds them. Those of a store whose counter is beyond 2^53 stay long.
+    pub has_short_timestamps: bool,
 }
 
 impl Default for ViewOptions {
@@ -124,6 +127,7 @@ impl Default for ViewOptions {
             max_age: None,
             max_watches: 1 << 16,
             uses_inner_versions: true,
+            has_short_timestamps: false,
         }
     }
 }
@@ -142,6 +146,7 @@ impl ViewOptions {
             uses_inner_versions: url
                 .take_bool("mvcc_inner_versions")?
                 .unwrap_or(self.uses_inner_versions),
+            ..self
         })
     }
 }

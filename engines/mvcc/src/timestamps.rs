@@ -4,9 +4,12 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
 
-use ferrokit_engine::{Entry, Error, ErrorKind, ReadOptions, Result, WriteBatch, WriteOptions};
+use ferrokit_engine::{
+    Entry, Error, ErrorKind, ReadOptions, Result, Sequence, UnixMillis, WriteBatch, WriteOptions,
+};
 
 use crate::core::Core;
+use crate::engine::Mvcc;
 use crate::name::Name;
 use crate::record::{decode_meta, encode_meta};
 
@@ -18,6 +21,24 @@ pub(crate) const TIMESTAMP_MAX: Timestamp = (1 << 63) - 2 * RESERVED;
 const RESERVED: u64 = 1 << 26;
 /// More than the commits that may have checked the reservation and not taken a timestamp yet.
 const MARGIN: u64 = 1 << 20;
+/// A double holds every number up to this one.
+const SHORT_MAX: Timestamp = 1 << f64::MANTISSA_DIGITS;
+
+/// The clock's nanoseconds. However wrong the clock is, half of all timestamps are left.
+pub(crate) fn long_start(now: UnixMillis) -> Timestamp {
+    now.0.saturating_mul(1_000_000).min(TIMESTAMP_MAX / 2)
+}
+
+/// The clock's microseconds. However wrong the clock is, half of the short timestamps are left.
+pub(crate) fn short_start(now: UnixMillis) -> Timestamp {
+    now.0.saturating_mul(1000).min(SHORT_MAX / 2)
+}
+
+/// The first number from `timestamp` on that a double holds exactly.
+fn round_up_to_double(timestamp: Timestamp) -> Timestamp {
+    let lost_bits = (u64::BITS - timestamp.leading_zeros()).saturating_sub(f64::MANTISSA_DIGITS);
+    timestamp.next_multiple_of(1 << lost_bits)
+}
 
 /// A value on cache lines of its own.
 #[repr(align(128))]
@@ -60,6 +81,23 @@ impl Timestamps {
 
     pub(crate) fn has_reservation(&self) -> bool {
         self.is_reserved(0)
+    }
+}
+
+impl Mvcc {
+    /// Like [`last_timestamp`](Self::last_timestamp), but a double holds the result exactly. Beyond
+    /// 2^53 it skips to the next such timestamp.
+    ///
+    /// # Errors
+    /// Those of a write, except `OutOfSpace`.
+    pub async fn last_timestamp_for_double(&self) -> Result<Sequence> {
+        let last = self.core.timestamps.last();
+        let rounded = round_up_to_double(last);
+        if rounded > last {
+            self.core.reserve(rounded, true).await?;
+            self.core.between_commits(|| self.core.timestamps.raise(rounded)).await?;
+        }
+        Ok(Sequence(rounded))
     }
 }
 
@@ -118,8 +156,13 @@ impl Core {
         self.inner
             .get_with(counter.keyspace, &counter.key, &ReadOptions::APPLIED, &mut visit)
             .await?;
+        let mut last = stored?.min(TIMESTAMP_MAX);
+        if last > SHORT_MAX && self.view_options.has_short_timestamps {
+            // Only the clock is above what an earlier run used on a full device, unreserved.
+            last = last.max(long_start(self.options.clock.now()));
+        }
         let _resolver = self.resolver();
-        self.timestamps.raise(stored?.min(TIMESTAMP_MAX));
+        self.timestamps.raise(last);
         Ok(())
     }
 }
