@@ -3,6 +3,7 @@
 //! All of it is behind one mutex, and none of it waits or does I/O.
 
 mod events;
+mod recent_writes;
 mod versions;
 mod views;
 mod watches;

@@ -7,8 +7,9 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use ferrokit_engine::{KeyRange, KeyspaceId};
+use ferrokit_engine::{Direction, KeyRange, KeyspaceId};
 
+use super::recent_writes::RecentWrites;
 use super::views::Views;
 use crate::image::Version;
 use crate::name::Name;
@@ -16,6 +17,12 @@ use crate::timestamps::Timestamp;
 
 /// About what the index takes for a version, beside its key and value.
 const OVERHEAD_BYTES: usize = 320;
+/// A smaller index is quick to walk, so its writes are not listed.
+const LISTED_FROM_CHAINS: usize = 256;
+/// A walk passes so many unchanged keys before it turns to the recent writes, and one more for
+/// each [`WRITES_PER_PASSED`] of those.
+const PASSED_MIN: usize = 16;
+const WRITES_PER_PASSED: usize = 8;
 
 /// A key of the index, and the timestamp of the commit that replaced the version.
 pub(super) type VersionId = (Name, Timestamp);
@@ -23,6 +30,7 @@ pub(super) type VersionId = (Name, Timestamp);
 #[derive(Default)]
 pub(crate) struct Versions {
     chains: BTreeMap<Name, Chain>,
+    recent: RecentWrites,
     /// The keyspace in `chains` of each inner keyspace that a swap has moved.
     moved: BTreeMap<KeyspaceId, KeyspaceId>,
     /// The versions of closed views. Other views may still need them.
@@ -64,12 +72,15 @@ impl Versions {
         self.chains.get(&Name::new(self.home(keyspace), key))
     }
 
+    /// The chains of a range that were written after `since`, and some of the others, in order.
     pub(crate) fn chains(
         &self,
         keyspace: KeyspaceId,
         range: &KeyRange,
-    ) -> impl DoubleEndedIterator<Item = (&Name, &Chain)> {
-        self.chains.range(Name::range(self.home(keyspace), range))
+        direction: Direction,
+        since: Timestamp,
+    ) -> impl Iterator<Item = (&Name, &Chain)> {
+        self.walk(Name::range(self.home(keyspace), range), direction, since)
     }
 
     pub(super) fn is_written(&self, keyspace: KeyspaceId, key: &[u8], since: Timestamp) -> bool {
@@ -80,7 +91,55 @@ impl Versions {
         let (first, home) = (range.start.keyspace, self.home(range.start.keyspace));
         let moved =
             |name: &Name| Name::new(KeyspaceId(name.keyspace.0 - first.0 + home.0), &name.key);
-        self.chains.range(moved(&range.start)..moved(&range.end)).any(|(_, it)| it.written > since)
+        let names = moved(&range.start)..moved(&range.end);
+        self.walk(names, Direction::Forward, since).any(|(_, chain)| chain.written > since)
+    }
+
+    /// Walks the range while that is cheaper than a search of the recent writes.
+    fn walk(
+        &self,
+        names: Range<Name>,
+        direction: Direction,
+        since: Timestamp,
+    ) -> impl Iterator<Item = (&Name, &Chain)> {
+        let mut chains = self.chains.range::<Name, _>(&names.start..&names.end);
+        let mut passed = 0;
+        let mut listed: Option<Vec<&Name>> = None;
+        let patience = self.recent.after(since).map(|it| PASSED_MIN + it.len() / WRITES_PER_PASSED);
+        std::iter::from_fn(move || {
+            if let Some(listed) = &mut listed {
+                let mut rest = std::iter::from_fn(|| listed.pop());
+                return rest.find_map(|name| self.chains.get_key_value(name));
+            }
+            let (name, chain) = match direction {
+                Direction::Forward => chains.next()?,
+                Direction::Backward => chains.next_back()?,
+            };
+            passed += usize::from(chain.written.max(chain.covered_until()) <= since);
+            if Some(passed) == patience {
+                listed = self.list_behind(name, &names, direction, since);
+            }
+            Some((name, chain))
+        })
+    }
+
+    /// The recently written keys that a walk has yet to meet. The next one is last.
+    fn list_behind(
+        &self,
+        reached: &Name,
+        names: &Range<Name>,
+        direction: Direction,
+        since: Timestamp,
+    ) -> Option<Vec<&Name>> {
+        let order = |a: &Name, b: &Name| match direction {
+            Direction::Forward => a.cmp(b),
+            Direction::Backward => b.cmp(a),
+        };
+        let is_ahead = |name: &&Name| names.contains(name) && order(reached, name).is_lt();
+        let mut listed: Vec<_> = self.recent.after(since)?.filter(is_ahead).collect();
+        listed.sort_unstable_by(|a, b| order(b, a));
+        listed.dedup();
+        Some(listed)
     }
 
     /// Notes a write, and keeps the replaced version if a view needs it.
@@ -93,6 +152,10 @@ impl Versions {
         is_conflict: bool,
     ) {
         let name = Name::new(self.home(keyspace), key);
+        match self.chains.len() < LISTED_FROM_CHAINS {
+            true => self.recent.omit(timestamp),
+            false => self.recent.push(timestamp, name.clone()),
+        }
         let entry = self.chains.entry(name.clone());
         let since = match &entry {
             Entry::Occupied(chain) => chain.get().covered_until(),
@@ -158,5 +221,62 @@ impl Versions {
 
     fn home(&self, keyspace: KeyspaceId) -> KeyspaceId {
         self.moved.get(&keyspace).copied().unwrap_or(keyspace)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::resolver::{ViewInfo, ViewKind};
+
+    const KS: KeyspaceId = KeyspaceId::DEFAULT;
+
+    /// The index after these writes, of which a history keeps every version.
+    fn written(writes: impl Iterator<Item = (u32, Timestamp)>) -> Versions {
+        let mut views = Views::default();
+        let mut versions = Versions::default();
+        let kind = ViewKind::History;
+        views.insert(0, ViewInfo { kind, name: "", opened: Duration::ZERO, deadline: None });
+        for (key, timestamp) in writes {
+            let replaced = Some(Version::default());
+            versions.record(&mut views, (KS, &key.to_be_bytes()), timestamp, replaced, true);
+        }
+        versions
+    }
+
+    #[test]
+    fn a_walk_does_not_pay_for_keys_that_were_written_before_its_view() {
+        let removed = (0..20_000).map(|key| (key, 1));
+        let versions = written(removed.chain([(10_000, 2)]));
+        for direction in [Direction::Forward, Direction::Backward] {
+            let met = |since| versions.chains(KS, &KeyRange::ALL, direction, since).count();
+            assert_eq!([met(2), met(1), met(0)], [PASSED_MIN, PASSED_MIN + 1, 20_000]);
+        }
+    }
+
+    #[test]
+    fn a_walk_meets_every_key_that_was_written_after_its_view() {
+        // Every seventh commit has an earlier timestamp, as a prepared one may.
+        let timestamp = |n: u32| Timestamp::from(if n % 7 == 6 { n - 4 } else { n + 1 });
+        let key = |n: u32| n.wrapping_mul(0x9e37_79b9) % 5000;
+        let versions = written((0..12_000).map(|n| (key(n), timestamp(n))));
+        let range = KeyRange::half_open(&500_u32.to_be_bytes(), &4500_u32.to_be_bytes());
+        for since in [0, 3000, 3900, 9000, 11_500].into_iter().chain(11_980..=12_000) {
+            let changed =
+                |(name, chain): (&Name, &Chain)| (chain.written > since).then(|| name.clone());
+            let all = versions.chains.range(Name::range(KS, &range));
+            let mut expected: Vec<_> = all.filter_map(changed).collect();
+            assert_eq!(
+                versions.is_any_written(&Name::range(KS, &range), since),
+                !expected.is_empty()
+            );
+            for direction in [Direction::Forward, Direction::Backward] {
+                let met = versions.chains(KS, &range, direction, since);
+                assert_eq!(met.filter_map(changed).collect::<Vec<_>>(), expected, "{since}");
+                expected.reverse();
+            }
+        }
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Chunk {
     pub(crate) covered: KeyRange,
     pub(crate) rest: Option<KeyRange>,
     pub(crate) ticket: CommitTicket,
-    direction: Direction,
+    pub(super) direction: Direction,
 }
 
 impl Chunk {

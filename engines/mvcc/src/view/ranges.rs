@@ -140,9 +140,13 @@ impl View {
         limits: ScanLimits,
     ) {
         let (covered, mut restored) = (chunk.covered.clone(), 0);
-        for (count, (name, chain)) in
-            chunk.in_order(resolver.versions.chains(location.keyspace, &covered)).enumerate()
-        {
+        let chains = resolver.versions.chains(
+            location.keyspace,
+            &covered,
+            chunk.direction,
+            self.id.timestamp,
+        );
+        for (count, (name, chain)) in chains.enumerate() {
             if let Some(version) = chain.version(self.id.timestamp..location.until) {
                 restored += usize::from(version.image.is_some());
                 chunk.set(&name.key, version.image.clone());
