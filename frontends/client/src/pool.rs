@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Env, Timer, UnixMillis};
-use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::{Limits, Reason};
+use ferrokit_proto::{TransactionId, certificate_advice};
 use ferrokit_transact::RetryPolicy;
 use tokio::time::{sleep, timeout};
 use tonic::metadata::AsciiMetadataValue;
@@ -203,14 +203,20 @@ impl Pool {
         Ok(Arc::clone(node.link.insert(Arc::new(link))))
     }
 
-    /// Names the usual causes if a node has closed a new connection. The network does not tell them.
+    /// Names the usual causes if a new connection has failed. The network does not tell them.
     fn explain(&self, status: Status) -> Error {
         let is_closed = Reason::of(&status) == Reason::Unspecified && was_connected(&status);
         let error = Error::from(status);
+        if let Some(advice) = certificate_advice(&error.to_string()) {
+            return error.with_advice(advice);
+        }
         if !is_closed || error.kind() != ErrorKind::Unavailable {
             return error;
         }
-        let wish = if self.options.tls.is_some() { "a trusted client certificate" } else { "TLS" };
+        let wish = match self.options.tls {
+            Some(_) => "a trusted client certificate that has basicConstraints=CA:FALSE",
+            None => "TLS",
+        };
         error.with_advice(format!("the node may need {wish}, or be at its max-connections"))
     }
 }

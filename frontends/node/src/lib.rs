@@ -18,6 +18,7 @@ mod commit;
 mod config;
 mod controller;
 mod coordinator;
+mod health;
 mod monitor;
 mod node;
 mod proxy;

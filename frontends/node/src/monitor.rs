@@ -47,10 +47,11 @@ impl Monitor {
     /// Whether the node serves.
     ///
     /// # Errors
-    /// Why not: it is draining, or a call has found the engine poisoned or corrupt.
+    /// Why not: it is draining, a call has found the engine poisoned or corrupt, or the engine
+    /// refuses writes, as on a full device.
     pub fn health(&self) -> Result<(), String> {
         self.0.shard.controller.admit(0).map_err(|status| status.message().to_owned())?;
-        self.0.shard.storage.failure().map_or(Ok(()), |failure| Err(failure.to_owned()))
+        self.0.shard.storage.problem().map_or(Ok(()), Err)
     }
 
     /// The metrics of the node and its engine, in the text format of Prometheus.

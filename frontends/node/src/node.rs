@@ -6,15 +6,13 @@ use std::thread::{JoinHandle, available_parallelism};
 use std::time::Duration;
 
 use ferrokit_engine::{Result, block_on};
-use ferrokit_proto::v1::node_server::SERVICE_NAME;
 use ferrokit_storage::{Host, IoBackend};
 use tokio::time::sleep;
-use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
 
 use crate::config::Config;
 use crate::controller::SingleShard;
 use crate::coordinator::LocalCoordinator;
+use crate::health::HealthService;
 use crate::monitor::Monitor;
 use crate::proxy::{Shard, ShardProxy};
 use crate::storage::{LocalStorage, Storage};
@@ -22,6 +20,7 @@ use crate::transport::{Access, Budget, Listener, Routes, Transport};
 use crate::worker::Worker;
 
 const MAINTENANCE_PERIOD: Duration = Duration::from_millis(100);
+const REVIEW_PERIOD: Duration = Duration::from_millis(500);
 const DRAIN_PERIOD: Duration = Duration::from_millis(10);
 
 /// A running node. Dropping it drains it without grace.
@@ -72,10 +71,10 @@ impl Node {
             is_stopped: false,
         };
 
-        let health = HealthReporter::new();
-        block_on(tokio::task::unconstrained(report(&health, ServingStatus::Serving)));
+        let controller = Arc::clone(&node.shard.controller);
+        let health = HealthService { monitor: node.monitor(), controller };
         let transport = Arc::new(Transport {
-            routes: Routes::new(proxy, health.clone())?,
+            routes: Routes::new(proxy, health)?,
             access,
             budget: Arc::clone(&node.budget),
             controller: Arc::clone(&node.shard.controller),
@@ -85,7 +84,7 @@ impl Node {
         let control = node.spawn_thread("node-control")?;
         let workers = (0..workers).map(|index| node.spawn_thread(&format!("node-worker-{index}")));
         let workers = workers.collect::<Result<Vec<_>>>()?;
-        control.spawn(maintain(node.shard.clone(), node.monitor(), health));
+        control.spawn(maintain(node.shard.clone()));
         for listener in listeners {
             listener.serve(&control, Arc::clone(&transport), workers.clone())?;
         }
@@ -151,27 +150,20 @@ fn open_shard(host: &Host, config: &Config) -> Result<Shard> {
     Ok(Shard { controller: Arc::new(SingleShard::default()), coordinator, storage })
 }
 
-async fn maintain(shard: Shard, monitor: Monitor, mut health: HealthReporter) {
-    let mut is_healthy = true;
-    while shard.controller.admit(0).is_ok() {
-        shard.coordinator.maintain().await;
-        if is_healthy && monitor.health().is_err() {
-            is_healthy = false;
-            report(&health, ServingStatus::NotServing).await;
-        }
-        tokio::select! {
-            () = sleep(MAINTENANCE_PERIOD) => {}
-            _ = shard.controller.resigned() => {}
-        }
+/// Runs until the node drains. The chores run side by side, because some may wait long for the engine.
+async fn maintain(Shard { controller, coordinator, storage }: Shard) {
+    tokio::select! {
+        biased;
+        _ = controller.resigned() => {}
+        () = repeat(MAINTENANCE_PERIOD, || coordinator.maintain()) => {}
+        () = repeat(REVIEW_PERIOD, || coordinator.forget_ids()) => {}
+        () = repeat(REVIEW_PERIOD, || storage.review_health()) => {}
     }
-    // Watchers of the health get the last status. Clearing it then ends their streams.
-    report(&health, ServingStatus::NotServing).await;
-    health.clear_service_status("").await;
-    health.clear_service_status(SERVICE_NAME).await;
-    report(&health, ServingStatus::NotServing).await;
 }
 
-async fn report(health: &HealthReporter, status: ServingStatus) {
-    health.set_service_status("", status).await;
-    health.set_service_status(SERVICE_NAME, status).await;
+async fn repeat<F: Future<Output = ()>>(pause: Duration, chore: impl Fn() -> F) {
+    loop {
+        chore().await;
+        sleep(pause).await;
+    }
 }

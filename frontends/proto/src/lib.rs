@@ -3,12 +3,14 @@
 
 #![forbid(unsafe_code)]
 
+mod certificates;
 mod codec;
 mod convert;
 mod limits;
 mod reason;
 mod transaction_id;
 
+pub use certificates::certificate_advice;
 pub use limits::{KEY_BYTES_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_ITEMS_MAX, VALUE_BYTES_MAX};
 pub use reason::REASON_HEADER;
 pub use transaction_id::TransactionId;
@@ -25,5 +27,6 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("desc
 /// The port of a node, unless another is given.
 pub const DEFAULT_PORT: u16 = 7420;
 
-/// The calls that a connection carries at a time. HTTP/2 makes further ones wait in the client.
+/// The calls that a connection is sure to carry at a time, and the most watches among them. The node
+/// refuses a further watch. HTTP/2 may make other calls wait in the client.
 pub const CALLS_PER_CONNECTION: u32 = 256;

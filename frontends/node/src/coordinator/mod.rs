@@ -1,5 +1,6 @@
 //! [`Coordinator`]: hands out read timestamps, and applies each commit at most once.
 
+mod retention;
 mod window;
 
 use std::collections::HashSet;
@@ -7,12 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_engine::{Clock, Sequence, Versionstamp};
+use ferrokit_engine::{Clock, Sequence, UnixMillis, Versionstamp};
 use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::Reason;
 use tokio::sync::Notify;
 use tonic::{Result, async_trait};
 
+use self::retention::Retention;
 use self::window::Window;
 use crate::commit::Commit;
 use crate::lock;
@@ -26,11 +28,18 @@ pub(crate) trait Coordinator: Send + Sync {
     /// Refuses a read timestamp that is too old. It then stays refused.
     fn check_age(&self, timestamp: Sequence) -> Result<()>;
 
+    /// The time for new transaction ids. It is the clock's, unless that was set back to a time whose
+    /// ids are refused.
+    fn id_time(&self) -> UnixMillis;
+
     /// Returns the versionstamp, which is empty without writes. The future must run to its end.
     async fn commit(&self, commit: Commit) -> Result<Bytes>;
 
     /// Lets old timestamps expire. It is called several times a second.
     async fn maintain(&self);
+
+    /// Removes the records of old ids when that is due. One task calls it, about once a second.
+    async fn forget_ids(&self);
 }
 
 /// The coordinator of a single storage.
@@ -38,6 +47,7 @@ pub(crate) struct LocalCoordinator {
     storage: Arc<dyn Storage>,
     clock: Arc<dyn Clock>,
     window: Window,
+    retention: Mutex<Retention>,
     committing: Mutex<HashSet<TransactionId>>,
     released: Notify,
 }
@@ -52,7 +62,15 @@ struct Claim<'a> {
 impl LocalCoordinator {
     pub(crate) fn new(storage: Arc<dyn Storage>, clock: Arc<dyn Clock>, age: Duration) -> Self {
         let window = Window::new(Arc::clone(&storage), Arc::clone(&clock), age);
-        Self { storage, clock, window, committing: Mutex::default(), released: Notify::new() }
+        let retention = Mutex::new(Retention::new(&*clock));
+        Self {
+            storage,
+            clock,
+            window,
+            retention,
+            committing: Mutex::default(),
+            released: Notify::new(),
+        }
     }
 
     async fn claim(&self, id: TransactionId) -> Claim<'_> {
@@ -70,14 +88,25 @@ impl LocalCoordinator {
         if let Some(versionstamp) = self.storage.outcome(id).await? {
             return Ok(versionstamp);
         }
-        // The clock is read after the lookup. If the id is valid now, its record had not expired.
+        // An id is noted as forgotten before its record is removed. So the check follows the lookup.
+        self.check_id(id)?;
+        self.apply(commit).await
+    }
+
+    fn check_id(&self, id: TransactionId) -> Result<()> {
         let distance_ms = self.clock.now().0.abs_diff(id.time().0);
-        if distance_ms > ID_RETENTION_MS {
+        if distance_ms > ID_RETENTION_MS && self.id_time().0.abs_diff(id.time().0) > ID_RETENTION_MS
+        {
             return Err(Reason::IdExpired.status(format!(
                 "the id's time is {distance_ms} ms from the node's, more than {ID_RETENTION_MS}"
             )));
         }
-        self.apply(commit).await
+        if self.storage.first_unforgotten(id.time()) != id.time() {
+            return Err(Reason::IdExpired.status(
+                "the node's clock was set back, and the ids of this time are used up: ask Begin for one",
+            ));
+        }
+        Ok(())
     }
 
     async fn apply(&self, commit: Commit) -> Result<Bytes> {
@@ -95,6 +124,10 @@ impl Coordinator for LocalCoordinator {
 
     fn check_age(&self, timestamp: Sequence) -> Result<()> {
         self.window.check(timestamp)
+    }
+
+    fn id_time(&self) -> UnixMillis {
+        self.storage.first_unforgotten(self.clock.now())
     }
 
     async fn commit(&self, commit: Commit) -> Result<Bytes> {
@@ -115,6 +148,16 @@ impl Coordinator for LocalCoordinator {
     async fn maintain(&self) {
         self.window.slide();
         self.storage.collect().await;
+    }
+
+    async fn forget_ids(&self) {
+        let Some(before) = lock(&self.retention).due(&*self.clock) else { return };
+        if let Err(status) = self.storage.forget_ids(before).await {
+            tracing::warn!(
+                error = status.message(),
+                "old transaction ids stay until the next round"
+            );
+        }
     }
 }
 

@@ -37,17 +37,10 @@ impl Window {
     }
 
     pub(super) async fn read_timestamp(&self) -> Result<Sequence> {
-        if let Some(timestamp) = self.current() {
-            return Ok(timestamp);
+        if !self.is_current() {
+            self.extend().await?;
         }
-        let _extending = self.extending.lock().await;
-        if let Some(timestamp) = self.current() {
-            return Ok(timestamp);
-        }
-        let retained = self.storage.retain().await?;
-        let (timestamp, end) = (retained.from, self.clock.monotonic() + self.age / SLICES_PER_AGE);
-        lock(&self.slices).push_back(Slice { retained, end });
-        Ok(timestamp)
+        self.storage.last_timestamp().await
     }
 
     pub(super) fn check(&self, timestamp: Sequence) -> Result<()> {
@@ -74,8 +67,18 @@ impl Window {
         drop((slices, dropped));
     }
 
-    fn current(&self) -> Option<Sequence> {
-        let slices = lock(&self.slices);
-        (self.clock.monotonic() < slices.back()?.end).then(|| self.storage.last_timestamp())
+    async fn extend(&self) -> Result<()> {
+        let _extending = self.extending.lock().await;
+        if !self.is_current() {
+            let retained = self.storage.retain().await?;
+            let end = self.clock.monotonic() + self.age / SLICES_PER_AGE;
+            lock(&self.slices).push_back(Slice { retained, end });
+        }
+        Ok(())
+    }
+
+    /// Whether the newest slice still hands out timestamps.
+    fn is_current(&self) -> bool {
+        lock(&self.slices).back().is_some_and(|newest| self.clock.monotonic() < newest.end)
     }
 }

@@ -81,7 +81,8 @@ impl Proxy for ShardProxy {
         self.shard.controller.admit(request.get_ref().shard_epoch)?;
         Ok(Response::new(v1::BeginResponse {
             read_timestamp: self.timestamp(0).await?.0,
-            transaction_id: TransactionId::new(self.env.clock.now(), &*self.env.random).into(),
+            transaction_id: TransactionId::new(self.shard.coordinator.id_time(), &*self.env.random)
+                .into(),
             shard_epoch: self.shard.controller.epoch(),
         }))
     }
@@ -176,7 +177,7 @@ impl Proxy for ShardProxy {
             ordered: store.is_ordered,
             durability: store.durability.into(),
             shard_epoch: self.shard.controller.epoch(),
-            time_ms: self.env.clock.now().0,
+            time_ms: self.shard.coordinator.id_time().0,
             uptime_ms: self.monitor.uptime().as_millis() as u64,
             limits: Some(self.limits),
             stats: stats.map(|(name, value)| (name.to_owned(), value)).collect(),

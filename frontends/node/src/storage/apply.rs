@@ -7,24 +7,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{
-    Direction, Error, KeyRange, KeyspaceId, KvEngine, KvRead, Mutation, ReadOptions, Result,
-    ScanLimits, Sequence, StampAt, Tier, Transaction, UnixMillis, Update, Versionstamp,
+    Error, KvEngine, Mutation, Result, Sequence, StampAt, Transaction, Update, Versionstamp,
 };
 use ferrokit_mvcc::{BeginOptions, DeferredUpdate, MvccTransaction};
-use ferrokit_proto::TransactionId;
-use ferrokit_proto::v1::{Limits, Namespace, Reason};
+use ferrokit_proto::v1::{Limits, Reason};
 
 use super::local::Store;
-use super::{ID_RETENTION_MS, keyspace_of};
+use super::records::RECORDS;
 use crate::commit::{Commit, Write};
 
-/// Maps the ids of recent commits to their versionstamps.
-pub(super) const RECORDS: KeyspaceId = keyspace_of(Namespace::InternalTxn);
-pub(super) const RECORD_BYTES: usize = size_of::<TransactionId>() + Versionstamp::BYTES;
-/// A record outlives its id by this time, so the clock may be set back by as much.
-const CLOCK_MARGIN_MS: u64 = 60_000;
 const ATTEMPTS_MAX: usize = 8;
-const EXPIRY_STEPS_MAX: usize = 64;
 
 const RESULT_OF_MUTATION: &str = "atomic operation";
 const READS_OF_MUTATIONS: &str = "atomic operations";
@@ -62,25 +54,6 @@ impl Store {
         Err(Reason::Busy.status("the ranges to clear keep changing, or take too long to read"))
     }
 
-    /// Scans the expired records, which come first. An engine such as logmap keeps an expired entry
-    /// in memory until an operation meets it. Other engines drop it in a compaction or a purge.
-    pub(super) async fn remove_expired_records(&self) -> Result<()> {
-        let is_in_memory = self.mvcc.capabilities().tiers == [Tier::Memory];
-        let Some(ordered) = self.mvcc.as_ordered().filter(|_| is_in_memory) else { return Ok(()) };
-        let time = self.clock.now().0.saturating_sub(ID_RETENTION_MS + CLOCK_MARGIN_MS);
-        let mut range = KeyRange::half_open(&[], &TransactionId::first_at(UnixMillis(time)).0);
-        for _ in 0..EXPIRY_STEPS_MAX {
-            let (limits, options) = (ScanLimits::entries(1), ReadOptions::APPLIED);
-            let scanned = ordered
-                .scan_with(RECORDS, &range, Direction::Forward, limits, &options, &mut |_, _| ())
-                .await?;
-            let Some(rest) = scanned.rest else { break };
-            range = rest;
-            tokio::task::yield_now().await;
-        }
-        Ok(())
-    }
-
     async fn attempt(
         &self,
         commit: &Commit,
@@ -92,6 +65,9 @@ impl Store {
         // The transaction holds the results of its atomic operations, which no call is charged for.
         // So it ends before the wait for the device.
         let committed = self.report(txn.commit_with(self.write_options.applied()).await)?;
+        if commit.id.is_some() {
+            self.records.note_written();
+        }
         self.report(self.mvcc.committed(committed.written.ticket).await)?;
         Ok(committed.timestamp)
     }
@@ -130,8 +106,7 @@ async fn add_writes(txn: &mut MvccTransaction, commit: &Commit, limits: Limits) 
         }
     }
     let Some(id) = commit.id else { return Ok(()) };
-    let expiry = Some(id.time().plus(ID_RETENTION_MS + CLOCK_MARGIN_MS));
-    txn.put_versionstamped(RECORDS, &id.0, &[0; Versionstamp::BYTES], expiry, StampAt::Value(0))
+    txn.put_versionstamped(RECORDS, &id.0, &[0; Versionstamp::BYTES], None, StampAt::Value(0))
 }
 
 /// A mutation within the node's limits. The first of each key counts the value that it reads,

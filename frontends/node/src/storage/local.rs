@@ -1,11 +1,11 @@
 //! [`LocalStorage`]: an engine of this process, wrapped in mvcc.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ferrokit_engine::{
     Clock, Entry, Error, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvRead, ReadOptions,
-    ScanLimits, Sequence, Stats, Transaction, WriteOptions, block_on,
+    ScanLimits, Sequence, Stats, Transaction, UnixMillis, WriteOptions, block_on,
 };
 use ferrokit_mvcc::{BeginOptions, Mvcc, MvccTransaction};
 use ferrokit_proto::v1::{self, BackupResponse, CommitRequest, KeyValue, Operation, Range, Reason};
@@ -13,8 +13,10 @@ use ferrokit_proto::{TransactionId, VALUE_BYTES_MAX};
 use futures_util::stream::BoxStream;
 use tonic::{Code, Result, Status, async_trait};
 
-use super::apply::{RECORDS, reason_of_invalid};
+use super::apply::reason_of_invalid;
+use super::health::Health;
 use super::open::COORD;
+use super::records::{RECORDS, Records};
 use super::{Change, Description, PAGE, Retained, Scan, Storage};
 use crate::commit::Commit;
 
@@ -23,9 +25,11 @@ const SHORT_COMMIT_ITEMS: usize = 256;
 const SHORT_COMMIT_BYTES: usize = 1 << 20;
 const VERSIONS_PER_STEP: usize = 1024;
 const COLLECTION_STEPS_MAX: usize = 256;
-/// Timestamps begin at the clock's nanoseconds, and end at 2^63. A client may put them 73 years
-/// ahead, but cannot use them up.
-const TIMESTAMP_LEAD_MAX: u64 = 1 << 61;
+/// How far a client may put timestamps ahead of the clock's nanoseconds. No store begins above this
+/// number, whatever its clock says, and none counts as fast as the bound rises.
+const TIMESTAMP_LEAD_MAX: u64 = 1 << 62;
+/// Timestamps end at 2^63. A client cannot use them up, even while the clock is wrong.
+const ADVANCED_TIMESTAMP_MAX: u64 = 7 << 60;
 
 pub(crate) struct LocalStorage(pub(super) Arc<Store>);
 
@@ -37,11 +41,12 @@ pub(super) struct Store {
     /// Names of statistics, and the values at which mvcc refuses writes.
     pub(super) version_limits: [(&'static str, usize); 2],
     pub(super) has_snapshots: bool,
-    pub(super) failure: OnceLock<String>,
+    pub(super) records: Records,
+    pub(super) health: Health,
 }
 
 impl Store {
-    /// Translates the error of an engine, and notes one that lasts.
+    /// Translates the error of an engine, and notes it for the health.
     pub(super) fn report<T>(&self, result: Result<T, Error>) -> Result<T> {
         result.map_err(|error| self.status(&error))
     }
@@ -55,11 +60,7 @@ impl Store {
             ErrorKind::Unsupported => Reason::Unsupported,
             _ => Reason::Storage,
         };
-        if matches!(error.kind(), ErrorKind::Poisoned | ErrorKind::Corruption)
-            && self.failure.set(error.to_string()).is_ok()
-        {
-            tracing::error!(%error, "the engine has failed");
-        }
+        self.health.note(error);
         reason.status(error.to_string())
     }
 
@@ -110,17 +111,21 @@ impl Storage for LocalStorage {
         self.0.mvcc.stats()
     }
 
-    fn failure(&self) -> Option<&str> {
-        self.0.failure.get().map(String::as_str)
+    fn problem(&self) -> Option<String> {
+        self.0.health.problem()
     }
 
-    fn last_timestamp(&self) -> Sequence {
-        self.0.mvcc.last_timestamp()
+    async fn review_health(&self) {
+        self.0.health.review().await;
+    }
+
+    async fn last_timestamp(&self) -> Result<Sequence> {
+        self.0.report(self.0.mvcc.last_timestamp_for_double().await)
     }
 
     async fn advance_to(&self, timestamp: Sequence) -> Result<()> {
         let now_ns = self.0.clock.now().0.saturating_mul(1_000_000);
-        if timestamp.0.saturating_sub(now_ns) > TIMESTAMP_LEAD_MAX {
+        if timestamp.0 > now_ns.saturating_add(TIMESTAMP_LEAD_MAX).min(ADVANCED_TIMESTAMP_MAX) {
             return Err(Reason::Invalid.status("after_timestamp is far ahead of the node's clock"));
         }
         self.0.report(self.0.mvcc.advance_to(timestamp).await)
@@ -141,8 +146,6 @@ impl Storage for LocalStorage {
     }
 
     async fn collect(&self) {
-        // After a failure, the next round tries again.
-        _ = self.0.report(self.0.remove_expired_records().await);
         for _ in 0..COLLECTION_STEPS_MAX {
             if !matches!(self.0.report(self.0.mvcc.collect(VERSIONS_PER_STEP).await), Ok(1..)) {
                 return;
@@ -239,6 +242,14 @@ impl Storage for LocalStorage {
 
     async fn outcome(&self, id: TransactionId) -> Result<Option<Bytes>> {
         self.0.read(&*self.0.mvcc, RECORDS, &id.0).await
+    }
+
+    fn first_unforgotten(&self, time: UnixMillis) -> UnixMillis {
+        self.0.records.first_unforgotten(time)
+    }
+
+    async fn forget_ids(&self, before: UnixMillis) -> Result<()> {
+        self.0.report(self.0.records.forget(before).await)
     }
 
     async fn close(&self) -> Result<(), Error> {

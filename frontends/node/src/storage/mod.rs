@@ -2,11 +2,14 @@
 
 mod apply;
 mod dump;
+mod forgotten;
+mod health;
 mod local;
 mod open;
+mod records;
 
 use bytes::Bytes;
-use ferrokit_engine::{Direction, KeyRange, KeyspaceId, ScanLimits, Sequence, Stats};
+use ferrokit_engine::{Direction, KeyRange, KeyspaceId, ScanLimits, Sequence, Stats, UnixMillis};
 use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::{BackupResponse, KeyValue, Limits, Namespace, Range};
 use futures_util::future::BoxFuture;
@@ -16,8 +19,7 @@ use tonic::{Result, async_trait};
 pub(crate) use self::local::LocalStorage;
 use crate::commit::Commit;
 
-/// How far the time of a transaction id may be from the node's. It is no setting: a restart with a
-/// longer time would accept ids whose records have expired.
+/// How far the time of a transaction id may be from the node's.
 pub(crate) const ID_RETENTION_MS: u64 = 5 * 60_000;
 
 /// The size of one message of a range or a backup.
@@ -33,10 +35,14 @@ pub(crate) trait Storage: Send + Sync {
 
     fn stats(&self) -> Stats;
 
-    /// Why the storage no longer works.
-    fn failure(&self) -> Option<&str>;
+    /// Why the storage has failed, or refuses writes for now.
+    fn problem(&self) -> Option<String>;
 
-    fn last_timestamp(&self) -> Sequence;
+    /// Finds out whether writes are still refused. It may wait as long as a write.
+    async fn review_health(&self);
+
+    /// A timestamp at or after the last commit. A double holds it exactly.
+    async fn last_timestamp(&self) -> Result<Sequence>;
 
     /// Gives all later commits greater timestamps, also after a restart.
     async fn advance_to(&self, timestamp: Sequence) -> Result<()>;
@@ -47,7 +53,7 @@ pub(crate) trait Storage: Send + Sync {
     /// Whether older versions are near their limit.
     fn is_crowded(&self) -> bool;
 
-    /// Frees the versions that are no longer retained, and the records of expired ids.
+    /// Frees the versions that are no longer retained.
     async fn collect(&self);
 
     /// Reads at a retained timestamp, or the newest value.
@@ -76,8 +82,14 @@ pub(crate) trait Storage: Send + Sync {
     /// Validates a commit, and writes it together with the record of its id.
     async fn apply(&self, commit: Commit) -> Result<Option<Sequence>>;
 
-    /// The versionstamp of the commit with this id, for at least [`ID_RETENTION_MS`].
+    /// The versionstamp of the commit with this id, until the id is forgotten.
     async fn outcome(&self, id: TransactionId) -> Result<Option<Bytes>>;
+
+    /// The first time from `time` on of which no id was forgotten, in this run or an earlier one.
+    fn first_unforgotten(&self, time: UnixMillis) -> UnixMillis;
+
+    /// Removes the records of the ids before a time. Calls must not overlap.
+    async fn forget_ids(&self, before: UnixMillis) -> Result<()>;
 
     async fn close(&self) -> ferrokit_engine::Result<()>;
 }

@@ -1,6 +1,6 @@
 //! Opening the engine, and recognizing a node's store.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ferrokit_engine::{
@@ -14,8 +14,9 @@ use ferrokit_proto::{
 };
 use ferrokit_storage::Host;
 
-use super::apply::RECORD_BYTES;
+use super::health::Health;
 use super::local::{LocalStorage, Store};
+use super::records::{RECORD_BYTES, Records};
 use super::{Description, ID_RETENTION_MS, keyspace_of};
 use crate::config::Config;
 
@@ -76,6 +77,7 @@ impl Options {
             url.take_bytes("mvcc_version_memory")?.map_or(views.version_bytes, size);
         // The proxy limits them.
         views.max_watches = usize::MAX;
+        views.has_short_timestamps = true;
         Ok(Self { durability: url.take_choice("durability", &DURABILITIES)?, mvcc, views })
     }
 }
@@ -90,6 +92,7 @@ async fn wrap(
     let durability = durability.unwrap_or(capabilities.strongest_durability);
     capabilities.check_durability("node", durability)?;
     capabilities.check_keyspace("node", keyspace_of(Namespace::InternalTxn))?;
+    let write_options = WriteOptions::with_durability(durability);
     Ok(Store {
         description: Description {
             engine: capabilities.engine,
@@ -98,14 +101,15 @@ async fn wrap(
             store_id: identify(host, &**engine).await?,
             limits: limits(capabilities, config),
         },
-        write_options: WriteOptions::with_durability(durability),
+        write_options,
         version_limits: [
             ("mvcc_versions_kept", mvcc.max_versions),
             ("mvcc_version_bytes", views.version_bytes),
         ],
         has_snapshots: capabilities.snapshots,
         clock: Arc::clone(&host.env.clock),
-        failure: OnceLock::new(),
+        records: Records::open(Arc::clone(engine), write_options).await?,
+        health: Health::open(Arc::clone(engine), write_options).await,
         mvcc: Mvcc::transparent(Arc::clone(engine), mvcc, views, Some((COORD, TIMESTAMPS_KEY)))?,
     })
 }

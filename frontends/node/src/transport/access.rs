@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_proto::certificate_advice;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use rustls::pki_types::pem::PemObject;
@@ -65,5 +66,14 @@ fn acceptor(tls: &Tls) -> Result<TlsAcceptor> {
 }
 
 fn invalid<E: std::fmt::Display>(what: &'static str) -> impl Fn(E) -> Error {
-    move |error| Error::invalid("node.tls", format!("{what}: {error}"))
+    move |error| Error::invalid("node.tls", format!("{what}: {}", with_advice(&error)))
+}
+
+/// The message of an error, with a recipe if a certificate is its cause.
+pub(super) fn with_advice(error: &dyn std::fmt::Display) -> String {
+    let message = error.to_string();
+    match certificate_advice(&message) {
+        Some(advice) => format!("{message} ({advice})"),
+        None => message,
+    }
 }

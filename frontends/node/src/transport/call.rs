@@ -9,10 +9,11 @@ use bytes::{Buf, Bytes};
 use ferrokit_proto::v1::Reason;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
-use http::{HeaderMap, Request, Response, Uri};
+use http::header::ALLOW;
+use http::{HeaderMap, HeaderValue, Request, Response, Uri};
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::{Result, Status};
@@ -20,7 +21,7 @@ use tracing::Instrument;
 
 use super::budget::Charge;
 use super::connection::Connection;
-use super::request;
+use super::request::{self, Encoding};
 use super::routes::Method;
 
 /// The task of a call, its stream, and a short answer.
@@ -35,13 +36,24 @@ const QUEUED_BYTES_MAX: usize = 4 << 10;
 struct Call {
     connection: Arc<Connection>,
     method: Method,
+    encoding: Encoding,
     charge: Arc<Charge>,
+    _place: Option<OwnedSemaphorePermit>,
     /// The node's uptime when the call came, and when it must end.
     started: Duration,
     deadline: Option<Duration>,
     respond: SendResponse<Outgoing>,
     /// Present once the headers are sent.
     stream: Option<SendStream<Outgoing>>,
+}
+
+/// What a call has been granted.
+struct Admission {
+    method: Method,
+    timeout: Option<Duration>,
+    charge: Arc<Charge>,
+    /// Its place among the endless calls of the connection.
+    place: Option<OwnedSemaphorePermit>,
 }
 
 /// A message in the queue of HTTP/2, which drops it when it is written.
@@ -57,16 +69,34 @@ pub(super) fn start(
     mut respond: SendResponse<Outgoing>,
 ) {
     let ((head, body), monitor) = (request.into_parts(), &connection.transport.monitor);
+    if let Some(code) = request::refusal_of_plain_http(&head) {
+        let status = Reason::Invalid.status("a call must be a POST of application/grpc");
+        monitor.count_failure(&status);
+        let mut response = status.into_http();
+        *response.status_mut() = code;
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+        _ = respond.send_response(response, true);
+        return;
+    }
     match admit(connection, &head) {
-        Ok((method, timeout, charge)) => {
+        Ok(Admission { method, timeout, charge, place }) => {
             let span = tracing::debug_span!(
                 "call", ?method, peer = %connection.peer,
                 traceparent = head.headers.get("traceparent").and_then(|it| it.to_str().ok())
             );
             let (connection, started) = (Arc::clone(connection), monitor.uptime());
             let deadline = timeout.map(|timeout| started + timeout);
-            let call =
-                Call { connection, method, charge, started, deadline, respond, stream: None };
+            let call = Call {
+                connection,
+                method,
+                encoding: Encoding::of(&head),
+                charge,
+                _place: place,
+                started,
+                deadline,
+                respond,
+                stream: None,
+            };
             tokio::task::spawn_local(call.run(body).instrument(span));
         }
         Err(status) => {
@@ -77,10 +107,7 @@ pub(super) fn start(
     }
 }
 
-fn admit(
-    connection: &Connection,
-    head: &http::request::Parts,
-) -> Result<(Method, Option<Duration>, Arc<Charge>)> {
+fn admit(connection: &Connection, head: &http::request::Parts) -> Result<Admission> {
     let method = Method::of(head.uri.path());
     if connection.transport.access.admits(&head.headers) {
         connection.is_trusted.store(true, Ordering::Relaxed);
@@ -88,7 +115,12 @@ fn admit(
         return Err(Reason::Unauthenticated.status("the token is missing or wrong"));
     }
     let method = method.ok_or_else(|| Reason::Unsupported.status("the node has no such method"))?;
-    Ok((method, request::check_head(head)?, connection.account.charge(CALL_BYTES)?))
+    Ok(Admission {
+        method,
+        timeout: request::timeout(head)?,
+        place: method.is_endless().then(|| connection.admit_endless_call()).transpose()?,
+        charge: connection.account.charge(CALL_BYTES)?,
+    })
 }
 
 impl Call {
@@ -109,7 +141,7 @@ impl Call {
             (Arc::clone(&self.charge), self.connection.transport.stall_timeout);
         let body = tokio::select! {
             biased;
-            body = request::receive(self.method, body, &charge) => body?,
+            body = request::receive(self.method, self.encoding, body, &charge) => body?,
             status = self.interruption(Some(patience)) => return Err(status),
         };
         if self.time_left() == Some(Duration::ZERO) {
@@ -166,10 +198,14 @@ impl Call {
     }
 
     async fn wait_for(&mut self, written: oneshot::Receiver<()>) -> Result<()> {
+        let transport = Arc::clone(&self.connection.transport);
+        // An unread watch holds one message and no view, so it may wait. But it must not delay a drain.
+        let is_watch = self.method.is_watch();
         let status = tokio::select! {
             biased;
-            status = self.interruption(Some(self.connection.transport.stall_timeout)) => status,
+            status = self.interruption((!is_watch).then_some(transport.stall_timeout)) => status,
             _ = written => return Ok(()),
+            status = transport.controller.resigned(), if is_watch => status,
         };
         // Trailers would queue behind the message. A reset frees it.
         self.respond.send_reset(h2::Reason::CANCEL);

@@ -7,16 +7,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ferrokit_proto::CALLS_PER_CONNECTION;
+use ferrokit_proto::v1::Reason;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tonic::codegen::StdError;
 
 use super::Transport;
+use super::access::with_advice;
 use super::budget::Account;
 use super::call::{self, Outgoing};
 
+/// Watches may hold [`CALLS_PER_CONNECTION`] streams, so there are some more for other calls. As
+/// many writes of the largest entry must fit into the memory of a connection.
+const STREAMS_MAX: u32 = CALLS_PER_CONNECTION + 48;
 const WINDOW_BYTES: u32 = 512 << 10;
 const HEADERS_BYTES_MAX: u32 = 8 << 10;
 /// Finds clients whose machine has gone, and so ends their watches.
@@ -36,9 +42,30 @@ pub(super) struct Connection {
     pub(super) worker: usize,
     /// Whether a call has passed the check of tokens. Other connections cannot keep their place.
     pub(super) is_trusted: AtomicBool,
+    endless_calls: Arc<Semaphore>,
 }
 
 impl Connection {
+    pub(super) fn new(
+        transport: Arc<Transport>,
+        account: Arc<Account>,
+        peer: SocketAddr,
+        worker: usize,
+    ) -> Self {
+        let endless_calls = Arc::new(Semaphore::new(CALLS_PER_CONNECTION as usize));
+        Self { transport, account, peer, worker, is_trusted: false.into(), endless_calls }
+    }
+
+    /// Keeps calls without an end from taking all streams. Other calls would wait in the client,
+    /// for ever and without an error.
+    pub(super) fn admit_endless_call(&self) -> tonic::Result<OwnedSemaphorePermit> {
+        Arc::clone(&self.endless_calls).try_acquire_owned().map_err(|_| {
+            Reason::Busy.status(format!(
+                "a connection carries {CALLS_PER_CONNECTION} watches: open another one for more"
+            ))
+        })
+    }
+
     pub(super) async fn serve(
         self: Arc<Self>,
         stream: std::net::TcpStream,
@@ -82,14 +109,14 @@ impl Connection {
         SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
         let stream = TcpStream::from_std(stream)?;
         let io: Box<dyn Io> = match &self.transport.access.tls {
-            Some(tls) => Box::new(tls.accept(stream).await?),
+            Some(tls) => Box::new(tls.accept(stream).await.map_err(|error| with_advice(&error))?),
             None => Box::new(stream),
         };
         let handshake = h2::server::Builder::new()
-            .max_concurrent_streams(CALLS_PER_CONNECTION)
+            .max_concurrent_streams(STREAMS_MAX)
             // A client may cancel all its calls at once.
-            .max_pending_accept_reset_streams(CALLS_PER_CONNECTION as usize)
-            .max_concurrent_reset_streams(CALLS_PER_CONNECTION as usize)
+            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+            .max_concurrent_reset_streams(STREAMS_MAX as usize)
             .max_header_list_size(HEADERS_BYTES_MAX)
             .initial_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)

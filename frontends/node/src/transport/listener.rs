@@ -78,7 +78,7 @@ async fn accept(socket: TcpListener, transport: &Arc<Transport>, workers: &[Work
             continue;
         };
         let transport = Arc::clone(transport);
-        let connection = Connection { transport, account, peer, worker, is_trusted: false.into() };
+        let connection = Connection::new(transport, account, peer, worker);
         workers[worker].spawn(async move {
             if let Err(error) = Arc::new(connection).serve(stream).await {
                 tracing::debug!(%peer, %error, "a connection has failed");

@@ -7,11 +7,13 @@ use ferrokit_proto::v1::Reason;
 use ferrokit_proto::{TRANSACTION_BYTES_MAX, TRANSACTION_ITEMS_MAX};
 use futures_util::stream::try_unfold;
 use h2::RecvStream;
+use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tonic::body::Body;
+use tonic::metadata::MetadataValue;
 use tonic::{Result, Status};
 
 use super::budget::{Charge, LARGEST_CALL_BYTES};
@@ -32,12 +34,48 @@ const REFLECTION_BYTES: usize = 96 << 10;
 
 const _: () = assert!(COPIES * MESSAGE_BYTES_MAX + FIELDS_MAX * FIELD_BYTES < LARGEST_CALL_BYTES);
 
-/// Refuses what is not gRPC, such as the form of a web page. Returns the timeout of the call.
-pub(super) fn check_head(head: &http::request::Parts) -> Result<Option<Duration>> {
-    let content_type = head.headers.get(CONTENT_TYPE).map_or(&[][..], |it| it.as_bytes());
-    if head.method != http::Method::POST || !content_type.starts_with(b"application/grpc") {
-        return Err(Reason::Invalid.status("a call must be a POST of application/grpc"));
+/// What a request says about the compression of its message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Identity,
+    /// The node takes the message only if it is not compressed after all.
+    Other,
+}
+
+impl Encoding {
+    pub(super) fn of(head: &http::request::Parts) -> Self {
+        match head.headers.get("grpc-encoding") {
+            Some(name) if name != "identity" => Self::Other,
+            _ => Self::Identity,
+        }
     }
+
+    /// The status for a message whose flag of compression is not 0, as gRPC specifies it.
+    fn refusal(self, flag: u8) -> Status {
+        if self == Self::Identity || flag > 1 {
+            return Status::internal(
+                "the message's flag of compression does not fit grpc-encoding",
+            );
+        }
+        let mut status = Reason::Unsupported.status("the node takes no compressed requests");
+        status
+            .metadata_mut()
+            .insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
+        status
+    }
+}
+
+/// The HTTP status for what is not gRPC, such as the form of a web page. Its sender would take the
+/// 200 of a gRPC error for success.
+pub(super) fn refusal_of_plain_http(head: &http::request::Parts) -> Option<StatusCode> {
+    let content_type = head.headers.get(CONTENT_TYPE).map_or(&[][..], |it| it.as_bytes());
+    if !content_type.starts_with(b"application/grpc") {
+        return Some(StatusCode::UNSUPPORTED_MEDIA_TYPE);
+    }
+    (head.method != http::Method::POST).then_some(StatusCode::METHOD_NOT_ALLOWED)
+}
+
+pub(super) fn timeout(head: &http::request::Parts) -> Result<Option<Duration>> {
     let Some(timeout) = head.headers.get("grpc-timeout") else { return Ok(None) };
     let timeout = timeout.to_str().ok().and_then(parse_timeout);
     timeout.map(Some).ok_or_else(|| Reason::Invalid.status("grpc-timeout is malformed"))
@@ -57,7 +95,12 @@ fn parse_timeout(text: &str) -> Option<Duration> {
     unit.checked_mul(number.parse().ok()?)
 }
 
-pub(super) async fn receive(method: Method, mut body: RecvStream, charge: &Charge) -> Result<Body> {
+pub(super) async fn receive(
+    method: Method,
+    encoding: Encoding,
+    mut body: RecvStream,
+    charge: &Charge,
+) -> Result<Body> {
     if matches!(method, Method::Reflection | Method::ReflectionAlpha) {
         charge.add(REFLECTION_BYTES)?;
         return Ok(Body::new(StreamBody::new(try_unfold(body, |mut body| async move {
@@ -69,9 +112,9 @@ pub(super) async fn receive(method: Method, mut body: RecvStream, charge: &Charg
     while let Some(chunk) = next_chunk(&mut body).await? {
         charge.add(COPIES * chunk.len())?;
         received.extend_from_slice(&chunk);
-        message(&received, limit)?;
+        message(&received, encoding, limit)?;
     }
-    let message = message(&received, limit)?;
+    let message = message(&received, encoding, limit)?;
     let message = message.ok_or_else(|| Reason::Invalid.status("the request is incomplete"))?;
     if method == Method::Commit {
         charge.add(FIELD_BYTES * count_fields(message)?)?;
@@ -90,13 +133,13 @@ async fn next_chunk(body: &mut RecvStream) -> Result<Option<Bytes>> {
 }
 
 /// The one message of a request, once it is complete.
-fn message(received: &[u8], limit: usize) -> Result<Option<&[u8]>> {
+fn message(received: &[u8], encoding: Encoding, limit: usize) -> Result<Option<&[u8]>> {
     let Some((&[flag, length @ ..], message)) = received.split_first_chunk::<5>() else {
         return Ok(None);
     };
     let length = u32::from_be_bytes(length) as usize;
     if flag != 0 {
-        return Err(Reason::Unsupported.status("the node takes no compressed requests"));
+        return Err(encoding.refusal(flag));
     }
     if length > limit {
         let message = format!("{length} bytes in a request exceed the limit of {limit}");

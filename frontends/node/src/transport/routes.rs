@@ -8,9 +8,9 @@ use http::{Request, Response};
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic_health::pb::health_server::HealthServer;
-use tonic_health::server::{HealthReporter, HealthService};
 
 use super::request::{MESSAGE_BYTES_MAX, SHORT_MESSAGE_BYTES_MAX};
+use crate::health::HealthService;
 use crate::proxy::Proxy;
 
 macro_rules! methods {
@@ -59,6 +59,16 @@ impl Method {
         matches!(self, Self::HealthCheck | Self::HealthWatch)
     }
 
+    /// Its reader may pause for any time, and then skips to the newest state.
+    pub(super) fn is_watch(self) -> bool {
+        matches!(self, Self::Watch | Self::HealthWatch)
+    }
+
+    /// It holds a stream of its connection for as long as the client likes.
+    pub(super) fn is_endless(self) -> bool {
+        self.is_watch() || matches!(self, Self::Reflection | Self::ReflectionAlpha)
+    }
+
     /// A commit that has begun runs to its end, so that a copy of it finds its outcome.
     pub(super) fn may_be_interrupted(self) -> bool {
         !matches!(self, Self::Commit | Self::ClearRange)
@@ -76,7 +86,7 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    pub(crate) fn new(proxy: impl Proxy, health: HealthReporter) -> Result<Self> {
+    pub(crate) fn new(proxy: impl Proxy, health: HealthService) -> Result<Self> {
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(ferrokit_proto::FILE_DESCRIPTOR_SET)
@@ -87,7 +97,7 @@ impl Routes {
         let alpha = reflection().build_v1alpha().map_err(failed)?;
         Ok(Self {
             node: route(NodeServer::new(proxy).max_decoding_message_size(MESSAGE_BYTES_MAX)),
-            health: route(HealthServer::new(HealthService::from_health_reporter(health))),
+            health: route(HealthServer::new(health)),
             reflection: route(current.max_decoding_message_size(SHORT_MESSAGE_BYTES_MAX)),
             reflection_alpha: route(alpha.max_decoding_message_size(SHORT_MESSAGE_BYTES_MAX)),
         })

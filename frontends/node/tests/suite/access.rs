@@ -1,15 +1,19 @@
 //! TLS and tokens.
 
 use ferrokit_client::ErrorKind;
-use ferrokit_node::Tls;
+use ferrokit_node::{Node, Tls};
+use ferrokit_storage::sim::SimMachine;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::support::{Served, config, connect, kind};
+use crate::support::{Served, config, connect, host, kind};
 
 /// Each has a key and its self-signed certificate for `node.test`.
 const OWN: &[u8] = include_bytes!("../fixtures/self-signed.pem");
 const STRANGER: &[u8] = include_bytes!("../fixtures/stranger.pem");
+/// The same from `openssl req -x509` and from `openssl x509 -req`, with their defaults.
+const AUTHORITY: &[u8] = include_bytes!("../fixtures/authority.pem");
+const VERSION_1: &[u8] = include_bytes!("../fixtures/version-1.pem");
 
 fn tls(client_ca: Option<&[u8]>) -> Option<Tls> {
     Some(Tls {
@@ -74,4 +78,32 @@ async fn both_sides_check_certificates() {
     let error = connect(simple.address(), &|_| ()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.to_string().contains("TLS"), "{error}");
+}
+
+#[tokio::test]
+async fn the_default_certificates_of_openssl_get_a_recipe() {
+    let with = |own: &[u8], client_ca| {
+        let mut config = config("memory:");
+        config.tls =
+            tls(client_ca).map(|it| Tls { certificate_pem: own.into(), key_pem: own.into(), ..it });
+        config
+    };
+    for (own, name, identity, recipe) in [
+        (AUTHORITY, "node.test", None, "-addext basicConstraints=critical,CA:FALSE"),
+        (OWN, "other.test", None, "-addext subjectAltName="),
+        (OWN, "node.test", Some(AUTHORITY), "CA:FALSE"),
+    ] {
+        let served = Served::on(SimMachine::new(1), with(own, identity));
+        let identity_pem = identity.map(|pem| (pem.into(), pem.into()));
+        let tls = ferrokit_client::Tls {
+            ca_pem: own.into(),
+            identity_pem,
+            server_name: Some(name.into()),
+        };
+        let error = connect(served.address(), &|it| it.tls = Some(tls.clone())).await.unwrap_err();
+        assert!(error.to_string().contains(recipe), "{error}");
+    }
+    let error =
+        Node::start_on(host(&SimMachine::new(1)), with(VERSION_1, None)).map(drop).unwrap_err();
+    assert!(error.to_string().contains("-copy_extensions"), "{error}");
 }

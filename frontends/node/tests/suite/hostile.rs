@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ferrokit_client::{Bytes, Client, Transact, Txn};
-use ferrokit_proto::v1::{GetRangeRequest, GetRequest, Reason};
+use ferrokit_proto::v1::{GetRangeRequest, GetRequest, Reason, WatchRequest};
 use futures_util::future::{select_all, try_join_all};
 use h2::SendStream;
 use h2::client::{ResponseFuture, SendRequest};
@@ -12,7 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 
-use crate::support::{Served, connect, default, fill, until};
+use crate::process::PATIENCE;
+use crate::support::{Served, connect, default, fill, reason, until};
 
 /// HTTP/2 without the manners of gRPC.
 struct Raw(SendRequest<Bytes>);
@@ -82,7 +83,6 @@ async fn nonsense_gets_an_error_and_the_connection_lives() {
         ("Get", LONG, Bytes::new(), Reason::Invalid),
         ("Get", LONG, announced(9, &[1]), Reason::Invalid),
         ("Get", LONG, vec![0; 10].into(), Reason::Invalid),
-        ("Get", LONG, vec![1, 0, 0, 0, 0].into(), Reason::Unsupported),
         ("Get", "soon", framed(&[]), Reason::Invalid),
         ("Nothing", LONG, framed(&[]), Reason::Unsupported),
         ("Commit", LONG, announced(u32::MAX, &[]), Reason::TransactionTooLarge),
@@ -100,6 +100,75 @@ async fn nonsense_gets_an_error_and_the_connection_lives() {
         assert_eq!(Reason::of(&status), expected, "{status}");
     }
     assert_eq!(status(raw.call("Get", LONG, framed(&[]))).await.code(), Code::Ok);
+}
+
+#[tokio::test]
+async fn other_content_and_compression_are_refused_as_grpc_specifies() {
+    let served = Served::new("memory:");
+    let mut raw = Raw::to(&served).await;
+    for (method, content_type, encoding, flag, http_code, grpc_code, accepted) in [
+        ("POST", "application/json", "identity", 0, 415, Code::InvalidArgument, None),
+        ("GET", "application/grpc", "identity", 0, 405, Code::InvalidArgument, None),
+        ("POST", "application/grpc", "gzip", 1, 200, Code::Unimplemented, Some("identity")),
+        ("POST", "application/grpc", "identity", 1, 200, Code::Internal, None),
+        ("POST", "application/grpc", "gzip", 2, 200, Code::Internal, None),
+        ("POST", "application/grpc+proto", "gzip", 0, 200, Code::Ok, None),
+    ] {
+        let request = http::Request::builder()
+            .method(method)
+            .uri("http://node.test/ferrokit.v1.Node/Get")
+            .header("content-type", content_type)
+            .header("grpc-encoding", encoding);
+        let (answer, mut body) = raw.0.send_request(request.body(()).unwrap(), false).unwrap();
+        body.send_data(vec![flag, 0, 0, 0, 0].into(), true).unwrap();
+        let head = answer.await.unwrap().into_parts().0;
+        let code = Status::from_header_map(&head.headers).map_or(Code::Ok, |it| it.code());
+        let named = head.headers.get("grpc-accept-encoding").map(|it| it.to_str().unwrap());
+        assert_eq!((head.status.as_u16(), code, named), (http_code, grpc_code, accepted));
+    }
+}
+
+#[tokio::test]
+async fn watches_leave_room_for_the_other_calls_of_their_connection() {
+    let served = Served::new("memory:");
+    let mut stub = served.stub();
+    let calls = async {
+        let mut watches = Vec::new();
+        for _ in 0..ferrokit_proto::CALLS_PER_CONNECTION {
+            watches.push(stub.watch(WatchRequest::default()).await.unwrap());
+        }
+        assert_eq!(reason(stub.watch(WatchRequest::default()).await), Reason::Busy);
+        stub.get(GetRequest::default()).await.unwrap();
+        watches.pop();
+        until(&|| served.calls("Watch") == 1).await;
+        stub.watch(WatchRequest::default()).await.unwrap();
+    };
+    tokio::time::timeout(PATIENCE, calls).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unread_watch_skips_to_the_newest_value_and_delays_no_drain() {
+    let served =
+        Served::with("memory:", |config| config.stall_timeout = Duration::from_millis(500));
+    let client = served.client().await;
+    let request = framed(&WatchRequest { key: "\0".into(), ..default() }.encode_to_vec());
+    let mut slow =
+        Raw::to(&served).await.call("Watch", LONG, request.clone()).await.unwrap().into_body();
+    let _unread = Raw::to(&served).await.call("Watch", LONG, request).await.unwrap();
+    for byte in 100..=120 {
+        fill(&client, 1, byte).await;
+    }
+    tokio::time::sleep(Duration::from_millis(700)).await;
+    let mut received = Vec::new();
+    while !received.ends_with(&[120; 8]) {
+        let chunk = slow.data().await.unwrap().unwrap();
+        slow.flow_control().release_capacity(chunk.len()).unwrap();
+        received.extend(chunk);
+    }
+    assert!(received.len() < 300_000);
+    drop(slow);
+    let drain = tokio::task::spawn_blocking(move || served.node.drain(2 * PATIENCE));
+    tokio::time::timeout(PATIENCE, drain).await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test]

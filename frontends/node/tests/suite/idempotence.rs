@@ -10,7 +10,7 @@ use crate::relay::{Network, Relay};
 use crate::support::{LSM, Served, commit, connect, kind, reason, until, write};
 
 /// Appends to a key. If it `reads`, it conflicts with its own first copy.
-async fn append(served: &Served, reads: bool) -> CommitRequest {
+pub(crate) async fn append(served: &Served, reads: bool) -> CommitRequest {
     let begun = served.stub().begin(BeginRequest::default()).await.unwrap().into_inner();
     let mut request = commit(vec![write(Operation::Append, "log", "x")]);
     request.transaction_id = begun.transaction_id;
@@ -20,12 +20,12 @@ async fn append(served: &Served, reads: bool) -> CommitRequest {
     request
 }
 
-async fn send(served: &Served, request: &CommitRequest) -> tonic::Result<Vec<u8>> {
+pub(crate) async fn send(served: &Served, request: &CommitRequest) -> tonic::Result<Vec<u8>> {
     Ok(served.stub().commit(request.clone()).await?.into_inner().versionstamp.into())
 }
 
 #[tokio::test]
-async fn copies_get_the_first_result_until_the_id_expires() {
+async fn copies_get_the_first_result_also_after_a_restart() {
     for reads in [false, true] {
         let served = Served::new(LSM);
         let mut request = append(&served, reads).await;
@@ -41,8 +41,6 @@ async fn copies_get_the_first_result_until_the_id_expires() {
         let served = served.after_power_loss();
         served.machine.clock().advance(Duration::from_secs(280));
         assert_eq!(send(&served, &request).await.unwrap(), stamp);
-        served.machine.clock().advance(Duration::from_secs(80));
-        assert_eq!(reason(send(&served, &request).await), Reason::IdExpired);
         assert_eq!(served.client().await.get("log").await.unwrap().unwrap(), "x");
     }
 }
@@ -88,23 +86,29 @@ async fn after_a_lost_answer_and_a_restart_the_closure_does_not_run_again() {
 
 #[tokio::test]
 async fn what_cannot_be_found_out_is_called_unknown() {
-    let served = Served::new("memory:");
+    let served = Served::new("logmap:/data");
     let relay = Relay::to(served.address()).await;
     let client = connect(relay.address, &|_| ()).await.unwrap();
-    let lose_answer = async |method, downtime| {
+    let lose_answer = async {
         relay.set(Network::LosesAnswers);
-        until(&|| served.calls(method) == 1).await;
-        served.machine.clock().advance(Duration::from_secs(downtime));
+        until(&|| served.calls("Set") == 1).await;
         relay.cut(Some(served.address()));
     };
-    assert_eq!(
-        kind(tokio::join!(lose_answer("Set", 0), client.set("a", "1")).1),
-        ErrorKind::OutcomeUnknown
-    );
+    assert_eq!(kind(tokio::join!(lose_answer, client.set("a", "1")).1), ErrorKind::OutcomeUnknown);
     client.status().await.unwrap();
     assert_eq!(served.calls("Set"), 1, "a write without an id is not sent again");
     let add = || client.run_transaction(|txn| async move { txn.add("count", 1).await });
-    assert_eq!(kind(tokio::join!(lose_answer("Commit", 600), add()).1), ErrorKind::OutcomeUnknown);
+    let lose_answer_and_record = async {
+        relay.set(Network::LosesAnswers);
+        until(&|| served.calls("Commit") == 1).await;
+        let with_record = served.metric("engine_data_bytes");
+        served.machine.clock().advance(Duration::from_secs(600));
+        // The note of the forgotten ids takes the place of the record, which has 26 bytes.
+        let with_note = with_record + "ferrokit-node/forgotten-ids".len() as u64 + 16 - 26;
+        until(&|| served.metric("engine_data_bytes") == with_note).await;
+        relay.cut(Some(served.address()));
+    };
+    assert_eq!(kind(tokio::join!(lose_answer_and_record, add()).1), ErrorKind::OutcomeUnknown);
 
     // A client with a wrong idea of the node's time learns the right one.
     served.machine.clock().advance(Duration::from_secs(3600));
@@ -142,14 +146,13 @@ async fn a_commit_whose_answer_was_lost_is_not_sent_to_a_restored_store() {
 }
 
 #[tokio::test]
-async fn expired_records_leave_an_engine_that_does_not_look_for_them() {
-    let served = Served::new("logmap:/data");
-    let (client, bytes) = (served.client().await, || served.metric("engine_data_bytes"));
+async fn old_records_are_removed_even_if_they_have_filled_the_store() {
+    let served = Served::new("logmap:/data?data_limit=4KiB");
+    let client = served.client().await;
     let add = || client.run_transaction(|txn| async move { txn.add("count", 1).await });
-    add().await.unwrap();
-    let with_one_record = bytes();
-    add().await.unwrap();
+    while add().await.is_ok() {}
+    let full = served.metric("engine_data_bytes");
     served.machine.clock().advance(Duration::from_secs(400));
+    until(&|| served.metric("engine_data_bytes") < full / 2).await;
     add().await.unwrap();
-    until(&|| bytes() == with_one_record).await;
 }

@@ -75,6 +75,54 @@ async fn a_full_store_can_be_read_and_emptied() {
 }
 
 #[tokio::test]
+async fn a_node_is_unhealthy_while_its_engine_refuses_writes() {
+    let check = async |engine, capacity_bytes| {
+        let served = Served::new(engine);
+        served.machine.set_capacity_bytes(served.machine.used_bytes() + capacity_bytes);
+        let client = served.client().await;
+        let mut health = HealthClient::new(served.channel());
+        let mut states = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
+        let mut next = async || states.message().await.unwrap().unwrap().status();
+        assert_eq!(next().await, ServingStatus::Serving);
+        let mut keys = 0_u32..;
+        while client.set(keys.next().unwrap().to_be_bytes(), vec![7; 100_000]).await.is_ok() {}
+        assert!(served.node.monitor().health().unwrap_err().contains("space"));
+        assert_eq!(next().await, ServingStatus::NotServing);
+        tokio::time::sleep(Duration::from_millis(600)).await;
+        let checked = health.check(HealthCheckRequest::default()).await.unwrap();
+        assert_eq!(
+            checked.get_ref().status(),
+            ServingStatus::NotServing,
+            "{engine}: after a probe"
+        );
+        served.machine.set_capacity_bytes(u64::MAX);
+        client.clear([0; 4]).await.unwrap();
+        assert_eq!(next().await, ServingStatus::Serving);
+        client.set("a", "").await.unwrap();
+    };
+    let both = async { tokio::join!(check("memory:?data_limit=250KiB", 0), check(LSM, 2 << 20)) };
+    tokio::time::timeout(PATIENCE, both).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_store_that_is_full_at_its_start_is_unhealthy() {
+    let served = Served::new("logmap:/data?data_limit=250KiB");
+    fill(&served.client().await, 3, 1).await;
+    assert!(served.after_power_loss().node.monitor().health().unwrap_err().contains("space"));
+}
+
+#[tokio::test]
+async fn the_health_of_an_unknown_service_can_be_watched() {
+    let served = Served::new("memory:");
+    let mut health = HealthClient::new(served.channel());
+    let request = HealthCheckRequest { service: "other".into() };
+    let mut states = health.watch(request.clone()).await.unwrap().into_inner();
+    assert_eq!(states.message().await.unwrap().unwrap().status(), ServingStatus::ServiceUnknown);
+    assert_eq!(health.check(request).await.unwrap_err().code(), tonic::Code::NotFound);
+    assert_eq!(served.calls("HealthWatch"), 0, "the watch stays open");
+}
+
+#[tokio::test]
 async fn a_drain_ends_watches_and_lets_a_backup_finish() {
     let served = Served::new("memory:");
     let (client, monitor) = (served.client().await, served.node.monitor());

@@ -47,7 +47,7 @@ impl Served {
         Self::on(SimMachine::new(1), config)
     }
 
-    fn on(machine: SimMachine, config: Config) -> Self {
+    pub(crate) fn on(machine: SimMachine, config: Config) -> Self {
         Self { node: Node::start_on(host(&machine), config.clone()).unwrap(), machine, config }
     }
 
