@@ -59,6 +59,10 @@ impl HybridLogEngine {
         let handle = Arc::new(host.background.register("hybridlog-maintenance", Box::new(job))?);
         if let Some(tiers) = &store.tiers {
             tiers.job.connect(Arc::downgrade(&handle));
+            if store.has_flushed_pages() {
+                // They may be garbage, and no write may ever come.
+                tiers.job.wake_soon();
+            }
         }
         Ok(Arc::new(Self {
             store,

@@ -92,6 +92,11 @@ pub(crate) fn checked_bytes(bytes: &[u8]) -> Option<usize> {
     Extent::of(bytes).map(|extent| extent.checked_bytes)
 }
 
+/// Returns the distance from the record at the start of `bytes` to the next one, without checking it.
+pub(crate) fn record_bytes(bytes: &[u8]) -> Option<usize> {
+    Extent::of(bytes).map(|extent| extent.size_bytes)
+}
+
 /// Returns the checksum of a record's bytes at its address.
 fn checksum(bytes: &[u8], address: LogicalAddress) -> u32 {
     // The upper half of the state word is the place of the checksum itself.

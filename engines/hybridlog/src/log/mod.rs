@@ -395,10 +395,12 @@ impl RecordLog {
         Some(self.page(page).closed_epoch.load(Ordering::Acquire)).filter(|&it| it != NOT_CLOSED)
     }
 
-    /// Counts a record as dead.
-    pub(crate) fn count_dead(&self, address: LogicalAddress, words: usize) {
+    /// Counts a record as dead. Returns whether its page's count has passed a multiple of half a
+    /// page.
+    pub(crate) fn count_dead(&self, address: LogicalAddress, words: usize) -> bool {
         let page = self.page(address.page(self.page_words_log2));
-        page.dead_words.fetch_add(words as u64, Ordering::Relaxed);
+        let before = page.dead_words.fetch_add(words as u64, Ordering::Relaxed);
+        (before ^ (before + words as u64)) >> (self.page_words_log2 - 1) != 0
     }
 
     /// Counts dead words whose page is unknown. They are charged to the tail page.

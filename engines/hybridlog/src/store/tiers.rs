@@ -49,6 +49,10 @@ pub(super) struct Garbage {
     pub(super) dead_words: CachePadded<AtomicU64>,
     /// Of expired records that neither the purge nor compaction has met.
     pub(super) expired_words: AtomicU64,
+    /// How many records were replaced unread. Their words are only guessed.
+    pub(super) unread: CachePadded<AtomicU64>,
+    /// Of the flushed pages, as the survey has measured them.
+    pub(super) surveyed_words: AtomicU64,
 }
 
 /// Counters for the statistics.
@@ -148,12 +152,13 @@ impl Tiers {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         // Saturating, because the page numbers are not read atomically together.
         let mutable_pages = (log.tail_page() + 1).saturating_sub(log.read_only_page());
+        let dead_words = count(&self.garbage.dead_words.0).max(count(&self.garbage.surveyed_words));
         if let Some(journal) = self.journal.get() {
             journal.log().stats_into(stats);
         }
         stats
             .push("disk_bytes", self.segments.used_bytes())
-            .push("disk_dead_bytes", count(&self.garbage.dead_words.0) * 8)
+            .push("disk_dead_bytes", dead_words * 8)
             .push("pages_in_memory", (log.tail_page() + 1).saturating_sub(log.head_page()))
             .push("pages_on_disk_only", log.head_page().saturating_sub(log.begin_page()))
             .push("mutable_bytes", mutable_pages * page_bytes)
@@ -172,7 +177,11 @@ impl Store {
     /// Counts words on disk as dead.
     pub(crate) fn count_cold_dead_words(&self, words: usize) {
         if let Some(tiers) = &self.tiers {
-            tiers.garbage.dead_words.0.fetch_add(words as u64, Ordering::Relaxed);
+            let before = tiers.garbage.dead_words.0.fetch_add(words as u64, Ordering::Relaxed);
+            // Removals can leave much garbage without ever opening a page.
+            if (before + words as u64) >> tiers.page_words_log2 != before >> tiers.page_words_log2 {
+                tiers.job.wake_soon();
+            }
         }
     }
 }

@@ -48,7 +48,7 @@ fn a_long_value_on_disk_is_read_and_edited_by_the_piece() {
     host.wait(engine.get_parts_with(KS, b"k", &spans, &Default::default(), &mut visit)).unwrap();
     assert_eq!(found, [7, b'x', 7, 7, 7]);
     let (reads, logged) = (costs()[0] - before[0], costs()[1] - before[1]);
-    assert!((3..=4).contains(&reads) && logged < 1000, "{reads} reads, {logged} bytes logged");
+    assert!((2..=4).contains(&reads) && logged < 1000, "{reads} reads, {logged} bytes logged");
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod expired;
 mod failures;
 mod full_disk;
 mod full_index;
+mod garbage;
 mod incremental;
 mod large_batches;
 mod long;

@@ -367,7 +367,7 @@ impl Store {
         mut latched: Latched<'_>,
         physical: &PhysicalKeyspace,
     ) {
-        self.log.count_dead(address, self.garbage_words(&latched));
+        self.count_garbage(address, &latched);
         self.census.exchange(physical, self.census.of_latched(address, &latched), None);
         latched.bury();
         physical.count_removed();
@@ -377,7 +377,7 @@ impl Store {
     pub(crate) fn retire(&self, found: &Found<'_>, latched: Latched<'_>, end: End) {
         let previous = latched.previous();
         if !latched.is_tombstone() {
-            self.log.count_dead(found.address, self.garbage_words(&latched));
+            self.count_garbage(found.address, &latched);
         }
         latched.end(end);
         if found.predecessor.is_some() {
@@ -386,6 +386,15 @@ impl Store {
             let next = live_address(previous, self.log.begin());
             // If this fails, the chain has a new head, and a later search unlinks the record.
             let _ = found.slot.exchange(found.head, found.head.with_address(next));
+        }
+    }
+
+    /// Counts a record in memory as dead, with its pieces.
+    fn count_garbage(&self, address: LogicalAddress, latched: &Latched<'_>) {
+        let has_passed_mark = self.log.count_dead(address, self.garbage_words(latched));
+        // Removals can leave much garbage without ever opening a page.
+        if has_passed_mark && let Some(tiers) = &self.tiers {
+            tiers.job.wake_soon();
         }
     }
 
@@ -413,7 +422,10 @@ impl Store {
     ) {
         let words = match old {
             None if is_guessed_new => 0,
-            None => words,
+            None => {
+                self.note_replaced_unread();
+                words
+            }
             Some(ColdKey { value: None, .. }) => 0,
             Some(ColdKey { value: Some(old), .. }) => {
                 if old.is_long {

@@ -203,7 +203,7 @@ impl DiskStore<'_> {
     }
 
     /// The bytes of records that are only in memory.
-    fn unflushed_bytes(self) -> u64 {
+    pub(super) fn unflushed_bytes(self) -> u64 {
         self.store.log.words_from(self.tiers.paging.flushed_page()) * 8
     }
 }

@@ -3,6 +3,9 @@
 //! It reads the oldest page, and copies each record that is still the newest of its key to the
 //! tail. Then the record log begins after that page. The space is freed by the next checkpoint:
 //! until then the current one may refer to the page.
+//!
+//! Two sources tell when it is due. The counters of the writes react at once, but miss garbage. The
+//! [`Survey`] measures all of it.
 
 use ferrokit_engine::Result;
 use ferrokit_storage::Progress;
@@ -10,6 +13,7 @@ use ferrokit_storage::Progress;
 use super::DiskStore;
 use super::device_space::GARBAGE_PERCENT_WHEN_SHORT;
 use super::migration::Migration;
+use super::survey::Survey;
 use crate::address::LogicalAddress;
 use crate::disk::image::{StoredRecord, read_record};
 use crate::index::table::Access;
@@ -25,11 +29,16 @@ use crate::store::tiers::Tiers;
 
 /// A store with fewer pages is compacted only when space is short.
 const MIN_PAGES: u64 = 4;
+/// With this many percent of garbage beyond the configured share, compaction has fallen behind.
+const BEHIND_PERCENT: u64 = 4;
 
 /// The task that compacts the disk. It works in *rounds*: a round goes through the pages that
 /// existed when it began.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct DiskCompaction {
+    survey: Survey,
+    /// The tail page after the last step, less the pages that the step has filled itself.
+    paced_page: Option<u64>,
     /// The last page of this round.
     last_page: u64,
     /// Whether much of the page that was compacted last was dead.
@@ -56,18 +65,59 @@ impl UnmetWords {
 }
 
 impl DiskCompaction {
+    /// Brings the measure of the garbage up to date.
+    pub(super) fn survey(&mut self, disk: DiskStore<'_>) -> Progress {
+        let progress = self.survey.step(disk);
+        disk.tiers.garbage.surveyed_words.store(self.survey.garbage_bytes() / 8, Ordering::Relaxed);
+        progress
+    }
+
     /// Compacts the oldest page if enough is dead. `is_short` says that the device is nearly full.
+    ///
+    /// If it has fallen behind, it compacts enough pages to outweigh those written since the last
+    /// step. Writers wait for frames meanwhile, so no load can outrun it.
     pub(super) fn step(
         &mut self,
         disk: DiskStore<'_>,
         migration: &mut Migration,
         is_short: bool,
     ) -> Result<Progress> {
-        let DiskStore { store, tiers, .. } = disk;
+        let store = disk.store;
         // A record that moves may need a larger index.
-        if store.index.is_growth_paused() || !self.is_due(disk, is_short) {
+        if store.index.is_growth_paused() {
             return Ok(Progress::Idle);
         }
+        let tail = store.log.tail_page();
+        let written = tail.saturating_sub(self.paced_page.replace(tail).unwrap_or(tail));
+        if !self.is_due(disk, is_short) {
+            return Ok(Progress::Idle);
+        }
+        let behind_percent = store.garbage_percent.load(Ordering::Relaxed) + BEHIND_PERCENT;
+        // On a full device, every page needs its own permission.
+        let more_pages = if is_short { 0 } else { written * (100 / behind_percent + 2) };
+        let mut moved_words = 0;
+        let mut progress = self.compact_oldest(disk, migration, &mut moved_words)?;
+        for _ in 0..more_pages {
+            let is_behind = store.log.begin_page() + MIN_PAGES <= tail
+                && self.has_surveyed_over(disk, behind_percent);
+            if progress == Progress::Idle || !is_behind {
+                break;
+            }
+            progress = self.compact_oldest(disk, migration, &mut moved_words)?;
+        }
+        self.paced_page = Some(tail + (moved_words >> disk.tiers.page_words_log2));
+        Ok(progress)
+    }
+
+    /// Compacts the oldest page, and adds the words that it copies to `all_moved_words`. Returns
+    /// `Idle` if the page has yet to come from the object tier.
+    fn compact_oldest(
+        &mut self,
+        disk: DiskStore<'_>,
+        migration: &mut Migration,
+        all_moved_words: &mut u64,
+    ) -> Result<Progress> {
+        let DiskStore { store, tiers, .. } = disk;
         let page = store.log.begin_page();
         if page >= store.log.head_page() {
             // While the page is mutable, a put could revive a tombstone that compaction has passed.
@@ -91,6 +141,8 @@ impl DiskCompaction {
             at += record.size_bytes;
         }
         store.log.truncate(page + 1);
+        self.survey.forget_before(page + 1);
+        *all_moved_words += moved_words;
         store.pages_compacted.fetch_add(1, Ordering::Relaxed);
         let dead_words = (bytes.len() as u64 / 8).saturating_sub(moved_words);
         self.correct_estimates(disk, page, dead_words, expired_words);
@@ -136,8 +188,20 @@ impl DiskCompaction {
         store.has_cleared_pages()
             || dead_words > limit
             || expired_words > limit / 2
+            || self.has_surveyed_over(disk, garbage_percent)
             // Blind deletes leave more garbage than the estimate shows.
             || is_short && self.is_worth_it
+    }
+
+    /// Whether the survey has found more than `percent` of all records to be garbage.
+    fn has_surveyed_over(&self, disk: DiskStore<'_>, percent: u64) -> bool {
+        let unflushed = disk.tiers.paging.flushed_page()..=disk.store.log.tail_page();
+        let unflushed_bytes = disk.unflushed_bytes();
+        let dead_words: u64 = unflushed.map(|page| disk.store.log.dead_words_of(page)).sum();
+        // The count includes the pieces of dead long values, wherever they lie.
+        let garbage = self.survey.garbage_bytes() + (dead_words * 8).min(unflushed_bytes);
+        let has_pages = self.survey.garbage_bytes() >= disk.tiers.config.page_bytes;
+        has_pages && garbage * 100 > (self.survey.bytes() + unflushed_bytes) * percent
     }
 }
 

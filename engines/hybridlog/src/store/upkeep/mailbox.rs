@@ -48,6 +48,13 @@ impl Mailbox {
         }
     }
 
+    /// Wakes the upkeep job within some milliseconds, for work that no caller waits for.
+    pub(crate) fn wake_soon(&self) {
+        if let Some(job) = self.handle.get().and_then(Weak::upgrade) {
+            job.wake_soon();
+        }
+    }
+
     /// The waker for futures that the upkeep job polls.
     pub(crate) fn waker(&self) -> Waker {
         let job = self.handle.get().and_then(Weak::upgrade);

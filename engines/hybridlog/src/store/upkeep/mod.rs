@@ -13,6 +13,7 @@
 //! | [`durability`](super::durability) | checkpoints and backups |
 //! | [`purge`], [`expiring`] | removing expired keys that no operation meets; how much expires when |
 //! | [`migration`] | mapping segments, and moving them to the object tier |
+//! | [`survey`] | measuring the garbage on disk |
 //! | [`disk_compaction`] | reclaiming space on disk |
 //! | [`device_space`] | the reserve, and freeing space on a full device |
 
@@ -26,6 +27,7 @@ pub(crate) mod memory_compaction;
 pub(crate) mod migration;
 pub(crate) mod paging;
 mod purge;
+mod survey;
 
 use ferrokit_engine::{ErrorKind, Result};
 use ferrokit_storage::Progress;
@@ -142,6 +144,7 @@ impl DiskTasks {
             unless_full(purge.step(store, tiers))?,
             migration.step(store, tiers, checkpointer.pages())?,
         ]);
+        let surveyed = compaction.survey(disk);
         space.step(disk, checkpointer)?;
         let compacted = match space.allows_compaction(disk, checkpointer) {
             true => unless_full(compaction.step(disk, migration, space.is_short()))?,
@@ -149,7 +152,7 @@ impl DiskTasks {
         };
         let requested = space.request_checkpoint(disk, checkpointer, compacted);
         space.answer_writers(disk, checkpointer, compacted);
-        Ok(any_more([progress, compacted, requested]))
+        Ok(any_more([progress, surveyed, compacted, requested]))
     }
 }
 

@@ -129,6 +129,11 @@ impl Store {
         tiers.wait_until(look).await
     }
 
+    /// Whether any page is in a segment.
+    pub(crate) fn has_flushed_pages(&self) -> bool {
+        self.tiers.as_ref().is_some_and(|tiers| tiers.paging.flushed_page() > self.log.begin_page())
+    }
+
     /// Makes room while the store is opened: there is no job yet.
     pub(crate) fn free_frames_at_opening(&self, operation: &'static str, words: u64) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };

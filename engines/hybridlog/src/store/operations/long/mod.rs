@@ -25,8 +25,8 @@
 //!
 //! # Counting garbage
 //! If a key may have a long value, a write reads the old record, even from disk, to count its
-//! pieces as dead. [`LongValues`] keeps the hashes of these keys. If a hash is lost, the pieces
-//! stay until other garbage starts a compaction.
+//! pieces as dead. [`LongValues`] keeps the hashes of these keys. If a hash is lost, only the
+//! survey of the upkeep job finds the pieces.
 
 mod manifest;
 mod read;
@@ -61,6 +61,16 @@ pub(crate) const PIECE_BYTES: usize = 32 << 10;
 const PIECE_BYTES_PER_KEY_BYTE: usize = 16;
 /// In a batch whose values would take too much memory together, those longer than this are cut.
 const CUT_MIN_BYTES: usize = 64;
+
+/// Returns the key that a piece belongs to. `piece` is its record's value, or the end of that.
+pub(crate) fn owner_key(piece: &[u8]) -> Option<&[u8]> {
+    split_owner(piece).map(|(_, key)| key)
+}
+
+/// Returns the end of a piece's value: all that [`Store::is_in_use`] needs of it.
+pub(crate) fn owner_suffix(piece: &[u8]) -> Option<&[u8]> {
+    piece.get(split_owner(piece)?.0.len()..)
+}
 
 /// Allocates the ids of long values. Tracks the values being written, and the keys that have any.
 pub(crate) struct LongValues {

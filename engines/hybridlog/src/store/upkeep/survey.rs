@@ -1,0 +1,351 @@
+//! [`Survey`]: measures the garbage on disk with a sample of its records.
+//!
+//! A write does not know the size of a record that it replaces unread, so counters alone miss
+//! garbage. The survey cuts the flushed bytes into stretches of one length, and picks a random byte
+//! of each. The record at that byte is a *probe*, and stands for its stretch. The index tells
+//! whether a probe is still live, nearly always without a read.
+//!
+//! Nothing is stored. After an opening the survey picks new probes, so it also finds the garbage
+//! that no counter has ever seen.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use ferrokit_engine::{Op, Result};
+use ferrokit_storage::Progress;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{DiskStore, more_if};
+use crate::address::LogicalAddress;
+use crate::disk::image::{StoredRecord, checked_bytes, read_record, record_bytes};
+use crate::epoch::Guard;
+use crate::index::table::Access;
+use crate::interrupt::{Attempt, Interrupt};
+use crate::keyspaces::owner_of;
+use crate::primitive::Ordering;
+use crate::store::cold::answers::{ColdAnswers, ColdRequest};
+use crate::store::operations::chain::Lookup;
+use crate::store::operations::long::{owner_key, owner_suffix};
+use crate::store::tiers::Tiers;
+use crate::store::{Name, Store};
+
+/// The survey keeps from half to twice as many probes. The standard error is at most 3 percent.
+const PROBES: u64 = 512;
+/// The probes are checked when the record log has grown by one part in so many.
+const GROWTH_PARTS: u64 = 64;
+/// They are also checked after so many records on disk were replaced unread.
+const UNREAD_PER_CHECK: u64 = 32;
+
+/// The task that measures garbage.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The bytes that one probe stands for; 0 before the first step.
+    stretch_bytes: u64,
+    /// In the order of their addresses.
+    probes: VecDeque<Probe>,
+    /// The bytes of each page from `first_page` on that the survey has passed, and their sum.
+    pages: VecDeque<u64>,
+    first_page: u64,
+    passed_bytes: u64,
+    /// The stretch that gets the next probe, and the start of the next page. Both count the bytes
+    /// since the survey began.
+    next_stretch: u64,
+    next_byte: u64,
+    /// The read of the next page.
+    read: Option<(u64, Op<'static, Vec<u8>>)>,
+    /// The end of the flushed pages at the last step.
+    flushed_page: u64,
+    checked_at: Option<Activity>,
+}
+
+/// What has happened in a store, coarsely. The probes are checked when it changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Activity {
+    growth: u64,
+    unread: u64,
+    seconds: u64,
+}
+
+/// A record of the sample.
+struct Probe {
+    page: u64,
+    /// The share of the record that compaction would not copy, in percent.
+    garbage_percent: u64,
+    /// `None` once the record is dead.
+    live: Option<LiveRecord>,
+}
+
+struct LiveRecord {
+    address: LogicalAddress,
+    physical: u64,
+    key: Box<[u8]>,
+    expire_at: u64,
+    /// For a piece: the end of its value, which names its key.
+    suffix: Box<[u8]>,
+    /// The state in which the record was last found live.
+    witness: Option<Witness>,
+}
+
+/// The chains that decide whether a record is live. They lie on disk, so they cannot change while
+/// their heads stay the same.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Witness {
+    head: LogicalAddress,
+    /// For a piece: the head of its key's chain, and the minute, because that key may expire.
+    owner: Option<(LogicalAddress, u64)>,
+}
+
+impl Survey {
+    /// The bytes of the flushed pages that the survey has passed.
+    pub(super) fn bytes(&self) -> u64 {
+        self.passed_bytes
+    }
+
+    /// The garbage among [`bytes`](Self::bytes).
+    pub(super) fn garbage_bytes(&self) -> u64 {
+        let percents: u64 = self.probes.iter().map(|probe| probe.garbage_percent).sum();
+        (percents * self.stretch_bytes / 100).min(self.passed_bytes)
+    }
+
+    /// Picks probes in new pages, and checks the live ones if the store has changed.
+    pub(super) fn step(&mut self, disk: DiskStore<'_>) -> Progress {
+        let DiskStore { store, tiers, .. } = disk;
+        let flushed_page = tiers.paging.flushed_page();
+        self.forget_before(store.log.begin_page());
+        self.fit_stretch(disk, flushed_page);
+        // More than the writers have added, so that the survey catches up under any load.
+        let mut reads = 1 + 2 * flushed_page.saturating_sub(self.flushed_page);
+        self.flushed_page = flushed_page;
+        let known = self.probes.len();
+        while self.next_page() < flushed_page && reads > 0 {
+            match self.pass_page(disk) {
+                Poll::Ready(was_read) => reads -= u64::from(was_read),
+                Poll::Pending => break,
+            }
+        }
+        let activity = Some(Activity::of(disk));
+        let first_checked = if self.checked_at == activity { known } else { 0 };
+        self.checked_at = activity;
+        for probe in self.probes.range_mut(first_checked..) {
+            if let Err(error) = probe.check(store, tiers) {
+                // Reads and compaction report the failure to those whom it concerns.
+                tracing::debug!(%error, "a probe could not be checked");
+                break;
+            }
+        }
+        more_if(self.next_page() < flushed_page && self.read.is_none())
+    }
+
+    /// Drops the pages before `page`, which were compacted or cleared.
+    pub(super) fn forget_before(&mut self, page: u64) {
+        while self.first_page < page
+            && let Some(bytes) = self.pages.pop_front()
+        {
+            self.passed_bytes -= bytes;
+            self.first_page += 1;
+        }
+        self.first_page = self.first_page.max(page);
+        while self.probes.front().is_some_and(|probe| probe.page < page) {
+            self.probes.pop_front();
+        }
+    }
+
+    fn next_page(&self) -> u64 {
+        self.first_page + self.pages.len() as u64
+    }
+
+    /// Keeps the number of probes in range while the store grows and shrinks.
+    fn fit_stretch(&mut self, disk: DiskStore<'_>, flushed_page: u64) {
+        let DiskStore { store, tiers, .. } = disk;
+        // A stretch below this would only repeat the probes of a tiny store.
+        let shortest = tiers.config.page_bytes / 16;
+        let has_too_few = self.next_page() >= flushed_page
+            && self.passed_bytes < self.stretch_bytes * PROBES / 2
+            && self.stretch_bytes > shortest;
+        if self.stretch_bytes == 0 || has_too_few {
+            let first_page = store.log.begin_page();
+            let pages = tiers.segments.facts_between(first_page, flushed_page.max(first_page));
+            let bytes: u64 = pages.iter().map(|(_, facts)| u64::from(facts.used_bytes)).sum();
+            let stretch_bytes = (bytes / PROBES).max(shortest);
+            *self = Self { stretch_bytes, first_page, flushed_page, ..Self::default() };
+        } else if self.probes.len() as u64 > 2 * PROBES {
+            let mut number = 0;
+            self.probes.retain(|_| {
+                let is_kept = draw(store, self.next_byte + number / 2) % 2 == number % 2;
+                number += 1;
+                is_kept
+            });
+            self.stretch_bytes *= 2;
+        }
+    }
+
+    /// Picks the probes of the next page. Returns whether that took a read.
+    fn pass_page(&mut self, disk: DiskStore<'_>) -> Poll<bool> {
+        let DiskStore { store, tiers, .. } = disk;
+        let page = self.next_page();
+        let page_bytes = tiers.segments.facts(page).map_or(0, |facts| u64::from(facts.used_bytes));
+        let mut offsets = Vec::new();
+        let mut stretch = self.next_stretch;
+        loop {
+            let byte = stretch + draw(store, stretch) % self.stretch_bytes;
+            if byte >= self.next_byte + page_bytes {
+                break;
+            }
+            offsets.push(byte.saturating_sub(self.next_byte) as usize);
+            stretch += self.stretch_bytes;
+        }
+        if !offsets.is_empty() {
+            match std::task::ready!(self.read_page(tiers, page)) {
+                Ok(bytes) => self.pick(tiers, page, &bytes, &offsets),
+                // The page counts as live. Compaction would fail on it anyway.
+                Err(error) => tracing::debug!(%error, "a page could not be surveyed"),
+            }
+        }
+        self.next_stretch = stretch;
+        self.next_byte += page_bytes;
+        self.passed_bytes += page_bytes;
+        self.pages.push_back(page_bytes);
+        Poll::Ready(!offsets.is_empty())
+    }
+
+    /// Reads a page. The job does not wait for the object tier.
+    fn read_page(&mut self, tiers: &Tiers, page: u64) -> Poll<Result<Vec<u8>>> {
+        let mut read = match self.read.take() {
+            Some((begun, read)) if begun == page => read,
+            _ if tiers.segments.is_in_objects(page) => tiers.segments.begin_page_read(page)?,
+            _ => return Poll::Ready(tiers.segments.read_page(page)),
+        };
+        let bytes = Pin::new(&mut read).poll(&mut Context::from_waker(&tiers.job.waker()))?;
+        if bytes.is_pending() {
+            self.read = Some((page, read));
+        }
+        bytes.map(|bytes| tiers.segments.check_page(page, bytes))
+    }
+
+    /// Adds the records that lie at these ascending offsets of a page.
+    fn pick(&mut self, tiers: &Tiers, page: u64, bytes: &[u8], offsets: &[usize]) {
+        let mut at = 0;
+        for offset in offsets {
+            while let Some(size) = bytes.get(at..).and_then(record_bytes)
+                && at + size <= *offset
+            {
+                at += size;
+            }
+            let rest = bytes.get(at..).unwrap_or_default();
+            let address = LogicalAddress::new(page, at as u64 / 8, tiers.page_words_log2);
+            if let Some((record, filled)) = read_record(rest, address).zip(checked_bytes(rest)) {
+                self.probes.push_back(Probe::new(page, address, &record, filled));
+            }
+        }
+    }
+}
+
+impl Activity {
+    fn of(disk: DiskStore<'_>) -> Self {
+        let DiskStore { store, tiers, .. } = disk;
+        let pages = store.log.tail_page().saturating_sub(store.log.begin_page());
+        Self {
+            growth: store.log.tail_page() >> (pages / GROWTH_PARTS).max(1).ilog2(),
+            unread: tiers.garbage.unread.0.load(Ordering::Relaxed) / UNREAD_PER_CHECK,
+            seconds: store.clock.now().0 / 1000,
+        }
+    }
+}
+
+impl Probe {
+    /// `filled` is the record's size without its slack, which compaction does not copy.
+    fn new(page: u64, address: LogicalAddress, record: &StoredRecord<'_>, filled: usize) -> Self {
+        if record.header.is_removed() || record.header.is_tombstone() {
+            return Self { page, garbage_percent: 100, live: None };
+        }
+        let suffix = owner_of(record.physical).and_then(|_| owner_suffix(record.value));
+        let live = LiveRecord {
+            address,
+            physical: record.physical,
+            key: record.key.into(),
+            expire_at: record.expire_at,
+            suffix: suffix.unwrap_or_default().into(),
+            witness: None,
+        };
+        let garbage_percent = ((record.size_bytes - filled) * 100 / record.size_bytes) as u64;
+        Self { page, garbage_percent, live: Some(live) }
+    }
+
+    fn check(&mut self, store: &Store, tiers: &Tiers) -> Result<()> {
+        let Some(live) = &mut self.live else { return Ok(()) };
+        if !store.run_in_job(tiers, "survey", |guard, answers| live.stays(store, guard, answers))? {
+            self.garbage_percent = 100;
+            self.live = None;
+        }
+        Ok(())
+    }
+}
+
+impl LiveRecord {
+    /// Whether compaction would keep the record.
+    fn stays(&mut self, store: &Store, guard: &Guard<'_>, answers: &ColdAnswers) -> Attempt<bool> {
+        let is_named = store.keyspaces.load(guard)?.has_records_of(self.physical);
+        if !is_named || store.is_expired(self.expire_at) {
+            return Ok(false);
+        }
+        let name = store.name(self.physical, &self.key);
+        let witness = self.witness_now(store, guard, &name)?;
+        if witness.is_some() && witness == self.witness {
+            return Ok(true);
+        }
+        match store.is_in_use(guard, answers, &name, &self.suffix) {
+            Ok(true) => {}
+            Ok(false) | Err(Interrupt::Expired(_)) => return Ok(false),
+            Err(interrupt) => return Err(interrupt),
+        }
+        let newest = match store.find(store.table_for(&name, guard)?, &name, Access::Mover)? {
+            Lookup::Absent(_) => return Ok(false),
+            Lookup::Found(found) => found.address,
+            Lookup::Cold(cold) if cold.address <= self.address => cold.address,
+            Lookup::Cold(cold) => {
+                let request = || Interrupt::Cold(vec![ColdRequest::key(&cold, &name)]);
+                answers.key(cold.address, &name).ok_or_else(request)?.address
+            }
+        };
+        self.witness = witness;
+        Ok(newest == self.address)
+    }
+
+    /// Returns `None` if a chain begins in memory, where its records may change.
+    fn witness_now(
+        &self,
+        store: &Store,
+        guard: &Guard<'_>,
+        name: &Name<'_>,
+    ) -> Attempt<Option<Witness>> {
+        let cold_head = |name: &Name<'_>| -> Attempt<Option<LogicalAddress>> {
+            let entry = store.table_for(name, guard)?.find(name.hash, Access::Mover)?;
+            Ok(entry.map(|(_, entry)| entry.address()).filter(|head| *head < store.log.head()))
+        };
+        let Some(head) = cold_head(name)? else { return Ok(None) };
+        let Some((physical, key)) = owner_of(self.physical).zip(owner_key(&self.suffix)) else {
+            return Ok(Some(Witness { head, owner: None }));
+        };
+        let minute = store.clock.now().0 / 60_000;
+        let owner = cold_head(&store.name(physical, key))?;
+        Ok(owner.map(|owner| Witness { head, owner: Some((owner, minute)) }))
+    }
+}
+
+impl Store {
+    /// Notes that a write has replaced a record on disk without reading it. A few tombstones can
+    /// leave much garbage without filling a page, so nothing else might wake the upkeep job.
+    pub(crate) fn note_replaced_unread(&self) {
+        let Some(tiers) = &self.tiers else { return };
+        let count = tiers.garbage.unread.0.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_multiple_of(UNREAD_PER_CHECK) {
+            tiers.job.wake_soon();
+        }
+    }
+}
+
+/// A random number that stays the same for `number` while the store is open.
+fn draw(store: &Store, number: u64) -> u64 {
+    xxh3_64_with_seed(&number.to_le_bytes(), store.instance)
+}
