@@ -8,13 +8,15 @@
 //! and retry. Once all earlier operations have left, the map is replaced and the flag is cleared.
 //! So no operation sees one keyspace before the change and another after it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ferrokit_engine::{CommitTicket, Error, ErrorKind, KeyspaceId, Result, Usage};
 
 use crate::epoch::{Epochs, Guard, Protected};
 use crate::interrupt::{Attempt, Interrupt};
+use crate::key_list::{KeyList, ListedKey, StoreKeys};
 use crate::primitive::{AtomicU64, CachePadded, Ordering};
 
 /// The limit of physical keyspace ids. A record has 48 bits for the id, and the highest bit marks
@@ -45,6 +47,8 @@ pub(crate) struct KeyspaceFacts {
     /// All its records, and the pieces of its values, lie in this page or a later one;
     /// [`NO_PAGE`](Self::NO_PAGE) as long as there were none.
     pub(crate) first_page: u64,
+    /// Whether `entries` rests on a guess of a blind write.
+    pub(crate) is_guessed: bool,
 }
 
 impl KeyspaceFacts {
@@ -53,7 +57,7 @@ impl KeyspaceFacts {
 
     /// Returns the facts of a physical keyspace that was never written to.
     pub(crate) const fn empty(id: u64) -> Self {
-        Self { id, entries: 0, first_page: Self::NO_PAGE }
+        Self { id, entries: 0, first_page: Self::NO_PAGE, is_guessed: false }
     }
 }
 
@@ -89,20 +93,32 @@ fn not_negative(count: &AtomicU64) -> u64 {
 pub(crate) struct PhysicalKeyspace {
     id: u64,
     first_page: AtomicU64,
+    is_guessed: AtomicBool,
+    list: KeyList,
     /// The number of keys, and the keyspace's part of the census.
     counts: CachePadded<(AtomicU64, UsageCounter)>,
 }
 
 impl PhysicalKeyspace {
     fn new(facts: KeyspaceFacts) -> Arc<Self> {
-        let KeyspaceFacts { id, entries, first_page } = facts;
+        let KeyspaceFacts { id, entries, first_page, is_guessed } = facts;
         let counts = CachePadded((AtomicU64::new(entries), UsageCounter::default()));
-        Arc::new(Self { id, first_page: AtomicU64::new(first_page), counts })
+        let list = KeyList::default();
+        if first_page == KeyspaceFacts::NO_PAGE {
+            list.restore(&[]);
+        }
+        let is_guessed = AtomicBool::new(is_guessed);
+        Arc::new(Self { id, first_page: AtomicU64::new(first_page), is_guessed, list, counts })
     }
 
     fn facts(&self) -> KeyspaceFacts {
         let first_page = self.first_page.load(Ordering::Acquire);
-        KeyspaceFacts { id: self.id, entries: self.entries(), first_page }
+        KeyspaceFacts {
+            id: self.id,
+            entries: self.entries(),
+            first_page,
+            is_guessed: self.is_guessed(),
+        }
     }
 
     /// Notes that a record is about to be written to `page` or a later page.
@@ -134,6 +150,34 @@ impl PhysicalKeyspace {
     /// Returns the number of keys, expired ones that are still stored included.
     pub(crate) fn entries(&self) -> u64 {
         not_negative(&self.counts.0.0)
+    }
+
+    /// Sets the exact number of keys. Operations are paused.
+    pub(crate) fn set_entries(&self, entries: u64) {
+        self.counts.0.0.store(entries, Ordering::Relaxed);
+        self.is_guessed.store(false, Ordering::Relaxed);
+    }
+
+    /// Corrects a guessed count that is below a known number of keys.
+    pub(crate) fn raise_entries(&self, known: u64) {
+        let raised = |count: u64| (count.cast_signed() < known.cast_signed()).then_some(known);
+        let _ = self.counts.0.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, raised);
+    }
+
+    /// Whether a blind write has had to guess if its key existed, since the count was last exact.
+    pub(crate) fn is_guessed(&self) -> bool {
+        self.is_guessed.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_guessed(&self) {
+        if !self.is_guessed() {
+            self.is_guessed.store(true, Ordering::Relaxed);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn list(&self) -> &KeyList {
+        &self.list
     }
 
     #[inline]
@@ -187,6 +231,32 @@ impl KeyspaceMap {
         self.by_id.contains_key(&owner_of(id).unwrap_or(id))
     }
 
+    /// Returns the number of keys in all lists.
+    pub(crate) fn listed_keys(&self) -> u64 {
+        self.by_keyspace.iter().map(|physical| physical.list.size()).sum()
+    }
+
+    /// Returns the numbers that decide whether `physical` may have a list.
+    pub(crate) fn keys_beside(&self, physical: &PhysicalKeyspace) -> StoreKeys {
+        StoreKeys {
+            all: self.by_keyspace.iter().map(|physical| physical.entries()).sum(),
+            listed_elsewhere: self.listed_keys().saturating_sub(physical.list.size()),
+        }
+    }
+
+    /// Returns the complete lists of the physical keyspaces that were ever written to.
+    pub(crate) fn key_lists(&self) -> BTreeMap<u64, Vec<ListedKey>> {
+        let used = self.by_keyspace.iter().filter(|physical| is_used(physical));
+        used.filter_map(|physical| Some((physical.id, physical.list.to_vec()?))).collect()
+    }
+
+    /// Restores the lists of a checkpoint. No operation runs yet.
+    pub(crate) fn restore_key_lists(&self, lists: &BTreeMap<u64, Vec<ListedKey>>) {
+        for (id, keys) in lists {
+            self.by_id(*id).into_iter().for_each(|physical| physical.list.restore(keys));
+        }
+    }
+
     /// Returns the physical keyspace `id`, if a keyspace maps to it.
     pub(crate) fn by_id(&self, id: u64) -> Option<&PhysicalKeyspace> {
         self.by_id.get(&id).map(|physical| &**physical)
@@ -234,7 +304,7 @@ impl Keyspaces {
         Ok(self.keyspaces.load(guard))
     }
 
-    /// Returns the map to the thread that has paused the operations.
+    /// Returns the map to the thread that has paused the operations, or for statistics.
     pub(crate) fn load_paused<'g>(&'g self, guard: &'g Guard<'_>) -> &'g KeyspaceMap {
         self.keyspaces.load(guard)
     }

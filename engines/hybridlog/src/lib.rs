@@ -42,6 +42,7 @@ mod epoch;
 mod index;
 mod interrupt;
 mod journal;
+mod key_list;
 mod keyspaces;
 mod log;
 mod primitive;

@@ -6,7 +6,8 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use ferrokit_engine::{
-    Edit, KeyspaceId, KvEngine, KvEngineExt, Parts, UnixMillis, Update, WriteOptions,
+    Edit, Entry, KeyspaceId, KvEngine, KvEngineExt, KvRead, Parts, ReadOptions, SweepCursor,
+    UnixMillis, Update, WriteOptions,
 };
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
@@ -80,6 +81,14 @@ fn check(host: &Host) {
             let found = host.wait(engine.get_entry(keyspace, &key)).unwrap();
             let found = found.map(|entry| (entry.value, entry.expire_at));
             assert_eq!(found, (n % 5 != 0).then_some((value, expire_at)), "{n}, turn {turn}");
+        }
+        for keyspace in [KeyspaceId(0), KeyspaceId(1)] {
+            let mut keys = 0;
+            let mut visit = |_: &[u8], _: Entry<'_>| keys += 1;
+            let (start, options) = (SweepCursor::start(), ReadOptions::default());
+            host.wait(engine.sweep(keyspace, &start, 1000, &options, &mut visit)).unwrap();
+            let counted = host.wait(engine.keyspace_len(keyspace)).unwrap().entries;
+            assert_eq!((keys, counted), (60, 60), "turn {turn}");
         }
         // An edit takes pieces of any format.
         insert(host, &engine, 7, entry(7).2.len(), b"end");
@@ -168,6 +177,16 @@ fn version_6_with_short_edits_is_read() {
         "v6-short-edits": "CURRENT", "checkpoint-0000000000000001", "index-0000000000000001",
         "segment-0000000000000000", "segment-0000000000000001", "segment-0000000000000002",
         "log/log-000000000000a020.log",
+    ));
+}
+
+/// Its checkpoint has key lists.
+#[test]
+fn version_7_is_read() {
+    check_fixture(&fixture!(
+        "v7": "CURRENT", "checkpoint-0000000000000001", "index-0000000000000001",
+        "log/log-000000000000a020.log", "segment-0000000000000000",
+        "segment-0000000000000001", "segment-0000000000000002",
     ));
 }
 

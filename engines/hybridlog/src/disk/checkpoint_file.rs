@@ -20,6 +20,7 @@ use super::chunks::{Reader, Writer};
 use super::image::PageFacts;
 use super::segment::Layout;
 use crate::index::entry::TagBits;
+use crate::key_list::ListedKey;
 use crate::keyspaces::KeyspaceFacts;
 use crate::log::Span;
 
@@ -34,6 +35,8 @@ const CURRENT_BYTES_MAX: usize = 128;
 const NUMBERS: usize = 17;
 /// The first format that stores the first page of each physical keyspace.
 const FORMAT_WITH_FIRST_PAGES: u32 = 5;
+/// The first format that stores key lists, and which counts of keys are guessed.
+const FORMAT_WITH_KEY_LISTS: u32 = 7;
 /// A marker that shows the byte order of the machine that wrote the file.
 const BYTE_ORDER: u64 = 0x0102_0304_0506_0708;
 /// Follows the last record to replay, in place of a length.
@@ -89,6 +92,8 @@ pub(crate) struct Facts {
     pub(crate) next_physical: u64,
     /// The physical keyspace of each keyspace.
     pub(crate) keyspaces: Vec<KeyspaceFacts>,
+    /// The keys of the physical keyspaces that have a complete list.
+    pub(crate) key_lists: BTreeMap<u64, Vec<ListedKey>>,
     /// The pages, from `begin_page` on.
     pub(crate) pages: BTreeMap<u64, PageFacts>,
     /// For each key with a long value: its physical keyspace, its hash, and how often it was
@@ -129,6 +134,7 @@ impl Facts {
             time: UnixMillis(0),
             next_physical: 0,
             keyspaces: Vec::new(),
+            key_lists: BTreeMap::new(),
             pages: BTreeMap::new(),
             long_keys: Vec::new(),
             expiring: Vec::new(),
@@ -153,8 +159,8 @@ impl Facts {
             writer.number(number)?;
         }
         writer.number(self.keyspaces.len() as u64)?;
-        for KeyspaceFacts { id, entries, first_page } in &self.keyspaces {
-            for number in [id, entries, first_page] {
+        for KeyspaceFacts { id, entries, first_page, is_guessed } in &self.keyspaces {
+            for number in [id, entries, first_page, &u64::from(*is_guessed)] {
                 writer.number(*number)?;
             }
         }
@@ -171,6 +177,12 @@ impl Facts {
         for (page, facts) in &self.pages {
             writer.number(*page)?;
             writer.number(u64::from(facts.used_bytes) << 32 | u64::from(facts.checksum))?;
+        }
+        writer.number(self.key_lists.len() as u64)?;
+        for (physical, keys) in &self.key_lists {
+            writer.number(*physical)?;
+            writer.number(keys.len() as u64)?;
+            writer.words(keys.iter().flat_map(|key| key.0))?;
         }
         Ok(writer)
     }
@@ -246,7 +258,11 @@ impl Facts {
                 ..FORMAT_WITH_FIRST_PAGES => begin_page,
                 _ => reader.number()?,
             };
-            keyspaces.push(KeyspaceFacts { id, entries, first_page });
+            let is_guessed = match reader.format() {
+                ..FORMAT_WITH_KEY_LISTS => first_page != KeyspaceFacts::NO_PAGE,
+                _ => reader.number()? != 0,
+            };
+            keyspaces.push(KeyspaceFacts { id, entries, first_page, is_guessed });
         }
         let mut long_keys = Vec::new();
         for _ in 0..reader.number()? {
@@ -278,6 +294,7 @@ impl Facts {
             time: UnixMillis(time),
             next_physical,
             keyspaces,
+            key_lists: read_key_lists(reader)?,
             long_keys,
             expiring,
             pages,
@@ -299,6 +316,22 @@ impl Facts {
             && facts.pages.values().all(|page| u64::from(page.used_bytes) <= facts.page_bytes);
         if is_sound { Ok(facts) } else { Err(reader.corruption("facts out of range")) }
     }
+}
+
+fn read_key_lists(reader: &mut Reader) -> Result<BTreeMap<u64, Vec<ListedKey>>> {
+    let mut lists = BTreeMap::new();
+    if reader.format() < FORMAT_WITH_KEY_LISTS {
+        return Ok(lists);
+    }
+    for _ in 0..reader.number()? {
+        let physical = reader.number()?;
+        let mut keys = Vec::new();
+        for _ in 0..reader.number()? {
+            keys.push(ListedKey([reader.word()?, reader.word()?]));
+        }
+        lists.insert(physical, keys);
+    }
+    Ok(lists)
 }
 
 /// Ends the records of a backup.
@@ -445,9 +478,10 @@ mod tests {
             time: UnixMillis(8),
             next_physical: 9,
             keyspaces: vec![
-                KeyspaceFacts { id: 1, entries: 2, first_page: 3 },
-                KeyspaceFacts { id: 3, entries: 4, first_page: KeyspaceFacts::NO_PAGE },
+                KeyspaceFacts { id: 1, entries: 2, first_page: 3, is_guessed: true },
+                KeyspaceFacts { entries: 4, ..KeyspaceFacts::empty(3) },
             ],
+            key_lists: BTreeMap::from([(3, vec![ListedKey([1, u64::MAX])]), (4, Vec::new())]),
             long_keys: vec![[1, u64::MAX, 1], [3, 7, 2]],
             expiring: vec![(70, 80), (90, 100)],
             pages: (3..5).map(|page| (page, PageFacts { used_bytes: 7, checksum: 8 })).collect(),

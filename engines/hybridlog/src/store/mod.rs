@@ -14,7 +14,7 @@
 //! Bucket latches (ascending), then a key's record latch, then those of its pieces.
 //! `memory_compaction` and the keyspaces'
 //! `exchange` are taken outside any epoch and latch. The record log's `free` and the index's
-//! `growth` are innermost.
+//! `growth` are innermost, and so is the lock of a key list.
 
 pub(crate) mod cold;
 pub(crate) mod durability;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 
 use ferrokit_engine::{
-    Clock, CommitTicket, Durability, Env, KeyspaceId, Op, Result, Stats, UnixMillis,
+    Clock, CommitTicket, Durability, Env, KeyspaceId, Result, Stats, UnixMillis,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -44,6 +44,7 @@ use crate::epoch::{Epochs, SLOTS};
 use crate::index::HashIndex;
 use crate::index::entry::KeyHash;
 use crate::journal::{Change, Journal};
+use crate::key_list::ListLimits;
 use crate::keyspaces::Keyspaces;
 use crate::log::{RecordLog, Span};
 use crate::primitive::{AtomicU64, CachePadded, Ordering};
@@ -99,6 +100,7 @@ struct Sizes {
     piece_bytes_max: usize,
     /// In a batch with more bytes than this, all but the shortest values are cut into pieces.
     batch_record_bytes: usize,
+    lists: ListLimits,
 }
 
 impl Sizes {
@@ -109,6 +111,7 @@ impl Sizes {
             record_value_bytes: config.record_value_bytes(),
             piece_bytes_max: config.piece_bytes_max(),
             batch_record_bytes: config.batch_record_bytes(),
+            lists: ListLimits::of_memory(config.memory_bytes),
         }
     }
 }
@@ -233,18 +236,6 @@ impl Store {
         }
     }
 
-    /// Returns the number of keys in a keyspace, including expired keys that are still stored. The
-    /// count reveals clears and swaps, so their ticket comes with it.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for an unknown keyspace.
-    pub(crate) fn keyspace_entries(&self, keyspace: KeyspaceId) -> Op<'_, (u64, CommitTicket)> {
-        self.run("keyspace_len", move |guard, _| {
-            let keyspaces = self.keyspaces.load(guard)?;
-            Ok((keyspaces.of(keyspace)?.entries(), keyspaces.ticket()))
-        })
-    }
-
     /// Counters and gauges.
     pub(crate) fn stats(&self) -> Stats {
         let guard = self.epochs.enter();
@@ -266,6 +257,7 @@ impl Store {
             .push("index_buckets_shared", table.shared_buckets())
             .push("index_overflow_buckets", table.overflow_used())
             .push("index_growing", u64::from(self.index.is_growing(&guard)))
+            .push("keys_listed", self.keyspaces.load_paused(&guard).listed_keys())
             .push("epoch", self.epochs.current())
             .push("epoch_actions_waiting", self.epochs.waiting());
         if let Some(tiers) = &self.tiers {

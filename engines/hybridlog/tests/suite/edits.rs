@@ -52,13 +52,19 @@ fn a_long_value_on_disk_is_read_and_edited_by_the_piece() {
 }
 
 #[test]
-fn a_sweep_of_keys_reads_no_pieces() {
+fn a_sweep_of_keys_copies_no_large_values() {
     let (_machine, engine) = crate::common::open(crate::common::tiny(64));
-    crate::common::put(&engine, b"k", &[7; 9000]);
-    let mut found = Vec::new();
-    let mut visit = |key: &[u8], entry: Entry<'_>| found.push((key.to_vec(), entry.value.len()));
-    engine.sweep_keys(KS, &Default::default(), 9, &Default::default(), &mut visit).wait().unwrap();
-    assert_eq!(found, [(b"k".to_vec(), 0)]);
+    for len in [1500, 9000] {
+        crate::common::put(&engine, b"k", &vec![7; len]);
+        let mut found = Vec::new();
+        let mut visit =
+            |key: &[u8], entry: Entry<'_>| found.push((key.to_vec(), entry.value.len()));
+        engine
+            .sweep_keys(KS, &Default::default(), 9, &Default::default(), &mut visit)
+            .wait()
+            .unwrap();
+        assert_eq!(found, [(b"k".to_vec(), 0)]);
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod full_disk;
 mod full_index;
 mod garbage;
 mod incremental;
+mod key_lists;
 mod large_batches;
 mod long;
 mod model;

@@ -204,12 +204,13 @@ impl RunningCheckpoint {
         let (store, facts) = (disk.store, &mut self.checkpoint.facts);
         let close = |keyspaces: Vec<KeyspaceFacts>, next_physical| -> Attempt<()> {
             // A scan of the pages waits for this epoch, and so for the page's end marker.
-            let _guard = store.epochs.enter();
+            let guard = store.epochs.enter();
             facts.end_page = store.log.close_tail()?;
             store.log.set_read_only(facts.end_page);
             disk.tiers.unlogged.begin_checkpoint();
             (facts.replay_from, facts.time) = (disk.journal.log().end(), store.clock.now());
             facts.log_end = facts.replay_from;
+            facts.key_lists = store.keyspaces.load_paused(&guard).key_lists();
             facts.long_keys = store.long_values.keys(&keyspaces);
             (facts.keyspaces, facts.next_physical) = (keyspaces, next_physical);
             Ok(())

@@ -14,6 +14,7 @@ use ferrokit_storage::{LogPosition, Progress, ReserveLoan};
 
 use super::checkpoint::{Checkpoint, RunningCheckpoint};
 use crate::disk::checkpoint_file::{file_name, index_name};
+use crate::key_list::LISTED_KEY_BYTES;
 use crate::log::Span;
 use crate::primitive::Ordering;
 use crate::store::Store;
@@ -68,7 +69,8 @@ impl Checkpointer {
 
     /// Whether a checkpoint now would free more of the log than it adds in other files.
     pub(crate) fn would_free_log(&self, disk: DiskStore<'_>) -> bool {
-        let cost_bytes = rewritten_index_bytes(disk.store) + disk.tiers.config.page_bytes;
+        let rewritten = rewritten_index_bytes(disk.store) + disk.store.key_list_bytes();
+        let cost_bytes = rewritten + disk.tiers.config.page_bytes;
         disk.journal.uncovered_bytes() >= cost_bytes
     }
 
@@ -196,6 +198,11 @@ impl Checkpointer {
 }
 
 impl Store {
+    /// The bytes that the key lists take in each checkpoint.
+    pub(crate) fn key_list_bytes(&self) -> u64 {
+        self.keyspaces.load_paused(&self.epochs.enter()).listed_keys() * LISTED_KEY_BYTES
+    }
+
     /// Takes the last checkpoint before closing. It contains all writes before this call.
     ///
     /// # Errors
@@ -217,7 +224,8 @@ impl Store {
 /// Sets the log position at which the next checkpoint is due. If each one writes the index, the log
 /// has to grow by at least as much.
 fn schedule_next(disk: DiskStore<'_>) {
-    let bytes = disk.tiers.config.checkpoint_bytes.max(rewritten_index_bytes(disk.store));
+    let rewritten = rewritten_index_bytes(disk.store) + disk.store.key_list_bytes();
+    let bytes = disk.tiers.config.checkpoint_bytes.max(rewritten);
     disk.journal.set_checkpoint_due(LogPosition(disk.journal.log().end().0 + bytes));
 }
 

@@ -114,6 +114,7 @@ impl Store {
             next_physical += 1;
         }
         let keyspaces = Keyspaces::of(&keyspaces, next_physical, Arc::clone(&epochs));
+        keyspaces.load_paused(&epochs.enter()).restore_key_lists(&facts.key_lists);
         let tiers = Tiers::new(host, config, segments, &facts)?;
         let seed = facts.hash_seed;
         let store = Self::of(&host.env, config, seed, span, index, keyspaces, epochs, Some(tiers))?;

@@ -18,7 +18,7 @@ use ferrokit_engine::{
 
 use super::chain::{Found, Lookup};
 use super::edit::PreparedEdit;
-use super::erase::is_counted;
+use super::key_lists::is_counted;
 use super::long::Unlinked;
 use super::write::{Intent, NewValue, Outcome, tombstone};
 use crate::address::LogicalAddress;
@@ -69,11 +69,13 @@ enum Old<'g> {
 
 impl Old<'_> {
     /// Whether the keyspace's count includes the key. A guess for a cold key that was not read.
-    fn is_counted(&self, is_put: bool) -> bool {
+    fn is_counted(&self, write: &Planned<'_>, physical: &PhysicalKeyspace) -> bool {
         match self {
             Self::Nothing => false,
             Self::Record(_, latched) => !latched.is_tombstone(),
-            Self::Cold { answer, is_shared, .. } => is_counted(*answer, !(is_put && *is_shared)),
+            Self::Cold { answer, is_shared, .. } => {
+                is_counted(physical, &write.name, *answer, !(write.put.is_some() && *is_shared))
+            }
         }
     }
 }
@@ -233,6 +235,9 @@ impl Store {
         plan.iter().filter_map(|write| write.pieces).for_each(Unlinked::set_linked);
         drop(latches);
         self.help_index(guard);
+        for write in plan {
+            self.review_list(keyspaces, keyspaces.of(write.keyspace)?);
+        }
         let seen = names.iter().map(|name| self.ticket_of(keyspaces, name));
         let saw = if reports_existed { seen.fold(ticket, CommitTicket::join) } else { ticket };
         Ok(Outcome { existed, ticket: saw })
@@ -444,7 +449,7 @@ impl Store {
         old: Old<'_>,
         physical: &PhysicalKeyspace,
     ) {
-        let was_counted = old.is_counted(write.put.is_some());
+        let was_counted = old.is_counted(write, physical);
         match (prepared, old) {
             (Some(new), old) => {
                 let counted = match &old {
@@ -455,14 +460,17 @@ impl Store {
                 let put =
                     write.put.and_then(|value| self.census.of_new(&value.blueprint(&write.name)));
                 self.census.exchange(physical, counted, put);
+                let stays = matches!(old, Old::Record(..)) && was_counted == write.put.is_some();
+                if !stays && physical.list().is_on() {
+                    physical.list().set(write.name.listed(), write.put.is_some());
+                }
                 self.link_held(&new);
                 match old {
                     Old::Nothing => {}
                     Old::Record(found, latched) => self.retire(&found, latched, End::Replaced),
-                    Old::Cold { answer, is_shared, .. } => {
+                    Old::Cold { answer, .. } => {
                         let words = self.log.record(new.address).size_words();
-                        let is_new = is_shared && write.put.is_some();
-                        self.count_cold_dead(&write.name, answer, is_new, words);
+                        self.count_cold_dead(&write.name, answer, !was_counted, words);
                     }
                 }
                 match (was_counted, write.put.is_some()) {

@@ -369,6 +369,7 @@ impl Store {
     ) {
         self.count_garbage(address, &latched);
         self.census.exchange(physical, self.census.of_latched(address, &latched), None);
+        self.unlist(physical, latched.record());
         latched.bury();
         physical.count_removed();
     }
@@ -446,6 +447,7 @@ impl Store {
         physical: &PhysicalKeyspace,
     ) {
         self.census.exchange(physical, self.census.of_latched(found.address, &latched), None);
+        self.unlist(physical, found.record);
         self.retire(found, latched, End::Removed);
         physical.count_removed();
     }

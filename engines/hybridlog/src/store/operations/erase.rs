@@ -10,6 +10,7 @@
 use ferrokit_engine::CommitTicket;
 
 use super::chain::{Append, Cold, Found};
+use super::key_lists::{is_counted, with_listing};
 use super::write::{Outcome, WriteTarget, behind, tombstone};
 use crate::address::LogicalAddress;
 use crate::index::entry::Entry;
@@ -29,12 +30,6 @@ pub(crate) struct Before<'a> {
     pub(crate) link: Option<LogicalAddress>,
     /// The cold answer for the key, if it was read.
     pub(crate) old: Option<&'a ColdKey>,
-}
-
-/// Whether the keyspace's count includes a key on disk. An expired key counts until it is removed.
-/// Returns `guess` without a cold answer.
-pub(crate) fn is_counted(old: Option<&ColdKey>, guess: bool) -> bool {
-    old.map_or(guess, |old| old.value.is_some())
 }
 
 impl Store {
@@ -85,7 +80,9 @@ impl Store {
             return Ok(Some(ticket));
         }
         let (plan, counted) = (tombstone(name), self.census.of_latched(found.address, &latched));
-        let ticket = self.replace(found, latched, &plan, Purpose::Removal, append)?;
+        let ticket = with_listing(physical, name, Some(false), append, |append| {
+            self.replace(found, latched, &plan, Purpose::Removal, append)
+        })?;
         if ticket.is_some() {
             self.census.exchange(physical, counted, None);
             physical.count_removed();
@@ -152,11 +149,14 @@ impl Store {
     ) -> Attempt<Option<CommitTicket>> {
         let Before { cold, link, old } = *before;
         let (previous, plan) = (behind(cold, link), tombstone(name));
-        let ticket = self.insert_at(&cold.place(), previous, &plan, Purpose::Removal, append)?;
+        let was_counted = is_counted(physical, name, old, true);
+        let ticket = with_listing(physical, name, Some(false), append, |append| {
+            self.insert_at(&cold.place(), previous, &plan, Purpose::Removal, append)
+        })?;
         if ticket.is_some() {
-            self.count_cold_dead(name, old, false, plan.words());
+            self.count_cold_dead(name, old, !was_counted, plan.words());
             self.census.exchange(physical, self.census.of_cold(old), None);
-            if is_counted(old, true) {
+            if was_counted {
                 physical.count_removed();
             }
         }

@@ -8,6 +8,7 @@
 //! | [`write`](mod@write), [`update`], [`erase`] | put and delete; read-modify-write; tombstones |
 //! | [`batch`] | writes that become visible together |
 //! | [`sweep`] | visiting all keys |
+//! | [`key_lists`] | the lists of the keys of small keyspaces; counting keys |
 //! | [`long`] | values that are longer than a record |
 //! | [`expiry`] | removing the expired keys that an operation meets |
 //! | [`scratch`] | buffers that each thread reuses |
@@ -22,6 +23,7 @@ pub(crate) mod chain;
 mod edit;
 mod erase;
 pub(crate) mod expiry;
+mod key_lists;
 pub(crate) mod long;
 mod parts;
 mod prefetch;

@@ -2,16 +2,23 @@
 //!
 //! The cursor counts with its bits reversed (as Redis' SCAN does): the bucket numbers whose low
 //! bits were visited in a small table are exactly those of the buckets they split into in a larger
-//! one. A key keeps its low bits, so it is met at least once however the index grows.
+//! one. A key keeps its low bits, so it is met at least once however the index grows. The reversed
+//! bits are the key's *position*.
+//!
+//! If the keyspace has a [`KeyList`](crate::key_list::KeyList), the sweep looks only at the index
+//! entries of its keys. Otherwise it follows all chains, and may learn the list on its way.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use ferrokit_engine::{CommitTicket, Entry as Lent, KeyspaceId, Op};
 
 use crate::epoch::Guard;
-use crate::index::table::{Access, Table};
+use crate::index::entry::KeyHash;
+use crate::index::table::{Access, Slot, Table};
 use crate::interrupt::{Attempt, Interrupt, OwnedKeys};
 use crate::journal::Journal;
+use crate::key_list::ListState;
+use crate::keyspaces::PhysicalKeyspace;
 use crate::log::record::{Copied, Record, Unreadable};
 use crate::store::cold::answers::{ColdAnswers, ColdRequest};
 use crate::store::{Name, Store, shown_expiry};
@@ -23,6 +30,9 @@ const RECORDS_MIN: usize = 256;
 /// This many empty buckets cost as much time as one record.
 const BUCKETS_PER_RECORD: usize = 16;
 
+/// A sweep of keys does not copy the value of a larger record.
+const COPIED_BYTES_MAX: usize = 1024;
+
 type VisitKey<'a> = dyn FnMut(&[u8], Lent<'_>) + Send + 'a;
 
 /// How a sweep lends long values.
@@ -30,7 +40,7 @@ type VisitKey<'a> = dyn FnMut(&[u8], Lent<'_>) + Send + 'a;
 pub(crate) enum LongValuesSwept {
     #[default]
     Whole,
-    /// Their pieces are not read.
+    /// Their pieces are not read, and the values of large records are not copied.
     Empty,
 }
 
@@ -58,6 +68,16 @@ struct Sweep {
     is_over: bool,
     /// The ticket of the clears and swaps that the sweep has seen.
     ticket: CommitTicket,
+}
+
+/// The result of one step of a sweep.
+struct Step {
+    /// The cursor to go on from; 0 at the end.
+    next: u32,
+    /// The ticket of clears and swaps.
+    ticket: CommitTicket,
+    /// Whether the step has ended the learning of the keyspace's list.
+    has_learned: bool,
 }
 
 /// A record that a sweep meets.
@@ -89,6 +109,11 @@ impl Collected {
         self.entries.clear();
         self.expired.clear();
         self.records = 0;
+    }
+
+    /// Whether a value of this size is lent as empty.
+    fn omits(&self, bytes: usize) -> bool {
+        self.long_values == LongValuesSwept::Empty && bytes > COPIED_BYTES_MAX
     }
 
     fn has(&self, key: &[u8]) -> bool {
@@ -146,12 +171,18 @@ impl Store {
         visit: &mut VisitKey<'_>,
     ) -> Attempt<SweptBuckets> {
         let mut collected = Collected { long_values: sweep.long_values, ..Collected::default() };
+        if sweep.cursor == 0 && !sweep.is_over {
+            self.begin_learning(sweep.keyspace)?;
+        }
         while !sweep.is_over && sweep.buckets > 0 && sweep.visited < sweep.budget {
-            let (primaries, ticket) = self.attempt("sweep", |guard| {
+            let step = self.attempt("sweep", |guard| {
                 collected.clear();
-                self.collect_bucket(guard, sweep.keyspace, sweep.cursor, answers, &mut collected)
+                self.sweep_step(guard, sweep, answers, &mut collected)
             })?;
-            sweep.ticket = sweep.ticket.join(ticket);
+            if step.has_learned {
+                self.advance_list(sweep.keyspace)?;
+            }
+            sweep.ticket = sweep.ticket.join(step.ticket);
             answers.clear();
             for (key, value) in &collected.entries {
                 let Some((value, copied)) = value else { continue };
@@ -166,7 +197,7 @@ impl Store {
             sweep.expired.append(&mut collected.expired);
             let effort = 1 + collected.records * BUCKETS_PER_RECORD;
             sweep.buckets = sweep.buckets.saturating_sub(effort);
-            sweep.cursor = next_cursor(sweep.cursor, primaries);
+            sweep.cursor = step.next;
             if sweep.cursor == 0 {
                 break;
             }
@@ -182,26 +213,72 @@ impl Store {
         Ok(SweptBuckets { next, visited: sweep.visited, ticket })
     }
 
-    /// Copies the entries of the cursor's bucket. Returns the size of the table, and the ticket of
-    /// clears and swaps.
+    /// Lets this sweep learn the keyspace's list, if it should have one.
+    fn begin_learning(&self, keyspace: KeyspaceId) -> Attempt<()> {
+        let lacks_list = self.attempt("sweep", |guard| {
+            let keyspaces = self.keyspaces.load(guard)?;
+            Ok(self.lacks_list(keyspaces, keyspaces.of(keyspace)?))
+        })?;
+        if lacks_list {
+            self.advance_list(keyspace)?;
+        }
+        Ok(())
+    }
+
+    /// Copies the entries of the next bucket that may have any.
+    fn sweep_step(
+        &self,
+        guard: &Guard<'_>,
+        sweep: &Sweep,
+        answers: &ColdAnswers,
+        collected: &mut Collected,
+    ) -> Attempt<Step> {
+        let keyspaces = self.keyspaces.load(guard)?;
+        let physical = keyspaces.of(sweep.keyspace)?;
+        let list = physical.list();
+        let ticket = keyspaces.ticket();
+        let cursor = match list.first_from(sweep.cursor.reverse_bits()) {
+            Some(None) => return Ok(Step { next: 0, ticket, has_learned: false }),
+            Some(Some(hash)) => hash.low(),
+            None => sweep.cursor,
+        };
+        let table = self.index.settle(cursor, self, guard)?;
+        self.collect_bucket(guard, table, physical, cursor, answers, collected)?;
+        let next = next_cursor(cursor, table.primaries());
+        if !list.is_on() {
+            return Ok(Step { next, ticket, has_learned: false });
+        }
+        let live = collected.entries.iter().filter(|(_, value)| value.is_some());
+        let keys = live.map(|(key, _)| &collected.bytes[key.clone()]);
+        let keys = keys.chain(collected.expired.iter().map(|(_, key)| &**key));
+        let listed = keys.map(|key| self.name(physical.id(), key).listed());
+        list.learn(positions(cursor, table.primaries()), listed);
+        self.review_list(keyspaces, physical);
+        Ok(Step { next, ticket, has_learned: next == 0 && list.state() == ListState::Learned })
+    }
+
+    /// Copies the entries of the cursor's bucket.
     fn collect_bucket(
         &self,
         guard: &Guard<'_>,
-        keyspace: KeyspaceId,
+        table: &Table,
+        physical: &PhysicalKeyspace,
         cursor: u32,
         answers: &ColdAnswers,
         collected: &mut Collected,
-    ) -> Attempt<(u64, CommitTicket)> {
-        let keyspaces = self.keyspaces.load(guard)?;
-        let physical = keyspaces.of(keyspace)?.id();
-        let table = self.index.settle(cursor, self, guard)?;
+    ) -> Attempt<()> {
+        let listed = physical.list().hashes_at(positions(cursor, table.primaries()));
+        let physical = physical.id();
         let bucket = table.bucket_of(cursor);
         let control = table.control(bucket);
         if control.is_latched() || control.is_migrated() {
             return Err(Interrupt::Again);
         }
         let (mut requests, mut key) = (Vec::new(), Vec::new());
-        for slot in table.slots(bucket) {
+        let listed = listed.map(|hashes| slots_of(table, &hashes)).transpose()?;
+        let is_wanted =
+            |slot: &Slot<'_>| listed.as_ref().is_none_or(|it| it.iter().any(|it| it.is(*slot)));
+        for slot in table.slots(bucket).filter(is_wanted) {
             // Read `begin` before the entry. If compaction moves a record after this, its old
             // address still counts as part of the chain.
             let begin = self.log.begin();
@@ -256,6 +333,9 @@ impl Store {
                 }
                 let value = match live {
                     None => None,
+                    Some(live) if collected.omits(live.value.len()) => {
+                        Some((key.end..key.end, Copied { value_len: 0, ..live.copied() }))
+                    }
                     Some(live) => {
                         collected.bytes.extend_from_slice(&live.value);
                         let copied =
@@ -275,7 +355,7 @@ impl Store {
             // Keys may have gone over to another entry, which was passed already.
             return Err(Interrupt::Again);
         }
-        Ok((table.primaries(), keyspaces.ticket()))
+        Ok(())
     }
 
     fn collect_record(
@@ -291,7 +371,14 @@ impl Store {
             return Ok(());
         }
         let Some(key) = collected.add_key(|bytes| record.copy_key(bytes)) else { return Ok(()) };
-        let read = match record.read(&mut collected.bytes) {
+        let copied = match collected.omits(record.size_words() * 8) {
+            true => record.read_spans(&[], &mut collected.bytes).map(|copied| {
+                collected.bytes.truncate(key.end);
+                Copied { value_len: 0, ..copied }
+            }),
+            false => record.read(&mut collected.bytes),
+        };
+        let read = match copied {
             Ok(copied) if !self.is_expired(copied.expire_at) => {
                 Some(self.swept_value(answers, physical, copied, collected)?)
             }
@@ -338,6 +425,18 @@ impl Store {
         record.copy_key(key);
         self.name(record.physical(), key)
     }
+}
+
+/// Returns the slots that lead to the keys with these hashes.
+fn slots_of<'t>(table: &'t Table, hashes: &[KeyHash]) -> Attempt<Vec<Slot<'t>>> {
+    let found = hashes.iter().filter_map(|hash| table.find(*hash, Access::Shared).transpose());
+    found.map(|found| found.map(|(slot, _)| slot)).collect()
+}
+
+/// Returns the positions of the keys in the cursor's bucket.
+fn positions(cursor: u32, primaries: u64) -> RangeInclusive<u32> {
+    let mask = (primaries - 1) as u32;
+    (cursor & mask).reverse_bits()..=(cursor | !mask).reverse_bits()
 }
 
 /// Adds one to the reversed low bits of a cursor; 0 at the end.

@@ -8,7 +8,7 @@
 use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Op, UnixMillis};
 
 use super::chain::{Append, Cold, Found, Lookup};
-use super::erase::is_counted;
+use super::key_lists::{is_counted, with_listing};
 use super::long::Unlinked;
 use super::long::readers::Subscription;
 use crate::address::LogicalAddress;
@@ -226,6 +226,7 @@ impl Store {
         let target = self.target(guard, keyspaces, answers, intent)?;
         let outcome = write(&target)?;
         self.help_index(guard);
+        self.review_list(keyspaces, target.physical);
         if !intent.reports_existed {
             return Ok(outcome);
         }
@@ -274,7 +275,7 @@ impl Store {
         place: Option<(Slot<'_>, Entry)>,
         value: NewValue<'_>,
     ) -> Attempt<Outcome> {
-        self.with_append_of_put(target, value, |append| {
+        self.with_append_of_put(target, value, true, |append| {
             let plan = value.blueprint(&target.name);
             let ticket = self.insert(target.table, place, &target.name, &plan, append)?;
             if ticket.is_some() {
@@ -316,18 +317,20 @@ impl Store {
         existed: bool,
     ) -> Attempt<Outcome> {
         let previous = behind(cold, link);
-        self.with_append_of_put(target, value, |append| {
+        let old = target.answers.key(cold.address, &target.name);
+        let was_counted = is_counted(target.physical, &target.name, old, !cold.is_shared());
+        // A guess may be wrong, and a list that is being learned must not miss the key.
+        self.with_append_of_put(target, value, true, |append| {
             let plan = value.blueprint(&target.name);
             let ticket = self.insert_at(&cold.place(), previous, &plan, Purpose::Write, append)?;
             if ticket.is_some() {
-                let old = target.answers.key(cold.address, &target.name);
-                self.count_cold_dead(&target.name, old, cold.is_shared(), plan.words());
+                self.count_cold_dead(&target.name, old, !was_counted, plan.words());
                 self.census.exchange(
                     target.physical,
                     self.census.of_cold(old),
                     self.census.of_new(&plan),
                 );
-                if !is_counted(old, !cold.is_shared()) {
+                if !was_counted {
                     target.physical.count_added();
                 }
             }
@@ -389,7 +392,7 @@ impl Store {
         let (new_len, expire_at) = (value.stored.bytes.len(), value.expire_at);
         let was_counted = !latched.is_tombstone();
         let existed = was_counted && !self.is_expired(latched.expire_at());
-        let outcome = self.with_append_of_put(target, value, |append| -> Attempt<Outcome> {
+        let outcome = self.with_append_of_put(target, value, !was_counted, |append| {
             let counted = self.census.of_latched(found.address, &latched);
             let room = latched.capacity();
             let wastes_room = room > SHRINK_MIN_BYTES && new_len < room / SHRINK_FACTOR;
@@ -439,15 +442,20 @@ impl Store {
         }
     }
 
-    /// Calls `write` with a function that logs the put, if the write is logged.
+    /// Calls `write` with a function that logs the put, if the write is logged. If the key may be
+    /// new, the function also lists it.
     #[inline(always)]
     fn with_append_of_put(
         &self,
         target: &WriteTarget<'_>,
         value: NewValue<'_>,
+        may_be_new: bool,
         write: impl FnOnce(Option<&Append<'_>>) -> Attempt<Outcome>,
     ) -> Attempt<Outcome> {
         self.check_device_space()?;
+        let write = |append: Option<&Append<'_>>| {
+            with_listing(target.physical, &target.name, may_be_new.then_some(true), append, write)
+        };
         let NewValue { whole: value, expire_at, .. } = value;
         self.note_expiry(expire_at);
         let Some(journal) = target.journal else { return write(None) };

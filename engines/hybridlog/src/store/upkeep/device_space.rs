@@ -28,7 +28,7 @@ pub(super) const GARBAGE_PERCENT_WHEN_SHORT: u64 = 2;
 
 /// The bytes that it takes to empty a full device.
 struct Needs {
-    /// For a checkpoint: the unflushed pages, the index, and the growth of the tail page.
+    /// For a checkpoint: the unflushed pages, the index, the key lists, and the growth of the tail page.
     checkpoint: u64,
     /// For the live records of a whole segment, which compaction copies before the file is removed.
     segment: u64,
@@ -52,7 +52,7 @@ impl Needs {
         let begin = store.log.begin_page();
         let rest = (tiers.segments.pages_around(begin).end - begin) * tiers.config.page_bytes;
         Self {
-            checkpoint: unflushed + index + page,
+            checkpoint: unflushed + index + store.key_list_bytes() + page,
             segment: tiers.segments.pages_bytes().min(stored) + 2 * page,
             rest_of_segment: rest.min(stored) + 2 * page,
             deletes: stored / 100 * GARBAGE_PERCENT_WHEN_SHORT + 2 * page,

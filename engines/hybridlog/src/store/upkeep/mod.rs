@@ -10,6 +10,7 @@
 //! | [`clearing`] | dropping the pages of cleared keyspaces |
 //! | [`memory_compaction`] | reclaiming memory, in an engine without a data directory |
 //! | [`paging`] | flushing pages to disk, and evicting them from memory |
+//! | [`tombstones`] | freeing the index entries of tombstones that leave memory |
 //! | [`durability`](super::durability) | checkpoints and backups |
 //! | [`purge`], [`expiring`] | removing expired keys that no operation meets; how much expires when |
 //! | [`migration`] | mapping segments, and moving them to the object tier |
@@ -28,6 +29,7 @@ pub(crate) mod migration;
 pub(crate) mod paging;
 mod purge;
 mod survey;
+mod tombstones;
 
 use ferrokit_engine::{ErrorKind, Result};
 use ferrokit_storage::Progress;

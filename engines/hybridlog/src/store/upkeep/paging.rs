@@ -226,6 +226,7 @@ impl Store {
         let mut freed = None;
         while self.log.head_page() < evict_before {
             let page = self.log.head_page();
+            self.unlink_lone_tombstones(page);
             tiers.garbage.dead_words.0.fetch_add(self.log.dead_words_of(page), Ordering::Relaxed);
             freed = Some(self.log.evict_oldest());
             tiers.counters.pages_evicted.fetch_add(1, Ordering::Relaxed);

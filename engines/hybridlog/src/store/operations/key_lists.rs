@@ -1,0 +1,150 @@
+//! How operations keep the [`KeyList`](crate::key_list::KeyList)s, and the counts of keys.
+
+use ferrokit_engine::{CommitTicket, Entry, KeyspaceId, Op, Result};
+
+use super::chain::Append;
+use super::sweep::LongValuesSwept;
+use crate::key_list::{ListState, ListedKey};
+use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
+use crate::log::record::Record;
+use crate::store::cold::answers::ColdKey;
+use crate::store::{Name, Store};
+
+/// The keys that one step of a recount visits.
+const RECOUNTED_PER_STEP: usize = 256;
+
+impl Name<'_> {
+    pub(crate) fn listed(&self) -> ListedKey {
+        ListedKey::new(self.hash, self.key)
+    }
+}
+
+/// Whether the keyspace's count includes a key whose chain is on disk. An expired key counts until
+/// it is removed. Without a cold answer and a list, the result is `guess`.
+pub(super) fn is_counted(
+    physical: &PhysicalKeyspace,
+    name: &Name<'_>,
+    old: Option<&ColdKey>,
+    guess: bool,
+) -> bool {
+    let listed = || physical.list().is_on().then(|| physical.list().contains(name.listed()))?;
+    old.map(|old| old.value.is_some()).or_else(listed).unwrap_or_else(|| {
+        physical.note_guessed();
+        guess
+    })
+}
+
+/// Calls `write` with an `append` that also tells the list whether the key is present, unless that
+/// stays as it is. Both must happen under the latch of the key's newest record.
+#[inline(always)]
+pub(super) fn with_listing<T>(
+    physical: &PhysicalKeyspace,
+    name: &Name<'_>,
+    is_present: Option<bool>,
+    append: Option<&Append<'_>>,
+    write: impl FnOnce(Option<&Append<'_>>) -> T,
+) -> T {
+    let listing = || {
+        let ticket = append.map_or(Ok(CommitTicket::NONE), |append| append())?;
+        is_present
+            .into_iter()
+            .for_each(|is_present| physical.list().set(name.listed(), is_present));
+        Ok(ticket)
+    };
+    write(if is_present.is_some() && physical.list().is_on() { Some(&listing) } else { append })
+}
+
+impl Store {
+    /// Takes the key of a latched record off its list.
+    pub(super) fn unlist(&self, physical: &PhysicalKeyspace, record: Record<'_>) {
+        if physical.list().is_on() {
+            let mut key = super::scratch::Scratch::take();
+            physical.list().set(self.name_of(record, &mut key).listed(), false);
+        }
+    }
+
+    /// Drops a list that has grown too long.
+    #[inline]
+    pub(super) fn review_list(&self, keyspaces: &KeyspaceMap, physical: &PhysicalKeyspace) {
+        if physical.list().take_review() {
+            self.drop_long_list(keyspaces, physical);
+        }
+    }
+
+    #[cold]
+    fn drop_long_list(&self, keyspaces: &KeyspaceMap, physical: &PhysicalKeyspace) {
+        if !self.sizes.lists.allow(physical.list().size(), keyspaces.keys_beside(physical)) {
+            let listed = physical.list().drop_keys();
+            if physical.is_guessed() {
+                physical.raise_entries(listed);
+            }
+        }
+    }
+
+    /// Whether a sweep should learn the list of a keyspace: it has none, and room for one to double.
+    pub(super) fn lacks_list(&self, keyspaces: &KeyspaceMap, physical: &PhysicalKeyspace) -> bool {
+        !physical.list().is_on()
+            && self.sizes.lists.allow(2 * physical.entries(), keyspaces.keys_beside(physical))
+    }
+
+    /// Begins or ends the learning of a keyspace's list, whichever is due. The caller is in no
+    /// epoch.
+    ///
+    /// # Errors
+    /// `Busy` if an operation does not end.
+    pub(super) fn advance_list(&self, keyspace: KeyspaceId) -> Result<()> {
+        self.while_paused("sweep", || {
+            let guard = self.epochs.enter();
+            let keyspaces = self.keyspaces.load_paused(&guard);
+            let physical = keyspaces.of(keyspace)?;
+            if !self.lacks_list(keyspaces, physical) {
+                physical.list().complete().into_iter().for_each(|keys| physical.set_entries(keys));
+            } else if physical.entries() == 0 && !physical.is_guessed() {
+                physical.list().restore(&[]);
+            } else {
+                physical.list().begin_learning();
+            }
+            Ok(())
+        })?
+    }
+
+    /// Returns the number of keys in a keyspace, including expired keys that are still stored. The
+    /// count reveals clears and swaps, so their ticket comes with it.
+    ///
+    /// Callers take 0 to mean that there is no key. So a guess of 0 is checked by a sweep, which
+    /// corrects the count.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an unknown keyspace; those of a sweep.
+    pub(crate) fn keyspace_entries(&self, keyspace: KeyspaceId) -> Op<'_, (u64, CommitTicket)> {
+        let look = move || {
+            self.run("keyspace_len", move |guard, _| {
+                let keyspaces = self.keyspaces.load(guard)?;
+                let physical = keyspaces.of(keyspace)?;
+                let entries = physical.entries();
+                let doubt =
+                    (entries == 0 && physical.is_guessed()).then(|| physical.list().state());
+                Ok(((entries, keyspaces.ticket()), doubt))
+            })
+        };
+        if let Op::Ready(Ok((count, None))) = look() {
+            return Op::ok(count);
+        }
+        Op::pending(async move {
+            let mut visit = |_: &[u8], _: Entry<'_>| {};
+            loop {
+                match look().await? {
+                    (count, None | Some(ListState::Complete)) => return Ok(count),
+                    (_, Some(ListState::Dropped | ListState::Learned)) => {
+                        self.advance_list(keyspace)?;
+                    }
+                    (_, Some(ListState::Learning(cursor))) => {
+                        let values = LongValuesSwept::Empty;
+                        self.sweep(values, keyspace, cursor, RECOUNTED_PER_STEP, &mut visit)
+                            .await?;
+                    }
+                }
+            }
+        })
+    }
+}
