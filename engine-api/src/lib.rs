@@ -18,6 +18,7 @@
 //! | [`mutation`] | atomic operations of transactions |
 //! | [`capabilities`], [`stats`] | what an engine can do, its limits and its figures |
 //! | [`env`](mod@env) | clock, timer, randomness and threads |
+//! | [`shrinking`](mod@shrinking) | marks writes that a full device should accept |
 //! | [`error`] | the one error type |
 //! | [`ext`] | [`KvEngineExt`], convenience methods |
 //! | [`url`] | [`EngineUrl`], the name of an engine with its options |
@@ -48,6 +49,7 @@ pub mod op;
 pub mod options;
 pub mod ordered;
 pub mod parts;
+pub mod shrinking;
 pub mod snapshot;
 pub mod stats;
 pub mod transaction;
@@ -77,6 +79,7 @@ pub use options::{
 };
 pub use ordered::{Direction, KeyRange, Ordered, ScanLimits, Scanned};
 pub use parts::{Offset, Parts, Span};
+pub use shrinking::{is_shrinking, shrinking};
 pub use snapshot::{Snapshot, Snapshots};
 pub use stats::{Stat, Stats};
 pub use transaction::{Isolation, Savepoint, Transaction, TransactionOptions, Transactions};

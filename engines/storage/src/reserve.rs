@@ -26,6 +26,9 @@ pub const RESERVE_BYTES_MIN: u64 = 16 << 10;
 /// Into how many parts the reserve is divided when it is given back.
 const PARTS: u64 = 4;
 
+/// Shrinking writes leave one part in so many of the reserve to deletes.
+const PARTS_FOR_DELETES: u64 = 4;
+
 /// Space set aside. See the [module](self).
 pub struct Reserve {
     fs: Arc<dyn Fs>,
@@ -131,6 +134,20 @@ impl Reserve {
     /// [its part](Self::keep_for_engine). Blocks.
     pub(crate) fn has_for_records(&self, bytes: u64) -> bool {
         self.has_with_free(self.kept_bytes.load(Ordering::Relaxed).saturating_add(bytes))
+    }
+
+    /// Whether [shrinking](mod@ferrokit_engine::shrinking) writes may use the reserve. They may take
+    /// much more space than a delete before they free any, so they stop earlier. Blocks.
+    pub(crate) fn has_for_shrinking(&self) -> bool {
+        let kept = self.kept_bytes.load(Ordering::Relaxed);
+        self.has_with_free(kept.max(self.goal_bytes() / PARTS_FOR_DELETES))
+    }
+
+    /// The bytes that work which frees space can use: those of the reserve and the free ones of the
+    /// device. `None` if the free space is not known. Blocks.
+    pub fn usable_bytes(&self) -> Option<u64> {
+        let held = self.lock();
+        self.free_bytes().map(|free| free.saturating_add(held.bytes))
     }
 
     /// Gives back what the reserve has beyond its goal. Blocks.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::{
     AccessTable, EvictionPolicy, FrequencyOptions, Ranking, SearchStep, Victim, VictimSearch,
 };
+use crate::shrinking::is_shrinking;
 use crate::{
     Durability, Edit, EditBatch, EngineUrl, Env, Error, ErrorKind, Inventory, KeyspaceId, KvEngine,
     Op, Parts, Result, Update, WriteOptions,
@@ -62,7 +63,8 @@ impl DataLimit {
 /// A write that stores a value first evicts keys until the usage is within the limit. If the policy
 /// finds none, it fails with `OutOfSpace`. So the usage exceeds the limit only by the latest
 /// writes, and by what a search [tolerates](DataLimit::tolerates). An ingestion counts as one
-/// write. Reads, deletes, and edits that do not lengthen a value always work.
+/// write. Reads, deletes, edits that do not lengthen a value, and
+/// [shrinking](mod@crate::shrinking) writes always work.
 pub struct Limited(Arc<Shared>);
 
 /// What an engine shares with its transactions.
@@ -130,7 +132,8 @@ impl Shared {
         })
     }
 
-    /// Evicts keys until a write may go on. Returns `false` if the policy finds none.
+    /// Evicts keys until a write may go on. Returns `false` if the policy finds none, and the write
+    /// needs room.
     async fn make_room(&self, durability: Durability) -> Result<bool> {
         self.make_room_for(durability, &EditBatch::new()).await
     }
@@ -145,7 +148,7 @@ impl Shared {
         let mut steps = 0_u32;
         while inventory.usage().bytes > self.limit.bytes {
             if self.millis() < self.exhausted_until.load(Relaxed) {
-                return Ok(false);
+                return Ok(is_shrinking());
             }
             let ranking = self.ranking();
             match self.search.step(&*self.engine, &ranking).await? {
@@ -156,7 +159,7 @@ impl Shared {
                 SearchStep::Searching => {}
                 SearchStep::Exhausted => {
                     self.exhausted_until.store(self.millis() + EXHAUSTED_MILLIS, Relaxed);
-                    return Ok(false);
+                    return Ok(is_shrinking());
                 }
             }
             steps = (steps + 1) % STEPS_PER_TURN;

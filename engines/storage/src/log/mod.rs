@@ -213,12 +213,15 @@ impl Log {
     /// milliseconds. Without readers, a record at [`Durability::Memory`] is written with the next
     /// commit.
     ///
+    /// The record of a [shrinking](mod@ferrokit_engine::shrinking) write may use a part of the
+    /// [reserve](Self::reserve).
+    ///
     /// # Errors
     /// `InvalidArgument` for a record longer than the configuration allows, `Busy` far beyond the
     /// bound of [`room`](Self::room), `OutOfSpace` on a full device, `Poisoned`, `Closed`. Nothing
     /// is kept of a record that was refused.
     pub fn append(&self, parts: &[&[u8]], durability: Durability) -> Result<Appended> {
-        self.append_with(parts, durability, Effect::Ordinary)
+        self.append_with(parts, durability, self.shared.effect_by_caller())
     }
 
     /// As [`append`](Self::append), for a record that eventually frees space, such as a delete. On
@@ -265,7 +268,7 @@ impl Log {
     /// # Errors
     /// `OutOfSpace` on a full device, `Poisoned`, `Closed`.
     pub fn room(&self) -> Op<'static, ()> {
-        self.room_for(Effect::Ordinary)
+        self.room_for(self.shared.effect_by_caller())
     }
 
     /// As [`room`](Self::room), before [`append_freeing`](Self::append_freeing). Succeeds on a full
@@ -396,6 +399,10 @@ impl Log {
     /// Adds the log's statistics to `stats`.
     pub fn stats_into(&self, stats: &mut Stats) {
         self.shared.stats_into(stats);
+        // Asking for room makes the log look for space again, even if no writer is left to ask.
+        let room = self.trying_again(self.shared.room_now(Effect::Ordinary).unwrap_or(Ok(())));
+        let is_full = room.is_err_and(|error| error.kind() == ErrorKind::OutOfSpace);
+        stats.push("device_full", u64::from(is_full));
     }
 
     /// Refuses further appends, and completes when everything appended is on the device, with a

@@ -4,7 +4,7 @@
 //! fills. When not even a short one fits, the log refuses ordinary records. Records that free space
 //! go into short segments made from the [`Reserve`](crate::Reserve).
 
-use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_engine::{Error, ErrorKind, Result, is_shrinking};
 
 use super::format::SEGMENT_HEADER_BYTES;
 use super::segment::Spare;
@@ -81,6 +81,17 @@ impl Shared {
             return Err(device_is_full("log.append"));
         }
         reserve.with_room_for_records(|| self.store.create_spare(bytes))
+    }
+
+    /// The effect of a record whose engine does not know that it frees space. The engine's caller
+    /// may know.
+    #[inline]
+    pub(super) fn effect_by_caller(&self) -> Effect {
+        let reserve = self.reserve();
+        match is_shrinking() && (reserve.is_whole() || reserve.has_for_shrinking()) {
+            true => Effect::Freeing,
+            false => Effect::Ordinary,
+        }
     }
 
     /// The error for ordinary records while the device is full.
