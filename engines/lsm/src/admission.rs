@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ferrokit_engine::{BatchOp, ErrorKind, Op, Result, WriteBatch};
+use ferrokit_engine::{BatchOp, Error, ErrorKind, Op, Result, WriteBatch, is_shrinking};
 use ferrokit_storage::SpaceEffect;
 
 use crate::compaction;
@@ -38,30 +38,74 @@ fn admission(tree: &Tree, effect: SpaceEffect) -> Admission {
     }
     let load = Load::of(&tree.view.load());
     let is_held = tree.ingests.holds.load(Ordering::Relaxed) > 0;
+    let frees = effect == SpaceEffect::Frees || is_shrinking();
     if load.is_full(&tree.config) || is_held {
-        let needs_flush = is_held || load.lacks_memtables(&tree.config);
-        let failure = if needs_flush { &tree.flush_failure } else { &tree.compaction_failure };
-        let Some(error) = failure.get() else { return Admission::WhenRelieved };
+        let failure = if is_held { tree.flush_failure.get() } else { failure_at(tree, load) };
+        let Some(error) = failure else { return Admission::WhenRelieved };
         // The job that would make room has failed: return its error instead of waiting, and let it
         // try again.
         tree.jobs.wake_flush();
         compaction::wake(tree);
         // Tombstones take little memory, and may be the only way to make room.
-        let frees = effect == SpaceEffect::Frees && error.kind() == ErrorKind::OutOfSpace;
-        if !frees || is_held || load.is_overfull(&tree.config) {
+        let is_possible = frees && error.kind() == ErrorKind::OutOfSpace;
+        if !is_possible || is_held || load.is_overfull(&tree.config) {
             return Admission::Now(Err(error));
         }
     }
-    if load.is_high(&tree.config) {
+    if load.is_high(&tree.config) && !(frees && tree.lacks_space()) {
         let now = tree.host.env.clock.monotonic();
         let delay = tree.throttle.delay(load, &tree.config, now);
         if !delay.is_zero() {
             return Admission::After(delay);
         }
     }
+    if !tree.core.log().reserve().is_whole() && waits_for_reserve(tree) {
+        return Admission::WhenRelieved;
+    }
     match tree.core.room(effect) {
         Op::Ready(result) => Admission::Now(result),
         _ => Admission::WhenLogged,
+    }
+}
+
+/// The failure of the job that would relieve a full load.
+fn failure_at(tree: &Tree, load: Load) -> Option<Error> {
+    match load.lacks_memtables(&tree.config) {
+        true => tree.flush_failure.get(),
+        false => tree.compaction_failure.get(),
+    }
+}
+
+/// Whether a shrinking write finds no room only while a job uses the reserve.
+#[cold]
+fn waits_for_reserve(tree: &Tree) -> bool {
+    is_shrinking()
+        && matches!(tree.core.room(SpaceEffect::Takes), Op::Ready(Err(_)))
+        && (tree.is_flushing(&tree.view.load()) || tree.schedule.is_busy())
+}
+
+/// Whether puts are refused, because the job that would make room for them has failed.
+pub(crate) fn is_blocked(tree: &Tree) -> bool {
+    let load = Load::of(&tree.view.load());
+    load.is_full(&tree.config) && failure_at(tree, load).is_some()
+}
+
+/// Whether puts are refused for any lack of room.
+pub(crate) fn refuses_puts(tree: &Tree) -> bool {
+    !tree.core.log().reserve().is_whole() || is_blocked(tree)
+}
+
+/// Waits until a clear, a swap or a range delete may begin. It takes no memory and may be the only
+/// way out, so it is accepted however many memtables a full device has left unflushed.
+pub(crate) async fn room_for_range(tree: &Tree) -> Result<()> {
+    match room(tree, SpaceEffect::Frees).await {
+        Err(error)
+            if error.kind() == ErrorKind::OutOfSpace
+                && tree.ingests.holds.load(Ordering::Relaxed) == 0 =>
+        {
+            tree.core.room(SpaceEffect::Frees).await
+        }
+        admitted => admitted,
     }
 }
 

@@ -180,6 +180,7 @@ impl Tree {
                 self.core.room(SpaceEffect::Takes).wait()?;
             }
             writer.last_unlogged = last;
+            writer.last_volatile = last;
         }
         writer.last_sequence = last;
         writer.writes += 1;

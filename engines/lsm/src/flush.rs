@@ -1,5 +1,8 @@
 //! Flush: writes the oldest sealed memtable into a table of level 0.
 //!
+//! If that table does not fit on the device, the later memtables are flushed with it. Their deletes
+//! and clears then remove what would have been written.
+//!
 //! Crash safety: the table file and its name are synced before the manifest names it. The same edit
 //! moves the position from which the log is replayed. So what the memtable held is durable even if
 //! the log records of some of its writes are not.
@@ -7,27 +10,30 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{Direction, Result};
+use ferrokit_engine::{Direction, ErrorKind, Result};
 use ferrokit_storage::Progress as JobProgress;
 
 use crate::compaction::{self, gc::VersionGc};
 use crate::counters::count;
 use crate::key::StoredRange;
 use crate::manifest::{Edit, Progress, TableRecord};
-use crate::read::LoadedBlocks;
+use crate::memtable::Memtable;
+use crate::range_deletes::RangeDeletes;
 use crate::read::merge::MergeIter;
+use crate::read::{Found, LoadedBlocks};
 use crate::sst::{BuiltTable, Table, TableBuilder};
 use crate::table_files;
 use crate::table_set::TableSet;
 use crate::tree::Tree;
-use crate::view::SealedMemtable;
+use crate::view::{SealedMemtable, View};
 use crate::warm::warm;
 
 /// One step of the flush job.
 pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
     tree.late_trim.poll(tree);
     tree.reserve_space();
-    let Some(sealed) = tree.view.load().sealed.last().cloned() else { return JobProgress::Idle };
+    let flushed_max = if tree.flush_failure.is_out_of_space() { usize::MAX } else { 1 };
+    let Some(batch) = Batch::of(&tree.view.load(), flushed_max) else { return JobProgress::Idle };
     if tree.core.poison().is_some() {
         // A writer that went to sleep before the log failed has to see the error.
         tree.core.progress().notify();
@@ -35,7 +41,7 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
     }
     // Prepared now, because the active memtable may be full before this flush ends.
     tree.prepare_memtable();
-    let flushed = flush(tree, &sealed);
+    let flushed = flush(tree, &batch);
     let progress = match flushed {
         Ok(()) => {
             tree.flush_failure.set(tree, None);
@@ -46,19 +52,78 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
             table_files::remove_obsolete_files(tree);
             tree.core.log().refill_reserve();
             tracing::warn!(%error, "a flush failed; writers stop when no memtable is left");
+            let is_out_of_space = error.kind() == ErrorKind::OutOfSpace;
             tree.flush_failure.set(tree, Some(error));
             // Compactions may wait for this flush.
             tree.jobs.wake_compact();
-            JobProgress::Idle
+            match is_out_of_space && can_be_widened(tree, &batch) {
+                true => JobProgress::More,
+                false => JobProgress::Idle,
+            }
         }
     };
     tree.ingests.wake();
     progress
 }
 
-fn flush(tree: &Tree, sealed: &SealedMemtable) -> Result<()> {
+/// The oldest sealed memtables, which become one table.
+struct Batch {
+    /// Newest first.
+    memtables: Vec<Arc<Memtable>>,
+    newest: Arc<SealedMemtable>,
+}
+
+impl Batch {
+    /// Up to `count_max` memtables. The batch ends at an ingest, whose tables are newer than it.
+    fn of(view: &View, count_max: usize) -> Option<Self> {
+        let to_ingest = view.sealed.iter().rev().take_while(|it| it.ingested.is_empty()).count();
+        let first = view.sealed.len().saturating_sub(count_max.min(to_ingest + 1));
+        let sealed = view.sealed.get(first..)?;
+        let memtables = sealed.iter().map(|sealed| Arc::clone(&sealed.memtable)).collect();
+        Some(Self { memtables, newest: Arc::clone(sealed.first()?) })
+    }
+}
+
+fn range_deletes_of(memtables: &[Arc<Memtable>]) -> Arc<RangeDeletes> {
+    let lists = memtables.iter().filter_map(|memtable| memtable.range_deletes());
+    Arc::new(lists.fold(RangeDeletes::default(), |all, list| all.with(&list.deletes)))
+}
+
+/// Whether the next flush takes more memtables than one that has failed. Seals the active memtable
+/// if its writes shrink the table by a quarter, which also bounds the number of such seals.
+fn can_be_widened(tree: &Tree, failed: &Batch) -> bool {
+    let view = tree.view.load_full();
+    if !failed.newest.ingested.is_empty() {
+        return false;
+    }
+    if view.sealed.len() > failed.memtables.len() {
+        return true;
+    }
+    let kept_bytes = |memtables: &[Arc<Memtable>], keyspaces| {
+        let mut gc = VersionGc::of_flush(tree, range_deletes_of(memtables), keyspaces);
+        let mut bytes = 0;
+        let visited = visit_kept(memtables, &mut gc, |key, kept| {
+            bytes += key.len() + kept.stored_len();
+            Ok(())
+        });
+        visited.ok().map(|()| bytes)
+    };
+    let all: Vec<_> = view.memtables().cloned().collect();
+    let shrinks = tree.visible.now() > failed.newest.last_sequence
+        && kept_bytes(&all, &view.keyspaces)
+            .zip(kept_bytes(&failed.memtables, &failed.newest.keyspaces))
+            .is_some_and(|(with_active, without)| with_active < without / 4 * 3);
+    if shrinks {
+        tree.seal_if_active(&view.active);
+    }
+    shrinks
+}
+
+fn flush(tree: &Tree, batch: &Batch) -> Result<()> {
+    let sealed = &batch.newest;
+    let range_deletes = range_deletes_of(&batch.memtables);
     // A flush lets the log be trimmed, so it may use the reserve of a full device.
-    let table = tree.core.log().reserve().with_room(|| build(tree, sealed))?;
+    let table = tree.core.log().reserve().with_room(|| build(tree, batch, &range_deletes))?;
     let mut edit = Edit::default();
     if let Some((table, built)) = &table {
         let (id, bytes) = (table.id(), built.bytes);
@@ -82,15 +147,15 @@ fn flush(tree: &Tree, sealed: &SealedMemtable) -> Result<()> {
         // set is made.
         let added = table.iter().map(|(table, _)| (0, Arc::clone(table))).collect();
         let mut table_set = tree.view.load().table_set.with(&[], added);
-        if let Some(unflushed) = sealed.memtable.range_deletes() {
-            table_set.range_deletes = Arc::new(table_set.range_deletes.with(&unflushed.deletes));
+        if !range_deletes.is_empty() {
+            table_set.range_deletes = Arc::new(table_set.range_deletes.with(&range_deletes));
         }
         let table_set = table_files::retire_range_deletes(tree, table_set, &mut edit);
         table_files::commit_edit(tree, &mut manifest, &edit, table.iter().map(|(table, _)| table))?;
         tree.change_view(&tree.lock_writer_only(), |view| {
-            view.sealed.pop();
+            view.sealed.truncate(view.sealed.len() - batch.memtables.len());
             view.table_set = table_set;
-            view.flushes += 1;
+            view.flushes += batch.memtables.len() as u64;
             view.flushed_sequence = sealed.last_sequence;
             view.table_epoch += 1;
         })
@@ -108,37 +173,31 @@ fn flush(tree: &Tree, sealed: &SealedMemtable) -> Result<()> {
 }
 
 /// Writes the versions that some reader can still see.
-fn build(tree: &Tree, sealed: &SealedMemtable) -> Result<Option<(Arc<Table>, BuiltTable)>> {
-    if sealed.memtable.is_empty() {
+fn build(
+    tree: &Tree,
+    batch: &Batch,
+    range_deletes: &Arc<RangeDeletes>,
+) -> Result<Option<(Arc<Table>, BuiltTable)>> {
+    if batch.memtables.iter().all(|memtable| memtable.is_empty()) {
         return Ok(None);
     }
     let id = table_files::next_id(tree);
     let mut unfinished = table_files::UnfinishedTable::new(tree, id)?;
     let mut builder = TableBuilder::new(&tree.config, 0, unfinished.file(), id)?
-        .with_deletes_since(sealed.time)
+        .with_deletes_since(batch.newest.time)
         .with_values(unfinished.values(tree, 0)?);
-    // Tombstones are kept: the tables may hold older versions of their keys.
-    let range_deletes = sealed.memtable.range_deletes().map(|it| Arc::new(it.deletes.clone()));
-    let mut gc = VersionGc::new(tree, range_deletes.unwrap_or_default());
+    let mut gc = VersionGc::of_flush(tree, Arc::clone(range_deletes), &batch.newest.keyspaces);
     builder.set_range_deletes_done(gc.range_deletes_done());
-    let (memtables, no_tables) = (std::iter::once(&sealed.memtable), TableSet::empty());
-    let all = StoredRange::all();
-    let mut merge = MergeIter::new(memtables, &no_tables, &all, Direction::Forward);
-    let mut blocks = LoadedBlocks::default();
     let mut versions = 0;
     // Whether the new blocks fit into the cache once the memtable's memory is free.
     let is_cached = tree.budget.has_room(0);
-    table_files::expect_loaded(merge.start(&mut blocks))?;
-    while let Some((key, found)) = merge.current() {
-        if let Some(kept) = gc.decide(key, &found, |_| true) {
-            if is_cached {
-                builder.note_hot_version();
-            }
-            builder.add_found(key, &kept, |_| false)?;
-            versions += 1;
+    visit_kept(&batch.memtables, &mut gc, |key, kept| {
+        if is_cached {
+            builder.note_hot_version();
         }
-        table_files::expect_loaded(merge.advance(&mut blocks))?;
-    }
+        versions += 1;
+        builder.add_found(key, kept, |_| false)
+    })?;
     gc.report_expired(tree);
     if versions == 0 {
         return Ok(None);
@@ -148,4 +207,25 @@ fn build(tree: &Tree, sealed: &SealedMemtable) -> Result<Option<(Arc<Table>, Bui
     warm(tree, table.table(), &built.hot)?;
     // From here on the manifest may name the table.
     Ok(Some((table.keep(), built)))
+}
+
+/// Visits the versions of memtables that a flush writes.
+fn visit_kept(
+    memtables: &[Arc<Memtable>],
+    gc: &mut VersionGc,
+    mut visit: impl FnMut(&[u8], &Found<'_>) -> Result<()>,
+) -> Result<()> {
+    let no_tables = TableSet::empty();
+    let all = StoredRange::all();
+    let mut merge = MergeIter::new(memtables.iter(), &no_tables, &all, Direction::Forward);
+    let mut blocks = LoadedBlocks::default();
+    table_files::expect_loaded(merge.start(&mut blocks))?;
+    while let Some((key, found)) = merge.current() {
+        // Tombstones are kept: the tables may hold older versions of their keys.
+        if let Some(kept) = gc.decide(key, &found, |_| true) {
+            visit(key, &kept)?;
+        }
+        table_files::expect_loaded(merge.advance(&mut blocks))?;
+    }
+    Ok(())
 }

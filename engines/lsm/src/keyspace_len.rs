@@ -7,17 +7,23 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ferrokit_engine::{Direction, Entry, Error, KeyspaceId, KeyspaceLen, Op, Result, UnixMillis};
+use ferrokit_engine::{
+    Direction, Entry, Error, KeyspaceId, KeyspaceLen, Op, ReadOptions, Result, SweepCursor,
+    UnixMillis,
+};
 
 use crate::key::{PhysicalKeyspace, StoredRange, split_stored_key};
 use crate::read::scan::{Scan, ScanEnd};
 use crate::read::{HeldBlocks, run_now};
+use crate::reads::{self, ReadAt, SweepBudget};
 use crate::snapshot::SnapshotPoint;
 use crate::tree::{Tree, WriterState};
 use crate::view::View;
 
 /// After this many entries the counting scan is renewed at its current position.
 const ENTRIES_AT_A_TIME: usize = 1 << 20;
+/// If the estimate is 0, up to this many entries are counted instead.
+const PROBED_ENTRIES: usize = 256;
 
 /// A write whose effect on the counts is unknown. The entries in its ranges have to be counted in a
 /// snapshot from before it and one from after it.
@@ -182,8 +188,12 @@ pub(crate) fn recount(tree: &Tree) -> bool {
 
 /// The exact length or an estimate.
 pub(crate) fn keyspace_len(tree: &Tree, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
-    if let Some(answer) = len_now(tree, keyspace) {
-        return Op::Ready(answer);
+    match len_now(tree, keyspace) {
+        Some(Ok(KeyspaceLen { entries: 0, exact: false })) => {
+            return Op::start(probe(tree, keyspace));
+        }
+        Some(answer) => return Op::Ready(answer),
+        None => {}
     }
     Op::pending(async move {
         loop {
@@ -194,6 +204,24 @@ pub(crate) fn keyspace_len(tree: &Tree, keyspace: KeyspaceId) -> Op<'_, Keyspace
             tree.core.progress().changed(ticket).await;
         }
     })
+}
+
+/// Counts the first entries of a keyspace. Deletes of absent keys lower the estimate, so an
+/// estimate of 0 does not show that there are none.
+async fn probe(tree: &Tree, keyspace: KeyspaceId) -> Result<KeyspaceLen> {
+    let mut cursor = SweepCursor::start();
+    loop {
+        let budget = SweepBudget::Keys(PROBED_ENTRIES);
+        let options = ReadOptions::APPLIED;
+        let mut ignore = |_: &[u8], _: Entry<'_>| {};
+        let swept =
+            reads::sweep(tree, ReadAt::Now, keyspace, &cursor, budget, &options, &mut ignore)
+                .await?;
+        match swept.next {
+            Some(next) if swept.visited == 0 => cursor = next,
+            _ => return Ok(KeyspaceLen { entries: swept.visited as u64, exact: false }),
+        }
+    }
 }
 
 /// The answer, or `None` if a recount has to be awaited.

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferrokit_engine::Stats;
 
+use crate::admission;
 use crate::budget::Use;
 use crate::compaction;
 use crate::table_set::LEVELS;
@@ -42,6 +43,14 @@ pub(crate) fn collect(tree: &Tree) -> Stats {
     // refers to the same values as its inputs.
     let values = view.table_set.tables().flat_map(|(_, table)| table.values().iter());
     let used_value_bytes: u64 = values.map(|(_, used)| used.used_bytes).sum();
+    let is_blocked = admission::is_blocked(tree);
+    // A health check may have sent away all writers, whose refusals make the jobs try again.
+    if is_blocked {
+        tree.jobs.wake_flush();
+    }
+    if is_blocked || tree.lacks_space() {
+        compaction::wake(tree);
+    }
     stats
         .push("data_bytes", tables + used_value_bytes + (view.active.bytes() + sealed) as u64)
         .push("memtable_bytes", view.active.bytes() as u64)
@@ -53,6 +62,7 @@ pub(crate) fn collect(tree: &Tree) -> Stats {
         .push("filter_false_positives", load(&tree.table_context.reads.false_positives))
         .push("table_pinned_bytes", tree.budget.used(Use::Tables))
         .push("memory_bytes", tree.budget.used_in_all())
+        .push("memory_limit_bytes", tree.config.memory_bytes)
         .push("value_files", value_files)
         .push("value_file_bytes", value_bytes)
         .push("value_file_garbage_bytes", value_bytes.saturating_sub(used_value_bytes))
@@ -66,6 +76,7 @@ pub(crate) fn collect(tree: &Tree) -> Stats {
         .push("slowed_writes_us", load(&counters.slowed_micros))
         .push("write_pace_bytes_per_s", tree.throttle.bytes_per_s())
         .push("stopped_writes", load(&counters.stopped_writes))
+        .push("writes_blocked", u64::from(is_blocked))
         .push("expired_keys", load(&counters.expired_keys))
         .push("snapshots", tree.snapshots.len() as u64);
     for (level, (names, counters)) in LEVEL_NAMES.into_iter().zip(&counters.levels).enumerate() {

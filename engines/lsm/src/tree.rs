@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::{ArcSwap, Guard};
-use ferrokit_engine::{Capabilities, Clock, Error, UnixMillis};
+use ferrokit_engine::{Capabilities, Clock, Error, ErrorKind, UnixMillis};
 use ferrokit_storage::{DurableCore, Host};
 
 use crate::alarm::Alarm;
@@ -40,7 +40,7 @@ use crate::view::{SealedMemtable, View};
 use crate::visible::{ChangedKey, VisibleSequence};
 use crate::write_throttle::{Load, WriteThrottle};
 
-/// On a full device, compactions get reserved space for this part of the tables.
+/// On a full device, the writes that free space get reserved space for this part of the tables.
 const RESERVED_SHARE: u64 = 16;
 /// The smallest reserve, as a part of a log segment: the log cannot use less.
 const RESERVED_SEGMENT_SHARE: u64 = 8;
@@ -60,6 +60,8 @@ pub(crate) struct WriterState {
     pub(crate) counts: Option<std::collections::HashMap<PhysicalKeyspace, i64>>,
     /// The last write that the log lacks, or that was made before the engine was opened.
     pub(crate) last_unlogged: u64,
+    /// The last write since the opening that the log lacks; 0 if there is none.
+    pub(crate) last_volatile: u64,
     pub(crate) tally: Tally,
 }
 
@@ -71,6 +73,7 @@ impl WriterState {
             record: Vec::new(),
             counts: None,
             last_unlogged: last_sequence,
+            last_volatile: 0,
             tally: Tally::default(),
         }
     }
@@ -105,6 +108,10 @@ pub(crate) struct JobFailure(Mutex<Option<Error>>);
 impl JobFailure {
     pub(crate) fn get(&self) -> Option<Error> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.get().is_some_and(|error| error.kind() == ErrorKind::OutOfSpace)
     }
 
     pub(crate) fn set(&self, tree: &Tree, failure: Option<Error>) {
@@ -283,6 +290,18 @@ impl Tree {
                 && view.sealed.is_empty()
     }
 
+    /// Whether the device is full, or too full for a flush or a compaction.
+    pub(crate) fn lacks_space(&self) -> bool {
+        !self.core.log().reserve().is_whole()
+            || self.flush_failure.is_out_of_space()
+            || self.compaction_failure.is_out_of_space()
+    }
+
+    /// Whether a flush is under way or about to begin.
+    pub(crate) fn is_flushing(&self, view: &View) -> bool {
+        !view.sealed.is_empty() && self.flush_failure.get().is_none()
+    }
+
     /// Seals a memtable if it is still the active one.
     pub(crate) fn seal_if_active(&self, memtable: &Arc<Memtable>) {
         let writer = self.lock_writer();
@@ -301,19 +320,22 @@ impl Tree {
         }
         if !self.has_new_writes.load(Ordering::Relaxed) {
             self.has_new_writes.store(true, Ordering::Relaxed);
-            if !view.table_set.is_empty() {
+            if view.has_more_than_active() {
                 compaction::wake(self);
             }
         }
     }
 
     /// Reserves space so that flushes and compactions can go on when the device is full: as much as
-    /// the memtables need, and a part of the tables.
+    /// the memtables need, the largest table, and a part of all tables.
     pub(crate) fn reserve_space(&self) {
         let view = self.view.load_full();
         let unflushed: usize = view.memtables().map(|memtable| memtable.bytes()).sum();
-        let stored = view.table_set.tables().map(|(_, table)| table.file_bytes()).sum::<u64>();
-        let merged = (stored / RESERVED_SHARE).min(self.config.file_bytes);
+        let sizes = || view.table_set.tables().map(|(_, table)| table.file_bytes());
+        let stored = sizes().sum::<u64>();
+        let usual_max = self.config.file_bytes.max(self.config.memtable_bytes as u64);
+        let largest = sizes().max().unwrap_or(0).min(usual_max);
+        let merged = largest + (stored / RESERVED_SHARE).min(self.config.file_bytes);
         // The reserve is computed again when the active memtable has doubled.
         let next = view.active.bytes().max(RESERVED_STEP_MIN) * 2;
         self.reserve_at.store(next, Ordering::Relaxed);

@@ -57,6 +57,12 @@ impl View {
         std::iter::once(&self.active).chain(self.sealed.iter().map(|sealed| &sealed.memtable))
     }
 
+    /// Whether there are tables or sealed memtables, whose entries new writes may replace.
+    #[inline]
+    pub(crate) fn has_more_than_active(&self) -> bool {
+        !self.sealed.is_empty() || !self.table_set.is_empty()
+    }
+
     /// The last sequence before those of the active memtable.
     pub(crate) fn sealed_sequence(&self) -> u64 {
         self.sealed.first().map_or(self.flushed_sequence, |sealed| sealed.last_sequence)

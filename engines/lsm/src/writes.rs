@@ -27,7 +27,7 @@ use self::batch::write_reading_first;
 pub(crate) use self::edits::{edit, write_edits};
 use self::modify::{LockedKey, read_modify_write};
 use self::newest::Needs;
-use crate::admission::{effect_of, room, room_now};
+use crate::admission::{effect_of, room, room_for_range, room_now};
 use crate::compaction;
 use crate::key::{PhysicalKeyspace, StoredRange};
 use crate::keyspace_len::Recount;
@@ -77,15 +77,20 @@ fn must_read_first(tree: &Tree) -> bool {
     tree.logs_expiries()
 }
 
-/// A blind write: applied as soon as it is admitted.
-fn blind<'a>(
+/// A clear or a swap: applied as soon as it is admitted.
+fn change_keyspaces<'a>(
     tree: &'a Tree,
     options: &WriteOptions,
-    effect: SpaceEffect,
     apply: impl Fn(&Tree) -> Result<Written> + Send + 'a,
 ) -> Op<'a, Written> {
     let options = *options;
-    when_admitted(tree, effect, move || written(tree, &options, apply(tree)))
+    if let Some(Ok(())) = room_now(tree, SpaceEffect::Frees) {
+        return written(tree, &options, apply(tree));
+    }
+    Op::pending(async move {
+        room_for_range(tree).await?;
+        written(tree, &options, apply(tree)).await
+    })
 }
 
 #[inline]
@@ -275,7 +280,7 @@ pub(crate) fn delete_range<'a>(
     }
     let options = *options;
     Op::pending(async move {
-        room(tree, SpaceEffect::Frees).await?;
+        room_for_range(tree).await?;
         let change = LogChange::DeleteRange { keyspace, from: &from, to: to.as_deref() };
         loop {
             let ticket = tree.core.progress().ticket();
@@ -341,7 +346,7 @@ pub(crate) fn clear_keyspace<'a>(
         return Op::err(error);
     }
     let durability = options.durability;
-    blind(tree, options, SpaceEffect::Frees, move |tree| {
+    change_keyspaces(tree, options, move |tree| {
         let mut writer = tree.lock_writer();
         let next = tree.view.load().keyspaces.next;
         if next == u32::MAX {
@@ -372,7 +377,7 @@ pub(crate) fn swap_keyspaces<'a>(
         return Op::err(error);
     }
     let durability = options.durability;
-    blind(tree, options, SpaceEffect::Frees, move |tree| {
+    change_keyspaces(tree, options, move |tree| {
         let swap = std::iter::once(LogChange::Swap { a, b });
         let (sequence, ticket) = tree.apply(&mut tree.lock_writer(), swap, durability)?;
         Ok(Written { existed: None, sequence: Some(sequence), ticket })

@@ -135,11 +135,8 @@ pub(super) fn invisible(context: &PickContext<'_>) -> Option<Compaction> {
     }
     let tables = context.table_set.tables().filter(|(_, table)| gone.contains(&table.id()));
     let inputs: Vec<_> = tables.map(|(level, table)| (level, Arc::clone(table))).collect();
-    (!inputs.is_empty()).then_some(Compaction {
-        work: Work::Drop,
-        inputs,
-        output_level: LEVELS - 1,
-    })
+    (!inputs.is_empty())
+        .then_some(Compaction { work: Work::Drop, ..Compaction::merge(inputs, LEVELS - 1) })
 }
 
 /// Pushes tombstones down that are older than `delete_age`. Tombstones that hide nothing are

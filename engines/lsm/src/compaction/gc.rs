@@ -18,6 +18,7 @@ use ferrokit_engine::{Entry, UnixMillis};
 
 use crate::expiry::ExpiredVersion;
 use crate::key::{PhysicalKeyspace, StoredKey, split_stored_key};
+use crate::keyspaces::KeyspaceMap;
 use crate::memtable::Kind;
 use crate::range_deletes::RangeDeletes;
 use crate::read::Found;
@@ -43,6 +44,11 @@ pub(super) struct OpenReaders {
 impl OpenReaders {
     pub(super) fn of(tree: &Tree) -> Self {
         let durable = Arc::clone(&tree.lock_manifest().state().progress.keyspaces);
+        Self::after_crash_with(tree, durable)
+    }
+
+    /// `durable` is the oldest map that a crash can bring back.
+    fn after_crash_with(tree: &Tree, durable: Arc<KeyspaceMap>) -> Self {
         let (open, current, now, collects_expired) = {
             // The write lock ensures that the map and the snapshots belong together.
             let mut writer = tree.lock_writer();
@@ -68,6 +74,10 @@ impl OpenReaders {
 
     pub(super) fn now(&self) -> UnixMillis {
         self.now
+    }
+
+    pub(super) fn snapshots(&self) -> &[u64] {
+        &self.snapshots
     }
 
     /// Whether a physical keyspace may still be read.
@@ -108,14 +118,34 @@ impl VersionGc {
     /// The caller must have loaded the range deletes before: then every snapshot that is opened
     /// later sees them.
     pub(crate) fn new(tree: &Tree, range_deletes: Arc<RangeDeletes>) -> Self {
+        Self::with_readers(OpenReaders::of(tree), range_deletes)
+    }
+
+    /// For a flush, whose output enters the manifest together with `keyspaces`.
+    pub(crate) fn of_flush(
+        tree: &Tree,
+        range_deletes: Arc<RangeDeletes>,
+        keyspaces: &Arc<KeyspaceMap>,
+    ) -> Self {
+        Self::with_readers(
+            OpenReaders::after_crash_with(tree, Arc::clone(keyspaces)),
+            range_deletes,
+        )
+    }
+
+    fn with_readers(readers: OpenReaders, range_deletes: Arc<RangeDeletes>) -> Self {
         Self {
-            readers: OpenReaders::of(tree),
+            readers,
             range_deletes,
             expired: Vec::new(),
             key: Vec::new(),
             newer: None,
             keyspace: None,
         }
+    }
+
+    pub(super) fn readers(&self) -> &OpenReaders {
+        &self.readers
     }
 
     /// The newest range delete that is fully applied to the output. A snapshot may still need what

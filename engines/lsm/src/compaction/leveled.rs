@@ -182,7 +182,7 @@ fn least_overlap(context: &PickContext<'_>, level: usize) -> Option<Compaction> 
 
 /// Merges the newest tables of level 0 with each other. Used when writers wait for level 0, but it
 /// cannot be merged down yet.
-fn within_level0(context: &PickContext<'_>) -> Option<Compaction> {
+pub(super) fn within_level0(context: &PickContext<'_>) -> Option<Compaction> {
     let free = context.table_set.level(0).iter().take_while(|table| !context.claims.hold(table));
     let sizes: Vec<u64> = free.map(|table| table.file_bytes()).collect();
     let count = similar_runs(&sizes);

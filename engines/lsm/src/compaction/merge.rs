@@ -42,7 +42,13 @@ pub(super) fn merge(
     let may_lie_below = |key: &[u8]| of.older.tables_with(key).next().is_some();
     expect_loaded(merge.start(&mut blocks))?;
     while let Some((key, found)) = merge.current() {
-        if let Some(kept) = gc.decide(key, &found, may_lie_below) {
+        let mut kept = gc.decide(key, &found, may_lie_below);
+        if let Some(newer) = &of.compaction.purged_by
+            && newer.hide(gc.readers(), key, found.sequence)?
+        {
+            kept = None;
+        }
+        if let Some(kept) = kept {
             if let Some(full) =
                 open.take_if(|it| bounds.is_due(it.builder.weight(), &last_key, key))
             {

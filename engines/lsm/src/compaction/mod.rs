@@ -6,6 +6,7 @@
 //! | `picker` | chooses the next compaction |
 //! | `leveled`, `tiered` | the two policies |
 //! | `garbage` | compactions that free the space of expired and deleted entries |
+//! | `purge` | compactions for a device that has no room for a merge of levels |
 //! | `plan` | the inputs of a compaction, and its conflicts with others |
 //! | `moves` | tables that change their level without being rewritten |
 //! | `schedule`, `split` | parallel compactions, and parts of one that run in parallel |
@@ -22,6 +23,7 @@ mod merge;
 mod moves;
 mod picker;
 pub(crate) mod plan;
+mod purge;
 pub(crate) mod rate_limiter;
 pub(crate) mod schedule;
 mod split;
@@ -70,19 +72,22 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
         Outcome::Merged(outputs) => install(tree, &running.compaction, outputs),
         Outcome::Failed(error) => Err(error),
     };
-    tree.schedule.end(&running, ended.is_err());
+    tree.schedule.end(&running, ended.as_ref().err());
+    // Writers that wait for space should find the inputs removed.
+    drop(running);
+    table_files::remove_obsolete_files(tree);
     if let Err(error) = ended {
-        table_files::remove_obsolete_files(tree);
         tree.core.log().refill_reserve();
         if !tree.core.is_closing() {
             tracing::warn!(%error, "a compaction failed; the next flush starts it again");
             tree.compaction_failure.set(tree, Some(error));
         }
-        return JobProgress::Idle;
+        // The schedule knows what is still worth trying.
+        return JobProgress::More;
     }
     tree.compaction_failure.set(tree, None);
-    if tree.flush_failure.get().is_some() {
-        // The compaction may have made space for the flush.
+    if tree.flush_failure.get().is_some() || !tree.core.log().reserve().is_whole() {
+        // The compaction may have made space for the flush, and fewer tables need less reserve.
         tree.jobs.wake_flush();
     }
     // Other jobs may have waited for the tables of this compaction.

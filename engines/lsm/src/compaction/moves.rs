@@ -33,7 +33,10 @@ pub(super) fn down(
         fits(context, table, level)
             && garbage::garbage_share(context, *from, table) < GARBAGE_SHARE_MAX
     });
-    let to = |output_level| Compaction { work: Work::Move, inputs: tables.clone(), output_level };
+    let to = |output_level| Compaction {
+        work: Work::Move,
+        ..Compaction::merge(tables.clone(), output_level)
+    };
     let fit = |level: &usize| {
         let mut all = tables.iter();
         all.all(|(_, table)| fits(context, table, *level)) && context.claims.admit(&to(*level))

@@ -6,12 +6,16 @@
 //! 4. Rewrite tables with much garbage.
 //! 5. Merge a table that replaces much of what is below it.
 //! 6. When writers are idle, merge level 0 down.
+//!
+//! A merge whose outputs would not fit on the device is left out. While space is short,
+//! [purges](super::purge) come second.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::gc::OpenReaders;
-use super::plan::{Claims, Compaction};
+use super::plan::{Claims, Compaction, Work};
 use super::schedule::IDLE_AFTER;
 use super::{garbage, leveled, tiered};
 use crate::config::{CompactionStyle, LsmConfig};
@@ -31,9 +35,26 @@ pub(super) struct PickContext<'a> {
     pub(super) readers: &'a OpenReaders,
     /// Nothing has been written for [`IDLE_AFTER`].
     pub(super) writers_idle: bool,
+    /// The bytes that a compaction can write.
+    pub(super) room: u64,
+    /// Whether a compaction was left out, because it needs more room.
+    pub(super) lacks_room: Cell<bool>,
 }
 
 impl PickContext<'_> {
+    fn if_fits(&self, compaction: Option<Compaction>) -> Option<Compaction> {
+        let kept_bytes = |(level, table): &(usize, Arc<Table>)| {
+            table.file_bytes() as f64 * (1.0 - garbage::garbage_share(self, *level, table)).max(0.0)
+        };
+        compaction.filter(|it| {
+            let fits = it.work != Work::Merge
+                || it.bytes() <= self.room
+                || it.inputs.iter().map(kept_bytes).sum::<f64>() <= self.room as f64;
+            self.lacks_room.set(self.lacks_room.get() || !fits);
+            fits
+        })
+    }
+
     /// Whether writers are slowed because of level 0, or soon will be.
     pub(super) fn is_urgent(&self) -> bool {
         self.table_set.level0_runs() >= self.config.level0_slow_files
@@ -64,20 +85,26 @@ pub(super) fn next_pick_in(context: &PickContext<'_>) -> Option<Duration> {
     garbage::next_in(context).map(|time| time.clamp(PICK_AFTER_MIN, PICK_AFTER_MAX))
 }
 
-pub(super) fn pick(context: &PickContext<'_>) -> Option<Compaction> {
-    let overdue = || if context.is_urgent() { None } else { garbage::overdue(context) };
-    let shape = || match context.config.compaction {
-        CompactionStyle::Leveled => leveled::pick(context),
-        CompactionStyle::Tiered => tiered::pick(context),
-    };
-    garbage::invisible(context)
-        .or_else(overdue)
-        .or_else(shape)
-        .or_else(|| garbage::most_garbage(context))
-        .or_else(|| match context.config.compaction {
-            CompactionStyle::Leveled => {
-                leveled::most_gain(context).or_else(|| leveled::merge_small_level0(context))
-            }
-            CompactionStyle::Tiered => None,
-        })
+/// Chooses among the compactions from the second on.
+pub(super) fn pick_merge(context: &PickContext<'_>) -> Option<Compaction> {
+    let is_leveled = context.config.compaction == CompactionStyle::Leveled;
+    let overdue = if context.is_urgent() { None } else { garbage::overdue(context) };
+    let shape = || if is_leveled { leveled::pick(context) } else { tiered::pick(context) };
+    let picked = context
+        .if_fits(overdue)
+        .or_else(|| context.if_fits(shape()))
+        .or_else(|| context.if_fits(garbage::most_garbage(context)));
+    if picked.is_some() {
+        return picked;
+    }
+    if context.lacks_room.get() && context.is_urgent() {
+        // The small flushes of a full device must not pile up.
+        return context.if_fits(leveled::within_level0(context));
+    }
+    if !is_leveled {
+        return None;
+    }
+    context
+        .if_fits(leveled::most_gain(context))
+        .or_else(|| context.if_fits(leveled::merge_small_level0(context)))
 }

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use super::purge::NewerTables;
 use crate::sst::Table;
 use crate::table_set::{LEVELS, TableSet};
 
@@ -25,11 +26,13 @@ pub(super) struct Compaction {
     pub(super) inputs: Vec<(usize, Arc<Table>)>,
     /// The level of the outputs. No input is on a deeper one.
     pub(super) output_level: usize,
+    /// For a [purge](super::purge): the versions that these tables hide are dropped, too.
+    pub(super) purged_by: Option<NewerTables>,
 }
 
 impl Compaction {
     pub(super) fn merge(inputs: Vec<(usize, Arc<Table>)>, output_level: usize) -> Self {
-        Self { work: Work::Merge, inputs, output_level }
+        Self { work: Work::Merge, inputs, output_level, purged_by: None }
     }
 
     pub(super) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> + Clone {

@@ -4,24 +4,29 @@
 //! others. The job that finishes the last part installs the outputs of all parts. So no job waits
 //! for another.
 
+use std::cell::Cell;
 use std::collections::HashSet;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ferrokit_engine::{Error, Result, UnixMillis};
+use ferrokit_engine::{Error, ErrorKind, Result, UnixMillis};
 
-use super::garbage::emptied_by;
+use super::garbage::{emptied_by, invisible};
 use super::gc::OpenReaders;
 use super::picker::{self, PickContext};
 use super::plan::{Claims, Compaction, Work};
+use super::purge::{Purge, PurgeSearch};
 use super::split::split;
+use crate::admission::refuses_puts;
 use crate::alarm::Alarm;
 use crate::early_flush;
 use crate::key::StoredRange;
 use crate::table_files::NewTable;
 use crate::table_set::TableSet;
 use crate::tree::Tree;
+use crate::view::View;
 
 /// Writers are idle after this time without a write.
 pub(super) const IDLE_AFTER: Duration = Duration::from_millis(100);
@@ -32,8 +37,10 @@ const PICK_TIME_SHARE: u32 = 20;
 
 pub(crate) struct Schedule {
     running: Mutex<Vec<Arc<RunningCompaction>>>,
-    /// The last compaction failed. No new one starts until [`wake`](super::wake) is called.
-    has_failed: AtomicBool,
+    allowed: Mutex<Allowed>,
+    /// The last choice left a compaction out, because it needed more room.
+    lacks_room: AtomicBool,
+    purges: PurgeSearch,
     last_write: Mutex<LastWrite>,
     alarm: Alarm,
 }
@@ -42,11 +49,22 @@ impl Default for Schedule {
     fn default() -> Self {
         Self {
             running: Mutex::default(),
-            has_failed: AtomicBool::new(false),
+            allowed: Mutex::new(Allowed::All),
+            lacks_room: AtomicBool::new(false),
+            purges: PurgeSearch::default(),
             last_write: Mutex::default(),
             alarm: Alarm::new(|tree| tree.jobs.wake_compact()),
         }
     }
+}
+
+/// The compactions that may start. A failure restricts them until [`wake`](super::wake) is called.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Allowed {
+    All,
+    /// A compaction has run out of space. Tables may still be dropped or purged.
+    Freeing,
+    Nothing,
 }
 
 /// The newest sequence seen by the jobs, and when they first saw it.
@@ -56,6 +74,8 @@ struct LastWrite {
     at: Duration,
     /// The newest sequence when an early flush was last considered.
     decided_at: Option<u64>,
+    /// When that was.
+    decided_when: Duration,
 }
 
 /// A compaction that has been started.
@@ -98,53 +118,87 @@ impl Schedule {
     /// The next part for the calling job.
     pub(super) fn next(&self, tree: &Arc<Tree>) -> Option<(Arc<RunningCompaction>, StoredRange)> {
         let waiting = Self::take_waiting(&lock(&self.running));
-        if waiting.is_some() || self.has_failed.load(Ordering::Acquire) {
+        if waiting.is_some() {
             return waiting;
         }
         let began = tree.host.env.clock.monotonic();
         let writers_idle = self.are_writers_idle(tree);
-        if writers_idle && self.awaits_flush(tree) {
+        if (writers_idle || self.is_relief_due(tree)) && self.awaits_flush(tree) {
             return None;
         }
+        let room = tree.core.log().reserve().usable_bytes().unwrap_or(u64::MAX);
+        let is_short = self.lacks_room.load(Ordering::Relaxed) || tree.lacks_space();
+        let purge = is_short.then(|| self.purges.find(tree, room)).flatten();
         let mut running = lock(&self.running);
         if let waiting @ Some(_) = Self::take_waiting(&running) {
             return waiting;
         }
         let view = tree.view.load_full();
-        let table_set = Arc::clone(&view.table_set);
         // The manifest does not contain these tables yet.
         let ingested = view.sealed.iter().flat_map(|sealed| &sealed.ingested).map(|it| it.id);
-        let picked = {
-            let context = PickContext {
-                config: &tree.config,
-                table_set: &table_set,
-                claims: &Claims::of(running.iter().map(|it| &it.compaction)).and(ingested),
-                readers: &OpenReaders::of(tree),
-                writers_idle,
-            };
-            let picked = picker::pick(&context);
-            if picked.is_none() && !tree.host.background.is_stepped() {
-                let has_new_writes =
-                    tree.has_new_writes.load(Ordering::Relaxed) && !table_set.is_empty();
-                let next = match picker::next_pick_in(&context) {
-                    _ if !writers_idle && early_flush::is_filled_enough(&tree.config, &view) => {
-                        Some(IDLE_AFTER)
-                    }
-                    Some(next) if has_new_writes => Some(next.min(PICK_AFTER_WRITES)),
-                    None if has_new_writes => Some(PICK_AFTER_WRITES),
-                    next => next,
-                };
-                let took = tree.host.env.clock.monotonic().saturating_sub(began);
-                self.alarm.set(tree, next.map(|next| next.max(took * PICK_TIME_SHARE)));
-            }
-            picked
+        let context = PickContext {
+            config: &tree.config,
+            table_set: &view.table_set,
+            claims: &Claims::of(running.iter().map(|it| &it.compaction)).and(ingested),
+            readers: &OpenReaders::of(tree),
+            writers_idle,
+            room,
+            lacks_room: Cell::new(false),
         };
-        let begun = Arc::new(RunningCompaction::new(tree, &table_set, picked?, writers_idle));
+        let Some(picked) = self.pick(&context, &view, purge) else {
+            if context.lacks_room.get() && !is_short {
+                // The next step looks for a purge.
+                tree.jobs.wake_compact();
+            } else if running.is_empty() && *lock(&self.allowed) == Allowed::All {
+                note_nothing_to_do(tree, context.lacks_room.get());
+            }
+            self.set_alarm(tree, &context, &view, began);
+            return None;
+        };
+        let begun = Arc::new(RunningCompaction::new(tree, &view.table_set, picked, writers_idle));
         let range = begun.take_part()?;
         running.push(Arc::clone(&begun));
         // Other jobs can take parts of it, or start another compaction.
         tree.jobs.wake_compact();
         Some((begun, range))
+    }
+
+    fn pick(
+        &self,
+        context: &PickContext<'_>,
+        view: &View,
+        purge: Option<Purge>,
+    ) -> Option<Compaction> {
+        let allowed = *lock(&self.allowed);
+        if allowed == Allowed::Nothing {
+            return None;
+        }
+        let freeing = invisible(context).or_else(|| purge?.plan(context, view));
+        if freeing.is_some() || allowed == Allowed::Freeing {
+            return freeing;
+        }
+        let merge = picker::pick_merge(context);
+        self.lacks_room.store(context.lacks_room.get(), Ordering::Relaxed);
+        merge
+    }
+
+    /// Has the jobs look again when there may be work. The look that found none `began` then.
+    fn set_alarm(&self, tree: &Arc<Tree>, context: &PickContext<'_>, view: &View, began: Duration) {
+        if tree.host.background.is_stepped() {
+            return;
+        }
+        let has_new_writes =
+            tree.has_new_writes.load(Ordering::Relaxed) && view.has_more_than_active();
+        let next = match picker::next_pick_in(context) {
+            _ if !context.writers_idle && early_flush::is_filled_enough(&tree.config, view) => {
+                Some(IDLE_AFTER)
+            }
+            Some(next) if has_new_writes => Some(next.min(PICK_AFTER_WRITES)),
+            None if has_new_writes => Some(PICK_AFTER_WRITES),
+            next => next,
+        };
+        let took = tree.host.env.clock.monotonic().saturating_sub(began);
+        self.alarm.set(tree, next.map(|next| next.max(took * PICK_TIME_SHARE)));
     }
 
     /// A part of a running compaction that no job has taken.
@@ -158,19 +212,51 @@ impl Schedule {
     /// merged together with level 0, and not by a compaction of their own. Returns whether to wait
     /// for a flush, which wakes the jobs when it ends.
     fn awaits_flush(&self, tree: &Tree) -> bool {
-        if tree.view.load().table_set.level0_runs() >= tree.config.level0_slow_files {
+        let is_crowded = tree.view.load().table_set.level0_runs() >= tree.config.level0_slow_files;
+        if is_crowded && !tree.lacks_space() {
             // Writers may only seem idle because they wait for compactions.
             return false;
         }
         // The next write wakes the jobs again.
         tree.has_new_writes.store(false, Ordering::Relaxed);
-        let active = Arc::clone(&tree.view.load().active);
-        let sequence = tree.visible.now();
-        let is_decided = lock(&self.last_write).decided_at.replace(sequence) == Some(sequence);
-        if !is_decided && early_flush::is_worth_flushing(tree) {
-            tree.seal_if_active(&active);
+        let is_flushing = || tree.is_flushing(&tree.view.load());
+        if is_flushing() {
+            return true;
         }
-        !tree.view.load().sealed.is_empty() && tree.flush_failure.get().is_none()
+        let view = tree.view.load_full();
+        let sequence = tree.visible.now();
+        if !self.note_decision(tree, sequence) {
+            return false;
+        }
+        if view.sealed.is_empty() {
+            if early_flush::is_worth_flushing(tree) {
+                tree.seal_if_active(&view.active);
+            }
+        } else if sequence > view.sealed_sequence() {
+            // The new writes may have removed what the failed flush had to write.
+            tree.jobs.wake_flush();
+        }
+        is_flushing()
+    }
+
+    /// Notes that an early flush is considered. Returns `false` if nothing was written since the
+    /// last time.
+    fn note_decision(&self, tree: &Tree, sequence: u64) -> bool {
+        let mut last = lock(&self.last_write);
+        last.decided_when = tree.host.env.clock.monotonic();
+        last.decided_at.replace(sequence) != Some(sequence)
+    }
+
+    /// Whether to consider an early flush although writers are busy. While puts are refused, the
+    /// deletes that make room for them must not wait for a pause.
+    fn is_relief_due(&self, tree: &Tree) -> bool {
+        let due = lock(&self.last_write).decided_when + PICK_AFTER_WRITES;
+        tree.host.env.clock.monotonic() >= due && refuses_puts(tree)
+    }
+
+    /// Whether a compaction is running.
+    pub(crate) fn is_busy(&self) -> bool {
+        !lock(&self.running).is_empty()
     }
 
     /// Calls `place` to choose the levels of new tables. Meanwhile no compaction is started.
@@ -189,14 +275,20 @@ impl Schedule {
     }
 
     /// Removes a compaction that has ended, and releases its claims.
-    pub(super) fn end(&self, ended: &Arc<RunningCompaction>, has_failed: bool) {
-        self.has_failed.store(has_failed, Ordering::Release);
+    pub(super) fn end(&self, ended: &Arc<RunningCompaction>, failure: Option<&Error>) {
+        let mut allowed = lock(&self.allowed);
+        *allowed = match (failure.map(Error::kind), *allowed) {
+            (None, _) => Allowed::All,
+            (Some(ErrorKind::OutOfSpace), Allowed::All) => Allowed::Freeing,
+            (Some(_), _) => Allowed::Nothing,
+        };
+        drop(allowed);
         lock(&self.running).retain(|it| !Arc::ptr_eq(it, ended));
     }
 
     /// Allows new compactions after a failure.
     pub(super) fn try_again(&self) {
-        self.has_failed.store(false, Ordering::Release);
+        *lock(&self.allowed) = Allowed::All;
     }
 
     /// Drops the compactions that no job is working on. Called when the jobs end.
@@ -209,6 +301,17 @@ impl Schedule {
 
     fn merges_level0(&self) -> bool {
         lock(&self.running).iter().any(|it| it.compaction.takes_level0())
+    }
+}
+
+/// Tells writers that wait for level 0 whether they wait in vain.
+fn note_nothing_to_do(tree: &Tree, lacks_room: bool) {
+    if lacks_room != tree.compaction_failure.get().is_some() {
+        let full = || {
+            let why = "the device has no room for a compaction; what frees space is still possible";
+            Error::io("lsm.compact", io::Error::new(io::ErrorKind::StorageFull, why))
+        };
+        tree.compaction_failure.set(tree, lacks_room.then(full));
     }
 }
 
@@ -225,7 +328,11 @@ impl RunningCompaction {
         let deletes_since = hints.filter_map(|hints| hints.deletes_since).min();
         let now = tree.clock.now();
         Self {
-            emptied: emptied_by(&tree.config, &compaction, writers_idle),
+            emptied: match compaction.purged_by {
+                // Moving values would take more space than the table.
+                Some(_) => HashSet::new(),
+                None => emptied_by(&tree.config, &compaction, writers_idle),
+            },
             inputs: compaction.as_table_set(),
             older: compaction.older(table_set),
             compaction,

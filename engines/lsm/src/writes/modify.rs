@@ -117,7 +117,8 @@ impl<'a> LockedKey<'a> {
     pub(super) fn commit(self, KeyChange { change, len }: KeyChange<'_>) -> Result<Written> {
         let unchanged = self.unchanged();
         // An absent key needs no delete. An expired entry is removed as such.
-        let change = (len.is_some() || self.current().is_some()).then_some(change);
+        let is_needed = len.is_some() || self.current().is_some() || self.may_return();
+        let change = is_needed.then_some(change);
         let changes: SmallVec<[_; 2]> = self.expiry().into_iter().chain(change).collect();
         if changes.is_empty() {
             return Ok(unchanged);
@@ -127,6 +128,14 @@ impl<'a> LockedKey<'a> {
         let (sequence, ticket) =
             self.tree.apply_update(self.writer, key, changes, durability, &counted)?;
         Ok(Written { sequence: Some(sequence), ticket: ticket.join(unchanged.ticket), ..unchanged })
+    }
+
+    /// Whether a crash may bring an absent key back although this delete is durable: a write that
+    /// is neither logged nor flushed may have removed it.
+    fn may_return(&self) -> bool {
+        self.newest.is_none()
+            && self.options.durability > Durability::Memory
+            && self.writer.last_volatile > self.view.flushed_sequence
     }
 
     /// The result if nothing is written. It waits until the writes that were read are durable.

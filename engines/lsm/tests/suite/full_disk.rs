@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_engine::{
-    Bulk, Checkpoint, Edit, Env, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvEngineExt, Parts,
-    Update, WriteOptions,
+    Bulk, Checkpoint, Edit, Entry, Env, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvEngineExt,
+    Parts, ReadOptions, Snapshots, Update, WriteOptions, shrinking,
 };
-use ferrokit_lsm::{LsmConfig, LsmEngine};
+use ferrokit_lsm::{CompactionStyle, LsmConfig, LsmEngine};
 use ferrokit_storage::Host;
 use ferrokit_storage::background::ThreadBackground;
 use ferrokit_storage::sim::SimMachine;
@@ -191,4 +191,151 @@ fn repeated_opening_does_not_grow_the_directory() {
     }
     assert_eq!(sizes[3].0, sizes[39].0, "{sizes:?}");
     assert!(sizes[39].1 <= sizes[3].1 + 8192, "{sizes:?}");
+}
+
+/// Lets the jobs find the writers idle, without a further write.
+fn rest(machine: &SimMachine, host: &Host, engine: &LsmEngine) {
+    for _ in 0..4 {
+        machine.clock().advance(Duration::from_secs(1));
+        // A simulation has no alarms. Reading the statistics wakes the jobs of a full device.
+        engine.stats();
+        host.settle();
+    }
+}
+
+fn refuses_writes(engine: &LsmEngine) -> bool {
+    let stats = engine.stats();
+    stats.get("device_full").unwrap() + stats.get("writes_blocked").unwrap() > 0
+}
+
+/// Bytes that do not compress.
+fn noise(seed: u32, len: usize) -> Vec<u8> {
+    let mut state = u64::from(seed) + 1;
+    let next = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 56) as u8
+    };
+    std::iter::repeat_with(next).take(len).collect()
+}
+
+/// A device that is full of tables which all overlap, so that merging them does not fit.
+fn full_of_overlapping_tables(config: LsmConfig) -> (SimMachine, Host, Arc<LsmEngine>, Vec<u32>) {
+    let machine = SimMachine::new(11);
+    let host = machine.host();
+    let engine = LsmEngine::open(&host, config).unwrap();
+    machine.set_capacity_bytes(1 << 20);
+    let put = |number: &u32| {
+        host.settle();
+        host.wait(engine.put(KS, &key(*number), &noise(*number, 2000), None, &SYNCED)).is_ok()
+    };
+    let numbers = (0_u32..).map(|number| number.wrapping_mul(2_654_435_761));
+    let numbers = numbers.take_while(put).collect();
+    assert!(refuses_writes(&engine));
+    (machine, host, engine, numbers)
+}
+
+#[test]
+fn removing_all_keys_frees_a_device_on_which_compactions_fail() {
+    for (is_clear, restarts) in [(true, false), (false, false), (false, true)] {
+        let config = LsmConfig { level0_slow_files: 4, ..config() };
+        let (machine, host, mut engine, _) = full_of_overlapping_tables(config.clone());
+        match is_clear {
+            true => host.wait(engine.clear_keyspace(KS, &SYNCED)).unwrap(),
+            false => host.wait(engine.delete_range(KS, &KeyRange::ALL, &SYNCED)).unwrap(),
+        };
+        if restarts {
+            drop(engine);
+            engine = LsmEngine::open(&host, config).unwrap();
+        }
+        rest(&machine, &host, &engine);
+        assert!(machine.used_bytes() < 400 << 10, "{} bytes are left", machine.used_bytes());
+        assert!(!refuses_writes(&engine));
+    }
+}
+
+#[test]
+fn removing_all_keys_frees_a_device_on_which_a_flush_fails() {
+    for is_clear in [true, false] {
+        let machine = SimMachine::new(12);
+        let host = machine.host();
+        let engine = LsmEngine::open(&host, config()).unwrap();
+        // The record fits, and a table with its value does not.
+        machine.set_capacity_bytes(800_000);
+        host.wait(engine.put(KS, b"k", &noise(1, 500_000), None, &SYNCED)).unwrap();
+        host.settle();
+        assert_eq!(engine.stats().get("sealed_memtables"), Some(1));
+        match is_clear {
+            true => host.wait(engine.clear_keyspace(KS, &SYNCED)).unwrap(),
+            false => host.wait(engine.delete_range(KS, &KeyRange::ALL, &SYNCED)).unwrap(),
+        };
+        rest(&machine, &host, &engine);
+        assert_eq!(engine.stats().get("sealed_memtables"), Some(0));
+        host.wait(engine.put(KS, b"new", &noise(2, 100_000), None, &SYNCED)).unwrap();
+        drop(engine);
+        let engine = LsmEngine::open(&host, config()).unwrap();
+        assert_eq!(host.wait(engine.get(KS, b"k")).unwrap(), None);
+    }
+}
+
+#[test]
+fn scattered_deletes_and_shrinking_puts_free_a_device_on_which_compactions_fail() {
+    for (compaction, is_put) in [(CompactionStyle::Leveled, true), (CompactionStyle::Tiered, false)]
+    {
+        let config = LsmConfig { compaction, ..config() };
+        let (machine, host, engine, numbers) = full_of_overlapping_tables(config.clone());
+        let before = machine.used_bytes();
+        for number in numbers.iter().step_by(2) {
+            let key = key(*number);
+            let write = async {
+                match is_put {
+                    true => engine.put(KS, &key, b"", None, &SYNCED).await,
+                    false => engine.delete(KS, &key, &SYNCED).await,
+                }
+            };
+            host.wait(shrinking(is_put, write)).unwrap();
+        }
+        rest(&machine, &host, &engine);
+        assert!(machine.used_bytes() < before * 4 / 5, "{} of {before}", machine.used_bytes());
+        assert!(!refuses_writes(&engine));
+        drop(engine);
+        let engine = LsmEngine::open(&host, config).unwrap();
+        for (index, number) in numbers.iter().enumerate() {
+            let removed = is_put.then(Vec::new);
+            let expected = if index % 2 == 0 { removed } else { Some(noise(*number, 2000)) };
+            assert_eq!(host.wait(engine.get(KS, &key(*number))).unwrap(), expected);
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_keeps_its_versions_on_a_full_device() {
+    let (machine, host, engine, numbers) = full_of_overlapping_tables(config());
+    let snapshot = host.wait(engine.snapshot()).unwrap();
+    for number in numbers.iter().step_by(2) {
+        host.wait(engine.delete(KS, &key(*number), &SYNCED)).unwrap();
+    }
+    rest(&machine, &host, &engine);
+    for number in numbers {
+        let mut value = Vec::new();
+        let mut copy = |entry: Entry<'_>| value = entry.value.to_vec();
+        host.wait(snapshot.get_with(KS, &key(number), &ReadOptions::default(), &mut copy)).unwrap();
+        assert_eq!(value, noise(number, 2000));
+    }
+    drop(snapshot);
+    rest(&machine, &host, &engine);
+    assert!(!refuses_writes(&engine));
+}
+
+#[test]
+fn puts_that_only_claim_to_shrink_leave_room_for_a_clear() {
+    let (machine, host, engine, _) = full_of_overlapping_tables(config());
+    let is_refused = |number| {
+        let value = noise(number, 2000);
+        let put = async { engine.put(KS, &key(number), &value, None, &SYNCED).await };
+        host.wait(shrinking(true, put)).is_err()
+    };
+    assert!((1..1000).any(is_refused));
+    host.wait(engine.clear_keyspace(KS, &SYNCED)).unwrap();
+    rest(&machine, &host, &engine);
+    assert!(!refuses_writes(&engine));
 }

@@ -65,3 +65,17 @@ fn a_cleared_keyspace_frees_its_space() {
     assert!(files <= 8, "{files} tables hold 100 small entries");
     host.wait(engine.close()).unwrap();
 }
+
+#[test]
+fn deletes_of_absent_keys_do_not_make_the_estimate_zero() {
+    let host = SimMachine::new(21).host();
+    let engine = LsmEngine::open(&host, LsmConfig::new("data")).unwrap();
+    let keyspace = KeyspaceId::DEFAULT;
+    let delete = |key: u8| host.wait(engine.delete(keyspace, &[key], &Default::default())).unwrap();
+    let len = || host.wait(engine.keyspace_len(keyspace)).unwrap().entries;
+    host.wait(engine.set(keyspace, &[9], b"value")).unwrap();
+    (0..5).for_each(|key| _ = delete(key));
+    assert_eq!(len(), 1);
+    delete(9);
+    assert_eq!(len(), 0);
+}
