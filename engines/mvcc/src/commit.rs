@@ -43,11 +43,14 @@ pub(crate) struct KeyWrite<'a> {
     /// The newest version, if it has been read.
     pub(crate) replaced: Option<Version>,
     pub(crate) is_replaced_needed: bool,
+    /// Whether the caller wrote a batch. An engine logs the deletes of a batch even if their keys
+    /// are absent, and so makes an earlier unlogged removal durable.
+    pub(crate) is_batched: bool,
 }
 
 impl<'a> KeyWrite<'a> {
     pub(crate) fn new(keyspace: KeyspaceId, key: &'a [u8], value: NewValue<'a>) -> Self {
-        Self { keyspace, key, value, replaced: None, is_replaced_needed: false }
+        Self { keyspace, key, value, replaced: None, is_replaced_needed: false, is_batched: false }
     }
 
     pub(crate) fn removes(&self) -> bool {
@@ -114,7 +117,7 @@ impl Core {
                     self.layout.encode(Header { timestamp, expire_at }, value, &mut buffer);
                 self.inner.put(keyspace, key, value, expire_at, &options).await?
             }
-            [KeyWrite { keyspace, key, value: NewValue::Deleted, .. }] => {
+            [KeyWrite { keyspace, key, value: NewValue::Deleted, is_batched: false, .. }] => {
                 self.inner.delete(keyspace, key, &options).await?
             }
             _ => Box::pin(self.write_batch(writes, timestamp, &options)).await?,

@@ -272,8 +272,10 @@ impl Core {
         writes.dedup_by_key(|(_, (keyspace, key, _))| (*keyspace, *key));
         // A feed reports them in the caller's order.
         writes.sort_unstable_by_key(|(place, _)| *place);
-        let write =
-            |(_, (keyspace, key, value))| KeyWrite::new(self.layout.inner(keyspace), key, value);
+        let write = |(_, (keyspace, key, value))| KeyWrite {
+            is_batched: true,
+            ..KeyWrite::new(self.layout.inner(keyspace), key, value)
+        };
         writes.into_iter().map(write).collect()
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct PendingEdit {
 }
 
 /// Identifies one write among all writes of a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct WriteStamp(u64);
 
 /// The writes of a transaction that are not committed yet.
@@ -60,6 +60,7 @@ pub struct Overlay {
     pub(crate) new_collections: BTreeSet<CollectionId>,
     /// The collections that lose their heads when an optimistic transaction commits.
     pub(crate) suspects: Vec<CollectionId>,
+    pub(crate) growth: crate::collection::Growth,
     events: Vec<(Event, KeyspaceId, Box<[u8]>)>,
     last_write: WriteStamp,
     /// Why a command stopped between two of its writes. The commit then fails.
@@ -193,6 +194,7 @@ impl Overlay {
         for (event, keyspace, key) in self.events.drain(..) {
             store.tell_event(event, keyspace, &key);
         }
+        self.growth = Default::default();
         Ok(())
     }
 
@@ -228,11 +230,17 @@ impl Overlay {
         let _under_way = store
             .stripes
             .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));
-        // The overlay has edits only if the engine takes them.
-        let written = match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0) {
-            Some(batches) => batches.write_edits(&batch, &options).await?,
-            None => store.engine().write(&batch.writes, &options).await?,
+        let stored = self.written().filter(|it| it.value.is_some() || it.edit.is_some());
+        let stored = stored.filter(|it| it.collection().is_none()).filter_map(|it| it.stamp);
+        let shrinks = self.growth.only_removes(stored);
+        let write = async {
+            // The overlay has edits only if the engine takes them.
+            match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0) {
+                Some(batches) => batches.write_edits(&batch, &options).await,
+                None => store.engine().write(&batch.writes, &options).await,
+            }
         };
+        let written = ferrokit_engine::shrinking(shrinks, write).await?;
         tally.join(written.ticket);
         Ok(())
     }

@@ -1,8 +1,11 @@
 //! The commit of a [`Collection`]: its changes become one write of the engine, or part of a
 //! transaction.
 
+use std::pin::pin;
+
 use ferrokit_engine::{
-    Edit, EditBatch, Error, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions, Written,
+    Edit, EditBatch, Error, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions,
+    Written, shrinking,
 };
 
 use super::Collection;
@@ -48,7 +51,9 @@ impl Collection<'_> {
         if self.db.overlay.is_some() || self.has_new_id {
             Box::pin(self.write_by_overlay()).await?;
         } else {
-            self.write_directly(pages).await?;
+            // The delete of a head needs no mark.
+            let shrinks = !is_removed && self.resize().is_removal;
+            shrinking(shrinks, pin!(self.write_directly(pages))).await?;
             store.tell_edited(self.db.keyspace, key, self.db.client);
         }
         self.db.tally.changes += 1;
@@ -130,6 +135,7 @@ impl Collection<'_> {
     /// in any case, because that can write more pages than one batch holds.
     async fn write_by_overlay(&mut self) -> Result<()> {
         let (store, id) = (self.db.store, self.draft.header.id);
+        let resize = self.resize();
         let (mut callers, mut own) = (self.db.overlay.take(), Overlay::default());
         let overlay = callers.as_deref_mut().unwrap_or(&mut own);
         if self.has_new_id && self.keeps_pages() {
@@ -138,6 +144,8 @@ impl Collection<'_> {
         }
         self.for_each_page_write(|write| write.add_to_overlay(store, overlay));
         self.head_write().add_to_overlay(store, overlay);
+        let head = overlay.stamp(self.db.keyspace, self.key);
+        overlay.growth.add(resize, head);
         self.db.overlay = callers;
         own.write_out(store, &self.db.write_options(), self.db.client, self.db.tally).await
     }

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use ferrokit_engine::{Edit, EditBatch, Splices};
 
+use super::growth::Size;
 use super::header::Header;
 use super::pages::PageNumber;
 use crate::events::Event;
@@ -111,6 +112,8 @@ pub(super) struct Draft {
     /// The head still begins with its old header, of this length.
     pub(super) header_len: usize,
     pub(super) head: Buffer,
+    /// The size of the collection when it was opened.
+    pub(super) size_before: Size,
     /// The number of each page. `buffers` may have more entries, which are spare.
     numbers: Vec<PageNumber>,
     pub(super) buffers: Vec<Buffer>,

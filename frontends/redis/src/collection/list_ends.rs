@@ -4,8 +4,9 @@
 //! draft. Whatever needs a page, or makes or removes the list, is left to [`Deque`](super::Deque).
 
 use std::ops::Range;
+use std::pin::pin;
 
-use ferrokit_engine::{Edit, Parts, Span, Update};
+use ferrokit_engine::{Edit, Parts, Span, Update, shrinking};
 
 use super::deque::{self, End};
 use super::element::{Element, Encoded, elements};
@@ -58,7 +59,7 @@ impl Db<'_> {
             head.splice(store, section, range, &[], edit);
             Some(Encoded::from_slice(popped.value))
         };
-        self.edit_head(key, POPPED_FROM, pop).await
+        shrinking(true, pin!(self.edit_head(key, POPPED_FROM, pop))).await
     }
 
     /// Edits the head of a list, unless `change` returns `None`.

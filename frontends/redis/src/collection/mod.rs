@@ -14,6 +14,7 @@ mod commit;
 mod deque;
 mod draft;
 mod element;
+mod growth;
 mod header;
 mod list_ends;
 mod orphan;
@@ -36,6 +37,8 @@ pub(crate) use self::deque::Deque;
 pub use self::deque::End;
 use self::draft::{Change, Draft, Place};
 pub(crate) use self::element::{Element, push_number, take_number};
+pub(crate) use self::growth::Growth;
+use self::growth::Size;
 pub(crate) use self::header::{CollectionId, Encoding, Header};
 pub(crate) use self::pages::{OWNERS, id_of};
 pub(crate) use self::paging::Paging;
@@ -197,11 +200,13 @@ impl<'c> Collection<'c> {
             return Err(self.damaged());
         }
         self.draft.header_len = self.draft.head.bytes.len() - contents.len();
+        self.draft.size_before = Size::of(&header, self.kind);
         self.draft.header = header;
         Ok(())
     }
 
     fn clear_head(&mut self) {
+        self.draft.size_before = Size::default();
         self.draft.head.reset(&[], Change::Replaced);
         (self.draft.header, self.draft.header_len) = (Header::default(), 0);
     }

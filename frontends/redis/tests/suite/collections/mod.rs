@@ -4,8 +4,10 @@
 
 mod crashes;
 mod format;
+mod full_device;
 mod history;
 mod space;
+mod unlogged;
 
 use ferrokit_engine::{KeyspaceId, SweepCursor};
 use ferrokit_redis::{ClientId, Db, Result, Store, Tally};
