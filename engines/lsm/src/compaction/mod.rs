@@ -86,10 +86,8 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
         return JobProgress::More;
     }
     tree.compaction_failure.set(tree, None);
-    if tree.flush_failure.get().is_some() || !tree.core.log().reserve().is_whole() {
-        // The compaction may have made space for the flush, and fewer tables need less reserve.
-        tree.jobs.wake_flush();
-    }
+    // The compaction may have made space for a failed flush, and the reserve follows the tables.
+    tree.jobs.wake_flush();
     // Other jobs may have waited for the tables of this compaction.
     tree.jobs.wake_compact();
     JobProgress::More
