@@ -51,9 +51,7 @@ impl Collection<'_> {
         if self.db.overlay.is_some() || self.has_new_id {
             Box::pin(self.write_by_overlay()).await?;
         } else {
-            // The delete of a head needs no mark.
-            let shrinks = !is_removed && self.resize().is_removal;
-            shrinking(shrinks, pin!(self.write_directly(pages))).await?;
+            self.write_directly(pages).await?;
             store.tell_edited(self.db.keyspace, key, self.db.client);
         }
         self.db.tally.changes += 1;
@@ -158,10 +156,14 @@ impl Collection<'_> {
                 (store.logged(&options), Some(store.paging.exclude_readers(id).await));
         }
         let _under_way = store.stripes.write_claimed([(self.hash, keyspace, self.key)]);
+        // The delete of a head needs no mark.
+        let shrinks = self.draft.head.change != Change::Removed && self.resize().is_removal;
         let written = match (self.draft.head.change, pages) {
             (Change::None, 0) => None,
-            (_, 0) => Some(self.head_write().alone(store, &options).await?),
-            _ => self.write_batch(&options).await?,
+            (_, 0) => {
+                Some(shrinking(shrinks, pin!(self.head_write().alone(store, &options))).await?)
+            }
+            _ => shrinking(shrinks, pin!(self.write_batch(&options))).await?,
         };
         written.into_iter().for_each(|written| self.db.tally.join(written.ticket));
         if let Some(at) = self.expire_at.filter(|_| self.draft.head.change != Change::Removed) {
