@@ -1,10 +1,14 @@
 //! Databases, each of which is a keyspace of the engine: SELECT, SWAPDB, FLUSHDB and others.
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_redis::Db;
 
 use super::table::{CommandInfo, category, flag};
 use super::{Context, Handler, Outcome, Refusal};
 use crate::resp::parse_integer;
+
+/// A database is counted if its keys take at most this much memory: about 4,000 short ones.
+const COUNTED_BYTES_MAX: usize = 128 << 10;
 
 const FLUSH: CommandInfo = CommandInfo {
     arity: -1,
@@ -112,7 +116,18 @@ pub(super) async fn flush_all(cx: &mut Context<'_>) -> Outcome {
 }
 
 pub(super) async fn db_size(cx: &mut Context<'_>) -> Outcome {
-    let len = cx.db.len().await?;
-    cx.reply.integer(i64::try_from(len.entries).unwrap_or(i64::MAX));
+    let keys = count_keys(&mut cx.db).await?;
+    cx.reply.integer(i64::try_from(keys).unwrap_or(i64::MAX));
     Ok(())
+}
+
+/// The number of keys. If an ordered engine only estimates it, a small database is counted here,
+/// which costs the writes nothing. A hashed engine would have to visit all databases for that.
+pub(super) async fn count_keys(db: &mut Db<'_>) -> Result<u64, Refusal> {
+    let len = db.len().await?;
+    if len.exact || len.entries == 0 || db.store().engine().as_ordered().is_none() {
+        return Ok(len.entries);
+    }
+    let keys = db.keys(b"*", COUNTED_BYTES_MAX).await?;
+    Ok(keys.map_or(len.entries, |keys| keys.len() as u64))
 }

@@ -6,7 +6,8 @@ use crate::support::{Client, TestServer, on_each_engine, request, sleep};
 fn script(steps: &[(&str, &str)]) {
     on_each_engine(|server| {
         let mut client = server.client();
-        let is_exact = server.server.engine().capabilities().exact_len;
+        let engine = server.server.engine();
+        let is_exact = engine.capabilities().exact_len || engine.as_ordered().is_some();
         for (words, reply) in steps {
             if *words == "DBSIZE" && !is_exact {
                 println!("DBSIZE is an estimate on this engine: {:?}", client.ask(words));
@@ -24,6 +25,17 @@ const NOT_AN_INTEGER: &str = "-ERR value is not an integer or out of range\r\n";
 
 fn arity(name: &str) -> String {
     format!("-ERR wrong number of arguments for '{name}' command\r\n")
+}
+
+#[test]
+fn dbsize_counts_an_overwritten_key_once_and_an_absent_one_not_at_all() {
+    script(&[
+        ("SET a 1", OK),
+        ("SET a 2", OK),
+        ("SET b 1", OK),
+        ("DEL c d e", ":0\r\n"),
+        ("DBSIZE", ":2\r\n"),
+    ]);
 }
 
 #[test]

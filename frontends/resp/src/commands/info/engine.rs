@@ -5,6 +5,7 @@ use std::time::Duration;
 use ferrokit_engine::KeyspaceId;
 use ferrokit_redis::expiry::ExpiryFigures;
 
+use super::super::databases::count_keys;
 use super::super::{Context, Outcome};
 use super::Text;
 use crate::saves::History;
@@ -102,13 +103,13 @@ pub(super) fn engine(cx: &Context<'_>, out: &mut Text) {
 pub(super) async fn keyspace(cx: &mut Context<'_>, out: &mut Text) -> Outcome {
     out.section("Keyspace");
     for id in 0..cx.shared.store.databases() {
-        let len = cx.db.at(KeyspaceId(id)).len().await?;
-        if len.entries > 0 {
+        let len = count_keys(&mut cx.db.at(KeyspaceId(id))).await?;
+        if len > 0 {
             let ExpiryFigures { keys, mean_ttl_ms } =
                 cx.shared.store.expiry_figures(KeyspaceId(id));
             out.field(
                 &format!("db{id}"),
-                format_args!("keys={},expires={keys},avg_ttl={mean_ttl_ms}", len.entries),
+                format_args!("keys={len},expires={keys},avg_ttl={mean_ttl_ms}"),
             );
         }
     }
