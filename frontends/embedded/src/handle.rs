@@ -13,6 +13,7 @@ use ferrokit_storage::Background;
 use ferrokit_transact::RetryPolicy;
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::take::{PutBacks, Unread};
 use crate::upkeep::Upkeep;
 use crate::watch::Watches;
 
@@ -22,6 +23,7 @@ macro_rules! run {
     ($kv:expr, $db:ident => $operation:expr) => {{
         let kv: &$crate::Ferrokit = $kv;
         kv.shared.store.pause().await;
+        kv.wait_for_put_backs(&[]).await;
         let mut tally = ferrokit_redis::Tally::default();
         let outcome = {
             #[allow(unused_mut, reason = "as the operation needs it")]
@@ -42,6 +44,8 @@ pub(crate) struct Shared {
     pub(crate) transaction_age_max: Option<Duration>,
     pub(crate) watches: Arc<Watches>,
     pub(crate) upkeep: Upkeep,
+    pub(crate) put_backs: PutBacks,
+    pub(crate) unread: Unread,
     /// Set when the store is closed, which ends waiting operations.
     pub(crate) closed: OnceCell<()>,
 }
@@ -56,7 +60,9 @@ pub(crate) struct Shared {
 ///
 /// # Cancellation
 /// A future of this crate can be dropped at any point. A write that was running has then taken
-/// effect as a whole or not at all, and blocks no other operation.
+/// effect as a whole or not at all, and blocks no other operation. A read changes nothing. An
+/// operation that removes something in order to return it, such as a pop, is
+/// [cancel-safe](crate::collections#cancellation): it puts that back.
 #[derive(Clone)]
 pub struct Ferrokit {
     pub(crate) shared: Arc<Shared>,
@@ -95,6 +101,8 @@ impl Ferrokit {
             transaction_age_max,
             watches,
             upkeep,
+            put_backs: PutBacks::default(),
+            unread: Unread::default(),
             closed: OnceCell::new(),
         });
         Self { shared, keyspace: KeyspaceId::DEFAULT, durability: None }
@@ -237,6 +245,7 @@ impl Ferrokit {
     /// Closes the store for all its handles. On completion, all writes at [`Durability::Os`] and
     /// above are on the device, and the directory can be opened again. Later operations return
     /// `Closed`, as do waiting ones, and watches end. Closing twice is not an error.
+    /// A pop that has not returned yet puts its elements back, and returns `Closed`.
     ///
     /// If the last handle is dropped without closing, the effect on durability is that of a crash
     /// of the process: every write keeps the durability that it had.
@@ -244,11 +253,13 @@ impl Ferrokit {
     /// # Errors
     /// The engine's errors. Completed writes keep their durability.
     pub async fn close(&self) -> Result<()> {
-        self.shared.upkeep.stop();
         _ = self.shared.closed.set(()).await;
+        let put_back = self.put_back_all().await;
+        self.shared.upkeep.stop();
         let closed = self.engine().close().await;
         self.shared.watches.close();
-        Ok(closed?)
+        closed?;
+        put_back
     }
 
     /// A view of the database for one operation.

@@ -24,6 +24,7 @@
 //! | [`handle`] | [`Ferrokit`]: the handle of a database |
 //! | `strings`, `keys` | its operations on strings, and on keys of any type |
 //! | [`collections`] | handles of lists, hashes, sets, sorted sets and streams |
+//! | `take` | pops, moves and group reads that put their elements back if they are dropped |
 //! | `pages`, `upkeep` | the pages of large collections: checks at opening, deletion in the background |
 //! | [`scan`], [`sweep`] | [`Scan`], [`Keys`]: streams over keys, ordered and unordered |
 //! | [`batch`], [`transaction`] | [`Batch`], [`Transaction`]: atomic changes of several keys |
@@ -71,6 +72,7 @@ pub mod scan;
 pub mod snapshot;
 mod strings;
 pub mod sweep;
+mod take;
 pub mod transaction;
 mod upkeep;
 pub mod watch;

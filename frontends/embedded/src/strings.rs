@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ferrokit_redis::Tally;
 
 use crate::error::Result;
 use crate::handle::{Ferrokit, run};
 use crate::operations;
 use crate::options::{SetOptions, SetOutcome, Swap, Update, after};
+use crate::take::{Kind, Take};
 
 impl Ferrokit {
     /// The value of a key.
@@ -67,12 +69,18 @@ impl Ferrokit {
         run!(self, db => operations::set_with(&mut db, key.as_ref(), value.as_ref(), options))
     }
 
-    /// Removes a key, and returns its value.
+    /// Removes a key, and returns its value. If the future is
+    /// [dropped](crate::collections#cancellation), the key keeps its value.
     ///
     /// # Errors
     /// `WrongType`; those of the engine.
     pub async fn get_del(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
-        run!(self, db => operations::get_del(&mut db, key.as_ref()))
+        self.shared.store.pause().await;
+        let take = Take::new(operations::owned(key.as_ref()), Kind::String, 1);
+        let mut tally = Tally::default();
+        let outcome = self.attempt(&take, false, &mut tally).await;
+        let taken = self.hand_over(&take, tally, outcome).await?;
+        Ok(taken.and_then(|mut taken| taken.values.pop()))
     }
 
     /// The values of several keys at one moment. `None` for those that are absent or do not hold a

@@ -6,11 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_redis::keys::ExpireConditions;
 use ferrokit_redis::{ClientId, Db, KeySet, Tally};
+use smallvec::SmallVec;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::handle::Ferrokit;
 use crate::operations;
 use crate::options::{SetOptions, SetOutcome, Ttl, Update, after};
+use crate::take::OpenLock;
 
 /// Several locked keys. No other writer changes them until the transaction commits or is dropped.
 /// It sees its own writes; others see all of them at once, or none.
@@ -28,8 +30,9 @@ pub struct Transaction<'a> {
     pub(crate) inner: ferrokit_redis::Transaction<'a>,
     /// Sorted.
     pub(crate) keys: Vec<Bytes>,
-    /// Moves between collections that may have written only one of the two.
-    pub(crate) unfinished_moves: AtomicUsize,
+    /// Operations that may have made only some of their writes, or have not returned what they took.
+    pub(crate) unfinished: AtomicUsize,
+    _open: OpenLock<'a>,
 }
 
 /// Runs one operation on a key inside a transaction.
@@ -76,13 +79,16 @@ impl Ferrokit {
             keys.into_iter().map(|key| Bytes::copy_from_slice(key.as_ref())).collect();
         keys.sort_unstable();
         keys.dedup();
-        let locked = KeySet::of(keys.iter().map(|key| (self.keyspace, &key[..])));
+        let names: SmallVec<[&[u8]; 4]> = keys.iter().map(|key| &key[..]).collect();
+        self.wait_for_put_backs(&names).await;
+        let locked = KeySet::of(names.into_iter().map(|key| (self.keyspace, key)));
         let begun = ferrokit_redis::Transaction::begin(&self.shared.store, locked).await;
         Transaction {
             kv: self,
             inner: begun.with_durability(self.durability()),
             keys,
-            unfinished_moves: AtomicUsize::new(0),
+            unfinished: AtomicUsize::new(0),
+            _open: self.shared.put_backs.open_lock(),
         }
     }
 }
@@ -102,11 +108,14 @@ impl Transaction<'_> {
     /// # Errors
     /// `InvalidArgument` if the writes exceed the engine's largest batch, and `Unsupported`:
     /// nothing was written. After other errors of the engine, either all writes took effect or
-    /// none. `Refused`, with nothing written, if a move between collections was cancelled or failed
-    /// in the engine.
+    /// none. `Refused`, with nothing written, if an operation with several writes, such as a move,
+    /// was dropped or failed in the engine.
     pub async fn commit(self) -> Result<()> {
-        if self.unfinished_moves.into_inner() > 0 {
-            return Err(Error::new(ErrorKind::Refused, "a move of the transaction did not finish"));
+        if self.unfinished.into_inner() > 0 {
+            return Err(Error::new(
+                ErrorKind::Refused,
+                "an operation of the transaction did not finish",
+            ));
         }
         let mut tally = Tally::default();
         let outcome = self.inner.commit(ClientId::default(), &mut tally).await;

@@ -3,17 +3,21 @@
 //! The job starts with the first write of a collection, or when a store is opened that has had
 //! pages. So a store of strings has no thread for it.
 //!
+//! The job also runs *errands*: futures that must go on although no caller polls them.
+//!
 //! Operations wake the job; it has no timer. An idle store needs no more space and should cost
 //! nothing, and on a simulated machine each sleep would advance the clock.
 
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_redis::Store;
 use ferrokit_storage::{Background, JobHandle, Progress};
+
+use crate::collections::Boxed;
 
 /// The time between two searches for pages whose key was overwritten or has expired.
 const PERIOD_MS: u64 = 100;
@@ -23,12 +27,16 @@ const ENTRIES_PER_CYCLE: usize = 16;
 /// The future that the job polls, and the waker that runs the job again.
 type Task = (Pin<Box<dyn Future<Output = ()> + Send>>, Waker);
 
+/// The unfinished errands. `None` once the job has stopped.
+struct Errands(Mutex<Option<Vec<Boxed<'static, ()>>>>);
+
 pub(crate) struct Upkeep {
     cycles: Arc<Cycles>,
     background: Arc<dyn Background>,
     /// `None` if the store was closed before the job began.
     job: OnceLock<Option<Arc<JobHandle>>>,
     task: Arc<Mutex<Option<Task>>>,
+    errands: Arc<Errands>,
     /// When the next search is due, on the monotonic clock.
     due_at_ms: AtomicU64,
 }
@@ -52,6 +60,7 @@ impl Upkeep {
             background,
             job: OnceLock::new(),
             task: Arc::default(),
+            errands: Arc::new(Errands(Mutex::new(Some(Vec::new())))),
             due_at_ms: AtomicU64::new(0),
         }
     }
@@ -68,11 +77,15 @@ impl Upkeep {
             return;
         }
         let task = Arc::clone(&self.task);
+        let errands = Arc::clone(&self.errands);
         let step = move || {
-            if let Some((future, waker)) = &mut *task.lock().unwrap_or_else(PoisonError::into_inner)
-            {
-                _ = future.as_mut().poll(&mut Context::from_waker(waker));
-            }
+            let mut task = task.lock().unwrap_or_else(PoisonError::into_inner);
+            let Some((future, waker)) = &mut *task else { return Progress::Idle };
+            _ = future.as_mut().poll(&mut Context::from_waker(waker));
+            let waker = waker.clone();
+            // An errand may drop the last handle, and stopping the job then takes this lock.
+            drop(task);
+            errands.poll(&waker);
             Progress::Idle
         };
         let Ok(job) = self.background.register("ferrokit-upkeep", Box::new(step)) else { return };
@@ -83,6 +96,28 @@ impl Upkeep {
             job.wake();
             Some(job)
         });
+    }
+
+    /// Gives the job an errand. If the store is closed, the errand is dropped.
+    pub(crate) fn spawn(&self, errand: Boxed<'static, ()>) {
+        self.errands.add(vec![errand]);
+        self.start();
+        if let Some(Some(job)) = self.job.get() {
+            job.wake();
+        }
+    }
+
+    /// Starts the job, and returns whether the machine could.
+    pub(crate) fn try_start(&self) -> bool {
+        self.start();
+        self.job.get().is_some()
+    }
+
+    /// Polls the errands for a caller that waits for one, if the machine has refused the job.
+    pub(crate) fn stand_in(&self, waker: &Waker) {
+        if self.job.get().is_none() {
+            self.errands.poll(waker);
+        }
     }
 
     /// Wakes a job that has been started, if it has work or a search is due.
@@ -103,6 +138,8 @@ impl Upkeep {
 
     /// Ends the job, so that it no longer keeps the engine and its directory open.
     pub(crate) fn stop(&self) {
+        let errands = self.errands.lock().take();
+        drop(errands);
         let Some(job) = self.job.get_or_init(|| None) else { return };
         job.stop();
         self.task.clear_poison();
@@ -116,6 +153,26 @@ impl Upkeep {
 impl Drop for Upkeep {
     fn drop(&mut self) {
         self.stop();
+    }
+}
+
+impl Errands {
+    fn lock(&self) -> MutexGuard<'_, Option<Vec<Boxed<'static, ()>>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn add(&self, mut errands: Vec<Boxed<'static, ()>>) {
+        if let Some(unfinished) = &mut *self.lock() {
+            unfinished.append(&mut errands);
+        }
+    }
+
+    /// Polls without the lock, because an errand may cause another.
+    fn poll(&self, waker: &Waker) {
+        let mut errands = self.lock().as_mut().map(std::mem::take).unwrap_or_default();
+        let mut cx = Context::from_waker(waker);
+        errands.retain_mut(|errand| errand.as_mut().poll(&mut cx).is_pending());
+        self.add(errands);
     }
 }
 

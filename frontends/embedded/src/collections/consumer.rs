@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_redis::Awaited;
 use ferrokit_redis::streams::{ClaimOptions, ConsumerName, EntryRef, GroupRead, ReadItem};
 
 use super::target::{Target, on};
-use super::wait::{AT_ONCE, Wait, until_some};
+use super::wait::AT_ONCE;
 use super::{StreamEntry, StreamId};
 use crate::Result;
+use crate::take::{Kind, Reader};
 
 /// A reader in a [`Group`](super::Group), with the errors of that. The entries that it gets are
 /// pending until they are [acknowledged](super::Group::ack).
@@ -22,27 +22,45 @@ pub struct Consumer<'a> {
 
 impl Consumer<'_> {
     /// Takes up to `count` entries that the group has not delivered yet.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, this consumer's next read
+    /// outside a transaction returns the entries. After a restart, use
+    /// [`read_pending`](Self::read_pending).
     pub async fn read(&self, count: usize) -> Result<Vec<StreamEntry>> {
-        self.deliver(None, count, AT_ONCE).await
+        self.wait_read(count, AT_ONCE).await
     }
 
     /// Like [`read`](Self::read), but [waits](super#waiting) for an entry. Removing the group or
     /// the stream ends the wait with `NoSuchGroup`.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, this consumer's next read
+    /// outside a transaction returns the entries. After a restart, use
+    /// [`read_pending`](Self::read_pending).
     pub async fn wait_read(
         &self,
         count: usize,
         timeout: Option<Duration>,
     ) -> Result<Vec<StreamEntry>> {
-        self.deliver(None, count, if count == 0 { AT_ONCE } else { timeout }).await
+        let reader = Reader { group: self.group.clone(), consumer: self.name.clone() };
+        let timeout = if count == 0 { AT_ONCE } else { timeout };
+        Ok(self.stream.take(Kind::Entries(reader), count, timeout).await?.entries)
     }
 
     /// Delivers again up to `count` of this consumer's pending entries that follow an id. Use it
-    /// after a restart or a cancelled read, beginning with [`StreamId::MIN`].
+    /// after a restart, beginning with [`StreamId::MIN`]. If the future is dropped, the entries stay
+    /// pending, and the same call returns them.
     pub async fn read_pending(&self, after: StreamId, count: usize) -> Result<Vec<StreamEntry>> {
-        self.deliver(Some(after), count, AT_ONCE).await
+        let read = GroupRead { name: self.name(), count, skips_pending: false, is_retry: false };
+        let mut entries = Vec::new();
+        let mut keep = |item: ReadItem<'_>| entries.extend(StreamEntry::of_item(item));
+        on!(self.stream, |db, key| db.stream_read_group(&[key], &[Some(after)], read, &mut keep))?;
+        Ok(entries)
     }
 
     /// Takes over those of these pending entries whose last delivery is at least `idle_min` ago.
+    ///
+    /// If the future is dropped, the entries stay pending, perhaps for this consumer. A claim finds
+    /// them again when they have been idle for `idle_min`.
     pub async fn claim(
         &self,
         ids: impl IntoIterator<Item = StreamId> + Send,
@@ -57,6 +75,9 @@ impl Consumer<'_> {
     /// Takes over up to `count` pending entries whose last delivery is at least `idle_min` ago. The
     /// result is empty only if there are none. Entries that the stream has lost cease to be
     /// pending.
+    ///
+    /// If the future is dropped, the entries stay pending, perhaps for this consumer. A claim finds
+    /// them again when they have been idle for `idle_min`.
     pub async fn claim_idle(&self, count: usize, idle_min: Duration) -> Result<Vec<StreamEntry>> {
         let (name, options) = (self.name(), idle_for(idle_min));
         let (mut next_id, mut entries) = ((count > 0).then_some(StreamId::MIN), Vec::new());
@@ -76,24 +97,6 @@ impl Consumer<'_> {
 
     fn name(&self) -> ConsumerName<'_> {
         ConsumerName { group: &self.group, consumer: &self.name }
-    }
-
-    async fn deliver(
-        &self,
-        after: Option<StreamId>,
-        count: usize,
-        timeout: Option<Duration>,
-    ) -> Result<Vec<StreamEntry>> {
-        let (keys, mut entries) = ([&self.stream.key[..]], Vec::new());
-        let mut keep = |item: ReadItem<'_>| entries.extend(StreamEntry::of_item(item));
-        let mut read =
-            GroupRead { name: self.name(), count, skips_pending: false, is_retry: false };
-        until_some!(self.stream, Wait::new(&keys, Awaited::AnyWrite, timeout), |db, _| async {
-            let streams = db.stream_read_group(&keys, &[after], read, &mut keep).await?;
-            read.is_retry = true;
-            Ok((streams > 0).then_some(()))
-        })?;
-        Ok(entries)
     }
 }
 

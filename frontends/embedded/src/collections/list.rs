@@ -4,15 +4,16 @@ use std::ops::{Range, RangeBounds};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ferrokit_redis::End;
 use ferrokit_redis::lists::ListSearch;
-use ferrokit_redis::{Awaited, End, Type};
 
 use super::elements::{Cursor, Elements, half_open};
-use super::target::{Target, boxed, on};
-use super::wait::{AT_ONCE, Wait, until_some};
+use super::target::{Target, on};
+use super::wait::AT_ONCE;
 use super::{signed, slices};
 use crate::Result;
 use crate::operations::owned;
+use crate::take::{Kind, Take};
 
 /// A sequence that grows and shrinks at both ends. A negative index counts from the back: -1 is the
 /// last element. The [module](super) describes errors, waiting and cancellation.
@@ -46,34 +47,44 @@ impl<'a> List<'a> {
     }
 
     /// Removes and returns the first element.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the element stays in the list.
     pub async fn pop_front(&self) -> Result<Option<Bytes>> {
         Ok(self.pop_many(End::Front, 1).await?.pop())
     }
 
     /// Removes and returns the last element.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the element stays in the list.
     pub async fn pop_back(&self) -> Result<Option<Bytes>> {
         Ok(self.pop_many(End::Back, 1).await?.pop())
     }
 
     /// Removes and returns up to `count` elements, from an end inwards.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the elements stay in the list.
     pub async fn pop_many(&self, end: End, count: usize) -> Result<Vec<Bytes>> {
-        let mut popped = Vec::new();
-        on!(self.0, |db, key| db.list_pop(key, end, count, &mut |it| popped.push(owned(it))))?;
-        Ok(popped)
+        Ok(self.0.take(Kind::List(end), count, AT_ONCE).await?.values)
     }
 
     /// Like [`pop_front`](Self::pop_front), but [waits](super#waiting) for an element.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the element stays in the list.
     pub async fn wait_pop_front(&self, timeout: Option<Duration>) -> Result<Option<Bytes>> {
-        Ok(self.pop_first(&[self.key()], End::Front, timeout).await?.map(|(_, element)| element))
+        Ok(self.0.take(Kind::List(End::Front), 1, timeout).await?.values.pop())
     }
 
     /// Like [`pop_back`](Self::pop_back), but [waits](super#waiting) for an element.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the element stays in the list.
     pub async fn wait_pop_back(&self, timeout: Option<Duration>) -> Result<Option<Bytes>> {
-        Ok(self.pop_first(&[self.key()], End::Back, timeout).await?.map(|(_, element)| element))
+        Ok(self.0.take(Kind::List(End::Back), 1, timeout).await?.values.pop())
     }
 
     /// Pops from this list, or else from the first of `others` that has an element, and
     /// [waits](super#waiting) if all are empty. Returns the list's key and the element.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the element stays in the list.
     pub async fn wait_pop_any(
         &self,
         others: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
@@ -82,12 +93,16 @@ impl<'a> List<'a> {
     ) -> Result<Option<(Bytes, Bytes)>> {
         let others = Vec::from_iter(others);
         let keys = self.0.with(&others)?;
-        let popped = self.pop_first(&keys, end, timeout).await?;
-        Ok(popped.map(|(index, element)| (owned(keys[index]), element)))
+        let others = keys[1..].iter().map(|key| owned(key)).collect();
+        let take = Take { others, ..Take::new(self.key().clone(), Kind::List(end), 1) };
+        let mut taken = self.0.take_any(take, timeout).await?;
+        Ok(taken.values.pop().map(|element| (owned(keys[taken.key_index]), element)))
     }
 
     /// Moves the element at the end `from` to the end `to` of a list, which may be this one, and
     /// returns it.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the element stays in this list.
     pub async fn move_to(
         &self,
         destination: impl AsRef<[u8]> + Send,
@@ -98,6 +113,8 @@ impl<'a> List<'a> {
     }
 
     /// Like [`move_to`](Self::move_to), but [waits](super#waiting) for an element.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the element stays in this list.
     pub async fn wait_move_to(
         &self,
         destination: impl AsRef<[u8]> + Send,
@@ -105,12 +122,8 @@ impl<'a> List<'a> {
         to: End,
         timeout: Option<Duration>,
     ) -> Result<Option<Bytes>> {
-        let (keys, to) = ([&self.key()[..]], (self.0.admit(destination.as_ref())?, to));
-        let wait = Wait::new(&keys, Awaited::Type(Type::List), timeout);
-        let moved = until_some!(self.0, wait, |db, key| self
-            .0
-            .moving(boxed(db.list_move((key, from), to))))?;
-        Ok(moved.map(Bytes::from))
+        let destination = owned(self.0.admit(destination.as_ref())?);
+        Ok(self.0.take(Kind::Move { destination, from, to }, 1, timeout).await?.values.pop())
     }
 
     /// The element at an index.
@@ -166,17 +179,6 @@ impl<'a> List<'a> {
     /// Like [`range`](Self::range) on the reversed list: index 0 is the last element.
     pub fn rev_range(&self, indexes: impl RangeBounds<usize>) -> Elements<'a, Bytes> {
         Elements::new(&self.0, Indexes(half_open(indexes), End::Back))
-    }
-
-    async fn pop_first(
-        &self,
-        keys: &[&[u8]],
-        end: End,
-        timeout: Option<Duration>,
-    ) -> Result<Option<(usize, Bytes)>> {
-        let wait = Wait::new(keys, Awaited::Type(Type::List), timeout);
-        let popped = until_some!(self.0, wait, |db, _| db.list_pop_first(keys, end, 1))?;
-        Ok(popped.and_then(|(index, mut elements)| Some((index, elements.pop()?.into()))))
     }
 }
 

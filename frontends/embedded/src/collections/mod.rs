@@ -39,19 +39,30 @@
 //! - A transaction sees no other writer of the key. So inside one the call tries once, and returns.
 //!
 //! # Cancellation
-//! A future that is dropped while it waits for an element takes nothing, and the next waiter moves
-//! up. A future that is dropped while its write is being applied or made durable may have taken its
-//! element without returning it:
+//! Every future can be dropped, as by `select!` or by an executor's timeout. A dropped read changes
+//! nothing, and a dropped write has taken effect as a whole or not at all. A future that is dropped
+//! while it waits for an element takes nothing, and the next waiter moves up.
 //!
-//! | operation | the element is then |
+//! Pops, moves between lists and the reads of a [`Consumer`] are *cancel-safe*. If the future is
+//! dropped after it has taken something, that is put back:
+//!
+//! | operation | after the drop |
 //! |---|---|
-//! | a pop | lost |
-//! | a move | in the destination |
-//! | a read of a [`Consumer`] | pending for that consumer |
+//! | a pop | the element is in its old place; a key that became empty has its expiry again |
+//! | a move between lists | the element is in the source, unless it has left the destination |
+//! | a read of a [`Consumer`] | the entries are pending, and that consumer's next read returns them |
 //!
-//! So prefer the `timeout` argument to an executor's timeout, and use a move or a consumer group
-//! for work that must not be lost. A [`Transaction`] refuses to commit if one of its moves was cut
-//! short.
+//! - Putting back is a write of its own. Other tasks may see the collection without the element
+//!   until the drop, and may pop those behind it. If they delete the key meanwhile, it is created
+//!   again. If they give it another type, the element is discarded.
+//! - A pop completes when it is durable. One that is always dropped sooner never returns anything.
+//! - If the engine refuses the write, as on a full device, the element stays in memory for the next
+//!   pop. [`close`](Ferrokit::close) tries again, and fails if it cannot store the element.
+//! - A crash between a pop and its putting back loses the element, as does a crash of the worker
+//!   that has got it. Use a move or a consumer group for work that must survive those.
+//!
+//! Inside a transaction a dropped pop or read takes nothing. A [`Transaction`] refuses to commit if
+//! an operation was cut short after its first write.
 //!
 //! # Space
 //! A large collection is stored in many pages. Removing or overwriting its key takes constant time,
@@ -87,7 +98,7 @@ pub use self::set::Set;
 pub use self::sorted_set::SortedSet;
 pub use self::stream::{Stream, StreamEntry};
 use self::target::Target;
-pub(crate) use self::target::boxed;
+pub(crate) use self::target::{Boxed, boxed};
 use crate::{Ferrokit, OptimisticTransaction, Transaction, blocking};
 
 /// Defines the methods that make handles, and those that all handles have.

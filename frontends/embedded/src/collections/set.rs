@@ -6,9 +6,11 @@ use bytes::Bytes;
 
 use super::elements::{Cursor, Elements};
 use super::target::{Target, boxed, on};
+use super::wait::AT_ONCE;
 use super::{SetOperation, signed, slices};
 use crate::Result;
 use crate::operations::owned;
+use crate::take::Kind;
 
 /// Different members without an order, from [`unordered_set`](crate::Ferrokit::unordered_set). The
 /// [module](super) describes errors.
@@ -72,15 +74,17 @@ impl<'a> Set<'a> {
     }
 
     /// Removes and returns a random member.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the member stays in the set.
     pub async fn pop(&self) -> Result<Option<Bytes>> {
         Ok(self.pop_many(1).await?.pop())
     }
 
     /// Removes and returns up to `count` random members.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the members stay in the set.
     pub async fn pop_many(&self, count: usize) -> Result<Vec<Bytes>> {
-        let mut popped = Vec::new();
-        on!(self.0, |db, key| db.set_pop(key, count, &mut |it| popped.push(owned(it))))?;
-        Ok(popped)
+        Ok(self.0.take(Kind::Set, count, AT_ONCE).await?.values)
     }
 
     /// Up to `count` different random members.
@@ -94,7 +98,8 @@ impl<'a> Set<'a> {
         Ok(members)
     }
 
-    /// Moves a member to another set, and returns whether this set had it.
+    /// Moves a member to another set, and returns whether this set had it. If the future is
+    /// dropped, the member is in one of the two sets.
     pub async fn move_to(
         &self,
         destination: impl AsRef<[u8]> + Send,

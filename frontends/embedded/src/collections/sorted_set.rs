@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_redis::{Awaited, End, Refusal, Type};
+use ferrokit_redis::{End, Refusal};
 
 use super::target::{Target, on};
-use super::wait::{Wait, until_some};
+use super::wait::AT_ONCE;
 use super::{AddConditions, Added, Combination, slices};
 use crate::Result;
-use crate::operations::owned;
+use crate::take::Kind;
 
 /// Different members in the order of their scores, and of their bytes if scores are equal.
 /// [`End::Front`] and rank 0 have the lowest score. A write that would store NaN is `Refused`. The
@@ -97,31 +97,38 @@ impl SortedSet<'_> {
     }
 
     /// Removes and returns the member with the lowest score.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the member stays in the set.
     pub async fn pop_min(&self) -> Result<Option<(Bytes, f64)>> {
         Ok(self.pop_many(End::Front, 1).await?.pop())
     }
 
     /// Removes and returns the member with the highest score.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the member stays in the set.
     pub async fn pop_max(&self) -> Result<Option<(Bytes, f64)>> {
         Ok(self.pop_many(End::Back, 1).await?.pop())
     }
 
     /// Removes and returns up to `count` members, from an end inwards.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the members stay in the set.
     pub async fn pop_many(&self, end: End, count: usize) -> Result<Vec<(Bytes, f64)>> {
-        let mut popped = Vec::new();
-        let mut keep = |member: &[u8], score| popped.push((owned(member), score));
-        on!(self.0, |db, key| db.sorted_set_pop(key, end, count, &mut keep))?;
-        Ok(popped)
+        self.pop(end, count, AT_ONCE).await
     }
 
     /// Like [`pop_min`](Self::pop_min), but [waits](super#waiting) for a member.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the member stays in the set.
     pub async fn wait_pop_min(&self, timeout: Option<Duration>) -> Result<Option<(Bytes, f64)>> {
-        self.wait_pop(End::Front, timeout).await
+        Ok(self.pop(End::Front, 1, timeout).await?.pop())
     }
 
     /// Like [`pop_max`](Self::pop_max), but [waits](super#waiting) for a member.
+    ///
+    /// [Cancel-safe](super#cancellation): if the future is dropped, the member stays in the set.
     pub async fn wait_pop_max(&self, timeout: Option<Duration>) -> Result<Option<(Bytes, f64)>> {
-        self.wait_pop(End::Back, timeout).await
+        Ok(self.pop(End::Back, 1, timeout).await?.pop())
     }
 
     /// The union, intersection or difference of this sorted set and those under other keys, in
@@ -150,11 +157,13 @@ impl SortedSet<'_> {
         on!(self.0, |db, _| db.sorted_set_combine_into(&combination, &keys, to))
     }
 
-    async fn wait_pop(&self, end: End, timeout: Option<Duration>) -> Result<Option<(Bytes, f64)>> {
-        let keys = [&self.key()[..]];
-        let wait = Wait::new(&keys, Awaited::Type(Type::SortedSet), timeout);
-        let popped = until_some!(self.0, wait, |db, _| db.sorted_set_pop_first(&keys, end, 1))?;
-        let popped = popped.and_then(|(_, mut members)| members.pop());
-        Ok(popped.map(|(member, score)| (member.into(), score)))
+    async fn pop(
+        &self,
+        end: End,
+        count: usize,
+        timeout: Option<Duration>,
+    ) -> Result<Vec<(Bytes, f64)>> {
+        let taken = self.0.take(Kind::SortedSet(end), count, timeout).await?;
+        Ok(taken.values.into_iter().zip(taken.scores).collect())
     }
 }

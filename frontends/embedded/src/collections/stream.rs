@@ -77,13 +77,14 @@ impl<'a> Stream<'a> {
         Ok(last[0].unwrap_or(StreamId::MIN))
     }
 
-    /// Up to `count` entries that follow an id.
+    /// Up to `count` entries that follow an id. It changes nothing, so dropping the future loses
+    /// nothing.
     pub async fn read(&self, after: StreamId, count: usize) -> Result<Vec<StreamEntry>> {
         self.read_within(after, count, AT_ONCE).await
     }
 
     /// Like [`read`](Self::read), but [waits](super#waiting) for an entry. It changes nothing, so
-    /// cancelling it loses nothing.
+    /// dropping the future loses nothing.
     pub async fn wait_read(
         &self,
         after: StreamId,
@@ -162,12 +163,12 @@ impl StreamEntry {
         self.fields.iter().find(|(name, _)| name == field.as_ref()).map(|(_, value)| value)
     }
 
-    pub(super) fn of(entry: EntryRef<'_>) -> Self {
+    pub(crate) fn of(entry: EntryRef<'_>) -> Self {
         let fields = entry.fields().map(|(name, value)| (owned(name), owned(value))).collect();
         Self { id: entry.id, fields }
     }
 
-    pub(super) fn of_item(item: ReadItem<'_>) -> Option<Self> {
+    pub(crate) fn of_item(item: ReadItem<'_>) -> Option<Self> {
         match item {
             ReadItem::Entry(entry) => Some(Self::of(entry)),
             ReadItem::Deleted(id) => Some(Self { id, fields: Vec::new() }),

@@ -3,13 +3,16 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use async_lock::{Mutex, MutexGuard};
 use bytes::Bytes;
 use ferrokit_redis::transaction::Overlay;
 use ferrokit_redis::{Db, Tally};
 
+use super::wait::Wait;
 use crate::optimistic::Command;
+use crate::take::{Kind, Take, Taken};
 use crate::transaction::check_locked;
 use crate::{Ferrokit, OptimisticTransaction, Result, Transaction};
 
@@ -26,7 +29,7 @@ macro_rules! on {
 }
 pub(super) use on;
 
-pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Keeps the large, deeply nested futures of collections out of the callers' own.
 pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
@@ -59,7 +62,7 @@ struct Borrowed<'a> {
     /// Clones of the handle take turns.
     overlay: Mutex<&'a mut Overlay>,
     keys: &'a [Bytes],
-    unfinished_moves: &'a AtomicUsize,
+    unfinished: &'a AtomicUsize,
 }
 
 /// One running operation.
@@ -81,8 +84,8 @@ impl<'a> Target<'a> {
     }
 
     pub(super) fn inside(transaction: &'a mut Transaction<'_>, key: &[u8]) -> Self {
-        let Transaction { kv, inner, keys, unfinished_moves } = transaction;
-        let borrowed = Borrowed { overlay: Mutex::new(inner.overlay()), keys, unfinished_moves };
+        let Transaction { kv, inner, keys, unfinished, .. } = transaction;
+        let borrowed = Borrowed { overlay: Mutex::new(inner.overlay()), keys, unfinished };
         Self { scope: Scope::Locking(Arc::new(borrowed)), ..Self::new(kv, key) }
     }
 
@@ -112,11 +115,76 @@ impl<'a> Target<'a> {
         self.admit(&self.key)?;
         self.kv.shared.store.pause().await;
         let held = match &self.scope {
-            Scope::Store => Held::Nothing,
+            Scope::Store => {
+                self.kv.wait_for_put_backs(&[]).await;
+                Held::Nothing
+            }
             Scope::Locking(borrowed) => Held::Overlay(borrowed.overlay.lock().await),
             Scope::Optimistic(transaction) => Held::Command(Box::new(transaction.command().await?)),
         };
         Ok(Call { target: self, held, tally: Tally::default() })
+    }
+
+    /// Takes up to `count` elements from this key.
+    pub(super) async fn take(
+        &self,
+        kind: Kind,
+        count: usize,
+        timeout: Option<Duration>,
+    ) -> Result<Taken> {
+        self.take_any(Take::new(self.key.clone(), kind, count), timeout).await
+    }
+
+    /// Runs a cancel-safe take. The result is empty if the timeout is over.
+    pub(super) async fn take_any(&self, take: Take, timeout: Option<Duration>) -> Result<Taken> {
+        let taken = match &self.scope {
+            Scope::Store => self.take_from_store(take, timeout).await,
+            Scope::Locking(borrowed) => boxed(self.take_locked(&take, borrowed)).await,
+            Scope::Optimistic(_) => on!(self, |db, _| take.run(&mut db, false)),
+        };
+        Ok(taken?.unwrap_or_default())
+    }
+
+    async fn take_from_store(
+        &self,
+        take: Take,
+        timeout: Option<Duration>,
+    ) -> Result<Option<Taken>> {
+        let mut call = self.call().await?;
+        let keys = take.keys();
+        let mut wait = Wait::new(&keys, take.awaited(), timeout);
+        let mut outcome = Ok(None);
+        let mut is_retry = false;
+        while matches!(outcome, Ok(None)) && wait.turn(&mut call).await? {
+            outcome = self.kv.attempt(&take, is_retry, &mut call.tally).await;
+            is_retry = true;
+        }
+        // The next waiter need not wait until this write is durable.
+        drop(wait);
+        if call.tally.changes > 0 {
+            self.kv.shared.upkeep.start();
+        }
+        self.kv.hand_over(&take, call.tally, outcome).await
+    }
+
+    async fn take_locked(&self, take: &Take, borrowed: &Borrowed<'_>) -> Result<Option<Taken>> {
+        // Earlier writes of the keys become durable first, so that nothing is left to wait for
+        // between the take and its return.
+        on!(self, |db, _| db.exist(&take.keys(), false))?;
+        let mut call = self.call().await?;
+        let outcome = {
+            let (mut db, _) = call.view();
+            let running = boxed(take.run(&mut db, false));
+            match take.kind {
+                Kind::Move { .. } => self.moving(running).await,
+                _ => running.await,
+            }
+        };
+        // A page may have been written after its head, so this can still wait.
+        borrowed.unfinished.fetch_add(1, Ordering::Relaxed);
+        let settled = call.settle(outcome).await;
+        borrowed.unfinished.fetch_sub(1, Ordering::Relaxed);
+        settled
     }
 
     /// Runs a move. That is two writes to a transaction, which must not commit only the first.
@@ -125,10 +193,10 @@ impl<'a> Target<'a> {
         operation: Boxed<'_, ferrokit_redis::Result<T>>,
     ) -> ferrokit_redis::Result<T> {
         let Scope::Locking(borrowed) = &self.scope else { return operation.await };
-        borrowed.unfinished_moves.fetch_add(1, Ordering::Relaxed);
+        borrowed.unfinished.fetch_add(1, Ordering::Relaxed);
         let outcome = operation.await;
         if !matches!(outcome, Err(ferrokit_redis::Refusal::Engine(_))) {
-            borrowed.unfinished_moves.fetch_sub(1, Ordering::Relaxed);
+            borrowed.unfinished.fetch_sub(1, Ordering::Relaxed);
         }
         outcome
     }

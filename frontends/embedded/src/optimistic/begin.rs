@@ -95,6 +95,9 @@ impl Ferrokit {
 
     async fn begin_in(&self, mode: Mode, name: &'static str) -> Result<OptimisticTransaction> {
         self.shared.store.pause().await;
+        if mode != Mode::Managed {
+            self.wait_for_put_backs(&[]).await;
+        }
         let options = BeginOptions::default().blind_writes().name(name);
         let options = if mode == Mode::ReadOnly { options.read_only() } else { options };
         let options = self.shared.transaction_age_max.map_or(options, |age| options.max_age(age));
@@ -129,8 +132,9 @@ impl<'k> Attempts<'k> {
         Self { kv, name, retries: 0 }
     }
 
-    pub(crate) fn begin(&self) -> impl Future<Output = Result<OptimisticTransaction>> + Send {
-        self.kv.begin_in(Mode::Managed, self.name)
+    pub(crate) async fn begin(&self) -> Result<OptimisticTransaction> {
+        self.kv.wait_for_put_backs(&[]).await;
+        self.kv.begin_in(Mode::Managed, self.name).await
     }
 
     /// Commits or rolls back, as the outcome of the body demands. `None` if the body must run again.

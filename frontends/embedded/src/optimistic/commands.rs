@@ -7,7 +7,7 @@ use ferrokit_redis::keys::ExpireConditions;
 use ferrokit_redis::transaction::Overlay;
 use ferrokit_redis::{Db, Refusal, Tally};
 
-use super::{OptimisticTransaction, Turn};
+use super::{Mode, OptimisticTransaction, Turn};
 use crate::collections::boxed;
 use crate::options::after;
 use crate::{Result, SetOptions, SetOutcome, Ttl, Update, operations};
@@ -29,12 +29,19 @@ impl Command<'_> {
         tally: Tally,
         outcome: Result<T, Refusal>,
     ) -> Result<T> {
+        // The wait comes before the writes, so that a dropped pop takes nothing.
+        if self.turn.shared.mode == Mode::Manual {
+            self.turn.shared.kv.shared.store.committed(tally.ticket).await?;
+        }
         let applied = match &outcome {
             Ok(_) => self.apply(),
             Err(Refusal::Engine(error)) => Err(error.clone()),
             Err(Refusal::Text(_)) => Ok(()),
         };
-        self.turn.settle(applied.map(|()| tally.ticket)).await?;
+        match applied {
+            Ok(()) if self.turn.shared.mode == Mode::Manual => {}
+            applied => self.turn.settle(applied.map(|()| tally.ticket)).await?,
+        }
         Ok(outcome?)
     }
 

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 mod backup;
+mod cancellation;
 mod collections;
 mod common;
 mod durability;

@@ -1,0 +1,351 @@
+//! [`PutBacks`]: undoes the takes whose futures were dropped.
+//!
+//! A put-back is one transaction. It usually ends inside the drop. If it has to wait for a lock or
+//! for the device, the [upkeep job](crate::upkeep) finishes it, and later operations wait for it.
+//! If the engine refuses the write, as on a full device, the elements are *stranded*: they stay in
+//! memory for the next take of their key.
+//!
+//! Lock order: `table` is a leaf. No waker is woken or dropped under it.
+
+use std::collections::BTreeMap;
+use std::future::{poll_fn, ready};
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_engine::{Durability, Error as EngineError, KeyspaceId};
+use ferrokit_redis::{Refusal, Tally};
+
+use super::{Kind, Take, Taken};
+use crate::collections::boxed;
+use crate::{Ferrokit, Result};
+
+/// How long closing waits for put-backs while a locking transaction is open. The caller itself may
+/// hold that transaction.
+const CLOSING_WAIT_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct PutBacks {
+    table: Mutex<Table>,
+    /// The records that are returning or stranded. It keeps other operations away from the mutex.
+    dropped: AtomicUsize,
+    /// The open locking transactions.
+    open_locks: AtomicUsize,
+}
+
+/// Numbers the records in the order of their takes.
+type RecordId = u64;
+
+#[derive(Default)]
+struct Table {
+    records: BTreeMap<RecordId, Record>,
+    last_id: RecordId,
+    waiters: Vec<Waker>,
+}
+
+struct Record {
+    keyspace: KeyspaceId,
+    durability: Option<Durability>,
+    take: Take,
+    state: State,
+    /// Elements that earlier takes have put back to the same end of a list.
+    ahead: Vec<Bytes>,
+}
+
+enum State {
+    /// The caller waits until the take is durable.
+    Syncing(Taken),
+    Returning,
+    Stranded(Taken, EngineError),
+}
+
+/// Counts a locking transaction while it is open.
+pub(crate) struct OpenLock<'p>(&'p PutBacks);
+
+/// A take that waits for its sync. Dropping it puts the elements back.
+pub(super) struct Syncing<'k> {
+    kv: &'k Ferrokit,
+    /// `None` once it is released.
+    id: Option<RecordId>,
+}
+
+/// A running put-back. Dropping it wakes the operations that wait for it.
+struct Returning {
+    kv: Ferrokit,
+    id: RecordId,
+    stranded: Option<State>,
+}
+
+impl PutBacks {
+    pub(crate) fn open_lock(&self) -> OpenLock<'_> {
+        self.open_locks.fetch_add(1, Ordering::AcqRel);
+        OpenLock(self)
+    }
+
+    #[inline]
+    fn is_idle(&self) -> bool {
+        self.dropped.load(Ordering::Acquire) == 0
+    }
+
+    fn has_open_locks(&self) -> bool {
+        self.open_locks.load(Ordering::Acquire) > 0
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn insert(&self, kv: &Ferrokit, take: &Take, state: State) -> RecordId {
+        let record = Record {
+            keyspace: kv.keyspace,
+            durability: kv.durability,
+            take: take.clone(),
+            state,
+            ahead: Vec::new(),
+        };
+        let table = &mut *self.table();
+        table.last_id += 1;
+        table.records.insert(table.last_id, record);
+        table.last_id
+    }
+
+    /// The running put-backs that meet a condition.
+    fn returning(&self, condition: impl Fn(&Record) -> bool) -> Vec<RecordId> {
+        let is_wanted = |record: &Record| record.is_returning() && condition(record);
+        self.table().records.iter().filter(|(_, it)| is_wanted(it)).map(|(id, _)| *id).collect()
+    }
+
+    /// Tells later takes of the same list that these elements belong before theirs. Returns what
+    /// this one was told. The caller holds the key.
+    fn exchange_order(&self, id: RecordId, taken: &Taken) -> Vec<Bytes> {
+        let mut table = self.table();
+        let mut records = table.records.range_mut(id..).map(|(_, record)| record);
+        let Some(own) = records.next().filter(|own| own.take.list_end().is_some()) else {
+            return Vec::new();
+        };
+        let key = own.take.keys()[taken.key_index];
+        for later in records {
+            if later.take.list_end() == own.take.list_end() && later.writes(own.keyspace, &[key]) {
+                later.ahead.extend_from_slice(&taken.values);
+            }
+        }
+        own.ahead.clone()
+    }
+}
+
+impl Record {
+    fn is_returning(&self) -> bool {
+        matches!(self.state, State::Returning)
+    }
+
+    fn writes(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
+        self.keyspace == keyspace && self.take.written_keys().iter().any(|key| keys.contains(key))
+    }
+}
+
+impl Ferrokit {
+    /// Waits until dropped takes are undone. A put-back may be waiting for a locking transaction of
+    /// the caller. So while one is open, this waits only for the keys that the caller will lock.
+    #[inline]
+    pub(crate) async fn wait_for_put_backs(&self, locked: &[&[u8]]) {
+        let put_backs = &self.shared.put_backs;
+        if !put_backs.is_idle() {
+            let is_any = !put_backs.has_open_locks();
+            let ids = put_backs.returning(|it| is_any || it.writes(self.keyspace, locked));
+            boxed(self.wait_for_records(ids)).await;
+        }
+    }
+
+    /// Puts back all that has not reached its caller, before the engine is closed.
+    ///
+    /// # Errors
+    /// That of the engine, if it has refused to take elements back.
+    pub(crate) async fn put_back_all(&self) -> Result<()> {
+        let put_backs = &self.shared.put_backs;
+        // The entries of a stream would only stay pending, so their readers may as well get them.
+        let is_stored = |record: &Record| !matches!(record.take.kind, Kind::Entries(_));
+        let stored = |(id, record): (&RecordId, &Record)| is_stored(record).then_some(*id);
+        let ids: Vec<_> = put_backs.table().records.iter().filter_map(stored).collect();
+        ids.into_iter().for_each(|id| self.put_back(id));
+
+        let mut ended = pin!(self.wait_for_records(put_backs.returning(|_| true)));
+        let timer = &self.shared.store.env().timer;
+        let mut limit = put_backs.has_open_locks().then(|| timer.sleep(CLOSING_WAIT_MAX));
+        poll_fn(|cx| match ended.as_mut().poll(cx) {
+            Poll::Pending => limit.as_mut().map_or(Poll::Pending, |it| it.as_mut().poll(cx)),
+            Poll::Ready(()) => Poll::Ready(()),
+        })
+        .await;
+
+        let mut outcome = Ok(());
+        put_backs.table().records.retain(|_, record| {
+            let State::Stranded(_, error) = &record.state else { return true };
+            let why = "elements of a dropped pop are lost, because they could not be put back";
+            let lost = EngineError::new(error.kind(), "close", why).with_source(error.clone());
+            outcome = Err(lost.with_key(&record.take.key).into());
+            put_backs.dropped.fetch_sub(1, Ordering::AcqRel);
+            false
+        });
+        outcome
+    }
+
+    /// Registers a take that waits for its sync.
+    pub(super) fn hold(&self, take: &Take, taken: Taken) -> Syncing<'_> {
+        let id = self.shared.put_backs.insert(self, take, State::Syncing(taken));
+        Syncing { kv: self, id: Some(id) }
+    }
+
+    /// Runs a dropped attempt to its end, and puts back what it has taken.
+    pub(super) fn put_back_after(
+        &self,
+        take: &Take,
+        attempt: impl Future<Output = Option<Taken>> + Send + 'static,
+    ) {
+        self.shared.put_backs.dropped.fetch_add(1, Ordering::AcqRel);
+        let id = self.shared.put_backs.insert(self, take, State::Returning);
+        Returning { kv: self.clone(), id, stranded: None }.start(take.clone(), attempt);
+    }
+
+    /// Serves a take from stranded elements of one of its keys.
+    #[inline]
+    pub(super) fn adopt_stranded(&self, take: &Take) -> Option<Taken> {
+        let put_backs = &self.shared.put_backs;
+        if put_backs.is_idle() || take.count == 0 {
+            return None;
+        }
+        let mut table = put_backs.table();
+        let (id, adopted, is_last) = table.records.iter_mut().find_map(|(id, record)| {
+            let State::Stranded(taken, _) = &mut record.state else { return None };
+            let key = record.take.keys()[taken.key_index];
+            let key_index = take.keys().iter().position(|wanted| *wanted == key)?;
+            let is_same_type =
+                std::mem::discriminant(&record.take.kind) == std::mem::discriminant(&take.kind);
+            (record.keyspace == self.keyspace && is_same_type).then(|| {
+                let adopted = Taken { key_index, ..taken.split_first(take.count) };
+                (*id, adopted, taken.values.is_empty())
+            })
+        })?;
+        if is_last {
+            table.records.remove(&id);
+            put_backs.dropped.fetch_sub(1, Ordering::AcqRel);
+        }
+        Some(adopted)
+    }
+
+    /// Begins the put-back of a record, unless it is running or over.
+    fn put_back(&self, id: RecordId) {
+        let put_backs = &self.shared.put_backs;
+        let mut table = put_backs.table();
+        let Some(record) = table.records.get_mut(&id) else { return };
+        let taken = match std::mem::replace(&mut record.state, State::Returning) {
+            State::Returning => return,
+            State::Stranded(taken, _) => taken,
+            State::Syncing(taken) => {
+                put_backs.dropped.fetch_add(1, Ordering::AcqRel);
+                taken
+            }
+        };
+        let kv = Self { keyspace: record.keyspace, durability: record.durability, ..self.clone() };
+        let take = record.take.clone();
+        drop(table);
+        Returning { kv, id, stranded: None }.start(take, ready(Some(taken)));
+    }
+
+    async fn wait_for_records(&self, ids: Vec<RecordId>) {
+        poll_fn(|cx| {
+            self.shared.upkeep.stand_in(cx.waker());
+            let mut table = self.shared.put_backs.table();
+            if !ids.iter().any(|id| table.records.get(id).is_some_and(Record::is_returning)) {
+                return Poll::Ready(());
+            }
+            if !table.waiters.iter().any(|waiter| waiter.will_wake(cx.waker())) {
+                table.waiters.push(cx.waker().clone());
+            }
+            Poll::Pending
+        })
+        .await;
+    }
+}
+
+impl Drop for OpenLock<'_> {
+    fn drop(&mut self) {
+        self.0.open_locks.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+impl Syncing<'_> {
+    /// Ends the wait. `None` if closing the store has put the elements back.
+    pub(super) fn release(mut self) -> Option<Taken> {
+        let id = self.id.take()?;
+        let mut table = self.kv.shared.put_backs.table();
+        let record = table.records.remove(&id)?;
+        match record.state {
+            State::Syncing(taken) => Some(taken),
+            _ => table.records.insert(id, record).and(None),
+        }
+    }
+}
+
+impl Drop for Syncing<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.kv.put_back(id);
+        }
+    }
+}
+
+impl Returning {
+    fn start(mut self, take: Take, taken: impl Future<Output = Option<Taken>> + Send + 'static) {
+        let kv = self.kv.clone();
+        let mut running = boxed(async move {
+            let Some(taken) = taken.await else { return };
+            // Other refusals mean that the key was overwritten, which would have removed the
+            // elements too. The element of a move is safe in its destination.
+            if let Err(Refusal::Engine(error)) = self.undo(&take, &taken).await
+                && !matches!(take.kind, Kind::Move { .. })
+            {
+                self.stranded = Some(State::Stranded(taken, error));
+            }
+            drop(self);
+        });
+        if running.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            kv.shared.upkeep.spawn(running);
+        }
+    }
+
+    async fn undo(&self, take: &Take, taken: &Taken) -> ferrokit_redis::Result<()> {
+        let shared = &self.kv.shared;
+        let mut tally = Tally::default();
+        let mut db = self.kv.view(&mut tally);
+        if let Kind::Entries(reader) = &take.kind {
+            shared.unread.keep(self.kv.keyspace, &take.key, reader, taken);
+            // This wakes a read of the same consumer that is waiting already.
+            db.modified(&take.key);
+            return Ok(());
+        }
+        let mut scope = db.begin(db.key_set(take.written_keys())).await;
+        let ahead = shared.put_backs.exchange_order(self.id, taken);
+        boxed(take.undo(&mut db.within(&mut scope), taken, &ahead)).await?;
+        db.commit(scope).await
+    }
+}
+
+impl Drop for Returning {
+    fn drop(&mut self) {
+        let put_backs = &self.kv.shared.put_backs;
+        let mut table = put_backs.table();
+        match (self.stranded.take(), table.records.get_mut(&self.id)) {
+            (Some(stranded), Some(record)) => record.state = stranded,
+            _ => {
+                table.records.remove(&self.id);
+                put_backs.dropped.fetch_sub(1, Ordering::AcqRel);
+            }
+        }
+        let waiters = std::mem::take(&mut table.waiters);
+        drop(table);
+        waiters.into_iter().for_each(Waker::wake);
+    }
+}
