@@ -48,11 +48,12 @@ pub struct Error {
     kind: ErrorKind,
     message: Cow<'static, str>,
     source: Option<ferrokit_engine::Error>,
+    attempts: Option<u32>,
 }
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, message: impl Into<Cow<'static, str>>) -> Self {
-        Self { kind, message: message.into(), source: None }
+        Self { kind, message: message.into(), source: None, attempts: None }
     }
 
     /// The kind of the error.
@@ -64,6 +65,17 @@ impl Error {
     /// engine.
     pub fn engine_error(&self) -> Option<&ferrokit_engine::Error> {
         self.source.as_ref()
+    }
+
+    /// The first 32 bytes of the key that the engine's error is about. For a conflict that is a key
+    /// which another writer has changed.
+    pub fn key(&self) -> Option<&[u8]> {
+        self.source.as_ref()?.key()
+    }
+
+    /// How often [`transact`](crate::Ferrokit::transact) ran its body, if it has given up.
+    pub fn attempts(&self) -> Option<u32> {
+        self.attempts
     }
 
     /// Whether the engine lacks a capability that the operation needs: ordered keys, checkpoints
@@ -88,8 +100,13 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.source {
-            Some(engine_error) => engine_error.fmt(f),
-            None => f.write_str(&self.message),
+            Some(engine_error) => engine_error.fmt(f)?,
+            None => f.write_str(&self.message)?,
+        }
+        match self.attempts {
+            Some(1) => f.write_str("; gave up after 1 attempt"),
+            Some(attempts) => write!(f, "; gave up after {attempts} attempts"),
+            None => Ok(()),
         }
     }
 }
@@ -99,6 +116,10 @@ impl std::error::Error for Error {}
 impl ferrokit_transact::TxnError for Error {
     fn is_retryable(&self) -> bool {
         self.is_retryable()
+    }
+
+    fn after_attempts(self, attempts: u32) -> Self {
+        Self { attempts: Some(attempts), ..self }
     }
 }
 
@@ -111,7 +132,7 @@ impl From<ferrokit_engine::Error> for Error {
             return Refusal::WRONG_TYPE.into();
         }
         let kind = ErrorKind::Engine(source.kind());
-        Self { kind, message: Cow::Borrowed(""), source: Some(source) }
+        Self { kind, message: Cow::Borrowed(""), source: Some(source), attempts: None }
     }
 }
 

@@ -6,14 +6,21 @@
 //!
 //! Other commands read and then write under the claim of a key, and read pages under their latch.
 //! The commit must not come in between, so it [takes both](WriteSet::lock) for what it writes. It
-//! needs no lock for what it only read: the engine validates that.
+//! needs no lock for what it only read: the engine validates that. A transaction that keeps losing
+//! conflicts can [reserve](Reservation) keys before it begins.
 //!
 //! The observer learns of modified keys. Keyspace events are not sent.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+
 use async_lock::RwLockWriteGuard;
 use ferrokit_engine::{
-    Durability, KeyRange, KeyspaceId, KvRead, Result, Transaction, UnixMillis, Versionstamp,
-    WriteOptions,
+    Durability, Entry, KeyRange, KeyspaceId, KvRead, ReadOptions, Result, Transaction, UnixMillis,
+    Versionstamp, WriteOptions,
 };
 use smallvec::SmallVec;
 
@@ -51,6 +58,58 @@ impl<'s> Db<'s> {
             _ => self.store.paging.reclaimer.suspect(id),
         }
     }
+}
+
+impl Store {
+    /// The key of the collection that a page belongs to, given the page's key in the engine. `None`
+    /// for other keys.
+    pub async fn owner_of_page(&self, page_key: &[u8]) -> Option<Vec<u8>> {
+        let id =
+            id_of(OWNERS, page_key).filter(|_| self.paging.reclaimer.has_pages())?.to_be_bytes();
+        let mut owner = None;
+        let mut keep = |entry: Entry<'_>| owner = Some(entry.value.to_vec());
+        self.engine().get_with(OWNERS, &id, &ReadOptions::APPLIED, &mut keep).await.ok()?;
+        owner
+    }
+}
+
+/// Keys that no other writer changes until this is dropped. Unlike a locking
+/// [transaction](crate::Transaction) it borrows nothing, so another thread can end it.
+pub struct Reservation {
+    keys: Claimed,
+    /// A future that is suspended for ever, and owns the store and a claim that borrows it. The
+    /// mutex only makes it `Sync`.
+    _holder: Mutex<Pin<Box<dyn Future<Output = ()> + Send>>>,
+}
+
+impl Reservation {
+    /// Reserves some keys of a database.
+    pub async fn of_keys(store: Arc<Store>, keyspace: KeyspaceId, keys: &[Vec<u8>]) -> Self {
+        let names = keys.iter().map(|key| KeyName::new(keyspace, key)).collect();
+        Self::of(store, Claimed::of(names)).await
+    }
+
+    /// Reserves all keys of all databases.
+    pub async fn of_all(store: Arc<Store>) -> Self {
+        Self::of(store, Claimed::All).await
+    }
+
+    async fn of(store: Arc<Store>, keys: Claimed) -> Self {
+        let is_held = Arc::new(AtomicBool::new(false));
+        let mut holder = Box::pin(hold(store, keys.clone(), Arc::clone(&is_held)));
+        poll_fn(|cx| {
+            _ = holder.as_mut().poll(cx);
+            if is_held.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        Self { keys, _holder: Mutex::new(holder) }
+    }
+}
+
+async fn hold(store: Arc<Store>, keys: Claimed, is_held: Arc<AtomicBool>) {
+    let _claim = store.stripes.claim(keys).await;
+    is_held.store(true, Ordering::Relaxed);
+    std::future::pending().await
 }
 
 /// The keys that an optimistic transaction has written.
@@ -137,15 +196,35 @@ impl WriteSet {
         store: &'s Store,
         durability: Option<Durability>,
     ) -> CommitGuard<'s> {
+        self.lock_reserved(store, durability, None).await
+    }
+
+    /// Like [`lock`](Self::lock), for a transaction that may have reserved some of its keys.
+    pub async fn lock_reserved<'s>(
+        &'s mut self,
+        store: &'s Store,
+        durability: Option<Durability>,
+        mut reservation: Option<Reservation>,
+    ) -> CommitGuard<'s> {
         self.merge();
-        let claim = match &self.writes[..] {
-            [] => None,
-            [(name, _)] => Some(store.stripes.claim(Claimed::One(name.clone())).await),
-            _ => {
-                let names = self.keys().map(|(name, _)| name.clone()).collect();
-                Some(store.stripes.claim(Claimed::Keys(names)).await)
-            }
-        };
+        let mut claim = None;
+        if let Some(Reservation { keys: reserved, .. }) = &reservation {
+            let names = self.keys().map(|(name, _)| name);
+            let others = names.filter(|name| !reserved.covers(name)).cloned().collect();
+            claim = store.stripes.try_claim(Claimed::Keys(others)).await;
+        }
+        if claim.is_none() {
+            // To wait for keys while holding others could end in a deadlock.
+            reservation = None;
+            claim = match &self.writes[..] {
+                [] => None,
+                [(name, _)] => Some(store.stripes.claim(Claimed::One(name.clone())).await),
+                _ => {
+                    let names = self.keys().map(|(name, _)| name.clone()).collect();
+                    Some(store.stripes.claim(Claimed::Keys(names)).await)
+                }
+            };
+        }
         let (mut options, mut latches) = (store.write_options(durability), Vec::new());
         let collections: Vec<_> = self.collections().collect();
         if !collections.is_empty() {
@@ -160,6 +239,7 @@ impl WriteSet {
             options,
             _latches: latches,
             _claim: claim,
+            _reservation: reservation,
         }
     }
 
@@ -196,6 +276,7 @@ pub struct CommitGuard<'s> {
     under_way: Option<BatchWrite<'s>>,
     _latches: Vec<RwLockWriteGuard<'s, ()>>,
     _claim: Option<Claim<'s>>,
+    _reservation: Option<Reservation>,
 }
 
 impl CommitGuard<'_> {

@@ -60,7 +60,8 @@ pub trait Transact: Clone + Send + Sync + 'static {
 
     /// Runs `body` in a transaction and commits it. After a retryable error it runs `body` again in
     /// a new transaction, so `body` should have no other effects. Any other error rolls back.
-    /// `body` must not commit.
+    /// `body` must not commit. If an operation of the transaction has returned a retryable error,
+    /// `body` runs again whatever it returns.
     fn transact<T: Send, F>(
         &self,
         mut body: impl FnMut(Self::Txn) -> F + Send,
@@ -73,6 +74,21 @@ pub trait Transact: Clone + Send + Sync + 'static {
             async { outcome.await.map(Ok::<T, std::convert::Infallible>) }
         });
         async { outcome.await.map(|Ok(value)| value) }
+    }
+
+    /// Like [`transact`](Self::transact), for a body that returns the application's error type.
+    fn transact_with_error<T: Send, E: From<Self::Error> + Send, F>(
+        &self,
+        mut body: impl FnMut(Self::Txn) -> F + Send,
+    ) -> impl Future<Output = Result<T, E>> + Send
+    where
+        F: Future<Output = Result<T, E>> + Send,
+    {
+        let outcome = self.try_transact(move |txn| {
+            let outcome = body(txn);
+            async { Ok(outcome.await) }
+        });
+        async { outcome.await? }
     }
 
     /// Like [`transact`](Self::transact), for a body with errors of its own. If it returns
@@ -89,7 +105,8 @@ pub trait Transact: Clone + Send + Sync + 'static {
             loop {
                 let attempt = async {
                     let txn = self.begin().await?;
-                    let outcome = body(txn.clone()).await?;
+                    let outcome = body(txn.clone()).await;
+                    let outcome = txn.retryable_failure().map_or(outcome, Err)?;
                     if outcome.is_ok() {
                         txn.commit().await?;
                     }
@@ -97,7 +114,8 @@ pub trait Transact: Clone + Send + Sync + 'static {
                 };
                 let pause = match attempt.await {
                     Err(error) if error.is_retryable() => {
-                        policy.pause(retry, env.random.next_u64()).ok_or(error)?
+                        let pause = policy.pause(retry, env.random.next_u64());
+                        pause.ok_or_else(|| error.after_attempts(retry.saturating_add(1)))?
                     }
                     outcome => return outcome,
                 };

@@ -13,6 +13,15 @@ pub trait TxnError:
 {
     /// Whether the transaction certainly had no effect, and may succeed if it is run again.
     fn is_retryable(&self) -> bool;
+
+    /// This error, as the last one of a transaction that was run `attempts` times in vain.
+    #[must_use]
+    fn after_attempts(self, _attempts: u32) -> Self
+    where
+        Self: Sized,
+    {
+        self
+    }
 }
 
 /// Completes when a [watched](Txn::watch) key has changed.
@@ -113,6 +122,12 @@ pub trait Txn: Clone + Send + Sync + 'static {
         &self,
         key: impl AsRef<[u8]> + Send,
     ) -> impl Future<Output = Result<Changed<Self::Error>, Self::Error>> + Send;
+
+    /// The retryable error that an operation of this transaction has returned, if any. The retry
+    /// loop asks for it, because a body may have wrapped or ignored that error.
+    fn retryable_failure(&self) -> Option<Self::Error> {
+        None
+    }
 
     /// Commits, and completes when all that the transaction read and wrote is durable. Returns the
     /// versionstamp, if there were writes. Later operations of its handles fail.

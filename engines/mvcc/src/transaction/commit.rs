@@ -1,8 +1,11 @@
 //! Committing a transaction, at once or in two phases.
 
+use std::ops::{Bound, Range};
 use std::sync::PoisonError;
 
-use ferrokit_engine::{Completion, Error, KeyspaceId, Result, Sequence, WriteOptions, Written};
+use ferrokit_engine::{
+    Completion, Error, ErrorKind, KeyRange, KeyspaceId, Result, Sequence, WriteOptions, Written,
+};
 use smallvec::SmallVec;
 
 use super::MvccTransaction;
@@ -98,10 +101,36 @@ impl MvccTransaction {
         let mut applied = Applied::default();
         if !self.buffer.is_empty() {
             let mut claim = self.claim(timestamp)?;
-            applied = self.write_out(&mut claim, options).await?;
+            let written = self.write_out(&mut claim, options).await;
+            applied = written.map_err(|error| self.with_contested_key(error, &claim))?;
             self.view.is_closed = claim.is_closed;
         }
         self.finish(applied, options).await
+    }
+
+    /// Adds to a conflict the first key of the claim that another commit has written.
+    #[cold]
+    fn with_contested_key(&self, error: Error, claim: &Claim) -> Error {
+        if error.kind() != ErrorKind::Conflict {
+            return error;
+        }
+        let resolver = self.view.core.resolver();
+        let versions = &resolver.versions;
+        let since = claim.view.timestamp..Timestamp::MAX;
+        let key = claim.unchanged.keys.iter().find(|name| {
+            let chain = versions.chain(name.keyspace, &name.key);
+            chain.is_some_and(|chain| chain.version(since.clone()).is_some())
+        });
+        let in_range = |range: &Range<Name>| {
+            let keys = keys_of(range);
+            let mut chains = versions.chains(range.start.keyspace, &keys);
+            let written = chains.find(|(_, chain)| chain.version(since.clone()).is_some());
+            written.map(|(name, _)| name.clone())
+        };
+        match key.cloned().or_else(|| claim.unchanged.ranges.iter().find_map(in_range)) {
+            Some(name) => error.with_key(&name.key),
+            None => error,
+        }
     }
 
     fn claim(&mut self, timestamp: Option<Timestamp>) -> Result<Claim> {
@@ -162,6 +191,15 @@ impl MvccTransaction {
             written: self.view.core.finish(applied, options).await?,
         })
     }
+}
+
+/// The keys of a range of names, which lies within one keyspace.
+fn keys_of(range: &Range<Name>) -> KeyRange {
+    let end = match range.end.keyspace == range.start.keyspace {
+        true => Bound::Excluded(range.end.key.to_vec()),
+        false => Bound::Unbounded,
+    };
+    KeyRange { start: Bound::Included(range.start.key.to_vec()), end }
 }
 
 impl Buffer {

@@ -70,6 +70,16 @@ impl MvccTransaction {
         Ok(())
     }
 
+    /// The single keys of a keyspace whose reads can cause a conflict. Some may be repeated.
+    pub fn read_keys(&self, keyspace: KeyspaceId) -> Vec<Vec<u8>> {
+        let Ok(keyspace) = self.view.core.check("transaction", keyspace, &[]) else {
+            return Vec::new();
+        };
+        let observed = self.observed();
+        let names = observed.names.keys.iter().filter(|name| name.keyspace == keyspace);
+        names.map(|name| name.key.to_vec()).collect()
+    }
+
     /// Like [`Transaction::add_read_conflict`] for one key.
     ///
     /// # Errors

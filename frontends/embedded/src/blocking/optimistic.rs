@@ -25,6 +25,15 @@ impl Ferrokit {
         self.try_transact(|txn| body(txn).map(Ok::<T, Infallible>)).map(|Ok(value)| value)
     }
 
+    /// See [`crate::Ferrokit::transact_with_error`].
+    #[track_caller]
+    pub fn transact_with_error<T, E: From<Error>>(
+        &self,
+        mut body: impl FnMut(&OptimisticTransaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.try_transact(|txn| Ok(body(txn)))?
+    }
+
     /// See [`crate::Ferrokit::try_transact`].
     #[track_caller]
     pub fn try_transact<T, E>(

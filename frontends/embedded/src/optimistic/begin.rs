@@ -2,19 +2,25 @@
 
 use std::convert::Infallible;
 use std::panic::Location;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_lock::Mutex;
 use ferrokit_engine::CommitTicket;
 use ferrokit_mvcc::BeginOptions;
 use ferrokit_redis::optimistic::WriteSet;
+use ferrokit_transact::{Txn, TxnError};
 
+use super::priority::Priority;
 use super::{Mode, Open, OptimisticTransaction, Shared, State};
 use crate::{Error, Ferrokit, Result};
 
 impl Ferrokit {
     /// Runs `body` in an [optimistic transaction](crate::optimistic), and commits it. After a
-    /// conflict it runs `body` again, so `body` should have no other effects.
+    /// conflict it runs `body` again, so `body` should have no other effects. After some conflicts
+    /// it gets [priority](crate::optimistic#retries-and-priority). For a body with another error
+    /// type, use [`transact_with_error`](Self::transact_with_error).
+    ///
+    /// If the future is dropped, the transaction has committed as a whole or not at all.
     ///
     /// # Errors
     /// Those of `body`, after a rollback; those of the [commit](OptimisticTransaction::commit). A
@@ -37,6 +43,43 @@ impl Ferrokit {
                 }
             }
         }
+    }
+
+    /// Like [`transact`](Self::transact), for a body that returns the application's error type.
+    ///
+    /// ```
+    /// # ferrokit::block_on(async {
+    /// type AppError = Box<dyn std::error::Error + Send + Sync>; // or anyhow::Error, or an enum
+    ///
+    /// async fn sell(txn: ferrokit::OptimisticTransaction) -> Result<(), AppError> {
+    ///     if txn.incr_by("seats", -1).await? < 0 {
+    ///         return Err("sold out".into());
+    ///     }
+    ///     Ok(())
+    /// }
+    ///
+    /// let kv = ferrokit::open("memory:").await?;
+    /// assert_eq!(kv.transact_with_error(sell).await.unwrap_err().to_string(), "sold out");
+    /// assert!(!kv.exists("seats").await?);
+    /// # kv.close().await
+    /// # }).unwrap();
+    /// ```
+    ///
+    /// # Errors
+    /// Those of `body`, after a rollback; those of [`transact`](Self::transact), converted.
+    #[track_caller]
+    pub fn transact_with_error<T: Send, E: From<Error> + Send, F>(
+        &self,
+        mut body: impl FnMut(OptimisticTransaction) -> F + Send,
+    ) -> impl Future<Output = Result<T, E>> + Send
+    where
+        F: Future<Output = Result<T, E>> + Send,
+    {
+        let outcome = self.try_transact(move |txn| {
+            let outcome = body(txn);
+            async { Ok(outcome.await) }
+        });
+        async { outcome.await? }
     }
 
     /// Like [`transact`](Self::transact), for a body with errors of its own. If it returns
@@ -109,7 +152,7 @@ impl Ferrokit {
             is_torn: false,
         };
         let state = Mutex::new(State { open: Some(open), seen: CommitTicket::NONE });
-        let shared = Arc::new(Shared { kv: self.clone(), mode, state });
+        let shared = Arc::new(Shared { kv: self.clone(), mode, state, failure: OnceLock::new() });
         Ok(OptimisticTransaction { shared, adds_conflicts: true })
     }
 }
@@ -125,15 +168,17 @@ pub(crate) struct Attempts<'k> {
     kv: &'k Ferrokit,
     name: &'static str,
     retries: u32,
+    priority: Priority,
 }
 
 impl<'k> Attempts<'k> {
     pub(crate) fn new(kv: &'k Ferrokit, name: &'static str) -> Self {
-        Self { kv, name, retries: 0 }
+        Self { kv, name, retries: 0, priority: Priority::default() }
     }
 
-    pub(crate) async fn begin(&self) -> Result<OptimisticTransaction> {
+    pub(crate) async fn begin(&mut self) -> Result<OptimisticTransaction> {
         self.kv.wait_for_put_backs(&[]).await;
+        self.priority.before_attempt(self.kv).await;
         self.kv.begin_in(Mode::Managed, self.name).await
     }
 
@@ -143,17 +188,29 @@ impl<'k> Attempts<'k> {
         txn: OptimisticTransaction,
         mut outcome: Result<Result<T, E>>,
     ) -> Result<Option<Result<T, E>>> {
+        let reservation = self.priority.after_body(&txn).await;
+        if let Some(failure) = txn.retryable_failure() {
+            outcome = Err(failure);
+        }
         if matches!(outcome, Ok(Ok(_))) {
-            match txn.run_commit().await {
-                Ok(_) => return outcome.map(Some),
-                Err(error) => outcome = Err(error),
+            let Err(error) = txn.run_commit(reservation).await else { return outcome.map(Some) };
+            if error.is_retryable() && error.key().is_some() {
+                self.priority.note_conflict();
             }
-        } else if let Err(error) = txn.check_expiry().await {
-            // The body may have failed because the key has vanished.
             outcome = Err(error);
+        } else {
+            drop(reservation);
+            // The body may have failed because a key has vanished.
+            outcome = txn.check_expiry().await.and(outcome);
         }
         let may_retry = outcome.as_ref().is_err_and(Error::is_retryable);
-        if self.give_up_attempt(txn, may_retry).await? { Ok(None) } else { outcome.map(Some) }
+        if self.give_up_attempt(txn, may_retry).await? {
+            return Ok(None);
+        }
+        match outcome {
+            Err(error) if may_retry => Err(error.after_attempts(self.retries.saturating_add(1))),
+            outcome => outcome.map(Some),
+        }
     }
 
     /// Rolls back, and returns whether another attempt follows.

@@ -26,6 +26,19 @@
 //! [`Transaction`](crate::Transaction). Like every write, a commit waits for the locking
 //! transactions that hold its keys. If its own task holds one of those, it waits forever.
 //!
+//! # Retries and priority
+//! [`transact`](Ferrokit::transact) runs its body again after a conflict. It also does so if any
+//! operation has returned a retryable error, even if the body has wrapped or ignored that.
+//!
+//! After three conflicts the transaction gets priority: other writers of the keys that it used wait
+//! while its body runs. If it still loses twice, as it may over a range, all writers wait. Readers
+//! never do. Priority ends after twice the time that the body took before, plus 100 ms. So a body
+//! that waits for such a writer is delayed, but does not deadlock.
+//!
+//! When the [policy](crate::Builder::retry_policy) gives up, the error has the
+//! [key](Error::key) and the number of [attempts](Error::attempts). A transaction from
+//! [`begin`](Ferrokit::begin) is not run again, and gets no priority.
+//!
 //! # Durability
 //! A commit completes when all that the transaction read and wrote is durable. After
 //! [`begin`](Ferrokit::begin) each read also waits until what it saw is durable. The reads inside
@@ -66,22 +79,23 @@
 
 mod begin;
 mod commands;
+mod priority;
 mod ranges;
 mod traits;
 mod values;
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use async_lock::{Mutex, MutexGuard};
 use ferrokit_engine::ErrorKind::{Conflict, InvalidArgument, Unsupported};
 use ferrokit_engine::{CommitTicket, Savepoint, Transaction as _, Versionstamp};
 use ferrokit_mvcc::MvccTransaction;
-use ferrokit_redis::optimistic::{Mark, WriteSet};
+use ferrokit_redis::optimistic::{Mark, Reservation, WriteSet};
 
 pub(crate) use self::begin::{Attempts, caller};
 pub(crate) use self::commands::Command;
-use crate::{Error, ErrorKind, Ferrokit, Result};
+use crate::{EngineError, Error, ErrorKind, Ferrokit, Result};
 
 /// A strictly serializable transaction on one database; see the [module](self).
 ///
@@ -98,6 +112,8 @@ struct Shared {
     kv: Ferrokit,
     mode: Mode,
     state: Mutex<State>,
+    /// The first retryable error of an operation.
+    failure: OnceLock<Error>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -156,7 +172,7 @@ impl OptimisticTransaction {
         if self.shared.mode == Mode::Managed {
             return Err(Error::new(ErrorKind::Refused, "transact commits when its body returns"));
         }
-        self.run_commit().await
+        self.run_commit(None).await
     }
 
     /// Discards all writes, and ends the transaction for all its handles.
@@ -229,17 +245,18 @@ impl OptimisticTransaction {
         state.seen
     }
 
-    async fn run_commit(&self) -> Result<Option<Versionstamp>> {
+    async fn run_commit(&self, reservation: Option<Reservation>) -> Result<Option<Versionstamp>> {
         let (kv, store) = (self.kv(), &*self.kv().shared.store);
         let Open { mvcc, mut written, .. } =
             self.turn().await?.state.open.take().ok_or_else(ended)?;
         // The engine checks this only if there are writes.
         mvcc.check_expiry()?;
-        let guard = written.lock(store, kv.durability).await;
+        let guard = written.lock_reserved(store, kv.durability, reservation).await;
         let committed = match mvcc.commit_with(guard.options()).await {
             Ok(committed) => committed,
             Err(error) if matches!(error.kind(), Conflict | InvalidArgument | Unsupported) => {
                 guard.refused();
+                let error = Box::pin(self.with_collection_key(error)).await;
                 return Err(self.shared.reveal(error).await);
             }
             Err(error) => return Err(error.into()),
@@ -254,13 +271,30 @@ impl OptimisticTransaction {
         store.committed(committed.written.ticket).await?;
         Ok(stamp)
     }
+
+    /// If a conflict is about a page, names the collection instead.
+    async fn with_collection_key(&self, error: EngineError) -> EngineError {
+        let Some(key) = error.key().filter(|_| error.kind() == Conflict) else { return error };
+        match self.kv().shared.store.owner_of_page(key).await {
+            Some(owner) => error.with_key(&owner),
+            None => error,
+        }
+    }
 }
 
 impl Shared {
+    /// Remembers the error of an operation, if the transaction should run again.
+    fn note_failure(&self, error: &Error) {
+        if error.is_retryable() {
+            self.failure.get_or_init(|| error.clone());
+        }
+    }
+
     /// Converts an error of the engine. That of a mutation tells of a value, and has no ticket for
     /// it. So all earlier writes are made durable first.
-    async fn reveal(&self, error: ferrokit_engine::Error) -> Error {
+    async fn reveal(&self, error: EngineError) -> Error {
         let error = Error::from(error);
+        self.note_failure(&error);
         if error.kind() != ErrorKind::WrongType {
             return error;
         }

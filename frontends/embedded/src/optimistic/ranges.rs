@@ -139,7 +139,8 @@ impl OptimisticTransaction {
                 &ReadOptions::APPLIED,
                 &mut visit,
             );
-            let scanned = scan.await?;
+            let scanned = scan.await.map_err(Error::from);
+            let scanned = scanned.inspect_err(|error| self.shared.note_failure(error))?;
             // Later reads of these keys see only the deletes, so no ticket is needed.
             rest = scanned.rest;
             note_work(scanned.visited);

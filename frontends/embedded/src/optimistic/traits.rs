@@ -32,6 +32,17 @@ impl Transact for Ferrokit {
     }
 
     #[track_caller]
+    fn transact_with_error<T: Send, E: From<Error> + Send, F>(
+        &self,
+        body: impl FnMut(Self::Txn) -> F + Send,
+    ) -> impl Future<Output = Result<T, E>> + Send
+    where
+        F: Future<Output = Result<T, E>> + Send,
+    {
+        self.transact_with_error(body)
+    }
+
+    #[track_caller]
     fn try_transact<T: Send, E: Send, F>(
         &self,
         body: impl FnMut(Self::Txn) -> F + Send,
@@ -81,6 +92,10 @@ impl Txn for OptimisticTransaction {
 
     fn without_conflicts(&self) -> Self {
         self.without_conflicts()
+    }
+
+    fn retryable_failure(&self) -> Option<Error> {
+        self.shared.failure.get().cloned()
     }
 
     fn commit(self) -> impl Future<Output = Result<Option<Versionstamp>>> + Send {

@@ -134,7 +134,7 @@ impl OptimisticTransaction {
         // A refusal must reach the caller before the commit.
         if let Poll::Ready(outcome) = changed.as_mut().poll(&mut Context::from_waker(Waker::noop()))
         {
-            outcome?;
+            outcome.inspect_err(|error| self.shared.note_failure(error))?;
             changed = Box::pin(ready(Ok(())));
         }
         Ok(changed)

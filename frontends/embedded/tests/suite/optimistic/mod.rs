@@ -4,6 +4,7 @@ mod collections;
 mod durability;
 mod isolation;
 mod limits;
+mod retries;
 mod values;
 
 use std::pin::Pin;
