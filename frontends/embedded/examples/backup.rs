@@ -14,7 +14,7 @@ pub(crate) fn run(directory: &str) -> Result<()> {
     println!("{} files, {} bytes", info.files, info.bytes);
 
     // Something goes wrong.
-    kv.flush_all()?;
+    kv.delete_all_keys_in_all_databases()?;
     kv.close()?;
 
     let restored = Builder::new(format!("lsm:{directory}/restored")).restore(backup);

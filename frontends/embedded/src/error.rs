@@ -15,7 +15,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub enum ErrorKind {
     /// The key holds a value of another type.
     WrongType,
-    /// The value is no 64-bit integer.
+    /// The value is no 64-bit integer, or is a counter of the other format: decimal or binary.
     NotAnInteger,
     /// The value is no number.
     NotAFloat,
@@ -123,13 +123,34 @@ impl ferrokit_transact::TxnError for Error {
     }
 }
 
-/// The operation of an error that carries `WrongType` from a mutation through the engine.
+/// The operations of errors that carry the refusal of a mutation through the engine.
 pub(crate) const MUTATE_COLLECTION: &str = "mutate a collection";
+pub(crate) const MUTATE_DECIMAL: &str = "mutate a decimal number";
+pub(crate) const INCR_OTHER: &str = "increment what is no decimal integer";
+pub(crate) const INCR_BEYOND: &str = "increment beyond 64 bits";
 
 impl From<ferrokit_engine::Error> for Error {
     fn from(source: ferrokit_engine::Error) -> Self {
-        if source.operation() == MUTATE_COLLECTION {
-            return Refusal::WRONG_TYPE.into();
+        let key = || source.key().unwrap_or_default().escape_ascii();
+        match source.operation() {
+            MUTATE_COLLECTION => return Refusal::WRONG_TYPE.into(),
+            MUTATE_DECIMAL => {
+                let message = format!(
+                    "\"{}\" holds a decimal number, and `add` is for little-endian counters: use \
+                     `incr_by` or `incr_at_commit`",
+                    key()
+                );
+                return Self::new(ErrorKind::NotAnInteger, message);
+            }
+            INCR_OTHER => {
+                let message = format!("\"{}\" holds no 64-bit integer in decimal digits", key());
+                return Self::new(ErrorKind::NotAnInteger, message);
+            }
+            INCR_BEYOND => {
+                let message = format!("\"{}\" would leave the range of 64 bits", key());
+                return Self::new(ErrorKind::Overflow, message);
+            }
+            _ => {}
         }
         let kind = ErrorKind::Engine(source.kind());
         Self { kind, message: Cow::Borrowed(""), source: Some(source), attempts: None }

@@ -182,20 +182,41 @@ impl Ferrokit {
         run!(self, db => db.len())
     }
 
-    /// Removes all keys of the database atomically.
+    /// Deletes all keys of the database atomically, like Redis' `FLUSHDB`.
     ///
     /// # Errors
     /// Those of the engine.
-    pub async fn flush(&self) -> Result<()> {
+    pub async fn delete_all_keys(&self) -> Result<()> {
         run!(self, db => db.flush())
     }
 
-    /// Removes all keys of all databases, one database after the other.
+    /// Deletes all keys of all databases, one database after the other, like Redis' `FLUSHALL`.
     ///
     /// # Errors
     /// Those of the engine.
-    pub async fn flush_all(&self) -> Result<()> {
+    pub async fn delete_all_keys_in_all_databases(&self) -> Result<()> {
         run!(self, db => db.flush_all())
+    }
+
+    /// **Deletes all keys** of the database. To make writes durable, use [`sync`](Self::sync).
+    ///
+    /// # Errors
+    /// As [`delete_all_keys`](Self::delete_all_keys).
+    #[deprecated(note = "this DELETES all keys of the database: \
+                call `delete_all_keys` for that, or `sync` to make writes durable")]
+    pub async fn flush(&self) -> Result<()> {
+        self.delete_all_keys().await
+    }
+
+    /// **Deletes all keys** of all databases. To make writes durable, use [`sync`](Self::sync).
+    ///
+    /// # Errors
+    /// As [`delete_all_keys_in_all_databases`](Self::delete_all_keys_in_all_databases).
+    #[deprecated(note = "this DELETES all keys of all databases: \
+                call `delete_all_keys_in_all_databases` for that, or `sync` to make \
+                writes durable")]
+    pub async fn flush_all(&self) -> Result<()> {
+        self.delete_all_keys_in_all_databases().await
     }
 
     /// Exchanges the contents of two databases atomically.
@@ -234,7 +255,8 @@ impl Ferrokit {
         Ok(self.shared.upkeep.run_cycle(entries).await?)
     }
 
-    /// Makes all earlier writes at [`Durability::Os`] or above durable at `level`.
+    /// Makes all earlier writes at [`Durability::Os`] or above durable at `level`. Other stores call
+    /// this `flush`.
     ///
     /// # Errors
     /// `Unsupported` if the engine lacks this level; the engine's errors.

@@ -48,8 +48,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn key_type(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Type>> {
-        let info = run!(self, db => db.key_info(key.as_ref()))?;
-        Ok(info.and_then(|info| info.kind))
+        run!(self, db => operations::key_type(&mut db, key.as_ref()))
     }
 
     /// Makes a key expire after `ttl`, and returns whether it exists.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ferrokit_engine::Entry;
 use ferrokit_redis::decimal::Number;
-use ferrokit_redis::{Db, Expiry, ManyVisitor, Refusal, Result, Rewrite, Value, pace};
+use ferrokit_redis::{Db, Expiry, ManyVisitor, Refusal, Result, Rewrite, Type, Value, pace};
 
 use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update};
 
@@ -59,6 +59,10 @@ pub(crate) async fn ttl(db: &mut Db<'_>, key: &[u8]) -> Result<Ttl> {
         Some(None) => Ttl::Forever,
         Some(Some(at)) => Ttl::Left(std::time::Duration::from_millis(at.0.saturating_sub(now.0))),
     })
+}
+
+pub(crate) async fn key_type(db: &mut Db<'_>, key: &[u8]) -> Result<Option<Type>> {
+    Ok(db.key_info(key).await?.and_then(|info| info.kind))
 }
 
 pub(crate) async fn get_range(db: &mut Db<'_>, key: &[u8], start: i64, end: i64) -> Result<Bytes> {

@@ -16,7 +16,7 @@ use crate::operations::owned;
 /// Keys per read of the engine, so that the task can pause in between.
 const KEYS_PER_READ: usize = 256;
 
-/// A consistent view of the store at one moment. No later write or flush changes what it reads,
+/// A consistent view of the store at one moment. No later write or deletion changes what it reads,
 /// and all of it is durable at the level it was written with. Clones refer to the same snapshot.
 /// Dropping the last one frees the older versions that it needed.
 ///

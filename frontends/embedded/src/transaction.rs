@@ -4,14 +4,16 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ferrokit_engine::UnixMillis;
 use ferrokit_redis::keys::ExpireConditions;
-use ferrokit_redis::{ClientId, Db, KeySet, Tally};
+use ferrokit_redis::{ClientId, Db, KeySet, Tally, Type};
 use smallvec::SmallVec;
 
+use crate::collections::{self, slices};
 use crate::error::{Error, ErrorKind, Result};
 use crate::handle::Ferrokit;
 use crate::operations;
-use crate::options::{SetOptions, SetOutcome, Ttl, Update, after};
+use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update, after};
 use crate::take::OpenLock;
 
 /// Several locked keys. No other writer changes them until the transaction commits or is dropped.
@@ -21,8 +23,10 @@ use crate::take::OpenLock;
 /// advance, use [`Ferrokit::transact`].
 ///
 /// **The task that holds the transaction must change these keys only through it.** Any other write,
-/// watch or lock of one of them would wait for the task itself. That includes a flush and a swap,
-/// which lock all keys. Reads outside the transaction see the keys as they were before it. Other
+/// watch or lock of one of them would wait for the task itself. That includes deleting all keys and
+/// swapping databases, which lock all keys.
+///
+/// Reads outside the transaction see the keys as they were before it. Other
 /// keys can be used freely.
 #[must_use = "dropped without a commit, it changes nothing"]
 pub struct Transaction<'a> {
@@ -35,12 +39,10 @@ pub struct Transaction<'a> {
     _open: OpenLock<'a>,
 }
 
-/// Runs one operation on a key inside a transaction.
+/// Runs one operation inside a transaction: on keys that the caller has checked, or on one key.
 macro_rules! inside {
-    ($transaction:expr, $key:expr, |$db:ident, $name:ident| $operation:expr) => {{
+    ($transaction:expr, |$db:ident| $operation:expr) => {{
         let transaction: &mut Transaction<'_> = $transaction;
-        let $name: &[u8] = $key.as_ref();
-        check_locked(&transaction.keys, $name)?;
         transaction.kv.shared.store.pause().await;
         let mut tally = Tally::default();
         let outcome = {
@@ -49,6 +51,11 @@ macro_rules! inside {
             $operation.await
         };
         transaction.kv.settle(tally, outcome).await
+    }};
+    ($transaction:expr, $key:expr, |$db:ident, $name:ident| $operation:expr) => {{
+        let $name: &[u8] = $key.as_ref();
+        check_locked(&$transaction.keys, $name)?;
+        inside!($transaction, |$db| $operation)
     }};
 }
 
@@ -243,5 +250,154 @@ impl Transaction<'_> {
     /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
     pub async fn persist(&mut self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
         inside!(self, key, |db, key| db.persist(key))
+    }
+
+    /// See [`Ferrokit::incr`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn incr(&mut self, key: impl AsRef<[u8]> + Send) -> Result<i64> {
+        inside!(self, key, |db, key| db.incr_by(key, 1))
+    }
+
+    /// See [`Ferrokit::decr`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn decr(&mut self, key: impl AsRef<[u8]> + Send) -> Result<i64> {
+        inside!(self, key, |db, key| db.incr_by(key, -1))
+    }
+
+    /// See [`Ferrokit::incr_by_float`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn incr_by_float(&mut self, key: impl AsRef<[u8]> + Send, delta: f64) -> Result<f64> {
+        inside!(self, key, |db, key| operations::incr_by_float(&mut db, key, delta))
+    }
+
+    /// See [`Ferrokit::strlen`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn strlen(&mut self, key: impl AsRef<[u8]> + Send) -> Result<usize> {
+        inside!(self, key, |db, key| db.strlen(key))
+    }
+
+    /// See [`Ferrokit::get_range`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn get_range(
+        &mut self,
+        key: impl AsRef<[u8]> + Send,
+        start: i64,
+        end: i64,
+    ) -> Result<Bytes> {
+        inside!(self, key, |db, key| operations::get_range(&mut db, key, start, end))
+    }
+
+    /// See [`Ferrokit::set_range`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn set_range(
+        &mut self,
+        key: impl AsRef<[u8]> + Send,
+        offset: usize,
+        bytes: impl AsRef<[u8]> + Send,
+    ) -> Result<usize> {
+        inside!(self, key, |db, key| db.set_range(key, offset, bytes.as_ref()))
+    }
+
+    /// See [`Ferrokit::compare_and_swap`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn compare_and_swap(
+        &mut self,
+        key: impl AsRef<[u8]> + Send,
+        expected: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) -> Result<Swap> {
+        inside!(self, key, |db, key| operations::compare_and_swap(&mut db, key, expected, new))
+    }
+
+    /// See [`Ferrokit::key_type`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn key_type(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Option<Type>> {
+        inside!(self, key, |db, key| operations::key_type(&mut db, key))
+    }
+
+    /// See [`Ferrokit::expire_at`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn expire_at(
+        &mut self,
+        key: impl AsRef<[u8]> + Send,
+        at: UnixMillis,
+    ) -> Result<bool> {
+        inside!(self, key, |db, key| db.expire(key, at, ExpireConditions::default()))
+    }
+
+    /// See [`Ferrokit::get_del`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn get_del(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
+        // The read waits for durability, so that nothing is left to wait for after the removal.
+        let value = self.get(key.as_ref()).await?;
+        self.del(key).await?;
+        Ok(value)
+    }
+
+    /// See [`Ferrokit::mget`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn mget(
+        &mut self,
+        keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
+    ) -> Result<Vec<Option<Bytes>>> {
+        let keys = Vec::from_iter(keys);
+        let keys = slices(&keys);
+        keys.iter().try_for_each(|key| check_locked(&self.keys, key))?;
+        inside!(self, |db| operations::mget(&mut db, &keys))
+    }
+
+    /// See [`Ferrokit::mset`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn mset(
+        &mut self,
+        pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send,
+    ) -> Result<()> {
+        let pairs = Vec::from_iter(pairs);
+        self.set_many(&collections::pairs(&pairs), false).await.map(drop)
+    }
+
+    /// See [`Ferrokit::mset_nx`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn mset_nx(
+        &mut self,
+        pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send,
+    ) -> Result<bool> {
+        let pairs = Vec::from_iter(pairs);
+        self.set_many(&collections::pairs(&pairs), true).await
+    }
+
+    async fn set_many(&mut self, pairs: &[(&[u8], &[u8])], only_if_absent: bool) -> Result<bool> {
+        pairs.iter().try_for_each(|(key, _)| check_locked(&self.keys, key))?;
+        // It pauses between two of many keys, and may be dropped there.
+        *self.unfinished.get_mut() += 1;
+        let outcome = inside!(self, |db| db.set_many(pairs, only_if_absent));
+        *self.unfinished.get_mut() -= 1;
+        outcome
     }
 }

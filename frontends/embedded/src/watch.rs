@@ -245,7 +245,7 @@ async fn told_or_expired(
 type Waiting = Pin<Box<dyn Future<Output = Result<Option<KeyState>>> + Send>>;
 
 /// A [`Stream`](futures_core::Stream) of the values that a key gets. `None` means that the key was
-/// removed, by a command, an expiry or a flush of the database.
+/// removed, by a command, an expiry or the deletion of all keys.
 ///
 /// Each item is the key's value after a change, and is durable. If changes follow each other faster
 /// than they are read, only the last one is certain to be returned. The stream ends when the store

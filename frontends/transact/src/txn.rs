@@ -86,7 +86,8 @@ pub trait Txn: Clone + Send + Sync + 'static {
         operand: impl AsRef<[u8]> + Send,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Adds to a little-endian counter of 8 bytes, without a conflict.
+    /// Adds to a little-endian counter of 8 bytes, without a conflict. The embedded store refuses a
+    /// key that holds a number in decimal digits.
     fn add(
         &self,
         key: impl AsRef<[u8]> + Send,

@@ -148,14 +148,35 @@ impl Ferrokit {
         move_to(key: impl AsRef<[u8]> + Send, database: u32) -> bool;
         write(batch: &Batch) -> ();
         dbsize() -> KeyspaceLen;
-        flush() -> ();
+        delete_all_keys() -> ();
+        delete_all_keys_in_all_databases() -> ();
         collect_expired(entries: usize) -> ();
-        flush_all() -> ();
         swap_databases(a: u32, b: u32) -> ();
         checkpoint(directory: impl AsRef<str> + Send) -> CheckpointInfo;
         checkpoint_to(directory: impl AsRef<Path> + Send) -> CheckpointInfo;
         sync(level: Durability) -> ();
         close() -> ();
+    }
+
+    /// **Deletes all keys** of the database. To make writes durable, use [`sync`](Self::sync).
+    ///
+    /// # Errors
+    /// As [`delete_all_keys`](Self::delete_all_keys).
+    #[deprecated(note = "this DELETES all keys of the database: \
+                call `delete_all_keys` for that, or `sync` to make writes durable")]
+    pub fn flush(&self) -> Result<()> {
+        self.delete_all_keys()
+    }
+
+    /// **Deletes all keys** of all databases. To make writes durable, use [`sync`](Self::sync).
+    ///
+    /// # Errors
+    /// As [`delete_all_keys_in_all_databases`](Self::delete_all_keys_in_all_databases).
+    #[deprecated(note = "this DELETES all keys of all databases: \
+                call `delete_all_keys_in_all_databases` for that, or `sync` to make \
+                writes durable")]
+    pub fn flush_all(&self) -> Result<()> {
+        self.delete_all_keys_in_all_databases()
     }
 
     /// Begins a transaction; see [`transaction`](crate::Ferrokit::transaction). Its own operations

@@ -7,7 +7,7 @@ use super::{Ferrokit, Iter, blocking};
 use crate::optimistic::{Attempts, caller};
 use crate::{
     Bytes, Changed, Entries, Error, IntoKeyRange, Mutation, RangeOptions, Result, Savepoint,
-    SetOptions, SetOutcome, StampAt, Ttl, Update, Versionstamp, block_on,
+    SetOptions, SetOutcome, StampAt, Swap, Ttl, Type, UnixMillis, Update, Versionstamp, block_on,
 };
 
 /// [`crate::OptimisticTransaction`], blocking. Wait for one of its watches with [`block_on`].
@@ -129,6 +129,32 @@ impl OptimisticTransaction {
             key: impl AsRef<[u8]> + Send,
             change: impl FnMut(Option<&[u8]>) -> Update + Send
         ) -> Option<Bytes>;
+        incr(key: impl AsRef<[u8]> + Send) -> i64;
+        decr(key: impl AsRef<[u8]> + Send) -> i64;
+        incr_by_float(key: impl AsRef<[u8]> + Send, delta: f64) -> f64;
+        strlen(key: impl AsRef<[u8]> + Send) -> usize;
+        get_range(key: impl AsRef<[u8]> + Send, start: i64, end: i64) -> Bytes;
+        set_range(
+            key: impl AsRef<[u8]> + Send,
+            offset: usize,
+            bytes: impl AsRef<[u8]> + Send
+        ) -> usize;
+        compare_and_swap(
+            key: impl AsRef<[u8]> + Send,
+            expected: Option<&[u8]>,
+            new: Option<&[u8]>
+        ) -> Swap;
+        key_type(key: impl AsRef<[u8]> + Send) -> Option<Type>;
+        expire_at(key: impl AsRef<[u8]> + Send, at: UnixMillis) -> bool;
+        get_del(key: impl AsRef<[u8]> + Send) -> Option<Bytes>;
+        incr_at_commit(key: impl AsRef<[u8]> + Send, delta: i64) -> ();
+        mget(keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send) -> Vec<Option<Bytes>>;
+        mset(
+            pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send
+        ) -> ();
+        mset_nx(
+            pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send
+        ) -> bool;
         del(key: impl AsRef<[u8]> + Send) -> bool;
         clear(key: impl AsRef<[u8]> + Send) -> ();
         clear_range(range: impl IntoKeyRange + Send) -> ();

@@ -161,11 +161,11 @@ handles! {
     stream -> Stream, "stream";
 }
 
-fn slices(items: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
+pub(crate) fn slices(items: &[impl AsRef<[u8]>]) -> Vec<&[u8]> {
     items.iter().map(AsRef::as_ref).collect()
 }
 
-fn pairs(items: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Vec<(&[u8], &[u8])> {
+pub(crate) fn pairs(items: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Vec<(&[u8], &[u8])> {
     items.iter().map(|(name, value)| (name.as_ref(), value.as_ref())).collect()
 }
 

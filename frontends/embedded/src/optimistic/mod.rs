@@ -22,7 +22,8 @@
 //! if any other writer has changed what the transaction read. A write alone causes no conflict.
 //!
 //! Two transactions that change the same collection conflict. For a key that many writers change,
-//! prefer [`mutate`](OptimisticTransaction::mutate), a plain operation or a locking
+//! prefer [`incr_at_commit`](OptimisticTransaction::incr_at_commit),
+//! [`mutate`](OptimisticTransaction::mutate), a plain operation or a locking
 //! [`Transaction`](crate::Transaction). Like every write, a commit waits for the locking
 //! transactions that hold its keys. If its own task holds one of those, it waits forever.
 //!
@@ -56,11 +57,11 @@
 //! [replaced values](crate::Builder::versions_max) that are kept for them. The label
 //! `mvcc_oldest_view` of [`Ferrokit::stats`] names the oldest transaction.
 //!
-//! On an engine without snapshots of its own, a flush copies the database to memory while a
-//! read-only transaction or a snapshot is open. The copies count as replaced values.
+//! On an engine without snapshots of its own, deleting all keys copies the database to memory while
+//! a read-only transaction or a snapshot is open. The copies count as replaced values.
 //!
-//! On `hybridlog` and `logmap`, a flush or a swap of databases may wait for the log. If it is
-//! dropped then, open transactions and snapshots may get a retryable error when they read those
+//! On `hybridlog` and `logmap`, deleting all keys or swapping databases may wait for the log. If it
+//! is dropped then, open transactions and snapshots may get a retryable error when they read those
 //! databases.
 //!
 //! # Expiry and eviction
@@ -165,8 +166,10 @@ impl OptimisticTransaction {
     /// `Refused`. Use [`begin`](Ferrokit::begin) to learn the versionstamp.
     ///
     /// # Errors
-    /// Nothing was written after a [retryable](Error::is_retryable) error, `WrongType` from a
-    /// [mutation](Self::mutate), `Refused`, `InvalidArgument` and `Unsupported`. After other errors
+    /// Nothing was written after a [retryable](Error::is_retryable) error, `WrongType`,
+    /// `NotAnInteger` and `Overflow` from a [mutation](Self::mutate) or a
+    /// [counter](Self::incr_at_commit), `Refused`, `InvalidArgument` and `Unsupported`.
+    /// After other errors
     /// of the engine, either all writes took effect or none.
     pub async fn commit(self) -> Result<Option<Versionstamp>> {
         if self.shared.mode == Mode::Managed {
@@ -295,7 +298,7 @@ impl Shared {
     async fn reveal(&self, error: EngineError) -> Error {
         let error = Error::from(error);
         self.note_failure(&error);
-        if error.kind() != ErrorKind::WrongType {
+        if error.engine_error().is_some() {
             return error;
         }
         self.kv.sync(self.kv.capabilities().strongest_durability).await.err().unwrap_or(error)

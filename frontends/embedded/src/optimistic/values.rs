@@ -8,13 +8,15 @@ use ferrokit_engine::{
     Entry, Error as EngineError, KvRead, Mutation, ReadOptions, StampAt, Transaction as _, Update,
 };
 use ferrokit_mvcc::DeferredUpdate;
+use ferrokit_redis::integer::parse_integer;
 use ferrokit_redis::pace::note_bytes;
 use ferrokit_redis::value::encode_string;
 use ferrokit_redis::{Expiry, Refusal, Value};
 use ferrokit_transact::Changed;
+use smallvec::SmallVec;
 
 use super::OptimisticTransaction;
-use crate::error::MUTATE_COLLECTION;
+use crate::error::{INCR_BEYOND, INCR_OTHER, MUTATE_COLLECTION, MUTATE_DECIMAL};
 use crate::operations::owned;
 use crate::{EngineErrorKind, Error, ErrorKind, Result};
 
@@ -52,24 +54,44 @@ impl OptimisticTransaction {
     /// Changes the string that a key has at the commit, without a conflict. The expiry stays.
     ///
     /// # Errors
-    /// `WrongType` for a collection, from the commit at the latest.
+    /// From the commit at the latest: `WrongType` for a collection, and `NotAnInteger` if `Add`,
+    /// `Min` or `Max` with an operand of 8 bytes meets a number in decimal digits.
     pub async fn mutate(
         &self,
         key: impl AsRef<[u8]> + Send,
         mutation: Mutation,
         operand: impl AsRef<[u8]> + Send,
     ) -> Result<()> {
-        let mut turn = self.turn().await?;
-        let (keyspace, key, operand) = (self.kv().keyspace, key.as_ref(), operand.as_ref());
-        let update = deferred(mutation, owned(operand));
-        turn.mvcc.update_at_commit(keyspace, key, operand.len(), update)?;
-        turn.written.note(keyspace, key, Expiry::Keep);
-        turn.has_deferred_values = true;
-        Ok(())
+        let operand = owned(operand.as_ref());
+        let key = key.as_ref();
+        let bytes = operand.len();
+        let is_counter =
+            bytes == 8 && matches!(mutation, Mutation::Add | Mutation::Min | Mutation::Max);
+        let change = move |current: Option<&[u8]>| match current {
+            Some(value) if is_counter && is_decimal(value) => Err(MUTATE_DECIMAL),
+            _ => Ok(mutation.apply(current, &operand)),
+        };
+        self.change_at_commit(key, bytes, deferred(key, change)).await
     }
 
-    /// Adds to a little-endian counter of 8 bytes, without a conflict. That is not the decimal
-    /// counter of [`incr_by`](Self::incr_by).
+    /// Adds to the decimal counter that a key has at the commit, without a conflict. It is the
+    /// counter of [`incr_by`](Self::incr_by), which returns the sum and so conflicts.
+    ///
+    /// # Errors
+    /// `WrongType`, `NotAnInteger` and `Overflow`, from the commit at the latest.
+    pub async fn incr_at_commit(&self, key: impl AsRef<[u8]> + Send, delta: i64) -> Result<()> {
+        let key = key.as_ref();
+        let change = move |current: Option<&[u8]>| {
+            let number = current.map_or(Some(0), parse_integer).ok_or(INCR_OTHER)?;
+            let sum = number.checked_add(delta).ok_or(INCR_BEYOND)?;
+            Ok(Some(sum.to_string().into_bytes()))
+        };
+        self.change_at_commit(key, size_of::<i64>(), deferred(key, change)).await
+    }
+
+    /// Adds to a **little-endian** counter of 8 bytes, as in FoundationDB, without a conflict. Read it
+    /// with `i64::from_le_bytes`. For the decimal counter of [`incr`](Self::incr), use
+    /// [`incr_at_commit`](Self::incr_at_commit). Each refuses the other's format.
     ///
     /// # Errors
     /// As [`mutate`](Self::mutate).
@@ -140,6 +162,20 @@ impl OptimisticTransaction {
         Ok(changed)
     }
 
+    async fn change_at_commit(
+        &self,
+        key: &[u8],
+        bytes: usize,
+        update: DeferredUpdate,
+    ) -> Result<()> {
+        let mut turn = self.turn().await?;
+        let keyspace = self.kv().keyspace;
+        turn.mvcc.update_at_commit(keyspace, key, bytes, update)?;
+        turn.written.note(keyspace, key, Expiry::Keep);
+        turn.has_deferred_values = true;
+        Ok(())
+    }
+
     async fn read(&self, key: &[u8], adds_conflict: bool) -> Result<Option<Bytes>> {
         let (turn, mut value) = (self.turn().await?, None);
         if key.len() > self.kv().capabilities().max_key_bytes {
@@ -160,12 +196,26 @@ pub(super) fn string_of(entry: Entry<'_>) -> Option<&[u8]> {
     Value::decode(entry.value).as_string()
 }
 
-/// A mutation of a string in its stored form.
-fn deferred(mutation: Mutation, operand: Bytes) -> DeferredUpdate {
+/// Whether a value is a number as `incr_by` and `incr_by_float` write it. A little-endian counter
+/// looks so only beyond 3 * 10^18.
+fn is_decimal(value: &[u8]) -> bool {
+    let unsigned = value.strip_prefix(b"-").unwrap_or(value);
+    let mut parts = unsigned.splitn(2, |byte| *byte == b'.');
+    parts.all(|digits| !digits.is_empty() && digits.iter().all(u8::is_ascii_digit))
+}
+
+/// A change of a string in its stored form. It refuses with the operation of an error.
+fn deferred(
+    key: &[u8],
+    change: impl Fn(Option<&[u8]>) -> Result<Option<Vec<u8>>, &'static str> + Send + Sync + 'static,
+) -> DeferredUpdate {
+    let key = SmallVec::<[u8; 32]>::from_slice(key);
     Box::new(move |entry, out| {
-        let wrong_type = || EngineError::invalid(MUTATE_COLLECTION, "");
-        let current = entry.map(|entry| string_of(entry).ok_or_else(wrong_type)).transpose()?;
-        let Some(value) = mutation.apply(current, &operand) else { return Ok(Update::Delete) };
+        let refusal = |operation| EngineError::invalid(operation, "").with_key(&key);
+        let current = entry.map(|entry| string_of(entry).ok_or(MUTATE_COLLECTION)).transpose();
+        let Some(value) = current.and_then(&change).map_err(refusal)? else {
+            return Ok(Update::Delete);
+        };
         out.extend_from_slice(encode_string(&value, &mut Vec::new()));
         Ok(Update::Put { expire_at: entry.and_then(|entry| entry.expire_at) })
     })

@@ -28,7 +28,7 @@ fn keys_are_there_until_they_are_removed(case: &Case) {
         assert!(!kv.del("a").await.unwrap());
         assert_eq!(kv.del_many(["a", "b", "c"]).await.unwrap(), 2);
         kv.set("d", "4").await.unwrap();
-        kv.flush().await.unwrap();
+        kv.delete_all_keys().await.unwrap();
         assert!(!kv.exists("d").await.unwrap());
     });
 }
@@ -117,9 +117,9 @@ fn databases_are_apart(case: &Case) {
         assert_eq!(text(kv.get("k").await.unwrap()).unwrap(), "here");
         kv.swap_databases(0, kv.databases() - 1).await.unwrap();
         assert_eq!(text(kv.get("k").await.unwrap()).unwrap(), "there");
-        kv.flush().await.unwrap();
+        kv.delete_all_keys().await.unwrap();
         assert_eq!(text(other.get("k").await.unwrap()).unwrap(), "here");
-        other.flush_all().await.unwrap();
+        other.delete_all_keys_in_all_databases().await.unwrap();
         assert_eq!(other.dbsize().await.unwrap().entries, 0);
     });
     let refused = kv.db(kv.databases()).unwrap_err();
@@ -147,4 +147,29 @@ fn a_value_of_another_type_is_told_from_a_string(case: &Case) {
         kv.set("h", "a string").await.unwrap();
         assert_eq!(kv.key_type("h").await.unwrap(), Some(Type::String));
     });
+}
+
+/// Each expectation fails the lints if its method is not deprecated.
+#[test]
+fn the_old_names_of_deleting_all_keys_warn_and_still_work() {
+    let kv = ferrokit::blocking::open("memory:").unwrap();
+    let other = kv.db(1).unwrap();
+    let fill = || kv.set("k", "").and(other.set("k", "")).unwrap();
+    let left = || [kv.exists("k").unwrap(), other.exists("k").unwrap()];
+    fill();
+    #[expect(deprecated, reason = "the subject of the test")]
+    kv.flush().unwrap();
+    assert_eq!(left(), [false, true]);
+    fill();
+    #[expect(deprecated, reason = "the subject of the test")]
+    ferrokit::block_on(kv.as_async().flush()).unwrap();
+    assert_eq!(left(), [false, true]);
+    fill();
+    #[expect(deprecated, reason = "the subject of the test")]
+    kv.flush_all().unwrap();
+    assert_eq!(left(), [false; 2]);
+    fill();
+    #[expect(deprecated, reason = "the subject of the test")]
+    ferrokit::block_on(kv.as_async().flush_all()).unwrap();
+    assert_eq!(left(), [false; 2]);
 }

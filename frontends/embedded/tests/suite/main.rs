@@ -20,5 +20,6 @@ mod races;
 mod ranges;
 mod several_keys;
 mod strings;
+mod strings_in_transactions;
 mod waiting;
 mod watches;

@@ -283,7 +283,7 @@ async fn apply_keys(kv: &Ferrokit, model: &mut Model, step: &Step) {
             }
         }
         Step::Flush => {
-            kv.flush().await.unwrap();
+            kv.delete_all_keys().await.unwrap();
             model.entries.clear();
         }
         _ => check(kv, model).await,

@@ -134,7 +134,7 @@ fn the_blocking_facade_is_the_same_store() {
     let asynchronous: &Ferrokit = kv.as_async();
     assert_eq!(block_on(asynchronous.get("a")).unwrap().unwrap(), "3");
     kv.db(1).unwrap().set("a", "other").unwrap();
-    kv.with_durability(Durability::Memory).unwrap().flush_all().unwrap();
+    kv.with_durability(Durability::Memory).unwrap().delete_all_keys_in_all_databases().unwrap();
     assert_eq!(kv.dbsize().unwrap().entries, 0);
     kv.close().unwrap();
 }

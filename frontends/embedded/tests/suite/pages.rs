@@ -96,8 +96,8 @@ fn pages_are_freed_unasked(case: &Case) {
         &|| _ = case.wait(kv.del_many(["k", "other"])).unwrap(),
         &|| _ = case.wait(kv.expire("k", SECOND)).unwrap(),
         &|| case.wait(kv.write(Batch::new().del("k"))).unwrap(),
-        &|| case.wait(kv.flush()).unwrap(),
-        &|| case.wait(kv.flush_all()).unwrap(),
+        &|| case.wait(kv.delete_all_keys()).unwrap(),
+        &|| case.wait(kv.delete_all_keys_in_all_databases()).unwrap(),
         &|| case.wait(kv.set("k", "a string")).unwrap(),
     ];
     for (number, remove) in removals.into_iter().enumerate() {
@@ -132,7 +132,7 @@ fn eviction_is_refused_while_there_are_pages() {
     let case = Case::on("lsm");
     fill(&case);
     // This must not make the store forget that it has had pages.
-    case.wait(case.kv.flush_all()).unwrap();
+    case.wait(case.kv.delete_all_keys_in_all_databases()).unwrap();
     fill(&case);
     case.wait(case.kv.close()).unwrap();
     let refused = Builder::new(CACHE).host(case.host.clone()).open_blocking().unwrap_err();

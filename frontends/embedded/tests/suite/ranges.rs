@@ -85,7 +85,7 @@ fn a_snapshot_stays_as_it_was(case: &Case) {
         case.machine.clock().advance(second);
         kv.del("b").await.unwrap();
         kv.set("c", "new").await.unwrap();
-        kv.db(1).unwrap().flush().await.unwrap();
+        kv.db(1).unwrap().delete_all_keys().await.unwrap();
         assert!(!kv.exists("a").await.unwrap());
 
         assert_eq!(snapshot.get("a").await.unwrap(), has_own_snapshots.then(|| "soon gone".into()));

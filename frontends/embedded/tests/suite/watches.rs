@@ -41,7 +41,7 @@ fn a_watch_tells_of_every_kind_of_change(case: &Case) {
         assert_eq!(next(&mut watch).await, some("3"));
         kv.rename("l", "k").await.unwrap();
         assert_eq!(next(&mut watch).await, some("4"));
-        kv.flush().await.unwrap();
+        kv.delete_all_keys().await.unwrap();
         assert_eq!(next(&mut watch).await, None);
         kv.swap_databases(0, 1).await.unwrap();
         assert_eq!(next(&mut watch).await, some("elsewhere"));

@@ -95,7 +95,7 @@ fn a_flushed_head_does_not_come_back_without_its_pages(case: &Case) {
     case.wait(fill(case)).unwrap();
     let (reader, txn) = (case.wait(kv.read_only()).unwrap(), case.wait(kv.begin()).unwrap());
     case.wait(txn.list("k").push_back("late")).unwrap();
-    case.run(kv.flush_all());
+    case.run(kv.delete_all_keys_in_all_databases());
     let_time_pass(case);
     assert!(!has_pages(case));
     assert!(case.wait(txn.commit()).unwrap_err().is_retryable());

@@ -55,7 +55,7 @@ fn versionstamps_rise_across_a_restart_with_the_clock_set_back() {
                 let stamp = txn.commit().await?;
                 assert!(stamp > std::mem::replace(&mut last, stamp), "{url}");
                 // Neither this nor the reclaimer may take the counter.
-                case.kv.flush_all().await
+                case.kv.delete_all_keys_in_all_databases().await
             });
             crate::pages::let_time_pass(&case);
             machine = case.machine.crash(CrashMode::DropUnsynced);
