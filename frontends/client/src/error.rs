@@ -114,6 +114,10 @@ impl TxnError for Error {
     fn is_retryable(&self) -> bool {
         matches!(self.kind, ErrorKind::Conflict | ErrorKind::TooOld)
     }
+
+    fn after_attempts(self, attempts: u32) -> Self {
+        Self { message: format!("{}; gave up after attempt {attempts}", self.message), ..self }
+    }
 }
 
 impl fmt::Display for Error {

@@ -4,12 +4,12 @@ mod buffer;
 mod range_set;
 mod ranges;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
 use ferrokit_proto::v1::GetReadVersionRequest;
 use ferrokit_transact::{
-    Changed, Entries, KeyRange, Mutation, RangeOptions, StampAt, Txn, Versionstamp,
+    Changed, Entries, KeyRange, Mutation, RangeOptions, StampAt, Txn, TxnError, Versionstamp,
 };
 use tokio::sync::OnceCell;
 
@@ -34,12 +34,19 @@ struct Shared {
     /// Concurrent reads wait for the first, which obtains it.
     read_timestamp: OnceCell<u64>,
     buffer: Mutex<Buffer>,
+    /// The first retryable error of a read.
+    failure: OnceLock<Error>,
 }
 
 impl Transaction {
     pub(crate) fn new(client: Client) -> Self {
         let buffer = Mutex::new(Buffer::new(client.pool.limits()));
-        let shared = Arc::new(Shared { client, read_timestamp: OnceCell::new(), buffer });
+        let shared = Arc::new(Shared {
+            client,
+            read_timestamp: OnceCell::new(),
+            buffer,
+            failure: OnceLock::new(),
+        });
         Self { shared, adds_conflicts: true, may_commit: true }
     }
 
@@ -67,12 +74,22 @@ impl Transaction {
     where
         F: Future<Output = Result<(T, u64)>>,
     {
+        let read = |timestamp| {
+            let answer = read(timestamp);
+            async { answer.await.inspect_err(|error| self.note_failure(error)) }
+        };
         let mut first = None;
         let obtain = async { Ok::<_, Error>(first.insert(read(0).await?).1) };
         let timestamp = *self.shared.read_timestamp.get_or_try_init(|| obtain).await?;
         match first {
             Some((answer, _)) => Ok(answer),
             None => Ok(read(timestamp).await?.0),
+        }
+    }
+
+    fn note_failure(&self, error: &Error) {
+        if error.is_retryable() {
+            self.shared.failure.get_or_init(|| Error::new(error.kind(), error.to_string()));
         }
     }
 
@@ -177,6 +194,10 @@ impl Txn for Transaction {
     /// The watch compares values. It may miss a change that is undone at once.
     async fn watch(&self, key: impl AsRef<[u8]> + Send) -> Result<Changed<Error>> {
         self.watch_key(copy(key)).await
+    }
+
+    fn retryable_failure(&self) -> Option<Error> {
+        self.shared.failure.get().map(|error| Error::new(error.kind(), error.to_string()))
     }
 
     async fn commit(self) -> Result<Option<Versionstamp>> {

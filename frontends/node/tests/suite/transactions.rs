@@ -218,3 +218,28 @@ async fn the_closure_cannot_commit_by_itself() {
     assert_eq!(kind(outcome.await), ErrorKind::InvalidArgument);
     assert_eq!(client.get("count").await.unwrap(), None);
 }
+
+#[tokio::test]
+async fn a_closure_that_wraps_a_retryable_error_runs_again() {
+    let served = Served::new("memory:");
+    let machine = &served.machine;
+    let client = &served.client().await;
+    let mut runs = 0;
+    let outcome = client.transact_with_error(|txn| {
+        runs += 1;
+        let is_slow = runs == 1;
+        async move {
+            txn.get("a").await?;
+            if is_slow {
+                client.set("a", "1").await?;
+                machine.clock().advance(Duration::from_secs(3600));
+                while txn.get("a").await?.is_none() {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            }
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(txn.get("a").await?)
+        }
+    });
+    assert_eq!(timeout(PATIENCE, outcome).await.unwrap().unwrap().unwrap(), "1");
+    assert_eq!(runs, 2);
+}
