@@ -76,7 +76,8 @@ macro_rules! stream_of_chunks {
         impl Unpin for $stream {}
 
         impl $stream {
-            /// The next item. `None` at the end, and after an error.
+            /// The next item. `None` at the end, and after an error. Dropping the future loses no
+            /// item.
             pub async fn next(&mut self) -> Option<$crate::Result<$item>> {
                 std::future::poll_fn(|cx| self.chunks.poll_item(cx)).await
             }

@@ -315,7 +315,7 @@ impl Watch {
         &self.key
     }
 
-    /// The next change; see [`Watch`].
+    /// The next change; see [`Watch`]. Dropping the future loses no change.
     pub async fn next(&mut self) -> Option<Result<Option<Bytes>>> {
         poll_fn(|cx| self.poll_value(cx)).await
     }

@@ -66,7 +66,7 @@ impl<E> Entries<E> {
         Self { ready: Vec::new().into_iter(), fetch: None, start: Some(Box::new(start)) }
     }
 
-    /// The next key and value.
+    /// The next key and value. Dropping the future loses no entry.
     pub async fn next(&mut self) -> Option<Result<(Bytes, Bytes), E>> {
         // This future owns a repeatable fetch between its polls.
         let mut owned = None;

@@ -74,7 +74,7 @@ pub struct TypedEntries<K, V, E> {
 }
 
 impl<K: Unpack, V: DeserializeOwned, E: TxnError> TypedEntries<K, V, E> {
-    /// The next key and value.
+    /// The next key and value. Dropping the future loses no entry.
     pub async fn next(&mut self) -> Option<Result<(K, V), E>> {
         let entry = self.entries.next().await?;
         Some(

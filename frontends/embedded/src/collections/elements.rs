@@ -79,7 +79,7 @@ impl<'a, T> Elements<'a, T> {
         self
     }
 
-    /// The next element. `None` at the end, and after an error.
+    /// The next element. `None` at the end, and after an error. Dropping the future loses no element.
     pub async fn next(&mut self) -> Option<Result<T>> {
         // This future owns the read, so that dropping it lets writers go on.
         let mut fetching = self.fetching.take();

@@ -248,14 +248,16 @@ fn a_pop_that_is_dropped_inside_a_transaction_takes_nothing() {
     on_durable_engines(|case| {
         let list = case.kv.list("k");
         case.run(async {
+            // The first write and the first transaction of a store wait before they take effect.
+            case.kv.begin().await?.rollback().await;
+            case.kv.set("first", "").await?;
+
             // The pops wait until the pushes that they see are durable.
             drop(begun(list.push_back("a")));
             let mut transaction = case.kv.transaction(["k"]).await;
             drop(begun(transaction.list("k").pop_front()));
             transaction.commit().await?;
 
-            case.kv.begin().await?.rollback().await;
-            case.kv.set("warm", "").await?;
             drop(begun(list.push_back("b")));
             let txn = case.kv.begin().await?;
             drop(begun(txn.list("k").pop_front()));
