@@ -1,11 +1,16 @@
-//! [`CountingAllocator`]: the system's allocator with a count of the allocated bytes.
+//! [`CountingAllocator`]: mimalloc with a count of the allocated bytes.
+//!
+//! mimalloc gives free pages back to the system wherever they lie. The system's allocator keeps
+//! them as long as one block above them is in use.
 //!
 //! Each thread sums its own allocations and frees. It adds the sum to the total when the sum
 //! reaches a few KiB, so the total is off by at most that much per thread.
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicI64, Ordering};
+
+use mimalloc::MiMalloc;
 
 /// A thread's sum is added to the total at this size.
 const FLUSH_AT_BYTES: i64 = 4 << 10;
@@ -22,22 +27,54 @@ pub(crate) fn allocated_bytes() -> u64 {
     u64::try_from(TOTAL.load(Ordering::Relaxed) + own).unwrap_or(0)
 }
 
-/// An allocation of at least this size has pages of its own. It grows without being copied, and its
-/// memory returns to the system when it is freed.
-#[cfg(target_env = "gnu")]
-const OWN_PAGES_BYTES: i32 = 1 << 20;
-
-/// Fixes the thresholds of the system's allocator, which it would otherwise adapt. After the first
-/// long reply it would keep freed memory and copy each growing reply, tens of megabytes at a time,
-/// while all other clients wait.
+/// The allocator uses no huge pages, because they are taken and given back only as a whole. For that
+/// it turns them off for the whole process, but engines ask for them for their own maps.
 pub(crate) fn configure() {
-    #[cfg(target_env = "gnu")]
-    // SAFETY: both are parameters of the allocator with values in their range. If they were not, it
-    // would refuse them and continue unchanged.
-    unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, OWN_PAGES_BYTES);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, 8 * OWN_PAGES_BYTES);
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(false) {
+        tracing::debug!(%error, "huge pages stay off");
     }
+}
+
+/// The name and the version of the allocator, as in `mimalloc-3.7.3`.
+pub(crate) fn name() -> String {
+    let version = mimalloc::version();
+    format!("mimalloc-{}.{}.{}", version / 10_000, version / 100 % 100, version % 100)
+}
+
+/// The allocator's own statistics, in JSON.
+pub(crate) fn statistics() -> String {
+    mimalloc::stats_json().map(|json| json.as_str().to_owned()).unwrap_or_default()
+}
+
+/// The bytes of the pages that the allocator has taken from the system and not given back.
+pub(crate) fn committed_bytes() -> u64 {
+    let (mut committed, unwanted) = (0, std::ptr::null_mut());
+    // SAFETY: the function skips null pointers, and writes one `usize` through the other, which
+    // outlives the call. A dangling pointer would let it overwrite foreign memory.
+    unsafe {
+        mimalloc::sys::mi_process_info(
+            unwanted,
+            unwanted,
+            unwanted,
+            unwanted,
+            unwanted,
+            &raw mut committed,
+            unwanted,
+            unwanted,
+        );
+    }
+    committed as u64
+}
+
+/// Gives back the pages that have been free for a few seconds. The allocator does that by itself
+/// only while a thread allocates, so each worker calls this once a second.
+pub(crate) fn release_idle_pages() {
+    mimalloc::collect(false);
+}
+
+/// Gives back all free pages now, except for the few that other threads keep at hand.
+pub(crate) fn purge() {
+    mimalloc::collect(true);
 }
 
 #[inline]
@@ -60,7 +97,7 @@ fn count(bytes: i64) {
 /// The allocator of the process.
 pub(crate) struct CountingAllocator;
 
-// SAFETY: every call is passed on to the system's allocator unchanged, and so is its answer.
+// SAFETY: every call is passed on to mimalloc unchanged, and so is its answer.
 // Counting allocates nothing and cannot unwind. If it did, an allocation would recurse or unwind
 // out of the allocator.
 unsafe impl GlobalAlloc for CountingAllocator {
@@ -68,28 +105,28 @@ unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as i64);
         // SAFETY: the caller's promise about `layout` is the one asked for here.
-        unsafe { System.alloc(layout) }
+        unsafe { MiMalloc.alloc(layout) }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as i64);
         // SAFETY: as in `alloc`.
-        unsafe { System.alloc_zeroed(layout) }
+        unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         count(-(layout.size() as i64));
-        // SAFETY: the caller got `block` here, with this `layout`, and so from the system.
-        unsafe { System.dealloc(block, layout) }
+        // SAFETY: the caller got `block` here, with this `layout`, and so from mimalloc.
+        unsafe { MiMalloc.dealloc(block, layout) }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         count(new_size as i64 - layout.size() as i64);
         // SAFETY: as in `dealloc`; the promise about `new_size` is the caller's.
-        unsafe { System.realloc(block, layout, new_size) }
+        unsafe { MiMalloc.realloc(block, layout, new_size) }
     }
 }
 

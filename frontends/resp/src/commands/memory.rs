@@ -6,6 +6,7 @@ use ferrokit_engine::KeyspaceId;
 
 use super::table::{CommandInfo, Keys, flag};
 use super::{Context, Handler, Outcome, Refusal, help};
+use crate::allocator;
 use crate::measurements::ProcessMemory;
 
 pub(super) const ROWS: &[CommandInfo] = &[CommandInfo {
@@ -141,6 +142,37 @@ impl MemoryUsage {
     }
 }
 
+/// The memory of the allocator, for INFO and MEMORY STATS. Each figure includes the one before.
+#[derive(Clone, Copy)]
+pub(super) struct AllocatorUsage {
+    /// The blocks that are in use.
+    pub(super) allocated: u64,
+    /// The allocator's pages, with their free blocks.
+    pub(super) active: u64,
+    /// All memory that belongs to no file. Engines map some of it themselves.
+    pub(super) resident: u64,
+    process: u64,
+}
+
+impl AllocatorUsage {
+    pub(super) fn of(memory: ProcessMemory) -> Self {
+        Self {
+            allocated: allocator::allocated_bytes(),
+            // A page that was never touched is committed, but takes no memory.
+            active: allocator::committed_bytes().min(memory.anonymous_bytes),
+            resident: memory.anonymous_bytes,
+            process: memory.resident_bytes,
+        }
+    }
+
+    /// What each figure adds to the one before, as a ratio and in bytes: fragmentation, the
+    /// allocator's overhead, and that of the process.
+    pub(super) fn overheads(self) -> [(f64, i64); 3] {
+        [(self.active, self.allocated), (self.resident, self.active), (self.process, self.resident)]
+            .map(|(outer, inner)| (ratio(outer, inner), outer.cast_signed() - inner.cast_signed()))
+    }
+}
+
 /// `part` divided by `whole`; 0 if `whole` is 0.
 pub(super) fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
@@ -150,6 +182,7 @@ pub(super) fn ratio(part: u64, whole: u64) -> f64 {
 pub(super) async fn stats(cx: &mut Context<'_>) -> Outcome {
     let (memory, keys) = (ProcessMemory::now(), count_keys(cx).await?);
     let usage = MemoryUsage::of(cx);
+    let allocator = AllocatorUsage::of(memory);
     let figures = [
         ("peak.allocated", memory.peak_bytes),
         ("total.allocated", memory.resident_bytes),
@@ -164,13 +197,27 @@ pub(super) async fn stats(cx: &mut Context<'_>) -> Outcome {
         ("startup.allocated", usage.startup),
         ("overhead.total", usage.overhead),
         ("dataset.bytes", usage.dataset),
+        ("allocator.allocated", allocator.allocated),
+        ("allocator.active", allocator.active),
+        ("allocator.resident", allocator.resident),
     ];
     let ratios = [
         ("dataset.percentage", usage.dataset_percent()),
         ("peak.percentage", 100.0 * ratio(usage.used, memory.peak_bytes)),
-        ("fragmentation", ratio(memory.resident_bytes, usage.used)),
     ];
-    cx.reply.map(figures.len() + ratios.len());
+    let [fragmentation, of_allocator, of_process] = allocator.overheads();
+    let unused = memory.resident_bytes.cast_signed() - usage.used.cast_signed();
+    let overheads = [
+        ("allocator-fragmentation.ratio", "allocator-fragmentation.bytes", fragmentation),
+        ("allocator-rss.ratio", "allocator-rss.bytes", of_allocator),
+        ("rss-overhead.ratio", "rss-overhead.bytes", of_process),
+        (
+            "fragmentation",
+            "fragmentation.bytes",
+            (ratio(memory.resident_bytes, usage.used), unused),
+        ),
+    ];
+    cx.reply.map(figures.len() + ratios.len() + 2 * overheads.len());
     for (name, value) in figures {
         cx.reply.bulk(name.as_bytes());
         cx.reply.integer(i64::try_from(value).unwrap_or(i64::MAX));
@@ -178,6 +225,12 @@ pub(super) async fn stats(cx: &mut Context<'_>) -> Outcome {
     for (name, value) in ratios {
         cx.reply.bulk(name.as_bytes());
         cx.reply.double(value);
+    }
+    for (ratio_name, bytes_name, (ratio, bytes)) in overheads {
+        cx.reply.bulk(ratio_name.as_bytes());
+        cx.reply.double(ratio);
+        cx.reply.bulk(bytes_name.as_bytes());
+        cx.reply.integer(bytes);
     }
     Ok(())
 }
@@ -204,12 +257,12 @@ pub(super) fn doctor(cx: &mut Context<'_>) -> Outcome {
 }
 
 pub(super) fn malloc_stats(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.bulk(b"Stats not supported for the current allocator");
+    cx.reply.verbatim(&allocator::statistics());
     Ok(())
 }
 
-/// MEMORY PURGE: there is nothing to do with the system's allocator.
 pub(super) fn purge(cx: &mut Context<'_>) -> Outcome {
+    allocator::purge();
     cx.reply.ok();
     Ok(())
 }

@@ -4,6 +4,8 @@
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ProcessMemory {
     pub(crate) resident_bytes: u64,
+    /// The part of the resident bytes that belongs to no file.
+    pub(crate) anonymous_bytes: u64,
     pub(crate) peak_bytes: u64,
 }
 
@@ -16,7 +18,11 @@ impl ProcessMemory {
             line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
         };
         let resident_bytes = bytes("VmRSS:").unwrap_or(0);
-        Self { resident_bytes, peak_bytes: bytes("VmHWM:").unwrap_or(0).max(resident_bytes) }
+        Self {
+            resident_bytes,
+            anonymous_bytes: bytes("RssAnon:").unwrap_or(0),
+            peak_bytes: bytes("VmHWM:").unwrap_or(0).max(resident_bytes),
+        }
     }
 }
 

@@ -282,6 +282,7 @@ async fn run_housekeeping(worker: Rc<Worker>) {
             rate.set(now.saturating_sub(*before));
             *before = now;
         }
+        crate::allocator::release_idle_pages();
         let now = (shared.host.env.clock.monotonic() - start).as_secs();
         shared.uptime_secs.fetch_max(now, Ordering::Relaxed);
         let is_paused = shared.pauses_jobs.load(Ordering::Relaxed);

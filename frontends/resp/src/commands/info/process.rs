@@ -3,9 +3,9 @@
 use super::super::Context;
 use super::super::connection::REDIS_VERSION;
 use super::Text;
-use crate::allocator::allocated_bytes;
+use crate::allocator;
 use crate::client::flag;
-use crate::commands::memory::{MemoryUsage, ratio};
+use crate::commands::memory::{AllocatorUsage, MemoryUsage, ratio};
 use crate::measurements::{ProcessMemory, ProcessTime, system_memory_bytes};
 use crate::supervisor::SOCKET_VARIABLE;
 
@@ -63,7 +63,8 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     let (memory, settings) = (ProcessMemory::now(), &cx.shared.settings);
     let usage = MemoryUsage::of(cx);
     let MemoryUsage { used, startup, clients, overhead, dataset } = usage;
-    let (allocated, resident, peak) = (allocated_bytes(), memory.resident_bytes, memory.peak_bytes);
+    let ProcessMemory { resident_bytes: resident, peak_bytes: peak, .. } = memory;
+    let of_allocator = AllocatorUsage::of(memory);
     out.section("Memory");
     out.bytes("used_memory", used);
     out.bytes("used_memory_rss", resident);
@@ -73,21 +74,23 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("used_memory_startup", startup);
     out.field("used_memory_dataset", dataset);
     out.field("used_memory_dataset_perc", format_args!("{:.2}%", usage.dataset_percent()));
-    out.field("allocator_allocated", allocated);
-    out.field("allocator_active", resident);
-    out.field("allocator_resident", resident);
+    out.field("allocator_allocated", of_allocator.allocated);
+    out.field("allocator_active", of_allocator.active);
+    out.field("allocator_resident", of_allocator.resident);
     out.bytes("total_system_memory", system_memory_bytes());
     scripts(cx, out);
     out.bytes("maxmemory", settings.maxmemory.get());
     out.field("maxmemory_policy", settings.maxmemory_policy.name());
-    out.field("allocator_frag_ratio", format_args!("{:.2}", ratio(resident, allocated)));
-    out.field("allocator_frag_bytes", resident.saturating_sub(allocated));
-    for (name, bytes) in [
+    let names = [
+        ("allocator_frag_ratio", "allocator_frag_bytes"),
         ("allocator_rss_ratio", "allocator_rss_bytes"),
         ("rss_overhead_ratio", "rss_overhead_bytes"),
-    ] {
-        out.field(name, "1.00");
-        out.field(bytes, 0);
+    ];
+    for ((ratio_name, bytes_name), (ratio, bytes)) in
+        names.into_iter().zip(of_allocator.overheads())
+    {
+        out.field(ratio_name, format_args!("{ratio:.2}"));
+        out.field(bytes_name, bytes);
     }
     out.field("mem_fragmentation_ratio", format_args!("{:.2}", ratio(resident, used)));
     out.field("mem_fragmentation_bytes", resident.cast_signed() - used.cast_signed());
@@ -98,7 +101,7 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("mem_clients_normal", clients);
     out.field("mem_cluster_links", 0);
     out.field("mem_aof_buffer", 0);
-    out.field("mem_allocator", "libc");
+    out.field("mem_allocator", allocator::name());
     // Databases are emptied in constant time, and keys are freed where they are removed.
     out.field("active_defrag_running", 0);
     out.field("lazyfree_pending_objects", 0);
