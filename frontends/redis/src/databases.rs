@@ -8,14 +8,28 @@ use ferrokit_engine::{
 
 use crate::db::Db;
 use crate::glob;
+use crate::overlay::{Chunk, SweepStep};
 use crate::pace::give_way;
 use crate::refusal::{Refusal, Result};
+use crate::store::Store;
 use crate::transaction::KeySet;
 
 /// Entries that are visited before other tasks may run.
 const SWEEP_BUDGET: usize = 1000;
 /// RANDOMKEY chooses one of this many entries.
 const RANDOM_SAMPLE: usize = 64;
+/// A flush inside a transaction deletes up to this many keys in the transaction's batch.
+const FLUSHED_KEYS_MAX: usize = 100_000;
+
+type Keys = Vec<Box<[u8]>>;
+
+impl Store {
+    /// Tells the background work that a database has lost all its keys.
+    pub(crate) fn note_emptied(&self, keyspace: KeyspaceId) {
+        self.paging.reclaimer.patrol(usize::MAX);
+        self.expiry_schedule.forget_round(keyspace);
+    }
+}
 
 impl Db<'_> {
     /// FLUSHDB: removes all keys of this database in one atomic step.
@@ -24,9 +38,7 @@ impl Db<'_> {
     /// The engine's errors.
     pub async fn flush(&mut self) -> Result<()> {
         let keyspace = self.keyspace;
-        self.flush_databases(&[keyspace]).await?;
-        self.store().tell_flushed(Some(keyspace), self.client);
-        Ok(())
+        self.flush_databases(&[keyspace], Some(keyspace)).await
     }
 
     /// FLUSHALL: removes all keys, one database after the other. Each is emptied atomically, and no
@@ -36,12 +48,26 @@ impl Db<'_> {
     /// The engine's errors.
     pub async fn flush_all(&mut self) -> Result<()> {
         let all: Vec<KeyspaceId> = (0..self.store().databases()).map(KeyspaceId).collect();
-        self.flush_databases(&all).await?;
-        self.store().tell_flushed(None, self.client);
-        Ok(())
+        self.flush_databases(&all, None).await
     }
 
-    async fn flush_databases(&mut self, databases: &[KeyspaceId]) -> Result<()> {
+    /// `told` is what the observer hears.
+    async fn flush_databases(
+        &mut self,
+        databases: &[KeyspaceId],
+        told: Option<KeyspaceId>,
+    ) -> Result<()> {
+        if self.overlay.is_some()
+            && let Some(listed) = Box::pin(self.keys_if_few(databases)).await?
+            && let Some(overlay) = self.overlay.as_deref_mut()
+        {
+            for (keyspace, keys) in databases.iter().zip(listed) {
+                overlay.empty_database(*keyspace, &keys);
+            }
+            overlay.note_flush(told);
+            self.tally.changes += databases.len() as u64;
+            return Ok(());
+        }
         let mut scope = self.begin(KeySet::all()).await;
         let mut db = self.within(&mut scope);
         db.spill().await?;
@@ -51,12 +77,34 @@ impl Db<'_> {
             let _under_way = store.stripes.write_all();
             let options = db.write_options();
             let written = store.engine().clear_keyspace(keyspace, &options).await?;
-            store.paging.reclaimer.patrol(usize::MAX);
-            store.expiry_schedule.forget_round(keyspace);
+            store.note_emptied(keyspace);
             db.tally().join(written.ticket);
             db.tally().changes += 1;
         }
-        self.commit(scope).await
+        self.commit(scope).await?;
+        self.store().tell_flushed(told, self.client);
+        Ok(())
+    }
+
+    /// Returns the keys of each database, if their deletes leave most of a batch to other writes.
+    async fn keys_if_few(&mut self, databases: &[KeyspaceId]) -> Result<Option<Vec<Keys>>> {
+        let limits = self.store.engine().capabilities();
+        let mut keys_left = FLUSHED_KEYS_MAX.min(limits.max_batch_ops / 4);
+        let mut bytes_left = limits.max_batch_bytes / 4;
+        let mut listed = Vec::new();
+        for &keyspace in databases {
+            let mut db = self.at(keyspace);
+            let keys = match db.len().await? {
+                KeyspaceLen { entries: 0, exact: true } => Some(Vec::new()),
+                len if len.entries > keys_left as u64 => None,
+                _ => db.keys_where(&|_| true, bytes_left).await?,
+            };
+            let Some(keys) = keys.filter(|keys| keys.len() <= keys_left) else { return Ok(None) };
+            keys_left -= keys.len();
+            bytes_left -= keys.iter().map(|key| key.len()).sum::<usize>();
+            listed.push(keys);
+        }
+        Ok(Some(listed))
     }
 
     /// SWAPDB: exchanges two databases in one atomic step.
@@ -109,11 +157,19 @@ impl Db<'_> {
         pattern: &[u8],
         bytes_max: usize,
     ) -> Result<Option<Vec<Box<[u8]>>>> {
+        self.keys_where(&|key| glob::matches(pattern, key), bytes_max).await
+    }
+
+    async fn keys_where(
+        &mut self,
+        is_wanted: &(dyn Fn(&[u8]) -> bool + Sync),
+        bytes_max: usize,
+    ) -> Result<Option<Keys>> {
         let (mut keys, mut bytes): (Vec<Box<[u8]>>, usize) = (Vec::new(), 0);
         let mut cursor = Some(SweepCursor::start());
         while let Some(from) = cursor {
             let mut visit = |key: &[u8], _: Entry<'_>| {
-                if bytes <= bytes_max && glob::matches(pattern, key) {
+                if bytes <= bytes_max && is_wanted(key) {
                     bytes += key.len() + size_of::<Box<[u8]>>();
                     keys.push(key.into());
                 }
@@ -135,6 +191,20 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn random_key(&mut self) -> Result<Option<Vec<u8>>> {
+        let stored = self.random_stored_key().await?;
+        let store = self.store;
+        let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(stored) };
+        let listing = overlay.listing(store, self.keyspace, self.tally).await?;
+        let len = listing.len(store.engine().keyspace_len(self.keyspace).await?).entries;
+        let random = &store.env().random;
+        if stored.is_some() && random.next_u64() % len.max(1) >= listing.added_keys() {
+            return Ok(stored);
+        }
+        Ok(listing.random_unstored(random.next_u64()).map(<[u8]>::to_vec).or(stored))
+    }
+
+    /// Any key that the engine has, unless the transaction has deleted it.
+    async fn random_stored_key(&mut self) -> Result<Option<Vec<u8>>> {
         let (store, keyspace) = (self.store(), self.keyspace);
         let mut cursor = store.random_cursor(keyspace);
         let mut is_from_start = cursor.is_start();
@@ -146,7 +216,8 @@ impl Db<'_> {
                     chosen = Some(key.to_vec());
                 }
             };
-            let next = match self.sweep_keys(&cursor, RANDOM_SAMPLE, &mut visit).await {
+            let step = SweepStep { needs_values: false, visits_unstored: false };
+            let next = match self.sweep_step(&cursor, RANDOM_SAMPLE, step, &mut visit).await {
                 Ok(swept) => swept.next,
                 // The cursor may come from before a SWAPDB or FLUSHDB: start at the beginning.
                 Err(Refusal::Engine(error))
@@ -175,8 +246,12 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn len(&mut self) -> Result<KeyspaceLen> {
-        self.spill().await?;
-        Ok(self.store().engine().keyspace_len(self.keyspace).await?)
+        let engine = self.store.engine();
+        let Some(overlay) = self.overlay.as_deref_mut() else {
+            return Ok(engine.keyspace_len(self.keyspace).await?);
+        };
+        let listing = overlay.listing(self.store, self.keyspace, self.tally).await?;
+        Ok(listing.len(engine.keyspace_len(self.keyspace).await?))
     }
 
     /// Visits about `budget` entries in their stored form; see
@@ -190,12 +265,8 @@ impl Db<'_> {
         budget: usize,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Result<Swept> {
-        self.spill().await?;
-        let options = ReadOptions::APPLIED;
-        let engine = self.store().engine();
-        let swept = engine.sweep(self.keyspace, cursor, budget, &options, visit).await?;
-        self.tally().join(swept.ticket);
-        Ok(swept)
+        let step = SweepStep { needs_values: true, visits_unstored: cursor.is_start() };
+        self.sweep_step(cursor, budget, step, visit).await
     }
 
     /// Like [`sweep`](Self::sweep), but long values may be lent as empty.
@@ -205,12 +276,42 @@ impl Db<'_> {
         budget: usize,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Result<Swept> {
-        self.spill().await?;
+        let step = SweepStep { needs_values: false, visits_unstored: cursor.is_start() };
+        self.sweep_step(cursor, budget, step, visit).await
+    }
+
+    async fn sweep_step(
+        &mut self,
+        cursor: &SweepCursor,
+        budget: usize,
+        step: SweepStep,
+        visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send),
+    ) -> Result<Swept> {
+        let listing = match self.overlay.as_deref_mut() {
+            Some(overlay) => Some(overlay.listing(self.store, self.keyspace, self.tally).await?),
+            None => None,
+        };
+        let mut visited = 0;
+        let mut counting = |key: &[u8], entry: Entry<'_>| {
+            visited += 1;
+            visit(key, entry);
+        };
+        if let Some(listing) = listing.filter(|_| step.visits_unstored) {
+            listing.visit_unstored(&mut counting);
+        }
+        let mut overlaid = |key: &[u8], entry: Entry<'_>| match listing {
+            Some(listing) => listing.visit_stored(key, entry, step, &mut counting),
+            None => counting(key, entry),
+        };
+        let engine = self.store.engine();
         let options = ReadOptions::APPLIED;
-        let engine = self.store().engine();
-        let swept = engine.sweep_keys(self.keyspace, cursor, budget, &options, visit).await?;
-        self.tally().join(swept.ticket);
-        Ok(swept)
+        let sweep = match step.needs_values {
+            true => engine.sweep(self.keyspace, cursor, budget, &options, &mut overlaid),
+            false => engine.sweep_keys(self.keyspace, cursor, budget, &options, &mut overlaid),
+        };
+        let swept = sweep.await?;
+        self.tally.join(swept.ticket);
+        Ok(Swept { visited, ..swept })
     }
 
     /// Visits the entries of a range in their stored form, in key order or backwards, up to
@@ -225,16 +326,31 @@ impl Db<'_> {
         limits: ScanLimits,
         visit: &'a mut (dyn FnMut(&[u8], Entry<'_>) + Send + 'a),
     ) -> Result<Scanned> {
-        self.spill().await?;
         let engine = self.store().engine();
         let ordered = engine.as_ordered().ok_or_else(|| {
             let name = engine.capabilities().engine;
             Error::unsupported("scan", format!("the keys of the engine \"{name}\" have no order"))
         })?;
         let options = ReadOptions::APPLIED;
-        let scanned =
-            ordered.scan_with(self.keyspace, range, direction, limits, &options, visit).await?;
-        self.tally().join(scanned.ticket);
-        Ok(scanned)
+        let keyspace = self.keyspace;
+        let Some(overlay) = self.overlay.as_deref_mut() else {
+            let scanned =
+                ordered.scan_with(keyspace, range, direction, limits, &options, visit).await?;
+            self.tally.join(scanned.ticket);
+            return Ok(scanned);
+        };
+        let listing = overlay.listing(self.store, keyspace, self.tally).await?;
+        let mut chunk = Chunk::default();
+        let mut copy = |key: &[u8], entry: Entry<'_>| chunk.push(key, entry);
+        let Scanned { rest, ticket, .. } =
+            ordered.scan_with(keyspace, range, direction, limits, &options, &mut copy).await?;
+        self.tally.join(ticket);
+        let mut visited = 0;
+        let mut counting = |key: &[u8], entry: Entry<'_>| {
+            visited += 1;
+            visit(key, entry);
+        };
+        let rest = listing.visit_chunk(chunk, (range, rest), (direction, limits), &mut counting);
+        Ok(Scanned { rest, visited, ticket })
     }
 }

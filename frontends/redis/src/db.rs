@@ -149,6 +149,19 @@ impl<'s> Db<'s> {
         self.keyspace
     }
 
+    /// The time for commands. It stands still in a [`Transaction`] that has
+    /// [frozen](Overlay::freeze_time) it.
+    #[inline]
+    pub fn now(&self) -> UnixMillis {
+        let frozen_at = self.overlay.as_deref().and_then(|overlay| overlay.frozen_at);
+        frozen_at.filter(|_| self.base.is_none()).unwrap_or_else(|| self.store.now())
+    }
+
+    /// The frozen time in microseconds, if this view's transaction has one.
+    pub fn frozen_unix_micros(&self) -> Option<u64> {
+        self.overlay.as_deref()?.frozen_unix_micros()
+    }
+
     /// The tally that this view adds to.
     pub fn tally(&mut self) -> &mut Tally {
         self.tally
@@ -547,8 +560,23 @@ impl<'s> Db<'s> {
         }
     }
 
-    /// Writes out what the transaction has done so far, so that operations on whole databases see
-    /// it.
+    /// Call this between two commands of a transaction that may be long or large. It copies the
+    /// values that are about to expire, writes the pages of new collections ahead, and checks the
+    /// size of the other writes. Outside a [`Transaction`] it does nothing.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the writes have outgrown the engine's largest batch; the engine's
+    /// errors. The commit then fails in the same way, and changes nothing.
+    pub async fn maintain_transaction(&mut self) -> Result<()> {
+        let options = self.write_options();
+        match self.overlay.as_deref_mut().filter(|_| self.base.is_none()) {
+            Some(overlay) => overlay.maintain(self.store, &options).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Writes out what the transaction has done so far, before the engine clears or swaps a
+    /// keyspace.
     pub(crate) async fn spill(&mut self) -> Result<()> {
         let options = self.write_options();
         match self.overlay.as_deref_mut() {

@@ -81,7 +81,7 @@ impl Db<'_> {
         options: &RestoreOptions,
     ) -> Result<bool> {
         let contents = dump::read(payload, self.store().string_bytes_max())?;
-        if options.expire_at.is_some_and(|at| at <= self.store().now()) {
+        if options.expire_at.is_some_and(|at| at <= self.now()) {
             return self.restore_expired(key, options.replaces).await;
         }
         let is_put = if let Contents::String(value) = &contents {

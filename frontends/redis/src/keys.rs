@@ -171,7 +171,7 @@ impl Db<'_> {
         at: UnixMillis,
         conditions: ExpireConditions,
     ) -> Result<bool> {
-        let now = self.store().now();
+        let now = self.now();
         let mut change = |current: Option<Parts<'_>>, _: &mut Edit| match current
             .filter(|parts| conditions.hold(parts.expire_at, at))
         {

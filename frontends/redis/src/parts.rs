@@ -11,7 +11,7 @@ use ferrokit_engine::{
 
 use crate::db::{Db, Decision};
 use crate::key_name::KeyName;
-use crate::overlay::{PendingEdit, PendingWrite};
+use crate::overlay::{PendingEdit, PendingWrite, Uncopied};
 use crate::pace::note_bytes;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
@@ -22,10 +22,9 @@ const COPIED_BYTES_MAX: usize = 256;
 /// A transaction also copies a value that expires this soon, because its edits would need the value
 /// at the commit.
 const EXPIRY_MARGIN_MILLIS: u64 = 60_000;
-/// A read copies a value above this length only within the shorter margin, so that reads of parts
-/// stay cheap.
-const LONG_BYTES: usize = 1 << 20;
-const LONG_EXPIRY_MARGIN_MILLIS: u64 = 1000;
+/// In frozen time, a value above this length is copied only within the margin of [`Uncopied`], so
+/// that reads and edits of parts stay cheap.
+const LONG_BYTES: usize = 4 << 10;
 
 type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
 
@@ -173,12 +172,13 @@ impl Db<'_> {
         visit: &mut VisitParts<'_>,
     ) -> Result<Option<bool>> {
         let (store, keyspace) = (self.store, self.keyspace);
-        let (mut has_expiry, mut needs_copy) = (false, false);
+        let (mut expire_at, mut needs_copy) = (None, false);
+        let has_room = self.overlay.as_deref().is_some_and(|it| it.has_room_for_copies());
         let mut unless_expiring = |parts: Parts<'_>| {
             let is_long = parts.value_len() > LONG_BYTES;
-            let margin = if is_long { LONG_EXPIRY_MARGIN_MILLIS } else { EXPIRY_MARGIN_MILLIS };
-            has_expiry = parts.expire_at.is_some();
-            needs_copy = store.expires_within(margin, parts.expire_at);
+            let margin = if is_long { Uncopied::MARGIN_MILLIS } else { EXPIRY_MARGIN_MILLIS };
+            expire_at = parts.expire_at;
+            needs_copy = has_room && store.expires_within(margin, expire_at);
             if !needs_copy {
                 visit(parts);
             }
@@ -189,8 +189,8 @@ impl Db<'_> {
             let mut keep = |entry: Entry<'_>| overlay.keep_copy(keyspace, key, entry);
             let read = store.engine().get_with(keyspace, key, &ReadOptions::APPLIED, &mut keep);
             is_there = read.await?.found > 0;
-        } else if has_expiry {
-            overlay.uncopied.insert(KeyName::new(keyspace, key));
+        } else if let Some(at) = expire_at {
+            overlay.uncopied.insert(KeyName::new(keyspace, key), at);
         }
         // To go on without the key would make an APPEND, for example, begin a value without expiry.
         if !is_there && overlay.uncopied.contains(&KeyName::new(keyspace, key)) {
@@ -277,11 +277,19 @@ impl Db<'_> {
         let (engine, (len, old_expiry)) = (self.store.engine(), old.unwrap_or_default());
         let effect = engine.capabilities().check_edit("edit", key, edit.splices(), len)?;
         let pending = self.pending(key).filter(|_| old.is_some());
+        let is_long = old.is_some() && len.max(effect.len) > COPIED_BYTES_MAX;
         let commits_edit = match pending {
-            Some(pending) => pending.edit.is_some(),
+            // Edits that have outgrown their value would only take memory.
+            Some(pending) => {
+                pending.edit.as_ref().is_some_and(|it| it.edit.splices().as_bytes().len() <= it.len)
+            }
             // An optimistic transaction takes only whole values.
             None if self.base.is_some() => false,
-            None => len > COPIED_BYTES_MAX && self.store.may_commit_edit(old_expiry),
+            // In frozen time, the overlay copies the value if it comes close to its expiry.
+            None if self.overlay.as_deref().is_some_and(|it| it.frozen_at.is_some()) => {
+                is_long && engine.as_edit_batches().is_some()
+            }
+            None => is_long && self.store.may_commit_edit(old_expiry),
         };
         // Each read goes through all edits so far. From some number on, one copy is cheaper.
         let splices = || {

@@ -230,7 +230,7 @@ impl Db<'_> {
         expiry: Expiry,
         mut visit: impl FnMut(Option<&[u8]>) + Send,
     ) -> Result<bool> {
-        let now = self.store().now();
+        let now = self.now();
         let mut outcome = Ok(false);
         let mut event = None;
         let mut change = |current: Option<Parts<'_>>, _: &mut ferrokit_engine::Edit| {

@@ -4,9 +4,10 @@
 //! its writes. Its writes stay in the [`Overlay`] until it commits. Then they are one batch of the
 //! engine: readers see all of them or none, and so does recovery after a crash.
 //!
-//! Operations on whole databases (FLUSHDB, SWAPDB, DBSIZE, SCAN) cannot see an overlay. Before such
-//! an operation the overlay is written out. So a transaction with such a command in its middle is
-//! two batches, still without another writer in between.
+//! Reads of whole databases (DBSIZE, SCAN, KEYS) lay the overlay over the engine's entries, and a
+//! flush adds its deletes to it. Only SWAPDB and the flush of a large database are operations of the
+//! engine, which no batch can hold. The overlay is written out before them, and no other writer
+//! comes in between.
 
 use std::collections::HashMap;
 

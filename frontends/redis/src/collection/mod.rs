@@ -220,6 +220,11 @@ impl<'c> Collection<'c> {
         self.db.store
     }
 
+    /// See [`Db::now`].
+    pub(crate) fn now(&self) -> UnixMillis {
+        self.db.now()
+    }
+
     pub(crate) fn encoding(&self) -> Encoding {
         self.draft.header.encoding
     }

@@ -142,7 +142,7 @@ impl Consumer {
         group: Owner,
         name: &[u8],
     ) -> Result<Self> {
-        let seen_at = stream.store().now().0;
+        let seen_at = stream.now().0;
         if let Some(consumer) = Self::find(stream, group, name).await? {
             return Ok(Self { seen_at, ..consumer });
         }

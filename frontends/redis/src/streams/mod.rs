@@ -77,7 +77,7 @@ impl Db<'_> {
             return Ok(None);
         }
         let mut state = State::of(&stream)?;
-        let id = options.id.after(state.last_id, stream.store().now().0)?;
+        let id = options.id.after(state.last_id, stream.now().0)?;
         entries::append(&mut stream, &mut state, id, fields).await?;
         notify(&mut stream, "xadd");
         if let Some(trim) = options.trim {

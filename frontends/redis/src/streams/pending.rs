@@ -178,8 +178,7 @@ pub(super) async fn list(
     owner: Owner,
     filter: PendingFilter,
 ) -> Result<Vec<PendingEntry>> {
-    let (mut cursor, now) =
-        (Cursor::new(group, owner, *filter.ids.start()), stream.store().now().0);
+    let (mut cursor, now) = (Cursor::new(group, owner, *filter.ids.start()), stream.now().0);
     let (mut found, mut names) = (Vec::new(), HashMap::<Owner, Arc<[u8]>>::new());
     while found.len() < filter.count
         && let Some(Pending { consumer, delivery }) = cursor.next(stream).await?

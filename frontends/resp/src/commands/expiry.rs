@@ -136,7 +136,7 @@ fn conditions(cx: &Context<'_>) -> Result<ExpireConditions, Refusal> {
 
 async fn set_expiry(cx: &mut Context<'_>, unit: Unit) -> Outcome {
     let conditions = conditions(cx)?;
-    let at = expire_time::any(cx.integer(2)?, unit, cx.shared.now(), cx.info.name)?;
+    let at = expire_time::any(cx.integer(2)?, unit, cx.db.now(), cx.info.name)?;
     let is_set = cx.db.expire(cx.args.at(1), at, conditions).await?;
     cx.reply.integer(i64::from(is_set));
     Ok(())
@@ -149,12 +149,12 @@ pub(super) async fn persist(cx: &mut Context<'_>) -> Outcome {
 }
 
 pub(super) async fn ttl(cx: &mut Context<'_>) -> Outcome {
-    let now = cx.shared.now().0;
+    let now = cx.db.now().0;
     tell(cx, |at| (at.0.saturating_sub(now) + 500) / 1000).await
 }
 
 pub(super) async fn pttl(cx: &mut Context<'_>) -> Outcome {
-    let now = cx.shared.now().0;
+    let now = cx.db.now().0;
     tell(cx, |at| at.0.saturating_sub(now)).await
 }
 

@@ -3,6 +3,7 @@
 use super::connection::REDIS_VERSION;
 use super::table::{CommandInfo, category, flag};
 use super::{Context, Handler, Outcome};
+use crate::resp::Reply;
 
 pub(super) const ROWS: &[CommandInfo] = &[
     CommandInfo {
@@ -28,11 +29,14 @@ pub(super) const ROWS: &[CommandInfo] = &[
 ];
 
 pub(super) fn time(cx: &mut Context<'_>) -> Outcome {
-    let now = cx.shared.unix_micros();
-    cx.reply.array(2);
-    cx.reply.bulk((now / 1_000_000).to_string().as_bytes());
-    cx.reply.bulk((now % 1_000_000).to_string().as_bytes());
+    write_time(cx.reply, cx.db.frozen_unix_micros().unwrap_or_else(|| cx.shared.unix_micros()));
     Ok(())
+}
+
+pub(super) fn write_time(reply: &mut Reply, unix_micros: u64) {
+    reply.array(2);
+    reply.bulk((unix_micros / 1_000_000).to_string().as_bytes());
+    reply.bulk((unix_micros % 1_000_000).to_string().as_bytes());
 }
 
 /// LOLWUT [VERSION version [argument ...]]: a small pattern and the version. Versions 5 and 6 take

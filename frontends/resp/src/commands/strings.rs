@@ -381,7 +381,7 @@ pub(super) async fn set(cx: &mut Context<'_>) -> Outcome {
     let (mut options, expiry) = set_options(cx)?;
     options.expiry = match expiry {
         ExpiryOption::In { unit, argument } => {
-            Expiry::At(expire_time::positive(cx.args.at(argument), unit, cx.shared.now(), "set")?)
+            Expiry::At(expire_time::positive(cx.args.at(argument), unit, cx.db.now(), "set")?)
         }
         ExpiryOption::Keep => Expiry::Keep,
         ExpiryOption::Default | ExpiryOption::Remove => Expiry::Remove,
@@ -428,7 +428,7 @@ pub(super) async fn pset_ex(cx: &mut Context<'_>) -> Outcome {
 }
 
 async fn set_until(cx: &mut Context<'_>, unit: Unit) -> Outcome {
-    let at = expire_time::positive(cx.args.at(2), unit, cx.shared.now(), cx.info.name)?;
+    let at = expire_time::positive(cx.args.at(2), unit, cx.db.now(), cx.info.name)?;
     cx.db.set(cx.args.at(1), cx.args.at(3), Some(at)).await?;
     cx.reply.ok();
     Ok(())
@@ -462,7 +462,7 @@ pub(super) async fn get_ex(cx: &mut Context<'_>) -> Outcome {
         ExpiryOption::Remove => Expiry::Remove,
         ExpiryOption::In { unit, argument } => {
             let text = cx.args.get(argument).ok_or(Refusal::SYNTAX)?;
-            match expire_time::positive(text, unit, cx.shared.now(), "getex") {
+            match expire_time::positive(text, unit, cx.db.now(), "getex") {
                 Ok(at) => Expiry::At(at),
                 // As in Redis, the time is checked only if the key exists.
                 Err(refusal) => {

@@ -245,7 +245,7 @@ pub(super) async fn exec(cx: &mut Context<'_>) -> Outcome {
         cx.reply.null_array();
         return Ok(());
     }
-    transaction.overlay().freeze_time(shared.now());
+    freeze_time(shared, &mut transaction);
     cx.reply.array(queue.requests.len());
     cx.session.set_special(special::EXECUTING, true);
     for (info, request) in &queue.requests {
@@ -260,9 +260,18 @@ pub(super) async fn exec(cx: &mut Context<'_>) -> Outcome {
             info,
         };
         super::run(&mut inner).await;
+        // The commit fails in the same way, and that is the reply.
+        if inner.db.maintain_transaction().await.is_err() {
+            break;
+        }
     }
     cx.session.set_special(special::EXECUTING, false);
     commit(cx, transaction).await
+}
+
+/// Stops the clock for the commands of EXEC or of a script.
+pub(super) fn freeze_time(shared: &Shared, transaction: &mut Transaction<'_>) {
+    transaction.overlay().freeze_time_exactly(shared.now(), shared.unix_micros());
 }
 
 /// Commits the transaction of EXEC or of a script, and then sends the messages of its scripts.

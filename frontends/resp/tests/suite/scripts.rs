@@ -91,7 +91,9 @@ fn a_message_follows_the_writes_before_it_even_in_multi() {
 fn a_key_does_not_expire_between_two_commands() {
     on_each_engine(|server| {
         let mut client = server.client();
-        let wait = "while redis.call('pttl', 'counter') > 0 do for i = 1, 1e5 do end end";
+        // Only INFO shows the time that passes.
+        let wait = "local at = redis.call('pexpiretime', 'counter') * 1000
+            while at >= 0 + redis.call('info', 'server'):match('server_time_usec:(%d+)') do end";
         client.check("SET counter 1 PX 300", OK);
         let script = format!(
             "if not redis.call('get', 'counter') then return 2 end {wait} return redis.call('incr', 'counter')"
@@ -210,4 +212,57 @@ fn a_shutdown_discards_the_writes_of_a_busy_script() {
     drop((looping, client));
     server.expect_success();
     ChildServer::start(&options).client().check("EXISTS half", ":0\r\n");
+}
+
+#[test]
+fn a_script_that_uses_whole_databases_is_not_half_kept() {
+    for between in
+        ["'scan', 0", "'keys', '*'", "'dbsize'", "'randomkey'", "'info', 'keyspace'", "'flushall'"]
+    {
+        let machine = SimMachine::new(1);
+        let (server, mut client) = start_on(&machine);
+        client.check("RPUSH todo job", ":1\r\n");
+        client.check("CONFIG SET lua-time-limit 1", OK);
+        let script = format!("redis.call('lpop', 'todo') redis.call({between}) while true do end");
+        let mut looping = Client::connect(server.port());
+        looping.send(&request(&["EVAL", &script, "0"]));
+        until_busy(&mut client);
+        // A shutdown syncs all that has reached the engine.
+        client.send(&request(&["SHUTDOWN", "NOSAVE"]));
+        drop(server);
+        let (_server, mut client) = start_on(&machine.crash(CrashMode::DropUnsynced));
+        assert_eq!(client.ask("LLEN todo").integer(), 1, "{between}");
+    }
+}
+
+#[test]
+fn the_clock_stands_still_in_a_script() {
+    let server = TestServer::on("memory:");
+    let script = "local function now() local t = redis.call('time') return t[1] * 1e6 + t[2] end
+        local start = now()
+        redis.call('set', 'k', 'v', 'px', 1)
+        while start + 5000 > 0 + redis.call('info', 'server'):match('server_time_usec:(%d+)') do end
+        local id = redis.call('xadd', 's', '*', 'f', 'v')
+        local millis = math.floor(start / 1000)
+        return {now() - start, redis.call('pttl', 'k') - 1, id:match('%d+') - millis,
+            redis.call('pexpiretime', 'k') - millis - 1}";
+    assert_eq!(eval(&mut server.client(), script), Value::Array(vec![Value::Integer(0); 4]));
+}
+
+#[test]
+fn a_script_that_outgrows_a_batch_ends_at_once_and_writes_nothing() {
+    let server = TestServer::on("hybridlog:?memory=16MiB");
+    let mut client = server.client();
+    for write in ["'set', i, ('x'):rep(1e5)", "'set', i, i"] {
+        let script = format!("for i = 1, 1e9 do redis.pcall({write}) end");
+        let reply = eval(&mut client, &script);
+        assert!(fails_with(&reply, "more than the engine can commit at once"), "{reply:?}");
+        client.check("DBSIZE", ":0\r\n");
+    }
+    for words in ["MULTI", "SET first 1"] {
+        client.ask(words);
+    }
+    (0..1000).for_each(|key| _ = client.ask(&format!("SETRANGE {key} 1000000 x")));
+    assert!(fails_with(&client.ask("EXEC"), "Nothing was written"));
+    client.check("DBSIZE", ":0\r\n");
 }

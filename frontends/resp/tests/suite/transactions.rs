@@ -169,3 +169,20 @@ fn optimistic_increment(client: &mut Client) -> bool {
     client.ask(&format!("SET exchanged {}", before + 1));
     client.ask("EXEC") != Value::Null
 }
+
+#[test]
+fn the_clock_stands_still_in_a_transaction() {
+    let server = TestServer::with("memory:", |config| {
+        config.set("enable-debug-command", "yes").unwrap();
+    });
+    let mut client = server.client();
+    for words in ["MULTI", "TIME", "SET k v PX 5", "DEBUG SLEEP 0.01", "TIME", "PTTL k"] {
+        client.ask(words);
+    }
+    let reply = client.ask("EXEC");
+    let [first, _, slept, second, left] = reply.array() else { panic!("{reply:?}") };
+    assert_eq!(slept.text(), "OK");
+    assert_eq!(first, second);
+    assert_eq!(left.integer(), 5);
+    assert_ne!(client.ask("TIME"), *first);
+}

@@ -4,14 +4,15 @@ use std::sync::atomic::Ordering;
 
 use ferrokit_engine::KeyspaceId;
 use ferrokit_lua::{Entry, Flags, Host, LogLevel, Stop};
-use ferrokit_redis::Transaction;
+use ferrokit_redis::{Db, Transaction};
 
 use super::effects::{Effect, Effects};
 use super::execution::Program;
 use crate::commands::client::tracking;
 use crate::commands::table::{self, CommandInfo, category, flag};
 use crate::commands::{
-    Context, OUT_OF_MEMORY, Refusal, key_specs, metering, monitor, preconditions, transactions,
+    Context, OUT_OF_MEMORY, Refusal, key_specs, metering, monitor, preconditions, server,
+    transactions,
 };
 use crate::measurements::TimedCalls;
 use crate::resp::{Arguments, Command, ParseLimits, Parsed, Protocol, Reply, parse_within};
@@ -20,6 +21,8 @@ use crate::shared::special;
 
 pub(super) const CONFLICT: Stop = Stop("a key of the script is locked");
 pub(super) const NEEDS_ALL_KEYS: Stop = Stop("the script needs all keys");
+/// The commit then fails, and its refusal replaces the reply.
+const CANNOT_COMMIT: Stop = Stop("the writes of the script cannot be committed");
 
 /// A script that holds back more than this runs again with all keys, and then holds back nothing.
 const HELD_BYTES_MAX: usize = 4 << 20;
@@ -38,13 +41,23 @@ pub(super) enum Locks<'a, 's> {
     OfExec,
 }
 
+impl Locks<'_, '_> {
+    /// Returns the view inside the script's transaction.
+    fn apply_to<'d>(&'d mut self, db: Db<'d>) -> Db<'d> {
+        match self {
+            Self::Some { transaction, .. } | Self::All(transaction) => {
+                db.inside(transaction.overlay())
+            }
+            Self::OfExec => db,
+        }
+    }
+}
+
 pub(super) struct Attempt<'a, 'c, 's> {
     cx: &'a mut Context<'c>,
     locks: Locks<'a, 's>,
     watchdog: Watchdog<'c>,
     effects: Effects,
-    /// The reply to the first TIME.
-    time: Option<Box<[u8]>>,
     arguments: Arguments,
     reply: Reply,
     is_read_only: bool,
@@ -60,7 +73,7 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         mut locks: Locks<'a, 's>,
     ) -> Self {
         if let Locks::Some { transaction, .. } | Locks::All(transaction) = &mut locks {
-            transaction.overlay().freeze_time(cx.shared.now());
+            transactions::freeze_time(cx.shared, transaction);
         }
         let kind =
             if matches!(program.entry, Entry::Script(_)) { Kind::Eval } else { Kind::Function };
@@ -69,7 +82,6 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
             locks,
             watchdog: Watchdog::new(cx.shared, kind, cx.args),
             effects: Effects::default(),
-            time: None,
             arguments: Arguments::new(),
             reply: Reply::default(),
             is_read_only: cx.info.flags & flag::READONLY != 0
@@ -94,8 +106,11 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
                     self.watchdog.begin_write()?;
                 }
                 self.run(info, args).await?;
-                if info.name == "time" {
-                    self.repeat_first_time();
+                self.maintain_transaction().await?;
+                if info.name == "time" && self.watchdog.is_busy() {
+                    // As in Redis, TIME moves on once the script is busy.
+                    self.reply.rewind(0);
+                    server::write_time(&mut self.reply, self.cx.shared.unix_micros());
                 }
             }
             Err(refusal) => {
@@ -148,8 +163,8 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
     async fn lock_keys(&mut self, info: &CommandInfo, args: Command<'_>) -> Result<(), Stop> {
         let Locks::Some { transaction, undeclared } = &mut self.locks else { return Ok(()) };
         if !key_specs::has_keys(info) {
-            // Other commands without keys may read a whole database. That commits the earlier
-            // writes, after which the script could not run again.
+            // Other commands without keys may use a whole database, or have effects that must
+            // not happen twice.
             let is_repeatable = info.flags & flag::PUBSUB != 0
                 || matches!(info.name, "ping" | "echo" | "time" | "select");
             return if is_repeatable { Ok(()) } else { Err(NEEDS_ALL_KEYS) };
@@ -171,13 +186,7 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
 
     async fn run(&mut self, info: &'static CommandInfo, args: Command<'_>) -> Result<(), Stop> {
         let shared = self.cx.shared;
-        let db = self.cx.db.at(self.cx.session.keyspace);
-        let db = match &mut self.locks {
-            Locks::Some { transaction, .. } | Locks::All(transaction) => {
-                db.inside(transaction.overlay())
-            }
-            Locks::OfExec => db,
-        };
+        let db = self.locks.apply_to(self.cx.db.at(self.cx.session.keyspace));
         let (session, scratch) = (&mut *self.cx.session, &mut *self.cx.scratch);
         let mut inner =
             Context { shared, session, db, reply: &mut self.reply, scratch, args, info };
@@ -208,13 +217,9 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         self.watchdog.check(now).await
     }
 
-    /// As in Redis, TIME stands still until the script is busy.
-    fn repeat_first_time(&mut self) {
-        if !self.watchdog.is_busy() {
-            let first = self.time.get_or_insert_with(|| self.reply.unsent().into());
-            self.reply.rewind(0);
-            self.reply.raw(first);
-        }
+    async fn maintain_transaction(&mut self) -> Result<(), Stop> {
+        let mut db = self.locks.apply_to(self.cx.db.at(self.cx.session.keyspace));
+        db.maintain_transaction().await.map_err(|_| CANNOT_COMMIT)
     }
 
     fn settle_effects(&mut self) -> Result<(), Stop> {
@@ -261,7 +266,8 @@ impl Host for Attempt<'_, '_, '_> {
 
     async fn pause(&mut self) -> Result<(), Stop> {
         let now = self.cx.shared.host.env.clock.monotonic();
-        self.watchdog.check(now).await.inspect_err(|stop| self.stop = Some(*stop))
+        let checked = self.watchdog.check(now).await.and(self.maintain_transaction().await);
+        checked.inspect_err(|stop| self.stop = Some(*stop))
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) async fn groups(cx: &mut Context<'_>) -> Outcome {
 
 pub(super) async fn consumers(cx: &mut Context<'_>) -> Outcome {
     let consumers = cx.db.stream_consumers(cx.args.at(2), cx.args.at(3)).await?;
-    let now = cx.shared.store.now().0;
+    let now = cx.db.now().0;
     let since = |time: u64| now.saturating_sub(time).cast_signed();
     cx.reply.array(consumers.len());
     for consumer in &consumers {

@@ -40,7 +40,7 @@ pub(super) async fn list(cx: &mut Context<'_>) -> Outcome {
     let filter = PendingFilter { ids, idle_ms_min: u64::try_from(idle_ms).unwrap_or(0), count };
     let consumer = cx.args.get(start + 3);
     let found = cx.db.stream_pending(cx.args.at(1), cx.args.at(2), consumer, filter).await?;
-    let now = cx.shared.store.now().0;
+    let now = cx.db.now().0;
     cx.reply.array(found.len());
     for PendingEntry { consumer, delivery } in found {
         cx.reply.array(4);
@@ -130,7 +130,7 @@ fn claim_options(cx: &Context<'_>, mut next: usize) -> Result<ClaimOptions> {
             (options.is_uncounted, next) = (true, next + 1);
             continue;
         } else if is_option(cx, next, "idle") {
-            let (idle_ms, now) = (number(cx, value, "IDLE option")?, cx.shared.store.now().0);
+            let (idle_ms, now) = (number(cx, value, "IDLE option")?, cx.db.now().0);
             options.delivered_at = idle_ms.and_then(|idle_ms| now.checked_sub(idle_ms));
         } else if is_option(cx, next, "time") {
             options.delivered_at = number(cx, value, "TIME option")?;

@@ -1,12 +1,20 @@
 //! [`Overlay`]: the writes of a [transaction](crate::transaction) that are not committed yet.
 
-use std::collections::{BTreeSet, HashMap};
+mod expiring;
+mod listing;
+mod size;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
 
 use ferrokit_engine::{
-    Edit, EditBatch, Entry, KeyspaceId, Splices, UnixMillis, WriteBatch, WriteOptions,
+    Edit, EditBatch, Entry, ErrorKind, KeyspaceId, Splices, UnixMillis, WriteBatch, WriteOptions,
 };
 
+pub(crate) use self::expiring::Uncopied;
+use self::listing::Stored;
+pub(crate) use self::listing::{Chunk, SweepStep};
+use self::size::Size;
 use crate::collection::{CollectionId, id_of};
 use crate::db::Tally;
 use crate::events::{ClientId, Event};
@@ -16,7 +24,7 @@ use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
 /// The pages of new collections are written ahead in batches of this size.
-const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
+pub(crate) const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
 
 /// The last state that a transaction has given to a key.
 #[derive(Debug)]
@@ -29,6 +37,12 @@ pub(crate) struct PendingWrite {
     pub(crate) expire_at: Option<UnixMillis>,
     /// `None` for the copy of a value that was only read.
     stamp: Option<WriteStamp>,
+    /// A flush has deleted the key. The observer hears of the flush instead.
+    is_flushed: bool,
+    stored: Stored,
+    /// What the entry has added to the overlay's size, and to the length of its database.
+    size: Size,
+    added_keys: i8,
 }
 
 impl PendingWrite {
@@ -66,8 +80,20 @@ pub struct Overlay {
     /// Why a command stopped between two of its writes. The commit then fails.
     failure: Option<Refusal>,
     pub(crate) frozen_at: Option<UnixMillis>,
-    /// The keys with an expiry that were read in frozen time, and not copied.
-    pub(crate) uncopied: BTreeSet<KeyName>,
+    /// The microseconds by which the frozen time is later than `frozen_at`.
+    frozen_micros: u16,
+    pub(crate) uncopied: Uncopied,
+    size: Size,
+    /// The entry that was last handed out for a change. The counts do not have that change yet.
+    uncounted: Option<usize>,
+    /// The entries before this place know whether the engine has their keys.
+    looked_up: usize,
+    /// By how many keys these entries change the length of each database.
+    added_keys: BTreeMap<KeyspaceId, i64>,
+    /// The stored keys of each database that the transaction has emptied.
+    emptied: BTreeMap<KeyspaceId, i64>,
+    /// The flushes to tell of. `None` is that of all databases.
+    flushes: BTreeSet<Option<KeyspaceId>>,
 }
 
 impl Overlay {
@@ -75,6 +101,36 @@ impl Overlay {
     /// that it copies a value that is about to expire.
     pub fn freeze_time(&mut self, now: UnixMillis) {
         self.frozen_at = Some(now);
+    }
+
+    /// Like [`freeze_time`](Self::freeze_time), for a caller that also shows the time in
+    /// microseconds. They are moved into the millisecond `now`, so that both times agree.
+    pub fn freeze_time_exactly(&mut self, now: UnixMillis, unix_micros: u64) {
+        self.freeze_time(now);
+        self.frozen_micros = unix_micros.saturating_sub(now.0.saturating_mul(1000)).min(999) as u16;
+    }
+
+    pub(crate) fn frozen_unix_micros(&self) -> Option<u64> {
+        Some(self.frozen_at?.0.saturating_mul(1000).saturating_add(self.frozen_micros.into()))
+    }
+
+    /// See [`Db::maintain_transaction`](crate::Db::maintain_transaction).
+    pub(crate) async fn maintain(&mut self, store: &Store, options: &WriteOptions) -> Result<()> {
+        self.count_last_change();
+        if self.failure.is_none() && (self.uncopied.is_due(store) || self.size.is_notable()) {
+            self.failure = Box::pin(self.do_maintenance(store, options)).await.err();
+        }
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    async fn do_maintenance(&mut self, store: &Store, options: &WriteOptions) -> Result<()> {
+        self.copy_expiring(store).await?;
+        self.count_last_change();
+        self.size.check(store)?;
+        if self.size.has_many_new_pages() {
+            self.release_new_pages(store, &store.logged(options)).await?;
+        }
+        Ok(())
     }
 
     pub(crate) fn spoil(&mut self, failure: &Refusal) {
@@ -141,6 +197,7 @@ impl Overlay {
 
     /// Returns the state of a key for the next write to change.
     pub(crate) fn write_to(&mut self, keyspace: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
+        self.count_last_change();
         let place = *self.places.entry(KeyName::new(keyspace, key)).or_insert_with_key(|name| {
             let (name, stamp) = (name.clone(), None);
             self.entries.push(PendingWrite {
@@ -149,16 +206,34 @@ impl Overlay {
                 edit: None,
                 expire_at: None,
                 stamp,
+                is_flushed: false,
+                stored: Stored::Unknown,
+                size: Size::default(),
+                added_keys: 0,
             });
             self.entries.len() - 1
         });
         self.last_write.0 += 1;
+        self.uncounted = Some(place);
         let pending = &mut self.entries[place];
         pending.stamp = Some(self.last_write);
+        pending.is_flushed = false;
         pending
     }
 
+    fn count_last_change(&mut self) {
+        if let Some(place) = self.uncounted.take() {
+            self.count(place);
+        }
+    }
+
+    fn count(&mut self, place: usize) {
+        self.count_size(place);
+        self.count_key(place);
+    }
+
     pub(crate) fn note_event(&mut self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
+        self.size.add_event(key);
         self.events.push((event, keyspace, key.into()));
     }
 
@@ -174,12 +249,16 @@ impl Overlay {
             return Err(failure.clone());
         }
         if self.written().next().is_some() {
+            if self.uncopied.is_due(store) {
+                Box::pin(self.copy_expiring(store)).await?;
+            }
             let written = self.write_entries(store, options, tally).await;
             // A write that fails may leave pages too.
-            self.new_collections.iter().for_each(|id| store.paging.reclaimer.note_pages(*id));
-            written?;
+            self.note_new_pages(store);
+            written.map_err(|refusal| self.explain(store, refusal))?;
         }
-        for entry in self.written().filter(|entry| entry.collection().is_none()) {
+        self.tell_flushes(store, client);
+        for entry in self.written().filter(|it| it.collection().is_none() && !it.is_flushed) {
             let KeyName { keyspace, ref key, .. } = entry.name;
             match entry.edit.is_some() && entry.expire_at.is_none() {
                 true => store.tell_edited(keyspace, key, client),
@@ -187,15 +266,37 @@ impl Overlay {
             }
             entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
         }
-        self.entries.clear();
-        self.places.clear();
-        self.uncopied.clear();
-        self.new_collections.clear();
+        self.forget_entries();
         for (event, keyspace, key) in self.events.drain(..) {
             store.tell_event(event, keyspace, &key);
         }
         self.growth = Default::default();
         Ok(())
+    }
+
+    fn forget_entries(&mut self) {
+        self.entries.clear();
+        self.places.clear();
+        self.new_collections.clear();
+        self.added_keys.clear();
+        self.emptied.clear();
+        self.uncopied = Uncopied::default();
+        self.size = Size::default();
+        self.uncounted = None;
+        self.looked_up = 0;
+    }
+
+    /// Replaces the engine's refusal of a large batch by one in the terms of the transaction.
+    #[cold]
+    fn explain(&mut self, store: &Store, refusal: Refusal) -> Refusal {
+        self.count_last_change();
+        let is_invalid =
+            matches!(&refusal, Refusal::Engine(it) if it.kind() == ErrorKind::InvalidArgument);
+        if is_invalid && self.size.exceeds_batch(store) { size::too_large(store) } else { refusal }
+    }
+
+    fn note_new_pages(&self, store: &Store) {
+        self.new_collections.iter().for_each(|id| store.paging.reclaimer.note_pages(*id));
     }
 
     pub(crate) fn written(&self) -> impl Iterator<Item = &PendingWrite> {
@@ -219,6 +320,10 @@ impl Overlay {
         for entry in self.written().filter(|entry| !self.is_unreachable(entry)) {
             let (KeyName { keyspace, key, .. }, expire_at) = (&entry.name, entry.expire_at);
             match (&entry.edit, &entry.value) {
+                // The engine cannot edit a value that has expired meanwhile.
+                (Some(_), _) if expire_at.is_some_and(|at| at <= store.now()) => {
+                    _ = batch.writes.delete(*keyspace, key)
+                }
                 (Some(pending), _) => {
                     _ = batch.edit(*keyspace, key, pending.edit.splices(), expire_at)
                 }
@@ -245,9 +350,29 @@ impl Overlay {
         Ok(())
     }
 
-    /// Whether no reader can find an entry before the commit, even if the engine has it.
+    /// Whether no reader can find a value before the commit, even if the engine has it. Deletes wait
+    /// for the commit, so that a crash leaves no gap in the numbers of the pages.
     fn is_unreachable(&self, entry: &PendingWrite) -> bool {
-        entry.collection().is_some_and(|id| self.new_collections.contains(&id))
+        entry.value.is_some()
+            && entry.collection().is_some_and(|id| self.new_collections.contains(&id))
+    }
+
+    /// Moves the pages of new collections to the engine, from which later commands read them.
+    async fn release_new_pages(&mut self, store: &Store, options: &WriteOptions) -> Result<()> {
+        let mut batch = WriteBatch::new();
+        let mut written = self.write_ahead(store, options, &mut batch).await;
+        if written.is_ok() && !batch.is_empty() {
+            written = store.engine().write(&batch, options).await.map(drop).map_err(Refusal::from);
+        }
+        self.note_new_pages(store);
+        written?;
+        let mut entries = std::mem::take(&mut self.entries);
+        entries.retain(|entry| !self.is_unreachable(entry));
+        self.places = entries.iter().map(|entry| entry.name.clone()).zip(0..).collect();
+        self.entries = entries;
+        self.looked_up = 0;
+        self.size.forget_new_pages();
+        Ok(())
     }
 
     /// Writes the pages of new collections, and leaves the last ones in `batch`. So COPY and the
