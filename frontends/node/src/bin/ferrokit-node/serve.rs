@@ -12,7 +12,7 @@ use ferrokit_service::systemd::{SOCKET_VARIABLE, Systemd};
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::options::Options;
-use crate::{Outcome, block_on, sources};
+use crate::{Outcome, allocator, block_on, sources};
 
 pub(crate) fn run(options: &Options) -> Outcome {
     let config = options.node_config()?;
@@ -24,6 +24,7 @@ pub(crate) fn run(options: &Options) -> Outcome {
         tracing::warn!(names = %unknown.join(","), "unknown variables are ignored");
     }
     raise_file_limit();
+    allocator::configure();
     let systemd =
         Systemd::from_environment().map_err(|error| format!("{SOCKET_VARIABLE}: {error}"))?;
     let report = Arc::new(Report::default());
@@ -66,6 +67,7 @@ async fn until_signal(
     // Scripts wait for this line and take the addresses from it: the manual promises it.
     tracing::info!(listen = %addresses.join(","), "ready to accept connections");
     systemd.ready();
+    tokio::spawn(allocator::release_idle_pages());
     let signal = signals.received(|| log.reopen()).await;
     tracing::info!(?signal, "stopping");
     Ok(Some(node))
