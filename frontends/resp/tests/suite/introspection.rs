@@ -1,6 +1,6 @@
 //! What a server reports about itself: COMMAND, INFO, SLOWLOG, LATENCY, MEMORY and DEBUG.
 
-use crate::support::{Client, TestServer, Value, info_field, request, until};
+use crate::support::{ChildServer, Client, TestServer, Value, info_field, request, until};
 
 const OK: &str = "+OK\r\n";
 
@@ -441,4 +441,23 @@ fn memory_stats_has_the_ratios_that_clients_parse() {
     }
     client.check("MEMORY USAGE k SAMPLES 1 SAMPLES 2", "$-1\r\n");
     client.check("MEMORY USAGE k SAMPLES x 1", "-ERR value is not an integer or out of range\r\n");
+}
+
+#[test]
+fn freed_memory_returns_to_the_system() {
+    let server = ChildServer::start(&["--engine", "memory:"]);
+    let mut client = server.client();
+    let figure = |client: &mut Client, name| info_field(client, name).parse::<u64>().unwrap();
+    let fill = "for i = 1, 1000 do redis.call('set', i, ('x'):rep(50000)) end";
+    client.send(&request(&["EVAL", fill, "0"]));
+    client.read_value();
+    // This value lies above the others.
+    client.check("SETRANGE last 50000 x", ":50001\r\n");
+    assert!(figure(&mut client, "allocator_allocated") > 50_000_000);
+    assert!(figure(&mut client, "allocator_active") > 50_000_000);
+    (1..=1000).for_each(|key| _ = client.ask(&format!("DEL {key}")));
+    client.check("MEMORY PURGE", OK);
+    assert!(server.allocated_resident_bytes() < 20_000_000);
+    assert!(figure(&mut client, "allocator_resident") < 20_000_000);
+    assert!(info_field(&mut client, "mem_allocator").starts_with("mimalloc-"));
 }

@@ -216,23 +216,27 @@ fn a_shutdown_discards_the_writes_of_a_busy_script() {
 
 #[test]
 fn a_script_that_uses_whole_databases_is_not_half_kept() {
-    for between in
-        ["'scan', 0", "'keys', '*'", "'dbsize'", "'randomkey'", "'info', 'keyspace'", "'flushall'"]
-    {
-        let machine = SimMachine::new(1);
-        let (server, mut client) = start_on(&machine);
-        client.check("RPUSH todo job", ":1\r\n");
-        client.check("CONFIG SET lua-time-limit 1", OK);
-        let script = format!("redis.call('lpop', 'todo') redis.call({between}) while true do end");
-        let mut looping = Client::connect(server.port());
-        looping.send(&request(&["EVAL", &script, "0"]));
-        until_busy(&mut client);
-        // A shutdown syncs all that has reached the engine.
-        client.send(&request(&["SHUTDOWN", "NOSAVE"]));
-        drop(server);
-        let (_server, mut client) = start_on(&machine.crash(CrashMode::DropUnsynced));
-        assert_eq!(client.ask("LLEN todo").integer(), 1, "{between}");
-    }
+    let directory = Directory::new();
+    let options = ["--engine", &format!("lsm:{}", directory.path()), "--lua-time-limit", "300"];
+    let server = ChildServer::start(&options);
+    let mut client = server.client();
+    client.check("RPUSH todo job", ":1\r\n");
+    let script = "redis.call('lpop', 'todo')
+        redis.call('scan', 0) redis.call('keys', '*') redis.call('dbsize') redis.call('randomkey')
+        redis.call('info', 'keyspace') redis.call('memory', 'stats') redis.call('flushall')
+        redis.call('set', 'half', 1)
+        while true do end";
+    let mut looping = server.client();
+    looping.send(&request(&["EVAL", script, "0"]));
+    until_busy(&mut client);
+    // A shutdown syncs all that has reached the engine.
+    client.send(&request(&["SHUTDOWN", "NOSAVE"]));
+    assert!(fails_with(&looping.read_value(), "shutting down"));
+    drop((looping, client));
+    server.expect_success();
+    let server = ChildServer::start(&options);
+    server.client().check("LLEN todo", ":1\r\n");
+    server.client().check("EXISTS half", ":0\r\n");
 }
 
 #[test]
@@ -251,7 +255,7 @@ fn the_clock_stands_still_in_a_script() {
 
 #[test]
 fn a_script_that_outgrows_a_batch_ends_at_once_and_writes_nothing() {
-    let server = TestServer::on("hybridlog:?memory=16MiB");
+    let server = TestServer::on("hybridlog:?memory=8MiB&page=1MiB");
     let mut client = server.client();
     for write in ["'set', i, ('x'):rep(1e5)", "'set', i, i"] {
         let script = format!("for i = 1, 1e9 do redis.pcall({write}) end");
