@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use ferrokit_engine::{Entry, UnixMillis};
 
-use crate::collection::{Collection, Deque, Element, End};
+use crate::collection::{ADDED_AT_ONCE, Collection, Deque, Element, End};
 use crate::db::Db;
 use crate::dump::{self, Contents, Strings};
 use crate::events::Event;
@@ -179,23 +179,32 @@ async fn export(collection: &mut Collection<'_>, kind: Type) -> Result<Contents>
 /// Fills an empty collection. The contents are freed before the commit needs memory of its own.
 async fn import(collection: &mut Collection<'_>, contents: Contents) -> Result<()> {
     match contents {
-        Contents::String(_) => Err(Refusal::WRONG_TYPE),
+        Contents::String(_) => return Err(Refusal::WRONG_TYPE),
         Contents::List(elements) => {
-            let elements: Vec<_> = elements.iter().collect();
-            lists::push_all(collection, End::Back, &elements).await
+            for elements in elements.iter().collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
+                lists::push_all(collection, End::Back, elements).await?;
+                collection.write_ahead().await?;
+            }
         }
         Contents::Set(members) => {
-            let members: Vec<_> = members.iter().collect();
-            sets::add_all(collection, &members).await.map(drop)
+            for members in members.iter().collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
+                sets::add_all(collection, members).await?;
+                collection.write_ahead().await?;
+            }
         }
         Contents::Hash(fields) => {
-            let fields: Vec<_> = fields.pairs().collect();
-            hashes::put_all(collection, &fields).await.map(drop)
+            for fields in fields.pairs().collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
+                hashes::put_all(collection, fields).await?;
+                collection.write_ahead().await?;
+            }
         }
         Contents::SortedSet(members, scores) => {
-            let members: Vec<_> = members.iter().zip(scores).collect();
-            sorted_sets::add_all(collection, &members).await.map(drop)
+            for members in members.iter().zip(scores).collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
+                sorted_sets::add_all(collection, members).await?;
+                collection.write_ahead().await?;
+            }
         }
-        Contents::Stream(stream) => streams::import(collection, &stream).await,
+        Contents::Stream(stream) => streams::import(collection, &stream).await?,
     }
+    Ok(())
 }

@@ -7,6 +7,7 @@
 //! | [`db`] | [`Db`]: one caller's view of one database, and the basic operations |
 //! | [`strings`], [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
 //! | [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`sort`] | the commands on collections |
+//! | `set_inputs` | the sets of a union, an intersection or a difference, read in batches |
 //! | `collection` | how collections are stored: heads, pages, tables and trees |
 //! | [`waiters`] | [`Waiter`]: the queues of blocking commands |
 //! | `encoding_limits` | [`EncodingLimit`]: the `*-max-*` parameters |
@@ -68,6 +69,7 @@ pub mod refusal;
 pub mod rewrite;
 mod scan_cursors;
 pub mod score;
+mod set_inputs;
 pub mod sets;
 pub mod sort;
 pub mod sorted_sets;

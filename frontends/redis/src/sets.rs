@@ -3,17 +3,17 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use crate::collection::{Collection, Element, Encoding, Table};
+use crate::collection::{ADDED_AT_ONCE, Collection, Encoding, Table};
 use crate::db::{Db, VisitBytes};
 use crate::encoding_limits::EncodingLimit;
 use crate::events::{Event, EventClass};
 use crate::integer::parse_integer;
 use crate::refusal::Result;
+use crate::set_inputs::SetInputs;
+use crate::sorted_sets::Combination;
 use crate::value::Type;
 
 pub(crate) const MEMBERS: Table = Table(0);
-/// Members of the smallest set that an intersection looks up in the others at a time.
-const INTERSECTED_AT_ONCE: usize = 512;
 
 /// How several sets are combined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,7 +136,12 @@ impl Db<'_> {
         limit: usize,
     ) -> Result<Vec<Vec<u8>>> {
         let mut scope = self.begin(self.key_set(keys.iter().copied())).await;
-        let members = self.within(&mut scope).combine_sets(operation, keys, limit).await;
+        let mut db = self.within(&mut scope);
+        let combination = Combination::from(operation);
+        let members = match SetInputs::open(&mut db, Type::Set, &combination, keys).await {
+            Ok(mut inputs) => combine(&mut db, operation, &mut inputs, limit).await,
+            Err(refusal) => Err(refusal),
+        };
         // The commit sends the notifications of missed keys.
         self.commit(scope).await?;
         members
@@ -151,115 +156,83 @@ impl Db<'_> {
     ) -> Result<usize> {
         let mut scope = self.begin(self.key_set(keys.iter().copied().chain([destination]))).await;
         let mut db = self.within(&mut scope);
-        let members = db.combine_sets(operation, keys, usize::MAX).await?;
-        let members: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
+        let combination = Combination::from(operation);
+        let mut inputs = SetInputs::open(&mut db, Type::Set, &combination, keys).await?;
         let event = match operation {
             SetOperation::Union => "sunionstore",
             SetOperation::Intersection => "sinterstore",
             SetOperation::Difference => "sdiffstore",
         };
-        let mut set = db.replace_collection(destination, Type::Set).await?;
-        add_all(&mut set, &members).await?;
-        commit(&mut set, event, members.len()).await?;
-        drop(set);
-        self.commit(scope).await?;
-        Ok(members.len())
-    }
-
-    /// Runs inside a transaction over the keys.
-    async fn combine_sets(
-        &mut self,
-        operation: SetOperation,
-        keys: &[&[u8]],
-        limit: usize,
-    ) -> Result<Vec<Vec<u8>>> {
-        let mut sets = Vec::with_capacity(keys.len());
-        for key in keys {
-            sets.push((self.set_len(key).await?, *key));
-        }
-        if operation == SetOperation::Intersection {
-            sets.sort_by_key(|(len, _)| *len);
-        }
-        let keys: Vec<&[u8]> = sets.iter().map(|(_, key)| *key).collect();
-        loop {
-            let mut members = match operation {
-                SetOperation::Union => self.unite(&keys).await?,
-                _ => {
-                    self.filter_first(&keys, operation == SetOperation::Intersection, limit).await?
+        let len = loop {
+            let mut set = db.replace_collection(destination, Type::Set).await?;
+            if inputs.fits_in_memory() {
+                let members = combine(set.db(), operation, &mut inputs, usize::MAX).await?;
+                add_all(&mut set, &members.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
+            } else {
+                Box::pin(add_in_batches(&mut set, &mut inputs)).await?;
+                if inputs.restart_if_expired(set.db()).await? {
+                    continue;
                 }
-            };
-            if !self.has_any_expired(&mut sets).await? {
-                members.truncate(limit);
-                return Ok(members);
             }
-        }
-    }
-
-    /// Whether one of these collections has expired since its length was read, so that a part of it
-    /// may be missing in a result. Its length becomes 0.
-    pub(crate) async fn has_any_expired(
-        &mut self,
-        collections: &mut [(usize, &[u8])],
-    ) -> Result<bool> {
-        let mut has_expired = false;
-        for (len, key) in collections {
-            if *len > 0 && !self.has(key).await? {
-                (*len, has_expired) = (0, true);
-            }
-        }
-        Ok(has_expired)
-    }
-
-    async fn unite(&mut self, keys: &[&[u8]]) -> Result<Vec<Vec<u8>>> {
-        let (mut members, mut seen) = (Vec::new(), HashSet::new());
-        let mut keep = |member: Element<'_>| {
-            if keys.len() == 1 || seen.insert(member.key.to_vec()) {
-                members.push(member.key.to_vec());
-            }
+            let len = MEMBERS.len(&set);
+            break commit(&mut set, event, len).await?;
         };
-        for key in keys {
-            MEMBERS.for_each(&mut self.write_collection(key, Type::Set).await?, &mut keep).await?;
-        }
-        // Programs have come to rely on the order of a small set of integers.
-        if !self.store.exceeds(EncodingLimit::IntsetEntries, members.len())
-            && members.iter().all(|member| parse_integer(member).is_some())
-        {
-            members.sort_by_key(|member| parse_integer(member));
-        }
-        Ok(members)
+        self.commit(scope).await?;
+        Ok(len)
     }
+}
 
-    /// Returns the members of the first set that are in all others, or in none of them.
-    async fn filter_first(
-        &mut self,
-        keys: &[&[u8]],
-        is_in_others: bool,
-        limit: usize,
-    ) -> Result<Vec<Vec<u8>>> {
-        let Some((first, others)) = keys.split_first() else { return Ok(Vec::new()) };
-        let (mut members, mut cursor) = (Vec::new(), 0);
-        loop {
-            let mut candidates = Vec::new();
-            let mut keep = |member: Element<'_>| candidates.push(member.key.to_vec());
-            let mut set = self.write_collection(first, Type::Set).await?;
-            cursor = MEMBERS.scan(&mut set, cursor, INTERSECTED_AT_ONCE, &mut keep).await?;
-            drop(set);
-            for key in others {
-                let mut other = self.write_collection(key, Type::Set).await?;
-                for (done, candidate) in std::mem::take(&mut candidates).into_iter().enumerate() {
-                    if MEMBERS.contains(&mut other, &candidate).await? == is_in_others {
-                        candidates.push(candidate);
-                    }
-                    other.pace(done).await;
-                }
-            }
-            members.append(&mut candidates);
-            if cursor == 0 || members.len() >= limit {
-                return Ok(members);
-            }
-            self.store.pause().await;
+/// Returns up to `limit` members of the result.
+async fn combine(
+    db: &mut Db<'_>,
+    operation: SetOperation,
+    inputs: &mut SetInputs<'_>,
+    limit: usize,
+) -> Result<Vec<Vec<u8>>> {
+    loop {
+        let mut members = match operation {
+            SetOperation::Union => unite(db, inputs).await?,
+            _ => inputs.collect(db, limit).await?.into_iter().map(|(member, _)| member).collect(),
+        };
+        if !inputs.restart_if_expired(db).await? {
+            members.truncate(limit);
+            return Ok(members);
         }
     }
+}
+
+async fn unite(db: &mut Db<'_>, inputs: &SetInputs<'_>) -> Result<Vec<Vec<u8>>> {
+    let mut members = Vec::new();
+    let mut seen = HashSet::new();
+    let mut keep = |member: &[u8], _: f64| {
+        if inputs.is_one_set() || seen.insert(member.to_vec()) {
+            members.push(member.to_vec());
+        }
+    };
+    inputs.for_each(db, &mut keep).await?;
+    // Programs have come to rely on the order of a small set of integers.
+    if !db.store.exceeds(EncodingLimit::IntsetEntries, members.len())
+        && members.iter().all(|member| parse_integer(member).is_some())
+    {
+        members.sort_by_key(|member| parse_integer(member));
+    }
+    Ok(members)
+}
+
+/// Fills a new set with a result that may be larger than memory.
+async fn add_in_batches(set: &mut Collection<'_>, inputs: &mut SetInputs<'_>) -> Result<()> {
+    while let Some(batch) = inputs.next_batch(set.db(), usize::MAX).await? {
+        let mut members: Vec<&[u8]> = batch.iter().map(|(member, _)| &member[..]).collect();
+        // A table that is much smaller than the batch would get it all in its first buckets.
+        if MEMBERS.len(set) >= members.len() / 2 {
+            members.sort_by_cached_key(|member| MEMBERS.scan_position(set, member));
+        }
+        for members in members.chunks(ADDED_AT_ONCE) {
+            add_all(set, members).await?;
+            set.write_ahead().await?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds members, and returns how many are new. The encoding changes as in Redis.

@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::collection::{Deque, Element, End};
+use crate::collection::{ADDED_AT_ONCE, Deque, Element, End};
 use crate::db::Db;
 use crate::events::{Event, EventClass};
 use crate::lists;
@@ -74,7 +74,11 @@ impl Db<'_> {
     ) -> Result<()> {
         let locked = options.keys(self, &[key]);
         let mut scope = self.begin(locked).await;
-        let outcome = visit_results(&mut self.within(&mut scope), key, options, visit).await;
+        let mut db = self.within(&mut scope);
+        let outcome = match select(&mut db, key, options).await {
+            Ok(elements) => visit_results(&mut db, &elements, options, visit).await,
+            Err(refusal) => Err(refusal),
+        };
         // The commit sends the notifications of missed keys.
         self.commit(scope).await?;
         outcome
@@ -91,39 +95,44 @@ impl Db<'_> {
         let options = SortOptions { is_deterministic: true, ..options.clone() };
         let locked = options.keys(self, &[key, destination]);
         let mut scope = self.begin(locked).await;
-        let (mut db, mut values) = (self.within(&mut scope), Vec::new());
-        let mut keep = |value: Option<&[u8]>| {
-            values.push(value.unwrap_or_default().to_vec());
-            ControlFlow::Continue(())
-        };
-        visit_results(&mut db, key, &options, &mut keep).await?;
-        let values: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
+        let mut db = self.within(&mut scope);
+        let elements = select(&mut db, key, &options).await?;
         let mut list = db.replace_collection(destination, Type::List).await?;
-        if !values.is_empty() {
+        for elements in elements.chunks(ADDED_AT_ONCE) {
+            let mut values = Vec::new();
+            let mut keep = |value: Option<&[u8]>| {
+                values.push(value.unwrap_or_default().to_vec());
+                ControlFlow::Continue(())
+            };
+            visit_results(list.db(), elements, &options, &mut keep).await?;
+            let values: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
             lists::push_all(&mut list, End::Back, &values).await?;
+            list.write_ahead().await?;
+        }
+        let len = Deque::len(&list);
+        if len > 0 {
             list.notify(Event::new(EventClass::LIST, "sortstore"));
         }
         list.commit().await?;
         drop(list);
         self.commit(scope).await?;
-        Ok(values.len())
+        Ok(len)
     }
 }
 
 async fn visit_results(
     db: &mut Db<'_>,
-    key: &[u8],
+    elements: &[Vec<u8>],
     options: &SortOptions<'_>,
     visit: &mut VisitSorted<'_>,
 ) -> Result<()> {
     const ITSELF: &[&[u8]] = &[b"#"];
     let patterns = if options.get.is_empty() { ITSELF } else { options.get.as_slice() };
-    let elements = select(db, key, options).await?;
     for element in elements {
         for pattern in patterns {
             let flow = match *pattern {
-                b"#" => visit(Some(&element)),
-                _ => visit(look_up(db, pattern, &element).await?.as_deref()),
+                b"#" => visit(Some(element)),
+                _ => visit(look_up(db, pattern, element).await?.as_deref()),
             };
             if flow.is_break() {
                 return Ok(());

@@ -27,6 +27,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod write_ahead;
 
 use std::ops::{Deref, DerefMut};
 
@@ -44,6 +45,7 @@ pub(crate) use self::pages::{OWNERS, id_of};
 pub(crate) use self::paging::Paging;
 pub(crate) use self::table::Table;
 pub(crate) use self::tree::Tree;
+pub(crate) use self::write_ahead::ADDED_AT_ONCE;
 use crate::claims::{Claim, Claimed};
 use crate::db::Db;
 use crate::events::Event;

@@ -60,6 +60,7 @@ impl Db<'_> {
         };
         let (old_id, id) = (header.id, self.new_collection_id().await?);
         let head = [&Header { id, ..header }.encode(kind), contents].concat();
+        self.overlay.iter_mut().for_each(|overlay| _ = overlay.new_collections.insert(id));
         self.hand_pages_over(&head, key);
         for kind in [PageKind::Node, PageKind::Bucket] {
             for number in 0.. {
@@ -70,8 +71,8 @@ impl Db<'_> {
                 let (Some(page), Some(overlay)) = (page, self.overlay.as_deref_mut()) else {
                     break;
                 };
-                overlay.new_collections.insert(id);
                 overlay.put(PAGES, &number.key(id), &page, None);
+                self.maintain_transaction().await?;
             }
         }
         Ok(head)

@@ -3,15 +3,14 @@
 
 use std::collections::HashMap;
 
-use super::{Scored, VisitScored, layout, put_in_order};
-use crate::collection::Collection;
+use super::{Scored, layout, put_in_order};
+use crate::collection::{ADDED_AT_ONCE, Collection};
 use crate::db::Db;
+use crate::events::{Event, EventClass};
 use crate::refusal::Result;
-use crate::sets::{MEMBERS, SetOperation};
+use crate::set_inputs::{SetInputs, nan_as_zero};
+use crate::sets::SetOperation;
 use crate::value::Type;
-
-/// Members of the first input that are looked up in the others at a time.
-const FILTERED_AT_ONCE: usize = 512;
 
 /// How the scores that a member has in several inputs become one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -26,7 +25,7 @@ pub enum Aggregate {
 }
 
 impl Aggregate {
-    fn apply(self, so_far: f64, score: f64) -> f64 {
+    pub(crate) fn apply(self, so_far: f64, score: f64) -> f64 {
         match self {
             Self::Sum => nan_as_zero(so_far + score),
             Self::Min if score < so_far => score,
@@ -51,15 +50,6 @@ impl From<SetOperation> for Combination {
     fn from(operation: SetOperation) -> Self {
         Self { operation, weights: Vec::new(), aggregate: Aggregate::Sum }
     }
-}
-
-/// A set or a sorted set whose key the transaction has locked.
-#[derive(Clone, Copy)]
-struct Input<'a> {
-    key: &'a [u8],
-    kind: Type,
-    len: usize,
-    weight: f64,
 }
 
 /// Every method fails with `WRONG_TYPE` for an input of another type, and with the engine's errors.
@@ -95,13 +85,19 @@ impl Db<'_> {
         let locked = self.key_set(keys.iter().copied().chain([destination]));
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
-        let members = combine(&mut db, combination, keys, usize::MAX).await?;
+        let mut inputs = SetInputs::open(&mut db, Type::SortedSet, combination, keys).await?;
         let event = match combination.operation {
             SetOperation::Union => "zunionstore",
             SetOperation::Intersection => "zinterstore",
             SetOperation::Difference => "zdiffstore",
         };
-        let len = db.store_sorted_set(destination, members, event).await?;
+        let len = if inputs.fits_in_memory() {
+            let members = combine(&mut db, combination, &mut inputs, usize::MAX).await?;
+            db.store_sorted_set(destination, members, event).await?
+        } else {
+            let aggregate = combination.aggregate;
+            Box::pin(store_in_batches(&mut db, &mut inputs, aggregate, destination, event)).await?
+        };
         self.commit(scope).await?;
         Ok(len)
     }
@@ -115,119 +111,89 @@ async fn combine_atomically(
 ) -> Result<Vec<Scored>> {
     let locked = db.key_set(keys.iter().copied());
     let mut scope = db.begin(locked).await;
-    let members = combine(&mut db.within(&mut scope), combination, keys, enough).await;
+    let mut inside = db.within(&mut scope);
+    let members = match SetInputs::open(&mut inside, Type::SortedSet, combination, keys).await {
+        Ok(mut inputs) => combine(&mut inside, combination, &mut inputs, enough).await,
+        Err(refusal) => Err(refusal),
+    };
     // The commit sends the notifications of missed keys.
     db.commit(scope).await?;
     members
 }
 
-/// Runs inside a transaction over the keys. It may stop when it has `enough` members.
+/// Returns the whole result. It may stop when it has `enough` members.
 async fn combine(
     db: &mut Db<'_>,
     combination: &Combination,
-    keys: &[&[u8]],
+    inputs: &mut SetInputs<'_>,
     enough: usize,
 ) -> Result<Vec<Scored>> {
-    let mut inputs = Vec::with_capacity(keys.len());
-    for (index, &key) in keys.iter().enumerate() {
-        let (kind, len) = match db.key_info(key).await?.and_then(|info| info.kind) {
-            Some(Type::Set) => (Type::Set, db.set_len(key).await?),
-            _ => (Type::SortedSet, db.sorted_set_len(key).await?),
-        };
-        let weight = combination.weights.get(index).copied().unwrap_or(1.0);
-        inputs.push(Input { key, kind, len, weight });
-        db.store.pause().await;
-    }
-    // Also for a union: sums are rounded as in Redis only if their terms have the same order.
-    if combination.operation != SetOperation::Difference {
-        inputs.sort_by_key(|input| input.len);
-    }
-    let mut lens: Vec<_> = inputs.iter().map(|input| (input.len, input.key)).collect();
     loop {
         let members = match combination.operation {
-            SetOperation::Union => unite(db, &inputs, combination.aggregate).await?,
-            _ => filter_first(db, &inputs, combination, enough).await?,
+            SetOperation::Union => unite(db, inputs, combination.aggregate).await?,
+            _ => inputs.collect(db, enough).await?,
         };
-        if !db.has_any_expired(&mut lens).await? {
+        if !inputs.restart_if_expired(db).await? {
             return Ok(members);
         }
     }
 }
 
-async fn unite(db: &mut Db<'_>, inputs: &[Input<'_>], aggregate: Aggregate) -> Result<Vec<Scored>> {
+async fn unite(
+    db: &mut Db<'_>,
+    inputs: &SetInputs<'_>,
+    aggregate: Aggregate,
+) -> Result<Vec<Scored>> {
     let mut scores = HashMap::<Vec<u8>, f64>::new();
     let mut merge = |member: &[u8], score: f64| match scores.get_mut(member) {
         Some(so_far) => *so_far = aggregate.apply(*so_far, score),
         None => _ = scores.insert(member.to_vec(), score),
     };
-    for input in inputs {
-        input.scan(db, 0, usize::MAX, &mut merge).await?;
-        db.store.pause().await;
-    }
+    inputs.for_each(db, &mut merge).await?;
     Ok(scores.into_iter().collect())
 }
 
-/// Returns the members of the first input that are in all others, or in none of them.
-async fn filter_first(
+/// Replaces `destination` by a result that may be larger than memory, and returns its size.
+async fn store_in_batches(
     db: &mut Db<'_>,
-    inputs: &[Input<'_>],
-    combination: &Combination,
-    enough: usize,
-) -> Result<Vec<Scored>> {
-    let Some((first, others)) = inputs.split_first() else { return Ok(Vec::new()) };
-    let is_in_others = combination.operation == SetOperation::Intersection;
-    let (mut members, mut cursor) = (Vec::new(), 0);
-    while members.len() < enough {
-        let mut candidates = Vec::new();
-        let mut keep = |member: &[u8], score: f64| candidates.push((member.to_vec(), score));
-        cursor = first.scan(db, cursor, FILTERED_AT_ONCE, &mut keep).await?;
-        for input in others {
-            let mut other = db.write_collection(input.key, input.kind).await?;
-            for (done, (member, score)) in std::mem::take(&mut candidates).into_iter().enumerate() {
-                let found = input.score_of(&mut other, &member).await?;
-                if found.is_some() == is_in_others {
-                    let score = found.map_or(score, |it| combination.aggregate.apply(score, it));
-                    candidates.push((member, score));
-                }
-                other.pace(done).await;
+    inputs: &mut SetInputs<'_>,
+    aggregate: Aggregate,
+    destination: &[u8],
+    event: &'static str,
+) -> Result<usize> {
+    loop {
+        let mut set = db.replace_collection(destination, Type::SortedSet).await?;
+        while let Some(batch) = inputs.next_batch(set.db(), usize::MAX).await? {
+            merge_batch(&mut set, batch, aggregate).await?;
+        }
+        if !inputs.restart_if_expired(set.db()).await? {
+            let len = layout::len(&set);
+            if len > 0 {
+                set.notify(Event::new(EventClass::SORTED_SET, event));
             }
+            return set.commit().await.map(|()| len);
         }
-        members.append(&mut candidates);
-        if cursor == 0 {
-            break;
-        }
-        db.store.pause().await;
-    }
-    Ok(members)
-}
-
-impl Input<'_> {
-    /// One step of a scan, with weighted scores.
-    async fn scan(
-        self,
-        db: &mut Db<'_>,
-        cursor: u64,
-        count: usize,
-        visit: &mut VisitScored<'_>,
-    ) -> Result<u64> {
-        // Opening it for reading would count another hit.
-        let mut set = db.write_collection(self.key, self.kind).await?;
-        let mut weigh = |member: &[u8], score: f64| visit(member, nan_as_zero(score * self.weight));
-        match self.kind {
-            Type::Set => MEMBERS.scan(&mut set, cursor, count, &mut |it| weigh(it.key, 1.0)).await,
-            _ => layout::scan(&mut set, cursor, count, &mut weigh).await,
-        }
-    }
-
-    /// Returns the weighted score of a member. As in Redis, it is NaN for 0 times an infinity.
-    async fn score_of(self, set: &mut Collection<'_>, member: &[u8]) -> Result<Option<f64>> {
-        Ok(match self.kind {
-            Type::Set => MEMBERS.contains(set, member).await?.then_some(self.weight),
-            _ => layout::score_of(set, member).await?.map(|score| score * self.weight),
-        })
     }
 }
 
-fn nan_as_zero(score: f64) -> f64 {
-    if score.is_nan() { 0.0 } else { score }
+async fn merge_batch(
+    set: &mut Collection<'_>,
+    mut batch: Vec<Scored>,
+    aggregate: Aggregate,
+) -> Result<()> {
+    // In this order the batch meets each leaf once.
+    put_in_order(&mut batch);
+    layout::make_room(set, batch.len(), 0).await?;
+    for members in batch.chunks(ADDED_AT_ONCE) {
+        for (done, (member, score)) in members.iter().enumerate() {
+            let before = layout::score_of(set, member).await?;
+            let score = before.map_or(*score, |so_far| aggregate.apply(so_far, *score));
+            if before.map(f64::to_bits) != Some(score.to_bits()) {
+                layout::put(set, member, before, score).await?;
+            }
+            set.pace(done).await;
+        }
+        set.write_ahead().await?;
+    }
+    Ok(())
 }

@@ -104,7 +104,7 @@ pub(crate) async fn for_each(set: &mut Collection<'_>, visit: &mut VisitScored<'
 }
 
 /// As [`Table::scan`]. A small set is visited in one step.
-pub(super) async fn scan(
+pub(crate) async fn scan(
     set: &mut Collection<'_>,
     cursor: u64,
     count: usize,

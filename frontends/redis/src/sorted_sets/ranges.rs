@@ -4,8 +4,9 @@
 use std::ops::{Bound, Range};
 
 use super::{VisitScored, commit, layout};
-use crate::collection::{Collection, End};
+use crate::collection::{ADDED_AT_ONCE, Collection, End};
 use crate::db::Db;
+use crate::events::{Event, EventClass};
 use crate::lists::ranks_between;
 use crate::refusal::{Refusal, Result};
 use crate::value::Type;
@@ -80,10 +81,17 @@ impl Db<'_> {
         destination: &[u8],
     ) -> Result<usize> {
         let mut scope = self.begin(self.key_set([key, destination])).await;
-        let (mut db, mut members) = (self.within(&mut scope), Vec::new());
-        let mut keep = |member: &[u8], score: f64| members.push((member.to_vec(), score));
-        db.sorted_set_range(key, selection, &mut keep).await?;
-        let len = db.store_sorted_set(destination, members, "zrangestore").await?;
+        let mut db = self.within(&mut scope);
+        let len = loop {
+            let mut set = db.replace_collection(destination, Type::SortedSet).await?;
+            if copy_range(&mut set, key, selection).await? {
+                let len = layout::len(&set);
+                if len > 0 {
+                    set.notify(Event::new(EventClass::SORTED_SET, "zrangestore"));
+                }
+                break set.commit().await.map(|()| len)?;
+            }
+        };
         self.commit(scope).await?;
         Ok(len)
     }
@@ -110,6 +118,37 @@ impl Db<'_> {
         };
         commit(&mut set, event, ranks.len()).await
     }
+}
+
+/// Fills a new set with members of another, a few at a time. Returns `false` if that has expired
+/// meanwhile.
+async fn copy_range(
+    set: &mut Collection<'_>,
+    key: &[u8],
+    selection: Selection<'_>,
+) -> Result<bool> {
+    let Selection { interval, from, skipped, count_max } = selection;
+    let mut source = set.db().read_collection(key, Type::SortedSet).await?;
+    let ranks = ranks_of(&mut source, interval, from).await?;
+    let ranks = layout::window(ranks, from, skipped, count_max);
+    drop(source);
+    layout::make_room(set, ranks.len(), 0).await?;
+    for copied in (0..ranks.len()).step_by(ADDED_AT_ONCE) {
+        // Opening it for reading would count another hit.
+        let mut source = set.db().write_collection(key, Type::SortedSet).await?;
+        if !source.exists() {
+            return Ok(false);
+        }
+        let mut members = Vec::new();
+        let mut keep = |member: &[u8], score: f64| members.push((member.to_vec(), score));
+        let step = layout::window(ranks.clone(), End::Front, copied, ADDED_AT_ONCE);
+        layout::visit_ranks(&mut source, step, End::Front, &mut keep).await?;
+        drop(source);
+        let members: Vec<_> = members.iter().map(|(member, score)| (&member[..], *score)).collect();
+        layout::add_all(set, &members).await?;
+        set.write_ahead().await?;
+    }
+    Ok(true)
 }
 
 /// Returns the ranks of an interval, counted from the front.

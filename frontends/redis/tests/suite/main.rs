@@ -8,3 +8,4 @@ mod locks;
 mod parts;
 mod store;
 mod strings_as_structures;
+mod transactions;

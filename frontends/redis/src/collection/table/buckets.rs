@@ -50,6 +50,12 @@ fn parent(bucket: u32) -> u32 {
 }
 
 impl Table {
+    /// The position of a key in a scan. Keys in this order meet each bucket once.
+    pub(crate) fn scan_position(self, collection: &Collection<'_>, key: &[u8]) -> u32 {
+        let is_in_head = collection.draft.header.sections[self.0].shape == 0;
+        if is_in_head { 0 } else { hash(collection, key).reverse_bits() }
+    }
+
     /// Gives the table the number of buckets that suits its size.
     pub(super) fn balance<'a>(
         self,

@@ -1,0 +1,98 @@
+//! Builds a collection that is larger than memory: its pages go to the engine before its head.
+//!
+//! No reader can reach these pages before the commit. Without a commit they are orphans, which the
+//! reclaimer deletes once the key is no longer locked.
+
+use ferrokit_engine::{EditBatch, WriteOptions};
+
+use super::Collection;
+use super::draft::{Buffer, Change};
+use super::pages::{OWNERS, PAGES};
+use crate::db::Db;
+use crate::overlay::WRITTEN_AHEAD_BYTES;
+use crate::refusal::Result;
+use crate::store::Store;
+
+/// The elements that a command adds between two calls of [`Collection::write_ahead`].
+pub(crate) const ADDED_AT_ONCE: usize = 1024;
+/// A command may always hold this much.
+const HELD_BYTES_MIN: usize = 1 << 20;
+/// What a command may hold if the engine names no limit of its memory.
+const HELD_BYTES_DEFAULT: usize = 16 << 20;
+/// The part of the engine's memory for elements. Their pages take about twice as much again.
+const HELD_SHARE: u64 = 8;
+
+impl Store {
+    /// How many of so many bytes of elements a command may hold in memory at once.
+    pub(crate) fn bytes_to_hold(&self, bytes: usize) -> usize {
+        if bytes <= HELD_BYTES_MIN {
+            return bytes;
+        }
+        let limit = self.engine().stats().get("memory_limit_bytes").filter(|limit| *limit > 0);
+        let share = limit.map_or(HELD_BYTES_DEFAULT, |limit| (limit / HELD_SHARE) as usize);
+        share.clamp(HELD_BYTES_MIN, bytes)
+    }
+}
+
+impl<'c> Collection<'c> {
+    /// The view in which the collection is open. It shows the key as it was before.
+    pub(crate) fn db(&mut self) -> &mut Db<'c> {
+        &mut self.db
+    }
+
+    /// Moves the changed pages of a new collection to the engine, if it has grown too large to hold.
+    pub(crate) async fn write_ahead(&mut self) -> Result<()> {
+        let store = self.db.store;
+        let bytes = self.draft.header.paged_bytes();
+        // An optimistic transaction holds no lock that keeps the reclaimer away.
+        if !self.has_new_id || self.db.base.is_some() || store.bytes_to_hold(bytes) == bytes {
+            return Ok(());
+        }
+        if store.is_too_long(self.key) {
+            return Err(store.too_long(self.key));
+        }
+        let written = Box::pin(self.write_new_pages()).await;
+        store.paging.reclaimer.note_pages(self.draft.header.id);
+        written?;
+        for buffer in self.draft.buffers.iter_mut().filter(|it| it.change != Change::None) {
+            let Buffer { bytes, .. } = std::mem::take(buffer);
+            buffer.bytes = bytes;
+        }
+        self.draft.trim();
+        Ok(())
+    }
+
+    async fn write_new_pages(&self) -> Result<()> {
+        let store = self.db.store;
+        let id = self.draft.header.id;
+        let options = store.logged(&self.db.write_options());
+        let takes_edits = store.engine().as_edit_batches().is_some();
+        let mut batch = EditBatch::new();
+        let mut batch_bytes = 0;
+        batch.writes.put(OWNERS, &id.to_be_bytes(), self.key, None);
+        for (number, buffer) in self.draft.changed_pages() {
+            if batch_bytes >= WRITTEN_AHEAD_BYTES {
+                write(store, &batch, &options).await?;
+                batch.clear();
+                batch_bytes = 0;
+                store.pause().await;
+            }
+            let key = number.key(id);
+            match buffer.splices().filter(|_| takes_edits) {
+                Some(splices) => _ = batch.edit(PAGES, &key, splices, None),
+                None if buffer.change == Change::Removed => _ = batch.writes.delete(PAGES, &key),
+                None => _ = batch.writes.put(PAGES, &key, &buffer.bytes, None),
+            }
+            batch_bytes += key.len() + buffer.bytes.len();
+        }
+        write(store, &batch, &options).await
+    }
+}
+
+async fn write(store: &Store, batch: &EditBatch, options: &WriteOptions) -> Result<()> {
+    match store.engine().as_edit_batches() {
+        Some(batches) => batches.write_edits(batch, options).await?,
+        None => store.engine().write(&batch.writes, options).await?,
+    };
+    Ok(())
+}
