@@ -285,7 +285,8 @@ impl Store {
                 self.sweep_expiries(keyspace, budget).await?;
             }
         }
-        Box::pin(self.reclaim_pages()).await
+        let reclaimed = Box::pin(self.reclaim_pages()).await;
+        reclaimed.and(Box::pin(self.free_detached()).await)
     }
 
     async fn sweep_expiries(&self, keyspace: KeyspaceId, budget: usize) -> Result<()> {

@@ -10,6 +10,9 @@ use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 use crate::value::Type;
 
+/// The occurrences that LREM finds before it removes them.
+const REMOVED_AT_ONCE: usize = 4096;
+
 /// Which occurrences of an element LPOS returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListSearch {
@@ -211,18 +214,29 @@ impl Db<'_> {
         search: ListSearch,
     ) -> Result<usize> {
         let mut list = self.write_collection(key, Type::List).await?;
-        let mut ranks = find(&mut list, element, search).await?;
-        ranks.sort_unstable();
-        let runs: Vec<_> =
-            ranks.chunk_by(|a, b| a + 1 == *b).map(|run| run[0]..run[0] + run.len()).collect();
-        for (done, run) in runs.into_iter().rev().enumerate() {
-            Deque::remove_range(&mut list, run).await?;
-            list.pace(done).await;
+        let mut unsearched = search.from.ranks(search.compared_max, Deque::len(&list));
+        let mut removed = 0;
+        loop {
+            let skipped = if removed == 0 { search.skipped } else { 0 };
+            let found_max = (search.found_max - removed).min(REMOVED_AT_ONCE);
+            let part = ListSearch { skipped, found_max, ..search };
+            let mut ranks = find_within(&mut list, unsearched.clone(), element, part).await?;
+            let Some(&last) = ranks.last() else { break };
+            unsearched = match search.from {
+                End::Front => last + 1 - ranks.len()..unsearched.end - ranks.len(),
+                End::Back => unsearched.start..last,
+            };
+            ranks.sort_unstable();
+            remove_ascending(&mut list, &ranks).await?;
+            removed += ranks.len();
+            if ranks.len() < found_max || removed == search.found_max {
+                break;
+            }
         }
-        if !ranks.is_empty() {
+        if removed > 0 {
             commit(&mut list, "lrem").await?;
         }
-        Ok(ranks.len())
+        Ok(removed)
     }
 
     /// LTRIM: keeps what [`list_range`](Self::list_range) would visit.
@@ -274,23 +288,42 @@ pub(crate) fn list_encoding(store: &Store, old: Encoding, len: usize, bytes: usi
     if is_small { Encoding::Listpack } else { Encoding::Large }
 }
 
-async fn find(
+async fn remove_ascending(list: &mut Collection<'_>, ranks: &[usize]) -> Result<()> {
+    for (done, run) in ranks.chunk_by(|a, b| a + 1 == *b).rev().enumerate() {
+        Deque::remove_range(list, run[0]..run[0] + run.len()).await?;
+        list.bound_memory().await?;
+        list.pace(done).await;
+    }
+    Ok(())
+}
+
+async fn find(list: &mut Collection<'_>, wanted: &[u8], search: ListSearch) -> Result<Vec<usize>> {
+    let ranks = search.from.ranks(search.compared_max, Deque::len(list));
+    find_within(list, ranks, wanted, search).await
+}
+
+async fn find_within(
     list: &mut Collection<'_>,
+    ranks: Range<usize>,
     wanted: &[u8],
     mut search: ListSearch,
 ) -> Result<Vec<usize>> {
-    let (from, ranks) = (search.from, search.from.ranks(search.compared_max, Deque::len(list)));
+    if search.found_max == 0 {
+        return Ok(Vec::new());
+    }
+    let from = search.from;
     let (mut left, mut found) = (ranks.clone(), Vec::new());
     let mut compare = |element: Element<'_>| {
-        if found.len() == search.found_max {
-            return ControlFlow::Break(());
-        }
         let rank = if from == End::Front { left.next() } else { left.next_back() };
         if element.value == wanted {
             found.extend(rank.filter(|_| search.skipped == 0));
             search.skipped = search.skipped.saturating_sub(1);
         }
-        ControlFlow::Continue(())
+        if found.len() < search.found_max {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     };
     Deque::visit(list, ranks, from, &mut compare).await?;
     Ok(found)

@@ -200,7 +200,8 @@ impl Deque {
 /// Returns the [length](Deque::len) and the [bytes](Deque::bytes) of a deque.
 pub(super) fn size(header: &Header) -> (usize, usize) {
     let parts = [FRONT, MIDDLE, BACK].map(|part| &header.sections[part.0]);
-    (parts.iter().map(|it| it.count).sum(), parts.iter().map(|it| it.weight).sum())
+    let bytes = |part: &&Section| if part.shape == 0 { part.len } else { part.weight };
+    (parts.iter().map(|it| it.count).sum(), parts.iter().map(bytes).sum())
 }
 
 /// Returns the section at whose end [`Deque::push`] puts an element, if no other changes for it.

@@ -222,6 +222,24 @@ impl Draft {
         }
     }
 
+    /// The number of pages, changed or only read.
+    #[inline]
+    pub(super) fn page_count(&self) -> usize {
+        self.numbers.len()
+    }
+
+    /// The memory of the pages, with an allowance for each one's edit and index.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.buffers.iter().map(|page| page.bytes.capacity() + 2 * size_of::<Buffer>()).sum()
+    }
+
+    /// Drops all pages with their changes. Earlier [places](Place) become invalid.
+    pub(super) fn drop_pages(&mut self) {
+        self.numbers.clear();
+        self.indexes.clear();
+        self.buffers.clear();
+    }
+
     pub(super) fn is_changed(&self) -> bool {
         self.head.change != Change::None || self.changed_pages().next().is_some()
     }

@@ -1,11 +1,14 @@
 //! [`Header`]: the start of a collection's head.
 //!
 //! ```text
-//! head    = mark format encoding id [seed nodes first_free outside] section_count section* content*
+//! head    = mark format encoding id [seed nodes first_free outside] {detached} section_count section* content*
 //! section = len count shape [weight]                            numbers are unsigned LEB128
 //! ```
 //!
 //! The fields in brackets are left out if the number before them is 0.
+//!
+//! A head has format 1 while it has [detached subtrees](super::detached), and otherwise format 0.
+//! Only format 1 has the field in braces, and it leaves out no weight.
 
 use std::ops::Deref;
 
@@ -13,10 +16,11 @@ use super::element::{push_number, take_number};
 use crate::value::Type;
 
 const FORMAT: u8 = 0;
+const FORMAT_WITH_DETACHED: u8 = 1;
 /// The most sections of a collection.
 pub(super) const SECTIONS: usize = 6;
 /// No header is longer.
-pub(super) const HEADER_BYTES_MAX: usize = 4 + 10 * (5 + 4 * SECTIONS);
+pub(super) const HEADER_BYTES_MAX: usize = 4 + 10 * (6 + 4 * SECTIONS);
 
 /// The encoding that Redis would give to a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -57,6 +61,7 @@ pub(super) struct Section {
     /// The buckets of a table, or the levels of pages of a tree. 0 if the head has the elements.
     pub(super) shape: u32,
     /// The bytes of its elements in the head and in pages, without values that lie outside.
+    /// Detached leaves count until they are freed.
     pub(super) weight: usize,
 }
 
@@ -73,6 +78,8 @@ pub(crate) struct Header {
     pub(super) first_free: u32,
     /// The bytes of the values that have pages of their own.
     pub(super) outside_bytes: usize,
+    /// The top record of the detached subtrees, plus 1.
+    pub(super) detached: u32,
     pub(super) sections: [Section; SECTIONS],
 }
 
@@ -80,10 +87,11 @@ impl Header {
     /// Parses the bytes behind the mark, and leaves the contents of the sections.
     #[inline]
     pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
-        let encoding = match bytes.split_off(..2)? {
-            [FORMAT, 0] => Encoding::Listpack,
-            [FORMAT, 1] => Encoding::Intset,
-            [FORMAT, 2] => Encoding::Large,
+        let format = *bytes.split_off_first().filter(|format| **format <= FORMAT_WITH_DETACHED)?;
+        let encoding = match bytes.split_off_first()? {
+            0 => Encoding::Listpack,
+            1 => Encoding::Intset,
+            2 => Encoding::Large,
             _ => return None,
         };
         let mut header = Self { encoding, id: take_number(bytes)?, ..Self::default() };
@@ -92,9 +100,12 @@ impl Header {
                 (take(bytes)?, take(bytes)?, take(bytes)?);
             header.outside_bytes = take(bytes)?;
         }
+        if format == FORMAT_WITH_DETACHED {
+            header.detached = take(bytes)?;
+        }
         for section in header.sections.get_mut(..take::<usize>(bytes)?)? {
             let (len, count, shape) = (take::<u32>(bytes)? as usize, take(bytes)?, take(bytes)?);
-            let weight = if shape == 0 { len } else { take(bytes)? };
+            let weight = if shape == 0 && format == FORMAT { len } else { take(bytes)? };
             *section = Section { len, count, shape, weight };
         }
         Some(header)
@@ -103,7 +114,9 @@ impl Header {
     /// Returns the mark and the header.
     pub(super) fn encode(&self, kind: Type) -> EncodedHeader {
         let mut out = EncodedHeader { bytes: [0; HEADER_BYTES_MAX], len: 0 };
-        out.extend([kind.mark(), FORMAT, self.encoding as u8]);
+        let has_detached = self.detached != 0;
+        let format = if has_detached { FORMAT_WITH_DETACHED } else { FORMAT };
+        out.extend([kind.mark(), format, self.encoding as u8]);
         let mut push = |numbers: &[u64]| numbers.iter().for_each(|it| push_number(&mut out, *it));
         push(&[self.id]);
         if self.id != 0 {
@@ -114,12 +127,16 @@ impl Header {
                 self.outside_bytes as u64,
             ]);
         }
-        let last_used = self.sections.iter().rposition(|it| it.len > 0 || it.shape > 0);
+        if has_detached {
+            push(&[self.detached.into()]);
+        }
+        let is_used = |it: &Section| it.len > 0 || it.shape > 0 || has_detached && it.weight > 0;
+        let last_used = self.sections.iter().rposition(is_used);
         let used = &self.sections[..last_used.map_or(0, |last| last + 1)];
         push(&[used.len() as u64]);
         for section in used {
             push(&[section.len as u64, section.count as u64, section.shape.into()]);
-            if section.shape > 0 {
+            if section.shape > 0 || has_detached {
                 push(&[section.weight as u64]);
             }
         }

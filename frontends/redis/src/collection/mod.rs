@@ -12,6 +12,7 @@
 
 mod commit;
 mod deque;
+mod detached;
 mod draft;
 mod element;
 mod growth;
@@ -23,6 +24,7 @@ mod pages;
 mod paging;
 mod reclaim;
 mod registry;
+mod relocation;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -67,6 +69,14 @@ pub(crate) struct Collection<'c> {
     has_new_id: bool,
     /// The pages of the value that this collection replaces, or those that it has given up.
     replaced_id: CollectionId,
+    /// The nodes that this command has allocated.
+    allocations: usize,
+    /// Whether the reclaimer has yet to learn of detached subtrees.
+    has_detached_now: bool,
+    /// Whether the id names a [copy](relocation) of the pages, which only this command knows.
+    is_relocated: bool,
+    /// The number of pages at which the draft's memory is measured next.
+    measured_at_pages: usize,
     /// Keeps writers from changing the pages while a reader outside a transaction uses them.
     latch: Option<RwLockReadGuard<'c, ()>>,
     /// Keeps other writers away, unless a transaction does.
@@ -164,6 +174,10 @@ impl<'c> Collection<'c> {
             draft: LentDraft(Some(Draft::take())),
             has_new_id: false,
             replaced_id: 0,
+            allocations: 0,
+            has_detached_now: false,
+            is_relocated: false,
+            measured_at_pages: relocation::MEASURED_AFTER_PAGES,
             latch: None,
             claim: None,
         }
@@ -211,6 +225,25 @@ impl<'c> Collection<'c> {
         self.draft.size_before = Size::default();
         self.draft.head.reset(&[], Change::Replaced);
         (self.draft.header, self.draft.header_len) = (Header::default(), 0);
+    }
+
+    /// The work of a commit that comes before its write.
+    #[inline]
+    async fn prepare_commit(&mut self) -> Result<()> {
+        if self.has_detached() {
+            Box::pin(self.settle_detached()).await?;
+        }
+        self.fit_into_batch().await?;
+        if self.has_detached_now {
+            self.announce_detached();
+        }
+        Ok(())
+    }
+
+    /// Whether nothing keeps the key in existence. The note of a stream does.
+    fn is_empty(&self) -> bool {
+        let is_stream = self.kind == Type::Stream;
+        self.draft.header.sections.iter().all(|it| it.count == 0 && (it.len == 0 || !is_stream))
     }
 
     /// Whether the key existed when the collection was opened.

@@ -74,9 +74,21 @@ impl Collection<'_> {
         place.ok_or_else(|| self.damaged())
     }
 
+    /// Returns the length of a page, without a copy of it.
+    pub(super) async fn page_len(&mut self, number: PageNumber) -> Result<usize> {
+        if let Some(index) = self.draft.index_of(number) {
+            return Ok(self.draft.bytes(Place::Page(index)).len());
+        }
+        let key = number.key(self.draft.header.id);
+        let mut len = None;
+        self.db.at(PAGES).peek_parts(&key, &[], &mut |page| len = Some(page.value_len())).await?;
+        len.ok_or_else(|| self.damaged())
+    }
+
     /// Stores bytes in a node that is free or new, and returns its number.
     pub(super) async fn allocate(&mut self, bytes: &[u8]) -> Result<u32> {
         self.begin_paging().await?;
+        self.allocations += 1;
         let node = match self.draft.header.first_free.checked_sub(1) {
             Some(node) => {
                 let link = self.load(PageNumber(PageKind::Node, node)).await?;

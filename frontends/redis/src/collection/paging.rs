@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_lock::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ferrokit_engine::{Durability, WriteOptions};
 
+use super::detached::Backlog;
 use super::header::CollectionId;
 use super::pages::OWNERS;
 use super::reclaim::Reclaimer;
@@ -19,6 +20,7 @@ pub(crate) struct Paging {
     /// commit is applied, so readers do not wait for open transactions.
     latches: Box<[RwLock<()>]>,
     pub(crate) reclaimer: Reclaimer,
+    pub(super) backlog: Backlog,
     is_possible: OnceLock<bool>,
     /// Whether a write may have bypassed the log of a durable engine.
     pub(super) has_unlogged_writes: AtomicBool,
@@ -29,6 +31,7 @@ impl Paging {
         Self {
             latches: (0..LATCHES).map(|_| RwLock::new(())).collect(),
             reclaimer: Reclaimer::default(),
+            backlog: Backlog::default(),
             is_possible: OnceLock::new(),
             has_unlogged_writes: AtomicBool::new(false),
         }

@@ -50,6 +50,9 @@ fn run<M: Default>(levels_min: u32, step: impl AsyncFn(&mut Collection<'_>, &mut
 }
 
 async fn assert_all_free(collection: &mut Collection<'_>) {
+    while collection.has_detached() {
+        collection.free_detached_leaf().await.unwrap();
+    }
     let Header { mut first_free, nodes, sections, .. } = collection.draft.header.clone();
     assert!(sections[..5].iter().all(|it| it.weight == 0 && it.shape <= 1), "{sections:?}");
     for _ in 0..nodes {

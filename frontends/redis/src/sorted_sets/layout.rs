@@ -5,6 +5,10 @@
 //! tree    key = ordered score (8) | member    value = empty, or the byte 1 if the score is -0
 //! table   key = member                        value = score, big-endian, without trailing zeros
 //! ```
+//!
+//! The removal of a large range detaches subtrees, and leaves their members in the table. Such a
+//! member is [forgotten](forget) when its leaf is freed. Until all are, the table is believed only
+//! if the tree agrees.
 
 use std::ops::{ControlFlow, Range};
 
@@ -18,8 +22,8 @@ use crate::refusal::Result;
 const ORDER: Tree = Tree(0);
 const SCORES: Table = Table(1);
 const SIGN: u64 = 1 << 63;
-/// The members that the removal of a range holds in memory at a time.
-const REMOVED_AT_ONCE: usize = 256;
+/// The members that a scan or the removal of a range holds in memory at a time.
+const HELD_MEMBERS_MAX: usize = 256;
 
 type Bytes = SmallVec<[u8; 64]>;
 
@@ -33,7 +37,9 @@ pub(super) fn is_large(set: &Collection<'_>) -> bool {
 
 pub(crate) async fn score_of(set: &mut Collection<'_>, member: &[u8]) -> Result<Option<f64>> {
     if is_large(set) {
-        return Ok(SCORES.get(set, member).await?.map(unpack));
+        let Some(score) = SCORES.get(set, member).await?.map(unpack) else { return Ok(None) };
+        let is_member = !set.has_detached() || Box::pin(rank(set, member, score)).await?.1;
+        return Ok(is_member.then_some(score));
     }
     let mut found = None;
     let mut compare = |element: Element<'_>| match decode(element) {
@@ -113,7 +119,45 @@ pub(crate) async fn scan(
     if !is_large(set) {
         return for_each(set, visit).await.map(|()| 0);
     }
+    if set.has_detached() {
+        return Box::pin(scan_with_checks(set, cursor, count, visit)).await;
+    }
     SCORES.scan(set, cursor, count, &mut |it| visit(it.key, unpack(it.value))).await
+}
+
+async fn scan_with_checks(
+    set: &mut Collection<'_>,
+    mut cursor: u64,
+    mut count: usize,
+    visit: &mut VisitScored<'_>,
+) -> Result<u64> {
+    loop {
+        let mut candidates = Vec::new();
+        let mut keep = |it: Element<'_>| candidates.push((it.key.to_vec(), unpack(it.value)));
+        cursor = SCORES.scan(set, cursor, count.min(HELD_MEMBERS_MAX), &mut keep).await?;
+        count = count.saturating_sub(candidates.len());
+        for (done, (member, score)) in candidates.into_iter().enumerate() {
+            if rank(set, &member, score).await?.1 {
+                visit(&member, score);
+            }
+            set.pace(done).await;
+        }
+        if cursor == 0 || count == 0 {
+            return Ok(cursor);
+        }
+    }
+}
+
+/// Removes the member of a detached leaf from the table, unless it has been added again.
+pub(crate) async fn forget(set: &mut Collection<'_>, element: Element<'_>) -> Result<()> {
+    let (member, score) = decode(element).ok_or_else(|| set.damaged())?;
+    // Another score belongs to the tree, or to another detached leaf.
+    if SCORES.get(set, member).await?.map(unpack) == Some(score)
+        && !rank(set, member, score).await?.1
+    {
+        SCORES.remove(set, member).await?;
+    }
+    Ok(())
 }
 
 /// Stores members, and returns how many are new. The encoding changes as in Redis.
@@ -191,6 +235,27 @@ pub(super) async fn remove(set: &mut Collection<'_>, member: &[u8]) -> Result<bo
     ORDER.remove(set, &key_of(member, score)).await
 }
 
+/// Removes the members with ranks that the set has.
+pub(super) async fn remove_ranks(set: &mut Collection<'_>, ranks: Range<usize>) -> Result<()> {
+    let ranks = ORDER.detach_within(set, ranks).await?;
+    let in_table = if is_large(set) { ranks.len() } else { 0 };
+    for taken in (0..in_table).step_by(HELD_MEMBERS_MAX) {
+        let mut bytes = Bytes::new();
+        let mut members = SmallVec::<[Range<usize>; 2]>::new();
+        let mut keep = |member: &[u8], _: f64| {
+            members.push(bytes.len()..bytes.len() + member.len());
+            bytes.extend_from_slice(member);
+        };
+        let batch = window(ranks.clone(), End::Front, taken, HELD_MEMBERS_MAX);
+        visit_ranks(set, batch, End::Front, &mut keep).await?;
+        for (done, member) in members.into_iter().enumerate() {
+            SCORES.remove(set, &bytes[member]).await?;
+            set.pace(done).await;
+        }
+    }
+    ORDER.remove_each(set, ranks).await
+}
+
 /// Visits and removes the members with ranks that the set has.
 pub(super) async fn take_ranks(
     set: &mut Collection<'_>,
@@ -198,24 +263,19 @@ pub(super) async fn take_ranks(
     from: End,
     visit: &mut VisitScored<'_>,
 ) -> Result<()> {
-    let has_table = is_large(set);
-    for taken in (0..ranks.len()).step_by(REMOVED_AT_ONCE) {
-        let (mut bytes, mut members) = (Bytes::new(), SmallVec::<[Range<usize>; 2]>::new());
-        let mut keep = |member: &[u8], score: f64| {
-            visit(member, score);
-            if has_table {
-                members.push(bytes.len()..bytes.len() + member.len());
-                bytes.extend_from_slice(member);
-            }
-        };
-        let batch = window(ranks.clone(), from, taken, REMOVED_AT_ONCE);
-        visit_ranks(set, batch, from, &mut keep).await?;
-        for (done, member) in members.into_iter().enumerate() {
-            SCORES.remove(set, &bytes[member]).await?;
-            set.pace(done).await;
-        }
+    if ranks.len() != 1 || !is_large(set) {
+        visit_ranks(set, ranks.clone(), from, visit).await?;
+        return remove_ranks(set, ranks).await;
     }
-    ORDER.remove_range(set, ranks).await
+    // A queue pops one member at a time, and saves a descent here.
+    let mut taken = Bytes::new();
+    let mut keep = |member: &[u8], score: f64| {
+        visit(member, score);
+        taken.extend_from_slice(member);
+    };
+    visit_ranks(set, ranks.clone(), from, &mut keep).await?;
+    SCORES.remove(set, &taken).await?;
+    ORDER.remove_each(set, ranks).await
 }
 
 /// Returns up to `count` of the ranks, after skipping some at one end.

@@ -110,7 +110,7 @@ impl Db<'_> {
     ) -> Result<usize> {
         let mut set = self.write_collection(key, Type::SortedSet).await?;
         let ranks = ranks_of(&mut set, interval, End::Front).await?;
-        layout::take_ranks(&mut set, ranks.clone(), End::Front, &mut |_, _| {}).await?;
+        layout::remove_ranks(&mut set, ranks.clone()).await?;
         let event = match interval {
             Interval::Ranks(..) => "zremrangebyrank",
             Interval::Scores(..) => "zremrangebyscore",

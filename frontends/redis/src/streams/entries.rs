@@ -16,6 +16,9 @@ use super::trim::Run;
 use crate::collection::{Collection, Deque, Element, End, push_number, take_number};
 use crate::refusal::{Refusal, Result};
 
+/// A removal of up to this many entries visits them all to count their nodes.
+pub(super) const COUNTED_ENTRIES_MAX: usize = 256;
+
 /// Receives the entries of a stream.
 pub type VisitEntries<'a, T = ()> = dyn FnMut(EntryRef<'_>) -> T + Send + 'a;
 
@@ -33,7 +36,6 @@ pub struct StreamEntry {
 pub struct EntryRef<'a> {
     /// Its id.
     pub id: StreamId,
-    pub(super) node: u64,
     field_count: usize,
     encoded_fields: &'a [u8],
 }
@@ -47,8 +49,9 @@ impl<'a> EntryRef<'a> {
 
     fn decode(element: Element<'a>) -> Option<Self> {
         let mut rest = element.value;
-        let (id, node) = (StreamId::of_key(element.key)?, take_number(&mut rest)?);
-        let mut entry = Self { id, node, field_count: 0, encoded_fields: rest };
+        let id = StreamId::of_key(element.key)?;
+        let _node = take_number(&mut rest)?;
+        let mut entry = Self { id, field_count: 0, encoded_fields: rest };
         while !rest.is_empty() {
             take_field(&mut rest)?;
             entry.field_count += 1;
@@ -93,19 +96,26 @@ pub(super) async fn remove(
     state: &mut State,
     ranks: Range<usize>,
 ) -> Result<()> {
+    if ranks.start == 0
+        && ranks.len() > COUNTED_ENTRIES_MAX
+        && skip_front(stream, state, ranks.end).await?
+    {
+        return Deque::remove_range(stream, ranks).await;
+    }
     // A node survives if one of the two neighbours belongs to it.
     let with_neighbours = ranks.start.saturating_sub(1)..ranks.end + 1;
     let (mut rank, mut next_id) = (with_neighbours.start, None);
     let (mut seen, mut kept) = (NodeCount::default(), NodeCount::default());
-    let mut count = |entry: EntryRef<'_>| {
+    let mut count = |entry: Label| {
         seen.add(entry.node);
         if !ranks.contains(&rank) {
             kept.add(entry.node);
         }
         next_id = (rank == ranks.end).then_some(entry.id);
         rank += 1;
+        ControlFlow::Continue(())
     };
-    visit_ranks(stream, with_neighbours, End::Front, &mut count).await?;
+    search_labels(stream, with_neighbours, End::Front, &mut count).await?;
     state.nodes = state.nodes.saturating_sub(seen.nodes - kept.nodes);
     state.front = Run::default();
     if ranks.start == 0 {
@@ -115,6 +125,80 @@ pub(super) async fn remove(
         state.last_node.entries = 0;
     }
     Deque::remove_range(stream, ranks).await
+}
+
+/// Gives the state what it has without the first `count` entries, if that is possible without a
+/// visit of them. It is not after XDEL has emptied a node between others.
+async fn skip_front(stream: &mut Collection<'_>, state: &mut State, count: usize) -> Result<bool> {
+    let len = Deque::len(stream);
+    if count == len {
+        state.nodes = 0;
+        state.first_id = StreamId::default();
+        state.last_node.entries = 0;
+    } else {
+        let first = label_at(stream, 0).await?;
+        let last = label_at(stream, len - 1).await?;
+        if last.node.wrapping_sub(first.node).wrapping_add(1) != state.nodes {
+            return Ok(false);
+        }
+        let next = label_at(stream, count).await?;
+        state.nodes = last.node.wrapping_sub(next.node).wrapping_add(1);
+        state.first_id = next.id;
+    }
+    state.front = Run::default();
+    Ok(true)
+}
+
+/// Returns the rank of the first entry of the node that has the entry with this rank.
+pub(super) async fn start_of_node(stream: &mut Collection<'_>, rank: usize) -> Result<usize> {
+    let mut node = None;
+    let mut start = rank + 1;
+    let mut step_back = |label: Label| {
+        if *node.get_or_insert(label.node) != label.node {
+            return ControlFlow::Break(());
+        }
+        start -= 1;
+        ControlFlow::Continue(())
+    };
+    search_labels(stream, 0..rank + 1, End::Back, &mut step_back).await?;
+    Ok(start)
+}
+
+/// An entry without its fields.
+#[derive(Clone, Copy)]
+pub(super) struct Label {
+    pub(super) id: StreamId,
+    pub(super) node: u64,
+}
+
+async fn label_at(stream: &mut Collection<'_>, rank: usize) -> Result<Label> {
+    let mut found = None;
+    let mut keep = |label: Label| {
+        found = Some(label);
+        ControlFlow::Break(())
+    };
+    search_labels(stream, rank..rank + 1, End::Front, &mut keep).await?;
+    found.ok_or_else(|| stream.damaged())
+}
+
+/// Like [`search`], for a visitor that needs no fields.
+pub(super) async fn search_labels(
+    stream: &mut Collection<'_>,
+    ranks: Range<usize>,
+    from: End,
+    visit: &mut (dyn FnMut(Label) -> ControlFlow<()> + Send),
+) -> Result<()> {
+    let mut is_damaged = false;
+    let mut decode = |mut element: Element<'_>| {
+        let Some((id, node)) = StreamId::of_key(element.key).zip(take_number(&mut element.value))
+        else {
+            is_damaged = true;
+            return ControlFlow::Break(());
+        };
+        visit(Label { id, node })
+    };
+    Deque::visit(stream, ranks, from, &mut decode).await?;
+    if is_damaged { Err(stream.damaged()) } else { Ok(()) }
 }
 
 /// Returns the rank of an entry as a range, if the stream has the entry.
@@ -256,7 +340,7 @@ mod tests {
         let fields: [(&[u8], &[u8]); 2] = [(b"", b""), (b"name", &[7; 300])];
         let (key, value) = (StreamId::MAX.key(), encode(200, &fields));
         let entry = EntryRef::decode(Element::new(&key, &value)).unwrap();
-        assert_eq!((entry.id, entry.node), (StreamId::MAX, 200));
+        assert_eq!(entry.id, StreamId::MAX);
         assert!(entry.fields().eq(fields));
         assert!(EntryRef::decode(Element::new(&key, &value[..100])).is_none());
     }

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use super::entries::{self, EntryRef};
+use super::entries::{self, COUNTED_ENTRIES_MAX, Label};
 use super::id::StreamId;
 use super::notify;
 use super::state::State;
@@ -95,8 +95,19 @@ async fn whole_nodes(
     if !may_go(first_node_at_least) {
         return Ok((0, None));
     }
-    let (mut seen, mut node, mut count) = (Run::default(), None, 0);
-    let mut extend = |entry: EntryRef<'_>| {
+    let removable = limit.min(match threshold {
+        Threshold::MaxLen(kept) => len.saturating_sub(kept),
+        Threshold::MinId(id) => entries::count_below(stream, state, id).await?,
+    });
+    // All nodes before that of the last removable entry go, so the search can begin there.
+    let start = match removable > COUNTED_ENTRIES_MAX {
+        true => entries::start_of_node(stream, removable - 1).await?,
+        false => 0,
+    };
+    let mut seen = Run { len: start as u64, ..Run::default() };
+    let mut node = None;
+    let mut count = 0;
+    let mut extend = |entry: Label| {
         if node.replace(entry.node) != Some(entry.node) {
             if !may_go(seen) {
                 return ControlFlow::Break(());
@@ -106,7 +117,7 @@ async fn whole_nodes(
         seen = Run { len: seen.len + 1, last_id: entry.id };
         ControlFlow::Continue(())
     };
-    entries::search(stream, 0..len, End::Front, &mut extend).await?;
+    entries::search_labels(stream, start..len, End::Front, &mut extend).await?;
     if may_go(seen) {
         return Ok((len, None));
     }

@@ -84,13 +84,14 @@ impl Tree {
         }
     }
 
-    /// Removes an empty leaf or merges a small one, and does the same for the nodes above it.
+    /// Removes an empty node or merges a small one, and does the same for the nodes above it.
     pub(super) async fn underflow(
         self,
         collection: &mut Collection<'_>,
         leaf: &mut Leaf,
+        mut is_leaf: bool,
     ) -> Result<()> {
-        let (mut place, mut is_leaf) = (leaf.place, true);
+        let mut place = leaf.place;
         while let Some(link) = leaf.path.pop() {
             let len = collection.draft.bytes(place).len();
             if len == 0 {

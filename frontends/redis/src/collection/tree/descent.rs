@@ -83,12 +83,29 @@ impl Tree {
         collection: &mut Collection<'_>,
         seek: Seek<'_>,
     ) -> Result<Leaf> {
+        let mut leaf = self.find_leaf(collection, seek).await?;
+        if let Some(link) = leaf.path.last() {
+            leaf.place = collection.load(link.child.page()).await?;
+        }
+        Ok(leaf)
+    }
+
+    /// Like [`descend`](Self::descend), but does not read a leaf that is a page. The place is then
+    /// that of its parent.
+    #[inline]
+    pub(super) async fn find_leaf(
+        self,
+        collection: &mut Collection<'_>,
+        seek: Seek<'_>,
+    ) -> Result<Leaf> {
         collection.draft.trim();
         let (place, count) = (Place::Section(self.0), self.len(collection));
         let mut leaf = Leaf { place, first_rank: 0, count, path: SmallVec::new() };
-        for _ in 0..self.section(collection).shape {
+        for levels_below in (0..self.section(collection).shape).rev() {
             let child = leaf.choose_child(collection, seek).ok_or_else(|| collection.damaged())?;
-            leaf.place = collection.load(child.page()).await?;
+            if levels_below > 0 {
+                leaf.place = collection.load(child.page()).await?;
+            }
         }
         Ok(leaf)
     }

@@ -6,6 +6,7 @@
 
 mod balance;
 mod descent;
+mod detach;
 
 use std::ops::{ControlFlow, Range};
 
@@ -13,6 +14,7 @@ use smallvec::SmallVec;
 
 pub(super) use self::balance::{NODE_BYTES_MAX, is_overfull};
 use self::descent::{Leaf, Seek};
+pub(super) use self::detach::children;
 use super::Collection;
 use super::deque::End;
 use super::element::{Element, element_at, elements};
@@ -128,6 +130,16 @@ impl Tree {
         mut ranks: Range<usize>,
     ) -> Result<()> {
         ranks.end = ranks.end.min(self.len(collection));
+        let rest = self.detach_within(collection, ranks).await?;
+        self.remove_each(collection, rest).await
+    }
+
+    /// Removes the elements with ranks that the tree has, and detaches none.
+    pub(crate) async fn remove_each(
+        self,
+        collection: &mut Collection<'_>,
+        mut ranks: Range<usize>,
+    ) -> Result<()> {
         let mut leaves = 0;
         while !ranks.is_empty() {
             let mut leaf = self.descend(collection, Seek::Rank(ranks.start)).await?;
@@ -181,7 +193,7 @@ impl Tree {
         // A leaf at an end is likely to be emptied soon, so merging it would be wasted.
         let is_underfull = len == 0 || end.is_none() && balance::is_underfull(len, leaf.count);
         if added < 0 && is_underfull && !leaf.path.is_empty() {
-            Box::pin(self.underflow(collection, leaf)).await?;
+            Box::pin(self.underflow(collection, leaf, true)).await?;
         }
         Ok(())
     }

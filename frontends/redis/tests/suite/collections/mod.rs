@@ -6,6 +6,7 @@ mod crashes;
 mod format;
 mod full_device;
 mod history;
+mod large_removals;
 mod space;
 mod unlogged;
 

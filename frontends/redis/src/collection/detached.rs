@@ -1,0 +1,306 @@
+//! Subtrees that a large removal has cut off, and that are freed later.
+//!
+//! The [removal](super::Tree::detach_within) changes only the nodes along the two edges of its
+//! range. It names the subtrees between them in *records*, which form a stack whose top is in the
+//! header. So the command stays one small batch, and a crash loses no node.
+//!
+//! ```text
+//! record = below (4) section (1) height (1) node (4)*        little-endian; a leaf has height 0
+//! ```
+//!
+//! Two parties free these nodes. The reclaimer works through the [`Backlog`]. And a command frees
+//! more leaves than it allocates, so that writers cannot outrun the reclaimer.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ferrokit_engine::{KeyspaceId, Parts};
+
+use super::draft::{Change, Place};
+use super::element::elements;
+use super::header::{CollectionId, Header};
+use super::pages::{OWNERS, PageKind, PageNumber};
+use super::{Collection, Tree, orphan, tree};
+use crate::db::{Db, Tally};
+use crate::events::ClientId;
+use crate::refusal::Result;
+use crate::sorted_sets::layout;
+use crate::store::{DATABASES, Store};
+use crate::transaction::{KeySet, Transaction};
+use crate::value::{Type, Value};
+
+const RECORD_HEADER_BYTES: usize = 6;
+const NODE_BYTES: usize = 4;
+/// A step of the reclaimer ends when its draft has reached one of these.
+const STEP_PAGES: usize = 128;
+const STEP_BYTES: usize = 64 << 10;
+/// How long one expiry cycle may free nodes. It pauses in between.
+const CYCLE_TIME_MAX: Duration = Duration::from_millis(50);
+/// A command frees this many detached leaves for each node that it allocates.
+const FREED_PER_ALLOCATION: usize = 2;
+
+/// The collections that probably have detached subtrees. The stored heads decide.
+#[derive(Default)]
+pub(crate) struct Backlog {
+    /// A leaf in the lock order.
+    queue: Mutex<Queue>,
+    has_work: AtomicBool,
+}
+
+#[derive(Default)]
+struct Queue {
+    ready: BTreeSet<CollectionId>,
+    /// Collections whose key was in use, or whose step has failed.
+    postponed: BTreeSet<CollectionId>,
+    /// The collections take turns, from this id on.
+    turn: CollectionId,
+}
+
+impl Backlog {
+    /// Whether a [step](Self::step) may have something to do.
+    #[inline]
+    pub(super) fn has_work(&self) -> bool {
+        self.has_work.load(Ordering::Relaxed)
+    }
+
+    /// Adds the collection of a head, if that has detached subtrees. [`Header::SPAN`] was read.
+    pub(super) fn note_head(&self, head: Parts<'_>) {
+        if let Some(header) = head.span(Header::SPAN).and_then(Header::of)
+            && header.detached != 0
+        {
+            self.add(header.id);
+        }
+    }
+
+    /// Gives the postponed collections another try.
+    fn resume(&self) {
+        let postponed = std::mem::take(&mut self.queue().postponed);
+        postponed.into_iter().for_each(|id| self.add(id));
+    }
+
+    /// Frees one batch of nodes of one collection.
+    pub(super) async fn step(&self, db: &mut Db<'_>) -> Result<()> {
+        let Some(id) = self.take_next() else { return Ok(()) };
+        let outcome = Box::pin(free_some(db, id)).await;
+        if !matches!(outcome, Ok(Step::Done)) {
+            self.queue().postponed.insert(id);
+        }
+        outcome.map(drop)
+    }
+
+    fn add(&self, id: CollectionId) {
+        let mut queue = self.queue();
+        queue.ready.insert(id);
+        self.has_work.store(true, Ordering::Relaxed);
+    }
+
+    fn take_next(&self) -> Option<CollectionId> {
+        let mut queue = self.queue();
+        let id = *queue.ready.range(queue.turn..).next().or(queue.ready.first())?;
+        queue.ready.remove(&id);
+        queue.turn = id.wrapping_add(1);
+        self.has_work.store(!queue.ready.is_empty(), Ordering::Relaxed);
+        Some(id)
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Store {
+    /// The backlog's part of the expiry cycle.
+    pub(crate) async fn free_detached(&self) -> Result<()> {
+        let backlog = &self.paging.backlog;
+        let clock = &self.env().clock;
+        let end = clock.monotonic() + CYCLE_TIME_MAX;
+        let mut tally = Tally::default();
+        let mut outcome = Ok(());
+        backlog.resume();
+        while backlog.has_work() && clock.monotonic() < end {
+            self.pause().await;
+            // A collection that always fails must not keep the others waiting.
+            let mut db = self.db(OWNERS, ClientId::default(), &mut tally);
+            outcome = outcome.and(backlog.step(&mut db).await);
+        }
+        outcome.and(Ok(self.committed(tally.ticket).await?))
+    }
+}
+
+/// The outcome of a step.
+#[derive(Clone, Copy)]
+enum Step {
+    /// The collection is in the backlog again if it has more to free.
+    Done,
+    /// A command holds the key. To wait could be a deadlock: the caller may be that command.
+    InUse,
+}
+
+async fn free_some(db: &mut Db<'_>, id: CollectionId) -> Result<Step> {
+    let store = db.store;
+    let Some(key) = orphan::owner(db, id).await? else { return Ok(Step::Done) };
+    let heads = KeySet::of((0..DATABASES).map(|database| (KeyspaceId(database), &key[..])));
+    let Some(_locked) = Transaction::try_begin(store, heads).await else { return Ok(Step::InUse) };
+    let Some((keyspace, kind)) = find_head(db, id, &key).await? else { return Ok(Step::Done) };
+    let mut db = db.at(keyspace).without_touching();
+    let mut collection = Collection::new(&mut db, &key, kind);
+    collection.read_head().await?;
+    if !collection.has_detached() {
+        return Ok(Step::Done);
+    }
+    while collection.has_detached() {
+        collection.free_detached_leaf().await?;
+        let draft = &collection.draft;
+        if draft.page_count() >= STEP_PAGES || draft.held_bytes() >= STEP_BYTES {
+            break;
+        }
+        store.pause().await;
+    }
+    collection.fit_into_batch().await?;
+    collection.commit_unseen().await?;
+    if collection.has_detached() {
+        collection.announce_detached();
+    }
+    Ok(Step::Done)
+}
+
+/// Returns the database and the type of the head that has these pages under a key.
+async fn find_head(
+    db: &mut Db<'_>,
+    id: CollectionId,
+    key: &[u8],
+) -> Result<Option<(KeyspaceId, Type)>> {
+    for keyspace in (0..DATABASES).map(KeyspaceId) {
+        let mut found = None;
+        let mut visit = |head: Parts<'_>| {
+            if Header::id_in(head) == id
+                && let Some(Value::Other { kind, .. }) = head.span(Header::SPAN).map(Value::decode)
+            {
+                found = Some((keyspace, kind));
+            }
+        };
+        db.at(keyspace).peek_parts(key, &[Header::SPAN], &mut visit).await?;
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+impl Collection<'_> {
+    /// Whether subtrees wait to be freed.
+    #[inline]
+    pub(crate) fn has_detached(&self) -> bool {
+        self.draft.header.detached != 0
+    }
+
+    /// Records subtrees of one height that a tree no longer has.
+    pub(super) async fn push_detached(
+        &mut self,
+        tree: Tree,
+        height: u8,
+        nodes: &[u32],
+    ) -> Result<()> {
+        let record = encode_record(self.draft.header.detached, tree, height, nodes);
+        self.draft.header.detached = self.allocate(&record).await? + 1;
+        // The removal itself owes no work.
+        self.allocations -= 1;
+        self.has_detached_now = true;
+        Ok(())
+    }
+
+    /// Does this command's share of the freeing, before its commit.
+    pub(super) async fn settle_detached(&mut self) -> Result<()> {
+        if self.kind == Type::SortedSet && layout::len(self) == 0 {
+            // The table has only members of detached leaves, which must not keep the key.
+            self.draft.header.sections = Default::default();
+            return Ok(());
+        }
+        for done in 0..self.allocations * FREED_PER_ALLOCATION {
+            if !self.has_detached() {
+                break;
+            }
+            self.free_detached_leaf().await?;
+            self.pace(done).await;
+        }
+        Ok(())
+    }
+
+    /// Adds the collection to the backlog. The claim of its key holds the reclaimer off until the
+    /// commit.
+    pub(super) fn announce_detached(&mut self) {
+        let id = self.draft.header.id;
+        match self.db.base {
+            // An optimistic transaction has no claim. It has the head checked after its commit.
+            Some(_) => self.db.suspect(id),
+            None => self.db.store.paging.backlog.add(id),
+        }
+    }
+
+    /// Frees one leaf. Inner nodes on the way to it become records.
+    pub(super) async fn free_detached_leaf(&mut self) -> Result<()> {
+        while let Some(top) = self.draft.header.detached.checked_sub(1) {
+            self.draft.trim();
+            let place = self.load(PageNumber(PageKind::Node, top)).await?;
+            let (tree, height, node) = self.pop_subtree(top, place)?;
+            let page = PageNumber(PageKind::Node, node);
+            let Some(height) = height.checked_sub(1) else {
+                return self.free_leaf(tree, page).await;
+            };
+            let place = self.load(page).await?;
+            let nodes = tree::children(self.draft.bytes(place)).ok_or_else(|| self.damaged())?;
+            let record = encode_record(self.draft.header.detached, tree, height, &nodes);
+            self.draft.set_page(page, &record, Change::Replaced);
+            self.draft.header.detached = node + 1;
+        }
+        Ok(())
+    }
+
+    /// Takes a subtree from the top record, which is freed with its last one. Returns the subtree's
+    /// tree, height and root.
+    fn pop_subtree(&mut self, top: u32, place: Place) -> Result<(Tree, u8, u32)> {
+        let record = self.draft.bytes(place);
+        let Some((&[ref below @ .., section, height], nodes)) =
+            record.split_first_chunk::<RECORD_HEADER_BYTES>()
+        else {
+            return Err(self.damaged());
+        };
+        let tree = Tree(section.into());
+        let node = nodes.last_chunk().filter(|_| tree.0 < self.draft.header.sections.len());
+        let node = u32::from_le_bytes(*node.ok_or_else(|| self.damaged())?);
+        if nodes.len() == NODE_BYTES {
+            self.draft.header.detached = u32::from_le_bytes(*below);
+            self.free(top);
+        } else {
+            let len = record.len();
+            self.draft.splice(place, len - NODE_BYTES..len, &[]);
+        }
+        Ok((tree, height, node))
+    }
+
+    async fn free_leaf(&mut self, tree: Tree, page: PageNumber) -> Result<()> {
+        let len = if self.kind == Type::SortedSet {
+            let place = self.load(page).await?;
+            let leaf = self.draft.bytes(place).to_vec();
+            for (_, element) in elements(&leaf) {
+                layout::forget(self, element).await?;
+            }
+            leaf.len()
+        } else {
+            self.page_len(page).await?
+        };
+        let weight = &mut self.draft.header.sections[tree.0].weight;
+        *weight = weight.saturating_sub(len);
+        self.free(page.1);
+        Ok(())
+    }
+}
+
+fn encode_record(below: u32, tree: Tree, height: u8, nodes: &[u32]) -> Vec<u8> {
+    let mut record = below.to_le_bytes().to_vec();
+    record.extend([tree.0 as u8, height]);
+    record.extend(nodes.iter().flat_map(|node| node.to_le_bytes()));
+    record
+}

@@ -1,0 +1,192 @@
+//! Commands whose changes fit neither into one batch nor into memory.
+//!
+//! Such a command *relocates* its collection: it copies the pages to a new id, which no head names
+//! yet. It can then write its changes in any number of batches. The commit writes the head, and the
+//! old pages become orphans. After a crash or a failure the new ones are orphans instead.
+//!
+//! The claim of the key keeps the reclaimer away from the new pages. An optimistic transaction has
+//! no claim, so it never relocates, and keeps its own limits.
+
+use std::cmp::Reverse;
+
+use ferrokit_engine::{Entry, WriteBatch};
+
+use super::Collection;
+use super::draft::Change;
+use super::header::HEADER_BYTES_MAX;
+use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
+use crate::db::Db;
+use crate::pace::note_work;
+use crate::refusal::Result;
+
+/// Any command may hold this many bytes of pages, if a batch can.
+const HELD_BYTES_MIN: usize = 2 << 20;
+const HELD_BYTES_MAX: usize = 128 << 20;
+/// Between these two, a command relocates if that costs at most so many times what it holds.
+const COPY_FACTOR_MAX: usize = 16;
+/// The memory of a draft is measured again after this many more pages, or after an eighth more.
+pub(super) const MEASURED_AFTER_PAGES: usize = 16;
+/// The size of the batches that are written ahead of the commit.
+const BATCH_BYTES: usize = 128 << 10;
+const BATCH_WRITES: usize = 512;
+/// No key of a page is longer.
+const PAGE_KEY_BYTES: usize = 13;
+
+impl Collection<'_> {
+    /// Keeps the draft small. A removal whose arguments do not limit its size calls this between
+    /// its elements.
+    #[inline]
+    pub(crate) async fn bound_memory(&mut self) -> Result<()> {
+        if self.draft.page_count() < self.measured_at_pages {
+            return Ok(());
+        }
+        Box::pin(self.flush_if_large()).await
+    }
+
+    /// Leaves no more changes in the draft than the commit's batch can take.
+    #[inline]
+    pub(super) async fn fit_into_batch(&mut self) -> Result<()> {
+        if self.is_relocated || self.draft.page_count() > 1 && self.exceeds_batch() {
+            Box::pin(self.flush_before_commit()).await?;
+        }
+        Ok(())
+    }
+
+    async fn flush_if_large(&mut self) -> Result<()> {
+        let batch_bytes = self.store().engine().capabilities().max_batch_bytes;
+        let worth_copying = match self.is_relocated {
+            true => 0,
+            false => self.draft.header.paged_bytes() / COPY_FACTOR_MAX,
+        };
+        let limit = worth_copying.clamp(HELD_BYTES_MIN, HELD_BYTES_MAX).min(batch_bytes / 2);
+        if self.draft.held_bytes() > limit && self.may_relocate() {
+            self.flush_pages().await?;
+        }
+        let pages = self.draft.page_count();
+        self.measured_at_pages = pages + MEASURED_AFTER_PAGES.max(pages / 8);
+        Ok(())
+    }
+
+    async fn flush_before_commit(&mut self) -> Result<()> {
+        if self.is_empty() || !self.may_relocate() {
+            return Ok(());
+        }
+        self.flush_pages().await?;
+        // The head must be logged like its pages, and only a commit with a page always is.
+        let kind = if self.draft.header.nodes > 0 { PageKind::Node } else { PageKind::Bucket };
+        let place = self.load(PageNumber(kind, 0)).await?;
+        let bytes = self.draft.bytes(place).to_vec();
+        self.draft.set_page(PageNumber(kind, 0), &bytes, Change::Replaced);
+        Ok(())
+    }
+
+    /// An edit counts with the length of its result, as in the engines.
+    fn exceeds_batch(&self) -> bool {
+        let limits = self.store().engine().capabilities();
+        let mut writes = 1;
+        let mut bytes = self.key.len() + self.draft.head.bytes.len() + HEADER_BYTES_MAX;
+        for (_, page) in self.draft.changed_pages() {
+            writes += 1;
+            bytes += PAGE_KEY_BYTES + page.bytes.len();
+        }
+        writes > limits.max_batch_ops || bytes > limits.max_batch_bytes
+    }
+
+    /// The commit writes a collection's first pages ahead by itself. A page that is too long for
+    /// the engine makes the command fail in any case.
+    fn may_relocate(&self) -> bool {
+        let bytes_max = self.store().engine().capabilities().max_value_bytes;
+        self.is_relocated
+            || !self.has_new_id
+                && self.db.base.is_none()
+                && self.draft.changed_pages().all(|(_, page)| page.bytes.len() <= bytes_max)
+    }
+
+    /// Writes the changed pages under the new id, and drops all pages from the draft.
+    async fn flush_pages(&mut self) -> Result<()> {
+        let mut batches = Batches::default();
+        if !self.is_relocated {
+            self.relocate(&mut batches).await?;
+        }
+        let id = self.draft.header.id;
+        let mut pages: Vec<_> = self.draft.changed_pages().collect();
+        // In this order a crash leaves no gap in the numbers, which would hide orphans.
+        pages.sort_unstable_by_key(|(number, page)| match page.change {
+            Change::Removed => (Some(Reverse(number.1)), 0),
+            _ => (None, number.1),
+        });
+        for (number, page) in pages {
+            let bytes = Some(&page.bytes[..]).filter(|_| page.change != Change::Removed);
+            batches.add(&mut self.db, &number.key(id), bytes).await?;
+        }
+        batches.write(&mut self.db).await?;
+        self.draft.drop_pages();
+        Ok(())
+    }
+
+    /// Copies the pages as they were before this command, and gives the draft their new id.
+    async fn relocate(&mut self, batches: &mut Batches) -> Result<()> {
+        let old_id = self.draft.header.id;
+        let id = self.db.new_collection_id().await?;
+        batches.batch.put(OWNERS, &id.to_be_bytes(), self.key, None);
+        let written = batches.write(&mut self.db).await;
+        // A write that fails may have taken effect.
+        self.store().paging.reclaimer.note_pages(id);
+        written?;
+        let mut page = Vec::new();
+        for kind in [PageKind::Node, PageKind::Bucket] {
+            for number in (0..).map(|number| PageNumber(kind, number)) {
+                let mut keep = |entry: Entry<'_>| entry.value.clone_into(&mut page);
+                if !self.db.at(PAGES).peek(&number.key(old_id), &mut keep).await? {
+                    break;
+                }
+                batches.add(&mut self.db, &number.key(id), Some(&page)).await?;
+            }
+        }
+        self.draft.header.id = id;
+        if self.draft.head.change == Change::None {
+            self.draft.head.change = Change::Edited;
+        }
+        self.is_relocated = true;
+        self.has_detached_now |= self.has_detached();
+        self.replaced_id = old_id;
+        // The commit forgets `replaced_id` if the collection gives up its new pages too.
+        self.db.suspect(old_id);
+        Ok(())
+    }
+}
+
+/// Writes pages that no reader can reach, in small batches.
+#[derive(Default)]
+struct Batches {
+    batch: WriteBatch,
+}
+
+impl Batches {
+    /// Adds the put of a page, or without bytes its delete.
+    async fn add(&mut self, db: &mut Db<'_>, key: &[u8], bytes: Option<&[u8]>) -> Result<()> {
+        let limits = db.store.engine().capabilities();
+        let total = self.batch.bytes() + key.len() + bytes.map_or(0, <[u8]>::len);
+        if total > BATCH_BYTES.min(limits.max_batch_bytes)
+            || self.batch.len() >= BATCH_WRITES.min(limits.max_batch_ops)
+        {
+            self.write(db).await?;
+        }
+        match bytes {
+            Some(bytes) => self.batch.put(PAGES, key, bytes, None),
+            None => self.batch.delete(PAGES, key),
+        };
+        db.store.pause().await;
+        Ok(())
+    }
+
+    async fn write(&mut self, db: &mut Db<'_>) -> Result<()> {
+        if !self.batch.is_empty() {
+            note_work(self.batch.len());
+            let options = db.store.logged(&db.write_options());
+            db.tally.join(db.store.engine().write(&self.batch, &options).await?.ticket);
+            self.batch.clear();
+        }
+        Ok(())
+    }
+}
