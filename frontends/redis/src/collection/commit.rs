@@ -38,6 +38,7 @@ impl Collection<'_> {
     /// # Errors
     /// The engine's errors.
     pub(crate) async fn commit(&mut self) -> Result<()> {
+        self.prepare_commit().await?;
         let is_removed = self.finish_head();
         let pages = if self.keeps_pages() { self.draft.changed_pages().count() } else { 0 };
         let is_changed = self.draft.is_changed();
@@ -70,11 +71,24 @@ impl Collection<'_> {
         Ok(())
     }
 
+    /// Writes changes that no client can see. They touch no watch, and wake no waiter.
+    pub(super) async fn commit_unseen(&mut self) -> Result<()> {
+        let store = self.db.store;
+        self.finish_head();
+        let options = store.logged(&self.db.write_options());
+        let _latch = store.paging.exclude_readers(self.draft.header.id).await;
+        let _under_way = store.stripes.write_batch([(self.db.keyspace, self.key)].into_iter());
+        let written = self.write_batch(&options).await?;
+        written.into_iter().for_each(|written| self.db.tally.join(written.ticket));
+        self.db.suspect(self.replaced_id);
+        Ok(())
+    }
+
     /// Gives the head its new header. Returns whether the key is removed instead.
     fn finish_head(&mut self) -> bool {
+        let is_empty = self.is_empty();
         let draft = &mut *self.draft;
-        let is_stream = self.kind == Type::Stream;
-        if draft.header.sections.iter().all(|it| it.count == 0 && (it.len == 0 || !is_stream)) {
+        if is_empty {
             draft.head.reset(&[], Change::Removed);
             return true;
         }
