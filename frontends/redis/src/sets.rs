@@ -98,6 +98,7 @@ impl Db<'_> {
             let member = MEMBERS.random(&mut set).await?.key.to_vec();
             visit(&member);
             MEMBERS.remove(&mut set, &member).await?;
+            set.bound_memory().await?;
             set.pace(done).await;
         }
         commit(&mut set, "spop", count).await

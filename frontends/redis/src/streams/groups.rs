@@ -122,6 +122,7 @@ impl Db<'_> {
         let consumers = Consumer::all(&mut stream, found.owner).await?;
         for (done, (_, consumer)) in consumers.into_iter().enumerate() {
             consumer.owner.clear(&mut stream).await?;
+            stream.bound_memory().await?;
             stream.pace(done).await;
         }
         found.owner.clear(&mut stream).await?;
@@ -161,6 +162,7 @@ impl Db<'_> {
         let (mut cursor, mut removed) = (Cursor::new(group, consumer.owner, StreamId::MIN), 0);
         while let Some(pending) = cursor.next(&mut stream).await? {
             pending.remove(&mut stream, group).await?;
+            stream.bound_memory().await?;
             removed += 1;
         }
         consumer.owner.clear(&mut stream).await?;
