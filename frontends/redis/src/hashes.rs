@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
-use crate::collection::{Collection, Encoding, Table};
-use crate::db::Db;
+use crate::collection::{Collection, Element, Encoding, Table};
+use crate::db::{Db, VisitBytes};
 use crate::decimal::{self, Number};
 use crate::encoding_limits::EncodingLimit;
 use crate::events::{Event, EventClass};
@@ -76,7 +76,12 @@ impl Db<'_> {
 
     /// HLEN.
     pub async fn hash_len(&mut self, key: &[u8]) -> Result<usize> {
-        Ok(FIELDS.len(&self.read_collection(key, Type::Hash).await?))
+        Ok(self.read_header(key, Type::Hash).await?.first_count())
+    }
+
+    /// HSTRLEN: returns the length of a field's value. `None` if the field is absent.
+    pub async fn hash_value_len(&mut self, key: &[u8], field: &[u8]) -> Result<Option<usize>> {
+        FIELDS.value_len(&mut self.read_collection(key, Type::Hash).await?, field).await
     }
 
     /// HINCRBY: returns the sum. Fails if the value is no integer, or on an overflow.
@@ -124,6 +129,33 @@ impl Db<'_> {
     ) -> Result<u64> {
         let mut hash = self.read_collection(key, Type::Hash).await?;
         FIELDS.scan(&mut hash, cursor, count, &mut |it| visit(it.key, it.value)).await
+    }
+
+    /// HKEYS and HSCAN with MATCH: like [`hash_scan`](Self::hash_scan), but does not read the long
+    /// values of fields that fail `wants_value`. These are visited with an empty value.
+    pub async fn hash_scan_some_values(
+        &mut self,
+        key: &[u8],
+        cursor: u64,
+        count: usize,
+        wants_value: &(dyn Fn(&[u8]) -> bool + Sync),
+        visit: &mut VisitField<'_>,
+    ) -> Result<u64> {
+        let mut hash = self.read_collection(key, Type::Hash).await?;
+        let mut pass_on = |field: Element<'_>| visit(field.key, field.value);
+        FIELDS.scan_some_values(&mut hash, cursor, count, wants_value, &mut pass_on).await
+    }
+
+    /// HRANDFIELD without WITHVALUES: like [`hash_sample`](Self::hash_sample), but reads no long
+    /// value.
+    pub async fn hash_sample_fields(
+        &mut self,
+        key: &[u8],
+        count: i64,
+        visit: &mut VisitBytes<'_, ControlFlow<()>>,
+    ) -> Result<()> {
+        let mut hash = self.read_collection(key, Type::Hash).await?;
+        FIELDS.sample_with(&mut hash, count, false, &mut |field| visit(field.key)).await
     }
 
     /// HRANDFIELD: visits up to `count` different fields. If it is negative, visits exactly that

@@ -136,7 +136,7 @@ impl Db<'_> {
 
     /// LLEN.
     pub async fn list_len(&mut self, key: &[u8]) -> Result<usize> {
-        Ok(Deque::len(&self.read_collection(key, Type::List).await?))
+        Ok(Deque::len_in(&self.read_header(key, Type::List).await?))
     }
 
     /// LRANGE and LINDEX: visits the elements from `start` to `stop`, and returns how many. Both
@@ -325,6 +325,6 @@ async fn find_within(
             ControlFlow::Break(())
         }
     };
-    Deque::visit(list, ranks, from, &mut compare).await?;
+    Deque::visit_starts(list, ranks, from, wanted.len(), &mut compare).await?;
     Ok(found)
 }

@@ -60,6 +60,11 @@ impl Deque {
         size(&collection.draft.header).0
     }
 
+    /// The length of the deque that a head has.
+    pub(crate) fn len_in(header: &Header) -> usize {
+        size(header).0
+    }
+
     /// The bytes of all elements, with two or three for each one's lengths.
     pub(crate) fn bytes(collection: &Collection<'_>) -> usize {
         size(&collection.draft.header).1
@@ -97,12 +102,25 @@ impl Deque {
         from: End,
         visit: &mut Visit<'_>,
     ) -> Result<bool> {
+        Self::visit_starts(collection, ranks, from, usize::MAX, visit).await
+    }
+
+    /// As [`Tree::visit_starts`].
+    pub(crate) async fn visit_starts(
+        collection: &mut Collection<'_>,
+        ranks: Range<usize>,
+        from: End,
+        needed_bytes: usize,
+        visit: &mut Visit<'_>,
+    ) -> Result<bool> {
         let mut parts = parts(collection, ranks);
         if from == End::Back {
             parts.reverse();
         }
         for (part, ranks) in parts {
-            if !ranks.is_empty() && !part.visit(collection, ranks, from, visit).await? {
+            if !ranks.is_empty()
+                && !part.visit_starts(collection, ranks, from, needed_bytes, visit).await?
+            {
                 return Ok(false);
             }
         }
@@ -278,7 +296,9 @@ async fn refill(collection: &mut Collection<'_>, end: End) -> Result<()> {
         count += 1;
         ControlFlow::Continue(())
     };
-    MIDDLE.visit(collection, end.ranks(BUFFER_ELEMENTS * 7 / 8, len), end, &mut take).await?;
+    MIDDLE
+        .visit_starts(collection, end.ranks(BUFFER_ELEMENTS * 7 / 8, len), end, 0, &mut take)
+        .await?;
     MIDDLE.remove_range(collection, end.ranks(count, len)).await?;
     splice_buffer(collection, end, 0..0, &moved, count.cast_signed());
     Ok(())

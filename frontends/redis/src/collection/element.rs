@@ -16,7 +16,7 @@ pub(crate) type Encoded = SmallVec<[u8; 96]>;
 pub(crate) struct Element<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
-    /// Whether the value has a page of its own. `value` is then `node (4) | len (4)`, little-endian.
+    /// Whether the value has a page of its own. `value` is then a reference to that page.
     pub(super) is_outside: bool,
 }
 
@@ -71,6 +71,14 @@ pub(super) fn element_at(bytes: &[u8], start: usize) -> Option<(Range<usize>, El
     let key = rest.split_off(..key_len as usize)?;
     let value = rest.split_off(..(value_word / 2) as usize)?;
     Some((start..bytes.len() - rest.len(), Element { key, value, is_outside: value_word % 2 == 1 }))
+}
+
+/// Returns as much of the first element as the start of a page has.
+pub(super) fn start_of_element(mut bytes: &[u8]) -> Option<Element<'_>> {
+    let key_len = take_number(&mut bytes)? as usize;
+    let value_len = (take_number(&mut bytes)? / 2) as usize;
+    let (key, rest) = bytes.split_at(key_len.min(bytes.len()));
+    Some(Element::new(key, &rest[..value_len.min(rest.len())]))
 }
 
 /// Returns the length of the first `count` elements.

@@ -143,6 +143,17 @@ impl Header {
         out
     }
 
+    /// The bytes of the head behind the header.
+    #[inline]
+    pub(super) fn contents_len(&self) -> usize {
+        self.sections.iter().map(|section| section.len).sum()
+    }
+
+    /// The elements of the first section: those of a hash, a set or a sorted set.
+    pub(crate) fn first_count(&self) -> usize {
+        self.sections[0].count
+    }
+
     /// The bytes of the elements that lie in pages.
     pub(crate) fn paged_bytes(&self) -> usize {
         self.sections

@@ -34,7 +34,7 @@ mod write_ahead;
 use std::ops::{Deref, DerefMut};
 
 use async_lock::RwLockReadGuard;
-use ferrokit_engine::{Entry, UnixMillis};
+use ferrokit_engine::{Entry, Parts, UnixMillis};
 
 pub(crate) use self::deque::Deque;
 pub use self::deque::End;
@@ -43,6 +43,7 @@ pub(crate) use self::element::{Element, push_number, take_number};
 pub(crate) use self::growth::Growth;
 use self::growth::Size;
 pub(crate) use self::header::{CollectionId, Encoding, Header};
+use self::pages::damaged;
 pub(crate) use self::pages::{OWNERS, id_of};
 pub(crate) use self::paging::Paging;
 pub(crate) use self::table::Table;
@@ -111,6 +112,31 @@ impl Db<'_> {
         };
         collection.db.looked_up(key, collection.exists);
         read.map(|()| collection)
+    }
+
+    /// Reads only the header of a collection, which is empty if the key is absent. Counts a hit or a
+    /// miss.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub(crate) async fn read_header(&mut self, key: &[u8], kind: Type) -> Result<Header> {
+        let mut read = Ok(Header::default());
+        let mut visit = |head: Parts<'_>| {
+            let start = head.span(Header::SPAN).unwrap_or_default();
+            let Some(mut rest) = start.strip_prefix(&[kind.mark()]) else {
+                return read = Err(Refusal::WRONG_TYPE);
+            };
+            let header = Header::take(&mut rest);
+            let contents_len = head.value_len() - (start.len() - rest.len());
+            read =
+                header.filter(|it| it.contents_len() == contents_len).ok_or_else(|| damaged(key));
+        };
+        let exists = self.peek_parts(key, &[Header::SPAN], &mut visit).await?;
+        if exists {
+            self.touch(key);
+        }
+        self.looked_up(key, exists);
+        read
     }
 
     /// Opens a collection for changes, and locks its key until the commit. It counts no hit or
@@ -212,7 +238,7 @@ impl<'c> Collection<'c> {
         }
         let mut contents = &self.draft.head.bytes[1..];
         let header = Header::take(&mut contents).ok_or_else(|| self.damaged())?;
-        if header.sections.iter().map(|section| section.len).sum::<usize>() != contents.len() {
+        if header.contents_len() != contents.len() {
             return Err(self.damaged());
         }
         self.draft.header_len = self.draft.head.bytes.len() - contents.len();

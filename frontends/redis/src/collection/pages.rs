@@ -3,7 +3,7 @@
 //! The pages of each [`PageKind`] are numbered from 0 without a gap. So they can be copied and
 //! deleted without a look into them, on an unordered engine too.
 
-use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, ReadOptions};
+use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, Parts, ReadOptions, Span};
 use smallvec::SmallVec;
 
 use super::Collection;
@@ -23,7 +23,8 @@ pub(super) const HAS_PAGED: &[u8] = b"paged";
 /// What a page holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum PageKind {
-    /// A node of a tree, a long value of a table, or a link of the list of free nodes.
+    /// A node of a tree, a long element of a table, a record of detached subtrees, or a link of
+    /// the list of free nodes.
     Node = 0,
     /// A bucket of the table.
     Bucket = 1,
@@ -44,10 +45,23 @@ impl PageNumber {
     }
 }
 
+/// The first bytes of a page.
+pub(super) struct Start {
+    pub(super) bytes: Vec<u8>,
+    pub(super) page_len: usize,
+}
+
 /// Returns the collection of a page or of an owner record. `None` for other keys.
 pub(crate) fn id_of(keyspace: KeyspaceId, key: &[u8]) -> Option<CollectionId> {
     let id = key.first_chunk().filter(|_| keyspace == PAGES || keyspace == OWNERS)?;
     Some(u64::from_be_bytes(*id))
+}
+
+/// The error for stored bytes of this key that make no sense.
+#[cold]
+pub(super) fn damaged(key: &[u8]) -> Refusal {
+    let why = "the collection is damaged, or a newer version has written it";
+    Error::new(ErrorKind::Corruption, "collection", why).with_key(key).into()
 }
 
 impl Collection<'_> {
@@ -72,6 +86,32 @@ impl Collection<'_> {
             }
         }
         place.ok_or_else(|| self.damaged())
+    }
+
+    /// Like [`load`](Self::load), but if a page has to be read and is longer than `bytes_max`,
+    /// returns so many bytes of it instead.
+    pub(super) async fn load_unless_longer(
+        &mut self,
+        number: PageNumber,
+        bytes_max: usize,
+    ) -> Result<Option<Start>> {
+        if self.draft.index_of(number).is_some() {
+            return Ok(None);
+        }
+        let key = number.key(self.draft.header.id);
+        let span = Span::at(0, bytes_max);
+        let draft = &mut *self.draft;
+        let mut start = None;
+        let mut keep = |page: Parts<'_>| {
+            let bytes = page.span(span).unwrap_or_default();
+            if bytes.len() == page.value_len() {
+                draft.set_page(number, bytes, Change::None);
+            } else {
+                start = Some(Start { bytes: bytes.to_vec(), page_len: page.value_len() });
+            }
+        };
+        let exists = self.db.at(PAGES).peek_parts(&key, &[span], &mut keep).await?;
+        if exists { Ok(start) } else { Err(self.damaged()) }
     }
 
     /// Returns the length of a page, without a copy of it.
@@ -135,8 +175,7 @@ impl Collection<'_> {
     /// The error for stored bytes that make no sense.
     #[cold]
     pub(crate) fn damaged(&self) -> Refusal {
-        let why = "the collection is damaged, or a newer version has written it";
-        Error::new(ErrorKind::Corruption, "collection", why).with_key(self.key).into()
+        damaged(self.key)
     }
 
     const TOO_LARGE: Refusal = Refusal::text("ERR the collection has reached its largest size");

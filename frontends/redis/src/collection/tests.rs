@@ -19,8 +19,9 @@ type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Runs the steps of a case with short and with long elements. The last must empty the structure.
 fn run<M: Default>(levels_min: u32, step: impl AsyncFn(&mut Collection<'_>, &mut M, Dice)) {
-    for (seed, lengths) in
-        [[0, 1, 3, 5], [5, 30, 100, 300], [3, 200, 700, 3000]].into_iter().enumerate()
+    for (seed, lengths) in [[0, 1, 3, 5], [5, 30, 100, 300], [3, 200, 700, 3000], [0, 9, 40, 9000]]
+        .into_iter()
+        .enumerate()
     {
         println!("seed {seed}");
         let (host, mut tally) = (SimMachine::new(seed as u64).host(), Tally::default());

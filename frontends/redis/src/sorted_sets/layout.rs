@@ -10,6 +10,7 @@
 //! member is [forgotten](forget) when its leaf is freed. Until all are, the table is believed only
 //! if the tree agrees.
 
+use std::cmp::Ordering;
 use std::ops::{ControlFlow, Range};
 
 use smallvec::SmallVec;
@@ -102,6 +103,22 @@ pub(crate) async fn visit_ranks(
         ControlFlow::Continue(())
     };
     visit_while(set, ranks, from, &mut pass_on).await.map(drop)
+}
+
+/// Returns the score at a rank, and how that member compares with `other`. It reads no more of a
+/// long member than that takes. `None` beyond the last rank.
+pub(super) async fn compare_at(
+    set: &mut Collection<'_>,
+    rank: usize,
+    other: &[u8],
+) -> Result<Option<(f64, Ordering)>> {
+    let mut found = Some(None);
+    let mut compare = |element: Element<'_>| {
+        found = decode(element).map(|(member, score)| Some((score, member.cmp(other))));
+        ControlFlow::Break(())
+    };
+    ORDER.visit_starts(set, rank..rank + 1, End::Front, other.len(), &mut compare).await?;
+    found.ok_or_else(|| set.damaged())
 }
 
 /// Visits all members in ascending order.

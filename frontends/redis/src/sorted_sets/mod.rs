@@ -116,7 +116,7 @@ impl Db<'_> {
 
     /// ZCARD.
     pub async fn sorted_set_len(&mut self, key: &[u8]) -> Result<usize> {
-        Ok(layout::len(&self.read_collection(key, Type::SortedSet).await?))
+        Ok(self.read_header(key, Type::SortedSet).await?.first_count())
     }
 
     /// ZSCORE and ZMSCORE: visits the score of each member in turn, all as of one moment. Returns

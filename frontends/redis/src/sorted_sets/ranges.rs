@@ -193,9 +193,9 @@ async fn rank_of_score(set: &mut Collection<'_>, bound: Bound<f64>, side: End) -
 
 /// Returns the score of all members, if they have the same.
 async fn common_score(set: &mut Collection<'_>) -> Result<Option<f64>> {
-    let (mut lowest, mut highest, last) = (0.0, 0.0, End::Back.ranks(1, layout::len(set)));
-    layout::visit_ranks(set, 0..1, End::Front, &mut |_, score| lowest = score).await?;
-    layout::visit_ranks(set, last, End::Front, &mut |_, score| highest = score).await?;
+    let last = layout::len(set).saturating_sub(1);
+    let lowest = layout::compare_at(set, 0, &[]).await?.map_or(0.0, |(score, _)| score);
+    let highest = layout::compare_at(set, last, &[]).await?.map_or(0.0, |(score, _)| score);
     Ok((lowest == highest).then_some(lowest))
 }
 
@@ -218,11 +218,9 @@ async fn rank_of_member(
     // Members may still ascend with their scores. Only bisection finds the bound then.
     let (mut low, mut high) = (0_usize, layout::len(set));
     while low < high {
-        let (middle, mut is_before) = (low.midpoint(high), false);
-        let mut compare = |other: &[u8], _: f64| {
-            is_before = if is_after { other <= member } else { other < member };
-        };
-        layout::visit_ranks(set, middle..middle + 1, End::Front, &mut compare).await?;
+        let middle = low.midpoint(high);
+        let found = layout::compare_at(set, middle, member).await?;
+        let is_before = found.is_some_and(|(_, order)| order.is_lt() || is_after && order.is_eq());
         (low, high) = if is_before { (middle + 1, high) } else { (low, middle) };
     }
     Ok(low)

@@ -197,7 +197,7 @@ pub(super) async fn search_labels(
         };
         visit(Label { id, node })
     };
-    Deque::visit(stream, ranks, from, &mut decode).await?;
+    Deque::visit_starts(stream, ranks, from, 0, &mut decode).await?;
     if is_damaged { Err(stream.damaged()) } else { Ok(()) }
 }
 

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 
-use super::Table;
+use super::{Table, outside};
 use crate::collection::Collection;
 use crate::collection::draft::{Change, Place};
 use crate::collection::element::{element_at, elements};
@@ -91,7 +91,7 @@ impl Table {
         let from = collection.load(page(parent(new))).await?;
         let (mut moved, mut start) = (Vec::new(), 0);
         while let Some((range, element)) = element_at(collection.draft.bytes(from), start) {
-            if bucket_of(hash(collection, element.key), new + 1) == new {
+            if bucket_of(outside::hash_of(collection, element)?, new + 1) == new {
                 moved.extend_from_slice(&collection.draft.bytes(from)[range.clone()]);
                 collection.draft.splice(from, range, &[]);
             } else {

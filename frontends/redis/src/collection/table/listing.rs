@@ -40,11 +40,23 @@ impl Table {
         count: usize,
         visit: &mut Visit<'_>,
     ) -> Result<u64> {
+        self.scan_some_values(collection, cursor, count, &|_| true, visit).await
+    }
+
+    /// Like [`scan`](Self::scan), but a value may be empty unless its key `wants_value`.
+    pub(crate) async fn scan_some_values(
+        self,
+        collection: &mut Collection<'_>,
+        cursor: u64,
+        count: usize,
+        wants_value: &(dyn Fn(&[u8]) -> bool + Sync),
+        visit: &mut Visit<'_>,
+    ) -> Result<u64> {
         let (buckets, mut cursor, mut visited) = (self.section(collection).shape, cursor as u32, 0);
         for step in 0.. {
             let (place, mut start) = (self.bucket(collection, cursor).await?, 0);
             while start < collection.draft.bytes(place).len() {
-                let (next, element) = resolve(collection, place, start).await?;
+                let (next, element) = resolve(collection, place, start, wants_value).await?;
                 visit(element);
                 (start, visited) = (next, visited + 1);
             }
@@ -63,13 +75,21 @@ impl Table {
         self,
         collection: &'a mut Collection<'_>,
     ) -> Result<Element<'a>> {
+        self.pick(collection, true).await
+    }
+
+    async fn pick<'a>(
+        self,
+        collection: &'a mut Collection<'_>,
+        wants_value: bool,
+    ) -> Result<Element<'a>> {
         for _ in 0..RANDOM_TRIES_MAX {
             // By a random hash, since a bucket that is not split yet has twice the elements.
             let place = self.bucket(collection, collection.random() as u32).await?;
             let bytes = collection.draft.bytes(place);
             if !bytes.is_empty() {
                 let start = len_of_first(collection.random_below(elements(bytes).count()), bytes);
-                return Ok(resolve(collection, place, start).await?.1);
+                return Ok(resolve(collection, place, start, &|_| wants_value).await?.1);
             }
         }
         Err(collection.damaged())
@@ -83,6 +103,17 @@ impl Table {
         count: i64,
         visit: &mut VisitRandom<'_>,
     ) -> Result<()> {
+        self.sample_with(collection, count, true, visit).await
+    }
+
+    /// Like [`sample`](Self::sample), but a value may be empty unless the caller `wants_values`.
+    pub(crate) async fn sample_with(
+        self,
+        collection: &mut Collection<'_>,
+        count: i64,
+        wants_values: bool,
+        visit: &mut VisitRandom<'_>,
+    ) -> Result<()> {
         let (mut wanted, mut left) = (count.unsigned_abs() as usize, self.len(collection));
         if left == 0 || count > 0 && wanted > left / 3 {
             // Selection sampling, since most random picks would be repeats.
@@ -93,11 +124,13 @@ impl Table {
                 }
                 left = left.saturating_sub(1);
             };
-            return self.for_each(collection, &mut select).await;
+            let wants_value = |_: &[u8]| wants_values;
+            let scan = self.scan_some_values(collection, 0, usize::MAX, &wants_value, &mut select);
+            return scan.await.map(drop);
         }
         let mut seen = HashSet::new();
         while wanted > 0 {
-            let element = self.random(collection).await?;
+            let element = self.pick(collection, wants_values).await?;
             if count <= 1 || seen.insert(element.key.to_vec()) {
                 wanted = if visit(element).is_break() { 0 } else { wanted - 1 };
             }

@@ -7,9 +7,11 @@
 
 mod buckets;
 mod listing;
+mod outside;
 
 use std::ops::Range;
 
+use self::outside::{Reference, resolve};
 use super::Collection;
 use super::draft::Place;
 use super::element::{Element, element_at, elements};
@@ -20,8 +22,6 @@ use crate::refusal::Result;
 /// A table of the [large](Encoding::Large) encoding leaves the head beyond these.
 const HEAD_BYTES_MAX: usize = 8 << 10;
 const HEAD_ELEMENTS_MAX: usize = 128;
-/// A longer value has a page of its own, so that commands on its neighbours do not read it.
-const VALUE_BYTES_MAX: usize = 512;
 
 /// The table in the section with this index. A collection has at most one.
 #[derive(Debug, Clone, Copy)]
@@ -42,7 +42,21 @@ impl Table {
         key: &[u8],
     ) -> Result<Option<&'a [u8]>> {
         let (place, Some(range)) = self.find(collection, key).await? else { return Ok(None) };
-        Ok(Some(resolve(collection, place, range.start).await?.1.value))
+        Ok(Some(resolve(collection, place, range.start, &|_| true).await?.1.value))
+    }
+
+    /// Returns the length of a value, without a read of a long one.
+    pub(crate) async fn value_len(
+        self,
+        collection: &mut Collection<'_>,
+        key: &[u8],
+    ) -> Result<Option<usize>> {
+        let (place, Some(range)) = self.find(collection, key).await? else { return Ok(None) };
+        let found = element_at(collection.draft.bytes(place), range.start);
+        let (_, element) = found.ok_or_else(|| collection.damaged())?;
+        Ok(Some(
+            Reference::of(collection, element)?.map_or(element.value.len(), Reference::value_len),
+        ))
     }
 
     pub(crate) async fn contains(
@@ -63,12 +77,9 @@ impl Table {
         let (place, found) = self.find(collection, key).await?;
         let (is_new, end) = (found.is_none(), collection.draft.bytes(place).len());
         let range = found.unwrap_or(end..end);
-        free_value(collection, place, range.start)?;
-        let encoded = if value.len() > VALUE_BYTES_MAX && matches!(place, Place::Page(_)) {
-            let node = Box::pin(collection.allocate(value)).await?;
-            collection.draft.header.outside_bytes += value.len();
-            let reference = (value.len() as u64) << 32 | u64::from(node);
-            Element { key, value: &reference.to_le_bytes(), is_outside: true }.encode()
+        outside::free(collection, place, range.start)?;
+        let encoded = if outside::is_long(key, value) && matches!(place, Place::Page(_)) {
+            Box::pin(outside::store(collection, key, value)).await?
         } else {
             Element::new(key, value).encode()
         };
@@ -97,7 +108,7 @@ impl Table {
     /// Removes a key, and returns whether it existed.
     pub(crate) async fn remove(self, collection: &mut Collection<'_>, key: &[u8]) -> Result<bool> {
         let (place, Some(range)) = self.find(collection, key).await? else { return Ok(false) };
-        free_value(collection, place, range.start)?;
+        outside::free(collection, place, range.start)?;
         self.splice(collection, place, range, &[]);
         if self.is_unbalanced(collection) {
             self.balance(collection).await?;
@@ -136,7 +147,13 @@ impl Table {
         };
         // Keys tend to share their start, so the last byte tells most of them apart.
         let is_key = |other: &[u8]| other.last() == key.last() && other == key;
-        let found = elements(collection.draft.bytes(place)).find(|(_, it)| is_key(it.key));
+        let found = elements(collection.draft.bytes(place))
+            .find(|(_, it)| is_key(it.key) && !outside::has_key(*it));
+        if found.is_none() && key.len() > outside::KEY_BYTES_MAX {
+            let start = Box::pin(outside::find(collection, place, key)).await?;
+            let found = start.and_then(|start| element_at(collection.draft.bytes(place), start));
+            return Ok((place, found.map(|(range, _)| range)));
+        }
         Ok((place, found.map(|(range, _)| range)))
     }
 
@@ -164,42 +181,4 @@ impl Table {
             && (section.len > HEAD_BYTES_MAX || section.count > HEAD_ELEMENTS_MAX)
             && collection.store().may_page()
     }
-}
-
-/// Returns the node and the length of the value of the element at an offset, if that lies outside.
-fn outside_value(
-    collection: &Collection<'_>,
-    place: Place,
-    start: usize,
-) -> Result<Option<(u32, usize)>> {
-    let outside = element_at(collection.draft.bytes(place), start).filter(|(_, it)| it.is_outside);
-    let Some((_, element)) = outside else { return Ok(None) };
-    let reference = u64::from_le_bytes(element.value.try_into().map_err(|_| collection.damaged())?);
-    Ok(Some((reference as u32, (reference >> 32) as usize)))
-}
-
-fn free_value(collection: &mut Collection<'_>, place: Place, start: usize) -> Result<()> {
-    if let Some((node, len)) = outside_value(collection, place, start)? {
-        collection.free(node);
-        let bytes = &mut collection.draft.header.outside_bytes;
-        *bytes = bytes.saturating_sub(len);
-    }
-    Ok(())
-}
-
-/// Returns the element at an offset with its value, and the offset of the next element.
-#[inline]
-async fn resolve<'a>(
-    collection: &'a mut Collection<'_>,
-    place: Place,
-    start: usize,
-) -> Result<(usize, Element<'a>)> {
-    let outside = match outside_value(collection, place, start)? {
-        Some((node, _)) => Some(collection.load(PageNumber(PageKind::Node, node)).await?),
-        None => None,
-    };
-    let draft = &*collection.draft;
-    let (range, element) =
-        element_at(draft.bytes(place), start).ok_or_else(|| collection.damaged())?;
-    Ok((range.end, outside.map_or(element, |value| Element::new(element.key, draft.bytes(value)))))
 }

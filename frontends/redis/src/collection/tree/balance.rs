@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::Tree;
 use super::descent::{Child, Leaf, Link};
+use super::long_leaf::ROOT_BYTES_MAX;
 use crate::collection::draft::Place;
 use crate::collection::element::{Element, elements};
 use crate::collection::{Collection, End};
@@ -13,6 +14,8 @@ use crate::refusal::Result;
 /// each node on its way, so nodes are smaller than a disk would like.
 pub(crate) const NODE_BYTES_MAX: usize = 2048;
 const LEAF_ELEMENTS_MAX: usize = 128;
+/// A longer node would have to be split again soon.
+const MERGED_BYTES_MAX: usize = NODE_BYTES_MAX * 3 / 4;
 
 pub(crate) fn is_overfull(bytes: usize, elements: usize) -> bool {
     elements > 1 && (bytes > NODE_BYTES_MAX || elements > LEAF_ELEMENTS_MAX)
@@ -65,9 +68,22 @@ impl Tree {
         } else {
             collection.draft.splice(place, range, encoded);
         }
+        self.split_upwards(collection, leaf, place, is_leaf).await
+    }
+
+    /// Splits the node at the end of a path if it is too long, and then the nodes above it.
+    pub(super) async fn split_upwards(
+        self,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
+        mut place: Place,
+        mut is_leaf: bool,
+    ) -> Result<()> {
         loop {
-            let pieces = cut(collection.draft.bytes(place), is_leaf);
-            if pieces.len() < 2 {
+            let bytes = collection.draft.bytes(place);
+            let pieces = cut(bytes, is_leaf);
+            let leaves_head = is_leaf && leaf.path.is_empty() && bytes.len() > ROOT_BYTES_MAX;
+            if pieces.len() < 2 && !leaves_head {
                 return Ok(());
             }
             if let Some(mut link) = leaf.path.pop() {
@@ -115,10 +131,7 @@ impl Tree {
                 let Some(only) = Child::of(first).filter(|_| range.end == bytes.len()) else {
                     break;
                 };
-                let child = collection.load(only.page()).await?;
-                if collection.draft.bytes(child).len() > NODE_BYTES_MAX * 3 / 4 {
-                    break;
-                }
+                let Some(child) = load_if_short(collection, only).await? else { break };
                 let moved = collection.draft.split_off(child, 0);
                 collection.draft.splice(root, range, &moved);
                 collection.free(only.node);
@@ -131,7 +144,7 @@ impl Tree {
 
 /// Returns a short key that is above `before` and not above `key`. It keeps the first word whole,
 /// which is compared fastest.
-fn separator<'a>(before: &[u8], key: &'a [u8]) -> &'a [u8] {
+pub(super) fn separator<'a>(before: &[u8], key: &'a [u8]) -> &'a [u8] {
     let shared = before.iter().zip(key).take_while(|(a, b)| a == b).count();
     &key[..key.len().min(8.max(shared + 1))]
 }
@@ -189,11 +202,11 @@ async fn move_out(
 /// Merges a node with the one before it, or the first with the second, if that leaves room.
 async fn merge(collection: &mut Collection<'_>, link: &Link, is_leaf: bool) -> Result<()> {
     let Some((mut left, right, right_key)) = neighbours(collection, link) else { return Ok(()) };
-    let (to, from) =
-        (collection.load(left.child.page()).await?, collection.load(right.child.page()).await?);
+    let Some(to) = load_if_short(collection, left.child).await? else { return Ok(()) };
+    let Some(from) = load_if_short(collection, right.child).await? else { return Ok(()) };
     let bytes = collection.draft.bytes(to).len() + collection.draft.bytes(from).len();
     let count = left.child.count + right.child.count;
-    if bytes > NODE_BYTES_MAX * 3 / 4 || is_leaf && count > LEAF_ELEMENTS_MAX * 3 / 4 {
+    if bytes > MERGED_BYTES_MAX || is_leaf && count > LEAF_ELEMENTS_MAX * 3 / 4 {
         return Ok(());
     }
     let (moved, mut start) = (collection.draft.split_off(from, 0), 0);
@@ -207,6 +220,15 @@ async fn merge(collection: &mut Collection<'_>, link: &Link, is_leaf: bool) -> R
     left.set_count(collection, count);
     collection.draft.splice(link.parent, right.range, &[]);
     Ok(())
+}
+
+/// Reads a node, unless it is too long to be merged.
+async fn load_if_short(collection: &mut Collection<'_>, child: Child) -> Result<Option<Place>> {
+    if collection.load_unless_longer(child.page(), NODE_BYTES_MAX).await?.is_some() {
+        return Ok(None);
+    }
+    let place = collection.load(child.page()).await?;
+    Ok(Some(place).filter(|_| collection.draft.bytes(place).len() <= MERGED_BYTES_MAX))
 }
 
 /// Returns two adjacent links of which one is `link`, and the key of the second.

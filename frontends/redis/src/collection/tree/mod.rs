@@ -7,6 +7,7 @@
 mod balance;
 mod descent;
 mod detach;
+mod long_leaf;
 
 use std::ops::{ControlFlow, Range};
 
@@ -15,6 +16,7 @@ use smallvec::SmallVec;
 pub(super) use self::balance::{NODE_BYTES_MAX, is_overfull};
 use self::descent::{Leaf, Seek};
 pub(super) use self::detach::children;
+use self::long_leaf::ROOT_BYTES_MAX;
 use super::Collection;
 use super::deque::End;
 use super::element::{Element, element_at, elements};
@@ -43,7 +45,10 @@ impl Tree {
         collection: &mut Collection<'_>,
         key: &[u8],
     ) -> Result<(usize, bool)> {
-        let leaf = self.descend(collection, Seek::Key(key)).await?;
+        let (leaf, long) = self.descend_to_start(collection, Seek::Key(key), key.len()).await?;
+        if let Some(order) = long.map(|long| long.compare(key)) {
+            return Ok((leaf.first_rank + usize::from(order.is_lt()), order.is_eq()));
+        }
         let (index, range) = leaf.find(collection, key);
         Ok((leaf.first_rank + index, !range.is_empty()))
     }
@@ -53,7 +58,11 @@ impl Tree {
         collection: &'a mut Collection<'_>,
         key: &[u8],
     ) -> Result<Option<&'a [u8]>> {
-        let leaf = self.descend(collection, Seek::Key(key)).await?;
+        let leaf = match self.descend_to_start(collection, Seek::Key(key), key.len()).await? {
+            (leaf, None) => leaf,
+            (_, Some(long)) if long.compare(key).is_ne() => return Ok(None),
+            _ => Box::pin(self.descend(collection, Seek::Key(key))).await?,
+        };
         let (_, range) = leaf.find(collection, key);
         Ok(element_at(&collection.draft.bytes(leaf.place)[range], 0).map(|(_, it)| it.value))
     }
@@ -74,18 +83,35 @@ impl Tree {
     pub(crate) async fn visit(
         self,
         collection: &mut Collection<'_>,
+        ranks: Range<usize>,
+        from: End,
+        visit: &mut Visit<'_>,
+    ) -> Result<bool> {
+        self.visit_starts(collection, ranks, from, usize::MAX, visit).await
+    }
+
+    /// Like [`visit`](Self::visit), but a long element may be cut off. Its key and its value then
+    /// have over a kilobyte more than `needed_bytes` together.
+    pub(crate) async fn visit_starts(
+        self,
+        collection: &mut Collection<'_>,
         mut ranks: Range<usize>,
         from: End,
+        needed_bytes: usize,
         visit: &mut Visit<'_>,
     ) -> Result<bool> {
         ranks.end = ranks.end.min(self.len(collection));
         let mut leaves = 0;
         while !ranks.is_empty() {
             let next = if from == End::Front { ranks.start } else { ranks.end - 1 };
-            let leaf = self.descend(collection, Seek::Rank(next)).await?;
+            let (leaf, long) =
+                self.descend_to_start(collection, Seek::Rank(next), needed_bytes).await?;
             let part = leaf.indexes(&ranks);
-            if visit_leaf(collection.draft.bytes(leaf.place), part.clone(), from, visit).is_break()
-            {
+            let flow = match long {
+                Some(long) => visit(long.element()),
+                None => visit_leaf(collection.draft.bytes(leaf.place), part.clone(), from, visit),
+            };
+            if flow.is_break() {
                 return Ok(false);
             }
             match from {
@@ -105,16 +131,33 @@ impl Tree {
         key: &[u8],
         value: &[u8],
     ) -> Result<bool> {
-        let mut leaf = self.descend(collection, Seek::Key(key)).await?;
+        let encoded = Element::new(key, value).encode();
+        let (mut leaf, long) = self.descend_to_start(collection, Seek::Key(key), key.len()).await?;
+        if let Some(long) = long {
+            let order = long.compare(key);
+            if order.is_ne() {
+                let side = if order.is_lt() { End::Back } else { End::Front };
+                Box::pin(self.insert_beside(collection, &mut leaf, &long, side, &encoded)).await?;
+                return Ok(true);
+            }
+            leaf = Box::pin(self.descend(collection, Seek::Key(key))).await?;
+        }
         let (_, range) = leaf.find(collection, key);
-        let (is_new, encoded) = (range.is_empty(), Element::new(key, value).encode());
+        let is_new = range.is_empty();
         self.splice(collection, &mut leaf, range, &encoded, is_new.into()).await?;
         Ok(is_new)
     }
 
     /// Removes a key, and returns whether it existed.
     pub(crate) async fn remove(self, collection: &mut Collection<'_>, key: &[u8]) -> Result<bool> {
-        let mut leaf = self.descend(collection, Seek::Key(key)).await?;
+        let (mut leaf, long) = self.descend_to_start(collection, Seek::Key(key), key.len()).await?;
+        if let Some(long) = long {
+            let is_found = long.compare(key).is_eq();
+            if is_found {
+                Box::pin(self.remove_long(collection, &mut leaf, &long)).await?;
+            }
+            return Ok(is_found);
+        }
         let (_, range) = leaf.find(collection, key);
         if range.is_empty() {
             return Ok(false);
@@ -142,10 +185,15 @@ impl Tree {
     ) -> Result<()> {
         let mut leaves = 0;
         while !ranks.is_empty() {
-            let mut leaf = self.descend(collection, Seek::Rank(ranks.start)).await?;
+            let (mut leaf, long) =
+                self.descend_to_start(collection, Seek::Rank(ranks.start), 0).await?;
             let part = leaf.indexes(&ranks);
-            let range = leaf.bytes_of(collection, part.clone());
-            self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed()).await?;
+            if let Some(long) = long {
+                Box::pin(self.remove_long(collection, &mut leaf, &long)).await?;
+            } else {
+                let range = leaf.bytes_of(collection, part.clone());
+                self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed()).await?;
+            }
             (ranks.end, leaves) = (ranks.end - part.len(), leaves + 1);
             collection.pace(leaves).await;
         }
@@ -160,7 +208,16 @@ impl Tree {
         encoded: &[u8],
         count: usize,
     ) -> Result<()> {
-        let mut leaf = self.descend(collection, Seek::Rank(rank)).await?;
+        let (mut leaf, mut long) = self.descend_to_start(collection, Seek::Rank(rank), 0).await?;
+        if long.is_some() && rank == leaf.first_rank && rank > 0 {
+            // The leaf before may have room.
+            (leaf, long) =
+                Box::pin(self.descend_to_start(collection, Seek::Rank(rank - 1), 0)).await?;
+        }
+        if let Some(long) = long {
+            let side = if rank > leaf.first_rank { End::Back } else { End::Front };
+            return Box::pin(self.insert_beside(collection, &mut leaf, &long, side, encoded)).await;
+        }
         let range = leaf.bytes_of(collection, leaf.indexes(&(rank..rank)));
         self.splice(collection, &mut leaf, range, encoded, count.cast_signed()).await
     }
@@ -186,7 +243,9 @@ impl Tree {
         section.weight = (section.weight + encoded.len()).saturating_sub(range.len());
         leaf.count_in(collection, added);
         let len = len - range.len() + encoded.len();
-        if !encoded.is_empty() && is_overfull(len, leaf.count) && collection.store().may_page() {
+        let lacks_room =
+            is_overfull(len, leaf.count) || len > ROOT_BYTES_MAX && leaf.path.is_empty();
+        if !encoded.is_empty() && lacks_room && collection.store().may_page() {
             return Box::pin(self.overflow(collection, leaf, range, encoded, end)).await;
         }
         collection.draft.splice(leaf.place, range, encoded);

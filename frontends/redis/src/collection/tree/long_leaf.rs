@@ -1,0 +1,117 @@
+//! [`LongLeaf`]: a leaf of one long element, of which a command reads only the start.
+//!
+//! A split leaves a long element alone in its leaf. The start has enough of its key for a
+//! comparison. So searches, removals and insertions beside the element do not copy it.
+
+use std::cmp::Ordering;
+
+use super::balance::separator;
+use super::descent::{Child, Leaf, Seek};
+use super::{NODE_BYTES_MAX, Tree};
+use crate::collection::draft::Change;
+use crate::collection::element::{Element, element_at, elements, start_of_element};
+use crate::collection::pages::Start;
+use crate::collection::{Collection, End};
+use crate::refusal::Result;
+
+/// A leaf is read whole up to this length.
+const READ_BYTES_MAX: usize = 2 * NODE_BYTES_MAX;
+/// A longer element gets a page even if it is the only one, since each command copies the head.
+/// A shorter one costs less to copy than a first page does.
+pub(super) const ROOT_BYTES_MAX: usize = 32 << 10;
+
+/// The start of a leaf that was not read whole.
+pub(super) struct LongLeaf(Start);
+
+impl LongLeaf {
+    /// The element, whose key or value is cut off.
+    pub(super) fn element(&self) -> Element<'_> {
+        start_of_element(&self.0.bytes).unwrap_or(Element::new(&[], &[]))
+    }
+
+    /// Compares the element's key with the one that was sought.
+    pub(super) fn compare(&self, key: &[u8]) -> Ordering {
+        self.element().key.cmp(key)
+    }
+}
+
+impl Tree {
+    /// Like [`descend`](Self::descend), but of a long leaf it reads only a start of well over
+    /// `needed_bytes`. The place is then that of the leaf's parent.
+    #[inline]
+    pub(super) async fn descend_to_start(
+        self,
+        collection: &mut Collection<'_>,
+        seek: Seek<'_>,
+        needed_bytes: usize,
+    ) -> Result<(Leaf, Option<LongLeaf>)> {
+        let mut leaf = self.find_leaf(collection, seek).await?;
+        let Some(page) = leaf.path.last().map(|link| link.child.page()) else {
+            return Ok((leaf, None));
+        };
+        let bytes_max = READ_BYTES_MAX.saturating_add(needed_bytes);
+        if leaf.count == 1
+            && needed_bytes != usize::MAX
+            && let Some(start) = Box::pin(collection.load_unless_longer(page, bytes_max)).await?
+        {
+            return Ok((leaf, Some(LongLeaf(start))));
+        }
+        leaf.place = collection.load(page).await?;
+        Ok((leaf, None))
+    }
+
+    pub(super) async fn remove_long(
+        self,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
+        long: &LongLeaf,
+    ) -> Result<()> {
+        let page = leaf.path.last().ok_or_else(|| collection.damaged())?.child.page();
+        let section = &mut collection.draft.header.sections[self.0];
+        section.count = section.count.saturating_sub(1);
+        section.weight = section.weight.saturating_sub(long.0.page_len);
+        leaf.count_in(collection, -1);
+        leaf.place = collection.draft.set_page(page, &[], Change::Replaced);
+        self.underflow(collection, leaf, true).await
+    }
+
+    /// Puts encoded elements into a new leaf at one side of a long one.
+    pub(super) async fn insert_beside(
+        self,
+        collection: &mut Collection<'_>,
+        leaf: &mut Leaf,
+        long: &LongLeaf,
+        side: End,
+        encoded: &[u8],
+    ) -> Result<()> {
+        let link = leaf.path.pop().ok_or_else(|| collection.damaged())?;
+        let count = elements(encoded).count();
+        let new = Child { node: collection.allocate(encoded).await?, count };
+        let section = &mut collection.draft.header.sections[self.0];
+        section.count += count;
+        section.weight += encoded.len();
+        leaf.count_in(collection, count.cast_signed());
+        let mut keys = elements(encoded).map(|(_, element)| element.key);
+        let long_key = long.element().key;
+        if side == End::Back {
+            let least_key = just_above(long_key, keys.next().unwrap_or_default());
+            let end = link.range.end;
+            collection.draft.splice(link.parent, end..end, &new.encode(&least_key));
+        } else {
+            let old = element_at(collection.draft.bytes(link.parent), link.range.start);
+            let mut links = new.encode(old.map_or(&[][..], |(_, old)| old.key));
+            let least_key = separator(keys.last().unwrap_or_default(), long_key);
+            links.extend_from_slice(&link.child.encode(least_key));
+            collection.draft.splice(link.parent, link.range, &links);
+        }
+        self.split_upwards(collection, leaf, link.parent, false).await
+    }
+}
+
+/// Returns a short key that is above `before` and not above `key`. It is as low as its length
+/// allows, so that descending keys do not each get a leaf of their own. Empty keys give an empty one.
+fn just_above(before: &[u8], key: &[u8]) -> Vec<u8> {
+    let shared = before.iter().zip(key).take_while(|(a, b)| a == b).count();
+    let next = before.get(shared).map_or(0, |byte| byte.saturating_add(1));
+    key[..shared].iter().copied().chain((shared < key.len()).then_some(next)).collect()
+}
