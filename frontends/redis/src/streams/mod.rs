@@ -90,7 +90,7 @@ impl Db<'_> {
 
     /// XLEN.
     pub async fn stream_len(&mut self, key: &[u8]) -> Result<usize> {
-        Ok(Deque::len(&self.read_collection(key, Type::Stream).await?))
+        Ok(Deque::len_in(&self.read_header(key, Type::Stream).await?))
     }
 
     /// XRANGE and XREVRANGE: visits up to `count` entries from one end of a range, and returns how

@@ -150,9 +150,15 @@ impl<'c> ElementScan<'c> {
         Ok(Self { cursor, count, pattern, mark: cx.reply.mark(), written: 0 })
     }
 
+    /// Returns a function that tells whether a name matches the pattern.
+    pub(super) fn matcher(&self) -> impl Fn(&[u8]) -> bool + use<'c> {
+        let pattern = self.pattern;
+        move |name| pattern.is_none_or(|pattern| glob::matches(pattern, name))
+    }
+
     /// Adds an element to the reply, if its name matches the pattern.
     pub(super) fn write(&mut self, reply: &mut Reply, name: &[u8], value: Option<&[u8]>) {
-        if self.pattern.is_none_or(|pattern| glob::matches(pattern, name)) {
+        if self.matcher()(name) {
             for string in std::iter::once(name).chain(value) {
                 reply.bulk(string);
                 self.written += 1;

@@ -48,8 +48,9 @@ async fn get_many(cx: &mut Context<'_>) -> Outcome {
 }
 
 async fn value_len(cx: &mut Context<'_>) -> Outcome {
-    let mut write = |value: Option<&[u8]>| cx.reply.count(value.unwrap_or_default().len());
-    cx.db.hash_get(cx.args.at(1), &[cx.args.at(2)], &mut write).await
+    let len = cx.db.hash_value_len(cx.args.at(1), cx.args.at(2)).await?;
+    cx.reply.count(len.unwrap_or(0));
+    Ok(())
 }
 
 async fn exists(cx: &mut Context<'_>) -> Outcome {
@@ -94,7 +95,8 @@ async fn list(cx: &mut Context<'_>, listed: Listed) -> Outcome {
         }
         count += 1;
     };
-    cx.db.hash_scan(cx.args.at(1), 0, usize::MAX, &mut write).await?;
+    let wants_value = |_: &[u8]| listed != Listed::Fields;
+    cx.db.hash_scan_some_values(cx.args.at(1), 0, usize::MAX, &wants_value, &mut write).await?;
     cx.reply.insert(mark, |reply| {
         if listed == Listed::Both { reply.map(count) } else { reply.array(count) }
     });
@@ -104,8 +106,10 @@ async fn list(cx: &mut Context<'_>, listed: Listed) -> Outcome {
 async fn scan(cx: &mut Context<'_>) -> Outcome {
     let mut scan = ElementScan::parse(cx, Type::Hash).await?;
     let (cursor, count) = (scan.cursor, scan.count);
+    let matches = scan.matcher();
     let mut write = |field: &[u8], value: &[u8]| scan.write(cx.reply, field, Some(value));
-    let next = cx.db.hash_scan(cx.args.at(1), cursor, count, &mut write).await?;
+    let next =
+        cx.db.hash_scan_some_values(cx.args.at(1), cursor, count, &matches, &mut write).await?;
     scan.finish(cx.reply, next);
     Ok(())
 }
@@ -124,7 +128,12 @@ async fn sample(cx: &mut Context<'_>) -> Outcome {
         found += 1;
         cx.reply.while_it_fits()
     };
-    cx.db.hash_sample(cx.args.at(1), count.unwrap_or(-1), &mut write).await?;
+    let wanted = count.unwrap_or(-1);
+    if has_values {
+        cx.db.hash_sample(cx.args.at(1), wanted, &mut write).await?;
+    } else {
+        cx.db.hash_sample_fields(cx.args.at(1), wanted, &mut |field| write(field, &[])).await?;
+    }
     match count {
         Some(_) if has_values => cx.reply.insert(mark, |reply| reply.pairs(found)),
         Some(_) => cx.reply.insert(mark, |reply| reply.array(found)),
