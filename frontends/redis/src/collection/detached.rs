@@ -22,13 +22,13 @@ use super::draft::{Change, Place};
 use super::element::elements;
 use super::header::{CollectionId, Header};
 use super::pages::{OWNERS, PageKind, PageNumber};
+use super::reclaim::before;
 use super::{Collection, Tree, orphan, tree};
 use crate::db::{Db, Tally};
 use crate::events::ClientId;
 use crate::refusal::Result;
 use crate::sorted_sets::layout;
 use crate::store::{DATABASES, Store};
-use crate::transaction::{KeySet, Transaction};
 use crate::value::{Type, Value};
 
 const RECORD_HEADER_BYTES: usize = 6;
@@ -47,11 +47,15 @@ pub(crate) struct Backlog {
     /// A leaf in the lock order.
     queue: Mutex<Queue>,
     has_work: AtomicBool,
+    /// Held during a step. A second caller waits here, and does not take the garbage for data.
+    stepping: async_lock::Mutex<()>,
 }
 
 #[derive(Default)]
 struct Queue {
     ready: BTreeSet<CollectionId>,
+    /// The collection of the step that is under way, or that was dropped.
+    current: Option<CollectionId>,
     /// Collections whose key was in use, or whose step has failed.
     postponed: BTreeSet<CollectionId>,
     /// The collections take turns, from this id on.
@@ -59,7 +63,7 @@ struct Queue {
 }
 
 impl Backlog {
-    /// Whether a [step](Self::step) may have something to do.
+    /// Whether a step may have something to do.
     #[inline]
     pub(super) fn has_work(&self) -> bool {
         self.has_work.load(Ordering::Relaxed)
@@ -80,29 +84,29 @@ impl Backlog {
         postponed.into_iter().for_each(|id| self.add(id));
     }
 
-    /// Frees one batch of nodes of one collection.
-    pub(super) async fn step(&self, db: &mut Db<'_>) -> Result<()> {
-        let Some(id) = self.take_next() else { return Ok(()) };
-        let outcome = Box::pin(free_some(db, id)).await;
-        if !matches!(outcome, Ok(Step::Done)) {
-            self.queue().postponed.insert(id);
-        }
-        outcome.map(drop)
-    }
-
     fn add(&self, id: CollectionId) {
         let mut queue = self.queue();
         queue.ready.insert(id);
         self.has_work.store(true, Ordering::Relaxed);
     }
 
-    fn take_next(&self) -> Option<CollectionId> {
+    /// Returns the collection of the next step. The caller holds `stepping`.
+    fn begin_step(&self) -> Option<CollectionId> {
         let mut queue = self.queue();
-        let id = *queue.ready.range(queue.turn..).next().or(queue.ready.first())?;
-        queue.ready.remove(&id);
-        queue.turn = id.wrapping_add(1);
+        if queue.current.is_none() {
+            let id = *queue.ready.range(queue.turn..).next().or(queue.ready.first())?;
+            queue.ready.remove(&id);
+            queue.turn = id.wrapping_add(1);
+            queue.current = Some(id);
+        }
+        queue.current
+    }
+
+    fn end_step(&self, is_postponed: bool) {
+        let mut queue = self.queue();
+        let id = queue.current.take();
+        queue.postponed.extend(id.filter(|_| is_postponed));
         self.has_work.store(!queue.ready.is_empty(), Ordering::Relaxed);
-        Some(id)
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -120,12 +124,25 @@ impl Store {
         let mut outcome = Ok(());
         backlog.resume();
         while backlog.has_work() && clock.monotonic() < end {
-            self.pause().await;
             // A collection that always fails must not keep the others waiting.
-            let mut db = self.db(OWNERS, ClientId::default(), &mut tally);
-            outcome = outcome.and(backlog.step(&mut db).await);
+            outcome = outcome.and(self.free_detached_step(CYCLE_TIME_MAX, &mut tally).await);
         }
         outcome.and(Ok(self.committed(tally.ticket).await?))
+    }
+
+    /// Frees one batch of nodes of one collection. It waits so long for that collection's key.
+    pub(super) async fn free_detached_step(
+        &self,
+        patience: Duration,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        self.pause().await;
+        let backlog = &self.paging.backlog;
+        let _stepping = backlog.stepping.lock().await;
+        let Some(id) = backlog.begin_step() else { return Ok(()) };
+        let step = free_some(&mut self.db(OWNERS, ClientId::default(), tally), id, patience).await;
+        backlog.end_step(!matches!(step, Ok(Step::Done)));
+        step.map(drop)
     }
 }
 
@@ -134,20 +151,30 @@ impl Store {
 enum Step {
     /// The collection is in the backlog again if it has more to free.
     Done,
-    /// A command holds the key. To wait could be a deadlock: the caller may be that command.
+    /// The key has stayed in use.
     InUse,
 }
 
-async fn free_some(db: &mut Db<'_>, id: CollectionId) -> Result<Step> {
+async fn free_some(db: &mut Db<'_>, id: CollectionId, patience: Duration) -> Result<Step> {
     let store = db.store;
     let Some(key) = orphan::owner(db, id).await? else { return Ok(Step::Done) };
-    let heads = KeySet::of((0..DATABASES).map(|database| (KeyspaceId(database), &key[..])));
-    let Some(_locked) = Transaction::try_begin(store, heads).await else { return Ok(Step::InUse) };
+    let mut deadline = store.env().timer.sleep(patience);
+    let Some(_locked) = before(deadline.as_mut(), orphan::lock_heads(store, &key)).await else {
+        return Ok(Step::InUse);
+    };
     let Some((keyspace, kind)) = find_head(db, id, &key).await? else { return Ok(Step::Done) };
     let mut db = db.at(keyspace).without_touching();
     let mut collection = Collection::new(&mut db, &key, kind);
     collection.read_head().await?;
+    if collection.draft.header.id != id {
+        // The head has just expired.
+        return Ok(Step::Done);
+    }
     if !collection.has_detached() {
+        if collection.is_worth_compacting() {
+            collection.compact().await?;
+            collection.commit_unseen().await?;
+        }
         return Ok(Step::Done);
     }
     while collection.has_detached() {
@@ -160,7 +187,7 @@ async fn free_some(db: &mut Db<'_>, id: CollectionId) -> Result<Step> {
     }
     collection.fit_into_batch().await?;
     collection.commit_unseen().await?;
-    if collection.has_detached() {
+    if collection.has_detached() || collection.is_worth_compacting() {
         collection.announce_detached();
     }
     Ok(Step::Done)

@@ -11,6 +11,7 @@
 //! The claim of the key, then the latch of the pages. A reader takes only the latch.
 
 mod commit;
+mod compaction;
 mod deque;
 mod detached;
 mod draft;

@@ -76,15 +76,21 @@ fn heads(key: &[u8]) -> impl Iterator<Item = (KeyspaceId, &[u8])> {
 }
 
 /// Returns the expiry of the head that has these pages under a key. `None` if there is no such head.
+/// Detached subtrees that it names join the backlog, which is how they are found after a crash.
 pub(super) async fn head_expiry(
     db: &mut Db<'_>,
     id: CollectionId,
     key: &[u8],
 ) -> Result<Option<Option<UnixMillis>>> {
+    let backlog = &db.store.paging.backlog;
     for keyspace in databases() {
         let mut expiry = None;
-        let mut visit =
-            |head: Parts<'_>| expiry = (Header::id_in(head) == id).then_some(head.expire_at);
+        let mut visit = |head: Parts<'_>| {
+            if Header::id_in(head) == id {
+                expiry = Some(head.expire_at);
+                backlog.note_head(head);
+            }
+        };
         db.at(keyspace).peek_parts(key, &[Header::SPAN], &mut visit).await?;
         if expiry.is_some() {
             return Ok(expiry);

@@ -88,15 +88,17 @@ impl Collection<'_> {
         place.ok_or_else(|| self.damaged())
     }
 
-    /// Like [`load`](Self::load), but if a page has to be read and is longer than `bytes_max`,
-    /// returns so many bytes of it instead.
+    /// Like [`load`](Self::load), but if a page is longer than `bytes_max`, returns so many bytes of
+    /// it instead.
     pub(super) async fn load_unless_longer(
         &mut self,
         number: PageNumber,
         bytes_max: usize,
     ) -> Result<Option<Start>> {
-        if self.draft.index_of(number).is_some() {
-            return Ok(None);
+        if let Some(index) = self.draft.index_of(number) {
+            let page = self.draft.bytes(Place::Page(index));
+            let start = || Start { bytes: page[..bytes_max].to_vec(), page_len: page.len() };
+            return Ok((page.len() > bytes_max).then(start));
         }
         let key = number.key(self.draft.header.id);
         let span = Span::at(0, bytes_max);

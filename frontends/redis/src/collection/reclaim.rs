@@ -134,7 +134,7 @@ impl Urgency {
 }
 
 /// Awaits `work`, unless the deadline passes first.
-async fn before<T>(
+pub(super) async fn before<T>(
     mut deadline: Pin<&mut (dyn Future<Output = ()> + Send)>,
     work: impl Future<Output = T>,
 ) -> Option<T> {
@@ -188,6 +188,11 @@ impl Reclaimer {
     #[inline]
     pub(crate) fn has_pages(&self) -> bool {
         !self.registry.is_unused()
+    }
+
+    #[inline]
+    fn has_work(&self) -> bool {
+        self.has_work.load(Ordering::Relaxed)
     }
 
     fn check(&self, ids: Vec<CollectionId>) {
@@ -295,10 +300,10 @@ impl Reclaimer {
 }
 
 impl Store {
-    /// Whether pages of removed collections may still take space.
+    /// Whether pages of removed collections or elements may still take space.
     #[inline]
     pub fn may_reclaim(&self) -> bool {
-        self.paging.reclaimer.has_work.load(Ordering::Relaxed)
+        self.paging.reclaimer.has_work() || self.paging.backlog.has_work()
     }
 
     /// Looks at one collection, or deletes one batch of pages. The expiry cycle does this by
@@ -308,6 +313,9 @@ impl Store {
     /// # Errors
     /// The engine's errors.
     pub async fn reclaim_step(&self, tally: &mut Tally) -> Result<()> {
+        if !self.paging.reclaimer.has_work() {
+            return Box::pin(self.free_detached_step(URGENT_PATIENCE, tally)).await;
+        }
         self.reclaim_step_for(Urgency::LackOfSpace, tally).await
     }
 
@@ -366,7 +374,7 @@ impl Store {
         let mut outcome = Ok(());
         while clock.monotonic() < start + CYCLE_TIME_MAX {
             self.note_expired_collections();
-            if !self.may_reclaim() {
+            if !reclaimer.has_work() {
                 break;
             }
             // A collection that always fails must not keep the others waiting.

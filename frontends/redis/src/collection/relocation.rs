@@ -13,7 +13,7 @@ use ferrokit_engine::{Entry, WriteBatch};
 
 use super::Collection;
 use super::draft::Change;
-use super::header::HEADER_BYTES_MAX;
+use super::header::{CollectionId, HEADER_BYTES_MAX};
 use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
 use crate::db::Db;
 use crate::pace::note_work;
@@ -126,45 +126,66 @@ impl Collection<'_> {
 
     /// Copies the pages as they were before this command, and gives the draft their new id.
     async fn relocate(&mut self, batches: &mut Batches) -> Result<()> {
-        let old_id = self.draft.header.id;
+        let id = self.register_copy(batches).await?;
+        self.copy_pages_of(PageKind::Node, id, batches).await?;
+        self.copy_pages_of(PageKind::Bucket, id, batches).await?;
+        self.adopt_copy(id);
+        Ok(())
+    }
+
+    /// Writes the owner record of a new id, and returns that.
+    pub(super) async fn register_copy(&mut self, batches: &mut Batches) -> Result<CollectionId> {
         let id = self.db.new_collection_id().await?;
         batches.batch.put(OWNERS, &id.to_be_bytes(), self.key, None);
         let written = batches.write(&mut self.db).await;
         // A write that fails may have taken effect.
         self.store().paging.reclaimer.note_pages(id);
-        written?;
+        written.map(|()| id)
+    }
+
+    pub(super) async fn copy_pages_of(
+        &mut self,
+        kind: PageKind,
+        id: CollectionId,
+        batches: &mut Batches,
+    ) -> Result<()> {
         let mut page = Vec::new();
-        for kind in [PageKind::Node, PageKind::Bucket] {
-            for number in (0..).map(|number| PageNumber(kind, number)) {
-                let mut keep = |entry: Entry<'_>| entry.value.clone_into(&mut page);
-                if !self.db.at(PAGES).peek(&number.key(old_id), &mut keep).await? {
-                    break;
-                }
-                batches.add(&mut self.db, &number.key(id), Some(&page)).await?;
+        for number in (0..).map(|number| PageNumber(kind, number)) {
+            let mut keep = |entry: Entry<'_>| entry.value.clone_into(&mut page);
+            if !self.db.at(PAGES).peek(&number.key(self.draft.header.id), &mut keep).await? {
+                break;
             }
+            batches.add(&mut self.db, &number.key(id), Some(&page)).await?;
         }
-        self.draft.header.id = id;
+        Ok(())
+    }
+
+    pub(super) fn adopt_copy(&mut self, id: CollectionId) {
+        self.replaced_id = std::mem::replace(&mut self.draft.header.id, id);
+        // The commit forgets `replaced_id` if the collection gives up its new pages too.
+        self.db.suspect(self.replaced_id);
         if self.draft.head.change == Change::None {
             self.draft.head.change = Change::Edited;
         }
         self.is_relocated = true;
         self.has_detached_now |= self.has_detached();
-        self.replaced_id = old_id;
-        // The commit forgets `replaced_id` if the collection gives up its new pages too.
-        self.db.suspect(old_id);
-        Ok(())
     }
 }
 
 /// Writes pages that no reader can reach, in small batches.
 #[derive(Default)]
-struct Batches {
+pub(super) struct Batches {
     batch: WriteBatch,
 }
 
 impl Batches {
     /// Adds the put of a page, or without bytes its delete.
-    async fn add(&mut self, db: &mut Db<'_>, key: &[u8], bytes: Option<&[u8]>) -> Result<()> {
+    pub(super) async fn add(
+        &mut self,
+        db: &mut Db<'_>,
+        key: &[u8],
+        bytes: Option<&[u8]>,
+    ) -> Result<()> {
         let limits = db.store.engine().capabilities();
         let total = self.batch.bytes() + key.len() + bytes.map_or(0, <[u8]>::len);
         if total > BATCH_BYTES.min(limits.max_batch_bytes)
@@ -180,7 +201,7 @@ impl Batches {
         Ok(())
     }
 
-    async fn write(&mut self, db: &mut Db<'_>) -> Result<()> {
+    pub(super) async fn write(&mut self, db: &mut Db<'_>) -> Result<()> {
         if !self.batch.is_empty() {
             note_work(self.batch.len());
             let options = db.store.logged(&db.write_options());

@@ -75,6 +75,45 @@ fn a_watched_key_with_an_expiry_does_not_outlive_a_flush_in_a_transaction() {
 }
 
 #[test]
+fn large_removals_succeed_alone_and_in_a_transaction() {
+    let directory = Directory::new();
+    let engine = format!("hybridlog:{}?memory=256KiB&page=16KiB", directory.path());
+    let server = TestServer::on(&engine);
+    let mut client = server.client();
+    let [a, b] = ["a", "b"].map(|letter| letter.repeat(300));
+    let push = format!("RPUSH list{}", format!(" {a} {b}").repeat(50));
+    for is_in_transaction in [false, true] {
+        for (removal, reply, left) in [
+            (format!("LREM list 0 {a}"), ":1000\r\n", 1000),
+            ("LTRIM list 7 9".into(), "+OK\r\n", 3),
+        ] {
+            client.ask("DEL list");
+            (0..20).for_each(|_| drop(client.ask(&push)));
+            match is_in_transaction {
+                true => client.check_in_multi(&removal, reply),
+                false => client.check(&removal, reply),
+            }
+            assert_eq!(client.ask("LRANGE list 0 -1").array().len(), left);
+        }
+    }
+}
+
+#[test]
+fn long_values_of_a_hash_are_returned_where_they_are_asked_for() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let long = "v".repeat(9000);
+    client.check(&format!("HSET hash field {long}"), ":1\r\n");
+    client.check("HSTRLEN hash field", ":9000\r\n");
+    assert_eq!(texts(&client.ask("HKEYS hash")), ["field"]);
+    assert_eq!(texts(&client.ask("HVALS hash")), [&long]);
+    assert_eq!(texts(&client.ask("HRANDFIELD hash 1")), ["field"]);
+    assert_eq!(texts(&client.ask("HRANDFIELD hash 1 WITHVALUES")), ["field", &long]);
+    assert_eq!(texts(&client.ask("HSCAN hash 0 MATCH f*").array()[1]), ["field", &long]);
+    assert!(client.ask("HSCAN hash 0 MATCH x*").array()[1].array().is_empty());
+}
+
+#[test]
 fn a_pusher_does_not_wait_for_consumers_that_return() {
     let server = TestServer::on("memory:");
     let rotations = "BLMOVE k k LEFT RIGHT 0\r\nINCR turns\r\n".repeat(3000);

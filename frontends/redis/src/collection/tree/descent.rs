@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::Tree;
 use crate::collection::Collection;
 use crate::collection::draft::Place;
-use crate::collection::element::{Element, Encoded, elements, len_of_first};
+use crate::collection::element::{Element, Encoded, element_at, elements, len_of_first};
 use crate::collection::pages::{PageKind, PageNumber};
 use crate::refusal::Result;
 
@@ -50,6 +50,27 @@ impl Child {
     pub(super) fn page(self) -> PageNumber {
         PageNumber(PageKind::Node, self.node)
     }
+}
+
+/// Returns the children of an inner node. `None` if it is damaged.
+pub(in crate::collection) fn children(bytes: &[u8]) -> Option<Vec<u32>> {
+    elements(bytes).map(|(_, link)| Some(Child::of(link)?.node)).collect()
+}
+
+/// Replaces the number of each child of an inner node. `None` if it is damaged.
+pub(in crate::collection) fn replace_children(
+    bytes: &mut [u8],
+    mut replace: impl FnMut(u32) -> u32,
+) -> Option<()> {
+    let mut start = 0;
+    while start < bytes.len() {
+        let (range, link) = element_at(bytes, start)?;
+        let child = Child::of(link)?;
+        let replaced = Child { node: replace(child.node), ..child }.to_bytes();
+        bytes[range.end - CHILD_BYTES..range.end].copy_from_slice(&replaced[..CHILD_BYTES]);
+        start = range.end;
+    }
+    Some(())
 }
 
 /// An element of an inner node.

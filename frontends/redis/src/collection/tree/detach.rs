@@ -89,8 +89,3 @@ impl Tree {
         Ok(count)
     }
 }
-
-/// Returns the children of an inner node. `None` if it is damaged.
-pub(in crate::collection) fn children(bytes: &[u8]) -> Option<Vec<u32>> {
-    elements(bytes).map(|(_, link)| Some(Child::of(link)?.node)).collect()
-}

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 pub(super) use self::balance::{NODE_BYTES_MAX, is_overfull};
 use self::descent::{Leaf, Seek};
-pub(super) use self::detach::children;
+pub(super) use self::descent::{children, replace_children};
 use self::long_leaf::ROOT_BYTES_MAX;
 use super::Collection;
 use super::deque::End;

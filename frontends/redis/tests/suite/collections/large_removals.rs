@@ -90,7 +90,8 @@ fn a_trim_of_more_pages_than_a_batch_has_logs_little() {
     assert!(case.list() == all[len - 200..len - 100]);
     case.reclaim().unwrap();
     assert!(case.list() == all[len - 200..len - 100]);
-    assert!(case.page_bytes() < 100 * 1200 + 4 * len);
+    case.reclaim().unwrap();
+    assert!(case.entries(PAGES).len() < 110, "the free nodes are left");
     let info = case.run(async |db| db.key_info(KEY).await).unwrap().unwrap();
     assert!((110_000..115_000).contains(&info.value_bytes), "{}", info.value_bytes);
     case.delete_and_assert_all_reclaimed();
@@ -281,6 +282,37 @@ fn lrem_honours_its_search_across_its_parts() {
     }
 }
 
+#[test]
+fn a_sorted_set_and_a_stream_are_whole_after_their_free_nodes_have_gone() {
+    let case = Case::open("memory:", SimMachine::new(1));
+    let members = numbered(0..1200, 1100);
+    case.add_scored(&members);
+    case.run(async |db| db.sorted_set_remove_range(KEY, Interval::Ranks(10, -11)).await).unwrap();
+    (0..2).for_each(|_| case.reclaim().unwrap());
+    assert!(case.entries(PAGES).len() < 120);
+    assert!(case.scanned() == numbered((0..10).chain(1190..1200), 1100));
+    case.add_scored(&members[..100]);
+    let rank = case.run(async |db| db.sorted_set_rank(KEY, &members[1190], End::Front).await);
+    assert_eq!(rank.unwrap(), Some((100, 1190.0)));
+    case.delete_and_assert_all_reclaimed();
+
+    case.add_entries(1200, 1100);
+    let position = GroupPosition { last_id: Some(StreamId::MIN), entries_read: None };
+    let name = ConsumerName { group: b"group", consumer: b"worker" };
+    let read = GroupRead { name, count: 1200, skips_pending: false, is_retry: false };
+    let deliver_and_trim = async |db: &mut Db<'_>| {
+        db.stream_create_group(KEY, name.group, position, false).await?;
+        db.stream_read_group(&[KEY], &[None], read, &mut |_| {}).await?;
+        db.stream_trim(KEY, Trim::Exact(Threshold::MaxLen(20))).await?;
+        db.peek_contents(KEY).await
+    };
+    let before = case.run(deliver_and_trim).unwrap();
+    (0..2).for_each(|_| case.reclaim().unwrap());
+    assert!(case.entries(PAGES).len() < 120);
+    assert!(case.run(async |db| db.peek_contents(KEY).await).unwrap() == before);
+    case.delete_and_assert_all_reclaimed();
+}
+
 /// Lets a crash strike during a removal and the freeing after it.
 fn assert_whole_after_crashes(
     url: &str,
@@ -304,7 +336,7 @@ fn assert_whole_after_crashes(
         let is_done = case.run(&remove).is_ok();
         let _ = case.reclaim();
         let case = Case::open(url, case.machine.crash(CrashMode::Random(io)));
-        case.reclaim().unwrap();
+        (0..2).for_each(|_| case.reclaim().unwrap());
         let found = case.list();
         assert!(found == after || found == before && !is_done);
         assert!(case.page_bytes() < found.len() * 1200 + 4 * before.len());
@@ -320,6 +352,13 @@ fn a_crash_leaves_a_trim_whole_and_loses_no_node() {
         let trim = async |db: &mut Db<'_>| db.list_trim(KEY, 300, -51).await;
         assert_whole_after_crashes(url, &all, &all[300..350], trim);
     }
+}
+
+#[test]
+fn a_crash_leaves_a_compaction_whole_and_loses_no_page() {
+    let all = numbered(0..1100, 1100);
+    let trim = async |db: &mut Db<'_>| db.list_trim(KEY, 0, 99).await;
+    assert_whole_after_crashes(HYBRIDLOG, &all, &all[..100], trim);
 }
 
 #[test]

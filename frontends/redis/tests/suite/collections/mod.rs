@@ -7,6 +7,7 @@ mod format;
 mod full_device;
 mod history;
 mod large_removals;
+mod long_elements;
 mod space;
 mod unlogged;
 
