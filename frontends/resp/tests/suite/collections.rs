@@ -89,9 +89,12 @@ fn large_removals_succeed_alone_and_in_a_transaction() {
         ] {
             client.ask("DEL list");
             (0..20).for_each(|_| drop(client.ask(&push)));
-            match is_in_transaction {
-                true => client.check_in_multi(&removal, reply),
-                false => client.check(&removal, reply),
+            if is_in_transaction {
+                client.check("MULTI", "+OK\r\n");
+                client.check(&removal, "+QUEUED\r\n");
+                client.check("EXEC", &format!("*1\r\n{reply}"));
+            } else {
+                client.check(&removal, reply);
             }
             assert_eq!(client.ask("LRANGE list 0 -1").array().len(), left);
         }
