@@ -24,6 +24,9 @@ use crate::shared::{Shared, special};
 /// The URL of the placeholder.
 pub(crate) const PLACEHOLDER_URL: &str = "memory:";
 
+/// Turns the opened engine into the one that is served.
+pub(crate) type Wrap = Box<dyn FnOnce(Arc<dyn KvEngine>) -> Arc<dyn KvEngine> + Send>;
+
 /// What exists only once the engine is open.
 pub(crate) struct OpenEngine {
     pub(crate) engine: Arc<dyn KvEngine>,
@@ -54,12 +57,13 @@ impl OpenEngine {
 pub(crate) fn begin(
     shared: &Arc<Shared>,
     config: &Config,
+    wrap: Wrap,
 ) -> Result<oneshot::Receiver<Result<()>>> {
     let (sender, receiver) = oneshot::channel();
     let (shared, demands_durability) = (Arc::clone(shared), config.demands_durability);
     let spawner = Arc::clone(&shared.host.env.spawner);
     let body = Box::new(move || {
-        let outcome = open(&shared, demands_durability);
+        let outcome = open_wrapped(&shared, demands_durability, wrap);
         // The server may have been dropped.
         let _ = sender.send(outcome);
     });
@@ -70,6 +74,10 @@ pub(crate) fn begin(
 
 /// Opens the engine, and serves it from then on.
 pub(crate) fn open(shared: &Shared, demands_durability: bool) -> Result<()> {
+    open_wrapped(shared, demands_durability, Box::new(std::convert::identity))
+}
+
+fn open_wrapped(shared: &Shared, demands_durability: bool, wrap: Wrap) -> Result<()> {
     let (fs, url) = (shared.host.fs.as_ref(), shared.settings.engine.to_text());
     // The last checkpoint may be the very directory to open.
     let directory = directory_of(&url);
@@ -79,6 +87,7 @@ pub(crate) fn open(shared: &Shared, demands_durability: bool) -> Result<()> {
         tracing::warn!(%error, "the last checkpoint does not get its name back");
     }
     let engine = ferrokit_engines::open(&shared.host, &url)?;
+    let engine = wrap(engine);
     let installed = shared.install(&engine, demands_durability);
     if installed.is_err() {
         // The first error is the one to report.

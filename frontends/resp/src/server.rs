@@ -1,11 +1,13 @@
 //! [`Server`] starts the workers, stops them and closes the engine.
 
+use std::convert::identity;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use ferrokit_engine::{Error, KvEngine, Result};
+use ferrokit_redis::Store;
 use ferrokit_storage::Host;
 use tokio::sync::oneshot;
 
@@ -56,7 +58,20 @@ impl Server {
     /// # Errors
     /// Those of [`begin`](Self::begin) and [`opened`](Self::opened).
     pub fn start(host: &Host, config: &Config) -> Result<Self> {
-        let server = Self::begin(host, config)?;
+        Self::start_wrapped(host, config, identity)
+    }
+
+    /// Like [`start`](Self::start), but serves what `wrap` makes of the opened engine. A wrapper can
+    /// count or trace the operations of commands.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    pub fn start_wrapped(
+        host: &Host,
+        config: &Config,
+        wrap: impl FnOnce(Arc<dyn KvEngine>) -> Arc<dyn KvEngine> + Send + 'static,
+    ) -> Result<Self> {
+        let server = Self::begin_wrapped(host, config, Box::new(wrap))?;
         host.wait(server.opened())?;
         Ok(server)
     }
@@ -66,6 +81,10 @@ impl Server {
     /// # Errors
     /// `Io` and `InvalidArgument` for an address that cannot be listened on, saying what to do.
     pub fn begin(host: &Host, config: &Config) -> Result<Self> {
+        Self::begin_wrapped(host, config, Box::new(identity))
+    }
+
+    fn begin_wrapped(host: &Host, config: &Config, wrap: opening::Wrap) -> Result<Self> {
         allocator::configure();
         let settings = &config.settings;
         let listeners = listen(settings)?;
@@ -90,7 +109,7 @@ impl Server {
         }
         server.metrics =
             metrics.map(|socket| crate::metrics::serve(socket, &server.shared)).transpose()?;
-        server.opened = Mutex::new(Some(opening::begin(&server.shared, config)?));
+        server.opened = Mutex::new(Some(opening::begin(&server.shared, config, wrap)?));
         Ok(server)
     }
 
@@ -120,6 +139,11 @@ impl Server {
     /// The engine; a placeholder while the server is loading.
     pub fn engine(&self) -> &Arc<dyn KvEngine> {
         &self.shared.engine
+    }
+
+    /// Redis' data model on the [engine](Self::engine).
+    pub fn store(&self) -> &Store {
+        &self.shared.store
     }
 
     /// When writes are durable.
