@@ -84,6 +84,8 @@ pub struct Db<'s> {
     /// What the overlay lies upon, if not the engine.
     pub(crate) base: Option<&'s dyn KvRead>,
     notes_accesses: bool,
+    /// `false` for a write that can serve no waiter, such as XACK.
+    pub(crate) wakes_waiters: bool,
     /// `None` uses the store's durability.
     durability: Option<Durability>,
 }
@@ -104,6 +106,7 @@ impl<'s> Db<'s> {
             overlay: None,
             base: None,
             notes_accesses: true,
+            wakes_waiters: true,
             durability: None,
         }
     }
@@ -177,6 +180,7 @@ impl<'s> Db<'s> {
             overlay: self.overlay.as_deref_mut(),
             base: self.base,
             notes_accesses: self.notes_accesses,
+            wakes_waiters: self.wakes_waiters,
             durability: self.durability,
         }
     }
@@ -461,9 +465,26 @@ impl<'s> Db<'s> {
     #[inline]
     pub fn modified(&mut self, key: &[u8]) {
         self.tally.changes += 1;
-        match self.overlay.as_deref_mut() {
-            None => self.store.tell_modified(self.keyspace, key, self.client),
-            Some(_) => { /* told when it commits */ }
+        match self.overlay {
+            None if self.wakes_waiters => self.store.tell_modified(self.keyspace, key, self.client),
+            None => self.store.tell_modified_without_waking(self.keyspace, key, self.client),
+            Some(_) => self.note_pending_write(key),
+        }
+    }
+
+    /// Follows a write to the overlay, which is told when it commits.
+    pub(crate) fn note_pending_write(&mut self, key: &[u8]) {
+        if let Some(overlay) = self.overlay.as_deref_mut().filter(|_| !self.wakes_waiters) {
+            overlay.take_back_wake_up(self.keyspace, key);
+        }
+    }
+
+    /// Tells of the edit of a collection outside a transaction.
+    #[inline]
+    pub(crate) fn tell_edited(&self, key: &[u8]) {
+        match self.wakes_waiters {
+            true => self.store.tell_edited(self.keyspace, key, self.client),
+            false => self.store.tell_observer(self.keyspace, key, self.client),
         }
     }
 
@@ -544,6 +565,7 @@ impl<'s> Db<'s> {
             overlay,
             base: self.base,
             notes_accesses: self.notes_accesses,
+            wakes_waiters: self.wakes_waiters,
             durability: self.durability,
         }
     }

@@ -319,6 +319,23 @@ impl Store {
     #[inline]
     pub(crate) fn tell_edited(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
         self.waiters.signal(keyspace, key, client);
+        self.tell_observer(keyspace, key, client);
+    }
+
+    /// Like [`tell_modified`](Self::tell_modified), for a write that can serve no waiter.
+    pub(crate) fn tell_modified_without_waking(
+        &self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        client: ClientId,
+    ) {
+        self.paging.reclaimer.note_write(key);
+        self.tell_observer(keyspace, key, client);
+    }
+
+    /// Like [`tell_edited`](Self::tell_edited), for a write that can serve no waiter.
+    #[inline]
+    pub(crate) fn tell_observer(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()
         {
@@ -327,7 +344,7 @@ impl Store {
     }
 
     pub(crate) fn tell_flushed(&self, keyspace: Option<KeyspaceId>, client: ClientId) {
-        self.waiters.signal_all(client);
+        self.waiters.signal_all(keyspace, client);
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()
         {

@@ -2,12 +2,16 @@
 //!
 //! Each key has a queue of waiters in the order of their arrival. A write of the key begins a
 //! *round*: one waiter after the other gets its *turn*, and tries its command again. A waiter takes
-//! its element itself, so one that gives up loses nothing.
+//! its element itself, so one that gives up loses nothing. A round leaves out the waiters for which
+//! an earlier one has found that there is nothing. A write that can serve no waiter, such as XACK or
+//! EXPIRE, begins no round.
 //!
 //! A writer can [wait](Store::waiters_served) for the rounds that it has caused. Its next command
 //! then finds the waiters served, as in Redis.
 //!
 //! Lock order: `queues` is a leaf.
+
+mod line;
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
@@ -17,11 +21,13 @@ use std::task::{Poll, Waker};
 
 use ferrokit_engine::KeyspaceId;
 
+use self::line::{Finding, Line, Want};
 use crate::db::{Db, Tally};
 use crate::events::ClientId;
 use crate::key_name::{KeyHash, KeyName};
 use crate::refusal::Result;
 use crate::store::Store;
+use crate::streams::StreamId;
 use crate::stripes::STRIPES;
 use crate::value::Type;
 
@@ -40,11 +46,7 @@ type Arrival = u64;
 /// The waiters of one key.
 #[derive(Default)]
 struct Queue {
-    waiters: BTreeMap<Arrival, Awaited>,
-    /// The waiter whose turn it is, during a round.
-    turn: Option<Arrival>,
-    /// The round ends behind this waiter, however many arrive meanwhile.
-    last_of_round: Arrival,
+    line: Line,
     /// Whether a write or a waiter has come since this round began.
     needs_round: bool,
     /// The writers that wait for this round, and for the next.
@@ -74,6 +76,8 @@ struct Queues {
     open_rounds: HashMap<ClientId, (usize, Option<Waker>)>,
     /// The key for which a waiting client is trying its command.
     trying: HashMap<ClientId, KeyName>,
+    /// The turns that waiters have taken.
+    wake_ups: u64,
 }
 
 /// The waiters of all keys of a store.
@@ -94,7 +98,7 @@ impl Queues {
         if let Some(cause) =
             self.trying.get(&writer).filter(|key| *key != name).and_then(|key| self.by_key.get(key))
         {
-            let causes = cause.writers.iter().filter(|(_, last)| cause.turn <= Some(**last));
+            let causes = cause.writers.iter().filter(|(_, last)| cause.line.turn() <= Some(**last));
             writers.extend(causes.map(|(writer, last)| (*writer, *last)));
         }
         let Some(queue) = self.by_key.get_mut(name) else { return };
@@ -104,18 +108,15 @@ impl Queues {
             }
         }
         queue.needs_round = true;
-        if queue.turn.is_none() {
-            self.pass_turn(name, true);
+        if queue.line.turn().is_none() {
+            self.give_turn(name);
         }
     }
 
-    /// Gives the turn to the next waiter that may have a use for it.
-    fn pass_turn(&mut self, name: &KeyName, may_exist: bool) {
+    /// Wakes the waiter whose turn has come. At the end of a round it begins the next, if needed.
+    fn give_turn(&mut self, name: &KeyName) {
         let Some(queue) = self.by_key.get_mut(name) else { return };
-        let mut later = queue.turn.into_iter().flat_map(|turn| queue.waiters.range(turn + 1..));
-        let next = later.find(|(_, awaited)| may_exist || **awaited == Awaited::AnyWrite);
-        queue.turn = next.map(|(arrival, _)| *arrival).filter(|next| *next <= queue.last_of_round);
-        while queue.turn.is_none() {
+        while queue.line.turn().is_none() {
             for writer in std::mem::take(&mut queue.writers).into_keys() {
                 match self.open_rounds.get_mut(&writer) {
                     Some((rounds @ 2.., _)) => *rounds -= 1,
@@ -126,10 +127,9 @@ impl Queues {
                 break;
             }
             queue.writers = std::mem::take(&mut queue.later_writers);
-            (queue.turn, queue.last_of_round) =
-                (queue.waiters.keys().next().copied(), self.last_arrival);
+            queue.line.begin_round(self.last_arrival);
         }
-        wake(queue.turn.and_then(|turn| self.wakers.remove(&turn)));
+        wake(queue.line.turn().and_then(|turn| self.wakers.remove(&turn)));
         wake(self.deferring.drain(..));
     }
 }
@@ -174,10 +174,11 @@ impl Waiters {
         }
     }
 
-    /// Tells all waiters that databases were emptied or swapped.
-    pub(crate) fn signal_all(&self, writer: ClientId) {
+    /// Tells the waiters of a database, or of all, that it was emptied or swapped.
+    pub(crate) fn signal_all(&self, keyspace: Option<KeyspaceId>, writer: ClientId) {
+        let is_affected = |name: &&KeyName| keyspace.is_none_or(|it| it == name.keyspace);
         self.change(|queues| {
-            let names: Vec<KeyName> = queues.by_key.keys().cloned().collect();
+            let names: Vec<KeyName> = queues.by_key.keys().filter(is_affected).cloned().collect();
             names.iter().for_each(|name| queues.signal(name, writer));
         });
     }
@@ -203,11 +204,15 @@ impl Store {
         .await;
     }
 
+    /// Returns how often a waiter was woken to look at a key.
+    pub fn wake_ups(&self) -> u64 {
+        self.waiters.queues().wake_ups
+    }
+
     /// Returns how many keys have waiters, and how many of them have one for any write.
     pub fn awaited_keys(&self) -> (usize, usize) {
         let queues = self.waiters.queues();
-        let for_any_write =
-            |queue: &&Queue| queue.waiters.values().any(|it| *it == Awaited::AnyWrite);
+        let for_any_write = |queue: &&Queue| queue.line.has_waiter_for_any_write();
         (queues.by_key.len(), queues.by_key.values().filter(for_any_write).count())
     }
 }
@@ -220,28 +225,58 @@ impl Db<'_> {
             let queues = self.store.waiters.queues();
             let mut awaited =
                 keys.iter().filter_map(|key| queues.by_key.get(&KeyName::new(self.keyspace, key)));
-            awaited.any(|queue| queue.turn.is_some())
+            awaited.any(|queue| queue.line.turn().is_some())
         }
     }
 
     /// Joins the queues of these keys.
     pub fn wait_for(&self, keys: &[&[u8]], awaited: Awaited) -> Waiter {
+        self.join_queues(keys, awaited, |_| Want::of(awaited))
+    }
+
+    /// Like [`wait_for`](Self::wait_for), for a caller that uses each turn to
+    /// [read](Self::stream_read) after these ids, one for each key.
+    pub fn wait_for_entries(&self, keys: &[&[u8]], after: &[StreamId]) -> Waiter {
+        let awaited = Awaited::Type(Type::Stream);
+        let want =
+            |index: usize| after.get(index).copied().map_or(Want::of(awaited), Want::EntriesAfter);
+        self.join_queues(keys, awaited, want)
+    }
+
+    /// Like [`wait_for`](Self::wait_for), for a caller that uses each turn to
+    /// [read](Self::stream_read_group) the new entries of a group. The removal of the group or of
+    /// the stream gives it a turn too.
+    pub fn wait_in_group(&self, keys: &[&[u8]], group: &[u8]) -> Waiter {
+        let want = Want::EntriesOfGroup(group.into());
+        self.join_queues(keys, Awaited::AnyWrite, |_| want.clone())
+    }
+
+    /// `want` gets the index of a key.
+    fn join_queues(
+        &self,
+        keys: &[&[u8]],
+        awaited: Awaited,
+        want: impl Fn(usize) -> Want,
+    ) -> Waiter {
         let all = Arc::clone(&self.store.waiters);
         let (mut queues, mut names) = (all.queues(), Vec::new());
         queues.last_arrival += 1;
         let arrival = queues.last_arrival;
         all.waiters.fetch_add(1, Ordering::Relaxed);
-        for name in keys.iter().map(|key| KeyName::new(self.keyspace, key)) {
+        for (index, key) in keys.iter().enumerate() {
+            let name = KeyName::new(self.keyspace, key);
             let queue = queues.by_key.entry(name.clone()).or_default();
-            if queue.waiters.insert(arrival, awaited).is_none() {
-                // The key may have been written since the caller last tried.
-                match queue.turn {
-                    Some(_) => queue.needs_round = true,
-                    None => (queue.turn, queue.last_of_round) = (Some(arrival), arrival),
-                }
-                all.by_stripe[name.hash.stripe()].fetch_add(1, Ordering::Relaxed);
-                names.push(name);
+            if queue.line.has(arrival) {
+                // A key that is given twice may have two ids, and no other waiter stands for both.
+                queue.line.remove(arrival);
+                queue.line.add(arrival, Want::of(awaited));
+                continue;
             }
+            // The key may have been written since the caller last tried.
+            queue.needs_round |= queue.line.turn().is_some();
+            queue.line.add(arrival, want(index));
+            all.by_stripe[name.hash.stripe()].fetch_add(1, Ordering::Relaxed);
+            names.push(name);
         }
         drop(queues);
         // This empty write orders the waiter and each real write of its keys: either the first turn
@@ -272,7 +307,7 @@ impl Waiter {
     /// The engine's errors.
     pub async fn turn(&mut self, store: &Store) -> Result<()> {
         if let Some(index) = self.tried.take() {
-            self.pass(index, true);
+            self.pass(index, Finding::NothingToTake);
         }
         loop {
             let index = self.next_turn().await;
@@ -281,14 +316,14 @@ impl Waiter {
                 let info =
                     store.db(name.keyspace, self.client, &mut tally).key_info(&name.key).await?;
                 if info.is_none_or(|info| info.kind != Some(kind)) {
-                    self.pass(index, info.is_some());
+                    self.pass(index, info.map_or(Finding::Absent, |_| Finding::OtherType));
                     continue;
                 }
             }
             let mut queues = self.all.queues();
             if queues.by_key.get(name).is_some_and(Queue::owes_first_waiter) {
                 drop(queues);
-                self.pass(index, true);
+                self.pass(index, Finding::Inconclusive);
                 continue;
             }
             queues.trying.insert(self.client, name.clone());
@@ -302,14 +337,16 @@ impl Waiter {
     async fn next_turn(&self) -> usize {
         poll_fn(|cx| {
             let mut queues = self.all.queues();
-            let turns = self
-                .names
-                .iter()
-                .enumerate()
-                .filter_map(|(index, name)| Some((queues.by_key.get(name)?.turn?, index)));
+            let turns =
+                self.names.iter().enumerate().filter_map(|(index, name)| {
+                    Some((queues.by_key.get(name)?.line.turn()?, index))
+                });
             let has_turn = turns.clone().any(|(turn, _)| turn == self.arrival);
             match turns.min() {
-                Some((turn, index)) if turn == self.arrival => return Poll::Ready(index),
+                Some((turn, index)) if turn == self.arrival => {
+                    queues.wake_ups += 1;
+                    return Poll::Ready(index);
+                }
                 // The command would take from any of its keys, also what is due to that waiter.
                 _ if has_turn => queues.deferring.push(cx.waker().clone()),
                 _ => _ = queues.wakers.insert(self.arrival, cx.waker().clone()),
@@ -319,10 +356,12 @@ impl Waiter {
         .await
     }
 
-    fn pass(&self, index: usize, may_exist: bool) {
+    fn pass(&self, index: usize, finding: Finding) {
         self.all.change(|queues| {
             queues.trying.remove(&self.client);
-            queues.pass_turn(&self.names[index], may_exist);
+            let name = &self.names[index];
+            queues.by_key.get_mut(name).into_iter().for_each(|queue| queue.line.end_turn(finding));
+            queues.give_turn(name);
         });
     }
 }
@@ -336,10 +375,11 @@ impl Drop for Waiter {
             for name in &self.names {
                 self.all.by_stripe[name.hash.stripe()].fetch_sub(1, Ordering::Relaxed);
                 let Some(queue) = queues.by_key.get_mut(name) else { continue };
-                queue.waiters.remove(&self.arrival);
-                let is_empty = queue.waiters.is_empty();
-                if queue.turn == Some(self.arrival) {
-                    queues.pass_turn(name, true);
+                let had_turn = queue.line.turn() == Some(self.arrival);
+                queue.line.remove(self.arrival);
+                let is_empty = queue.line.is_empty();
+                if had_turn {
+                    queues.give_turn(name);
                 }
                 if is_empty {
                     queues.by_key.remove(name);

@@ -51,9 +51,10 @@ impl Collection<'_> {
         }
         if self.db.overlay.is_some() || self.has_new_id {
             Box::pin(self.write_by_overlay()).await?;
+            self.db.note_pending_write(key);
         } else {
             self.write_directly(pages).await?;
-            store.tell_edited(self.db.keyspace, key, self.db.client);
+            self.db.tell_edited(key);
         }
         self.db.tally.changes += 1;
         if !self.exists {
@@ -113,6 +114,12 @@ impl Collection<'_> {
         draft.head.splice(0..draft.header_len, &header);
         draft.header_len = header.len();
         false
+    }
+
+    /// Declares that the changes can serve no waiter, so that the commit wakes none.
+    pub(crate) fn without_waking(&mut self) -> &mut Self {
+        self.db.wakes_waiters = false;
+        self
     }
 
     /// Whether the head still names its pages after the commit. Otherwise they stay as they are,

@@ -35,6 +35,8 @@ pub(crate) struct PendingWrite {
     /// What the commit writes instead of the value.
     pub(crate) edit: Option<PendingEdit>,
     pub(crate) expire_at: Option<UnixMillis>,
+    /// How many of the key's writes may serve a waiter.
+    waking_writes: u64,
     /// `None` for the copy of a value that was only read.
     stamp: Option<WriteStamp>,
     /// A flush has deleted the key. The observer hears of the flush instead.
@@ -205,6 +207,7 @@ impl Overlay {
                 value: None,
                 edit: None,
                 expire_at: None,
+                waking_writes: 0,
                 stamp,
                 is_flushed: false,
                 stored: Stored::Unknown,
@@ -216,9 +219,18 @@ impl Overlay {
         self.last_write.0 += 1;
         self.uncounted = Some(place);
         let pending = &mut self.entries[place];
+        pending.waking_writes += 1;
         pending.stamp = Some(self.last_write);
         pending.is_flushed = false;
         pending
+    }
+
+    /// Records that the last write of a key can serve no waiter.
+    pub(crate) fn take_back_wake_up(&mut self, keyspace: KeyspaceId, key: &[u8]) {
+        if let Some(&place) = self.places.get(&KeyName::new(keyspace, key)) {
+            let pending = &mut self.entries[place];
+            pending.waking_writes = pending.waking_writes.saturating_sub(1);
+        }
     }
 
     fn count_last_change(&mut self) {
@@ -261,6 +273,10 @@ impl Overlay {
         for entry in self.written().filter(|it| it.collection().is_none() && !it.is_flushed) {
             let KeyName { keyspace, ref key, .. } = entry.name;
             match entry.edit.is_some() && entry.expire_at.is_none() {
+                true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),
+                false if entry.waking_writes == 0 => {
+                    store.tell_modified_without_waking(keyspace, key, client);
+                }
                 true => store.tell_edited(keyspace, key, client),
                 false => store.tell_modified(keyspace, key, client),
             }

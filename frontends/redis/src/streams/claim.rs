@@ -62,7 +62,7 @@ impl Db<'_> {
             stream.pace(done).await;
         }
         takeover.consumer.save(&mut stream, takeover.group, name.consumer).await?;
-        stream.commit().await?;
+        stream.without_waking().commit().await?;
         Ok(takeover.claimed)
     }
 
@@ -90,7 +90,7 @@ impl Db<'_> {
             attempts -= 1;
         };
         takeover.consumer.save(&mut stream, takeover.group, name.consumer).await?;
-        stream.commit().await?;
+        stream.without_waking().commit().await?;
         Ok(AutoClaimed { next_id, claimed: takeover.claimed, deleted: takeover.deleted })
     }
 }

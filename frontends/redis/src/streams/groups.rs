@@ -98,7 +98,7 @@ impl Db<'_> {
         let owner = Owner::allocate(&mut stream)?;
         let created = group_at(&stream, owner, position)?;
         created.save(&mut stream, group).await?;
-        commit(&mut stream, "xgroup-create").await
+        commit(stream.without_waking(), "xgroup-create").await
     }
 
     /// XGROUP SETID.
@@ -144,7 +144,7 @@ impl Db<'_> {
         }
         let consumer = Consumer::seen_now(&mut stream, group, name.consumer).await?;
         consumer.save(&mut stream, group, name.consumer).await?;
-        stream.commit().await?;
+        stream.without_waking().commit().await?;
         Ok(true)
     }
 
@@ -167,7 +167,7 @@ impl Db<'_> {
         }
         consumer.owner.clear(&mut stream).await?;
         DIRECTORY.remove(&mut stream, &group.key(name.consumer)).await?;
-        commit(&mut stream, "xgroup-delconsumer").await?;
+        commit(stream.without_waking(), "xgroup-delconsumer").await?;
         Ok(removed)
     }
 
@@ -188,7 +188,7 @@ impl Db<'_> {
             }
             stream.pace(done).await;
         }
-        stream.commit().await?;
+        stream.without_waking().commit().await?;
         Ok(acknowledged)
     }
 

@@ -122,7 +122,7 @@ impl Db<'_> {
         }
         if removed > 0 {
             state.save(&mut stream);
-            commit(&mut stream, "xdel").await?;
+            commit(stream.without_waking(), "xdel").await?;
         }
         Ok(removed)
     }
@@ -134,7 +134,7 @@ impl Db<'_> {
         let removed = trim.apply(&mut stream, &mut state).await?;
         if removed > 0 {
             state.save(&mut stream);
-            stream.commit().await?;
+            stream.without_waking().commit().await?;
         }
         Ok(removed)
     }
@@ -165,7 +165,7 @@ impl Db<'_> {
         state.max_deleted_id =
             max_deleted_id.filter(|id| *id != StreamId::MIN).unwrap_or(state.max_deleted_id);
         state.save(&mut stream);
-        commit(&mut stream, "xsetid").await
+        commit(stream.without_waking(), "xsetid").await
     }
 }
 

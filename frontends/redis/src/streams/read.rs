@@ -41,8 +41,8 @@ pub struct GroupRead<'a> {
     pub count: usize,
     /// NOACK: new entries do not become pending.
     pub skips_pending: bool,
-    /// Whether the caller has waited. A stream without new entries is then left unchanged, because
-    /// waiters that wrote to it would wake each other for ever.
+    /// Whether the caller has waited. A stream without new entries is then left unchanged, so that
+    /// a turn in vain writes nothing.
     pub is_retry: bool,
 }
 
@@ -102,7 +102,7 @@ impl Db<'_> {
                 Some(after) => deliver_again(&mut stream, group, after, read, visit).await?,
                 None => deliver_new(&mut stream, group, read, visit).await?,
             };
-            stream.commit().await?;
+            stream.without_waking().commit().await?;
             if entries > 0 || after.is_some() {
                 visit(ReadItem::EndOfStream { key, entries });
                 answered += 1;

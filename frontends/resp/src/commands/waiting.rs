@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ferrokit_redis::Awaited;
 use ferrokit_redis::score::parse_score;
+use ferrokit_redis::{Awaited, Db, Waiter};
 
 use super::{Context, Refusal, client, metering, refuse, table};
 use crate::blocking::{Blocked, DeferredReply, Retry};
@@ -66,12 +66,22 @@ pub(super) fn wait(
     timeout: Timeout,
     request: Command<'_>,
 ) {
+    wait_as(cx, |db| db.wait_for(keys, awaited), timeout, request);
+}
+
+/// Like [`wait`], with the waiter that `join` makes.
+pub(super) fn wait_as(
+    cx: &mut Context<'_>,
+    join: impl FnOnce(&Db<'_>) -> Waiter,
+    timeout: Timeout,
+    request: Command<'_>,
+) {
     if !may_wait(cx) {
         return cx.reply.null_array();
     }
     // A retry keeps its place in the queues.
-    let retry = (!is_retry(cx))
-        .then(|| Retry { waiter: cx.db.wait_for(keys, awaited), request: request.to_owned() });
+    let retry =
+        (!is_retry(cx)).then(|| Retry { waiter: join(&cx.db), request: request.to_owned() });
     cx.session.blocked = Some(Box::new(Blocked {
         timeout,
         reply: DeferredReply::Nothing,

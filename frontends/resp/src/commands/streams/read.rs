@@ -1,7 +1,7 @@
 //! XREAD and XREADGROUP, which can wait for entries.
 
 use ferrokit_redis::streams::{ConsumerName, GroupRead, GroupRefusal, ReadItem, StreamId};
-use ferrokit_redis::{Awaited, Refusal, Result, Type};
+use ferrokit_redis::{Db, Refusal, Result};
 use smallvec::SmallVec;
 
 use super::arguments::{self, is_option, look_up, unlimited_if_zero};
@@ -32,17 +32,13 @@ pub(super) async fn plain(cx: &mut Context<'_>) -> Outcome {
     let streams = cx.db.stream_read(&request.keys, &mut after, request.count, &mut write).await?;
     if let (0, Some(timeout)) = (streams, request.block) {
         // A retry must not take `$` for the id of the entry that has woken it.
-        let ids: Vec<String> = after.iter().flatten().map(StreamId::to_string).collect();
+        let after: Vec<StreamId> = after.into_iter().flatten().collect();
+        let ids: Vec<String> = after.iter().map(StreamId::to_string).collect();
         let mut words: Vec<&[u8]> = cx.args.from(0).take(cx.args.len() - ids.len()).collect();
         words.extend(ids.iter().map(String::as_bytes));
         let resolved = OwnedCommand::from_arguments(words);
-        waiting::wait(
-            cx,
-            &request.keys,
-            Awaited::Type(Type::Stream),
-            timeout,
-            resolved.as_command(),
-        );
+        let join = |db: &Db<'_>| db.wait_for_entries(&request.keys, &after);
+        waiting::wait_as(cx, join, timeout, resolved.as_command());
     } else {
         finish(cx.reply, mark, streams);
     }
@@ -65,7 +61,14 @@ pub(super) async fn in_group(cx: &mut Context<'_>) -> Outcome {
     let mut write = |item: ReadItem<'_>| write_item(cx.reply, &mut stream_mark, item);
     let streams = cx.db.stream_read_group(&request.keys, &after, read, &mut write).await?;
     match (streams, request.block) {
-        (0, Some(timeout)) => waiting::wait(cx, &request.keys, Awaited::AnyWrite, timeout, cx.args),
+        (0, Some(timeout)) => {
+            waiting::wait_as(
+                cx,
+                |db| db.wait_in_group(&request.keys, name.group),
+                timeout,
+                cx.args,
+            );
+        }
         _ => finish(cx.reply, mark, streams),
     }
     Ok(())
