@@ -8,6 +8,7 @@ use crate::collection::Header;
 use crate::db::{Db, ManyVisitor};
 use crate::events::Event;
 use crate::refusal::{Refusal, Result};
+use crate::strings::{Condition, Expiry};
 use crate::stripes::KeyHash;
 use crate::transaction::KeySet;
 use crate::value::{Type, Value};
@@ -60,6 +61,10 @@ impl ManyVisitor for CountingVisitor {
     fn visit(&mut self, _: usize, _: Entry<'_>) {
         self.0 += 1;
     }
+
+    fn needs_values(&self) -> bool {
+        false
+    }
 }
 
 /// An entry to be copied.
@@ -107,10 +112,7 @@ impl Db<'_> {
         let mut quiet = self.at(self.keyspace);
         quiet.set_touching(touches);
         if let [key] = keys {
-            let is_there = quiet.has(key).await?;
-            if is_there {
-                quiet.touch(key);
-            }
+            let is_there = quiet.visit_key(key).await?;
             quiet.looked_up(key, is_there);
             return Ok(usize::from(is_there));
         }
@@ -180,8 +182,10 @@ impl Db<'_> {
             None => Update::Keep,
         };
         let is_set = self.edit(key, &[], &mut change).await?;
-        if is_set {
-            self.happened(if at <= now { DEL } else { Event::generic("expire") }, key);
+        if is_set && at <= now {
+            self.happened(DEL, key);
+        } else if is_set {
+            self.expiry_has_changed(Event::generic("expire"), key);
         }
         Ok(is_set)
     }
@@ -199,9 +203,15 @@ impl Db<'_> {
         };
         let had_expiry = self.edit(key, &[], &mut change).await?;
         if had_expiry {
-            self.happened(Event::generic("persist"), key);
+            self.expiry_has_changed(Event::generic("persist"), key);
         }
         Ok(had_expiry)
+    }
+
+    fn expiry_has_changed(&mut self, event: Event, key: &[u8]) {
+        let mut db = self.at(self.keyspace);
+        db.wakes_waiters = false;
+        db.happened(event, key);
     }
 
     /// The expiry of a key. `None` if the key is absent, `Some(None)` if it has no expiry.
@@ -223,6 +233,15 @@ impl Db<'_> {
         Ok(copied)
     }
 
+    /// Returns whether a key exists, as an access, without reading its value.
+    async fn visit_key(&mut self, key: &[u8]) -> Result<bool> {
+        let is_there = self.has(key).await?;
+        if is_there {
+            self.touch(key);
+        }
+        Ok(is_there)
+    }
+
     /// RENAME, or RENAMENX with `only_if_absent`: returns whether the key was renamed.
     ///
     /// # Errors
@@ -230,13 +249,11 @@ impl Db<'_> {
     pub async fn rename(&mut self, from: &[u8], to: &[u8], only_if_absent: bool) -> Result<bool> {
         let mut scope = self.begin(self.key_set([from, to])).await;
         let mut db = self.within(&mut scope);
+        if from == to || only_if_absent && db.has(to).await? {
+            let is_there = db.visit_key(from).await?;
+            return if is_there { Ok(!only_if_absent) } else { Err(Refusal::NO_SUCH_KEY) };
+        }
         let copied = db.copy_out(from).await?.ok_or(Refusal::NO_SUCH_KEY)?;
-        if from == to {
-            return Ok(!only_if_absent);
-        }
-        if only_if_absent && db.has(to).await? {
-            return Ok(false);
-        }
         db.put_as_new(to, &copied.value, copied.expire_at).await?;
         db.hand_pages_over(&copied.value, to);
         let removed = db.remove_value(from).await;
@@ -262,17 +279,16 @@ impl Db<'_> {
         let locked = KeySet::of([(self.keyspace, from), (to_keyspace, to)]);
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
-        let copied = db.copy_out(from).await?;
-        db.looked_up(from, copied.is_some());
+        let is_taken = !replaces && db.at(to_keyspace).has(to).await?;
+        let copied = if is_taken { None } else { db.copy_out(from).await? };
+        let is_there = copied.is_some() || is_taken && db.visit_key(from).await?;
+        db.looked_up(from, is_there);
         let Some(copied) = copied else {
             // The commit also sends the notification of a missed key.
             self.commit(scope).await?;
             return Ok(false);
         };
         let mut destination = db.at(to_keyspace);
-        if !replaces && destination.has(to).await? {
-            return Ok(false);
-        }
         let value = destination.copy_pages(copied.value, to).await?;
         destination.put_as_new(to, &value, copied.expire_at).await?;
         destination.happened(Event::generic("copy_to"), to);
@@ -289,10 +305,10 @@ impl Db<'_> {
         let locked = KeySet::of([(self.keyspace, key), (keyspace, key)]);
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
-        let Some(copied) = db.copy_out(key).await? else { return Ok(false) };
         if db.at(keyspace).has(key).await? {
-            return Ok(false);
+            return db.visit_key(key).await.map(|_| false);
         }
+        let Some(copied) = db.copy_out(key).await? else { return Ok(false) };
         let mut destination = db.at(keyspace);
         destination.put_as_new(key, &copied.value, copied.expire_at).await?;
         db.hand_pages_over(&copied.value, key);
@@ -317,19 +333,15 @@ impl Db<'_> {
         replaces: bool,
         event: Event,
     ) -> Result<bool> {
-        let (mut is_put, mut is_new) = (false, false);
-        let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            is_put = replaces || current.is_none();
-            if !is_put {
-                return Update::Keep;
-            }
-            out.extend_from_slice(stored);
-            Update::Put { expire_at }
-        };
-        self.update_quietly(key, &mut change, &mut is_new).await?;
-        if is_put {
+        let condition = if replaces { Condition::Always } else { Condition::IfAbsent };
+        let expiry = expire_at.map_or(Expiry::Remove, Expiry::At);
+        let existed = self.put_if(key, stored, condition, expiry).await?;
+        if existed && replaces {
             // The key counts as new, because the one before was removed.
             self.notify(Event::NEW, key);
+        }
+        let is_put = replaces || !existed;
+        if is_put {
             self.happened(event, key);
         }
         Ok(is_put)

@@ -32,6 +32,11 @@ pub trait ManyVisitor: Send {
     fn refused_at(&self) -> Option<usize> {
         None
     }
+
+    /// Whether the visitor looks at values. If not, they are not read, and it gets empty ones.
+    fn needs_values(&self) -> bool {
+        true
+    }
 }
 
 /// Records which keys its visitor has received.
@@ -52,6 +57,10 @@ impl ManyVisitor for RecordingVisitor<'_> {
         }
         self.visitor.visit(index, entry);
     }
+
+    fn needs_values(&self) -> bool {
+        self.visitor.needs_values()
+    }
 }
 
 impl Db<'_> {
@@ -64,6 +73,9 @@ impl Db<'_> {
         keys: &'a [&'a [u8]],
         visitor: &'a mut (dyn ManyVisitor + 'a),
     ) -> Result<usize> {
+        if !visitor.needs_values() {
+            return self.find_one_by_one(keys, visitor).await;
+        }
         if self.overlay.is_some() || keys.iter().any(|key| self.store.is_too_long(key)) {
             return self.read_one_by_one(keys, visitor).await;
         }
@@ -144,6 +156,23 @@ impl Db<'_> {
             self.store.pause().await;
             let mut visit = |entry: Entry<'_>| visitor.visit(index, entry);
             found += usize::from(self.read(key, &mut visit).await?);
+        }
+        Ok(found)
+    }
+
+    async fn find_one_by_one(
+        &mut self,
+        keys: &[&[u8]],
+        visitor: &mut dyn ManyVisitor,
+    ) -> Result<usize> {
+        let mut found = 0;
+        for (index, key) in keys.iter().enumerate() {
+            self.store.pause().await;
+            if let Some(expire_at) = self.peek_expiry(key).await? {
+                self.touch(key);
+                visitor.visit(index, Entry { value: &[], expire_at, sequence: None });
+                found += 1;
+            }
         }
         Ok(found)
     }

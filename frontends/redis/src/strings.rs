@@ -18,6 +18,9 @@ const DEL: Event = Event::generic("del");
 /// An MSET of so many keys does not pause, because other writers of its keys would have to wait.
 const SET_WITHOUT_PAUSE: usize = 32;
 
+/// An edit reads the value that it replaces. Above this length, locking the key for a put is cheaper.
+const REPLACED_BY_EDIT_BYTES_MAX: usize = 4 << 10;
+
 /// The condition under which SET writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Condition {
@@ -28,6 +31,12 @@ pub enum Condition {
     IfAbsent,
     /// XX: only if the key exists.
     IfPresent,
+}
+
+impl Condition {
+    fn holds(self, exists: bool) -> bool {
+        self == Self::Always || exists == (self == Self::IfPresent)
+    }
 }
 
 /// The expiry of a key after a write.
@@ -143,28 +152,44 @@ impl Db<'_> {
         key: &[u8],
         value: &[u8],
         options: &SetOptions,
+        visit: impl FnMut(Option<&[u8]>) + Send,
+    ) -> Result<bool> {
+        let SetOptions { condition, expiry, gets } = *options;
+        let is_set = if gets {
+            self.get_and_set(key, value, options, visit).await?
+        } else if condition == Condition::Always && expiry != Expiry::Keep {
+            return self.set(key, value, expiry.applied_to(None)).await.map(|()| true);
+        } else {
+            let mut scratch = Vec::new();
+            let stored = encode_string(value, &mut scratch);
+            condition.holds(self.put_if(key, stored, condition, expiry).await?)
+        };
+        if is_set {
+            self.happened(SET, key);
+            if matches!(expiry, Expiry::At(_)) {
+                self.notify(EXPIRE, key);
+            }
+        }
+        Ok(is_set)
+    }
+
+    /// Returns whether it wrote. Sends a notification only if the key is new or missed.
+    async fn get_and_set(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        options: &SetOptions,
         mut visit: impl FnMut(Option<&[u8]>) + Send,
     ) -> Result<bool> {
         let mut outcome = Ok(false);
         let mut existed = false;
         let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
             existed = current.is_some();
-            if options.gets {
-                match current.map(StringEntry::of).transpose() {
-                    Ok(before) => visit(before.map(|before| before.bytes)),
-                    Err(refusal) => {
-                        outcome = Err(refusal);
-                        return Update::Keep;
-                    }
-                }
-            }
-            let is_set = match options.condition {
-                Condition::Always => true,
-                Condition::IfAbsent => current.is_none(),
-                Condition::IfPresent => current.is_some(),
-            };
-            outcome = Ok(is_set);
-            if !is_set {
+            outcome = current.map(StringEntry::of).transpose().map(|before| {
+                visit(before.map(|before| before.bytes));
+                options.condition.holds(existed)
+            });
+            if !matches!(outcome, Ok(true)) {
                 return Update::Keep;
             }
             let mut writer = StringWriter::new(out, false);
@@ -175,20 +200,58 @@ impl Db<'_> {
         };
         let mut is_new = false;
         self.update_quietly(key, &mut change, &mut is_new).await?;
-        if options.gets {
-            self.looked_up(key, existed);
+        self.looked_up(key, existed);
+        if is_new {
+            self.notify(Event::NEW, key);
         }
-        let is_set = outcome?;
-        if is_set {
-            if is_new {
-                self.notify(Event::NEW, key);
-            }
-            self.happened(SET, key);
-            if matches!(options.expiry, Expiry::At(_)) {
-                self.notify(EXPIRE, key);
-            }
+        outcome
+    }
+
+    /// Stores an encoded value if a condition holds, without reading a long value before it. Returns
+    /// whether the key existed. Sends a notification only if the key is new.
+    pub(crate) async fn put_if(
+        &mut self,
+        key: &[u8],
+        stored: &[u8],
+        condition: Condition,
+        expiry: Expiry,
+    ) -> Result<bool> {
+        if self.overlay.is_some() {
+            return Box::pin(self.put_locked_if(key, stored, condition, expiry)).await;
         }
-        Ok(is_set)
+        let mut existed = false;
+        let mut change = |current: Option<Parts<'_>>, edit: &mut ferrokit_engine::Edit| {
+            existed = current.is_some();
+            let len = current.map_or(0, |parts| parts.value_len());
+            if !condition.holds(existed) || len > REPLACED_BY_EDIT_BYTES_MAX {
+                return Update::Keep;
+            }
+            edit.splice(0, len, stored);
+            Update::Put { expire_at: expiry.applied_to(current.and_then(|parts| parts.expire_at)) }
+        };
+        if self.edit(key, &[], &mut change).await? || !condition.holds(existed) {
+            return Ok(existed);
+        }
+        Box::pin(self.put_locked_if(key, stored, condition, expiry)).await
+    }
+
+    async fn put_locked_if(
+        &mut self,
+        key: &[u8],
+        stored: &[u8],
+        condition: Condition,
+        expiry: Expiry,
+    ) -> Result<bool> {
+        let mut scope = self.begin(self.key_set([key])).await;
+        let mut db = self.within(&mut scope);
+        let before = db.peek_expiry(key).await?;
+        if condition.holds(before.is_some()) {
+            db.put_stored(key, stored, expiry.applied_to(before.flatten())).await?;
+        } else if before.is_some() {
+            db.touch(key);
+        }
+        self.commit(scope).await?;
+        Ok(before.is_some())
     }
 
     /// GETDEL: passes the string of a key to `visit` and removes the key. Returns whether it

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ferrokit_engine::Entry;
+use ferrokit_engine::{Parts, Span};
 use ferrokit_redis::Value;
 
 use super::table::{CommandInfo, Keys, category, flag};
@@ -126,6 +126,8 @@ pub(super) async fn idle_time(cx: &mut Context<'_>) -> Outcome {
 
 /// The integers that Redis stores once for all keys.
 const SHARED_INTEGERS: Range<i64> = 0..10_000;
+/// The start of a value, which is longer than any integer.
+const BEYOND_INTEGERS: Span = Span::at(0, 32);
 /// The reference count that Redis shows for such a value.
 const SHARED: i64 = i32::MAX as i64;
 
@@ -133,13 +135,13 @@ const SHARED: i64 = i32::MAX as i64;
 /// the eviction policy depends on the use of keys, because it records the use in the value.
 pub(super) async fn ref_count(cx: &mut Context<'_>) -> Outcome {
     let mut is_small_integer = false;
-    let mut visit = |entry: Entry<'_>| {
-        let value = Value::decode(entry.value);
+    let mut visit = |parts: Parts<'_>| {
+        let value = Value::decode(parts.span(BEYOND_INTEGERS).unwrap_or_default());
         let number =
             value.as_string().filter(|_| value.encoding() == "int").and_then(parse_integer);
         is_small_integer = number.is_some_and(|number| SHARED_INTEGERS.contains(&number));
     };
-    if !cx.db.peek(cx.args.at(2), &mut visit).await? {
+    if !cx.db.peek_parts(cx.args.at(2), &[BEYOND_INTEGERS], &mut visit).await? {
         cx.reply.null();
         return Ok(());
     }
