@@ -103,11 +103,14 @@ impl Db<'_> {
         bit: bool,
         range: BitRange,
     ) -> Result<Option<u64>> {
-        let find = |string: StringParts<'_>| match string.exists() {
-            true => bits::position_in(string.len(), |it| string.get(it), bit, range),
-            false => (!bit).then_some(0),
+        let find = |string: StringParts<'_>, searched: Span| {
+            if !string.exists() {
+                return Some((!bit).then_some(0));
+            }
+            let end = searched.within(string.len()).end;
+            range.position_before(end, string.len(), |it| string.get(it), bit)
         };
-        self.read_string_parts(key, &[range.span()], find).await
+        self.search_string(key, range.span(), find).await
     }
 
     /// BITOP: returns the length of the result. An empty result removes the destination.

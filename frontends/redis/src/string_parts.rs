@@ -17,6 +17,9 @@ use crate::value::{EDITED, ESCAPED, FIRST_MARK};
 /// A longer string gets no mark when it is edited. That would move all its bytes, and its encoding
 /// is `raw` anyway.
 const MARKED_BYTES_MAX: usize = 1024;
+/// A search reads so many bytes at first, and this many times as much in each further attempt.
+const FIRST_SEARCHED_BYTES: usize = 1024;
+const SEARCH_GROWTH: usize = 8;
 
 /// The requested parts of a string. An absent key has those of an empty string.
 #[derive(Clone, Copy)]
@@ -84,6 +87,15 @@ fn stored_spans(spans: &[Span]) -> SmallVec<[Span; 2]> {
     std::iter::once(Span::at(0, 2)).chain(widened).collect()
 }
 
+/// Returns the first `len` bytes from the start of a span on. They may reach beyond its end.
+fn beginning(span: Span, len: usize) -> Span {
+    let end = match span.start {
+        Offset::FromStart(bytes) => Offset::FromStart(bytes.saturating_add(len)),
+        Offset::FromEnd(bytes) => Offset::FromEnd(bytes.saturating_sub(len)),
+    };
+    Span { end, ..span }
+}
+
 /// Returns the span from byte `first` to byte `last`. Negative ones count from the end.
 pub(crate) fn span_between(first: i64, last: i64) -> Span {
     let offset = |index: i64, after: usize| {
@@ -104,17 +116,55 @@ impl Db<'_> {
         &mut self,
         key: &[u8],
         spans: &[Span],
-        mut look: impl FnMut(StringParts<'_>) -> T + Send,
+        look: impl FnMut(StringParts<'_>) -> T + Send,
     ) -> Result<T> {
+        let (is_there, answer) = self.peek_string_parts(key, spans, look).await?;
+        self.count_read(key, is_there);
+        answer
+    }
+
+    /// Passes ever longer beginnings of a span to `look`, until it has an answer. It must have one
+    /// for the whole span. Each attempt reads from the span's start, so it sees one moment.
+    pub(crate) async fn search_string<T: Send>(
+        &mut self,
+        key: &[u8],
+        span: Span,
+        mut look: impl FnMut(StringParts<'_>, Span) -> Option<T> + Send,
+    ) -> Result<T> {
+        let mut len = FIRST_SEARCHED_BYTES;
+        loop {
+            let spans = [beginning(span, len)];
+            let attempt = |string: StringParts<'_>| look(string, spans[0]);
+            let (is_there, answer) = self.peek_string_parts(key, &spans, attempt).await?;
+            if let Some(answer) = answer.transpose() {
+                self.count_read(key, is_there);
+                return answer;
+            }
+            len = len.saturating_mul(SEARCH_GROWTH);
+        }
+    }
+
+    /// Returns whether the key exists, and the answer of `look` or the refusal of another type.
+    #[inline]
+    async fn peek_string_parts<T: Send>(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        mut look: impl FnMut(StringParts<'_>) -> T + Send,
+    ) -> Result<(bool, Result<T>)> {
         let mut answer = None;
         let mut visit =
             |parts: Parts<'_>| answer = Some(StringParts::of(Some(parts)).map(&mut look));
         let is_there = self.peek_parts(key, &stored_spans(spans), &mut visit).await?;
+        Ok((is_there, answer.unwrap_or_else(|| StringParts::of(None).map(look))))
+    }
+
+    #[inline]
+    fn count_read(&mut self, key: &[u8], is_there: bool) {
         if is_there {
             self.touch(key);
         }
         self.looked_up(key, is_there);
-        answer.unwrap_or_else(|| StringParts::of(None).map(look))
     }
 
     /// Writes into a string in one atomic step, and keeps its expiry. `write` may run more than

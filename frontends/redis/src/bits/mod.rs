@@ -10,8 +10,8 @@ mod range;
 
 pub use combine::{BitOperation, Combination};
 pub use field::{FieldProgram, Written};
+pub(crate) use range::count_in;
 pub use range::{BitRange, RangeUnit, count, position};
-pub(crate) use range::{count_in, position_in};
 
 use std::fmt;
 

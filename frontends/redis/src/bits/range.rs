@@ -54,6 +54,27 @@ impl BitRange {
         span_between(self.start >> shift, self.end.unwrap_or(-1) >> shift)
     }
 
+    /// As [`position`], for a string of `len` bytes of which `get` has only those before byte
+    /// `known`. Returns `None` if the answer depends on later ones.
+    pub(crate) fn position_before<'a>(
+        self,
+        known: usize,
+        len: usize,
+        get: impl FnOnce(Range<usize>) -> &'a [u8],
+        bit: bool,
+    ) -> Option<Option<u64>> {
+        let known = known as u64 * 8;
+        match self.resolve(len) {
+            Some((start, _)) if known <= start => None,
+            Some((start, end)) if known < end => {
+                let end = Some(known.cast_signed() - 1);
+                let front = Self { start: start.cast_signed(), end, unit: RangeUnit::Bit };
+                position_in(len, get, bit, front).map(Some)
+            }
+            _ => Some(position_in(len, get, bit, self)),
+        }
+    }
+
     /// The bits of the range in a string of `len` bytes: the first, and the one after the last.
     fn resolve(self, len: usize) -> Option<(u64, u64)> {
         let bytes = i64::try_from(len).ok()?;
@@ -106,7 +127,7 @@ pub fn position(value: &[u8], bit: bool, range: BitRange) -> Option<u64> {
 }
 
 /// As [`position`], for a string of `len` bytes whose parts `get` returns.
-pub(crate) fn position_in<'a>(
+fn position_in<'a>(
     len: usize,
     get: impl FnOnce(Range<usize>) -> &'a [u8],
     bit: bool,
@@ -247,6 +268,18 @@ mod tests {
                     found = Some(value.len() as u64 * 8);
                 }
                 prop_assert_eq!(position(&value, wanted, range), found);
+            }
+        }
+
+        #[test]
+        fn a_search_of_a_beginning_has_the_right_answer_or_none(
+            value in any_value(), range in any_range(), bit: bool,
+        ) {
+            let whole = position(&value, bit, range);
+            for known in 0..=value.len() {
+                let found = range.position_before(known, value.len(), |it| &value[..known][it], bit);
+                let is_known = known == value.len() || whole.is_some_and(|at| at < known as u64 * 8);
+                prop_assert!(found == Some(whole) || found.is_none() && !is_known);
             }
         }
 
