@@ -20,11 +20,14 @@ use super::{DIRECTORY, PENDING, notify};
 use crate::collection::{Collection, Element, End, Tree, push_number, take_number};
 use crate::refusal::Result;
 
+/// A search in a tree costs about as much as a walk over this many elements.
+pub(super) const ELEMENTS_PER_SEARCH: usize = 32;
+
 /// A key or a value of the directory or of the pending entries.
 pub(super) type Bytes = SmallVec<[u8; 64]>;
 
 /// The number of a group or a consumer. A stream never uses one twice.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Owner(pub(super) u64);
 
 impl Owner {
@@ -134,6 +137,23 @@ impl Consumer {
         let ranks = group.ranks(stream, DIRECTORY).await?;
         collect(stream, DIRECTORY, ranks, |it| Some((name_in(it.key)?, Self::decode(it.value)?)))
             .await
+    }
+
+    /// Returns some consumers of a group, ordered by their names.
+    pub(super) async fn with_numbers(
+        stream: &mut Collection<'_>,
+        group: Owner,
+        owners: Vec<Owner>,
+    ) -> Result<Vec<(Vec<u8>, Self)>> {
+        let mut found = Vec::with_capacity(owners.len());
+        for owner in owners {
+            let name = Self::name_of(stream, owner).await?;
+            let consumer = Self::find(stream, group, &name).await?;
+            found.push((name.to_vec(), consumer.ok_or_else(|| stream.damaged())?));
+            stream.pace(found.len()).await;
+        }
+        found.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        Ok(found)
     }
 
     /// Finds or creates a consumer, and sets `seen_at` to the present. The caller must save it.

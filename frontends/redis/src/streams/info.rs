@@ -1,6 +1,8 @@
 //! XINFO and XPENDING: descriptions of a stream, its groups and their consumers.
 
-use super::directory::{Consumer, Group, Owner};
+use std::collections::BTreeMap;
+
+use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Group, Owner};
 use super::entries::{self, StreamEntry};
 use super::groups::GroupRefusal;
 use super::id::StreamId;
@@ -157,8 +159,7 @@ impl Db<'_> {
         let first_id = StreamId::of_key(PENDING.at(&mut stream, ranks.start).await?.key);
         let last_id = StreamId::of_key(PENDING.at(&mut stream, ranks.end - 1).await?.key);
         let (first_id, last_id) = first_id.zip(last_id).ok_or_else(|| stream.damaged())?;
-        let mut consumers = consumers(&mut stream, group, 0).await?;
-        consumers.retain(|consumer| consumer.pending_count > 0);
+        let consumers = busy_consumers(&mut stream, group).await?;
         Ok(Some(PendingSummary { count: ranks.len(), first_id, last_id, consumers }))
     }
 
@@ -210,10 +211,44 @@ pub(super) async fn consumers(
     group: Owner,
     count: usize,
 ) -> Result<Vec<ConsumerInfo>> {
-    let mut all = Vec::new();
-    for (name, Consumer { owner, seen_at, active_at }) in Consumer::all(stream, group).await? {
-        let pending_count = owner.ranks(stream, PENDING).await?.len();
-        let pending = pending::deliveries(stream, group, owner, count).await?;
+    let consumers = Consumer::all(stream, group).await?;
+    let counts = pending::count_by_consumer(stream, group, consumers.len()).await?;
+    describe(stream, group, consumers, counts.as_ref(), count).await
+}
+
+/// Returns the consumers that have pending entries. It reads the others only if they are few.
+async fn busy_consumers(stream: &mut Collection<'_>, group: Owner) -> Result<Vec<ConsumerInfo>> {
+    let consumer_count = group.ranks(stream, DIRECTORY).await?.len();
+    let counts = pending::count_by_consumer(stream, group, consumer_count).await?;
+    let consumers = match &counts {
+        Some(counts) if counts.len() * ELEMENTS_PER_SEARCH < consumer_count => {
+            Consumer::with_numbers(stream, group, counts.keys().copied().collect()).await?
+        }
+        _ => Consumer::all(stream, group).await?,
+    };
+    let mut all = describe(stream, group, consumers, counts.as_ref(), 0).await?;
+    all.retain(|consumer| consumer.pending_count > 0);
+    Ok(all)
+}
+
+/// Adds to each consumer the number of its pending entries, and up to `count` of them.
+async fn describe(
+    stream: &mut Collection<'_>,
+    group: Owner,
+    consumers: Vec<(Vec<u8>, Consumer)>,
+    counts: Option<&BTreeMap<Owner, usize>>,
+    count: usize,
+) -> Result<Vec<ConsumerInfo>> {
+    let mut all = Vec::with_capacity(consumers.len());
+    for (name, Consumer { owner, seen_at, active_at }) in consumers {
+        let pending_count = match counts {
+            Some(counts) => counts.get(&owner).copied().unwrap_or(0),
+            None => owner.ranks(stream, PENDING).await?.len(),
+        };
+        let pending = match count.min(pending_count) {
+            0 => Vec::new(),
+            count => pending::deliveries(stream, group, owner, count).await?,
+        };
         all.push(ConsumerInfo { name, seen_at, active_at, pending_count, pending });
         stream.pace(all.len()).await;
     }

@@ -7,12 +7,13 @@
 //! consumer id  -> nothing
 //! ```
 
+use std::collections::BTreeMap;
 use std::collections::hash_map::{Entry, HashMap};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::PENDING;
-use super::directory::{Consumer, Owner, collect, encode};
+use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Owner, collect, encode};
 use super::id::StreamId;
 use crate::collection::{Collection, take_number};
 use crate::refusal::Result;
@@ -193,6 +194,23 @@ pub(super) async fn list(
         }
     }
     Ok(found)
+}
+
+/// Counts the pending entries of each consumer that has some, in one walk. Returns `None` if a search
+/// for each of the group's consumers is cheaper.
+pub(super) async fn count_by_consumer(
+    stream: &mut Collection<'_>,
+    group: Owner,
+    consumer_count: usize,
+) -> Result<Option<BTreeMap<Owner, usize>>> {
+    let ranks = group.ranks(stream, PENDING).await?;
+    if ranks.len() > consumer_count * ELEMENTS_PER_SEARCH {
+        return Ok(None);
+    }
+    let owners = collect(stream, PENDING, ranks, |mut it| take_number(&mut it.value).map(Owner));
+    let mut counts = BTreeMap::<Owner, usize>::new();
+    owners.await?.into_iter().for_each(|owner| *counts.entry(owner).or_default() += 1);
+    Ok(Some(counts))
 }
 
 /// Returns the first `count` pending entries of a consumer.
