@@ -10,6 +10,7 @@ mod client_memory;
 mod clients;
 mod collections;
 mod commands;
+mod cost;
 mod faults;
 mod hostile;
 mod introspection;
