@@ -35,12 +35,13 @@ struct ScanOptions<'c> {
 }
 
 impl ScanOptions<'_> {
-    fn wants(&self, key: &[u8], entry: Entry<'_>) -> bool {
+    fn wants_key(&self, key: &[u8]) -> bool {
         self.pattern.is_none_or(|pattern| glob::matches(pattern, key))
-            && self.kind.as_deref().is_none_or(|kind| {
-                let name = Value::decode(entry.value).kind().map(Type::name);
-                name.is_some_and(|name| kind == name.as_bytes())
-            })
+    }
+
+    fn wants_type(&self, kind: Option<Type>) -> bool {
+        let name = kind.map(|kind| kind.name().as_bytes());
+        self.kind.as_deref().is_none_or(|wanted| name == Some(wanted))
     }
 }
 
@@ -111,14 +112,30 @@ async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Res
         let limit_bytes = if is_last_try { limits.output_hard_bytes } else { limits.scan_bytes };
         let mut keys = Reply::new(Protocol::Resp2, limit_bytes);
         let (mut count, mut fitting) = (0, 0);
+        // A long value is lent as empty, so its type is looked up afterwards.
+        let (mut untyped, mut untyped_bytes) = (Vec::new(), 0);
         let mut visit = |key: &[u8], entry: Entry<'_>| {
-            if options.wants(key, entry) {
+            let is_wanted = untyped_bytes <= limit_bytes && options.wants_key(key);
+            if is_wanted && options.kind.is_some() && entry.value.is_empty() {
+                untyped_bytes += key.len();
+                untyped.push(key.to_vec());
+            } else if is_wanted && options.wants_type(Value::decode(entry.value).kind()) {
                 keys.bulk(key);
                 count += 1;
             }
-            fitting += usize::from(!keys.has_overflowed());
+            fitting += usize::from(!keys.has_overflowed() && untyped_bytes <= limit_bytes);
         };
-        let next = cx.db.list_with(options.kind.is_some(), from, budget, &mut visit).await?;
+        let next = cx.db.list_with(false, from, budget, &mut visit).await?;
+        for key in untyped {
+            cx.shared.store.pause().await;
+            if cx.db.key_info(&key).await?.is_some_and(|info| options.wants_type(info.kind)) {
+                keys.bulk(&key);
+                count += 1;
+            }
+        }
+        if untyped_bytes > limit_bytes {
+            keys.overflow();
+        }
         if is_last_try || !keys.has_overflowed() {
             return Ok(Step { next, keys, count });
         }
