@@ -126,3 +126,15 @@ fn xpending_counts_alike_with_few_and_with_many_consumers() {
         assert_eq!(consumers.matches(" pending 0 ").count(), idle);
     }
 }
+
+#[test]
+fn scan_finds_the_types_of_long_and_of_empty_values() {
+    on_each_engine(|server| {
+        let mut client = Connection::to(server.server.port());
+        let long = "x".repeat(1 << 20);
+        client.ask(&format!("SET long {long}\nRPUSH list {long}\nSET short v"));
+        client.run(&[vec!["SET".into(), "empty".into(), Vec::new()]]).unwrap();
+        assert_eq!(server.client().scan("TYPE string"), ["empty", "long", "short"]);
+        assert_eq!(server.client().scan("TYPE list MATCH l*"), ["list"]);
+    });
+}

@@ -7,6 +7,7 @@
 mod answers;
 mod ballast;
 mod connection;
+mod machine;
 mod meter;
 mod row;
 mod world;

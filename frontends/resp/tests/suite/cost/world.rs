@@ -1,22 +1,19 @@
 //! [`World`]: a server with one ballast, on which rows are measured.
 //!
 //! Only the measured command works on it: the wall clock stands still, and the server's periodic
-//! jobs are paused. The engine's own jobs run below the [`Meter`].
+//! jobs are paused. The engine's own jobs run below the [meter](super::meter).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use ferrokit_engine::{Clock, Env, UnixMillis};
-use ferrokit_server::{Config, Server};
-use ferrokit_storage::sim::SimMachine;
-use ferrokit_storage::{Host, ThreadBackground};
+use ferrokit_server::Server;
 
 use super::Cost;
 use super::ballast::{self, Ballast, KEYS, ORIGINALS};
 use super::connection::{Connection, Reply, Request, words};
-use super::meter::{Counters, Meter};
+use super::machine::{self, SeededRandom};
+use super::meter::Counters;
 use super::row::Row;
 use crate::support::until;
 
@@ -25,23 +22,12 @@ const LIBRARY: &str = "#!lua name=library
     local function length(keys) return redis.call('STRLEN', keys[1]) end
     redis.register_function{function_name = 'length', callback = length, flags = {'no-writes'}}";
 
-struct StoppedWallClock(Arc<dyn Clock>);
-
-impl Clock for StoppedWallClock {
-    fn now(&self) -> UnixMillis {
-        UnixMillis(1_800_000_000_000)
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-}
-
 pub(super) struct World {
     client: Connection,
     waiting: Vec<Connection>,
     server: Server,
     counters: Arc<Counters>,
+    random: Arc<SeededRandom>,
     ballast: Ballast,
     /// The keys that are as their originals, and that were written since `flushes` last changed.
     restored: BTreeSet<&'static str>,
@@ -51,15 +37,18 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(engine: &str, ballast: Ballast) -> Self {
         let counters = Arc::new(Counters::default());
-        let server = start(engine, Arc::clone(&counters));
+        let random = Arc::new(SeededRandom::default());
+        let server = machine::start(engine, Arc::clone(&counters), Arc::clone(&random));
         let mut client = Connection::to(server.port());
         client.ask("DEBUG PAUSE-CRON 1");
+        random.seed_commands("originals");
         client.ask(&ballast.requests());
         let mut world = Self {
             client,
             waiting: Vec::new(),
             server,
             counters,
+            random,
             ballast,
             restored: BTreeSet::new(),
             flushes: [None; 2],
@@ -77,9 +66,13 @@ impl World {
     pub(super) fn measure(&mut self, row: Row) -> Cost {
         let keys = row.keys();
         let requests = self.requests_of(row);
+        let mut attempt = 0;
         loop {
             self.flushes_have_changed();
             self.restore(&keys);
+            // A row that is repeated needs other numbers, because they also name new collections.
+            self.random.seed_commands((row.label(), attempt));
+            attempt += 1;
             let before = self.total();
             let reply = self.run(row, &requests);
             let cost = self.total().minus(before);
@@ -195,25 +188,4 @@ impl World {
             wake_ups: store.wake_ups(),
         }
     }
-}
-
-/// Starts a server whose files are in memory.
-fn start(engine: &str, counters: Arc<Counters>) -> Server {
-    let simulated = SimMachine::new(1).host();
-    let system = Env::system();
-    let clock = Arc::new(StoppedWallClock(Arc::clone(&system.clock)));
-    let env = Env { clock, random: simulated.env.random, ..system };
-    let host = Host { background: Arc::new(ThreadBackground::new(&env)), fs: simulated.fs, env };
-    let mut config = Config::default();
-    let settings = [
-        ("port", "0"),
-        ("engine", engine),
-        ("workers", "1"),
-        ("appendfsync", "no"),
-        ("enable-debug-command", "yes"),
-    ];
-    for (name, value) in settings {
-        config.set(name, value).unwrap();
-    }
-    Server::start_wrapped(&host, &config, |inner| Arc::new(Meter { inner, counters })).unwrap()
 }
