@@ -12,7 +12,7 @@ use std::ops::Deref;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
-use ferrokit_engine::{Op, Result};
+use ferrokit_engine::{Error, Op, Result};
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -38,7 +38,7 @@ pub struct DirEntry {
     pub bytes: u64,
 }
 
-/// An exclusive lock on a directory, released when dropped.
+/// A lock on a directory, released when dropped.
 pub trait DirLock: Send + Sync {}
 
 /// Read-only mapped bytes of a file.
@@ -170,6 +170,16 @@ pub trait Fs: Send + Sync {
     /// # Errors
     /// `Locked` if it is locked elsewhere, `Io`.
     fn lock_dir(&self, path: &str) -> Result<Box<dyn DirLock>>;
+
+    /// Locks a directory for reading, across processes; never waits and writes nothing. Any number
+    /// of these locks may exist together, but none beside that of [`lock_dir`](Self::lock_dir).
+    ///
+    /// # Errors
+    /// `Locked` if it is locked exclusively, `NotFound`, `Io`; `Unsupported` by default.
+    fn lock_dir_shared(&self, path: &str) -> Result<Box<dyn DirLock>> {
+        let message = "the file system has no locks for readers";
+        Err(Error::unsupported("fs.lock_dir", message).with_file(path))
+    }
 
     /// Gives the calling thread its own I/O queue, if the backend supports that. The thread then
     /// completes its operations itself (see [`ThreadIo`]). Only a server's worker threads need

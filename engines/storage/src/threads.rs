@@ -107,4 +107,7 @@ impl Fs for ThreadsFs {
     fn lock_dir(&self, path: &str) -> Result<Box<dyn DirLock>> {
         Ok(Box::new(FlockDirLock::acquire(path)?))
     }
+    fn lock_dir_shared(&self, path: &str) -> Result<Box<dyn DirLock>> {
+        Ok(Box::new(FlockDirLock::acquire_shared(path)?))
+    }
 }

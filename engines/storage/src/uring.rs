@@ -144,6 +144,9 @@ impl Fs for UringFs {
     fn lock_dir(&self, path: &str) -> Result<Box<dyn DirLock>> {
         Ok(Box::new(FlockDirLock::acquire(path)?))
     }
+    fn lock_dir_shared(&self, path: &str) -> Result<Box<dyn DirLock>> {
+        Ok(Box::new(FlockDirLock::acquire_shared(path)?))
+    }
     fn register_thread(&self) -> Result<Option<Box<dyn ThreadIo>>> {
         Ok(Some(Box::new(ThreadRing::register(&self.shared)?)))
     }

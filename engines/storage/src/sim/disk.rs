@@ -59,6 +59,8 @@ pub(super) struct Disk {
     /// The changes from `synced` to `written`.
     pub(super) unsynced: Vec<NameOp>,
     pub(super) locked_dirs: BTreeSet<String>,
+    /// The number of shared locks on each directory.
+    pub(super) readers: BTreeMap<String, usize>,
     pub(super) capacity_bytes: u64,
     /// The number of reboots.
     pub(super) boot: u64,
@@ -80,6 +82,7 @@ impl Disk {
             synced: Namespace::default(),
             unsynced: Vec::new(),
             locked_dirs: BTreeSet::new(),
+            readers: BTreeMap::new(),
             capacity_bytes,
             boot: 1,
             faults: FaultPlan::new(),

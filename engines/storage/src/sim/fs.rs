@@ -217,34 +217,57 @@ impl Fs for SimFs {
     }
 
     fn lock_dir(&self, path: &str) -> Result<Box<dyn DirLock>> {
-        let normal = normalise("fs.lock_dir", path)?;
-        let mut disk = self.disk.lock();
-        disk.check_alive("fs.lock_dir", path)?;
-        if !disk.written.has_dir(&normal) {
-            return Err(not_found("fs.lock_dir", path));
-        }
-        if !disk.locked_dirs.insert(normal.clone()) {
-            return Err(Error::new(
-                ErrorKind::Locked,
-                "fs.lock_dir",
-                "the directory is open elsewhere",
-            )
-            .with_file(path));
-        }
-        Ok(Box::new(SimDirLock { disk: Arc::clone(&self.disk), path: normal }))
+        SimDirLock::acquire(&self.disk, path, Holder::Writer)
     }
+
+    fn lock_dir_shared(&self, path: &str) -> Result<Box<dyn DirLock>> {
+        SimDirLock::acquire(&self.disk, path, Holder::Reader)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    Reader,
+    Writer,
 }
 
 struct SimDirLock {
     disk: Arc<SharedDisk>,
     path: String,
+    holder: Holder,
+}
+
+impl SimDirLock {
+    fn acquire(shared: &Arc<SharedDisk>, path: &str, holder: Holder) -> Result<Box<dyn DirLock>> {
+        let normal = normalise("fs.lock_dir", path)?;
+        let mut disk = shared.lock();
+        disk.check_alive("fs.lock_dir", path)?;
+        if !disk.written.has_dir(&normal) {
+            return Err(not_found("fs.lock_dir", path));
+        }
+        let is_read = disk.readers.get(&normal).is_some_and(|readers| *readers > 0);
+        if disk.locked_dirs.contains(&normal) || is_read && holder == Holder::Writer {
+            let message = "the directory is open elsewhere";
+            return Err(Error::new(ErrorKind::Locked, "fs.lock_dir", message).with_file(path));
+        }
+        match holder {
+            Holder::Reader => *disk.readers.entry(normal.clone()).or_default() += 1,
+            Holder::Writer => _ = disk.locked_dirs.insert(normal.clone()),
+        }
+        Ok(Box::new(Self { disk: Arc::clone(shared), path: normal, holder }))
+    }
 }
 
 impl DirLock for SimDirLock {}
 
 impl Drop for SimDirLock {
     fn drop(&mut self) {
-        self.disk.lock().locked_dirs.remove(&self.path);
+        let mut disk = self.disk.lock();
+        match (self.holder, disk.readers.get_mut(&self.path)) {
+            (Holder::Reader, Some(readers)) => *readers -= 1,
+            (Holder::Reader, None) => {}
+            (Holder::Writer, _) => _ = disk.locked_dirs.remove(&self.path),
+        }
     }
 }
 

@@ -288,8 +288,28 @@ pub fn directories(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
     assert_eq!(fs.list(directory).expect("a list"), []);
 }
 
-/// A directory lock has one holder at a time.
+/// Readers share a directory, without a writer and without writing to it.
+fn shared_locks(fs: &dyn Fs, directory: &str) {
+    let before = fs.list(directory).expect("a list");
+    let first = match fs.lock_dir_shared(directory) {
+        Err(error) if error.kind() == ErrorKind::Unsupported => return,
+        first => first.expect("a shared lock"),
+    };
+    let second = fs.lock_dir_shared(directory).expect("another shared lock");
+    drop(first);
+    assert_kind(fs.lock_dir(directory), ErrorKind::Locked);
+    assert_eq!(fs.list(directory).expect("a list"), before);
+    drop(second);
+    let _writer = fs.lock_dir(directory).expect("a lock after the readers");
+    assert_kind(fs.lock_dir_shared(directory), ErrorKind::Locked);
+    assert_kind(fs.lock_dir_shared(&join(directory, "missing")), ErrorKind::NotFound);
+}
+
+/// A directory lock has one holder at a time, or only readers.
 pub fn locks(fs: &dyn Fs, directory: &str) {
+    // Before and after the first writer, which may leave a file for the lock.
+    shared_locks(fs, directory);
+    shared_locks(fs, directory);
     let lock = fs.lock_dir(directory).expect("a lock");
     let error = match fs.lock_dir(directory) {
         Ok(_) => panic!("a directory was locked twice"),
