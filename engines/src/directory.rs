@@ -6,7 +6,7 @@
 //! Such a store is recognised by the names of its files, and a wrapper by the entries that it keeps
 //! in its engine.
 
-use ferrokit_engine::{ErrorKind, KvEngine, Result};
+use ferrokit_engine::{Error, ErrorKind, KvEngine, Result};
 use ferrokit_storage::Host;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::identity::{Identity, other};
@@ -56,7 +56,7 @@ impl<'a> StoreDirectory<'a> {
             Some(engine) if !is_written && engine != directory.wanted.engine() => {
                 Err(other(&Identity::new(None, engine), path))
             }
-            None if !is_written && directory.keeps_files() => {
+            None if !is_written && keeps_files(directory.wanted.engine()) => {
                 fs.create_dir_all(path)?;
                 directory.wanted.write(fs, path)?;
                 Ok(directory)
@@ -65,20 +65,14 @@ impl<'a> StoreDirectory<'a> {
         }
     }
 
-    /// Returns whether the engine writes to its directory. `memory` only reads a checkpoint from
-    /// it.
-    fn keeps_files(&self) -> bool {
-        self.wanted.engine() != "memory"
-    }
-
     /// Called when the engine has locked the directory. Refuses a store that a wrapper has written,
     /// if there is no wrapper. Records the identity of a store that had none.
     pub(crate) fn confirm(&self, engine: &dyn KvEngine) -> Result<()> {
-        if !self.keeps_files() {
-            return Ok(());
-        }
         if !self.is_written && self.wanted.wrapper().is_none() {
             self.refuse_versions(engine)?;
+        }
+        if !keeps_files(self.wanted.engine()) {
+            return Ok(());
         }
         // Another process may have recorded another identity before this one had the lock.
         if Identity::read(&*self.host.fs, self.path)?.as_ref() == Some(&self.wanted) {
@@ -105,8 +99,18 @@ impl<'a> StoreDirectory<'a> {
     }
 }
 
+/// Returns whether an engine writes to its directory. `memory` only reads a checkpoint from it.
+pub(crate) fn keeps_files(engine: &str) -> bool {
+    engine != "memory"
+}
+
+/// Returns the error for a directory that should hold a store, and has none.
+pub(crate) fn no_store(path: &str) -> Error {
+    Error::new(ErrorKind::NotFound, "open", "there is no store or checkpoint here").with_file(path)
+}
+
 /// Returns the engine whose files are in a directory.
-fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
+pub(crate) fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
     let entries = match host.fs.list(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         entries => entries?,

@@ -9,19 +9,26 @@
 //!
 //! A directory belongs to the engine and the wrapper that it was first opened with. Others refuse
 //! it.
+//!
+//! With `?read_only=true`, several processes can open a store or a checkpoint, and none changes a
+//! byte of it. [`convert`], [`restore`] and [`copy`] move data to another engine.
 
 #![forbid(unsafe_code)]
 
+mod convert;
 mod directory;
+mod read_only;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use ferrokit_engine::{DataLimit, EngineUrl, Error, KvEngine, Limited, Result};
+use ferrokit_engine::{DataLimit, EngineUrl, Error, KvEngine, Limited, Op, Result, Sequence};
 use ferrokit_storage::Host;
 use ferrokit_storage::identity::Identity;
 
+pub use convert::{Converted, Phase, Progress, Restored, convert, copy, restore};
 use directory::StoreDirectory;
+use read_only::{ReadOnlyOptions, Reader};
 
 /// An engine, or a wrapper around engines, that can be opened by URL.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +55,44 @@ enum Open {
 type OpenEngine = Box<dyn FnOnce(&Host) -> Result<Arc<dyn KvEngine>>>;
 
 /// Wraps an engine.
-type Wrap = Box<dyn FnOnce(Arc<dyn KvEngine>) -> Result<Arc<dyn KvEngine>>>;
+type Wrap = Box<dyn FnOnce(Arc<dyn KvEngine>) -> Result<Arc<dyn Wrapper>>>;
+
+/// An engine around another one, which gives its commits timestamps.
+trait Wrapper: KvEngine {
+    fn last_timestamp(&self) -> Sequence;
+
+    /// Makes all later commits have higher timestamps, also after a restart.
+    fn advance_to(&self, timestamp: Sequence) -> Op<'_, ()>;
+}
+
+#[cfg(feature = "mvcc")]
+impl Wrapper for ferrokit_mvcc::Mvcc {
+    fn last_timestamp(&self) -> Sequence {
+        Self::last_timestamp(self)
+    }
+
+    fn advance_to(&self, timestamp: Sequence) -> Op<'_, ()> {
+        Op::pending(Self::advance_to(self, timestamp))
+    }
+}
+
+/// An open store.
+struct Opened {
+    /// The outermost layer.
+    engine: Arc<dyn KvEngine>,
+    wrapper: Option<Arc<dyn Wrapper>>,
+    directory: String,
+}
+
+impl Opened {
+    /// Makes new versionstamps sort after those that the entries of `source` may contain.
+    fn continue_timestamps_of(&self, host: &Host, source: &Self) -> Result<()> {
+        match (&self.wrapper, &source.wrapper) {
+            (Some(new), Some(old)) => host.wait(new.advance_to(old.last_timestamp())),
+            _ => Ok(()),
+        }
+    }
+}
 
 const ENGINES: &[EngineInfo] = &[
     #[cfg(feature = "dash")]
@@ -131,11 +175,25 @@ pub fn engines() -> impl Iterator<Item = &'static EngineInfo> {
 /// # Errors
 /// `InvalidArgument` for an invalid URL, an engine that is not compiled in (the error lists the
 /// others), an unknown option, the directory of another engine or wrapper, and an ambiguous path;
-/// the engine's errors.
+/// `Corruption` for the directory of an unfinished [conversion](convert); `NotFound` if there is no
+/// store to open read-only; the engine's errors.
 pub fn open(host: &Host, url: &str) -> Result<Arc<dyn KvEngine>> {
+    open_parsed(host, &parse_url(host, url)?)
+}
+
+/// Parses a URL as [`open`] does.
+///
+/// # Errors
+/// `InvalidArgument` for an invalid URL, and for an ambiguous path.
+pub fn parse_url(host: &Host, url: &str) -> Result<EngineUrl> {
     let parsed = EngineUrl::parse(url)?;
     refuse_misread_path(host, url, &parsed)?;
-    open_parsed(host, &parsed)
+    Ok(parsed)
+}
+
+/// Returns whether an engine was opened with `read_only=true`.
+pub fn is_read_only(engine: &dyn KvEngine) -> bool {
+    engine.stats().get(read_only::STAT_NAME).is_some()
 }
 
 /// Opens the engine that a URL without a path names, such as `lsm:` or `lsm:?memory=1GiB`, in a
@@ -158,11 +216,18 @@ pub fn open_at(host: &Host, url: &str, path: impl AsRef<Path>) -> Result<Arc<dyn
 /// # Errors
 /// Those of [`open`].
 pub fn open_parsed(host: &Host, url: &EngineUrl) -> Result<Arc<dyn KvEngine>> {
+    open_layers(host, url, None).map(|opened| opened.engine)
+}
+
+/// Opens a store. With `read_only` it is read-only even if the URL does not say so.
+fn open_layers(host: &Host, url: &EngineUrl, read_only: Option<ReadOnlyOptions>) -> Result<Opened> {
     let mut url = url.clone();
     if !url.path().is_empty() {
         let path = host.fs.absolute(url.path())?;
         url = url.with_path(path)?;
     }
+    let read_only = ReadOnlyOptions::from_url(&url)?.or(read_only);
+    let host = &read_only.map_or_else(|| host.clone(), |_| read_only::with_forward_clock(host));
     let prepare_engine = match find(url.engine(), "engine")?.open {
         Open::Engine(prepare) => prepare,
         Open::Wrapper(_) => return Err(unknown("engine", url.engine())),
@@ -176,35 +241,42 @@ pub fn open_parsed(host: &Host, url: &EngineUrl) -> Result<Arc<dyn KvEngine>> {
             Open::Engine(_) => return Err(unknown("wrapper", name)),
         },
     };
-    let limit = DataLimit::from_url(&url)?;
+    // A limit concerns only writes.
+    let limit = DataLimit::from_url(&url)?.filter(|_| read_only.is_none());
     // Check the whole URL before anything is written.
     let open_engine = prepare_engine(&url)?;
+    let reader = read_only.map(|options| Reader::lock(host, url.path(), options)).transpose()?;
+    let engine_host = reader.as_ref().map_or(host, |reader| &reader.host).clone();
     let identity = Identity::new(url.wrapper(), url.engine());
     let directory = match url.path() {
         "" => None,
-        path => Some(StoreDirectory::check(host, path, identity)?),
-    };
-    let engine = open_engine(host)?;
-    let opened = Arc::clone(&engine);
-    let wrapped = match wrap {
-        Some(wrap) => wrap(engine),
-        None => Ok(engine),
-    };
-    let confirmed = wrapped.and_then(|wrapped| {
-        directory.map_or(Ok(()), |directory| directory.confirm(&*opened))?;
-        match limit {
-            Some(limit) => {
-                Ok(host.wait(Limited::new(wrapped, limit, &host.env))? as Arc<dyn KvEngine>)
+        path => {
+            convert::refuse_unfinished(host, path)?;
+            if reader.is_some() && directory::holder(host, path)?.is_none() {
+                return Err(directory::no_store(path));
             }
-            None => Ok(wrapped),
+            Some(StoreDirectory::check(&engine_host, path, identity)?)
         }
+    };
+    let inner = open_engine(&engine_host)?;
+    let inner = match reader {
+        Some(reader) => reader.wrap(inner),
+        None => inner,
+    };
+    let opened = wrap.map(|wrap| wrap(Arc::clone(&inner))).transpose().and_then(|wrapper| {
+        directory.map_or(Ok(()), |directory| directory.confirm(&*inner))?;
+        let mut engine = wrapper.clone().map_or_else(|| Arc::clone(&inner), |it| it as _);
+        if let Some(limit) = limit {
+            engine = host.wait(Limited::new(engine, limit, &host.env))?;
+        }
+        Ok(Opened { engine, wrapper, directory: url.path().to_owned() })
     });
-    if confirmed.is_err()
-        && let Err(error) = host.wait(opened.close())
+    if opened.is_err()
+        && let Err(error) = host.wait(inner.close())
     {
         tracing::warn!(%error, "an engine that was opened in vain could not be closed");
     }
-    confirmed
+    opened
 }
 
 /// Refuses a path that was passed as a URL without escapes, if it exists and the URL means another

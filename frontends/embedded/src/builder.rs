@@ -8,6 +8,7 @@ use ferrokit_engine::eviction::EvictionPolicy;
 use ferrokit_engine::{
     DataLimit, Durability, EngineUrl, Env, Error as EngineError, KvEngine, block_on,
 };
+use ferrokit_engines::Restored;
 use ferrokit_mvcc::{Mvcc, MvccOptions, ViewOptions};
 use ferrokit_redis::Store;
 use ferrokit_redis::optimistic::TIMESTAMP_COUNTER;
@@ -53,6 +54,7 @@ pub struct Builder {
     string_bytes_max: Option<usize>,
     directory: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
+    is_read_only: bool,
     retry_policy: RetryPolicy,
     mvcc: MvccOptions,
     views: ViewOptions,
@@ -104,6 +106,7 @@ impl Builder {
             string_bytes_max: None,
             directory: None,
             checkpoint: None,
+            is_read_only: false,
             retry_policy: RetryPolicy::default(),
             mvcc: MvccOptions { max_views: VIEWS_MAX, ..MvccOptions::default() },
             views: ViewOptions::default(),
@@ -174,9 +177,24 @@ impl Builder {
         self
     }
 
+    /// Opens an existing store or [checkpoint](Ferrokit::checkpoint) only to read it, as
+    /// `?read_only=true` in the URL does. No byte of it changes, even if it was not closed cleanly,
+    /// so it may lie on a write-protected medium.
+    ///
+    /// Writes fail with `Unsupported`. Any number of readers may have a store open, but none while
+    /// a writer has: the later one gets `Locked`.
+    pub fn read_only(mut self) -> Self {
+        self.is_read_only = true;
+        self
+    }
+
     /// Fills the engine's directory, which must be absent or empty, from a
-    /// [checkpoint](Ferrokit::checkpoint) before the engine is opened. The checkpoint is not
-    /// changed.
+    /// [checkpoint](Ferrokit::checkpoint) or a closed store before the engine is opened. The source
+    /// is not changed. If it needs options to be opened, give its URL instead of its path.
+    ///
+    /// The source may be of another engine. Its entries are then converted and verified, and the
+    /// new engine may also be one without a directory. If the opening fails, for example because a
+    /// key is too long for the new engine, nothing is left behind.
     pub fn restore_from(mut self, checkpoint: impl AsRef<Path>) -> Self {
         self.checkpoint = Some(checkpoint.as_ref().to_owned());
         self
@@ -197,12 +215,13 @@ impl Builder {
     ///   [collections](crate::collections#space). The limit of an engine that is already open
     ///   counts as evicting.
     /// - `Unsupported` for a durability that the engine lacks.
-    /// - `Locked` if the directory is already open.
+    /// - `Locked` if the directory is already open, unless only readers have it and this is one.
+    /// - `NotFound` if there is no store to restore from, or to open read-only.
     /// - The engine's errors.
     pub async fn open(self) -> Result<Ferrokit> {
         let is_stepped = self.host.as_ref().is_some_and(|host| host.background.is_stepped());
         if matches!(self.engine, Engine::Opened(_)) {
-            return self.assemble()?.check().await;
+            return self.assemble(&mut None)?.check().await;
         }
         if is_stepped {
             return self.open_blocking();
@@ -223,21 +242,26 @@ impl Builder {
     /// # Errors
     /// As [`open`](Self::open).
     pub fn open_blocking(self) -> Result<Ferrokit> {
-        let unchecked = self.assemble()?;
-        match unchecked.host.clone() {
-            Some(host) => host.wait(unchecked.check()),
-            None => block_on(unchecked.check()),
+        let mut restored = None;
+        let opened = self.assemble(&mut restored).and_then(|it| match it.host.clone() {
+            Some(host) => host.wait(it.check()),
+            None => block_on(it.check()),
+        });
+        if let (Err(_), Some((restored, host))) = (&opened, restored) {
+            restored.discard(&host);
         }
+        opened
     }
 
-    fn assemble(mut self) -> Result<Unchecked> {
+    /// A store that is restored on the way is put into `restored`, so that a refusal can remove it.
+    fn assemble(mut self, restored: &mut Option<(Restored, Host)>) -> Result<Unchecked> {
         self.mvcc.check()?;
         let (engine, env, host, may_evict) = match self.engine {
             Engine::Opened(engine) => {
                 let has_files = self.directory.is_some() || self.checkpoint.is_some();
-                if self.io.is_some() || self.host.is_some() || has_files {
-                    let message = "the engine is open already: I/O backend, host, directory and \
-                                   checkpoint are for URLs";
+                if self.io.is_some() || self.host.is_some() || has_files || self.is_read_only {
+                    let message = "the engine is open already: I/O backend, host, directory, \
+                                   checkpoint and read_only are for URLs";
                     return Err(EngineError::invalid("open", message).into());
                 }
                 let is_limited = engine.stats().get("data_limit_bytes").is_some();
@@ -256,24 +280,14 @@ impl Builder {
                     (None, io) => Host::system(io.unwrap_or_default())?,
                 };
                 host.env = self.env.unwrap_or(host.env);
-                let mut parsed = EngineUrl::parse(&url)?;
-                if let Some(directory) = &self.directory {
-                    if !parsed.path().is_empty() {
-                        let named = parsed.path();
-                        let message =
-                            format!("a directory is given, and the URL names \"{named}\"");
-                        return Err(EngineError::invalid("open", message).into());
+                let parsed = full_url(&host, &url, self.directory.as_deref(), self.is_read_only)?;
+                let engine = match self.checkpoint.as_deref().map(backup::text).transpose()? {
+                    Some(from) => {
+                        let new = ferrokit_engines::restore(&host, from, &parsed)?;
+                        Arc::clone(restored.insert((new, host.clone())).0.engine())
                     }
-                    parsed = parsed.with_path(directory)?;
-                }
-                backup::prepare(&host, parsed.path(), self.checkpoint.as_deref())?;
-                let engine = match self.directory {
-                    Some(_) => ferrokit_engines::open_parsed(&host, &parsed)?,
-                    // This also refuses a path that was probably not meant to be a URL.
-                    None => ferrokit_engines::open(&host, &url)?,
+                    None => ferrokit_engines::open_parsed(&host, &parsed)?,
                 };
-                // Opening has taken the options out of the parsed URL.
-                let parsed = EngineUrl::parse(&url)?;
                 // The limits of `mvcc+` also hold for the transactions of this store.
                 (self.mvcc, self.views) =
                     (self.mvcc.with_url(&parsed)?, self.views.with_url(&parsed)?);
@@ -299,6 +313,27 @@ impl Builder {
     }
 }
 
+/// Returns the URL with the builder's directory and read-only option.
+fn full_url(
+    host: &Host,
+    url: &str,
+    directory: Option<&Path>,
+    is_read_only: bool,
+) -> Result<EngineUrl> {
+    let mut parsed = ferrokit_engines::parse_url(host, url)?;
+    if is_read_only && parsed.clone().take_bool("read_only")? != Some(true) {
+        // Parsing refuses a URL that says `read_only=false`, because it has the option twice then.
+        let separator = if url.contains('?') { '&' } else { '?' };
+        parsed = EngineUrl::parse(&format!("{url}{separator}read_only=true"))?;
+    }
+    let Some(directory) = directory else { return Ok(parsed) };
+    if !parsed.path().is_empty() {
+        let message = format!("a directory is given, and the URL names \"{}\"", parsed.path());
+        return Err(EngineError::invalid("open", message).into());
+    }
+    Ok(parsed.with_path(directory)?)
+}
+
 /// A store whose pages have not been looked at, and to which nothing has been written yet.
 struct Unchecked {
     store: Store,
@@ -313,7 +348,9 @@ struct Unchecked {
 impl Unchecked {
     async fn check(self) -> Result<Ferrokit> {
         let engine = &**self.store.engine();
+        let is_read_only = ferrokit_engines::is_read_only(engine);
         if self.may_evict
+            && !is_read_only
             && let Err(error) = pages::check_evictable(engine).await
         {
             if self.host.is_some() {
@@ -329,7 +366,10 @@ impl Unchecked {
             None => Arc::new(ThreadBackground::new(self.store.env())),
         };
         let kv = Ferrokit::over(self.store, self.mvcc, self.retry_policy, self.age_max, background);
-        if may_have_pages {
+        if is_read_only {
+            // It could delete nothing. Once stopped, it does not start again.
+            kv.shared.upkeep.stop();
+        } else if may_have_pages {
             kv.shared.upkeep.start();
         }
         Ok(kv)

@@ -1,5 +1,9 @@
 //! Checkpoints, and stores restored from them.
 
+mod conversion;
+mod read_only;
+mod sample;
+
 use ferrokit::{Builder, EngineErrorKind, ErrorKind, Ferrokit, Result};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Fs, Host, OpenMode};

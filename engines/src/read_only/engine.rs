@@ -1,0 +1,299 @@
+//! [`ReadOnly`]: the engine contract over an engine that must not be written.
+
+#![deny(clippy::missing_trait_methods)]
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use ferrokit_engine::{
+    Bulk, Capabilities, Changes, Checkpoint, Clock, CommitTicket, Durability, EditBatch,
+    EditBatches, EditValue, Entry, Error, Ingest, Inventory, KeyRange, KeyspaceId, KeyspaceLen,
+    KvEngine, KvRead, Op, Ordered, Parts, ReadOptions, Seen, Snapshot, Snapshots, Span, Stats,
+    SweepCursor, Swept, Transactions, UnixMillis, Update, Usage, VisitCandidate, WriteBatch,
+    WriteOptions, Written,
+};
+use ferrokit_storage::DirLock;
+
+use super::STAT_NAME;
+use super::unexpired::{Unexpired, VisitKeyed};
+
+/// Passes reads on, and refuses writes. It has no checkpoints and no feed, because both need the
+/// engine's jobs.
+pub(super) struct ReadOnly {
+    engine: Arc<dyn KvEngine>,
+    reads: Unexpired,
+    capabilities: Capabilities,
+    lock: Mutex<Option<Box<dyn DirLock>>>,
+}
+
+impl ReadOnly {
+    pub(super) fn new(
+        engine: Arc<dyn KvEngine>,
+        clock: Arc<dyn Clock>,
+        lock: Box<dyn DirLock>,
+    ) -> Self {
+        let capabilities = Capabilities {
+            checkpoint: false,
+            changes: false,
+            transactions: None,
+            ..engine.capabilities().clone()
+        };
+        let reads = Unexpired::new(Arc::clone(&engine) as _, clock);
+        Self { engine, reads, capabilities, lock: Mutex::new(Some(lock)) }
+    }
+
+    fn refuse<'a, T>(&self, operation: &'static str) -> Op<'a, T> {
+        let refusal = || Error::unsupported(operation, "the store is open read-only");
+        Op::err(self.reads.check_open(operation).err().unwrap_or_else(refusal))
+    }
+
+    fn if_open<'a, T>(
+        &self,
+        operation: &'static str,
+        run: impl FnOnce() -> Op<'a, T>,
+    ) -> Op<'a, T> {
+        self.reads.check_open(operation).map_or_else(Op::err, |()| run())
+    }
+}
+
+impl KvRead for ReadOnly {
+    fn get_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        self.reads.get_with(keyspace, key, options, visit)
+    }
+
+    fn get_many_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        keys: &'a [&'a [u8]],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        self.reads.get_many_with(keyspace, keys, options, visit)
+    }
+
+    fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
+        self.reads.prefetch(keyspace, keys)
+    }
+
+    fn sweep<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut VisitKeyed<'a>,
+    ) -> Op<'a, Swept> {
+        self.reads.sweep(keyspace, cursor, budget, options, visit)
+    }
+
+    fn as_ordered(&self) -> Option<&dyn Ordered> {
+        self.reads.as_ordered()
+    }
+}
+
+impl KvEngine for ReadOnly {
+    fn get_parts_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        spans: &'a [Span],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        let options = *options;
+        Op::start(async move {
+            let mut filter = self.reads.filter("get_parts")?;
+            let mut show = |parts: Parts<'_>| {
+                if filter.shows(parts.expire_at) {
+                    visit(parts);
+                }
+            };
+            let seen =
+                self.engine.get_parts_with(keyspace, key, spans, &options, &mut show).await?;
+            Ok(Seen { found: filter.shown, ..seen })
+        })
+    }
+
+    fn sweep_keys<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut VisitKeyed<'a>,
+    ) -> Op<'a, Swept> {
+        let options = *options;
+        Op::start(async move {
+            let mut filter = self.reads.filter("sweep")?;
+            let mut show = filter.keyed(visit);
+            let swept =
+                self.engine.sweep_keys(keyspace, cursor, budget, &options, &mut show).await?;
+            drop(show);
+            Ok(Swept { visited: filter.shown, ..swept })
+        })
+    }
+
+    fn put<'a>(
+        &'a self,
+        _: KeyspaceId,
+        _: &'a [u8],
+        _: &'a [u8],
+        _: Option<UnixMillis>,
+        _: &WriteOptions,
+    ) -> Op<'a, Written> {
+        self.refuse("put")
+    }
+
+    fn delete<'a>(&'a self, _: KeyspaceId, _: &'a [u8], _: &WriteOptions) -> Op<'a, Written> {
+        self.refuse("delete")
+    }
+
+    fn update<'a>(
+        &'a self,
+        _: KeyspaceId,
+        _: &'a [u8],
+        _: &WriteOptions,
+        _: &'a mut (dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Send + 'a),
+    ) -> Op<'a, Written> {
+        self.refuse("update")
+    }
+
+    fn edit<'a>(
+        &'a self,
+        _: KeyspaceId,
+        _: &'a [u8],
+        _: &'a [Span],
+        _: &WriteOptions,
+        _: &'a mut EditValue<'a>,
+    ) -> Op<'a, Written> {
+        self.refuse("edit")
+    }
+
+    fn write<'a>(&'a self, _: &'a WriteBatch, _: &WriteOptions) -> Op<'a, Written> {
+        self.refuse("write")
+    }
+
+    fn committed(&self, ticket: CommitTicket) -> Op<'_, ()> {
+        self.engine.committed(ticket)
+    }
+
+    fn sync(&self, level: Durability) -> Op<'_, ()> {
+        self.if_open("sync", || self.capabilities.check_durability("sync", level).into())
+    }
+
+    fn clear_keyspace(&self, _: KeyspaceId, _: &WriteOptions) -> Op<'_, Written> {
+        self.refuse("clear_keyspace")
+    }
+
+    fn swap_keyspaces(&self, _: KeyspaceId, _: KeyspaceId, _: &WriteOptions) -> Op<'_, Written> {
+        self.refuse("swap_keyspaces")
+    }
+
+    fn keyspace_len(&self, keyspace: KeyspaceId) -> Op<'_, KeyspaceLen> {
+        self.if_open("keyspace_len", || self.engine.keyspace_len(keyspace))
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        &self.capabilities
+    }
+
+    fn stats(&self) -> Stats {
+        let mut stats = self.engine.stats();
+        stats.push(STAT_NAME, 1);
+        stats
+    }
+
+    /// The inner engine is only dropped. It has nothing to save, and would wait for its jobs.
+    fn close(&self) -> Op<'_, ()> {
+        self.reads.close();
+        *self.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        Op::ok(())
+    }
+
+    fn as_bulk(&self) -> Option<&dyn Bulk> {
+        self.engine.as_bulk().map(|_| self as _)
+    }
+
+    fn as_snapshots(&self) -> Option<&dyn Snapshots> {
+        self.engine.as_snapshots().map(|_| self as _)
+    }
+
+    fn as_checkpoint(&self) -> Option<&dyn Checkpoint> {
+        None
+    }
+
+    fn as_changes(&self) -> Option<&dyn Changes> {
+        None
+    }
+
+    fn as_transactions(&self) -> Option<&dyn Transactions> {
+        None
+    }
+
+    fn as_edit_batches(&self) -> Option<&dyn EditBatches> {
+        self.engine.as_edit_batches().map(|_| self as _)
+    }
+
+    fn as_inventory(&self) -> Option<&dyn Inventory> {
+        self.engine.as_inventory().map(|_| self as _)
+    }
+}
+
+impl Snapshots for ReadOnly {
+    fn snapshot(&self) -> Op<'_, Arc<dyn Snapshot>> {
+        let Some(snapshots) = self.engine.as_snapshots() else { return missing("snapshot") };
+        self.if_open("snapshot", || snapshots.snapshot())
+            .map(|snapshot| Arc::new(self.reads.of_snapshot(snapshot)) as _)
+    }
+}
+
+impl Bulk for ReadOnly {
+    fn delete_range<'a>(
+        &'a self,
+        _: KeyspaceId,
+        _: &'a KeyRange,
+        _: &WriteOptions,
+    ) -> Op<'a, Written> {
+        self.refuse("delete_range")
+    }
+
+    fn ingest(&self, _: KeyspaceId) -> Op<'_, Box<dyn Ingest>> {
+        self.refuse("ingest")
+    }
+}
+
+impl EditBatches for ReadOnly {
+    fn write_edits<'a>(&'a self, _: &'a EditBatch, _: &WriteOptions) -> Op<'a, Written> {
+        self.refuse("write_edits")
+    }
+}
+
+impl Inventory for ReadOnly {
+    fn count(&self) -> Op<'_, bool> {
+        let Some(inventory) = self.engine.as_inventory() else { return missing("count") };
+        self.if_open("count", || inventory.count())
+    }
+
+    fn usage(&self) -> Usage {
+        self.engine.as_inventory().map(Inventory::usage).unwrap_or_default()
+    }
+
+    fn walk<'a>(
+        &'a self,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        visit: &'a mut VisitCandidate<'a>,
+    ) -> Op<'a, Option<SweepCursor>> {
+        let Some(inventory) = self.engine.as_inventory() else { return missing("walk") };
+        self.if_open("walk", || inventory.walk(cursor, budget, visit))
+    }
+}
+
+fn missing<'a, T>(operation: &'static str) -> Op<'a, T> {
+    Op::err(Error::unsupported(operation, "the engine lacks it"))
+}

@@ -1,0 +1,190 @@
+//! [`Unexpired`]: the reads of an engine whose clock is stopped, without the expired entries.
+
+#![deny(clippy::missing_trait_methods)]
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ferrokit_engine::{
+    Clock, Direction, Entry, Error, ErrorKind, KeyRange, KeyspaceId, KvRead, Op, Ordered,
+    ReadOptions, Result, ScanLimits, Scanned, Seen, Sequence, Snapshot, SweepCursor, Swept,
+    UnixMillis,
+};
+
+pub(super) type VisitKeyed<'a> = dyn FnMut(&[u8], Entry<'_>) + Send + 'a;
+
+/// Reads an engine or one of its snapshots.
+pub(super) struct Unexpired {
+    source: Arc<dyn KvRead>,
+    shared: Arc<Shared>,
+    /// The time and the sequence of a snapshot.
+    snapshot: Option<(UnixMillis, Option<Sequence>)>,
+}
+
+/// What an engine shares with its snapshots.
+struct Shared {
+    clock: Arc<dyn Clock>,
+    is_closed: AtomicBool,
+}
+
+impl Unexpired {
+    pub(super) fn new(source: Arc<dyn KvRead>, clock: Arc<dyn Clock>) -> Self {
+        let shared = Shared { clock, is_closed: false.into() };
+        Self { source, shared: Arc::new(shared), snapshot: None }
+    }
+
+    /// Returns the reader of a snapshot that was just opened.
+    pub(super) fn of_snapshot(&self, source: Arc<dyn Snapshot>) -> Self {
+        let snapshot = Some((self.opened_at(), source.sequence()));
+        Self { source, shared: Arc::clone(&self.shared), snapshot }
+    }
+
+    pub(super) fn close(&self) {
+        self.shared.is_closed.store(true, Ordering::Release);
+    }
+
+    pub(super) fn check_open(&self, operation: &'static str) -> Result<()> {
+        match self.shared.is_closed.load(Ordering::Acquire) {
+            true => Err(Error::new(ErrorKind::Closed, operation, "")),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the filter for one read.
+    pub(super) fn filter(&self, operation: &'static str) -> Result<Filter<'_>> {
+        self.check_open(operation)?;
+        Ok(Filter { reader: self, now: None, shown: 0 })
+    }
+}
+
+/// Decides which entries a read shows, and counts them.
+pub(super) struct Filter<'a> {
+    reader: &'a Unexpired,
+    /// One time for all entries, so that those of a batch expire together.
+    now: Option<UnixMillis>,
+    pub(super) shown: usize,
+}
+
+impl Filter<'_> {
+    pub(super) fn shows(&mut self, expire_at: Option<UnixMillis>) -> bool {
+        let now = || self.reader.opened_at();
+        let shows = expire_at.is_none_or(|at| at > *self.now.get_or_insert_with(now));
+        self.shown += usize::from(shows);
+        shows
+    }
+
+    /// Returns a visitor that passes the unexpired entries on.
+    pub(super) fn keyed(
+        &mut self,
+        visit: &mut VisitKeyed<'_>,
+    ) -> impl FnMut(&[u8], Entry<'_>) + Send {
+        move |key, entry| {
+            if self.shows(entry.expire_at) {
+                visit(key, entry);
+            }
+        }
+    }
+}
+
+impl KvRead for Unexpired {
+    fn get_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        key: &'a [u8],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        let options = *options;
+        Op::start(async move {
+            let mut filter = self.filter("get")?;
+            let mut show = |entry: Entry<'_>| {
+                if filter.shows(entry.expire_at) {
+                    visit(entry);
+                }
+            };
+            let seen = self.source.get_with(keyspace, key, &options, &mut show).await?;
+            Ok(Seen { found: filter.shown, ..seen })
+        })
+    }
+
+    fn get_many_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        keys: &'a [&'a [u8]],
+        options: &ReadOptions,
+        visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
+    ) -> Op<'a, Seen> {
+        let options = *options;
+        Op::start(async move {
+            let mut filter = self.filter("get_many")?;
+            let mut show = |index: usize, entry: Entry<'_>| {
+                if filter.shows(entry.expire_at) {
+                    visit(index, entry);
+                }
+            };
+            let seen = self.source.get_many_with(keyspace, keys, &options, &mut show).await?;
+            Ok(Seen { found: filter.shown, ..seen })
+        })
+    }
+
+    fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
+        self.source.prefetch(keyspace, keys)
+    }
+
+    fn sweep<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        cursor: &'a SweepCursor,
+        budget: usize,
+        options: &ReadOptions,
+        visit: &'a mut VisitKeyed<'a>,
+    ) -> Op<'a, Swept> {
+        let options = *options;
+        Op::start(async move {
+            let mut filter = self.filter("sweep")?;
+            let mut show = filter.keyed(visit);
+            let swept = self.source.sweep(keyspace, cursor, budget, &options, &mut show).await?;
+            drop(show);
+            Ok(Swept { visited: filter.shown, ..swept })
+        })
+    }
+
+    fn as_ordered(&self) -> Option<&dyn Ordered> {
+        self.source.as_ordered().map(|_| self as _)
+    }
+}
+
+impl Ordered for Unexpired {
+    fn scan_with<'a>(
+        &'a self,
+        keyspace: KeyspaceId,
+        range: &'a KeyRange,
+        direction: Direction,
+        limits: ScanLimits,
+        options: &ReadOptions,
+        visit: &'a mut VisitKeyed<'a>,
+    ) -> Op<'a, Scanned> {
+        let options = *options;
+        Op::start(async move {
+            let unordered = || Error::unsupported("scan", "the engine does not order its keys");
+            let source = self.source.as_ordered().ok_or_else(unordered)?;
+            let mut filter = self.filter("scan")?;
+            let mut show = filter.keyed(visit);
+            let scanned =
+                source.scan_with(keyspace, range, direction, limits, &options, &mut show).await?;
+            drop(show);
+            Ok(Scanned { visited: filter.shown, ..scanned })
+        })
+    }
+}
+
+impl Snapshot for Unexpired {
+    fn sequence(&self) -> Option<Sequence> {
+        self.snapshot.and_then(|(_, sequence)| sequence)
+    }
+
+    /// The current time, unless this reads a snapshot.
+    fn opened_at(&self) -> UnixMillis {
+        self.snapshot.map_or_else(|| self.shared.clock.now(), |(opened_at, _)| opened_at)
+    }
+}

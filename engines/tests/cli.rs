@@ -1,0 +1,34 @@
+//! The program `ferrokit` on real files.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::process::Command;
+
+use ferrokit_engine::{KeyspaceId, KvEngineExt};
+use ferrokit_storage::{Host, IoBackend};
+
+fn convert(from: &str, to: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrokit"));
+    let output = command.args(["convert", from, to]).output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn the_program_converts_a_store_once() {
+    let host = Host::system(IoBackend::Threads).unwrap();
+    let base = format!("{}/ferrokit-cli-{}", std::env::temp_dir().display(), std::process::id());
+    let old = format!("{base}/old");
+    let new = format!("mvcc+lsm:{base}/new");
+    let engine = ferrokit_engines::open(&host, &format!("hybridlog:{old}")).unwrap();
+    host.wait(engine.set(KeyspaceId(2), b"user", b"ada")).unwrap();
+    let (status, said) = convert(&old, &new);
+    assert!(status == Some(2) && said.contains("is open in process"), "{said}");
+    host.wait(engine.close()).unwrap();
+    assert_eq!(convert(&old, &new), (Some(0), "copied and verified 1 entries, 7 B\n".to_owned()));
+    let (status, said) = convert(&old, &new);
+    assert!(status == Some(2) && said.contains("in use"), "{said}");
+    let engine = ferrokit_engines::open(&host, &new).unwrap();
+    assert_eq!(host.wait(engine.get(KeyspaceId(2), b"user")).unwrap().unwrap(), b"ada");
+    host.wait(engine.close()).unwrap();
+    host.fs.remove_dir_all(&base).unwrap();
+}
