@@ -34,6 +34,8 @@ use crate::store::{Name, Store};
 const PROBES: u64 = 512;
 /// The probes are checked when the record log has grown by one part in so many.
 const GROWTH_PARTS: u64 = 64;
+/// In a small store, that is at least so many pages.
+const GROWTH_PAGES_MIN: u64 = 4;
 /// They are also checked after so many records on disk were replaced unread.
 const UNREAD_PER_CHECK: u64 = 32;
 
@@ -246,7 +248,7 @@ impl Activity {
         let DiskStore { store, tiers, .. } = disk;
         let pages = store.log.tail_page().saturating_sub(store.log.begin_page());
         Self {
-            growth: store.log.tail_page() >> (pages / GROWTH_PARTS).max(1).ilog2(),
+            growth: store.log.tail_page() >> (pages / GROWTH_PARTS).max(GROWTH_PAGES_MIN).ilog2(),
             unread: tiers.garbage.unread.0.load(Ordering::Relaxed) / UNREAD_PER_CHECK,
             seconds: store.clock.now().0 / 1000,
         }
@@ -274,7 +276,16 @@ impl Probe {
 
     fn check(&mut self, store: &Store, tiers: &Tiers) -> Result<()> {
         let Some(live) = &mut self.live else { return Ok(()) };
-        if !store.run_in_job(tiers, "survey", |guard, answers| live.stays(store, guard, answers))? {
+        let stays = store.run_in_job(tiers, "survey", |guard, answers| {
+            match live.stays(store, guard, answers) {
+                // The job must not wait for a tier that may be down.
+                Err(Interrupt::Cold(_)) if tiers.segments.is_in_objects(self.page) => {
+                    live.seems_to_stay(store, guard)
+                }
+                stays => stays,
+            }
+        })?;
+        if !stays {
             self.garbage_percent = 100;
             self.live = None;
         }
@@ -310,6 +321,16 @@ impl LiveRecord {
         };
         self.witness = witness;
         Ok(newest == self.address)
+    }
+
+    /// Judges by the index alone: a newer record with the same tag is most likely of the same key.
+    fn seems_to_stay(&self, store: &Store, guard: &Guard<'_>) -> Attempt<bool> {
+        let name = store.name(self.physical, &self.key);
+        let table = store.table_for(&name, guard)?;
+        Ok(match store.find(table, &name, Access::Mover)? {
+            Lookup::Cold(cold) => cold.address == self.address || table.is_shared(name.hash),
+            Lookup::Absent(_) | Lookup::Found(_) => false,
+        })
     }
 
     /// Returns `None` if a chain begins in memory, where its records may change.
