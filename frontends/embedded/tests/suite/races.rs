@@ -223,3 +223,36 @@ fn optimistic_transactions_respect_commands_and_locks() {
         },
     );
 }
+
+/// A worker drops its first pop if that has to wait, for another thread or for the sync.
+#[test]
+fn no_job_is_lost_or_repeated_when_racing_pops_are_dropped() {
+    const JOBS: usize = 20;
+    race(
+        "dropped",
+        |kv| {
+            let durable = kv.with_durability(kv.capabilities().strongest_durability).unwrap();
+            let jobs = durable.list("jobs");
+            let done = kv.list("done");
+            for _ in 0..JOBS {
+                let job = block_on(kv.incr("next")).unwrap();
+                block_on(kv.list("jobs").push_back(job.to_string())).unwrap();
+                let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+                let polled = Box::pin(jobs.pop_front()).as_mut().poll(&mut cx);
+                let popped = match polled {
+                    std::task::Poll::Ready(popped) => popped,
+                    std::task::Poll::Pending => block_on(jobs.pop_front()),
+                };
+                block_on(done.push_many(ferrokit::End::Back, popped.unwrap())).unwrap();
+            }
+        },
+        |kv| {
+            let all =
+                ["jobs", "done"].map(|key| block_on(kv.list(key).range(..).to_vec()).unwrap());
+            let parse = |job: &ferrokit::Bytes| str::from_utf8(job).unwrap().parse().unwrap();
+            let mut numbers: Vec<usize> = all.iter().flatten().map(parse).collect();
+            numbers.sort_unstable();
+            assert_eq!(numbers, Vec::from_iter(1..=THREADS * JOBS));
+        },
+    );
+}
