@@ -1,5 +1,6 @@
 //! The conformance suite on the memory engine, and on the small engine that tests the suite.
 
+#[expect(dead_code, reason = "the faults are planted by `mutants`")]
 mod journal;
 
 use std::process::ExitCode;

@@ -156,7 +156,6 @@ fn an_estimate_is_never_zero_while_keys_exist() {
 }
 
 /// The keyspace grows and shrinks, so its list is dropped and learned while threads write.
-#[expect(clippy::disallowed_methods, reason = "real threads are the subject")]
 #[test]
 fn a_list_stays_true_under_racing_writers() {
     let (_machine, engine) = common::open(common::tiny(128));

@@ -4,7 +4,8 @@ use std::ops::{Bound, Range};
 use std::sync::PoisonError;
 
 use ferrokit_engine::{
-    Completion, Error, ErrorKind, KeyRange, KeyspaceId, Result, Sequence, WriteOptions, Written,
+    Completion, Direction, Error, ErrorKind, KeyRange, KeyspaceId, Result, Sequence, WriteOptions,
+    Written,
 };
 use smallvec::SmallVec;
 
@@ -123,7 +124,8 @@ impl MvccTransaction {
         });
         let in_range = |range: &Range<Name>| {
             let keys = keys_of(range);
-            let mut chains = versions.chains(range.start.keyspace, &keys);
+            let mut chains =
+                versions.chains(range.start.keyspace, &keys, Direction::Forward, since.start);
             let written = chains.find(|(_, chain)| chain.version(since.clone()).is_some());
             written.map(|(name, _)| name.clone())
         };

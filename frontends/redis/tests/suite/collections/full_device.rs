@@ -100,7 +100,7 @@ async fn remove(db: &mut Db<'_>, removal: usize, round: usize, elements: &[&[u8]
         3 => db.list_trim(b"list", 10, -1).await,
         4 => db.list_move((b"list", End::Front), (b"taken", End::Back)).await.map(drop),
         5 => db.hash_remove(b"hash", element).await.map(drop),
-        6 => db.set_move(b"set", b"done", &elements[round]).await.map(drop),
+        6 => db.set_move(b"set", b"done", elements[round]).await.map(drop),
         7 => db.set_remove(b"set", element).await.map(drop),
         8 => db.set_pop(b"set", round, &mut |_| {}).await.map(drop),
         9 => db.sorted_set_remove(b"sorted", element).await.map(drop),

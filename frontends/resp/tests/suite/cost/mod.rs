@@ -4,6 +4,8 @@
 //! only with what the complexity of the command in Redis names. Everything is counted, and nothing
 //! is timed.
 
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
 mod answers;
 mod ballast;
 mod connection;
