@@ -79,7 +79,7 @@ impl Collection<'_> {
         let options = store.logged(&self.db.write_options());
         let _latch = store.paging.exclude_readers(self.draft.header.id).await;
         let _under_way = store.stripes.write_batch([(self.db.keyspace, self.key)].into_iter());
-        let written = self.write_batch(&options).await?;
+        let written = shrinking(true, pin!(self.write_batch(&options))).await?;
         written.into_iter().for_each(|written| self.db.tally.join(written.ticket));
         self.db.suspect(self.replaced_id);
         Ok(())
