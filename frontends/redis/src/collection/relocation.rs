@@ -29,6 +29,7 @@ pub(super) const MEASURED_AFTER_PAGES: usize = 16;
 /// The size of the batches that are written ahead of the commit.
 const BATCH_BYTES: usize = 128 << 10;
 const BATCH_WRITES: usize = 512;
+const UNAWAITED_BYTES_MAX: usize = 1 << 20;
 /// No key of a page is longer.
 const PAGE_KEY_BYTES: usize = 13;
 
@@ -120,6 +121,7 @@ impl Collection<'_> {
             batches.add(&mut self.db, &number.key(id), bytes).await?;
         }
         batches.write(&mut self.db).await?;
+        batches.wait_for_log(&mut self.db).await?;
         self.draft.drop_pages();
         Ok(())
     }
@@ -176,6 +178,8 @@ impl Collection<'_> {
 #[derive(Default)]
 pub(super) struct Batches {
     batch: WriteBatch,
+    /// The bytes written since the last wait for the log.
+    unawaited_bytes: usize,
 }
 
 impl Batches {
@@ -206,8 +210,18 @@ impl Batches {
             note_work(self.batch.len());
             let options = db.store.logged(&db.write_options());
             db.tally.join(db.store.engine().write(&self.batch, &options).await?.ticket);
+            self.unawaited_bytes += self.batch.bytes();
             self.batch.clear();
         }
+        if self.unawaited_bytes >= UNAWAITED_BYTES_MAX {
+            self.wait_for_log(db).await?;
+        }
         Ok(())
+    }
+
+    /// No reply paces these writes, so they would fill the buffers of the engine's log.
+    async fn wait_for_log(&mut self, db: &mut Db<'_>) -> Result<()> {
+        self.unawaited_bytes = 0;
+        Ok(db.store.committed(db.tally.ticket).await?)
     }
 }
