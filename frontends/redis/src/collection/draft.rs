@@ -230,7 +230,8 @@ impl Draft {
 
     /// The memory of the pages, with an allowance for each one's edit and index.
     pub(super) fn held_bytes(&self) -> usize {
-        self.buffers.iter().map(|page| page.bytes.capacity() + 2 * size_of::<Buffer>()).sum()
+        let pages = &self.buffers[..self.numbers.len()];
+        pages.iter().map(|page| page.bytes.capacity() + 2 * size_of::<Buffer>()).sum()
     }
 
     /// Drops all pages with their changes. Earlier [places](Place) become invalid.

@@ -41,6 +41,12 @@ pub(super) struct Resize {
 }
 
 impl Collection<'_> {
+    /// Keeps a command that adds and trims from counting as a removal. Otherwise a producer would
+    /// use up the reserve that its consumers need.
+    pub(crate) fn note_addition(&mut self) {
+        self.has_added = true;
+    }
+
     #[inline]
     pub(super) fn resize(&self) -> Resize {
         let before = self.draft.size_before;
@@ -49,7 +55,8 @@ impl Collection<'_> {
         let bytes = after.bytes.wrapping_sub(before.bytes);
         // A consumer has to read and acknowledge entries before it can remove them.
         let is_delivery = self.kind == Type::Stream && self.exists && elements == 0 && bytes <= 0;
-        Resize { change: Size { elements, bytes }, is_removal: elements < 0 || is_delivery }
+        let is_removal = !self.has_added && (elements < 0 || is_delivery);
+        Resize { change: Size { elements, bytes }, is_removal }
     }
 }
 

@@ -77,6 +77,8 @@ pub(crate) struct Collection<'c> {
     has_detached_now: bool,
     /// Whether the id names a [copy](relocation) of the pages, which only this command knows.
     is_relocated: bool,
+    /// Whether the command has added an element, whatever else it has removed.
+    has_added: bool,
     /// The number of pages at which the draft's memory is measured next.
     measured_at_pages: usize,
     /// Keeps writers from changing the pages while a reader outside a transaction uses them.
@@ -204,6 +206,7 @@ impl<'c> Collection<'c> {
             allocations: 0,
             has_detached_now: false,
             is_relocated: false,
+            has_added: false,
             measured_at_pages: relocation::MEASURED_AFTER_PAGES,
             latch: None,
             claim: None,

@@ -9,7 +9,7 @@
 
 use std::cmp::Reverse;
 
-use ferrokit_engine::{Entry, WriteBatch};
+use ferrokit_engine::{Entry, ErrorKind, WriteBatch};
 
 use super::Collection;
 use super::draft::Change;
@@ -17,7 +17,7 @@ use super::header::{CollectionId, HEADER_BYTES_MAX};
 use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
 use crate::db::Db;
 use crate::pace::note_work;
-use crate::refusal::Result;
+use crate::refusal::{Refusal, Result};
 
 /// Any command may hold this many bytes of pages, if a batch can.
 const HELD_BYTES_MIN: usize = 2 << 20;
@@ -60,8 +60,16 @@ impl Collection<'_> {
             false => self.draft.header.paged_bytes() / COPY_FACTOR_MAX,
         };
         let limit = worth_copying.clamp(HELD_BYTES_MIN, HELD_BYTES_MAX).min(batch_bytes / 2);
-        if self.draft.held_bytes() > limit && self.may_relocate() {
-            self.flush_pages().await?;
+        let held_bytes = self.draft.held_bytes();
+        if held_bytes > limit && self.may_relocate() {
+            match self.flush_pages().await {
+                // A full device has no room for a copy, but accepts a removal of one batch.
+                Err(Refusal::Engine(error))
+                    if error.kind() == ErrorKind::OutOfSpace
+                        && !self.is_relocated
+                        && held_bytes <= HELD_BYTES_MAX.min(batch_bytes / 2) => {}
+                flushed => flushed?,
+            }
         }
         let pages = self.draft.page_count();
         self.measured_at_pages = pages + MEASURED_AFTER_PAGES.max(pages / 8);

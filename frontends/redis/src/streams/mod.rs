@@ -79,6 +79,7 @@ impl Db<'_> {
         let mut state = State::of(&stream)?;
         let id = options.id.after(state.last_id, stream.now().0)?;
         entries::append(&mut stream, &mut state, id, fields).await?;
+        stream.note_addition();
         notify(&mut stream, "xadd");
         if let Some(trim) = options.trim {
             trim.apply(&mut stream, &mut state).await?;

@@ -152,3 +152,29 @@ fn an_engine_at_its_data_limit_accepts_a_removal_in_a_transaction() {
     let pop = async |db: &mut Db<'_>| db.list_pop_first(&[b"none", b"queue"], End::Front, 1).await;
     assert!(case.run(pop).unwrap().is_some());
 }
+
+#[test]
+fn a_large_trim_frees_a_full_device() {
+    for url in urls() {
+        let case = Case::open(&url, SimMachine::new(4));
+        case.fill_device();
+        case.run(async |db| db.list_trim(b"queue", -50, -1).await).expect(&url);
+        for _ in 0..10 {
+            case.reclaim().expect(&url);
+            case.rest();
+        }
+        case.push_jobs().expect(&url);
+    }
+}
+
+#[test]
+fn a_capped_producer_leaves_the_reserve_to_the_consumers() {
+    let case = Case::open(HYBRIDLOG, SimMachine::new(5));
+    let trim = Some(Trim::Exact(Threshold::MaxLen(5)));
+    let options = AddOptions { trim, ..AddOptions::default() };
+    let add = async |db: &mut Db<'_>| db.stream_add(b"capped", &[(b"f", b"v")], options).await;
+    (0..10).for_each(|_| _ = case.run(add).unwrap());
+    case.fill_device();
+    assert!((0..10_000).any(|_| case.run(add).is_err()));
+    case.run(async |db| db.list_pop(b"queue", End::Front, 1, &mut |_| {}).await).unwrap();
+}
