@@ -47,10 +47,12 @@ pub(super) fn check(
     let mut check = LogCheck { segments: count, first, end: first, ..LogCheck::default() };
     // How far the `log-` segments were synced, according to their `next-` successors.
     let mut synced_through = 0;
+    let mut successors = Vec::new();
     for start in &found.successors {
         let file = store.fs.open(&store.successor_path(*start), OpenMode::Read)?;
-        // A successor whose header never reached the device proves nothing.
+        // A successor whose header never reached the device is no part of the log, as in recovery.
         if let Ok(next) = read_header(&store, file, *start)? {
+            successors.push(*start);
             synced_through = synced_through.max(Proof::of(&next)?.synced_through.min(*start));
         }
     }
@@ -68,7 +70,7 @@ pub(super) fn check(
         0 => *start <= from.0,
         _ => *start == check.end.0 || (*start > check.end.0 && synced_through > check.end.0),
     };
-    if let Some(start) = found.successors.into_iter().rfind(joins_on) {
+    if let Some(start) = successors.into_iter().rfind(joins_on) {
         if count == 0 {
             (check.first, check.end) = (LogPosition(start), LogPosition(start));
         }
@@ -183,6 +185,27 @@ mod tests {
         }
         let (check, records) = read(&machine.crash(CrashMode::ProcessKill));
         assert_eq!((records.len(), check.end, check.segments), (2, log.end(), 2), "{check:?}");
+    }
+
+    #[test]
+    fn a_successor_whose_header_never_reached_the_device_is_no_damage() {
+        let machine = SimMachine::new(9);
+        let host = machine.host();
+        let config = LogConfig { segment_bytes: 4096, ..LogConfig::default() };
+        let log = Log::open(&host, "log", config, LogPosition(0), &mut |_, _| Ok(())).unwrap();
+        log.append(&[&[1; 3000]], Durability::Os).unwrap();
+        let ticket = log.append(&[&[2; 3000]], Durability::Os).unwrap().ticket(Durability::Os);
+        while !log.is_committed(ticket).unwrap() {
+            assert!(machine.background().step());
+        }
+        let machine = machine.crash(CrashMode::ProcessKill);
+        let names = machine.fs().list("log").unwrap();
+        let next = names.iter().find(|entry| entry.name.starts_with("next-")).unwrap();
+        let file = machine.fs().open(&format!("log/{}", next.name), OpenMode::ReadWrite).unwrap();
+        file.write_at(0, vec![0; SEGMENT_HEADER_BYTES]).wait().unwrap();
+        let (check, records) = read(&machine);
+        assert!(check.damage.is_empty(), "{check:?}");
+        assert_eq!(records.len(), 1);
     }
 
     #[test]
