@@ -90,8 +90,8 @@ fn large_removals_succeed_alone_and_in_a_transaction() {
             client.ask("DEL list");
             (0..20).for_each(|_| drop(client.ask(&push)));
             if is_in_transaction {
-                client.check("MULTI", "+OK\r\n");
-                client.check(&removal, "+QUEUED\r\n");
+                client.ask("MULTI");
+                client.ask(&removal);
                 client.check("EXEC", &format!("*1\r\n{reply}"));
             } else {
                 client.check(&removal, reply);

@@ -34,6 +34,13 @@ impl Case {
         }
     }
 
+    fn free_removed_pages(&self) {
+        for _ in 0..10 {
+            self.reclaim().unwrap();
+            self.rest();
+        }
+    }
+
     /// Fills the device with a queue, and returns the queue's length.
     fn fill_device(&self) -> usize {
         self.machine.set_capacity_bytes(self.machine.used_bytes() + (2 << 20));
@@ -61,7 +68,7 @@ fn a_queue_that_has_filled_the_device_can_be_drained() {
             };
             assert_eq!(case.run(pop).unwrap(), Some(JOBS_AT_ONCE), "{url}");
         }
-        case.rest();
+        case.free_removed_pages();
         case.push_jobs().expect(&url);
     }
 }
@@ -159,10 +166,7 @@ fn a_large_trim_frees_a_full_device() {
         let case = Case::open(&url, SimMachine::new(4));
         case.fill_device();
         case.run(async |db| db.list_trim(b"queue", -50, -1).await).expect(&url);
-        for _ in 0..10 {
-            case.reclaim().expect(&url);
-            case.rest();
-        }
+        case.free_removed_pages();
         case.push_jobs().expect(&url);
     }
 }

@@ -80,7 +80,8 @@ fn bitpos_finds_a_bit_on_either_side_of_each_attempt() {
             client.ask(&format!("SETBIT {key} {bit} 0"));
         }
     }
-    client.ask("BITOP NOT ones plain\nCONFIG RESETSTAT");
+    client.ask("BITOP NOT ones plain");
+    client.ask("CONFIG RESETSTAT");
     assert_eq!(ask(&mut client, "BITPOS ones 0"), "80000");
     assert_eq!(ask(&mut client, "BITPOS ones 0 0 -1"), "-1");
     assert_eq!(info_field(&mut server.client(), "keyspace_hits"), "2");

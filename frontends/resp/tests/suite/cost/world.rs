@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferrokit_engine::block_on;
+use ferrokit_redis::Tally;
 use ferrokit_server::Server;
 
 use super::Cost;
@@ -70,6 +72,7 @@ impl World {
         loop {
             self.flushes_have_changed();
             self.restore(&keys);
+            self.reclaim();
             // A row that is repeated needs other numbers, because they also name new collections.
             self.random.seed_commands((row.label(), attempt));
             attempt += 1;
@@ -109,6 +112,14 @@ impl World {
             lines += &format!("SELECT 2\nDEL {key}\nSELECT 0\n");
         }
         self.client.ask(&lines);
+    }
+
+    /// Does the paused cycle's work. Otherwise the measured command would help with it.
+    fn reclaim(&self) {
+        let store = self.server.store();
+        while store.may_reclaim() {
+            block_on(store.reclaim_step(&mut Tally::default())).unwrap();
+        }
     }
 
     fn add_waiters(&mut self) {
