@@ -69,7 +69,14 @@ fn a_queue_that_has_filled_the_device_can_be_drained() {
             assert_eq!(case.run(pop).unwrap(), Some(JOBS_AT_ONCE), "{url}");
         }
         case.free_removed_pages();
-        case.push_jobs().expect(&url);
+        for _ in 0..10 {
+            // A stepped machine has no timer that tells lsm of idle writers. So it flushes the last
+            // removals only after it has refused a write.
+            if case.push_jobs().is_err() {
+                case.rest();
+                case.push_jobs().expect(&url);
+            }
+        }
     }
 }
 
