@@ -71,11 +71,9 @@ fn a_queue_that_has_filled_the_device_can_be_drained() {
         case.free_removed_pages();
         for _ in 0..10 {
             // A stepped machine has no timer that tells lsm of idle writers. So it flushes the last
-            // removals only after it has refused a write.
-            if case.push_jobs().is_err() {
-                case.rest();
-                case.push_jobs().expect(&url);
-            }
+            // removals only after it has refused writes.
+            let is_accepted = |_| case.push_jobs().inspect_err(|_| case.rest()).is_ok();
+            assert!((0..3).any(is_accepted), "{url}");
         }
     }
 }
