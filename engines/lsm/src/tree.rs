@@ -318,11 +318,13 @@ impl Tree {
             self.reserve_at.store(usize::MAX, Ordering::Relaxed);
             self.jobs.wake_flush();
         }
-        if !self.has_new_writes.load(Ordering::Relaxed) {
+        // The first memtable needs its early flush too, or its log could fill a small device.
+        if !self.has_new_writes.load(Ordering::Relaxed)
+            && (view.has_more_than_active()
+                || crate::early_flush::is_filled_enough(&self.config, view))
+        {
             self.has_new_writes.store(true, Ordering::Relaxed);
-            if view.has_more_than_active() {
-                compaction::wake(self);
-            }
+            compaction::wake(self);
         }
     }
 
