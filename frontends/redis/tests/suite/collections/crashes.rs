@@ -84,11 +84,11 @@ fn a_failed_read_of_a_page_changes_nothing() {
 fn a_copy_that_a_crash_interrupts_leaves_only_orphans() {
     let elements = elements(0..6000);
     let mut orphans = 0;
-    for io in 0..12 {
+    for io in 0.. {
         let case = Case::open(LSM, SimMachine::new(1));
         case.run(async |db| db.list_push(b"a", End::Back, &slices(&elements), false).await)
             .unwrap();
-        case.machine.crash_at(case.machine.io_count() + io * 3);
+        case.machine.crash_at(case.machine.io_count() + io);
         let is_done =
             case.run(async |db| db.copy(b"a", (KeyspaceId(0), b"b"), false).await).is_ok();
         let case = Case::open(LSM, case.machine.crash(CrashMode::KeepAll));
@@ -99,6 +99,9 @@ fn a_copy_that_a_crash_interrupts_leaves_only_orphans() {
         orphans += usize::from(copied.is_empty() && case.entries(super::OWNERS).len() == 3);
         case.run(async |db| db.delete(&[b"a", b"b"]).await).unwrap();
         case.assert_all_reclaimed();
+        if is_done {
+            break;
+        }
     }
     assert!(orphans > 0, "no crash came between two batches");
 }
