@@ -72,8 +72,9 @@ enum Allowed {
 struct LastWrite {
     sequence: u64,
     at: Duration,
-    /// The newest sequence when an early flush was last considered.
-    decided_at: Option<u64>,
+    /// The newest sequence when an early flush was last considered, and whether a failed flush was
+    /// in its way.
+    decided_at: Option<(u64, bool)>,
     /// When that was.
     decided_when: Duration,
 }
@@ -225,7 +226,7 @@ impl Schedule {
         }
         let view = tree.view.load_full();
         let sequence = tree.visible.now();
-        if !self.note_decision(tree, sequence) {
+        if !self.note_decision(tree, sequence, !view.sealed.is_empty()) {
             return false;
         }
         if view.sealed.is_empty() {
@@ -240,11 +241,12 @@ impl Schedule {
     }
 
     /// Notes that an early flush is considered. Returns `false` if nothing was written since the
-    /// last time.
-    fn note_decision(&self, tree: &Tree, sequence: u64) -> bool {
+    /// last time. A failed flush that succeeds later leaves the active memtable to be considered.
+    fn note_decision(&self, tree: &Tree, sequence: u64, has_sealed: bool) -> bool {
         let mut last = lock(&self.last_write);
         last.decided_when = tree.host.env.clock.monotonic();
-        last.decided_at.replace(sequence) != Some(sequence)
+        let decision = (sequence, has_sealed);
+        last.decided_at.replace(decision) != Some(decision)
     }
 
     /// Whether to consider an early flush although writers are busy. While puts are refused, the

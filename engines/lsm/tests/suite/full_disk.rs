@@ -133,7 +133,7 @@ fn a_clear_makes_room() {
         host.wait(host.env.timer.sleep(Duration::from_millis(100)));
         machine.used_bytes() < CAPACITY_BYTES / 2
     });
-    assert!(is_half_empty, "{} bytes are left", machine.used_bytes());
+    assert!(is_half_empty, "{} bytes are left: {:?}", machine.used_bytes(), engine.stats());
     host.wait(engine.put(KS, b"new", b"v", None, &SYNCED)).unwrap();
 }
 
@@ -275,6 +275,40 @@ fn removing_all_keys_frees_a_device_on_which_a_flush_fails() {
         let engine = LsmEngine::open(&host, config()).unwrap();
         assert_eq!(host.wait(engine.get(KS, b"k")).unwrap(), None);
     }
+}
+
+#[test]
+fn a_clear_takes_effect_when_a_failed_flush_succeeds_without_it() {
+    let machine = SimMachine::new(13);
+    let host = machine.host();
+    let engine = LsmEngine::open(&host, config()).unwrap();
+    let cleared = KeyspaceId(1);
+    host.wait(engine.put(cleared, b"k", &noise(1, 300_000), None, &SYNCED)).unwrap();
+    host.settle();
+    // The record fits, and a table with its value does not.
+    machine.set_capacity_bytes(machine.used_bytes() + 700_000);
+    host.wait(engine.put(KS, b"k", &noise(2, 500_000), None, &SYNCED)).unwrap();
+    host.settle();
+    host.wait(engine.clear_keyspace(cleared, &SYNCED)).unwrap();
+    rest(&machine, &host, &engine);
+    assert_eq!(engine.stats().get("sealed_memtables"), Some(1));
+    let flushes = || engine.stats().get("flushes").unwrap();
+    let before = flushes();
+    machine.set_capacity_bytes(CAPACITY_BYTES);
+    rest(&machine, &host, &engine);
+    assert_eq!(flushes(), before + 2, "the failed flush, and that of the clear");
+}
+
+#[test]
+fn the_first_memtable_is_flushed_in_a_pause() {
+    let machine = SimMachine::new(14);
+    let host = machine.host();
+    let engine = LsmEngine::open(&host, config()).unwrap();
+    host.settle();
+    host.wait(engine.put(KS, b"k", &noise(1, 20_000), None, &SYNCED)).unwrap();
+    machine.clock().advance(Duration::from_secs(1));
+    host.settle();
+    assert_eq!(engine.stats().get("flushes"), Some(1));
 }
 
 #[test]
