@@ -26,7 +26,8 @@ const ROUND_ELEMENTS: u64 = 128;
 const ROUND_TIME: Duration = Duration::from_millis(60);
 /// The rebuilt key is rebuilt by so many clients at once, in every eighth round.
 const REBUILDERS: usize = 4;
-/// What the disk may hold beyond 2.5 times the data: the journal, its reserve and a segment.
+/// What the disk may hold beyond 2.5 times the data: the journal, its reserve and a segment. These
+/// loads stay below the constant that hybridlog's design states for any load.
 const DISK_CONSTANT_MIB: u64 = 650;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +98,8 @@ struct Run {
     directory: PathBuf,
     clients: Vec<Connection>,
     random: Random,
+    /// Random text, which hardly compresses. Elements are parts of it.
+    text: String,
     /// The elements written so far.
     written: u64,
     rounds: u64,
@@ -118,12 +121,15 @@ impl Run {
             command.args(["--maxmemory", &limit, "--maxmemory-policy", "allkeys-lru"]);
         }
         let server = command.current_dir(&directory).stdin(Stdio::null()).spawn().unwrap();
+        let mut random = Random(1);
+        let text = (0..MIB).map(|_| char::from(b'0' + (random.next() % 64) as u8)).collect();
         let mut run = Self {
             load,
             server,
             directory,
             clients: Vec::new(),
-            random: Random(1),
+            random,
+            text,
             written: 0,
             rounds: 0,
             commands: 0,
@@ -234,10 +240,12 @@ impl Run {
         requests
     }
 
-    /// Random text, which hardly compresses.
+    /// A text that no other element has.
     fn element(&mut self) -> String {
-        let bytes = (0..ELEMENT_BYTES / 8).flat_map(|_| self.random.next().to_le_bytes());
-        bytes.map(|byte| char::from(b'0' + byte % 64)).collect()
+        let name = format!("{:016x}", self.random.next());
+        let start = (self.random.next() % (MIB - ELEMENT_BYTES)) as usize;
+        let rest = &self.text[start..][..ELEMENT_BYTES as usize - name.len()];
+        name + rest
     }
 
     fn exchange(&mut self, requests: &[Vec<String>]) {
