@@ -16,6 +16,8 @@ const READ_AT_ONCE: usize = 512;
 const MEMBER_OVERHEAD_BYTES: usize = 64;
 /// Reading this many members in a row costs about as much as looking one up.
 const READS_PER_LOOKUP: usize = 8;
+/// So does reading this many bytes, beside those of the member that is looked up.
+const BYTES_PER_LOOKUP: usize = 4 << 10;
 
 /// The inputs of one command. Its transaction has locked their keys.
 pub(crate) struct SetInputs<'a> {
@@ -171,14 +173,19 @@ impl<'a> SetInputs<'a> {
     }
 
     /// Tells for members of the first input whether no other has them. Each other input is read or
-    /// searched, whichever is cheaper. So it costs no more than its length.
+    /// searched, whichever is cheaper. So it costs no more than its length, and its long members
+    /// are not read for the sake of a few short ones.
     async fn subtract(&self, db: &mut Db<'_>, members: &[Scored]) -> Result<Vec<bool>> {
         let mut left: HashSet<&[u8]> = members.iter().map(|(member, _)| &member[..]).collect();
+        let bytes: usize = left.iter().map(|member| member.len()).sum();
+        let lookup_bytes = BYTES_PER_LOOKUP + bytes / left.len().max(1);
         for input in self.inputs[1..].iter().filter(|input| input.len > 0) {
             if left.is_empty() {
                 break;
             }
-            if input.len <= left.len() * READS_PER_LOOKUP {
+            if input.len <= left.len() * READS_PER_LOOKUP
+                && input.bytes <= left.len() * lookup_bytes
+            {
                 input.scan(db, 0, usize::MAX, &mut |member, _| _ = left.remove(member)).await?;
             } else {
                 let mut other = db.write_collection(input.key, input.kind).await?;

@@ -1,7 +1,7 @@
 //! XCLAIM and XAUTOCLAIM: a consumer takes over pending entries.
 
 use super::directory::{Consumer, Group, Owner};
-use super::entries::{self, VisitEntries};
+use super::entries::{self, EntryRef, VisitEntries};
 use super::groups::{ConsumerName, GroupRefusal};
 use super::id::StreamId;
 use super::pending::{Cursor, Delivery, Pending};
@@ -41,7 +41,16 @@ pub struct AutoClaimed {
     pub deleted: Vec<StreamId>,
 }
 
-/// Both methods create the consumer if necessary, and fail if the group does not exist.
+/// What the visitor of a claim gets of each entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClaimedParts {
+    /// The id and the fields.
+    Whole,
+    /// The id alone, as for JUSTID. The fields are not read.
+    Id,
+}
+
+/// These methods create the consumer if necessary, and fail if the group does not exist.
 impl Db<'_> {
     /// XCLAIM: visits the entries that the consumer gets, and returns how many.
     pub async fn stream_claim(
@@ -52,8 +61,20 @@ impl Db<'_> {
         options: ClaimOptions,
         visit: &mut VisitEntries<'_>,
     ) -> Result<usize> {
+        self.stream_claim_with(key, name, ids, (options, ClaimedParts::Whole), visit).await
+    }
+
+    /// Like [`stream_claim`](Self::stream_claim), for a visitor that may need no fields.
+    pub async fn stream_claim_with(
+        &mut self,
+        key: &[u8],
+        name: ConsumerName<'_>,
+        ids: &[StreamId],
+        (options, parts): (ClaimOptions, ClaimedParts),
+        visit: &mut VisitEntries<'_>,
+    ) -> Result<usize> {
         let mut stream = self.write_collection_counted(key, Type::Stream).await?;
-        let mut takeover = Takeover::begin(&mut stream, key, name, options).await?;
+        let mut takeover = Takeover::begin(&mut stream, key, name, options, parts).await?;
         for (done, &id) in ids.iter().enumerate() {
             let old = Pending::find(&mut stream, takeover.group, id).await?;
             if old.is_some() || options.is_forced {
@@ -77,8 +98,22 @@ impl Db<'_> {
         options: ClaimOptions,
         visit: &mut VisitEntries<'_>,
     ) -> Result<AutoClaimed> {
+        let whole = (options, ClaimedParts::Whole);
+        self.stream_auto_claim_with(key, name, first_id, count, whole, visit).await
+    }
+
+    /// Like [`stream_auto_claim`](Self::stream_auto_claim), for a visitor that may need no fields.
+    pub async fn stream_auto_claim_with(
+        &mut self,
+        key: &[u8],
+        name: ConsumerName<'_>,
+        first_id: StreamId,
+        count: usize,
+        (options, parts): (ClaimOptions, ClaimedParts),
+        visit: &mut VisitEntries<'_>,
+    ) -> Result<AutoClaimed> {
         let mut stream = self.write_collection_counted(key, Type::Stream).await?;
-        let mut takeover = Takeover::begin(&mut stream, key, name, options).await?;
+        let mut takeover = Takeover::begin(&mut stream, key, name, options, parts).await?;
         let mut cursor = Cursor::new(takeover.group, takeover.group, first_id);
         let mut attempts = count.saturating_mul(ATTEMPTS_PER_ENTRY);
         let next_id = loop {
@@ -100,6 +135,7 @@ struct Takeover {
     group: Owner,
     consumer: Consumer,
     options: ClaimOptions,
+    parts: ClaimedParts,
     claimed: usize,
     deleted: Vec<StreamId>,
 }
@@ -110,13 +146,14 @@ impl Takeover {
         key: &[u8],
         name: ConsumerName<'_>,
         options: ClaimOptions,
+        parts: ClaimedParts,
     ) -> Result<Self> {
         let group = GroupRefusal::Claiming.require(stream, key, name.group).await?;
         if options.last_id > group.last_id {
             Group { last_id: options.last_id, ..group }.save(stream, name.group).await?;
         }
         let consumer = Consumer::seen_now(stream, group.owner, name.consumer).await?;
-        Ok(Self { group: group.owner, consumer, options, claimed: 0, deleted: Vec::new() })
+        Ok(Self { group: group.owner, consumer, options, parts, claimed: 0, deleted: Vec::new() })
     }
 
     /// Claims and visits an entry, if it exists and has been idle for long enough.
@@ -148,6 +185,10 @@ impl Takeover {
         Pending { consumer: self.consumer.owner, delivery }.save(stream, self.group, old).await?;
         self.consumer.active_at = Some(now);
         self.claimed += 1;
-        entries::visit_ranks(stream, ranks, End::Front, visit).await
+        match self.parts {
+            ClaimedParts::Whole => entries::visit_ranks(stream, ranks, End::Front, visit).await?,
+            ClaimedParts::Id => visit(EntryRef::without_fields(id)),
+        }
+        Ok(())
     }
 }

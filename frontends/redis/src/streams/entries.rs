@@ -47,6 +47,10 @@ impl<'a> EntryRef<'a> {
         (0..self.field_count).map(move |_| take_field(&mut rest).unwrap_or_default())
     }
 
+    pub(super) fn without_fields(id: StreamId) -> Self {
+        Self { id, field_count: 0, encoded_fields: &[] }
+    }
+
     fn decode(element: Element<'a>) -> Option<Self> {
         let mut rest = element.value;
         let id = StreamId::of_key(element.key)?;

@@ -25,7 +25,7 @@ mod trim;
 
 use std::ops::RangeInclusive;
 
-pub use self::claim::{AutoClaimed, ClaimOptions};
+pub use self::claim::{AutoClaimed, ClaimOptions, ClaimedParts};
 pub use self::contents::{ConsumerContents, GroupContents, StreamContents};
 pub(crate) use self::contents::{export, import};
 pub use self::entries::{EntryRef, StreamEntry, VisitEntries};

@@ -1,7 +1,8 @@
 //! XACK, XPENDING, XCLAIM and XAUTOCLAIM: the commands on pending entries.
 
 use ferrokit_redis::streams::{
-    ClaimOptions, ConsumerName, EntryRef, GroupRefusal, PendingEntry, PendingFilter, StreamId,
+    ClaimOptions, ClaimedParts, ConsumerName, EntryRef, GroupRefusal, PendingEntry, PendingFilter,
+    StreamId,
 };
 use ferrokit_redis::{Refusal, Result};
 
@@ -62,7 +63,7 @@ pub(super) async fn claim(cx: &mut Context<'_>) -> Outcome {
     }
     let options = options?;
     let mut write = |entry: EntryRef<'_>| write_claimed(cx.reply, entry, &options);
-    let claimed = cx.db.stream_claim(key, name, &ids, options, &mut write).await?;
+    let claimed = cx.db.stream_claim_with(key, name, &ids, with_parts(options), &mut write).await?;
     cx.reply.insert(mark, |reply| reply.array(claimed));
     Ok(())
 }
@@ -85,7 +86,10 @@ pub(super) async fn auto_claim(cx: &mut Context<'_>) -> Outcome {
         }
     }
     let mut write = |entry: EntryRef<'_>| write_claimed(cx.reply, entry, &options);
-    let result = cx.db.stream_auto_claim(key, name, first_id, count, options, &mut write).await?;
+    let result = cx
+        .db
+        .stream_auto_claim_with(key, name, first_id, count, with_parts(options), &mut write)
+        .await?;
     cx.reply.insert(mark, |reply| {
         reply.array(3);
         reply.stream_id(result.next_id.unwrap_or_default());
@@ -159,6 +163,11 @@ fn number(cx: &Context<'_>, index: usize, meaning: &str) -> Result<Option<u64>> 
         let command = cx.info.name.to_ascii_uppercase();
         Refusal::Text(format!("ERR Invalid {meaning} argument for {command}").into())
     })
+}
+
+/// JUSTID, which is the only option that makes a claim uncounted, needs no fields.
+fn with_parts(options: ClaimOptions) -> (ClaimOptions, ClaimedParts) {
+    (options, if options.is_uncounted { ClaimedParts::Id } else { ClaimedParts::Whole })
 }
 
 fn write_claimed(reply: &mut Reply, entry: EntryRef<'_>, options: &ClaimOptions) {
