@@ -18,12 +18,12 @@ use crate::upkeep::Upkeep;
 use crate::watch::Watches;
 
 /// Runs one operation of a view `$db` of the handle `$kv`, and waits until what it saw and wrote is
-/// durable.
+/// durable. Without `$keys`, the operation may use any key.
 macro_rules! run {
-    ($kv:expr, $db:ident => $operation:expr) => {{
+    (@keys $keys:expr, $kv:expr, $db:ident => $operation:expr) => {{
         let kv: &$crate::Ferrokit = $kv;
         kv.shared.store.pause().await;
-        kv.wait_for_put_backs(&[]).await;
+        kv.wait_for_put_backs($keys).await;
         let mut tally = ferrokit_redis::Tally::default();
         let outcome = {
             #[allow(unused_mut, reason = "as the operation needs it")]
@@ -32,6 +32,12 @@ macro_rules! run {
         };
         kv.settle(tally, outcome).await
     }};
+    ($kv:expr, $db:ident => $operation:expr) => {
+        run!(@keys None, $kv, $db => $operation)
+    };
+    ($kv:expr, $keys:expr, $db:ident => $operation:expr) => {
+        run!(@keys Some($keys), $kv, $db => $operation)
+    };
 }
 pub(crate) use run;
 

@@ -17,7 +17,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn del(&self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
-        let deleted = run!(self, db => db.delete(&[key.as_ref()]))?;
+        let deleted = run!(self, &[key.as_ref()], db => db.delete(&[key.as_ref()]))?;
         Ok(deleted > 0)
     }
 
@@ -31,7 +31,7 @@ impl Ferrokit {
     ) -> Result<usize> {
         let keys: Vec<_> = keys.into_iter().collect();
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
-        run!(self, db => db.delete(&keys))
+        run!(self, &keys, db => db.delete(&keys))
     }
 
     /// Whether a key exists.
@@ -39,7 +39,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn exists(&self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
-        let found = run!(self, db => db.exist(&[key.as_ref()], false))?;
+        let found = run!(self, &[key.as_ref()], db => db.exist(&[key.as_ref()], false))?;
         Ok(found > 0)
     }
 
@@ -48,7 +48,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn key_type(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Type>> {
-        run!(self, db => operations::key_type(&mut db, key.as_ref()))
+        run!(self, &[key.as_ref()], db => operations::key_type(&mut db, key.as_ref()))
     }
 
     /// Makes a key expire after `ttl`, and returns whether it exists.
@@ -81,7 +81,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn expire_at(&self, key: impl AsRef<[u8]> + Send, at: UnixMillis) -> Result<bool> {
-        run!(self, db => db.expire(key.as_ref(), at, ExpireConditions::default()))
+        run!(self, &[key.as_ref()], db => db.expire(key.as_ref(), at, ExpireConditions::default()))
     }
 
     /// The remaining time to live of a key.
@@ -89,7 +89,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn ttl(&self, key: impl AsRef<[u8]> + Send) -> Result<Ttl> {
-        run!(self, db => operations::ttl(&mut db, key.as_ref()))
+        run!(self, &[key.as_ref()], db => operations::ttl(&mut db, key.as_ref()))
     }
 
     /// Removes the expiry of a key, and returns whether it had one.
@@ -97,7 +97,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn persist(&self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
-        run!(self, db => db.persist(key.as_ref()))
+        run!(self, &[key.as_ref()], db => db.persist(key.as_ref()))
     }
 
     /// Renames a key, together with its expiry. An existing key with the new name is replaced.
@@ -109,7 +109,7 @@ impl Ferrokit {
         from: impl AsRef<[u8]> + Send,
         to: impl AsRef<[u8]> + Send,
     ) -> Result<()> {
-        run!(self, db => db.rename(from.as_ref(), to.as_ref(), false)).map(|_| ())
+        run!(self, &[from.as_ref(), to.as_ref()], db => db.rename(from.as_ref(), to.as_ref(), false)).map(|_| ())
     }
 
     /// Renames a key if the new name is free, and returns whether it did.
@@ -121,7 +121,7 @@ impl Ferrokit {
         from: impl AsRef<[u8]> + Send,
         to: impl AsRef<[u8]> + Send,
     ) -> Result<bool> {
-        run!(self, db => db.rename(from.as_ref(), to.as_ref(), true))
+        run!(self, &[from.as_ref(), to.as_ref()], db => db.rename(from.as_ref(), to.as_ref(), true))
     }
 
     /// Copies a key with its expiry if the source exists and the destination does not. Returns
@@ -134,7 +134,7 @@ impl Ferrokit {
         from: impl AsRef<[u8]> + Send,
         to: impl AsRef<[u8]> + Send,
     ) -> Result<bool> {
-        run!(self, db => db.copy(from.as_ref(), (self.keyspace, to.as_ref()), false))
+        run!(self, &[from.as_ref(), to.as_ref()], db => db.copy(from.as_ref(), (self.keyspace, to.as_ref()), false))
     }
 
     /// Copies a key with its expiry, and replaces the destination. Returns whether the source
@@ -147,7 +147,7 @@ impl Ferrokit {
         from: impl AsRef<[u8]> + Send,
         to: impl AsRef<[u8]> + Send,
     ) -> Result<bool> {
-        run!(self, db => db.copy(from.as_ref(), (self.keyspace, to.as_ref()), true))
+        run!(self, &[from.as_ref(), to.as_ref()], db => db.copy(from.as_ref(), (self.keyspace, to.as_ref()), true))
     }
 
     /// Moves a key to another database, unless that has a key of this name. Returns whether it did.

@@ -27,7 +27,7 @@ impl Ferrokit {
     /// # Errors
     /// `WrongType`; those of the engine.
     pub async fn get(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
-        run!(self, db => operations::get(&mut db, key.as_ref()))
+        run!(self, &[key.as_ref()], db => operations::get(&mut db, key.as_ref()))
     }
 
     /// Sets the value of a key, whatever it held before. It does not expire.
@@ -39,7 +39,7 @@ impl Ferrokit {
         key: impl AsRef<[u8]> + Send,
         value: impl AsRef<[u8]> + Send,
     ) -> Result<()> {
-        run!(self, db => db.set(key.as_ref(), value.as_ref(), None))
+        run!(self, &[key.as_ref()], db => db.set(key.as_ref(), value.as_ref(), None))
     }
 
     /// Sets a value that expires after `ttl`.
@@ -53,7 +53,7 @@ impl Ferrokit {
         ttl: Duration,
     ) -> Result<()> {
         let at = after(self.now(), ttl);
-        run!(self, db => db.set(key.as_ref(), value.as_ref(), Some(at)))
+        run!(self, &[key.as_ref()], db => db.set(key.as_ref(), value.as_ref(), Some(at)))
     }
 
     /// Sets a value with options; see [`SetOptions`].
@@ -66,7 +66,7 @@ impl Ferrokit {
         value: impl AsRef<[u8]> + Send,
         options: SetOptions,
     ) -> Result<SetOutcome> {
-        run!(self, db => operations::set_with(&mut db, key.as_ref(), value.as_ref(), options))
+        run!(self, &[key.as_ref()], db => operations::set_with(&mut db, key.as_ref(), value.as_ref(), options))
     }
 
     /// Removes a key, and returns its value. If the future is
@@ -94,7 +94,7 @@ impl Ferrokit {
     ) -> Result<Vec<Option<Bytes>>> {
         let keys: Vec<_> = keys.into_iter().collect();
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
-        run!(self, db => operations::mget(&mut db, &keys))
+        run!(self, &keys, db => operations::mget(&mut db, &keys))
     }
 
     /// Sets the values of several keys atomically.
@@ -136,7 +136,8 @@ impl Ferrokit {
     ) -> Result<bool> {
         let pairs: Vec<(&[u8], &[u8])> =
             pairs.iter().map(|(key, value)| (key.as_ref(), value.as_ref())).collect();
-        run!(self, db => db.set_many(&pairs, only_if_absent))
+        let keys: smallvec::SmallVec<[&[u8]; 8]> = pairs.iter().map(|(key, _)| *key).collect();
+        run!(self, &keys, db => db.set_many(&pairs, only_if_absent))
     }
 
     /// Adds one to a counter, and returns the sum. An absent counter is 0.
@@ -161,7 +162,7 @@ impl Ferrokit {
     /// `WrongType`, `NotAnInteger`, `Overflow`, and the counter does not change; the engine's
     /// errors.
     pub async fn incr_by(&self, key: impl AsRef<[u8]> + Send, delta: i64) -> Result<i64> {
-        run!(self, db => db.incr_by(key.as_ref(), delta))
+        run!(self, &[key.as_ref()], db => db.incr_by(key.as_ref(), delta))
     }
 
     /// Adds to a decimal number, and returns the sum. The stored number is exact up to 17 decimals:
@@ -170,7 +171,7 @@ impl Ferrokit {
     /// # Errors
     /// `WrongType`, `NotAFloat`, `NotFinite`, and the number does not change; the engine's errors.
     pub async fn incr_by_float(&self, key: impl AsRef<[u8]> + Send, delta: f64) -> Result<f64> {
-        run!(self, db => operations::incr_by_float(&mut db, key.as_ref(), delta))
+        run!(self, &[key.as_ref()], db => operations::incr_by_float(&mut db, key.as_ref(), delta))
     }
 
     /// Appends to a string, and returns its new length. An absent string is empty.
@@ -182,7 +183,7 @@ impl Ferrokit {
         key: impl AsRef<[u8]> + Send,
         suffix: impl AsRef<[u8]> + Send,
     ) -> Result<usize> {
-        run!(self, db => db.append(key.as_ref(), suffix.as_ref()))
+        run!(self, &[key.as_ref()], db => db.append(key.as_ref(), suffix.as_ref()))
     }
 
     /// The length of a string. 0 if the key is absent.
@@ -190,7 +191,7 @@ impl Ferrokit {
     /// # Errors
     /// `WrongType`; those of the engine.
     pub async fn strlen(&self, key: impl AsRef<[u8]> + Send) -> Result<usize> {
-        run!(self, db => db.strlen(key.as_ref()))
+        run!(self, &[key.as_ref()], db => db.strlen(key.as_ref()))
     }
 
     /// The bytes of a string from `start` to `end`. Both are included, and negative ones count from
@@ -204,7 +205,7 @@ impl Ferrokit {
         start: i64,
         end: i64,
     ) -> Result<Bytes> {
-        run!(self, db => operations::get_range(&mut db, key.as_ref(), start, end))
+        run!(self, &[key.as_ref()], db => operations::get_range(&mut db, key.as_ref(), start, end))
     }
 
     /// Overwrites the bytes of a string from `offset` on, and returns its new length. A shorter
@@ -218,7 +219,7 @@ impl Ferrokit {
         offset: usize,
         bytes: impl AsRef<[u8]> + Send,
     ) -> Result<usize> {
-        run!(self, db => db.set_range(key.as_ref(), offset, bytes.as_ref()))
+        run!(self, &[key.as_ref()], db => db.set_range(key.as_ref(), offset, bytes.as_ref()))
     }
 
     /// Sets a key to `new` if its value is `expected`, in one atomic step. `None` means that the
@@ -245,7 +246,7 @@ impl Ferrokit {
         expected: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<Swap> {
-        run!(self, db => operations::compare_and_swap(&mut db, key.as_ref(), expected, new))
+        run!(self, &[key.as_ref()], db => operations::compare_and_swap(&mut db, key.as_ref(), expected, new))
     }
 
     /// Changes a value by a function of the current one, in one atomic step. Returns the new value.
@@ -276,6 +277,6 @@ impl Ferrokit {
         key: impl AsRef<[u8]> + Send,
         change: impl FnMut(Option<&[u8]>) -> Update + Send,
     ) -> Result<Option<Bytes>> {
-        run!(self, db => operations::update(&mut db, key.as_ref(), change))
+        run!(self, &[key.as_ref()], db => operations::update(&mut db, key.as_ref(), change))
     }
 }

@@ -87,7 +87,7 @@ impl Ferrokit {
         keys.sort_unstable();
         keys.dedup();
         let names: SmallVec<[&[u8]; 4]> = keys.iter().map(|key| &key[..]).collect();
-        self.wait_for_put_backs(&names).await;
+        self.wait_for_put_backs_to_lock(&names).await;
         let locked = KeySet::of(names.into_iter().map(|key| (self.keyspace, key)));
         let begun = ferrokit_redis::Transaction::begin(&self.shared.store, locked).await;
         Transaction {

@@ -190,7 +190,7 @@ async fn look(kv: &Ferrokit, key: &[u8]) -> Result<KeyState> {
         state.kind = Value::decode(entry.value).kind();
         state.expire_at = entry.expire_at;
     };
-    run!(kv, db => db.peek(key, &mut visit))?;
+    run!(kv, &[key], db => db.peek(key, &mut visit))?;
     Ok(state)
 }
 

@@ -122,6 +122,8 @@ pub struct WriteSet {
     merged_len: usize,
     /// Writes must then keep their places. The transaction limits their number.
     is_marked: bool,
+    /// Whether a write may take space, and does not only remove keys or elements.
+    may_grow: bool,
 }
 
 /// A state of a [`WriteSet`] that it can go back to.
@@ -130,11 +132,28 @@ pub struct Mark {
     writes: usize,
     stamped: usize,
     suspects: usize,
+    may_grow: bool,
 }
 
 impl WriteSet {
     /// Records a write that the transaction has accepted.
     pub fn note(&mut self, keyspace: KeyspaceId, key: &[u8], expiry: Expiry) {
+        self.may_grow = true;
+        self.note_key(keyspace, key, expiry);
+    }
+
+    /// Like [`note`](Self::note), for a delete.
+    pub fn note_delete(&mut self, keyspace: KeyspaceId, key: &[u8]) {
+        self.note_key(keyspace, key, Expiry::Remove);
+    }
+
+    /// Whether all writes remove keys, or remove or move elements. The commit may then be marked as
+    /// [shrinking](mod@ferrokit_engine::shrinking), so that a full device accepts it.
+    pub fn only_removes(&self) -> bool {
+        !self.may_grow
+    }
+
+    fn note_key(&mut self, keyspace: KeyspaceId, key: &[u8], expiry: Expiry) {
         self.writes.push((KeyName::new(keyspace, key), expiry));
         if !self.is_marked && self.writes.len() > UNMERGED_MIN.max(2 * self.merged_len) {
             self.merge();
@@ -144,6 +163,7 @@ impl WriteSet {
     /// Records the write of a key that gets the versionstamp at `offset`. It is not locked, because
     /// nobody knows it before the commit.
     pub fn note_stamped(&mut self, keyspace: KeyspaceId, key: &[u8], offset: usize) {
+        self.may_grow = true;
         self.stamped.push((KeyName::new(keyspace, key), offset));
     }
 
@@ -159,8 +179,9 @@ impl WriteSet {
                 Some(value) => transaction.put(keyspace, key, value, write.expire_at)?,
                 None => transaction.delete(keyspace, key)?,
             }
-            self.note(keyspace, key, write.expire_at.map_or(Expiry::Remove, Expiry::At));
+            self.note_key(keyspace, key, write.expire_at.map_or(Expiry::Remove, Expiry::At));
         }
+        self.may_grow |= overlay.stored().next().is_some() && !overlay.only_removes_elements();
         self.suspects.extend(&overlay.suspects);
         Ok(())
     }
@@ -180,6 +201,7 @@ impl WriteSet {
             writes: self.writes.len(),
             stamped: self.stamped.len(),
             suspects: self.suspects.len(),
+            may_grow: self.may_grow,
         }
     }
 
@@ -188,6 +210,7 @@ impl WriteSet {
         self.writes.truncate(mark.writes);
         self.stamped.truncate(mark.stamped);
         self.suspects.truncate(mark.suspects);
+        self.may_grow = mark.may_grow;
     }
 
     /// Takes the locks for the commit. A durability of `None` is that of the store.

@@ -106,6 +106,7 @@ impl<'a> Set<'a> {
         member: impl AsRef<[u8]> + Send,
     ) -> Result<bool> {
         let to = self.0.admit(destination.as_ref())?;
+        self.0.wait_for_put_backs(&[to]).await;
         on!(self.0, |db, key| self.0.moving(boxed(db.set_move(key, to, member.as_ref()))))
     }
 
@@ -118,6 +119,7 @@ impl<'a> Set<'a> {
     ) -> Result<Vec<Bytes>> {
         let others = Vec::from_iter(others);
         let keys = self.0.with(&others)?;
+        self.0.wait_for_put_backs(&keys).await;
         let members = on!(self.0, |db, _| db.set_combine(operation, &keys, usize::MAX))?;
         Ok(members.into_iter().map(Bytes::from).collect())
     }
@@ -131,6 +133,8 @@ impl<'a> Set<'a> {
     ) -> Result<usize> {
         let others = Vec::from_iter(others);
         let (keys, to) = (self.0.with(&others)?, self.0.admit(destination.as_ref())?);
+        self.0.wait_for_put_backs(&keys).await;
+        self.0.wait_for_put_backs(&[to]).await;
         on!(self.0, |db, _| db.set_combine_into(operation, &keys, to))
     }
 

@@ -141,6 +141,7 @@ impl SortedSet<'_> {
     ) -> Result<Vec<(Bytes, f64)>> {
         let (combination, others) = (combination.into(), Vec::from_iter(others));
         let keys = self.0.with(&others)?;
+        self.0.wait_for_put_backs(&keys).await;
         let members = on!(self.0, |db, _| db.sorted_set_combine(&combination, &keys))?;
         Ok(members.into_iter().map(|(member, score)| (member.into(), score)).collect())
     }
@@ -154,6 +155,8 @@ impl SortedSet<'_> {
     ) -> Result<usize> {
         let (combination, others) = (combination.into(), Vec::from_iter(others));
         let (keys, to) = (self.0.with(&others)?, self.0.admit(destination.as_ref())?);
+        self.0.wait_for_put_backs(&keys).await;
+        self.0.wait_for_put_backs(&[to]).await;
         on!(self.0, |db, _| db.sorted_set_combine_into(&combination, &keys, to))
     }
 

@@ -111,12 +111,19 @@ impl<'a> Target<'a> {
         keys.map(|key| self.admit(key)).collect()
     }
 
+    /// Waits until the dropped takes of the further keys of an operation are undone.
+    pub(super) async fn wait_for_put_backs(&self, keys: &[&[u8]]) {
+        if !self.is_in_transaction() {
+            self.kv.wait_for_put_backs(Some(keys)).await;
+        }
+    }
+
     pub(super) async fn call(&self) -> Result<Call<'_, 'a>> {
         self.admit(&self.key)?;
         self.kv.shared.store.pause().await;
         let held = match &self.scope {
             Scope::Store => {
-                self.kv.wait_for_put_backs(&[]).await;
+                self.kv.wait_for_put_backs(Some(&[&self.key])).await;
                 Held::Nothing
             }
             Scope::Locking(borrowed) => Held::Overlay(borrowed.overlay.lock().await),
@@ -155,7 +162,9 @@ impl<'a> Target<'a> {
         let mut wait = Wait::new(&keys, take.awaited(), timeout);
         let mut outcome = Ok(None);
         let mut is_retry = false;
-        while matches!(outcome, Ok(None)) && wait.turn(&mut call).await? {
+        while matches!(outcome, Ok(None))
+            && self.kv.turn_or_stranded(&take, wait.turn(&mut call)).await?
+        {
             outcome = self.kv.attempt(&take, is_retry, &mut call.tally).await;
             is_retry = true;
         }

@@ -139,7 +139,7 @@ impl Ferrokit {
     async fn begin_in(&self, mode: Mode, name: &'static str) -> Result<OptimisticTransaction> {
         self.shared.store.pause().await;
         if mode != Mode::Managed {
-            self.wait_for_put_backs(&[]).await;
+            self.wait_for_put_backs(None).await;
         }
         let options = BeginOptions::default().blind_writes().name(name);
         let options = if mode == Mode::ReadOnly { options.read_only() } else { options };
@@ -177,7 +177,7 @@ impl<'k> Attempts<'k> {
     }
 
     pub(crate) async fn begin(&mut self) -> Result<OptimisticTransaction> {
-        self.kv.wait_for_put_backs(&[]).await;
+        self.kv.wait_for_put_backs(None).await;
         self.priority.before_attempt(self.kv).await;
         self.kv.begin_in(Mode::Managed, self.name).await
     }

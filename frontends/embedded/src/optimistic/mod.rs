@@ -57,6 +57,9 @@
 //! [replaced values](crate::Builder::versions_max) that are kept for them. The label
 //! `mvcc_oldest_view` of [`Ferrokit::stats`] names the oldest transaction.
 //!
+//! A full device accepts a transaction whose operations each only remove keys, or remove or move
+//! elements.
+//!
 //! On an engine without snapshots of its own, deleting all keys copies the database to memory while
 //! a read-only transaction or a snapshot is open. The copies count as replaced values.
 //!
@@ -86,11 +89,12 @@ mod traits;
 mod values;
 
 use std::ops::{Deref, DerefMut};
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
 use async_lock::{Mutex, MutexGuard};
 use ferrokit_engine::ErrorKind::{Conflict, InvalidArgument, Unsupported};
-use ferrokit_engine::{CommitTicket, Savepoint, Transaction as _, Versionstamp};
+use ferrokit_engine::{CommitTicket, Savepoint, Transaction as _, Versionstamp, shrinking};
 use ferrokit_mvcc::MvccTransaction;
 use ferrokit_redis::optimistic::{Mark, Reservation, WriteSet};
 
@@ -254,8 +258,9 @@ impl OptimisticTransaction {
             self.turn().await?.state.open.take().ok_or_else(ended)?;
         // The engine checks this only if there are writes.
         mvcc.check_expiry()?;
+        let shrinks = written.only_removes();
         let guard = written.lock_reserved(store, kv.durability, reservation).await;
-        let committed = match mvcc.commit_with(guard.options()).await {
+        let committed = match shrinking(shrinks, pin!(mvcc.commit_with(guard.options()))).await {
             Ok(committed) => committed,
             Err(error) if matches!(error.kind(), Conflict | InvalidArgument | Unsupported) => {
                 guard.refused();

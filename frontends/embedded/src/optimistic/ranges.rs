@@ -4,7 +4,6 @@ use ferrokit_engine::{
     CommitTicket, Direction, Entry, KeyRange, KvRead, ReadOptions, ScanLimits, Scanned,
     Transaction as _,
 };
-use ferrokit_redis::Expiry;
 use ferrokit_redis::pace::note_work;
 use ferrokit_transact::{Entries, Page, RangeOptions};
 
@@ -127,7 +126,7 @@ impl OptimisticTransaction {
         loop {
             for key in keys.drain(..) {
                 turn.mvcc.delete(keyspace, &key)?;
-                turn.written.note(keyspace, &key, Expiry::Remove);
+                turn.written.note_delete(keyspace, &key);
             }
             let (Some(range), Some(ordered)) = (rest, turn.mvcc.as_ordered()) else { break };
             let mut visit = |key: &[u8], _: Entry<'_>| keys.push(owned(key));

@@ -47,7 +47,7 @@ impl OptimisticTransaction {
     pub async fn clear(&self, key: impl AsRef<[u8]> + Send) -> Result<()> {
         let mut turn = self.turn().await?;
         turn.mvcc.delete(self.kv().keyspace, key.as_ref())?;
-        turn.written.note(self.kv().keyspace, key.as_ref(), Expiry::Remove);
+        turn.written.note_delete(self.kv().keyspace, key.as_ref());
         Ok(())
     }
 

@@ -21,6 +21,7 @@ use std::task::{Context, Poll};
 use ferrokit_engine::{Error as EngineError, ErrorKind};
 use ferrokit_redis::{Db, Tally};
 
+use self::put_back::Adoption;
 pub(crate) use self::put_back::{OpenLock, PutBacks};
 pub(crate) use self::request::{Kind, Take, Taken};
 pub(crate) use self::unread::{Reader, Unread};
@@ -34,11 +35,11 @@ impl Ferrokit {
     /// Tries to take something once. The caller must pass the outcome to
     /// [`hand_over`](Self::hand_over) without an await in between.
     pub(crate) async fn attempt(&self, take: &Take, is_retry: bool, tally: &mut Tally) -> Outcome {
-        self.wait_for_put_backs(&take.keys()).await;
+        self.wait_for_put_backs_to_lock(&take.written_keys()).await;
         if self.shared.closed.get().is_some() {
             return Err(closed().into());
         }
-        if let Some(taken) = self.adopt_stranded(take) {
+        if let Some(taken) = self.adopt_stranded(take, Adoption::SameEnd) {
             tally.join(taken.ticket);
             return Ok(Some(taken));
         }
@@ -47,6 +48,12 @@ impl Ferrokit {
         let (done, outcome) = poll_fn(|cx| attempt.poll(cx)).await;
         tally.join(done.ticket);
         tally.changes += done.changes;
+        if matches!(outcome, Ok(None))
+            && let Some(taken) = self.adopt_stranded(take, Adoption::OtherEnd)
+        {
+            tally.join(taken.ticket);
+            return Ok(Some(taken));
+        }
         outcome
     }
 

@@ -1,9 +1,12 @@
 //! [`PutBacks`]: undoes the takes whose futures were dropped.
 //!
 //! A put-back is one transaction. It usually ends inside the drop. If it has to wait for a lock or
-//! for the device, the [upkeep job](crate::upkeep) finishes it, and later operations wait for it.
-//! If the engine refuses the write, as on a full device, the elements are *stranded*: they stay in
-//! memory for the next take of their key.
+//! for the device, the [upkeep job](crate::upkeep) finishes it. Later operations on its keys wait for
+//! it, and so do those that name no keys.
+//!
+//! A put-back only restores what its take has removed, so it may use the reserve of a full device.
+//! If the engine refuses the write even so, the elements are *stranded*: they stay in memory for the
+//! next take of their key, or for one that is waiting.
 //!
 //! Lock order: `table` is a leaf. No waker is woken or dropped under it.
 
@@ -16,7 +19,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_engine::{Durability, Error as EngineError, KeyspaceId};
+use ferrokit_engine::{Durability, Error as EngineError, KeyspaceId, shrinking};
 use ferrokit_redis::{Refusal, Tally};
 
 use super::{Kind, Take, Taken};
@@ -44,6 +47,8 @@ struct Table {
     records: BTreeMap<RecordId, Record>,
     last_id: RecordId,
     waiters: Vec<Waker>,
+    /// The takes that wait for an element. No write tells them of a stranded one.
+    idle_takes: BTreeMap<RecordId, Waker>,
 }
 
 struct Record {
@@ -70,6 +75,21 @@ pub(super) struct Syncing<'k> {
     kv: &'k Ferrokit,
     /// `None` once it is released.
     id: Option<RecordId>,
+}
+
+/// The entry of a waiting take in [`Table::idle_takes`].
+struct IdleTake<'p> {
+    put_backs: &'p PutBacks,
+    id: Option<RecordId>,
+}
+
+/// Which stranded elements a take may get.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Adoption {
+    /// Those of its own end, which come before the stored elements.
+    SameEnd,
+    /// Those of the other end, which come after them.
+    OtherEnd,
 }
 
 /// A running put-back. Dropping it wakes the operations that wait for it.
@@ -141,22 +161,63 @@ impl Record {
         matches!(self.state, State::Returning)
     }
 
+    /// If the elements are stranded and a take may get them, the place of their key among its keys.
+    fn offers(&self, keyspace: KeyspaceId, take: &Take) -> Option<(Adoption, usize)> {
+        let State::Stranded(taken, _) = &self.state else { return None };
+        let adoption = match (&self.take.kind, &take.kind) {
+            (own, wanted) if own == wanted => Adoption::SameEnd,
+            (Kind::List(_), Kind::List(_)) | (Kind::SortedSet(_), Kind::SortedSet(_)) => {
+                Adoption::OtherEnd
+            }
+            _ => return None,
+        };
+        let key = self.take.keys()[taken.key_index];
+        let key_index = take.keys().iter().position(|wanted| *wanted == key)?;
+        (self.keyspace == keyspace && take.count > 0).then_some((adoption, key_index))
+    }
+
     fn writes(&self, keyspace: KeyspaceId, keys: &[&[u8]]) -> bool {
         self.keyspace == keyspace && self.take.written_keys().iter().any(|key| keys.contains(key))
     }
 }
 
 impl Ferrokit {
-    /// Waits until dropped takes are undone. A put-back may be waiting for a locking transaction of
-    /// the caller. So while one is open, this waits only for the keys that the caller will lock.
+    /// Waits until the dropped takes of some keys are undone, or with `None` those of all keys. A
+    /// put-back may be waiting for a locking transaction of the caller. So this does not wait while
+    /// one is open.
     #[inline]
-    pub(crate) async fn wait_for_put_backs(&self, locked: &[&[u8]]) {
+    pub(crate) async fn wait_for_put_backs(&self, keys: Option<&[&[u8]]>) {
         let put_backs = &self.shared.put_backs;
-        if !put_backs.is_idle() {
-            let is_any = !put_backs.has_open_locks();
-            let ids = put_backs.returning(|it| is_any || it.writes(self.keyspace, locked));
+        if !put_backs.is_idle() && !put_backs.has_open_locks() {
+            let ids =
+                put_backs.returning(|it| keys.is_none_or(|keys| it.writes(self.keyspace, keys)));
             boxed(self.wait_for_records(ids)).await;
         }
+    }
+
+    /// Waits until the dropped takes of the keys that the caller will lock are undone.
+    #[inline]
+    pub(crate) async fn wait_for_put_backs_to_lock(&self, keys: &[&[u8]]) {
+        let put_backs = &self.shared.put_backs;
+        if !put_backs.is_idle() {
+            let ids = put_backs.returning(|it| it.writes(self.keyspace, keys));
+            boxed(self.wait_for_records(ids)).await;
+        }
+    }
+
+    /// Waits for the `turn` of a take, which stranded elements for it also give.
+    pub(crate) async fn turn_or_stranded(
+        &self,
+        take: &Take,
+        turn: impl Future<Output = ferrokit_redis::Result<bool>>,
+    ) -> ferrokit_redis::Result<bool> {
+        let mut turn = pin!(turn);
+        let mut idle = IdleTake { put_backs: &self.shared.put_backs, id: None };
+        poll_fn(|cx| match turn.as_mut().poll(cx) {
+            Poll::Pending => idle.poll_stranded(self.keyspace, take, cx).map(|()| Ok(true)),
+            ready => ready,
+        })
+        .await
     }
 
     /// Puts back all that has not reached its caller, before the engine is closed.
@@ -211,23 +272,27 @@ impl Ferrokit {
 
     /// Serves a take from stranded elements of one of its keys.
     #[inline]
-    pub(super) fn adopt_stranded(&self, take: &Take) -> Option<Taken> {
+    pub(super) fn adopt_stranded(&self, take: &Take, adoption: Adoption) -> Option<Taken> {
         let put_backs = &self.shared.put_backs;
-        if put_backs.is_idle() || take.count == 0 {
+        if put_backs.is_idle() {
             return None;
         }
         let mut table = put_backs.table();
-        let (id, adopted, is_last) = table.records.iter_mut().find_map(|(id, record)| {
+        let adopt = |(id, record): (&RecordId, &mut Record)| {
+            let (_, key_index) =
+                record.offers(self.keyspace, take).filter(|it| it.0 == adoption)?;
             let State::Stranded(taken, _) = &mut record.state else { return None };
-            let key = record.take.keys()[taken.key_index];
-            let key_index = take.keys().iter().position(|wanted| *wanted == key)?;
-            let is_same_type =
-                std::mem::discriminant(&record.take.kind) == std::mem::discriminant(&take.kind);
-            (record.keyspace == self.keyspace && is_same_type).then(|| {
-                let adopted = Taken { key_index, ..taken.split_first(take.count) };
-                (*id, adopted, taken.values.is_empty())
-            })
-        })?;
+            let part = match adoption {
+                Adoption::SameEnd => taken.split_first(take.count),
+                Adoption::OtherEnd => taken.split_last(take.count),
+            };
+            Some((*id, Taken { key_index, ..part }, taken.values.is_empty()))
+        };
+        // The earliest take got the outermost elements.
+        let (id, adopted, is_last) = match adoption {
+            Adoption::SameEnd => table.records.iter_mut().find_map(adopt),
+            Adoption::OtherEnd => table.records.iter_mut().rev().find_map(adopt),
+        }?;
         if is_last {
             table.records.remove(&id);
             put_backs.dropped.fetch_sub(1, Ordering::AcqRel);
@@ -270,6 +335,31 @@ impl Ferrokit {
     }
 }
 
+impl IdleTake<'_> {
+    fn poll_stranded(&mut self, keyspace: KeyspaceId, take: &Take, cx: &Context<'_>) -> Poll<()> {
+        let mut table = self.put_backs.table();
+        if !self.put_backs.is_idle()
+            && table.records.values().any(|record| record.offers(keyspace, take).is_some())
+        {
+            return Poll::Ready(());
+        }
+        let id = *self.id.get_or_insert_with(|| {
+            table.last_id += 1;
+            table.last_id
+        });
+        let replaced = table.idle_takes.insert(id, cx.waker().clone());
+        drop(table);
+        drop(replaced);
+        Poll::Pending
+    }
+}
+
+impl Drop for IdleTake<'_> {
+    fn drop(&mut self) {
+        let _waker = self.id.and_then(|id| self.put_backs.table().idle_takes.remove(&id));
+    }
+}
+
 impl Drop for OpenLock<'_> {
     fn drop(&mut self) {
         self.0.open_locks.fetch_sub(1, Ordering::AcqRel);
@@ -304,7 +394,7 @@ impl Returning {
             let Some(taken) = taken.await else { return };
             // Other refusals mean that the key was overwritten, which would have removed the
             // elements too. The element of a move is safe in its destination.
-            if let Err(Refusal::Engine(error)) = self.undo(&take, &taken).await
+            if let Err(Refusal::Engine(error)) = shrinking(true, self.undo(&take, &taken)).await
                 && !matches!(take.kind, Kind::Move { .. })
             {
                 self.stranded = Some(State::Stranded(taken, error));
@@ -337,14 +427,17 @@ impl Drop for Returning {
     fn drop(&mut self) {
         let put_backs = &self.kv.shared.put_backs;
         let mut table = put_backs.table();
+        let mut waiters = std::mem::take(&mut table.waiters);
         match (self.stranded.take(), table.records.get_mut(&self.id)) {
-            (Some(stranded), Some(record)) => record.state = stranded,
+            (Some(stranded), Some(record)) => {
+                record.state = stranded;
+                waiters.extend(std::mem::take(&mut table.idle_takes).into_values());
+            }
             _ => {
                 table.records.remove(&self.id);
                 put_backs.dropped.fetch_sub(1, Ordering::AcqRel);
             }
         }
-        let waiters = std::mem::take(&mut table.waiters);
         drop(table);
         waiters.into_iter().for_each(Waker::wake);
     }

@@ -172,6 +172,16 @@ impl Taken {
             ..*self
         }
     }
+
+    /// Splits off the last `count` values, in the order in which the other end would give them.
+    pub(super) fn split_last(&mut self, count: usize) -> Self {
+        Self {
+            values: self.values.drain(self.values.len().saturating_sub(count)..).rev().collect(),
+            scores: self.scores.drain(self.scores.len().saturating_sub(count)..).rev().collect(),
+            entries: Vec::new(),
+            ..*self
+        }
+    }
 }
 
 /// Pushes popped elements back in their old order, behind those of `ahead` that are at the end.

@@ -16,6 +16,7 @@ mod model;
 mod opening;
 mod optimistic;
 mod pages;
+mod put_backs;
 mod races;
 mod ranges;
 mod several_keys;

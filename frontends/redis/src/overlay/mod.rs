@@ -319,6 +319,17 @@ impl Overlay {
         self.entries.iter().filter(|entry| entry.stamp.is_some())
     }
 
+    /// Whether the writes remove or move elements of collections, and store nothing else.
+    pub(crate) fn only_removes_elements(&self) -> bool {
+        let stored = self.stored().filter(|it| it.collection().is_none());
+        self.growth.only_removes(stored.filter_map(|it| it.stamp))
+    }
+
+    /// The writes that are not deletes.
+    pub(crate) fn stored(&self) -> impl Iterator<Item = &PendingWrite> {
+        self.written().filter(|it| it.value.is_some() || it.edit.is_some())
+    }
+
     async fn write_entries(
         &self,
         store: &Store,
@@ -351,9 +362,7 @@ impl Overlay {
         let _under_way = store
             .stripes
             .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));
-        let stored = self.written().filter(|it| it.value.is_some() || it.edit.is_some());
-        let stored = stored.filter(|it| it.collection().is_none()).filter_map(|it| it.stamp);
-        let shrinks = self.growth.only_removes(stored);
+        let shrinks = ferrokit_engine::is_shrinking() || self.only_removes_elements();
         let write = async {
             // The overlay has edits only if the engine takes them.
             match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0) {
