@@ -108,6 +108,7 @@ mod workspace;
 #[global_allocator]
 static ALLOCATOR: allocator::CountingAllocator = allocator::CountingAllocator;
 
+pub use allocator::use_mimalloc;
 pub use config::{AppendFsync, Config, Limits};
 pub use server::{Server, StopSignal};
 pub use settings::Settings;

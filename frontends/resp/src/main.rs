@@ -1,5 +1,18 @@
 //! `ferrokit-server`: reads the parameters and runs a server until it is asked to stop.
 
+#[expect(unsafe_code, reason = "a function that runs before main")]
+mod unsafe_constructor {
+    extern "C" fn choose_allocator() {
+        ferrokit_server::use_mimalloc();
+    }
+
+    // SAFETY: the loader calls each entry of this section as a C function before `main`. This one
+    // only sets an atomic. One that used the Rust runtime would find it not yet set up.
+    #[unsafe(link_section = ".init_array")]
+    #[used]
+    static CHOOSE_ALLOCATOR: extern "C" fn() = choose_allocator;
+}
+
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::pin::pin;
