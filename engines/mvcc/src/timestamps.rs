@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
 
 use ferrokit_engine::{
     Entry, Error, ErrorKind, ReadOptions, Result, Sequence, UnixMillis, WriteBatch, WriteOptions,
+    shrinking,
 };
 
 use crate::core::Core;
@@ -104,8 +105,8 @@ impl Mvcc {
 impl Core {
     /// Reserves the next timestamps, and those up to `wanted`.
     ///
-    /// Returns `false` if the device is full and the caller `may_do_without`. Work that frees space
-    /// stores no timestamp, so it may have one that the next run uses again.
+    /// Returns `false` if a full device has used up its reserve and the caller `may_do_without`. Work
+    /// that frees space stores no timestamp, so it may have one that the next run uses again.
     #[inline]
     pub(crate) async fn reserve(&self, wanted: Timestamp, may_do_without: bool) -> Result<bool> {
         if self.timestamps.is_reserved(wanted.max(self.timestamps.last())) {
@@ -145,7 +146,8 @@ impl Core {
         let end = highest() + RESERVED;
         batch.put(counter.keyspace, &counter.key, &encode_meta(end), None);
         let options = WriteOptions::with_durability(self.capabilities.strongest_durability);
-        self.inner.write(&batch, &options).await?;
+        // The entry replaces itself, so it may use the reserve of a full device.
+        shrinking(true, async { self.inner.write(&batch, &options).await }).await?;
         timestamps.usable.store(end - MARGIN, Release);
         Ok(())
     }

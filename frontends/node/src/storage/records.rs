@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{
     Entry, Error, ErrorKind, KeyspaceId, KvEngine, KvEngineExt, ReadOptions, Result, SweepCursor,
-    UnixMillis, Versionstamp, WriteBatch, WriteOptions,
+    UnixMillis, Versionstamp, WriteBatch, WriteOptions, shrinking,
 };
 use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::Namespace;
@@ -104,11 +104,7 @@ impl Records {
             batch.delete(RECORDS, &id.0);
         }
         self.is_unsaved.store(true, Ordering::SeqCst);
-        match self.save().await {
-            // The records themselves may fill the store. Then the note has to follow their removal.
-            Err(error) if error.kind() == ErrorKind::OutOfSpace => {}
-            saved => saved?,
-        }
+        self.save().await?;
         self.engine.write(&batch, &self.write_options).await.map(drop)
     }
 
@@ -117,7 +113,9 @@ impl Records {
         if self.is_unsaved.load(Ordering::SeqCst) {
             let value = lock(&self.forgotten).encode();
             let options = self.write_options.applied();
-            self.engine.put(COORD, FORGOTTEN_KEY, &value, None, &options).await?;
+            let put = async { self.engine.put(COORD, FORGOTTEN_KEY, &value, None, &options).await };
+            // The records themselves may fill the store, and cannot be removed without this note.
+            shrinking(true, put).await?;
             self.is_unsaved.store(false, Ordering::SeqCst);
         }
         Ok(())

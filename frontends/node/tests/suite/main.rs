@@ -6,6 +6,7 @@
 mod access;
 mod api;
 mod clock;
+mod full_store;
 mod hostile;
 mod idempotence;
 mod isolation;

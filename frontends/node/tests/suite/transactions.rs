@@ -243,3 +243,23 @@ async fn a_closure_that_wraps_a_retryable_error_runs_again() {
     assert_eq!(timeout(PATIENCE, outcome).await.unwrap().unwrap().unwrap(), "1");
     assert_eq!(runs, 2);
 }
+
+#[tokio::test]
+async fn a_transaction_that_only_appends_commits_beside_a_plain_producer() {
+    let served = Served::new(LSM);
+    let client = &served.client().await;
+    let mut runs = 0;
+    let appends = client.run_transaction(|txn| {
+        runs += 1;
+        async move {
+            txn.get("order").await?;
+            txn.mutate("outbox", Mutation::Append, "order").await?;
+            txn.set_versionstamped([0; 10], "order", StampAt::Key(0)).await?;
+            client.set([0; 10], "ping").await?;
+            client.set("outbox", "ping ").await
+        }
+    });
+    appends.await.unwrap();
+    assert_eq!(runs, 1);
+    assert_eq!(client.get("outbox").await.unwrap().unwrap(), "ping order");
+}
