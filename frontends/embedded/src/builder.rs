@@ -346,13 +346,22 @@ struct Unchecked {
 }
 
 impl Unchecked {
+    /// Refuses a store that eviction would damage, and finishes the last commit of a server.
+    async fn prepare(&self, is_read_only: bool) -> ferrokit_engine::Result<()> {
+        if self.may_evict && !is_read_only {
+            pages::check_evictable(&**self.store.engine()).await?;
+        }
+        match self.store.finish_interrupted_commit().await {
+            // A damaged block here must not make the other keys unreachable.
+            Err(error) if error.kind() == ferrokit_engine::ErrorKind::Corruption => Ok(()),
+            outcome => outcome,
+        }
+    }
+
     async fn check(self) -> Result<Ferrokit> {
         let engine = &**self.store.engine();
         let is_read_only = ferrokit_engines::is_read_only(engine);
-        if self.may_evict
-            && !is_read_only
-            && let Err(error) = pages::check_evictable(engine).await
-        {
+        if let Err(error) = self.prepare(is_read_only).await {
             if self.host.is_some() {
                 // The refusal tells the caller more than a failure to close would.
                 _ = engine.close().await;

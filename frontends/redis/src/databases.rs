@@ -8,7 +8,7 @@ use ferrokit_engine::{
 
 use crate::db::Db;
 use crate::glob;
-use crate::overlay::{Chunk, SweepStep};
+use crate::overlay::{Chunk, MARKER, SweepStep};
 use crate::pace::give_way;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
@@ -68,9 +68,17 @@ impl Db<'_> {
             self.tally.changes += databases.len() as u64;
             return Ok(());
         }
+        if let Some(overlay) = self.overlay.as_deref_mut()
+            && overlay.can_defer_flush(self.store, databases).await?
+        {
+            databases.iter().for_each(|database| overlay.defer_flush(*database));
+            overlay.note_flush(told);
+            self.tally.changes += databases.len() as u64;
+            return Ok(());
+        }
         let mut scope = self.begin(KeySet::all()).await;
         let mut db = self.within(&mut scope);
-        db.spill().await?;
+        db.split().await?;
         for &keyspace in databases {
             db.touch_watched(keyspace, None).await?;
             let store = db.store();
@@ -112,9 +120,16 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn swap(&mut self, a: KeyspaceId, b: KeyspaceId) -> Result<()> {
+        if let Some(overlay) = self.overlay.as_deref_mut()
+            && overlay.can_defer(self.store, &[a, b])
+        {
+            overlay.defer_swap(a, b);
+            self.tally.changes += 1;
+            return Ok(());
+        }
         let mut scope = self.begin(KeySet::all()).await;
         let mut db = self.within(&mut scope);
-        db.spill().await?;
+        db.split().await?;
         db.touch_watched(a, Some(b)).await?;
         db.touch_watched(b, Some(a)).await?;
         let store = db.store();
@@ -129,6 +144,19 @@ impl Db<'_> {
         store.tell_flushed(Some(a), db.client);
         store.tell_flushed(Some(b), db.client);
         self.commit(scope).await
+    }
+
+    /// The keyspace in which the engine has this database.
+    #[inline]
+    pub(crate) fn place(&self) -> KeyspaceId {
+        self.overlay.as_deref().map_or(self.keyspace, |overlay| overlay.place_of(self.keyspace))
+    }
+
+    /// Commits the first part of a transaction, before a swap or a flush that takes effect at once.
+    async fn split(&mut self) -> Result<()> {
+        self.spill().await?;
+        self.overlay.iter_mut().for_each(|overlay| overlay.is_split = true);
+        Ok(())
     }
 
     /// Marks the watched keys of a database that is about to be emptied, or replaced by another, as
@@ -193,9 +221,10 @@ impl Db<'_> {
     pub async fn random_key(&mut self) -> Result<Option<Vec<u8>>> {
         let stored = self.random_stored_key().await?;
         let store = self.store;
+        let place = self.place();
         let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(stored) };
         let listing = overlay.listing(store, self.keyspace, self.tally).await?;
-        let len = listing.len(store.engine().keyspace_len(self.keyspace).await?).entries;
+        let len = listing.len(store.engine().keyspace_len(place).await?).entries;
         let random = &store.env().random;
         if stored.is_some() && random.next_u64() % len.max(1) >= listing.added_keys() {
             return Ok(stored);
@@ -246,12 +275,10 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn len(&mut self) -> Result<KeyspaceLen> {
-        let engine = self.store.engine();
-        let Some(overlay) = self.overlay.as_deref_mut() else {
-            return Ok(engine.keyspace_len(self.keyspace).await?);
-        };
+        let stored = self.store.len_without_marker(self.place()).await?;
+        let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(stored) };
         let listing = overlay.listing(self.store, self.keyspace, self.tally).await?;
-        Ok(listing.len(engine.keyspace_len(self.keyspace).await?))
+        Ok(listing.len(stored))
     }
 
     /// Visits about `budget` entries in their stored form; see
@@ -287,6 +314,7 @@ impl Db<'_> {
         step: SweepStep,
         visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send),
     ) -> Result<Swept> {
+        let place = self.place();
         let listing = match self.overlay.as_deref_mut() {
             Some(overlay) => Some(overlay.listing(self.store, self.keyspace, self.tally).await?),
             None => None,
@@ -300,14 +328,15 @@ impl Db<'_> {
             listing.visit_unstored(&mut counting);
         }
         let mut overlaid = |key: &[u8], entry: Entry<'_>| match listing {
+            _ if key == MARKER => {}
             Some(listing) => listing.visit_stored(key, entry, step, &mut counting),
             None => counting(key, entry),
         };
         let engine = self.store.engine();
         let options = ReadOptions::APPLIED;
         let sweep = match step.needs_values {
-            true => engine.sweep(self.keyspace, cursor, budget, &options, &mut overlaid),
-            false => engine.sweep_keys(self.keyspace, cursor, budget, &options, &mut overlaid),
+            true => engine.sweep(place, cursor, budget, &options, &mut overlaid),
+            false => engine.sweep_keys(place, cursor, budget, &options, &mut overlaid),
         };
         let swept = sweep.await?;
         self.tally.join(swept.ticket);
@@ -333,9 +362,16 @@ impl Db<'_> {
         })?;
         let options = ReadOptions::APPLIED;
         let keyspace = self.keyspace;
+        let place = self.place();
         let Some(overlay) = self.overlay.as_deref_mut() else {
-            let scanned =
-                ordered.scan_with(keyspace, range, direction, limits, &options, visit).await?;
+            let mut markers = 0;
+            let mut unmarked = |key: &[u8], entry: Entry<'_>| match key == MARKER {
+                true => markers += 1,
+                false => visit(key, entry),
+            };
+            let mut scanned =
+                ordered.scan_with(place, range, direction, limits, &options, &mut unmarked).await?;
+            scanned.visited -= markers;
             self.tally.join(scanned.ticket);
             return Ok(scanned);
         };
@@ -343,7 +379,7 @@ impl Db<'_> {
         let mut chunk = Chunk::default();
         let mut copy = |key: &[u8], entry: Entry<'_>| chunk.push(key, entry);
         let Scanned { rest, ticket, .. } =
-            ordered.scan_with(keyspace, range, direction, limits, &options, &mut copy).await?;
+            ordered.scan_with(place, range, direction, limits, &options, &mut copy).await?;
         self.tally.join(ticket);
         let mut visited = 0;
         let mut counting = |key: &[u8], entry: Entry<'_>| {

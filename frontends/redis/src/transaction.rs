@@ -6,8 +6,9 @@
 //!
 //! Reads of whole databases (DBSIZE, SCAN, KEYS) lay the overlay over the engine's entries, and a
 //! flush adds its deletes to it. Only SWAPDB and the flush of a large database are operations of the
-//! engine, which no batch can hold. The overlay is written out before them, and no other writer
-//! comes in between.
+//! engine, which no batch can hold. If they are [deferred](Overlay::defer_database_changes), they
+//! follow the batch, which records them for recovery. Otherwise the overlay is written out before
+//! them. No other writer comes in between.
 
 use std::collections::HashMap;
 
@@ -102,6 +103,7 @@ impl<'s> Transaction<'s> {
     /// # Errors
     /// The engine's errors. After `InvalidArgument` (the writes exceed the engine's largest batch)
     /// and `Unsupported`, nothing was written. After others, either all writes took effect or none.
+    /// If a deferred swap fails, the engine is closed, and the next opening finishes the commit.
     pub async fn commit(mut self, client: ClientId, tally: &mut Tally) -> Result<()> {
         self.publish(client, tally).await
     }
@@ -112,6 +114,7 @@ impl<'s> Transaction<'s> {
     /// Those of [`commit`](Self::commit).
     pub async fn publish(&mut self, client: ClientId, tally: &mut Tally) -> Result<()> {
         let options = self.store.write_options(self.durability);
+        self.overlay.add_last_entry();
         self.overlay.write_out(self.store, &options, client, tally).await
     }
 }

@@ -117,7 +117,9 @@ impl Shared {
             self.resolve_durability(engine, demands_durability)?;
             let saves = self.saves_of(engine);
             let (host, settings) = (&self.host, &self.settings);
-            self.hand_over(OpenEngine::new(Arc::clone(engine), saves, host, settings));
+            let open = OpenEngine::new(Arc::clone(engine), saves, host, settings);
+            host.wait(open.store.finish_interrupted_commit())?;
+            self.hand_over(open);
             self.apply_durability()?;
             self.apply_string_limit();
             self.apply_encoding_limits();

@@ -11,7 +11,7 @@ use crate::client::{Client, flag};
 use crate::commands::Transacting;
 use crate::measurements::Meter;
 use crate::pubsub::Subscriptions;
-use crate::scripts::Outbox;
+use crate::scripts::{LibraryChange, Outbox};
 use crate::tracking;
 
 /// Whether a client wants replies (CLIENT REPLY).
@@ -67,6 +67,8 @@ pub(crate) struct Session {
     pub(crate) blocked: Option<Box<Blocked>>,
     /// Present from a script's first PUBLISH until its transaction ends.
     pub(crate) outbox: Option<Box<Outbox>>,
+    /// Present from the first change of the libraries in EXEC until its commit.
+    pub(crate) library_change: Option<Box<LibraryChange>>,
     /// The last eviction for this client left the data over its limit.
     pub(crate) found_no_room: bool,
     /// The most GETs that are collected for one batched read.
@@ -92,6 +94,7 @@ impl Session {
             transacting: None,
             blocked: None,
             outbox: None,
+            library_change: None,
             found_no_room: false,
             gets_max: GETS_MAX,
             meter: Meter::default(),

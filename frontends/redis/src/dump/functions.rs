@@ -7,13 +7,16 @@
 use ferrokit_engine::{Entry, KeyspaceId, ReadOptions};
 
 use super::{Input, finish, push_string, verify};
-use crate::{Refusal, Result, Store, Tally};
+use crate::key_name::KeyName;
+use crate::{Db, Refusal, Result, Store, Tally};
 
 const LIBRARY: u8 = 0xF5;
 /// Written by the release candidates of Redis 7.0.
 const EARLY_LIBRARY: u8 = 0xF6;
 const KEYSPACE: KeyspaceId = KeyspaceId(19);
 const KEY: &[u8] = b"libraries";
+const TOO_FEW_KEYSPACES: Refusal =
+    Refusal::text("ERR functions need an engine with at least 20 keyspaces");
 
 /// The payload of these source texts.
 pub fn write<'c>(libraries: impl Iterator<Item = &'c [u8]>) -> Vec<u8> {
@@ -65,7 +68,7 @@ impl Store {
     /// The engine's errors. A refusal if the engine has too few keyspaces.
     pub async fn set_libraries(&self, libraries: &[&[u8]], tally: &mut Tally) -> Result<()> {
         if !self.has_library_keyspace() {
-            return Err(Refusal::text("ERR functions need an engine with at least 20 keyspaces"));
+            return Err(TOO_FEW_KEYSPACES);
         }
         let options = self.write_options(None);
         let written = if libraries.is_empty() {
@@ -81,5 +84,27 @@ impl Store {
 
     fn has_library_keyspace(&self) -> bool {
         self.engine().capabilities().max_keyspaces > KEYSPACE.0
+    }
+}
+
+impl Db<'_> {
+    /// Like [`Store::set_libraries`]. Inside a [`Transaction`](crate::Transaction), the change is a
+    /// part of its commit.
+    ///
+    /// # Errors
+    /// Those of [`Store::set_libraries`].
+    pub async fn set_libraries(&mut self, libraries: &[&[u8]]) -> Result<()> {
+        let Some(overlay) = self.overlay.as_deref_mut().filter(|_| self.base.is_none()) else {
+            return self.store.set_libraries(libraries, self.tally).await;
+        };
+        if !self.store.has_library_keyspace() {
+            return Err(TOO_FEW_KEYSPACES);
+        }
+        let payload = (!libraries.is_empty()).then(|| write(libraries.iter().copied()));
+        let capabilities = self.store.engine().capabilities();
+        capabilities.check_value("functions", KEY, payload.as_deref().unwrap_or_default())?;
+        overlay.last_entry = Some((KeyName::new(KEYSPACE, KEY), payload));
+        self.tally.changes += 1;
+        Ok(())
     }
 }

@@ -54,14 +54,14 @@ impl Overlay {
     async fn copy_stored(&mut self, store: &Store, name: &KeyName) -> Result<()> {
         let KeyName { keyspace, ref key, .. } = *name;
         let engine = store.engine();
-        let Some(&place) = self.places.get(name) else {
+        let Some(&index) = self.indexes.get(name) else {
             if self.has_room_for_copies() {
                 let mut keep = |entry: Entry<'_>| self.keep_copy(keyspace, key, entry);
                 engine.get_with(keyspace, key, &ReadOptions::APPLIED, &mut keep).await?;
             }
             return Ok(());
         };
-        let pending = &mut self.entries[place];
+        let pending = &mut self.entries[index];
         if let (None, Some(edited)) = (&pending.value, &pending.edit) {
             let mut value = None;
             let mut copy =

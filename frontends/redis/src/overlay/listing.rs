@@ -52,7 +52,7 @@ impl PendingWrite {
 #[derive(Clone, Copy)]
 pub(crate) struct Listing<'o> {
     overlay: &'o Overlay,
-    keyspace: KeyspaceId,
+    place: KeyspaceId,
     /// The time of the engine.
     now: UnixMillis,
 }
@@ -86,7 +86,7 @@ impl Overlay {
             }
             self.looked_up += 1;
         }
-        Ok(Listing { overlay: self, keyspace, now: store.now() })
+        Ok(Listing { overlay: self, place: self.place_of(keyspace), now: store.now() })
     }
 
     /// Deletes all keys of a database, which a [`Listing`] has just given. So the engine has those
@@ -97,13 +97,14 @@ impl Overlay {
             pending.value = None;
             pending.edit = None;
             pending.expire_at = None;
-            pending.is_flushed = true;
+            pending.is_untold = true;
             if pending.stored == Stored::Unknown {
                 pending.stored = Stored::Present { expire_at: None };
             }
         }
         self.count_last_change();
-        self.emptied.insert(keyspace, -self.added_to(keyspace));
+        let place = self.place_of(keyspace);
+        self.emptied.insert(place, -self.added_to(place));
     }
 
     /// Has the commit tell of the flush of one database, or of all.
@@ -112,15 +113,17 @@ impl Overlay {
     }
 
     pub(super) fn tell_flushes(&mut self, store: &Store, client: ClientId) {
-        self.emptied.keys().for_each(|keyspace| store.note_emptied(*keyspace));
+        let emptied = self.emptied.keys().filter_map(|place| self.places.database_at(*place));
+        emptied.for_each(|database| store.note_emptied(database));
+        self.places.moved().for_each(|(database, _)| store.expiry_schedule.forget_round(database));
         while let Some(keyspace) = self.flushes.pop_first() {
             store.tell_flushed(keyspace, client);
         }
     }
 
     /// Brings the length of a database up to date with one entry.
-    pub(super) fn count_key(&mut self, place: usize) {
-        let entry = &mut self.entries[place];
+    pub(super) fn count_key(&mut self, index: usize) {
+        let entry = &mut self.entries[index];
         if entry.stored != Stored::Unknown {
             let is_stored = entry.stored != Stored::Absent;
             let new = i8::from(entry.is_present(self.frozen_at)) - i8::from(is_stored);
@@ -129,16 +132,16 @@ impl Overlay {
         }
     }
 
-    fn added_to(&self, keyspace: KeyspaceId) -> i64 {
-        self.added_keys.get(&keyspace).copied().unwrap_or(0)
+    fn added_to(&self, place: KeyspaceId) -> i64 {
+        self.added_keys.get(&place).copied().unwrap_or(0)
     }
 }
 
 impl<'o> Listing<'o> {
     /// The length of the database, given the engine's.
     pub(crate) fn len(self, stored: KeyspaceLen) -> KeyspaceLen {
-        let added = self.overlay.added_to(self.keyspace);
-        match self.overlay.emptied.get(&self.keyspace) {
+        let added = self.overlay.added_to(self.place);
+        match self.overlay.emptied.get(&self.place) {
             Some(deleted) => KeyspaceLen { entries: (deleted + added).max(0) as u64, exact: true },
             None => KeyspaceLen { entries: stored.entries.saturating_add_signed(added), ..stored },
         }
@@ -146,7 +149,7 @@ impl<'o> Listing<'o> {
 
     /// How many more keys the database has than the engine's.
     pub(crate) fn added_keys(self) -> u64 {
-        self.overlay.added_to(self.keyspace).max(0) as u64
+        self.overlay.added_to(self.place).max(0) as u64
     }
 
     /// Visits the keys that a sweep of the engine would miss. This belongs to the first step of a
@@ -170,7 +173,7 @@ impl<'o> Listing<'o> {
         step: SweepStep,
         visit: &mut Visit<'_>,
     ) {
-        let Some(pending) = self.overlay.get(self.keyspace, key) else { return visit(key, stored) };
+        let Some(pending) = self.overlay.get_at(self.place, key) else { return visit(key, stored) };
         if self.has(pending) && !(step.visits_unstored && pending.escapes_sweep(self.now)) {
             pending.visit(step.needs_values.then_some(stored.value), visit);
         }
@@ -187,7 +190,7 @@ impl<'o> Listing<'o> {
     ) -> Option<KeyRange> {
         let is_covered =
             |key: &[u8]| range.contains(key) && !rest.as_ref().is_some_and(|it| it.contains(key));
-        for pending in self.overlay.entries.iter().filter(|it| it.name.keyspace == self.keyspace) {
+        for pending in self.overlay.entries.iter().filter(|it| it.name.keyspace == self.place) {
             if is_covered(&pending.name.key) {
                 let stored = chunk.0.remove(&*pending.name.key).map(|(value, _)| value);
                 if self.has(pending) {
@@ -212,7 +215,7 @@ impl<'o> Listing<'o> {
     }
 
     fn has(self, entry: &PendingWrite) -> bool {
-        entry.name.keyspace == self.keyspace
+        entry.name.keyspace == self.place
             && entry.is_present(self.overlay.frozen_at.or(Some(self.now)))
     }
 

@@ -1,7 +1,9 @@
 //! [`Overlay`]: the writes of a [transaction](crate::transaction) that are not committed yet.
 
 mod expiring;
+mod intent;
 mod listing;
+mod places;
 mod size;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,11 +11,14 @@ use std::hash::BuildHasherDefault;
 
 use ferrokit_engine::{
     Edit, EditBatch, Entry, ErrorKind, KeyspaceId, Splices, UnixMillis, WriteBatch, WriteOptions,
+    Written,
 };
 
 pub(crate) use self::expiring::Uncopied;
+pub(crate) use self::intent::MARKER;
 use self::listing::Stored;
 pub(crate) use self::listing::{Chunk, SweepStep};
+use self::places::Places;
 use self::size::Size;
 use crate::collection::{CollectionId, id_of};
 use crate::db::Tally;
@@ -29,6 +34,7 @@ pub(crate) const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
 /// The last state that a transaction has given to a key.
 #[derive(Debug)]
 pub(crate) struct PendingWrite {
+    /// Its keyspace is the [place](places) of its database.
     pub(crate) name: KeyName,
     /// The whole value, if the transaction has it. Without a value or an edit, the key is deleted.
     pub(crate) value: Option<Vec<u8>>,
@@ -39,8 +45,8 @@ pub(crate) struct PendingWrite {
     waking_writes: u64,
     /// `None` for the copy of a value that was only read.
     stamp: Option<WriteStamp>,
-    /// A flush has deleted the key. The observer hears of the flush instead.
-    is_flushed: bool,
+    /// The observer does not hear of this write: it is a part of a flush, or in no database.
+    is_untold: bool,
     stored: Stored,
     /// What the entry has added to the overlay's size, and to the length of its database.
     size: Size,
@@ -71,7 +77,7 @@ pub struct WriteStamp(u64);
 pub struct Overlay {
     /// In the order of the first write to each key.
     entries: Vec<PendingWrite>,
-    places: HashMap<KeyName, usize, BuildHasherDefault<NameHasher>>,
+    indexes: HashMap<KeyName, usize, BuildHasherDefault<NameHasher>>,
     /// The collections that get their first pages.
     pub(crate) new_collections: BTreeSet<CollectionId>,
     /// The collections that lose their heads when an optimistic transaction commits.
@@ -88,7 +94,7 @@ pub struct Overlay {
     size: Size,
     /// The entry that was last handed out for a change. The counts do not have that change yet.
     uncounted: Option<usize>,
-    /// The entries before this place know whether the engine has their keys.
+    /// The entries before this index know whether the engine has their keys.
     looked_up: usize,
     /// By how many keys these entries change the length of each database.
     added_keys: BTreeMap<KeyspaceId, i64>,
@@ -96,6 +102,12 @@ pub struct Overlay {
     emptied: BTreeMap<KeyspaceId, i64>,
     /// The flushes to tell of. `None` is that of all databases.
     flushes: BTreeSet<Option<KeyspaceId>>,
+    places: Places,
+    defers_databases: bool,
+    /// Whether the engine has a first part of the transaction already.
+    pub(crate) is_split: bool,
+    /// An entry outside the databases, with its new value. Only the last batch has it.
+    pub(crate) last_entry: Option<(KeyName, Option<Vec<u8>>)>,
 }
 
 impl Overlay {
@@ -128,7 +140,7 @@ impl Overlay {
     async fn do_maintenance(&mut self, store: &Store, options: &WriteOptions) -> Result<()> {
         self.copy_expiring(store).await?;
         self.count_last_change();
-        self.size.check(store)?;
+        self.size.check(store, self.is_split)?;
         if self.size.has_many_new_pages() {
             self.release_new_pages(store, &store.logged(options)).await?;
         }
@@ -140,11 +152,15 @@ impl Overlay {
     }
 
     pub(crate) fn get(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&PendingWrite> {
+        self.get_at(self.place_of(keyspace), key)
+    }
+
+    fn get_at(&self, place: KeyspaceId, key: &[u8]) -> Option<&PendingWrite> {
         if self.entries.is_empty() {
             return None;
         }
-        let place = *self.places.get(&KeyName::new(keyspace, key))?;
-        self.entries.get(place)
+        let index = *self.indexes.get(&KeyName::new(place, key))?;
+        self.entries.get(index)
     }
 
     pub(crate) fn put(
@@ -180,8 +196,8 @@ impl Overlay {
     }
 
     /// Keeps the copy of a stored value, which the commit does not write.
-    pub(crate) fn keep_copy(&mut self, keyspace: KeyspaceId, key: &[u8], entry: Entry<'_>) {
-        let pending = self.write_to(keyspace, key);
+    pub(crate) fn keep_copy(&mut self, place: KeyspaceId, key: &[u8], entry: Entry<'_>) {
+        let pending = self.write_at(place, key);
         (pending.value, pending.expire_at, pending.stamp) =
             (Some(entry.value.to_vec()), entry.expire_at, None);
     }
@@ -199,8 +215,12 @@ impl Overlay {
 
     /// Returns the state of a key for the next write to change.
     pub(crate) fn write_to(&mut self, keyspace: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
+        self.write_at(self.place_of(keyspace), key)
+    }
+
+    fn write_at(&mut self, place: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
         self.count_last_change();
-        let place = *self.places.entry(KeyName::new(keyspace, key)).or_insert_with_key(|name| {
+        let index = *self.indexes.entry(KeyName::new(place, key)).or_insert_with_key(|name| {
             let (name, stamp) = (name.clone(), None);
             self.entries.push(PendingWrite {
                 name,
@@ -209,7 +229,7 @@ impl Overlay {
                 expire_at: None,
                 waking_writes: 0,
                 stamp,
-                is_flushed: false,
+                is_untold: false,
                 stored: Stored::Unknown,
                 size: Size::default(),
                 added_keys: 0,
@@ -217,36 +237,45 @@ impl Overlay {
             self.entries.len() - 1
         });
         self.last_write.0 += 1;
-        self.uncounted = Some(place);
-        let pending = &mut self.entries[place];
+        self.uncounted = Some(index);
+        let pending = &mut self.entries[index];
         pending.waking_writes += 1;
         pending.stamp = Some(self.last_write);
-        pending.is_flushed = false;
+        pending.is_untold = false;
         pending
     }
 
     /// Records that the last write of a key can serve no waiter.
     pub(crate) fn take_back_wake_up(&mut self, keyspace: KeyspaceId, key: &[u8]) {
-        if let Some(&place) = self.places.get(&KeyName::new(keyspace, key)) {
-            let pending = &mut self.entries[place];
+        if let Some(&index) = self.indexes.get(&KeyName::new(self.place_of(keyspace), key)) {
+            let pending = &mut self.entries[index];
             pending.waking_writes = pending.waking_writes.saturating_sub(1);
         }
     }
 
     fn count_last_change(&mut self) {
-        if let Some(place) = self.uncounted.take() {
-            self.count(place);
+        if let Some(index) = self.uncounted.take() {
+            self.count(index);
         }
     }
 
-    fn count(&mut self, place: usize) {
-        self.count_size(place);
-        self.count_key(place);
+    fn count(&mut self, index: usize) {
+        self.count_size(index);
+        self.count_key(index);
     }
 
     pub(crate) fn note_event(&mut self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
         self.size.add_event(key);
         self.events.push((event, keyspace, key.into()));
+    }
+
+    /// Turns [`last_entry`](Self::last_entry) into a write.
+    pub(crate) fn add_last_entry(&mut self) {
+        if let Some((name, value)) = self.last_entry.take() {
+            let pending = self.write_at(name.keyspace, &name.key);
+            pending.value = value;
+            pending.is_untold = true;
+        }
     }
 
     /// Writes the overlay as one batch, and sends the notifications.
@@ -260,7 +289,7 @@ impl Overlay {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        if self.written().next().is_some() {
+        if self.written().next().is_some() || self.places.moved().next().is_some() {
             if self.uncopied.is_due(store) {
                 Box::pin(self.copy_expiring(store)).await?;
             }
@@ -270,8 +299,9 @@ impl Overlay {
             written.map_err(|refusal| self.explain(store, refusal))?;
         }
         self.tell_flushes(store, client);
-        for entry in self.written().filter(|it| it.collection().is_none() && !it.is_flushed) {
-            let KeyName { keyspace, ref key, .. } = entry.name;
+        for entry in self.written().filter(|it| it.collection().is_none() && !it.is_untold) {
+            let Some(keyspace) = self.places.database_at(entry.name.keyspace) else { continue };
+            let key = &entry.name.key;
             match entry.edit.is_some() && entry.expire_at.is_none() {
                 true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),
                 false if entry.waking_writes == 0 => {
@@ -292,10 +322,11 @@ impl Overlay {
 
     fn forget_entries(&mut self) {
         self.entries.clear();
-        self.places.clear();
+        self.indexes.clear();
         self.new_collections.clear();
         self.added_keys.clear();
         self.emptied.clear();
+        self.places = Places::default();
         self.uncopied = Uncopied::default();
         self.size = Size::default();
         self.uncounted = None;
@@ -308,7 +339,11 @@ impl Overlay {
         self.count_last_change();
         let is_invalid =
             matches!(&refusal, Refusal::Engine(it) if it.kind() == ErrorKind::InvalidArgument);
-        if is_invalid && self.size.exceeds_batch(store) { size::too_large(store) } else { refusal }
+        if is_invalid && self.size.exceeds_batch(store) {
+            size::too_large(store, self.is_split)
+        } else {
+            refusal
+        }
     }
 
     fn note_new_pages(&self, store: &Store) {
@@ -358,19 +393,17 @@ impl Overlay {
                 (None, None) => _ = batch.writes.delete(*keyspace, key),
             }
         }
+        let shrinks = ferrokit_engine::is_shrinking() || self.only_removes_elements();
+        if self.places.moved().next().is_some() {
+            tally.join(Box::pin(self.write_and_swap(store, batch, shrinks, &options)).await?);
+            return Ok(());
+        }
         let keys = self.written().filter(|entry| entry.collection().is_none());
         let _under_way = store
             .stripes
             .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));
-        let shrinks = ferrokit_engine::is_shrinking() || self.only_removes_elements();
-        let write = async {
-            // The overlay has edits only if the engine takes them.
-            match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0) {
-                Some(batches) => batches.write_edits(&batch, &options).await,
-                None => store.engine().write(&batch.writes, &options).await,
-            }
-        };
-        let written = ferrokit_engine::shrinking(shrinks, write).await?;
+        let written =
+            ferrokit_engine::shrinking(shrinks, write_batch(store, &batch, &options)).await?;
         tally.join(written.ticket);
         Ok(())
     }
@@ -393,7 +426,7 @@ impl Overlay {
         written?;
         let mut entries = std::mem::take(&mut self.entries);
         entries.retain(|entry| !self.is_unreachable(entry));
-        self.places = entries.iter().map(|entry| entry.name.clone()).zip(0..).collect();
+        self.indexes = entries.iter().map(|entry| entry.name.clone()).zip(0..).collect();
         self.entries = entries;
         self.looked_up = 0;
         self.size.forget_new_pages();
@@ -422,5 +455,17 @@ impl Overlay {
             }
         }
         Ok(())
+    }
+}
+
+async fn write_batch(
+    store: &Store,
+    batch: &EditBatch,
+    options: &WriteOptions,
+) -> ferrokit_engine::Result<Written> {
+    // The overlay has edits only if the engine takes them.
+    match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0) {
+        Some(batches) => batches.write_edits(batch, options).await,
+        None => store.engine().write(&batch.writes, options).await,
     }
 }

@@ -53,18 +53,18 @@ impl Size {
     }
 
     /// Refuses a transaction that must not grow any further.
-    pub(super) fn check(&self, store: &Store) -> Result<()> {
+    pub(super) fn check(&self, store: &Store, is_split: bool) -> Result<()> {
         let limits = store.engine().capabilities();
         let spare_bytes = limits.max_batch_bytes.min(SPARE_BYTES_MAX);
         if self.writes > limits.max_batch_ops
             || self.bytes > limits.max_batch_bytes.saturating_add(spare_bytes)
         {
-            return Err(too_large(store));
+            return Err(too_large(store, is_split));
         }
         if self.event_bytes > EVENT_BYTES_MAX {
             let why = format!(
-                "its keyspace notifications take more than {EVENT_BYTES_MAX} bytes. Nothing was \
-                 written; use smaller steps"
+                "its keyspace notifications take more than {EVENT_BYTES_MAX} bytes. {}",
+                what_remains(is_split)
             );
             return Err(Error::invalid("transaction", why).into());
         }
@@ -72,14 +72,23 @@ impl Size {
     }
 }
 
-pub(super) fn too_large(store: &Store) -> Refusal {
+pub(super) fn too_large(store: &Store, is_split: bool) -> Refusal {
     let limits = store.engine().capabilities();
     let why = format!(
         "it writes more than the engine can commit at once, which is {} bytes in {} keys or pages. \
-         Nothing was written; use smaller steps",
-        limits.max_batch_bytes, limits.max_batch_ops
+         {}",
+        limits.max_batch_bytes,
+        limits.max_batch_ops,
+        what_remains(is_split)
     );
     Error::invalid("transaction", why).into()
+}
+
+fn what_remains(is_split: bool) -> &'static str {
+    match is_split {
+        true => "Nothing was written after its last swap or large flush; use smaller steps",
+        false => "Nothing was written; use smaller steps",
+    }
 }
 
 impl Overlay {
@@ -88,9 +97,9 @@ impl Overlay {
     }
 
     /// Brings the overlay's size up to date with one entry.
-    pub(super) fn count_size(&mut self, place: usize) {
-        let new = self.size_of(&self.entries[place]);
-        let old = std::mem::replace(&mut self.entries[place].size, new);
+    pub(super) fn count_size(&mut self, index: usize) {
+        let new = self.size_of(&self.entries[index]);
+        let old = std::mem::replace(&mut self.entries[index].size, new);
         let size = &mut self.size;
         size.writes = size.writes + new.writes - old.writes;
         size.bytes = size.bytes + new.bytes - old.bytes;

@@ -2,6 +2,7 @@
 
 mod busy_keys;
 mod collections;
+mod deferred_databases;
 mod events;
 mod listing;
 mod locks;

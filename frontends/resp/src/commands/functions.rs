@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use ferrokit_redis::dump::functions as payload;
-use ferrokit_redis::glob;
+use ferrokit_redis::{Db, glob};
 
 use super::scripting::is_flush_mode;
 use super::{Context, Outcome, Refusal, help, shown};
 use crate::resp::Reply;
-use crate::scripts::{Kind, LIBRARIES_BYTES_MAX, Libraries, Library, Loader, refusal};
+use crate::scripts::{
+    Kind, LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, refusal,
+};
+use crate::session::special;
 
 /// `FUNCTION LOAD [REPLACE] code`.
 pub(super) async fn load(cx: &mut Context<'_>) -> Outcome {
@@ -41,7 +44,7 @@ pub(super) async fn flush(cx: &mut Context<'_>) -> Outcome {
     if !cx.args.from(2).all(is_flush_mode) {
         return Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    if cx.shared.scripts.libraries.load().function_count() > 0 {
+    if libraries(cx).function_count() > 0 {
         change(cx, async |all| Ok(std::mem::take(all))).await?;
     }
     cx.reply.ok();
@@ -49,7 +52,7 @@ pub(super) async fn flush(cx: &mut Context<'_>) -> Outcome {
 }
 
 pub(super) async fn dump(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.bulk(&payload::write(cx.shared.scripts.libraries.load().texts()));
+    cx.reply.bulk(&payload::write(libraries(cx).texts()));
     Ok(())
 }
 
@@ -80,22 +83,50 @@ pub(super) async fn restore(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// Edits a copy of the libraries. Clients see the copy once the engine has it.
+/// The libraries that the client sees.
+fn libraries(cx: &Context<'_>) -> Arc<Libraries> {
+    with_libraries(cx, Arc::clone)
+}
+
+/// Lends the libraries that the client sees: in EXEC, with its own changes.
+pub(super) fn with_libraries<T>(cx: &Context<'_>, read: impl FnOnce(&Arc<Libraries>) -> T) -> T {
+    match &cx.session.library_change {
+        Some(change) => read(&change.libraries),
+        None => read(&cx.shared.scripts.libraries.load()),
+    }
+}
+
+/// Edits a copy of the libraries. Other clients see the copy once the engine has it.
 async fn change<T>(
     cx: &mut Context<'_>,
     edit: impl AsyncFnOnce(&mut Libraries) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     let scripts = &cx.shared.scripts;
-    let _changing = scripts.changing.lock().await;
-    let mut libraries = Libraries::clone(&scripts.libraries.load());
+    let mut change = match cx.session.library_change.take() {
+        Some(change) => change,
+        None => Box::new(LibraryChange::begin(scripts).await),
+    };
+    let outcome = edit_and_store(&mut cx.db, &mut change, edit).await;
+    if cx.session.special & special::EXECUTING != 0 {
+        cx.session.library_change = Some(change);
+    } else if outcome.is_ok() {
+        change.publish(scripts);
+    }
+    outcome
+}
+
+async fn edit_and_store<T>(
+    db: &mut Db<'_>,
+    change: &mut LibraryChange,
+    edit: impl AsyncFnOnce(&mut Libraries) -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    let mut libraries = Libraries::clone(&change.libraries);
     let result = edit(&mut libraries).await?;
     if libraries.bytes() > LIBRARIES_BYTES_MAX {
         return Err(Refusal::text("ERR the libraries would be over 64 MiB"));
     }
-    cx.shared.store.set_libraries(&libraries.texts().collect::<Vec<_>>(), cx.db.tally()).await?;
-    scripts.libraries.store(Arc::new(libraries));
-    // Interpreters would keep the code of libraries that are gone.
-    scripts.pool.clear();
+    db.set_libraries(&libraries.texts().collect::<Vec<_>>()).await?;
+    change.libraries = Arc::new(libraries);
     Ok(result)
 }
 
@@ -113,7 +144,7 @@ pub(super) async fn list(cx: &mut Context<'_>) -> Outcome {
         }
     }
     let pattern = pattern.unwrap_or(b"*").to_ascii_lowercase();
-    let libraries = cx.shared.scripts.libraries.load();
+    let libraries = libraries(cx);
     let matches = |it: &&Library| glob::matches(&pattern, it.name.to_ascii_lowercase().as_bytes());
     let listed: Vec<&Library> = libraries.iter().filter(matches).collect();
     cx.reply.array(listed.len());
@@ -148,6 +179,7 @@ fn describe(reply: &mut Reply, library: &Library, has_code: bool) {
 
 /// FUNCTION STATS. Of several running functions it shows the oldest.
 pub(super) async fn stats(cx: &mut Context<'_>) -> Outcome {
+    let libraries = libraries(cx);
     let (scripts, reply) = (&cx.shared.scripts, &mut *cx.reply);
     if scripts.running.busy() == Some(Kind::Eval) {
         return Err(Kind::Eval.busy());
@@ -168,7 +200,6 @@ pub(super) async fn stats(cx: &mut Context<'_>) -> Outcome {
     } else {
         reply.null();
     }
-    let libraries = scripts.libraries.load();
     reply.bulk(b"engines");
     reply.map(1);
     reply.bulk(b"LUA");

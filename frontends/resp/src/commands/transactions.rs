@@ -245,7 +245,7 @@ pub(super) async fn exec(cx: &mut Context<'_>) -> Outcome {
         cx.reply.null_array();
         return Ok(());
     }
-    freeze_time(shared, &mut transaction);
+    prepare(shared, &mut transaction);
     cx.reply.array(queue.requests.len());
     cx.session.set_special(special::EXECUTING, true);
     for (info, request) in &queue.requests {
@@ -269,14 +269,17 @@ pub(super) async fn exec(cx: &mut Context<'_>) -> Outcome {
     commit(cx, transaction).await
 }
 
-/// Stops the clock for the commands of EXEC or of a script.
-pub(super) fn freeze_time(shared: &Shared, transaction: &mut Transaction<'_>) {
+/// Prepares the transaction of EXEC or of a script: its clock stands still, and all that it changes
+/// waits for its commit.
+pub(super) fn prepare(shared: &Shared, transaction: &mut Transaction<'_>) {
+    transaction.overlay().defer_database_changes();
     transaction.overlay().freeze_time_exactly(shared.now(), shared.unix_micros());
 }
 
 /// Commits the transaction of EXEC or of a script, and then sends the messages of its scripts.
 pub(super) async fn commit(cx: &mut Context<'_>, mut transaction: Transaction<'_>) -> Outcome {
     let outbox = cx.session.outbox.take();
+    let library_change = cx.session.library_change.take();
     if cx.session.special & special::ABANDONED != 0 {
         cx.session.is_closing = true;
         return Err(Refusal::text(
@@ -288,10 +291,9 @@ pub(super) async fn commit(cx: &mut Context<'_>, mut transaction: Transaction<'_
     let outcome = transaction.publish(client, cx.db.tally()).await;
     // The transaction still locks the keys.
     tracking::remember_own_reads(cx, &own_reads);
-    if outcome.is_ok()
-        && let Some(outbox) = outbox
-    {
-        outbox.send(&cx.shared.pubsub);
+    if outcome.is_ok() {
+        library_change.into_iter().for_each(|change| change.publish(&cx.shared.scripts));
+        outbox.into_iter().for_each(|outbox| outbox.send(&cx.shared.pubsub));
     }
     drop(transaction);
     outcome

@@ -8,10 +8,11 @@ use std::time::Duration;
 use ferrokit_engine::Error;
 use ferrokit_lua::{Function, Host, LogLevel, Protocol, Stop};
 use ferrokit_redis::{Refusal, Result};
+use tokio::sync::OwnedMutexGuard;
 
 use super::pool::new_interpreter;
-use super::refusal;
 use super::source::{Source, library_name};
+use super::{Scripts, refusal};
 use crate::shared::Shared;
 
 /// The most bytes of all source texts.
@@ -32,6 +33,27 @@ pub(crate) struct Libraries {
     by_name: BTreeMap<String, Arc<Library>>,
     /// The library and the index of each function, by its name in lower case.
     functions: HashMap<Vec<u8>, (Arc<Library>, usize)>,
+}
+
+/// New libraries that only their own client sees, until the engine has them.
+pub(crate) struct LibraryChange {
+    pub(crate) libraries: Arc<Libraries>,
+    _right: OwnedMutexGuard<()>,
+}
+
+impl LibraryChange {
+    /// Waits for the right to change the libraries.
+    pub(crate) async fn begin(scripts: &Scripts) -> Self {
+        let right = Arc::clone(&scripts.changing).lock_owned().await;
+        Self { libraries: scripts.libraries.load_full(), _right: right }
+    }
+
+    /// Shows the libraries to all clients.
+    pub(crate) fn publish(self, scripts: &Scripts) {
+        scripts.libraries.store(self.libraries);
+        // Interpreters would keep the code of libraries that are gone.
+        scripts.pool.clear();
+    }
 }
 
 impl Libraries {

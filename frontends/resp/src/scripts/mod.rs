@@ -1,7 +1,8 @@
 //! [`Scripts`]: the server's Lua scripts, libraries of functions and interpreters.
 //!
 //! Lock order: the keys of a transaction come first, then an interpreter or the right to change the
-//! libraries. The holder of one of those two never waits for another transaction.
+//! libraries. EXEC keeps that right until its commit, and holds all keys meanwhile. The holder of one
+//! of those two never waits for another transaction.
 
 mod cache;
 mod libraries;
@@ -10,13 +11,16 @@ mod pool;
 mod source;
 mod watchdog;
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
 use ferrokit_redis::Refusal;
 
 pub(crate) use cache::Script;
-pub(crate) use libraries::{LIBRARIES_BYTES_MAX, Libraries, Library, Loader, log, recover};
+pub(crate) use libraries::{
+    LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, log, recover,
+};
 pub(crate) use outbox::Outbox;
 pub(crate) use watchdog::{Kind, SHUTDOWN, Watchdog};
 
@@ -25,7 +29,7 @@ pub(crate) struct Scripts {
     pub(crate) cache: cache::Cache,
     pub(crate) libraries: ArcSwap<Libraries>,
     /// Held while the libraries are changed.
-    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
     pub(crate) pool: pool::Pool,
     pub(crate) running: watchdog::RunningScripts,
     /// Set by DEBUG SET-DISABLE-DENY-SCRIPTS.
@@ -37,7 +41,7 @@ impl Scripts {
         Self {
             cache: cache::Cache::default(),
             libraries: ArcSwap::default(),
-            changing: tokio::sync::Mutex::default(),
+            changing: Arc::default(),
             pool: pool::Pool::new(workers),
             running: watchdog::RunningScripts::default(),
             allows_noscript: AtomicBool::new(false),

@@ -4,6 +4,7 @@
 mod support;
 
 mod appendonly;
+mod atomic_exec;
 mod auth;
 mod blocking;
 mod client_memory;

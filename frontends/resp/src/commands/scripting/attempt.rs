@@ -73,7 +73,7 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         mut locks: Locks<'a, 's>,
     ) -> Self {
         if let Locks::Some { transaction, .. } | Locks::All(transaction) = &mut locks {
-            transactions::freeze_time(cx.shared, transaction);
+            transactions::prepare(cx.shared, transaction);
         }
         let kind =
             if matches!(program.entry, Entry::Script(_)) { Kind::Eval } else { Kind::Function };

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use ferrokit_lua::{Entry, Flags, digest};
 
 use super::table::{CommandInfo, flag};
-use super::{Context, Outcome, Refusal, help, monitor};
+use super::{Context, Outcome, Refusal, functions, help, monitor};
 use crate::resp::Command;
 use crate::scripts::{Kind, Script, refusal};
 use crate::shared::{Shared, special};
@@ -67,7 +67,7 @@ async fn eval_sha(cx: &mut Context<'_>) -> Outcome {
 
 async fn fcall(cx: &mut Context<'_>) -> Outcome {
     show(cx);
-    let found = cx.shared.scripts.libraries.load().find(cx.args.at(1));
+    let found = functions::with_libraries(cx, |all| all.find(cx.args.at(1)));
     let (library, index) = found.ok_or(Refusal::text("ERR Function not found"))?;
     let function = &library.functions[index];
     let program = Program {
