@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use ferrokit::End::{Back, Front};
 use ferrokit::{Builder, Bytes};
-use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, SimMachine};
 
 use crate::common::{Case, many_names, url};
 
@@ -130,27 +130,34 @@ fn stranded_elements_keep_their_places() {
     assert_eq!(popped, [("b".into(), 2.0), ("a".into(), 1.0)]);
 }
 
+/// Whether a future ends while only it and the jobs run.
+fn ends(case: &Case, future: impl Future) -> bool {
+    let mut future = Box::pin(future);
+    (0..50).any(|_| {
+        case.host.settle();
+        poll(&mut future, Waker::noop()).is_ready()
+    })
+}
+
 #[test]
 fn other_keys_do_not_wait_for_a_put_back() {
-    let case = Case::on("lsm");
-    case.wait(case.kv.list("k").push_many(Back, many_names())).unwrap();
-    case.wait(case.kv.close()).unwrap();
-    let case = Case::open(url("lsm"), case.machine.crash(CrashMode::DropUnsynced));
+    let case = Case::open(SMALL_URLS[0], SimMachine::new(7));
     let list = case.kv.list("k");
-    let other = case.kv.list("other");
-    // These pages are cold, so the future holds the key while it is not polled.
-    let unpolled = begun(list.pop_many(Front, 100));
-    drop(begun(list.pop_back()));
-    let mut reads = Box::pin(async {
-        case.kv.get("string").await?;
-        other.pop_front().await?;
-        other.len().await
-    });
-    let is_ready = |_| {
-        case.host.settle();
-        poll(&mut reads, Waker::noop()).is_ready()
-    };
-    assert!((0..100).any(is_ready));
+    case.wait(list.push_many(Back, many_names())).unwrap();
+    // This pushes the pages out of memory, so a pop holds the key while it reads them.
+    for key in 0..200 {
+        case.wait(case.kv.set([0, key], [7; 5000])).unwrap();
+    }
+    case.wait(list.pop_back()).unwrap();
+    let dropped = begun(list.pop_back());
+    let slow = FaultKind::Slow { polls: 3 };
+    case.machine.set_faults(FaultPlan::new().at_read(case.machine.read_count(), slow));
+    let unpolled = begun(list.pop_many(Front, 200));
+    drop(dropped);
+    assert!(!ends(&case, list.len()), "the put-back waits for its key");
+    assert!(ends(&case, case.kv.get("string")));
+    assert!(ends(&case, case.kv.list("other").len()));
+    assert!(ends(&case, case.kv.list("other").pop_front()));
     drop(unpolled);
-    assert_eq!(case.wait(list.len()).unwrap(), many_names().len());
+    assert_eq!(case.wait(list.len()).unwrap(), many_names().len() - 1);
 }
