@@ -25,6 +25,7 @@
 //! | `strings`, `keys` | its operations on strings, and on keys of any type |
 //! | [`collections`] | handles of lists, hashes, sets, sorted sets and streams |
 //! | `take` | pops, moves and group reads that put their elements back if they are dropped |
+//! | `paged_strings` | reads of the long strings of a server's store |
 //! | `pages`, `upkeep` | the pages of large collections: checks at opening, deletion in the background |
 //! | [`scan`], [`sweep`] | [`Scan`], [`Keys`]: streams over keys, ordered and unordered |
 //! | [`batch`], [`transaction`] | [`Batch`], [`Transaction`]: atomic changes of several keys |
@@ -67,6 +68,7 @@ mod oneshot;
 mod operations;
 pub mod optimistic;
 pub mod options;
+mod paged_strings;
 mod pages;
 pub mod scan;
 pub mod snapshot;

@@ -27,8 +27,8 @@ pub(crate) async fn check_evictable(engine: &dyn KvEngine) -> Result<()> {
             .await?
             .next;
         if has_pages {
-            let message = "the store has large collections, and a data_limit that evicts would \
-                           remove parts of them; open it by a URL without eviction";
+            let message = "the store has large collections or long strings, and a data_limit that \
+                           evicts would remove parts of them; open it by a URL without eviction";
             return Err(Error::invalid("open", message));
         }
     }

@@ -1,17 +1,17 @@
 //! [`Scan`]: a stream over the entries of a range of keys, in order.
 
-use std::collections::VecDeque;
 use std::ops::{Bound, Range, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive};
 
 use bytes::Bytes;
 use ferrokit_engine::{Direction, Entry, Error as EngineError, KeyRange, ReadOptions, ScanLimits};
 use ferrokit_redis::pace::{note_work, pause};
-use ferrokit_redis::{Tally, Value};
+use ferrokit_redis::{Refusal, Tally};
 
 use crate::chunks::{Chunk, Chunks, Fetch, stream_of_chunks};
 use crate::error::Result;
 use crate::handle::Ferrokit;
 use crate::operations::owned;
+use crate::paged_strings::{FoundString, PageReader};
 
 /// The default number of entries in a chunk.
 pub(crate) const CHUNK_ENTRIES: usize = 256;
@@ -103,29 +103,62 @@ impl Fetch for FetchEntries {
 
     async fn fetch(self, range: KeyRange) -> Result<Chunk<Self::Item, KeyRange>> {
         self.source.pause().await;
-        let mut entries = VecDeque::new();
-        let mut visit = |key: &[u8], entry: Entry<'_>| {
-            if let Some(value) = Value::decode(entry.value).as_string() {
-                entries.push_back((owned(key), owned(value)));
-            }
-        };
-        let (direction, limits) = (self.direction, self.limits);
-        let rest = match &self.source {
+        let (entries, rest) = match &self.source {
             Source::Live(kv) => {
                 let mut tally = Tally::default();
-                let scanned = kv.view(&mut tally).scan(&range, direction, limits, &mut visit).await;
-                kv.settle(tally, scanned).await?.rest
+                let fetched = self.fetch_live(kv, &range, &mut tally).await;
+                kv.settle(tally, fetched).await?
             }
-            Source::Snapshot(snapshot) => {
-                let ordered = snapshot.view.as_ordered().ok_or_else(|| no_order("snapshot"))?;
-                let options = ReadOptions::default();
-                ordered
-                    .scan_with(snapshot.keyspace, &range, direction, limits, &options, &mut visit)
-                    .await?
-                    .rest
-            }
+            Source::Snapshot(snapshot) => self.fetch_from(snapshot, &range).await?,
         };
         note_work(entries.len());
+        Ok((entries.into(), rest))
+    }
+}
+
+/// The entries of a chunk, and the range that is left.
+type Fetched = (Vec<(Bytes, Bytes)>, Option<KeyRange>);
+
+impl FetchEntries {
+    async fn fetch_live(
+        &self,
+        kv: &Ferrokit,
+        range: &KeyRange,
+        tally: &mut Tally,
+    ) -> Result<Fetched, Refusal> {
+        loop {
+            let mut found = Vec::new();
+            let mut visit = |key: &[u8], entry: Entry<'_>| {
+                found.extend(FoundString::of(entry).map(|string| (owned(key), string)));
+            };
+            let mut db = kv.view(tally);
+            let mut rest = db.scan(range, self.direction, self.limits, &mut visit).await?.rest;
+            let mut pages = PageReader::new(&**kv.engine(), ReadOptions::APPLIED);
+            let error = match pages.chunk(found, (range, self.direction), &mut rest).await {
+                Ok(entries) => {
+                    db.tally().join(pages.ticket);
+                    return Ok((entries, rest));
+                }
+                Err(error) => error,
+            };
+            // A writer may have replaced the string since the scan. If not, this read fails too.
+            let Some(key) = pages.missing else { return Err(error.into()) };
+            db.key_info(&key).await?;
+        }
+    }
+
+    async fn fetch_from(&self, snapshot: &crate::Snapshot, range: &KeyRange) -> Result<Fetched> {
+        let ordered = snapshot.view.as_ordered().ok_or_else(|| no_order("snapshot"))?;
+        let Self { direction, limits, .. } = *self;
+        let options = ReadOptions::default();
+        let mut found = Vec::new();
+        let mut visit = |key: &[u8], entry: Entry<'_>| {
+            found.extend(FoundString::of(entry).map(|string| (owned(key), string)));
+        };
+        let scan =
+            ordered.scan_with(snapshot.keyspace, range, direction, limits, &options, &mut visit);
+        let mut rest = scan.await?.rest;
+        let entries = snapshot.pages().chunk(found, (range, direction), &mut rest).await?;
         Ok((entries, rest))
     }
 }

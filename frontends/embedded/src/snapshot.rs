@@ -6,12 +6,12 @@ use bytes::Bytes;
 use ferrokit_engine::{
     Clock, Entry, KeyspaceId, ReadOptions, Snapshot as EngineSnapshot, UnixMillis,
 };
+use ferrokit_redis::Refusal;
 use ferrokit_redis::pace::{note_work, pause};
-use ferrokit_redis::{Refusal, Value};
 
 use crate::error::Result;
 use crate::handle::Ferrokit;
-use crate::operations::owned;
+use crate::paged_strings::{FoundString, PageReader};
 
 /// Keys per read of the engine, so that the task can pause in between.
 const KEYS_PER_READ: usize = 256;
@@ -89,13 +89,11 @@ impl Snapshot {
     pub async fn get(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
         pause(&*self.clock).await;
         let mut value = None;
-        let mut visit = |entry: Entry<'_>| {
-            let string = Value::decode(entry.value).as_string();
-            value = Some(string.map(owned).ok_or(Refusal::WRONG_TYPE));
-        };
+        let mut visit = |entry: Entry<'_>| value = Some(FoundString::of(entry));
         let options = ReadOptions::default();
         self.view.get_with(self.keyspace, key.as_ref(), &options, &mut visit).await?;
-        Ok(value.transpose()?)
+        let Some(string) = value else { return Ok(None) };
+        Ok(Some(self.pages().bytes(key.as_ref(), string.ok_or(Refusal::WRONG_TYPE)?).await?))
     }
 
     /// The values of several keys. `None` for those that are absent or do not hold a string.
@@ -113,13 +111,16 @@ impl Snapshot {
         for (keys, values) in parts {
             note_work(keys.len());
             pause(&*self.clock).await;
-            let mut visit = |index: usize, entry: Entry<'_>| {
-                if let Some(value) = values.get_mut(index) {
-                    *value = Value::decode(entry.value).as_string().map(owned);
-                }
+            let mut paged = Vec::new();
+            let mut visit = |index: usize, entry: Entry<'_>| match FoundString::of(entry) {
+                Some(FoundString::Inline(bytes)) => values[index] = Some(bytes),
+                string => paged.extend(string.map(|string| (index, string))),
             };
             let options = ReadOptions::default();
             self.view.get_many_with(self.keyspace, keys, &options, &mut visit).await?;
+            for (index, string) in paged {
+                values[index] = Some(self.pages().bytes(keys[index], string).await?);
+            }
         }
         Ok(values)
     }
@@ -133,5 +134,9 @@ impl Snapshot {
         let options = ReadOptions::default();
         let seen = self.view.get_with(self.keyspace, key.as_ref(), &options, &mut |_| {}).await?;
         Ok(seen.found > 0)
+    }
+
+    pub(crate) fn pages(&self) -> PageReader<'_> {
+        PageReader::new(&*self.view, ReadOptions::default())
     }
 }

@@ -68,7 +68,7 @@ impl Db<'_> {
         };
         let (before, is_changed) = self.write_string_parts(key, &[Span::at(at, 1)], set).await?;
         if is_changed {
-            self.happened(SET_BIT, key);
+            self.happened_in_place(SET_BIT, key);
         }
         Ok(before)
     }
@@ -203,7 +203,7 @@ impl Db<'_> {
             Ok(written == Written::Changed || len > string.len() && written == Written::Same)
         };
         if self.write_string_parts(key, &spans, run).await? {
-            self.happened(SET_BIT, key);
+            self.happened_in_place(SET_BIT, key);
         }
         Ok(())
     }

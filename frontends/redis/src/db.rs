@@ -6,6 +6,9 @@
 //! writes first, and writes are kept there until it commits. Commands built on these operations
 //! work the same in both cases.
 //!
+//! The public operations follow the head of a [paged string](crate::paged_strings) to its page. Those
+//! with `entry` in their name work on what lies under the key itself.
+//!
 //! A key that is too long for the engine is absent, and cannot be written.
 
 use ferrokit_engine::{
@@ -13,8 +16,10 @@ use ferrokit_engine::{
     Update, WriteOptions,
 };
 
+use crate::collection::Header;
 use crate::events::{ClientId, Event, EventClass, Interest};
 use crate::pace::note_bytes;
+use crate::paged_strings::{INLINE_BYTES_MAX, StringHead, has_heads};
 pub use crate::read_many::ManyVisitor;
 use crate::refusal::Result;
 use crate::store::Store;
@@ -87,7 +92,7 @@ pub struct Db<'s> {
     /// `false` for a write that can serve no waiter, such as XACK.
     pub(crate) wakes_waiters: bool,
     /// `None` uses the store's durability.
-    durability: Option<Durability>,
+    pub(crate) durability: Option<Durability>,
 }
 
 impl<'s> Db<'s> {
@@ -229,6 +234,38 @@ impl<'s> Db<'s> {
         key: &'a [u8],
         visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
     ) -> Result<bool> {
+        self.peek_value(key, visit).await
+    }
+
+    /// Like [`peek`](Self::peek). A visitor of a known type saves an indirect call.
+    #[inline]
+    pub(crate) async fn peek_value(
+        &mut self,
+        key: &[u8],
+        mut visit: impl FnMut(Entry<'_>) + Send,
+    ) -> Result<bool> {
+        let keyspace = self.keyspace;
+        let mut head = None;
+        let mut unless_paged =
+            |entry: Entry<'_>| match StringHead::of(entry).filter(|_| has_heads(keyspace)) {
+                None => visit(entry),
+                found => head = found,
+            };
+        let is_there = self.peek_entry(key, &mut unless_paged).await?;
+        if head.is_none() {
+            return Ok(is_there);
+        }
+        let mut visit = |parts: Parts<'_>| visit(whole(parts));
+        Box::pin(self.peek_paged(key, head, &[Span::ALL], &mut visit)).await
+    }
+
+    /// Like [`peek`](Self::peek), but a paged string shows its head.
+    #[inline]
+    pub(crate) async fn peek_entry<'a>(
+        &mut self,
+        key: &'a [u8],
+        visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
+    ) -> Result<bool> {
         if self.reads_through_overlay(key) {
             let mut visit = |parts: Parts<'_>| visit(whole(parts));
             return Box::pin(self.peek_inside(key, &[Span::ALL], &mut visit)).await;
@@ -285,8 +322,13 @@ impl<'s> Db<'s> {
         // A write by any client resets the key's age.
         let hash = KeyHash::of(self.keyspace, key);
         self.store.note_access(hash);
+        if self.needs_page(key, stored) {
+            let existed = Box::pin(self.put_paged(key, (stored, expire_at))).await?;
+            return Ok(asks.then_some(existed));
+        }
         if self.overlay.is_some() {
             let existed = if asks { Some(self.has(key).await?) } else { None };
+            self.release_pending_page(key);
             if let Some(overlay) = self.overlay.as_deref_mut() {
                 overlay.put(self.keyspace, key, stored, expire_at);
             }
@@ -320,10 +362,20 @@ impl<'s> Db<'s> {
     /// # Errors
     /// The engine's errors.
     pub async fn remove(&mut self, key: &[u8]) -> Result<bool> {
-        let reclaimer = &self.store.paging.reclaimer;
-        let id = if reclaimer.has_pages() { self.peek_collection_id(key).await? } else { None };
+        let mut id = 0;
+        let mut is_string = false;
+        if self.store.paging.reclaimer.has_pages() {
+            let mut look = |parts: Parts<'_>| {
+                id = Header::id_in(parts);
+                is_string = StringHead::in_parts(parts).is_some();
+            };
+            self.peek_entry_parts(key, &[Header::SPAN], &mut look).await?;
+        }
+        if is_string && has_heads(self.keyspace) {
+            return Box::pin(self.remove_paged(key)).await;
+        }
         let existed = self.remove_value(key).await?;
-        self.suspect(id.unwrap_or(0));
+        self.suspect(id);
         Ok(existed)
     }
 
@@ -379,9 +431,20 @@ impl<'s> Db<'s> {
             return self.refuse_too_long(key, change(None, &mut Vec::new()));
         }
         let (hash, mut decision) = (KeyHash::of(self.keyspace, key), Decision::NONE);
+        let Self { store, keyspace, durability, .. } = *self;
+        let mut is_paged = false;
         let mut noting = |entry: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            decision = Decision { existed: entry.is_some(), update: change(entry, out) };
-            note_bytes(out.len());
+            is_paged = entry.and_then(StringHead::of).is_some() && has_heads(keyspace);
+            if !is_paged {
+                decision = Decision { existed: entry.is_some(), update: change(entry, out) };
+                note_bytes(out.len());
+                is_paged = out.len() > INLINE_BYTES_MAX
+                    && has_heads(keyspace)
+                    && store.pages_strings(durability);
+            }
+            if is_paged {
+                decision = Decision::NONE;
+            }
             decision.update
         };
         if self.overlay.is_some() {
@@ -394,6 +457,9 @@ impl<'s> Db<'s> {
             let written = write.answer(updated).await?;
             self.tally.join(written.ticket);
             self.finish_write(write, key, decision);
+        }
+        if is_paged {
+            decision = Box::pin(self.update_paged(key, change)).await?;
         }
         self.note_decision(hash, decision);
         *is_new = decision.is_new();
@@ -432,7 +498,7 @@ impl<'s> Db<'s> {
 
     async fn update_inside(&mut self, key: &[u8], change: &mut Change<'_>) -> Result<()> {
         let mut current: Option<(Vec<u8>, Option<UnixMillis>)> = None;
-        self.peek(key, &mut |entry: Entry<'_>| {
+        self.peek_entry(key, &mut |entry: Entry<'_>| {
             current = Some((entry.value.to_vec(), entry.expire_at));
         })
         .await?;
@@ -461,6 +527,18 @@ impl<'s> Db<'s> {
         self.modified(key);
     }
 
+    /// Like [`happened`](Self::happened), for an edit that has kept the key's expiry and has made no
+    /// page an orphan. The reclaimer need not check the key then.
+    #[inline]
+    pub(crate) fn happened_in_place(&mut self, event: Event, key: &[u8]) {
+        if self.overlay.is_some() {
+            return self.happened(event, key);
+        }
+        self.notify(event, key);
+        self.tally.changes += 1;
+        self.tell_edited(key);
+    }
+
     /// Notifies client-side caches of a change that has no keyspace event.
     #[inline]
     pub fn modified(&mut self, key: &[u8]) {
@@ -479,7 +557,7 @@ impl<'s> Db<'s> {
         }
     }
 
-    /// Tells of the edit of a collection outside a transaction.
+    /// Tells of the edit of a value outside a transaction.
     #[inline]
     pub(crate) fn tell_edited(&self, key: &[u8]) {
         match self.wakes_waiters {

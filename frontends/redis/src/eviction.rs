@@ -101,7 +101,7 @@ impl Store {
             }
             _ => Update::Keep,
         };
-        if !db.edit(&victim.key, &[Header::SPAN], &mut remove).await? {
+        if !db.edit_entry(&victim.key, &[Header::SPAN], &mut remove).await? {
             return Ok(EvictionStep::Searching);
         }
         self.paging.reclaimer.suspect(pages);

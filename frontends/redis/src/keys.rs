@@ -73,6 +73,12 @@ struct Copied {
     expire_at: Option<UnixMillis>,
 }
 
+impl Copied {
+    fn of(entry: Entry<'_>) -> Self {
+        Self { value: entry.value.to_vec(), expire_at: entry.expire_at }
+    }
+}
+
 impl Db<'_> {
     /// DEL and UNLINK: returns how many keys existed. Several keys are removed atomically.
     ///
@@ -181,7 +187,7 @@ impl Db<'_> {
             Some(_) => Update::Put { expire_at: Some(at) },
             None => Update::Keep,
         };
-        let is_set = self.edit(key, &[], &mut change).await?;
+        let is_set = self.edit_entry(key, &[], &mut change).await?;
         if is_set && at <= now {
             self.happened(DEL, key);
         } else if is_set {
@@ -201,7 +207,7 @@ impl Db<'_> {
             Some(_) => Update::Put { expire_at: None },
             None => Update::Keep,
         };
-        let had_expiry = self.edit(key, &[], &mut change).await?;
+        let had_expiry = self.edit_entry(key, &[], &mut change).await?;
         if had_expiry {
             self.expiry_has_changed(Event::generic("persist"), key);
         }
@@ -224,12 +230,19 @@ impl Db<'_> {
         Ok(expiry)
     }
 
+    /// Copies the value of a key, or the head of a collection.
     async fn copy_out(&mut self, key: &[u8]) -> Result<Option<Copied>> {
         let mut copied = None;
-        let mut visit = |entry: Entry<'_>| {
-            copied = Some(Copied { value: entry.value.to_vec(), expire_at: entry.expire_at });
-        };
-        self.read(key, &mut visit).await?;
+        self.read(key, &mut |entry| copied = Some(Copied::of(entry))).await?;
+        Ok(copied)
+    }
+
+    /// Copies what a move carries to the new key: no page, not even that of a string.
+    async fn copy_entry(&mut self, key: &[u8]) -> Result<Option<Copied>> {
+        let mut copied = None;
+        if self.peek_entry(key, &mut |entry| copied = Some(Copied::of(entry))).await? {
+            self.touch(key);
+        }
         Ok(copied)
     }
 
@@ -253,7 +266,7 @@ impl Db<'_> {
             let is_there = db.visit_key(from).await?;
             return if is_there { Ok(!only_if_absent) } else { Err(Refusal::NO_SUCH_KEY) };
         }
-        let copied = db.copy_out(from).await?.ok_or(Refusal::NO_SUCH_KEY)?;
+        let copied = db.copy_entry(from).await?.ok_or(Refusal::NO_SUCH_KEY)?;
         db.put_as_new(to, &copied.value, copied.expire_at).await?;
         db.hand_pages_over(&copied.value, to);
         let removed = db.remove_value(from).await;
@@ -308,7 +321,7 @@ impl Db<'_> {
         if db.at(keyspace).has(key).await? {
             return db.visit_key(key).await.map(|_| false);
         }
-        let Some(copied) = db.copy_out(key).await? else { return Ok(false) };
+        let Some(copied) = db.copy_entry(key).await? else { return Ok(false) };
         let mut destination = db.at(keyspace);
         destination.put_as_new(key, &copied.value, copied.expire_at).await?;
         db.hand_pages_over(&copied.value, key);

@@ -12,6 +12,7 @@
 //! | [`waiters`] | [`Waiter`]: the queues of blocking commands |
 //! | `encoding_limits` | [`EncodingLimit`]: the `*-max-*` parameters |
 //! | `parts`, `string_parts` | reads and edits of parts of values, and of strings |
+//! | [`paged_strings`] | long strings that lie outside their key |
 //! | [`rewrite`] | atomic changes of a string by a caller's own function |
 //! | `read_many` | consistent reads of several keys |
 //! | `scan_cursors` | SCAN, with cursors that stay valid |
@@ -63,6 +64,7 @@ mod named_locks;
 pub mod optimistic;
 mod overlay;
 pub mod pace;
+pub mod paged_strings;
 mod parts;
 mod read_many;
 pub mod refusal;

@@ -13,6 +13,7 @@ use crate::db::{Db, Decision};
 use crate::key_name::KeyName;
 use crate::overlay::{PendingEdit, PendingWrite, Uncopied};
 use crate::pace::note_bytes;
+use crate::paged_strings::{StringHead, has_heads};
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 use crate::stripes::KeyHash;
@@ -26,7 +27,14 @@ const EXPIRY_MARGIN_MILLIS: u64 = 60_000;
 /// that reads and edits of parts stay cheap.
 const LONG_BYTES: usize = 4 << 10;
 
-type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
+pub(crate) type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
+
+/// What an edit applies to, if the key holds a paged string.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Value,
+    Entry,
+}
 
 impl Store {
     /// Whether a transaction may keep an edit of a value with this expiry, instead of the value.
@@ -53,6 +61,28 @@ impl Db<'_> {
         spans: &[Span],
         visit: &mut VisitParts<'_>,
     ) -> Result<bool> {
+        let keyspace = self.keyspace;
+        let mut detour = None;
+        let mut unless_paged = |parts: Parts<'_>| {
+            if StringHead::may_be_in(parts) && has_heads(keyspace) {
+                detour = Some(StringHead::in_parts(parts));
+            } else {
+                visit(parts);
+            }
+        };
+        let is_there = self.peek_entry_parts(key, spans, &mut unless_paged).await?;
+        let Some(head) = detour else { return Ok(is_there) };
+        Box::pin(self.peek_paged(key, head, spans, visit)).await
+    }
+
+    /// Like [`peek_parts`](Self::peek_parts), but a paged string shows its head.
+    #[inline]
+    pub(crate) async fn peek_entry_parts(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        visit: &mut VisitParts<'_>,
+    ) -> Result<bool> {
         if self.reads_through_overlay(key) {
             return Box::pin(self.peek_inside(key, spans, visit)).await;
         }
@@ -61,13 +91,13 @@ impl Db<'_> {
 
     /// Returns whether a key exists, without reading its value.
     pub(crate) async fn has(&mut self, key: &[u8]) -> Result<bool> {
-        self.peek_parts(key, &[], &mut |_| {}).await
+        self.peek_entry_parts(key, &[], &mut |_| {}).await
     }
 
     /// Returns the expiry of a key, without reading its value. `None` if the key is absent.
     pub(crate) async fn peek_expiry(&mut self, key: &[u8]) -> Result<Option<Option<UnixMillis>>> {
         let mut expiry = None;
-        self.peek_parts(key, &[], &mut |parts| expiry = Some(parts.expire_at)).await?;
+        self.peek_entry_parts(key, &[], &mut |parts| expiry = Some(parts.expire_at)).await?;
         Ok(expiry)
     }
 
@@ -82,13 +112,48 @@ impl Db<'_> {
         spans: &[Span],
         change: &mut EditValue<'_>,
     ) -> Result<bool> {
+        let target = if has_heads(self.keyspace) { Target::Value } else { Target::Entry };
+        self.edit_target(target, key, spans, change).await
+    }
+
+    /// Like [`edit`](Self::edit), but a paged string shows its head.
+    #[inline]
+    pub(crate) async fn edit_entry(
+        &mut self,
+        key: &[u8],
+        spans: &[Span],
+        change: &mut EditValue<'_>,
+    ) -> Result<bool> {
+        self.edit_target(Target::Entry, key, spans, change).await
+    }
+
+    async fn edit_target(
+        &mut self,
+        target: Target,
+        key: &[u8],
+        spans: &[Span],
+        change: &mut EditValue<'_>,
+    ) -> Result<bool> {
         if self.store.is_too_long(key) {
             return self.refuse_too_long(key, change(None, &mut Edit::new()));
         }
         let (hash, mut decision) = (KeyHash::of(self.keyspace, key), Decision::NONE);
+        let Self { store, durability, .. } = *self;
+        let mut is_paged = false;
+        let mut head = None;
         let mut noting = |current: Option<Parts<'_>>, edit: &mut Edit| {
-            decision = Decision { existed: current.is_some(), update: change(current, edit) };
-            note_bytes(edit.splices().as_bytes().len());
+            is_paged = target == Target::Value && current.is_some_and(StringHead::may_be_in);
+            if !is_paged {
+                decision = Decision { existed: current.is_some(), update: change(current, edit) };
+                note_bytes(edit.splices().as_bytes().len());
+                is_paged = target == Target::Value
+                    && Self::outgrows_key(current.map_or(0, |it| it.value_len()), edit)
+                    && store.pages_strings(durability);
+            }
+            if is_paged {
+                head = current.and_then(StringHead::in_parts);
+                decision = Decision::NONE;
+            }
             decision.update
         };
         if self.overlay.is_some() {
@@ -98,7 +163,19 @@ impl Db<'_> {
             let options = self.write_options();
             let edited = self.store.engine().edit(self.keyspace, key, spans, &options, &mut noting);
             self.tally.join(write.answer(edited).await?.ticket);
+            // A command that reads the whole value may well change the head, and would read twice.
+            if let Some(head) = head.filter(|_| is_paged && !spans.contains(&Span::ALL))
+                && self.pages_strings()
+                && let Some(done) =
+                    Box::pin(self.edit_in_page((key, &mut write), head, spans, change)).await?
+            {
+                decision = done;
+                is_paged = false;
+            }
             self.finish_write(write, key, decision);
+        }
+        if is_paged {
+            decision = Box::pin(self.edit_paged(key, spans, change)).await?;
         }
         self.note_decision(hash, decision);
         if decision.is_new() {
@@ -123,7 +200,7 @@ impl Db<'_> {
             return Ok(false);
         }
         let read = self.store.engine().get_parts_with(
-            self.keyspace,
+            self.place(),
             key,
             spans,
             &ReadOptions::APPLIED,
@@ -171,7 +248,7 @@ impl Db<'_> {
         spans: &[Span],
         visit: &mut VisitParts<'_>,
     ) -> Result<Option<bool>> {
-        let (store, keyspace) = (self.store, self.keyspace);
+        let (store, keyspace) = (self.store, self.place());
         let (mut expire_at, mut needs_copy) = (None, false);
         let has_room = self.overlay.as_deref().is_some_and(|it| it.has_room_for_copies());
         let mut unless_expiring = |parts: Parts<'_>| {
@@ -224,7 +301,7 @@ impl Db<'_> {
                         .for_each(|range| push_edited(&mut packed, old, edit, range.clone()))
                 };
                 let read = self.store.engine().get_parts_with(
-                    self.keyspace,
+                    self.place(),
                     key,
                     &stored,
                     &ReadOptions::APPLIED,
@@ -252,7 +329,7 @@ impl Db<'_> {
             old = Some((parts.value_len(), parts.expire_at));
             update = change(Some(parts), &mut edit);
         };
-        if !self.peek_parts(key, spans, &mut decide).await? {
+        if !self.peek_entry_parts(key, spans, &mut decide).await? {
             update = change(None, &mut edit);
         }
         match (update, self.overlay.as_deref_mut()) {
@@ -267,7 +344,7 @@ impl Db<'_> {
 
     /// Adds an edit to the overlay. `old` has the length and the expiry of a key that is present.
     /// Returns `false` if the key has expired since.
-    async fn keep_edit(
+    pub(crate) async fn keep_edit(
         &mut self,
         key: &[u8],
         old: Option<(usize, Option<UnixMillis>)>,
@@ -302,7 +379,7 @@ impl Db<'_> {
             let mut visit = |parts: Parts<'_>| {
                 copy.extend_from_slice(parts.span(Span::ALL).unwrap_or_default())
             };
-            if old.is_some() && !self.peek_parts(key, &[Span::ALL], &mut visit).await? {
+            if old.is_some() && !self.peek_entry_parts(key, &[Span::ALL], &mut visit).await? {
                 return Ok(false);
             }
         }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use ferrokit_engine::{Entry, ReadOptions};
+use ferrokit_engine::{Entry, Parts, ReadOptions, Span};
 use smallvec::SmallVec;
 
-use crate::db::Db;
+use crate::db::{Db, whole};
 use crate::events::{Event, Interest};
 use crate::pace::{give_way, note_work};
+use crate::paged_strings::{StringHead, has_heads};
 use crate::refusal::Result;
 use crate::stripes::KeyHash;
 use crate::transaction::Transaction;
@@ -88,13 +89,22 @@ impl Db<'_> {
             }
             let first = part * KEYS_PER_READ;
             let hashes = self.store.prefetch_accesses(self.keyspace, keys);
+            let mut paged = Vec::new();
             let mut visit = |index: usize, entry: Entry<'_>| {
                 self.touch_hashed(hashes[index]);
-                visitor.visit(first + index, entry);
+                match StringHead::of(entry).filter(|_| has_heads(self.keyspace)) {
+                    None => visitor.visit(first + index, entry),
+                    head => paged.push((index, head)),
+                }
             };
             let seen = engine.get_many_with(self.keyspace, keys, &options, &mut visit).await?;
             self.tally.join(seen.ticket);
-            found += seen.found;
+            found += seen.found - paged.len();
+            for (index, head) in paged {
+                let mut visit = |parts: Parts<'_>| visitor.visit(first + index, whole(parts));
+                let read = self.peek_paged(keys[index], head, &[Span::ALL], &mut visit);
+                found += usize::from(Box::pin(read).await?);
+            }
         }
         Ok(found)
     }

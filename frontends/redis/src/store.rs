@@ -18,6 +18,7 @@ use crate::encoding_limits::EncodingLimits;
 use crate::events::{ClientId, Event, Interest, Observer};
 use crate::expiry::ExpirySchedule;
 use crate::pace;
+use crate::paged_strings::StringPaging;
 use crate::refusal::{Refusal, Result};
 use crate::scan_cursors::ScanCursors;
 use crate::stripes::Stripes;
@@ -40,6 +41,7 @@ pub struct Store {
     databases: u32,
     pub(crate) stripes: Stripes,
     pub(crate) paging: Paging,
+    pub(crate) string_paging: StringPaging,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) accesses: Option<AccessTable>,
     pub(crate) expiry_schedule: ExpirySchedule,
@@ -91,6 +93,7 @@ impl Store {
             env: env.clone(),
             stripes: Stripes::new(),
             paging: Paging::new(),
+            string_paging: StringPaging::default(),
             waiters: Arc::new(Waiters::new()),
             accesses,
             opened_at: env.clock.monotonic(),

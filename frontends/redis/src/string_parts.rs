@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use crate::db::Db;
 use crate::events::Event;
+use crate::paged_strings::StringHead;
 use crate::refusal::{Refusal, Result};
 use crate::value::{EDITED, ESCAPED, FIRST_MARK};
 
@@ -81,10 +82,10 @@ impl StringEdit<'_> {
 }
 
 /// Returns the spans of the stored form that hold these spans of the string, with a mark or
-/// without. They also hold the string's first byte.
+/// without. They also hold the string's first byte, or the head of a paged string.
 fn stored_spans(spans: &[Span]) -> SmallVec<[Span; 2]> {
     let widened = spans.iter().map(|span| Span { start: span.start, end: span.behind(1).end });
-    std::iter::once(Span::at(0, 2)).chain(widened).collect()
+    std::iter::once(StringHead::SPAN).chain(widened).collect()
 }
 
 /// Returns the first `len` bytes from the start of a span on. They may reach beyond its end.
@@ -204,7 +205,7 @@ impl Db<'_> {
             Some(string.len() + suffix.len()).filter(|len| *len <= limit).ok_or(Refusal::TOO_LONG)
         };
         let len = self.write_string_parts(key, &[], append).await?;
-        self.happened(Event::string("append"), key);
+        self.happened_in_place(Event::string("append"), key);
         Ok(len)
     }
 
@@ -225,7 +226,7 @@ impl Db<'_> {
         };
         let len = self.write_string_parts(key, &[], write).await?;
         if !bytes.is_empty() {
-            self.happened(Event::string("setrange"), key);
+            self.happened_in_place(Event::string("setrange"), key);
         }
         Ok(len)
     }

@@ -34,7 +34,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    fn holds(self, exists: bool) -> bool {
+    pub(crate) fn holds(self, exists: bool) -> bool {
         self == Self::Always || exists == (self == Self::IfPresent)
     }
 }
@@ -112,11 +112,14 @@ impl Db<'_> {
     #[inline]
     pub async fn get(&mut self, key: &[u8], mut visit: impl FnMut(&[u8]) + Send) -> Result<bool> {
         let mut is_string = true;
-        let mut visit = |entry: Entry<'_>| match Value::decode(entry.value).as_string() {
+        let visit = |entry: Entry<'_>| match Value::decode(entry.value).as_string() {
             Some(bytes) => visit(bytes),
             None => is_string = false,
         };
-        let is_there = self.read(key, &mut visit).await?;
+        let is_there = self.peek_value(key, visit).await?;
+        if is_there {
+            self.touch(key);
+        }
         self.looked_up(key, is_there);
         if is_string { Ok(is_there) } else { Err(Refusal::WRONG_TYPE) }
     }
@@ -216,6 +219,9 @@ impl Db<'_> {
         condition: Condition,
         expiry: Expiry,
     ) -> Result<bool> {
+        if self.needs_page(key, stored) {
+            return Box::pin(self.put_paged_if(key, stored, condition, expiry)).await;
+        }
         if self.overlay.is_some() {
             return Box::pin(self.put_locked_if(key, stored, condition, expiry)).await;
         }
@@ -229,7 +235,7 @@ impl Db<'_> {
             edit.splice(0, len, stored);
             Update::Put { expire_at: expiry.applied_to(current.and_then(|parts| parts.expire_at)) }
         };
-        if self.edit(key, &[], &mut change).await? || !condition.holds(existed) {
+        if self.edit_entry(key, &[], &mut change).await? || !condition.holds(existed) {
             return Ok(existed);
         }
         Box::pin(self.put_locked_if(key, stored, condition, expiry)).await

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | below `0xF8` | none: the byte is the first one of a string |
 //! | `0xF8` ... `0xFC` | list, hash, set, sorted set, stream (`docs/collections.md`) |
+//! | `0xFD` | the id of a further type: 0 is the [head](crate::paged_strings) of a long string |
 //! | `0xFE` | a string that was edited while it was short; its encoding is `raw` |
 //! | `0xFF` | a string that begins with a byte of `0xF8` or above |
 
@@ -16,6 +17,7 @@ use crate::integer::parse_integer;
 
 /// The first byte value that is a mark.
 pub const FIRST_MARK: u8 = 0xF8;
+pub(crate) const EXTENDED: u8 = 0xFD;
 pub(crate) const EDITED: u8 = 0xFE;
 pub(crate) const ESCAPED: u8 = 0xFF;
 /// Up to this length Redis stores a string inside its object (`embstr`).
@@ -74,7 +76,8 @@ pub enum Value<'a> {
         /// The bytes after the mark.
         bytes: &'a [u8],
     },
-    /// A mark that this version does not know.
+    /// A mark that this version does not know, or a [head](crate::paged_strings::StringHead) that
+    /// was not followed to its string.
     Unknown(u8),
 }
 

@@ -48,7 +48,8 @@ impl OpenEngine {
 
     fn new(engine: Arc<dyn KvEngine>, saves: Saves, host: &Host, settings: &Settings) -> Self {
         let databases = u32::try_from(settings.databases.get()).unwrap_or(1);
-        let store = Store::new(Arc::clone(&engine), &host.env).limited_to(databases);
+        let store =
+            Store::new(Arc::clone(&engine), &host.env).limited_to(databases).with_paged_strings();
         Self { engine, store, saves: Arc::new(saves), startup_bytes: allocated_bytes() }
     }
 }

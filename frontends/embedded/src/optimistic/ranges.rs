@@ -1,5 +1,6 @@
 //! Operations of a transaction on ranges of keys.
 
+use bytes::Bytes;
 use ferrokit_engine::{
     CommitTicket, Direction, Entry, KeyRange, KvRead, ReadOptions, ScanLimits, Scanned,
     Transaction as _,
@@ -8,8 +9,8 @@ use ferrokit_redis::pace::note_work;
 use ferrokit_transact::{Entries, Page, RangeOptions};
 
 use super::OptimisticTransaction;
-use super::values::string_of;
 use crate::operations::owned;
+use crate::paged_strings::{FoundString, PageReader};
 use crate::scan::{CHUNK_BYTES, CHUNK_ENTRIES, no_order};
 use crate::{Error, IntoKeyRange, Result};
 
@@ -74,14 +75,34 @@ impl OptimisticTransaction {
     }
 
     async fn fetch(self, range: KeyRange, options: RangeOptions) -> Result<Page<Error>> {
-        let (wanted, mut entries) = (options.limit.unwrap_or(usize::MAX), Vec::new());
+        let wanted = options.limit.unwrap_or(usize::MAX);
+        let mut found = Vec::new();
         let mut visit = |key: &[u8], entry: Entry<'_>| {
-            entries.extend(string_of(entry).map(|value| (owned(key), owned(value))));
+            found.extend(FoundString::of(entry).map(|string| (owned(key), string)));
         };
-        let scanned = self.scan(&range, options.direction, wanted, &mut visit).await?;
+        let mut rest = self.scan(&range, options.direction, wanted, &mut visit).await?.rest;
+        let entries = self.with_pages(found, (&range, options.direction), &mut rest).await?;
         let left = wanted.saturating_sub(entries.len());
-        let rest = scanned.rest.filter(|_| left > 0);
+        let rest = rest.filter(|_| left > 0);
         Ok((entries, rest.map(|rest| self.range_with(rest, options.limit(left)))))
+    }
+
+    /// Reads the pages of a chunk; see [`PageReader::chunk`].
+    async fn with_pages(
+        &self,
+        found: Vec<(Bytes, FoundString)>,
+        scanned: (&KeyRange, Direction),
+        rest: &mut Option<KeyRange>,
+    ) -> Result<Vec<(Bytes, Bytes)>> {
+        let turn = self.turn().await?;
+        let (entries, ticket) = {
+            // A string changes only with its head, which the scan has read.
+            let source = turn.mvcc.without_conflicts();
+            let mut pages = PageReader::new(&source, ReadOptions::APPLIED);
+            (pages.chunk(found, scanned, rest).await, pages.ticket)
+        };
+        turn.settle(entries.as_ref().map(|_| ticket).map_err(Clone::clone)).await?;
+        Ok(entries?)
     }
 
     /// Visits one chunk of at most `wanted` keys of any type.

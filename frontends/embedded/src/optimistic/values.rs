@@ -10,6 +10,7 @@ use ferrokit_engine::{
 use ferrokit_mvcc::DeferredUpdate;
 use ferrokit_redis::integer::parse_integer;
 use ferrokit_redis::pace::note_bytes;
+use ferrokit_redis::paged_strings::StringHead;
 use ferrokit_redis::value::encode_string;
 use ferrokit_redis::{Expiry, Refusal, Value};
 use ferrokit_transact::Changed;
@@ -18,6 +19,7 @@ use smallvec::SmallVec;
 use super::OptimisticTransaction;
 use crate::error::{INCR_BEYOND, INCR_OTHER, MUTATE_COLLECTION, MUTATE_DECIMAL};
 use crate::operations::owned;
+use crate::paged_strings::{FoundString, PageReader};
 use crate::{EngineErrorKind, Error, ErrorKind, Result};
 
 impl OptimisticTransaction {
@@ -71,7 +73,7 @@ impl OptimisticTransaction {
             Some(value) if is_counter && is_decimal(value) => Err(MUTATE_DECIMAL),
             _ => Ok(mutation.apply(current, &operand)),
         };
-        self.change_at_commit(key, bytes, deferred(key, change)).await
+        self.change_at_commit(key, bytes, change).await
     }
 
     /// Adds to the decimal counter that a key has at the commit, without a conflict. It is the
@@ -86,7 +88,7 @@ impl OptimisticTransaction {
             let sum = number.checked_add(delta).ok_or(INCR_BEYOND)?;
             Ok(Some(sum.to_string().into_bytes()))
         };
-        self.change_at_commit(key, size_of::<i64>(), deferred(key, change)).await
+        self.change_at_commit(key, size_of::<i64>(), change).await
     }
 
     /// Adds to a **little-endian** counter of 8 bytes, as in FoundationDB, without a conflict. Read it
@@ -162,39 +164,70 @@ impl OptimisticTransaction {
         Ok(changed)
     }
 
-    async fn change_at_commit(
-        &self,
-        key: &[u8],
-        bytes: usize,
-        update: DeferredUpdate,
-    ) -> Result<()> {
+    async fn change_at_commit(&self, key: &[u8], bytes: usize, change: impl Change) -> Result<()> {
+        // The commit cannot read a page.
+        let paged = match self.kv().shared.store.may_have_paged_strings().await? {
+            true => Box::pin(self.read_paged(key)).await?,
+            false => None,
+        };
         let mut turn = self.turn().await?;
         let keyspace = self.kv().keyspace;
-        turn.mvcc.update_at_commit(keyspace, key, bytes, update)?;
+        turn.mvcc.update_at_commit(keyspace, key, bytes, deferred(key, paged, change))?;
         turn.written.note(keyspace, key, Expiry::Keep);
         turn.has_deferred_values = true;
         Ok(())
     }
 
+    /// Returns the string of a key, if it is paged. That adds no conflict.
+    async fn read_paged(&self, key: &[u8]) -> Result<Option<(StringHead, Bytes)>> {
+        let turn = self.turn().await?;
+        let source = turn.mvcc.without_conflicts();
+        let mut head = None;
+        let mut visit = |entry: Entry<'_>| head = StringHead::of(entry);
+        match source.get_with(self.kv().keyspace, key, &ReadOptions::APPLIED, &mut visit).await {
+            // The transaction has written this value itself, or the write is refused too.
+            Err(error) if error.kind() == EngineErrorKind::InvalidArgument => return Ok(None),
+            read => read.map_err(Error::from).inspect_err(|it| self.shared.note_failure(it))?,
+        };
+        let Some(head) = head else { return Ok(None) };
+        let mut pages = PageReader::new(&source, ReadOptions::APPLIED);
+        let read = pages.bytes(key, FoundString::Paged(head)).await.map_err(Error::from);
+        Ok(Some((head, read.inspect_err(|error| self.shared.note_failure(error))?)))
+    }
+
     async fn read(&self, key: &[u8], adds_conflict: bool) -> Result<Option<Bytes>> {
-        let (turn, mut value) = (self.turn().await?, None);
+        let turn = self.turn().await?;
         if key.len() > self.kv().capabilities().max_key_bytes {
             return Ok(None);
         }
-        let seen = {
-            let mut visit = |entry: Entry<'_>| value = Some(string_of(entry).map(owned));
+        let mut value = Ok(None);
+        let read = async {
+            let mut found = None;
+            let mut visit = |entry: Entry<'_>| found = Some(FoundString::of(entry));
             let unnoted = turn.mvcc.without_conflicts();
             let source: &dyn KvRead = if adds_conflict { &turn.mvcc } else { &unnoted };
-            source.get_with(self.kv().keyspace, key, &ReadOptions::APPLIED, &mut visit).await
+            let options = ReadOptions::APPLIED;
+            let seen = source.get_with(self.kv().keyspace, key, &options, &mut visit).await?;
+            let mut pages = PageReader::new(&unnoted, options);
+            match found {
+                Some(Some(string)) => value = Ok(Some(pages.bytes(key, string).await?)),
+                Some(None) => value = Err(Refusal::WRONG_TYPE),
+                None => {}
+            }
+            Ok(seen.ticket.join(pages.ticket))
         };
-        turn.settle(seen.map(|seen| seen.ticket)).await?;
-        value.map(|string| string.ok_or_else(|| Refusal::WRONG_TYPE.into())).transpose()
+        let seen = read.await;
+        turn.settle(seen).await?;
+        Ok(value?)
     }
 }
 
-pub(super) fn string_of(entry: Entry<'_>) -> Option<&[u8]> {
-    Value::decode(entry.value).as_string()
-}
+/// Makes a string of the one before. It refuses with the operation of an error.
+trait Change: Fn(Option<&[u8]>) -> Changing + Send + Sync + 'static {}
+
+impl<F: Fn(Option<&[u8]>) -> Changing + Send + Sync + 'static> Change for F {}
+
+type Changing = Result<Option<Vec<u8>>, &'static str>;
 
 /// Whether a value is a number as `incr_by` and `incr_by_float` write it. A little-endian counter
 /// looks so only beyond 3 * 10^18.
@@ -204,16 +237,24 @@ fn is_decimal(value: &[u8]) -> bool {
     parts.all(|digits| !digits.is_empty() && digits.iter().all(u8::is_ascii_digit))
 }
 
-/// A change of a string in its stored form. It refuses with the operation of an error.
-fn deferred(
-    key: &[u8],
-    change: impl Fn(Option<&[u8]>) -> Result<Option<Vec<u8>>, &'static str> + Send + Sync + 'static,
-) -> DeferredUpdate {
+/// A change of a string in its stored form. `paged` is what the transaction saw under the key.
+fn deferred(key: &[u8], paged: Option<(StringHead, Bytes)>, change: impl Change) -> DeferredUpdate {
     let key = SmallVec::<[u8; 32]>::from_slice(key);
     Box::new(move |entry, out| {
         let refusal = |operation| EngineError::invalid(operation, "").with_key(&key);
-        let current = entry.map(|entry| string_of(entry).ok_or(MUTATE_COLLECTION)).transpose();
-        let Some(value) = current.and_then(&change).map_err(refusal)? else {
+        let current = match (entry.and_then(StringHead::of), &paged) {
+            (None, _) => {
+                entry.map(|it| Value::decode(it.value).as_string().ok_or(MUTATE_COLLECTION))
+            }
+            (Some(head), Some((seen, bytes))) if head.has_page_of(*seen) => Some(Ok(&bytes[..])),
+            (Some(_), _) => {
+                let why = "another writer has moved a long string to the key";
+                return Err(
+                    EngineError::new(EngineErrorKind::Conflict, "mutate", why).with_key(&key)
+                );
+            }
+        };
+        let Some(value) = current.transpose().and_then(&change).map_err(refusal)? else {
             return Ok(Update::Delete);
         };
         out.extend_from_slice(encode_string(&value, &mut Vec::new()));

@@ -15,6 +15,7 @@ mod layers;
 mod model;
 mod opening;
 mod optimistic;
+mod paged_strings;
 mod pages;
 mod put_backs;
 mod races;

@@ -208,7 +208,7 @@ async fn find_head(
                 found = Some((keyspace, kind));
             }
         };
-        db.at(keyspace).peek_parts(key, &[Header::SPAN], &mut visit).await?;
+        db.at(keyspace).peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
         if found.is_some() {
             return Ok(found);
         }

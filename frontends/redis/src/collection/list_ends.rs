@@ -83,7 +83,10 @@ impl Db<'_> {
             }
         };
         // An attempt that fails must not count as a second access.
-        self.at(self.keyspace).without_touching().edit(key, &[span], &mut if_possible).await?;
+        self.at(self.keyspace)
+            .without_touching()
+            .edit_entry(key, &[span], &mut if_possible)
+            .await?;
         if outcome.is_some() {
             self.touch(key);
             self.tally.changes += 1;

@@ -45,7 +45,7 @@ pub(crate) use self::growth::Growth;
 use self::growth::Size;
 pub(crate) use self::header::{CollectionId, Encoding, Header};
 use self::pages::damaged;
-pub(crate) use self::pages::{OWNERS, id_of};
+pub(crate) use self::pages::{OWNERS, PAGES, first_page_key, id_of};
 pub(crate) use self::paging::Paging;
 pub(crate) use self::table::Table;
 pub(crate) use self::tree::Tree;
@@ -134,7 +134,7 @@ impl Db<'_> {
             read =
                 header.filter(|it| it.contents_len() == contents_len).ok_or_else(|| damaged(key));
         };
-        let exists = self.peek_parts(key, &[Header::SPAN], &mut visit).await?;
+        let exists = self.peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
         if exists {
             self.touch(key);
         }
@@ -231,7 +231,7 @@ impl<'c> Collection<'c> {
                 self.expire_at = entry.expire_at;
             }
         };
-        self.exists = self.db.peek(self.key, &mut visit).await?;
+        self.exists = self.db.peek_entry(self.key, &mut visit).await?;
         if !self.exists {
             self.clear_head();
             return Ok(());

@@ -91,7 +91,7 @@ pub(super) async fn head_expiry(
                 backlog.note_head(head);
             }
         };
-        db.at(keyspace).peek_parts(key, &[Header::SPAN], &mut visit).await?;
+        db.at(keyspace).peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
         if expiry.is_some() {
             return Ok(expiry);
         }
@@ -102,7 +102,9 @@ pub(super) async fn head_expiry(
 /// Returns the key that the owner record of these pages names.
 pub(super) async fn owner(db: &mut Db<'_>, id: CollectionId) -> Result<Option<Vec<u8>>> {
     let mut key = None;
-    db.at(OWNERS).peek(&id.to_be_bytes(), &mut |entry| key = Some(entry.value.to_vec())).await?;
+    db.at(OWNERS)
+        .peek_entry(&id.to_be_bytes(), &mut |entry| key = Some(entry.value.to_vec()))
+        .await?;
     Ok(key)
 }
 
@@ -151,7 +153,7 @@ pub(super) async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
         let mut batch = WriteBatch::new();
         let mut put = |entry: Entry<'_>| _ = batch.put(keyspace, key, entry.value, entry.expire_at);
         let needs_delete = if may_be_unlogged {
-            !db.at(keyspace).peek(key, &mut put).await?
+            !db.at(keyspace).peek_entry(key, &mut put).await?
         } else {
             db.at(keyspace).len().await?.entries > 0 && !db.at(keyspace).has(key).await?
         };

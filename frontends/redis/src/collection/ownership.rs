@@ -1,10 +1,11 @@
-//! Which key owns which pages: what DEL, RENAME and COPY have to know about collections.
+//! Which key owns which pages: what DEL, RENAME and COPY have to know about pages.
 
 use ferrokit_engine::{Entry, Parts, Span};
 
 use super::header::{CollectionId, HEADER_BYTES_MAX, Header};
 use super::pages::{HAS_PAGED, OWNERS, PAGES, PageKind, PageNumber};
 use crate::db::Db;
+use crate::paged_strings::StringHead;
 use crate::refusal::Result;
 use crate::value::Value;
 
@@ -14,7 +15,12 @@ impl Header {
 
     /// Returns the id of a value of any type, of which [`SPAN`](Self::SPAN) was read.
     pub(crate) fn id_in(parts: Parts<'_>) -> CollectionId {
-        parts.span(Self::SPAN).and_then(Self::of).map_or(0, |header| header.id)
+        parts.span(Self::SPAN).map_or(0, Self::id_of)
+    }
+
+    /// Returns the id of a collection or of a paged string, and 0 for a value without pages.
+    fn id_of(stored: &[u8]) -> CollectionId {
+        Self::of(stored).map(|header| header.id).or_else(|| StringHead::id_in(stored)).unwrap_or(0)
     }
 }
 
@@ -22,12 +28,13 @@ impl Db<'_> {
     /// Returns the id of a key's pages, which is 0 if it has none. `None` if the key is absent.
     pub(crate) async fn peek_collection_id(&mut self, key: &[u8]) -> Result<Option<CollectionId>> {
         let mut id = None;
-        self.peek_parts(key, &[Header::SPAN], &mut |parts| id = Some(Header::id_in(parts))).await?;
+        self.peek_entry_parts(key, &[Header::SPAN], &mut |parts| id = Some(Header::id_in(parts)))
+            .await?;
         Ok(id)
     }
 
     /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
-    pub(super) async fn new_collection_id(&mut self) -> Result<CollectionId> {
+    pub(crate) async fn new_collection_id(&mut self) -> Result<CollectionId> {
         Box::pin(self.store.help_reclaimer(self.tally)).await;
         if !self.store.paging.reclaimer.has_pages() {
             let options = self.store.logged(&self.write_options());
@@ -43,7 +50,7 @@ impl Db<'_> {
 
     /// Records that this view's transaction moves a value to `key`.
     pub(crate) fn hand_pages_over(&mut self, stored: &[u8], key: &[u8]) {
-        if let Some(Header { id: id @ 1.., .. }) = Header::of(stored)
+        if let id @ 1.. = Header::id_of(stored)
             && let Some(overlay) = self.overlay.as_deref_mut()
         {
             overlay.put(OWNERS, &id.to_be_bytes(), key, None);
@@ -67,7 +74,7 @@ impl Db<'_> {
                 self.store.pause().await;
                 let (number, mut page) = (PageNumber(kind, number), None);
                 let mut visit = |entry: Entry<'_>| page = Some(entry.value.to_vec());
-                self.at(PAGES).peek(&number.key(old_id), &mut visit).await?;
+                self.at(PAGES).peek_entry(&number.key(old_id), &mut visit).await?;
                 let (Some(page), Some(overlay)) = (page, self.overlay.as_deref_mut()) else {
                     break;
                 };

@@ -45,6 +45,11 @@ impl PageNumber {
     }
 }
 
+/// Returns the key of the first node, which is the only page of a string.
+pub(crate) fn first_page_key(id: CollectionId) -> SmallVec<[u8; 16]> {
+    PageNumber(PageKind::Node, 0).key(id)
+}
+
 /// The first bytes of a page.
 pub(super) struct Start {
     pub(super) bytes: Vec<u8>,
@@ -112,7 +117,7 @@ impl Collection<'_> {
                 start = Some(Start { bytes: bytes.to_vec(), page_len: page.value_len() });
             }
         };
-        let exists = self.db.at(PAGES).peek_parts(&key, &[span], &mut keep).await?;
+        let exists = self.db.at(PAGES).peek_entry_parts(&key, &[span], &mut keep).await?;
         if exists { Ok(start) } else { Err(self.damaged()) }
     }
 
@@ -123,7 +128,10 @@ impl Collection<'_> {
         }
         let key = number.key(self.draft.header.id);
         let mut len = None;
-        self.db.at(PAGES).peek_parts(&key, &[], &mut |page| len = Some(page.value_len())).await?;
+        self.db
+            .at(PAGES)
+            .peek_entry_parts(&key, &[], &mut |page| len = Some(page.value_len()))
+            .await?;
         len.ok_or_else(|| self.damaged())
     }
 

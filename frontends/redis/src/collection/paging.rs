@@ -42,7 +42,7 @@ impl Paging {
     }
 
     #[inline]
-    pub(super) async fn share(&self, id: CollectionId) -> RwLockReadGuard<'_, ()> {
+    pub(crate) async fn share(&self, id: CollectionId) -> RwLockReadGuard<'_, ()> {
         match self.latch(id).try_read() {
             Some(shared) => shared,
             None => Box::pin(self.latch(id).read()).await,
@@ -50,7 +50,7 @@ impl Paging {
     }
 
     #[inline]
-    pub(super) async fn exclude_readers(&self, id: CollectionId) -> RwLockWriteGuard<'_, ()> {
+    pub(crate) async fn exclude_readers(&self, id: CollectionId) -> RwLockWriteGuard<'_, ()> {
         match self.latch(id).try_write() {
             Some(exclusive) => exclusive,
             None => Box::pin(self.latch(id).write()).await,
@@ -83,7 +83,7 @@ impl Paging {
 impl Store {
     /// Whether collections may have pages. If the engine lacks their keyspaces, or evicts entries
     /// by itself, each collection stays one value.
-    pub(super) fn may_page(&self) -> bool {
+    pub(crate) fn may_page(&self) -> bool {
         *self.paging.is_possible.get_or_init(|| {
             self.engine().capabilities().max_keyspaces > OWNERS.0
                 && self.engine().stats().get("data_limit_bytes").is_none()

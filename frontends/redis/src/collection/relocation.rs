@@ -162,7 +162,7 @@ impl Collection<'_> {
         let mut page = Vec::new();
         for number in (0..).map(|number| PageNumber(kind, number)) {
             let mut keep = |entry: Entry<'_>| entry.value.clone_into(&mut page);
-            if !self.db.at(PAGES).peek(&number.key(self.draft.header.id), &mut keep).await? {
+            if !self.db.at(PAGES).peek_entry(&number.key(self.draft.header.id), &mut keep).await? {
                 break;
             }
             batches.add(&mut self.db, &number.key(id), Some(&page)).await?;

@@ -1,6 +1,7 @@
 //! SCAN, and the options and replies that HSCAN, SSCAN and ZSCAN share with it.
 
 use ferrokit_engine::Entry;
+use ferrokit_redis::paged_strings::StringHead;
 use ferrokit_redis::{Type, Value, glob};
 
 use super::table::{CommandInfo, category, flag};
@@ -119,7 +120,7 @@ async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Res
             if is_wanted && options.kind.is_some() && entry.value.is_empty() {
                 untyped_bytes += key.len();
                 untyped.push(key.to_vec());
-            } else if is_wanted && options.wants_type(Value::decode(entry.value).kind()) {
+            } else if is_wanted && options.wants_type(type_of(entry)) {
                 keys.bulk(key);
                 count += 1;
             }
@@ -190,4 +191,8 @@ impl<'c> ElementScan<'c> {
             reply.array(self.written);
         });
     }
+}
+
+fn type_of(entry: Entry<'_>) -> Option<Type> {
+    Value::decode(entry.value).kind().or_else(|| StringHead::of(entry).map(|_| Type::String))
 }

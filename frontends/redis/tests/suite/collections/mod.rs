@@ -8,6 +8,7 @@ mod full_device;
 mod history;
 mod large_removals;
 mod long_elements;
+mod paged_strings;
 mod space;
 mod unlogged;
 

@@ -139,3 +139,27 @@ fn scan_finds_the_types_of_long_and_of_empty_values() {
         assert_eq!(server.client().scan("TYPE list MATCH l*"), ["list"]);
     });
 }
+
+#[test]
+fn a_string_with_a_page_looks_like_any_other() {
+    let server = TestServer::on("memory:");
+    let mut client = Connection::to(server.server.port());
+    let mut watcher = Connection::to(server.server.port());
+    let long = "m".repeat(200_000);
+    assert_eq!(ask(&mut client, &format!("MSET a short b short\nSET a {long} GET")), "short");
+    assert_eq!(ask(&mut client, "SCAN 0 TYPE string MATCH a COUNT 100"), "0 a");
+    assert_eq!(ask(&mut client, "OBJECT ENCODING a"), "raw");
+    assert!(ask(&mut client, "MGET b a b") == format!("short {long} short"));
+    client.send(&["GET a", "GET b", "GET a"].map(words));
+    for expected in [&long[..], "short", &long] {
+        assert!(client.read().unwrap() == [expected.as_bytes()]);
+    }
+    let overwrite = format!("SET a {long}");
+    for change in ["SETBIT a 0 1", "MULTI\nAPPEND a v\nEXEC", &overwrite, "GETEX a EX 99", "DEL a"]
+    {
+        watcher.ask("WATCH a");
+        client.ask(change);
+        watcher.ask("MULTI\nSET b changed\nEXEC");
+        assert_eq!(ask(&mut client, "GET b"), "short", "{change:.20}");
+    }
+}

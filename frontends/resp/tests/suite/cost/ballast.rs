@@ -2,8 +2,12 @@
 
 use std::fmt::Write;
 
+use ferrokit_redis::paged_strings::INLINE_BYTES_MAX;
+
 /// The length of a long value.
 const LONG_BYTES: usize = 64 << 10;
+/// The length of a string that has a page.
+const HUGE_BYTES: usize = 3 * INLINE_BYTES_MAX;
 /// The further elements of a large collection, the further keys, or the further consumers.
 const MANY: usize = 3000;
 /// The length of the name of each.
@@ -31,6 +35,10 @@ pub(super) enum Ballast {
     Long,
     /// As `Long`, and every key expires in a few seconds.
     Expiry,
+    /// Strings are too long to lie under their keys.
+    Huge,
+    /// As `Huge`, and every key expires in a few seconds.
+    HugeExpiry,
     /// Each collection has many elements, and the group has many pending entries.
     Large,
     /// The database has many other keys.
@@ -46,9 +54,11 @@ pub(super) enum Ballast {
 }
 
 impl Ballast {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Long,
         Self::Expiry,
+        Self::Huge,
+        Self::HugeExpiry,
         Self::Large,
         Self::Keys,
         Self::Database,
@@ -63,18 +73,33 @@ impl Ballast {
 
     /// The ballast that differs from this one in one respect only.
     pub(super) fn baseline(self) -> Self {
-        if self == Self::Expiry { Self::Long } else { Self::None }
+        match self {
+            Self::Expiry => Self::Long,
+            Self::HugeExpiry => Self::Huge,
+            _ => Self::None,
+        }
     }
 
-    /// The length of the values that may be long.
-    pub(super) fn value_bytes(self) -> usize {
+    /// Whether the ballast lies only in strings, so that other rows need not run with it.
+    pub(super) fn is_in_strings(self) -> bool {
+        matches!(self, Self::Huge | Self::HugeExpiry)
+    }
+
+    /// The length of the strings that may be long.
+    pub(super) fn string_bytes(self) -> usize {
+        if self.is_in_strings() { HUGE_BYTES } else { self.element_bytes() }
+    }
+
+    /// The length of the elements that may be long.
+    fn element_bytes(self) -> usize {
         if matches!(self, Self::Long | Self::Expiry) { LONG_BYTES } else { 8 }
     }
 
     /// How many things the ballast adds to a key or a database, and how many bytes.
     pub(super) fn size(self) -> (usize, usize) {
         match self {
-            Self::None | Self::Expiry => (0, 0),
+            Self::None | Self::Expiry | Self::HugeExpiry => (0, 0),
+            Self::Huge => (1, HUGE_BYTES),
             Self::Long => (1, LONG_BYTES),
             Self::Waiters | Self::Groups => (WAITERS, WAITERS << 10),
             Self::Large | Self::Keys | Self::Database | Self::Consumers => {
@@ -85,8 +110,9 @@ impl Ballast {
 
     /// Returns the requests that make the originals and the ballast, one in each line.
     pub(super) fn requests(self) -> String {
-        let long = "m".repeat(self.value_bytes());
-        let last_byte = long.len() - 1;
+        let long = "m".repeat(self.element_bytes());
+        let string = "m".repeat(self.string_bytes());
+        let last_byte = string.len() - 1;
         let large = |item: fn(usize, &str) -> String| self.repeat(Self::Large, item);
         let members = large(|_, name| format!(" {name}"));
         let fields = large(|_, name| format!(" {name} 1"));
@@ -99,7 +125,7 @@ impl Ballast {
         });
         let mut lines = format!(
             "SELECT {ORIGINALS}
-             SET string {long}
+             SET string {string}
              SETBIT blank {} 1
              SET number 1
              PFADD sketch a b
@@ -132,7 +158,9 @@ impl Ballast {
         .to_owned();
         let mut add = |line: &str| write!(lines, "\n{line}").unwrap();
         match self {
-            Self::Expiry => KEYS.iter().for_each(|key| add(&format!("EXPIRE {key} 5"))),
+            Self::Expiry | Self::HugeExpiry => {
+                KEYS.iter().for_each(|key| add(&format!("EXPIRE {key} 5")))
+            }
             Self::Groups => (0..WAITERS)
                 .for_each(|number| add(&format!("XGROUP CREATE stream idle{number} 9000-0"))),
             _ => {}

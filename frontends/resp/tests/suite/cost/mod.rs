@@ -16,6 +16,8 @@ mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ferrokit_redis::paged_strings::INLINE_BYTES_MAX;
+
 use self::ballast::Ballast;
 use self::row::{Growth, Row};
 use self::world::World;
@@ -58,6 +60,10 @@ impl Cost {
         let reads = Self { read_bytes: 8 * bytes, ..reads };
         match growth {
             Growth::Nothing => Self::default(),
+            Growth::InlineCopy => {
+                let bytes = INLINE_BYTES_MAX as u64;
+                Self { read_bytes: bytes, logged_bytes: bytes, ..Self::default() }
+            }
             Growth::Reads => reads,
             Growth::ReadsAndWrites => {
                 Self { operations: 2 * reads.operations, logged_bytes: 8 * bytes, ..reads }
@@ -87,7 +93,9 @@ fn excesses(url: &str) -> BTreeMap<String, String> {
     let rows = Row::all();
     let measure = |ballast| -> Vec<Cost> {
         let mut world = World::new(url, ballast);
-        rows.iter().map(|row| world.measure(*row)).collect()
+        let cost =
+            |row: &Row| if row.meets(ballast) { world.measure(*row) } else { Cost::default() };
+        rows.iter().map(cost).collect()
     };
     let mut costs = BTreeMap::from([(Ballast::None.name(), measure(Ballast::None))]);
     let mut found = BTreeMap::new();

@@ -9,6 +9,8 @@ const NOT_IN_SCRIPTS: &[&str] = &["EVAL", "FCALL", "WATCH", "DEBUG"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Growth {
     Nothing,
+    /// One copy of a string that lies under its key.
+    InlineCopy,
     Reads,
     ReadsAndWrites,
 }
@@ -57,16 +59,26 @@ impl Row {
         self.requests.split(" ; ").flat_map(names).collect()
     }
 
+    /// Whether the row needs a run with this ballast.
+    pub(super) fn meets(self, ballast: Ballast) -> bool {
+        let is_long = |word| ["string", "blank", "{far}", "{far_bit}"].contains(&word);
+        // FCALL needs the library that a row has loaded.
+        let is_needed = self.requests.starts_with("FUNCTION");
+        !ballast.is_in_strings() || is_needed || self.requests.split(' ').any(is_long)
+    }
+
     pub(super) fn is_refused(self) -> bool {
         self.has_note("refused")
     }
 
     pub(super) fn growth(self, ballast: Ballast) -> Growth {
-        let name = ballast.name();
+        let name = if ballast == Ballast::Huge { Ballast::Long } else { ballast }.name();
         if self.has_note(&format!("{name}:rw")) {
             Growth::ReadsAndWrites
         } else if self.has_note(&format!("{name}:r")) {
             Growth::Reads
+        } else if ballast == Ballast::Long && self.has_note("moves") {
+            Growth::InlineCopy
         } else {
             Growth::Nothing
         }

@@ -158,7 +158,8 @@ impl World {
 
     fn expand(&mut self, word: &str) -> Request {
         match word {
-            "{far}" => words(&(2 * self.ballast.value_bytes()).to_string()),
+            "{far}" => words(&(2 * self.ballast.string_bytes()).to_string()),
+            "{far_bit}" => words(&(16 * self.ballast.string_bytes()).to_string()),
             "{sets}" => ballast::small_sets().map(Vec::from).collect(),
             "{payload}" => self.client.ask("DUMP small0"),
             "{sha}" => self.client.ask("SCRIPT LOAD return(redis.call('STRLEN',KEYS[1]))"),
