@@ -274,7 +274,7 @@ impl<'s> Db<'s> {
             return Ok(false);
         }
         let engine = self.store.engine();
-        let seen = engine.get_with(self.keyspace, key, &ReadOptions::APPLIED, visit).await?;
+        let seen = engine.get_with(self.place(), key, &ReadOptions::APPLIED, visit).await?;
         self.tally.join(seen.ticket);
         Ok(seen.found > 0)
     }

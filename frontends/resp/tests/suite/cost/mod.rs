@@ -117,16 +117,10 @@ fn excesses(url: &str) -> BTreeMap<String, String> {
 
 fn check(engine: &str, options: &str) {
     let found = excesses(&format!("{engine}:data?{options}"));
-    let known: BTreeSet<&str> = lines_of(include_str!("known_excesses.txt"))
-        .filter_map(|line| line.split_once(" | "))
-        .filter(|(engines, _)| [engine, "both"].contains(engines))
-        .map(|(_, name)| name)
+    let report: String = found
+        .iter()
+        .map(|(name, costs)| format!("costs too much: {engine} | {name}\n    {costs}\n"))
         .collect();
-    let new = found.iter().filter(|(name, _)| !known.contains(name.as_str()));
-    let new = new.map(|(name, costs)| format!("costs too much: {engine} | {name}\n    {costs}\n"));
-    let gone = known.iter().filter(|name| !found.contains_key(**name));
-    let gone = gone.map(|name| format!("remove from known_excesses.txt: {engine} | {name}\n"));
-    let report: String = new.chain(gone).collect();
     assert!(report.is_empty(), "\n{report}");
 }
 
