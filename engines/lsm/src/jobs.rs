@@ -11,7 +11,7 @@ use ferrokit_engine::Result;
 use ferrokit_storage::{JobHandle, Progress};
 
 use crate::tree::Tree;
-use crate::{checkpoint, compaction, expiry, flush};
+use crate::{alarm, checkpoint, compaction, expiry, flush};
 
 /// The default number of parallel compactions is the number of cores, but at most this.
 const COMPACTING_MAX: usize = 4;
@@ -103,5 +103,6 @@ pub(crate) fn start(tree: &Arc<Tree>) -> Result<Vec<Arc<JobHandle>>> {
         // The slot is empty, because jobs are started only once.
         let _ = slot.set(same);
     }
+    tree.table_context.set_remover(alarm::waker(tree, |tree| tree.jobs.wake_compact()));
     Ok(handles)
 }

@@ -236,3 +236,35 @@ pub(crate) fn remove_obsolete_files(tree: &Tree) {
         tree.core.log().refill_reserve();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_engine::{KeyspaceId, KvEngine, KvEngineExt, WriteOptions};
+    use ferrokit_storage::sim::SimMachine;
+
+    use super::*;
+    use crate::{LsmConfig, LsmEngine};
+
+    #[test]
+    fn an_obsolete_table_is_removed_when_its_last_reader_leaves() {
+        let host = SimMachine::new(1).host();
+        let engine = LsmEngine::open(&host, LsmConfig::new("data")).unwrap();
+        let tree = engine.tree();
+        let flush = || {
+            tree.seal_if_active(&tree.view.load_full().active);
+            host.settle();
+        };
+        let files = || host.fs.list("data").unwrap();
+        let tables = || files().iter().filter_map(|file| id_of(&file.name)).count();
+        host.wait(engine.set(KeyspaceId(0), b"k", b"v")).unwrap();
+        flush();
+        let reader = tree.view.load_full();
+        host.wait(engine.clear_keyspace(KeyspaceId(0), &WriteOptions::default())).unwrap();
+        flush();
+        assert!(tree.view.load().table_set.is_empty());
+        assert_eq!(tables(), 1);
+        drop(reader);
+        host.settle();
+        assert_eq!(tables(), 0);
+    }
+}

@@ -2,7 +2,8 @@
 //! memory. Data blocks and index partitions are read when they are needed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::task::Waker;
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
 use ferrokit_storage::{BlockCodec, BlockContext, Compression, File};
@@ -42,6 +43,8 @@ pub(crate) struct TableContext {
     pub(crate) reads: Reads,
     tables: Mutex<Vec<(u64, Arc<Slots>)>>,
     value_files: Mutex<Vec<u64>>,
+    /// Wakes the job that removes the files.
+    remover: OnceLock<Waker>,
 }
 
 impl Default for TableContext {
@@ -52,8 +55,13 @@ impl Default for TableContext {
 
 impl TableContext {
     pub(crate) fn new(budget: Arc<Budget>) -> Self {
-        let (tables, value_files) = Default::default();
-        Self { budget, reads: Reads::default(), tables, value_files }
+        let (tables, value_files, remover) = Default::default();
+        Self { budget, reads: Reads::default(), tables, value_files, remover }
+    }
+
+    /// Has `remover` woken whenever an obsolete file loses its last reader.
+    pub(crate) fn set_remover(&self, remover: Waker) {
+        self.remover.get_or_init(|| remover);
     }
 
     /// Takes the ids of obsolete tables that have no reader any more, and their cache slots.
@@ -68,11 +76,19 @@ impl TableContext {
 
     pub(crate) fn add_obsolete_value_file(&self, id: u64) {
         self.value_files.lock().unwrap_or_else(PoisonError::into_inner).push(id);
+        self.wake_remover();
     }
 
     fn add(&self, table: &Table) {
         let entry = (table.id, Arc::clone(&table.slots));
         self.tables.lock().unwrap_or_else(PoisonError::into_inner).push(entry);
+        self.wake_remover();
+    }
+
+    fn wake_remover(&self) {
+        if let Some(remover) = self.remover.get() {
+            remover.wake_by_ref();
+        }
     }
 }
 
