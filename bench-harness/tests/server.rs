@@ -212,7 +212,7 @@ impl Bench {
         let directory = std::env::temp_dir().join(directory);
         let mut command = Command::new(env!("CARGO_BIN_EXE_ferrokit-bench"));
         command
-            .args(["server", "--rounds", "2", "--records", "500", "--operations", "2000"])
+            .args(["server", "--rounds", "2", "--records", "100", "--operations", "300"])
             .args(arguments.split_whitespace())
             .arg("--directory")
             .arg(&directory)
@@ -262,7 +262,7 @@ fn ferrokit_is_measured_from_start_to_end() {
     let (memory, lsm) = ("ferrokit:memory", "ferrokit:lsm:?memtable=8MiB");
     assert_eq!(names, [memory, lsm, memory, lsm], "rounds are interleaved");
     for run in &runs {
-        assert_eq!(run["operations"], 2000);
+        assert_eq!(run["operations"], 300);
         assert_eq!(run["parameters"]["connections"], 3);
         assert!(run["ops_per_s"].as_f64().unwrap() > 0.0);
         assert!(run["cpu_s"].as_f64().unwrap() > 0.0, "{run}");

@@ -8,6 +8,7 @@ use ferrokit_engine::{Capabilities, Clock, Env, UnixMillis};
 use ferrokit_storage::sim::SimMachine;
 use ferrokit_storage::{Host, IoBackend, ThreadBackground};
 
+use crate::effort::effort;
 use crate::factory::{EngineFactory, Options};
 use crate::random::Rng;
 use crate::world::{World, WorldMachine};
@@ -90,7 +91,10 @@ impl Lab {
 
     /// How many random sequences to run, from `FERROKIT_CASES`.
     pub fn random_cases(&self) -> u32 {
-        std::env::var("FERROKIT_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(12)
+        std::env::var("FERROKIT_CASES")
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(effort(4, 12))
     }
 
     /// The default sizes of cases. They are tiny on a simulated machine, so that maintenance takes

@@ -27,8 +27,9 @@
 //! | [`metamorphic`] | other options and other machines must give the same results |
 //!
 //! # Environment
-//! - `FERROKIT_CASES`: how many random sequences the model cases run (default 12).
+//! - `FERROKIT_CASES`: how many random sequences the model cases run (4, or 12 if thorough).
 //! - `FERROKIT_SEED`: the seed of random choices. Every failure prints its seed.
+//! - `FERROKIT_THOROUGH=1`: more random sequences, and a denser sample of crashes and faults.
 //! - `FERROKIT_SOAK=1`: crash and fault cases visit every I/O instead of an even sample, and
 //!   histories of transactions are longer.
 //! - `FERROKIT_CASE_SECONDS`: when a case counts as hanging (default 600).
@@ -40,6 +41,7 @@
 pub mod case;
 pub mod cases;
 pub mod crash;
+mod effort;
 pub mod factory;
 pub mod faults;
 pub mod isolation;
@@ -54,6 +56,7 @@ mod runner;
 pub mod world;
 
 pub use case::{Case, Group, Need, check_case, run_case, summarize};
+pub use effort::effort;
 pub use factory::{EngineFactory, Options, Size};
 pub use lab::{Lab, Machine};
 pub use random::Rng;

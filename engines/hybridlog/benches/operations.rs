@@ -2,7 +2,7 @@
 //! overwrite, read-modify-write. The baseline is a `HashMap` behind a lock.
 //!
 //! ```text
-//! cargo bench -p ferrokit-hybridlog
+//! cargo bench -p ferrokit-hybridlog --features bench
 //! ```
 
 use std::collections::HashMap;

@@ -240,6 +240,7 @@ impl EmptyRanges {
 mod tests {
     use std::sync::atomic::AtomicBool;
 
+    use ferrokit_conformance::effort;
     use ferrokit_engine::{Durability, KeyRange, KeyspaceId, ScanLimits, WriteOptions};
     use ferrokit_engine::{KvEngine, Ordered, ReadOptions};
     use ferrokit_storage::sim::SimMachine;
@@ -328,7 +329,7 @@ mod tests {
                     }
                 });
             }
-            for round in 0..1500_u32 {
+            for round in 0..effort(400_u32, 1500) {
                 let number = round.wrapping_mul(0x9e37_79b9) % 300;
                 put(&engine, number);
                 assert_eq!(first(&engine, Direction::Forward), Some(number), "round {round}");

@@ -4,8 +4,9 @@
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
-use ferrokit_engine::{Durability, KeyspaceId, KvEngine, KvEngineExt, WriteOptions};
+use ferrokit_engine::{Durability, KeyspaceId, KvEngine, KvEngineExt, WriteOptions, block_on};
 use ferrokit_lsm::{LsmConfig, LsmEngine};
 use ferrokit_storage::{Host, IoBackend};
 
@@ -36,7 +37,7 @@ fn the_process_keeps_within_the_budget() {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {
                 most.fetch_max(resident_bytes(), Ordering::Relaxed);
-                std::thread::yield_now();
+                block_on(host.env.timer.sleep(Duration::from_micros(200)));
             }
         });
         for number in 0..ENTRIES {

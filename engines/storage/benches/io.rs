@@ -2,7 +2,7 @@
 //! thread. `hop` reads cached bytes through the backend's threads or ring. `device` reads uncached
 //! bytes.
 //!
-//! `cargo bench -p ferrokit-storage --bench io`. The file lies in cargo's target directory; before
+//! `cargo bench -p ferrokit-storage --features bench --bench io`. The file lies in cargo's target directory; before
 //! each `device` iteration it is dropped from the page cache (`posix_fadvise`), unmeasured.
 
 use std::sync::Arc;

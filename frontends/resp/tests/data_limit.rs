@@ -4,6 +4,8 @@ mod support;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ferrokit_conformance::effort;
+
 use support::{ChildServer, Client, TestServer, Value, info_field, request};
 
 /// Allocated memory is counted for the whole process. So these tests have a program of their own,
@@ -100,9 +102,9 @@ fn every_policy_keeps_the_data_within_its_limit() {
     for policy in ["allkeys-lru", "allkeys-lfu", "allkeys-random"] {
         let server = TestServer::on("memory:");
         let mut client = server.client();
-        let limit = used_bytes(&mut client) + (4 << 20);
+        let limit = used_bytes(&mut client) + (effort(1, 4) << 20);
         client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}"), "+OK\r\n");
-        assert_eq!(fill(&mut client, "k", 40_000), None, "{policy}");
+        assert_eq!(fill(&mut client, "k", effort(12_000, 40_000)), None, "{policy}");
         let used = used_bytes(&mut client);
         assert!(used < limit + (1 << 20), "{policy}: {used} of {limit}");
     }
@@ -118,7 +120,7 @@ fn volatile_policies_spare_keys_without_an_expiry() {
             client.check(&format!("SETEX volatile{number} 1000 x"), "+OK\r\n");
             client.check(&format!("SET kept{number} x"), "+OK\r\n");
         }
-        let limit = used_bytes(&mut client) + (2 << 20);
+        let limit = used_bytes(&mut client) + (effort(1, 2) << 20);
         client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}"), "+OK\r\n");
         assert!(fill(&mut client, "k", 100_000).is_some(), "{policy}");
         let keys = client.scan("MATCH *kept* COUNT 1000");

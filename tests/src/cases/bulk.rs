@@ -6,6 +6,7 @@ use ferrokit_engine::{Change, ChangeBatch, Durability, Ingest, WriteOptions};
 use ferrokit_storage::sim::CrashMode;
 
 use super::prelude::*;
+use crate::effort::effort;
 
 group! { bulk, __suite_bulk:
     there_is_none_without_the_capability: NotBulk,
@@ -680,7 +681,7 @@ fn a_power_cut_at_every_io_of_an_ingest(lab: &Lab) {
     let first = world.sim().io_count();
     assert_eq!(run(&world), 2);
     let last = world.sim().io_count();
-    let step = if lab.is_soak() { 1 } else { ((last - first) / 50).max(1) };
+    let step = if lab.is_soak() { 1 } else { ((last - first) / effort(10, 50)).max(1) };
     for place in (first..=last).step_by(step as usize) {
         let mut world = lab.open();
         world.sim().crash_at(place);

@@ -7,6 +7,7 @@ use ferrokit_storage::OpenMode;
 use ferrokit_storage::sim::CrashMode;
 
 use super::prelude::*;
+use crate::effort::effort;
 
 group! { checkpoint, __suite_checkpoint:
     it_holds_what_was_there: Checkpoint,
@@ -159,7 +160,7 @@ fn an_unfinished_one_is_refused(lab: &Lab) {
     let before = world.sim().io_count();
     take(&world, "backup").unwrap();
     let ios = world.sim().io_count() - before;
-    let step = if lab.is_soak() { 1 } else { (ios / 40).max(1) };
+    let step = if lab.is_soak() { 1 } else { (ios / effort(10, 40)).max(1) };
     for cut in (0..ios).step_by(step as usize) {
         for mode in [CrashMode::DropUnsynced, CrashMode::KeepAll, CrashMode::Random(cut)] {
             world = lab.open();

@@ -10,6 +10,7 @@ use ferrokit_engine::{Durability, KeyspaceId, WriteBatch, WriteOptions};
 use ferrokit_storage::sim::CrashMode;
 
 use crate::case::group;
+use crate::effort::effort;
 use crate::lab::Lab;
 use crate::world::{KS, World, key, value, value_number};
 
@@ -25,7 +26,8 @@ group! { crash, __suite_crash:
     a_death_of_the_process_among_transactions: Transactions | Durable | Simulated,
 }
 
-/// The number of places where the workload crashes, unless every place is requested.
+/// The number of places where the workload crashes, unless every place is requested. With 40,
+/// the planted fault of a believed torn tail is not found.
 const CUTS: u64 = 200;
 
 /// The places where the workload crashes.
@@ -114,7 +116,7 @@ fn a_power_cut_during_recovery(lab: &Lab) {
     workload.run(&world);
     let last = world.sim().io_count();
     drop(world);
-    for place in cuts(lab, first, last + 1, 12) {
+    for place in cuts(lab, first, last + 1, effort(4, 12)) {
         let (mut world, acknowledged) = cut_at(lab, &workload, place);
         world.drop_engine();
         for mode in power_cuts(place) {

@@ -7,6 +7,7 @@ use ferrokit_engine::{Durability, ErrorKind, KeyRange, Span, Update, WriteBatch,
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind};
 
 use crate::case::group;
+use crate::effort::effort;
 use crate::lab::Lab;
 use crate::parts::{edited, random_edit};
 use crate::random::Rng;
@@ -29,7 +30,9 @@ const SYNCED: WriteOptions = WriteOptions::with_durability(Durability::Synced);
 const KEYS: usize = 24;
 
 /// The number of I/Os that get a fault, unless every I/O is requested.
-const PLACES: u64 = 80;
+fn place_count() -> u64 {
+    effort(20, 80)
+}
 
 /// The values that a key may have: the last acknowledged one, or one whose write failed later. A
 /// failed write may have taken effect.
@@ -236,7 +239,7 @@ fn at_every(lab: &Lab, place: Place, fault: impl Fn(u64) -> FaultKind) -> usize 
     workload(&mut world, &mut possible, lab.seed(), "no fault");
     assert_eq!(possible.errors, 0, "errors without a fault");
     let last = count(&world);
-    let step = if lab.is_soak() { 1 } else { ((last - first) / PLACES).max(1) };
+    let step = if lab.is_soak() { 1 } else { ((last - first) / place_count()).max(1) };
     let mut seen = 0;
     for number in (first..last).step_by(step as usize) {
         let kind = fault(number);

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ferrokit_conformance::effort;
 use ferrokit_engine::{Edit, Entry, Splices, UnixMillis};
 use ferrokit_storage::PmemRegion;
 use ferrokit_storage::pmem::{CrashState, EmulatedPmem, ShadowEvent, ShadowPmem, Survival};
@@ -191,7 +192,7 @@ fn check_every_cut(script: &[(u32, Option<&[u8]>)]) {
     let mut checked = 0;
     shadow.trace().unwrap().for_each_cut(|cut, state| {
         let done = ends.iter().rposition(|end| *end <= cut as u64).unwrap_or(0);
-        for image in images(state, cut, 4) {
+        for image in images(state, cut, effort(1, 4)) {
             let (_, table) = recovered(image);
             let found = contents(&table);
             let next = models.get(done + 1);
@@ -267,9 +268,11 @@ fn every_crash_point_of_a_split_loses_nothing() {
     let last = trace.events().len();
     trace.for_each_cut(|cut, state| {
         // Copying is thousands of similar events. The first and last events decide what survives,
-        // so the test crashes at each of them.
+        // so a thorough run crashes at each of them.
         let is_decisive = cut + 120 > last || state.image_count() < 64;
-        if (cut as u64) < begin || !(is_decisive || cut.is_multiple_of(61)) {
+        let is_sampled =
+            cut.is_multiple_of(if is_decisive { effort(5, 1) } else { effort(307, 61) });
+        if (cut as u64) < begin || !is_sampled {
             return;
         }
         for image in images(state, cut, 1) {

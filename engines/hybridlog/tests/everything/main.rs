@@ -12,6 +12,7 @@ mod model;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ferrokit_conformance::effort;
 use ferrokit_engine::{
     ChangeBatch, ChangeFeed, Changes, Checkpoint, Clock, Durability, Entry, ErrorKind, KeyspaceId,
     KvEngine, KvRead, ReadOptions, Result, SweepCursor, UnixMillis, Update, WriteBatch,
@@ -630,7 +631,8 @@ fn run(seed: u64) {
 
 #[test]
 fn all_features_at_once_answer_as_a_model_does() {
-    let seeds = std::env::var("FERROKIT_EVERYTHING_SEEDS").unwrap_or_else(|_| "40".to_owned());
+    let seeds =
+        std::env::var("FERROKIT_EVERYTHING_SEEDS").unwrap_or_else(|_| effort("4", "40").to_owned());
     let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
     (first.parse().unwrap()..end.parse().unwrap()).for_each(run);
 }

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::common::{KS, WRITE, get, get_many, open, put, stat, sweep, tiny};
+use ferrokit_conformance::effort;
 use ferrokit_engine::{
     Entry, ErrorKind, KeyspaceId, KvEngine, KvRead, ReadOptions, Update, WriteBatch,
 };
@@ -170,7 +171,10 @@ fn a_batch_is_seen_whole_while_pages_are_compacted_and_the_index_grows() {
         let value = vec![1; rng.random_range(0..150)];
         put(&engine, &key.to_le_bytes(), &value);
     };
-    race(vec![Box::new(|| batches_are_seen_whole(&engine, 10_000, 300))], vec![Box::new(noise)]);
+    race(
+        vec![Box::new(|| batches_are_seen_whole(&engine, effort(2000, 10_000), 300))],
+        vec![Box::new(noise)],
+    );
     assert!(stat(&engine, "pages_compacted") > 0);
     assert!(stat(&engine, "index_buckets") > 1);
 }

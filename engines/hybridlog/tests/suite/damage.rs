@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 use crate::support::{KS, MEMORY, OS, PAGE, config, stat};
+use ferrokit_conformance::effort;
 use ferrokit_engine::{Durability, ErrorKind, KvEngine, KvEngineExt, WriteOptions};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
@@ -122,8 +123,9 @@ fn damage_is_reported_or_harmless() {
     assert!(answers(&damageable(1), "undamaged"));
     let mut random = 1_u64;
     let mut told = 0;
+    let turns = effort(9..12_u64, 0..12);
     for path in &paths {
-        for turn in 0..12_u64 {
+        for turn in turns.clone() {
             let machine = damageable(1);
             let fs = machine.host().fs;
             let file = fs.open(path, OpenMode::ReadWrite).unwrap();
@@ -146,5 +148,5 @@ fn damage_is_reported_or_harmless() {
             told += u32::from(!answers(&machine, &what));
         }
     }
-    assert!(told > 50, "only {told} of {} were told", paths.len() * 12);
+    assert!(told > effort(12, 50), "only {told} of {} were told", paths.len() * turns.count());
 }

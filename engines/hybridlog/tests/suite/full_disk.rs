@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::support::{KS, MEMORY, OS, config, stat};
+use ferrokit_conformance::effort;
 use ferrokit_engine::{ErrorKind, KvEngine, KvEngineExt};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Host;
@@ -264,7 +265,7 @@ fn a_small_device_stays_usable_through_kills_and_shortages() {
         garbage_percent: 50,
         ..config_with_late_checkpoints()
     };
-    for seed in 0..4 {
+    for seed in 0..effort(1, 4) {
         let mut machine = SimMachine::new(seed);
         let mut lengths = [None; 400];
         let random = machine.host().env.random;

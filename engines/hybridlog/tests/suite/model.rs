@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::common::{WRITE, get_many, open, sweep, tiny};
+use ferrokit_conformance::effort;
 use ferrokit_engine::{
     Entry, KeyspaceId, KvEngine, KvRead, ReadOptions, UnixMillis, Update, WriteBatch,
 };
@@ -183,7 +184,7 @@ fn run(steps: &[Step]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: effort(50, 200), failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn any_sequence_answers_as_a_map_does(steps in vec(step(), 1..300)) {

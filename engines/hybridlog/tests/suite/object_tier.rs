@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use crate::support::{KS, MEMORY, OS, PAGE, config, stat};
+use ferrokit_conformance::effort;
 use ferrokit_engine::{ErrorKind, KvEngine, KvEngineExt, Tier, WriteOptions};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine, TierLimits};
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
@@ -166,7 +167,7 @@ fn a_crash_at_any_moment_of_moving_loses_nothing() {
         }
     };
     let mut moved_most = 0;
-    for cut in 0.. {
+    for cut in (0..).step_by(effort(5, 1)) {
         let machine = SimMachine::new(5);
         prepare(&machine);
         let first = machine.io_count();

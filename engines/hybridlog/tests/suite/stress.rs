@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ferrokit_conformance::effort;
 use ferrokit_engine::{
     Durability, Entry, KeyspaceId, KvEngine, KvEngineExt, KvRead, ReadOptions, SweepCursor, Update,
     WriteBatch, WriteOptions, block_on,
@@ -229,5 +230,5 @@ fn run(seed: u64) {
 #[test]
 fn every_answer_is_right_and_survives_the_process() {
     let seeds = std::env::var("FERROKIT_STRESS_SEEDS").ok().and_then(|it| it.parse().ok());
-    (0..seeds.unwrap_or(4)).for_each(run);
+    (0..seeds.unwrap_or(effort(1, 4))).for_each(run);
 }

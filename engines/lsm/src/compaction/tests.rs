@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ferrokit_conformance::effort;
 use ferrokit_engine::{
     Checkpoint, Durability, Error, ErrorKind, KeyspaceId, KvEngine, KvEngineExt, Snapshots,
     UnixMillis, WriteOptions,
@@ -431,7 +432,7 @@ fn many_tombstones_are_pushed_down() {
 #[test]
 fn overwritten_entries_take_little_space() {
     let mut lab = Lab::new(config());
-    for entries in [4000, 12_000, 40_000] {
+    for entries in effort(vec![4000], vec![4000, 12_000, 40_000]) {
         for _ in 0..4 {
             lab.put_shuffled(0..entries);
         }
@@ -447,7 +448,7 @@ fn overwritten_entries_take_little_space() {
 
 #[test]
 fn a_random_fill_has_low_write_amplification() {
-    for entries in [6000, 12_000, 24_000, 48_000] {
+    for entries in effort(vec![6000], vec![6000, 12_000, 24_000, 48_000]) {
         let mut lab = Lab::new(config());
         lab.put_shuffled(0..entries);
         lab.flush();

@@ -5,6 +5,7 @@ mod manifest;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ferrokit_conformance::effort;
 use ferrokit_engine::{
     Bulk, Direction, Durability, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvEngineExt,
     WriteOptions,
@@ -184,7 +185,7 @@ fn every_damaged_byte_is_found_and_loses_at_most_a_block() {
     let tables = files(&host, "data").into_iter().filter(|(path, _)| path.ends_with(".sst"));
     for (at, (path, bytes)) in tables.enumerate() {
         // Damages every part of the first table, fewer places in the others, and always the footer.
-        let step = if at == 0 { 13 } else { 1500 };
+        let step = if at == 0 { effort(101, 13) } else { effort(6000, 1500) };
         for offset in (at as u64 % bytes..bytes).step_by(step).chain([bytes - 1]) {
             let what = format!("{path} at {offset} of {bytes}");
             let (_, host) = sample.copy();
@@ -290,7 +291,7 @@ fn a_power_failure_during_a_repair_loses_nothing() {
         repair(&host, &config()).unwrap();
         let ios = machine.io_count() - before;
         let wanted = sample.check(&open_and_read(&host, "uncut"), "uncut");
-        for cut in (0..ios).step_by((ios as usize / 60).max(1)) {
+        for cut in (0..ios).step_by((ios as usize / effort(15, 60)).max(1)) {
             let (machine, host) = sample.copy();
             damage(&host, damaged);
             machine.crash_at(machine.io_count() + cut);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::varied::Draws;
+use ferrokit_conformance::effort;
 use ferrokit_engine::{
     Bulk, Direction, Durability, Entry, KeyRange, KeyspaceId, KvEngine, KvEngineExt, Ordered,
     ReadOptions, ScanLimits, Snapshot, Snapshots, WriteOptions,
@@ -108,6 +109,7 @@ fn run(seed: u64) {
 
 #[test]
 fn any_accepted_options_work() {
-    let cases = std::env::var("FERROKIT_CASES").map_or(20, |cases| cases.parse().unwrap());
+    let cases =
+        std::env::var("FERROKIT_CASES").map_or(effort(5, 20), |cases| cases.parse().unwrap());
     (0..cases).for_each(run);
 }

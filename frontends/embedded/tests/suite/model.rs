@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ferrokit::{Batch, Bytes, ErrorKind, Ferrokit, SetOptions, Swap, Ttl, UnixMillis, Update};
+use ferrokit_conformance::effort;
 use proptest::prelude::*;
 
 use crate::common::{Case, URLS};
@@ -347,7 +348,7 @@ fn run(url: &str, steps: &[Step]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: effort(24, 64), failure_persistence: None, ..ProptestConfig::default() })]
 
     /// On a failure, proptest prints the shortest failing sequence that it finds.
     #[test]

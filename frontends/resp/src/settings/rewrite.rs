@@ -169,6 +169,7 @@ fn toml_value(parameter: &dyn ParameterValue, value: &[u8]) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
+    use ferrokit_conformance::effort;
     use ferrokit_storage::atomic_file::replace_file;
     use ferrokit_storage::sim::{CrashMode, SimMachine};
     use proptest::prelude::*;
@@ -228,7 +229,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(2000))]
+        #![proptest_config(ProptestConfig::with_cases(effort(250, 2000)))]
 
         #[test]
         fn what_is_written_is_read_and_says_the_same(

@@ -3,7 +3,7 @@
 //! it may be lost, nothing may be applied twice, and no refused write may take effect later.
 //!
 //! # Environment
-//! - `FERROKIT_HARDSHIP_SECONDS`: how long each engine is tried (8 unless set).
+//! - `FERROKIT_HARDSHIP_SECONDS`: how long each engine is tried (2, or 8 if thorough).
 //! - `FERROKIT_HARDSHIP_ENGINES`: engine URLs between spaces, `{}` standing for a directory.
 //! - `FERROKIT_SEED`: repeats the choices of a run.
 //!
@@ -25,6 +25,7 @@ use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ferrokit_conformance::effort;
 use ferrokit_engine::{Env, block_on};
 
 use crate::client::Client;
@@ -127,7 +128,7 @@ fn serves_if_it_is_the_server() {
 #[test]
 fn acknowledged_writes_survive_kills_full_devices_and_clock_jumps() {
     let variable = |name: &str| std::env::var(name).ok();
-    let secs = variable("FERROKIT_HARDSHIP_SECONDS").map_or(8, |it| it.parse().unwrap());
+    let secs = variable("FERROKIT_HARDSHIP_SECONDS").map_or(effort(2, 8), |it| it.parse().unwrap());
     let seed = variable("FERROKIT_SEED")
         .map_or_else(|| RandomState::new().hash_one(0), |it| it.parse().unwrap());
     let engines = variable("FERROKIT_HARDSHIP_ENGINES").unwrap_or_else(|| ENGINES.to_owned());

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use porcupine_rs::{Model, Operation, check_operations};
 
+use ferrokit_conformance::effort;
+
 use crate::support::{
     ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, until,
 };
@@ -212,7 +214,7 @@ fn commands_of_many_pages_are_linearizable() {
                     metadata: None,
                 }
             };
-            (first..first + 40).map(operation).collect()
+            (first..first + effort(14, 40)).map(operation).collect()
         };
         let history = std::thread::scope(|scope| {
             let clients = [0, 100, 200, 300].map(|first| (server.client(), first));
@@ -259,7 +261,8 @@ fn commands_kept(client: &mut Client) -> usize {
 
 #[test]
 fn kill_9_under_load_loses_and_doubles_nothing() {
-    let kills = std::env::var("FERROKIT_KILL9_ROUNDS").map_or(3, |rounds| rounds.parse().unwrap());
+    let kills = std::env::var("FERROKIT_KILL9_ROUNDS")
+        .map_or(effort(1, 3), |rounds| rounds.parse().unwrap());
     let hybridlog = "hybridlog:DIR?memory=1MiB&page=16KiB";
     for engine in
         [hybridlog, "lsm:DIR?memtable=64KiB", "mvcc+lsm:DIR", &format!("mvcc+{hybridlog}")]

@@ -14,7 +14,8 @@ fn run_history(case: &Case) -> usize {
     (0..STEPS).take_while(|step| case.reclaim().and_then(|()| case.step(*step)).is_ok()).count()
 }
 
-/// Lets `spoil` strike at about `points` of the history's I/Os; with `FERROKIT_SOAK` at each.
+/// Lets `spoil` strike at some of the history's I/Os: with `FERROKIT_THOROUGH` at about `points`,
+/// and with `FERROKIT_SOAK` at each.
 fn at_each_io(points: u64, spoil: impl Fn(&SimMachine, u64)) {
     for url in DURABLE {
         let case = Case::open(url, SimMachine::new(1));
@@ -24,8 +25,10 @@ fn at_each_io(points: u64, spoil: impl Fn(&SimMachine, u64)) {
         let end = case.machine.io_count();
         let stride = if std::env::var_os("FERROKIT_SOAK").is_some() {
             1
-        } else {
+        } else if std::env::var_os("FERROKIT_THOROUGH").is_some() {
             ((end - first) / points) | 1
+        } else {
+            ((end - first) / (points / 4)) | 1
         };
         for io in (first..end).step_by(stride as usize) {
             println!("{url}, seed 1, I/O {io}");
