@@ -1,6 +1,8 @@
 //! Benchmarks the contract's overhead: a ready `Op` through `dyn KvEngine` against a direct call of
 //! the same body. The difference should stay under about 5 ns, with no allocation (asserted here).
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::hint::black_box;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 //! Point operations of the engine on one thread: 200,000 entries of 16-byte keys and 100-byte
 //! values in emulated persistent memory, keys drawn uniformly.
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
+
 use std::hint::black_box;
 use std::sync::Arc;
 

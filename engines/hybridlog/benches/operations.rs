@@ -5,6 +5,8 @@
 //! cargo bench -p ferrokit-hybridlog --features bench
 //! ```
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
+
 use std::collections::HashMap;
 use std::hint::black_box;
 use std::sync::{Arc, RwLock};

@@ -1,6 +1,8 @@
 //! The cost of each kind of read and write on one thread: 100,000 entries with 16-byte keys and
 //! 100-byte values, and uniformly random keys. Files are simulated, so that no device is measured.
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
+
 use std::hint::black_box;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //! copy of a map that a snapshot shares, the validation of a transaction. Keys have 16 bytes and
 //! are drawn uniformly, values have 100.
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
+
 use std::hint::black_box;
 use std::ops::Bound;
 use std::sync::Arc;

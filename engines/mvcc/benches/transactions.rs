@@ -1,6 +1,8 @@
 //! What versions and transactions cost over the in-memory engine, on one thread: 100,000 entries of
 //! 16-byte keys and 100-byte values, keys drawn uniformly.
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
+
 use std::sync::Arc;
 
 use criterion::{Criterion, criterion_group, criterion_main};

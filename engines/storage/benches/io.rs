@@ -5,6 +5,8 @@
 //! `cargo bench -p ferrokit-storage --features bench --bench io`. The file lies in cargo's target directory; before
 //! each `device` iteration it is dropped from the page cache (`posix_fadvise`), unmeasured.
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
+
 use std::sync::Arc;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};

@@ -1,5 +1,6 @@
 //! Benchmarks the log on a real file: a lone append, and synced commits by 1, 8 and 32 writers.
 
+#![expect(missing_docs, reason = "`criterion_group!` makes a public function")]
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails is to stop")]
 
 use std::hint::black_box;
