@@ -11,7 +11,6 @@
 //! The open snapshots are collected when the job begins. Snapshots that are opened later see newer
 //! versions and have a later time, so they need nothing that is dropped here.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use ferrokit_engine::{Entry, UnixMillis};
@@ -36,7 +35,8 @@ pub(super) struct OpenReaders {
     expired_by: UnixMillis,
     /// Each expiry is counted or reported, so expired entries are removed one by one.
     collects_expired: bool,
-    keyspaces: HashSet<PhysicalKeyspace>,
+    /// The physical keyspaces of all maps that a reader may have, ascending.
+    keyspaces: Vec<PhysicalKeyspace>,
     /// Physical keyspaces from this one on were created after the last edit of the manifest.
     manifest_next: u32,
 }
@@ -60,6 +60,10 @@ impl OpenReaders {
             (tree.snapshots.all(), current, now, collects_expired)
         };
         let maps = open.iter().map(|snapshot| &snapshot.keyspaces).chain([&current, &durable]);
+        let mut keyspaces: Vec<_> = maps.flat_map(|map| map.in_use()).collect();
+        // Each map is nearly sorted, so this sort only merges a few runs.
+        keyspaces.sort();
+        keyspaces.dedup();
         let mut snapshots: Vec<u64> = open.iter().map(|snapshot| snapshot.sequence).collect();
         snapshots.sort_unstable();
         Self {
@@ -67,7 +71,7 @@ impl OpenReaders {
             snapshots,
             expired_by: open.iter().map(|it| it.opened_at).min().map_or(now, |at| at.min(now)),
             collects_expired,
-            keyspaces: maps.flat_map(|map| map.in_use()).collect(),
+            keyspaces,
             manifest_next: durable.next,
         }
     }
@@ -82,7 +86,7 @@ impl OpenReaders {
 
     /// Whether a physical keyspace may still be read.
     pub(super) fn may_read(&self, keyspace: PhysicalKeyspace) -> bool {
-        keyspace.0 >= self.manifest_next || self.keyspaces.contains(&keyspace)
+        keyspace.0 >= self.manifest_next || self.keyspaces.binary_search(&keyspace).is_ok()
     }
 
     /// Whether a snapshot is older than this sequence, and so may see what a version of it hides.
