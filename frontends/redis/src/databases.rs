@@ -275,7 +275,7 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn len(&mut self) -> Result<KeyspaceLen> {
-        let stored = self.store.len_without_marker(self.place()).await?;
+        let stored = self.store.len_between_commits(self.place()).await?;
         let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(stored) };
         let listing = overlay.listing(self.store, self.keyspace, self.tally).await?;
         Ok(listing.len(stored))
@@ -314,6 +314,7 @@ impl Db<'_> {
         step: SweepStep,
         visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send),
     ) -> Result<Swept> {
+        self.store.swaps_done().await;
         let place = self.place();
         let listing = match self.overlay.as_deref_mut() {
             Some(overlay) => Some(overlay.listing(self.store, self.keyspace, self.tally).await?),

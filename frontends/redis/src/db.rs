@@ -273,10 +273,25 @@ impl<'s> Db<'s> {
         if self.store.is_too_long(key) {
             return Ok(false);
         }
-        let engine = self.store.engine();
-        let seen = engine.get_with(self.place(), key, &ReadOptions::APPLIED, visit).await?;
-        self.tally.join(seen.ticket);
-        Ok(seen.found > 0)
+        let store = self.store;
+        let place = self.place();
+        loop {
+            let start = store.swap_seqlock.begin_read();
+            let mut is_visited = false;
+            let mut if_valid = |entry: Entry<'_>| {
+                if start.is_valid() {
+                    is_visited = true;
+                    visit(entry);
+                }
+            };
+            let seen =
+                store.engine().get_with(place, key, &ReadOptions::APPLIED, &mut if_valid).await?;
+            if is_visited || start.is_valid() {
+                self.tally.join(seen.ticket);
+                return Ok(seen.found > 0);
+            }
+            Box::pin(store.swaps_done()).await;
+        }
     }
 
     /// Stores an encoded value, and sends a notification if the key is new. Returns whether the key

@@ -20,6 +20,7 @@
 //! | [`optimistic`] | commands inside an optimistic transaction of the engine |
 //! | [`watch`] | [`WatchList`]: the keys that a client watches |
 //! | `stripes`, `claims` | the locks of keys: of one key for a write, of several for a transaction |
+//! | `swap_seqlock` | hides the steps of a commit that swaps databases from readers |
 //! | `named_locks`, `key_name` | which claim holds which keys of a stripe |
 //! | [`events`] | [`Observer`]: receives notifications about keys |
 //! | [`expiry`] | the cycle that finds expired keys |
@@ -80,6 +81,7 @@ pub mod streams;
 mod string_parts;
 pub mod strings;
 mod stripes;
+mod swap_seqlock;
 pub mod transaction;
 pub mod value;
 pub mod waiters;

@@ -199,16 +199,26 @@ impl Db<'_> {
         if self.store.is_too_long(key) {
             return Ok(false);
         }
-        let read = self.store.engine().get_parts_with(
-            self.place(),
-            key,
-            spans,
-            &ReadOptions::APPLIED,
-            visit,
-        );
-        let seen = read.await?;
-        self.tally.join(seen.ticket);
-        Ok(seen.found > 0)
+        let store = self.store;
+        let place = self.place();
+        loop {
+            let start = store.swap_seqlock.begin_read();
+            let mut is_visited = false;
+            let mut if_valid = |parts: Parts<'_>| {
+                if start.is_valid() {
+                    is_visited = true;
+                    visit(parts);
+                }
+            };
+            let options = ReadOptions::APPLIED;
+            let seen =
+                store.engine().get_parts_with(place, key, spans, &options, &mut if_valid).await?;
+            if is_visited || start.is_valid() {
+                self.tally.join(seen.ticket);
+                return Ok(seen.found > 0);
+            }
+            Box::pin(store.swaps_done()).await;
+        }
     }
 
     #[inline]

@@ -81,6 +81,7 @@ impl Db<'_> {
             return self.read_one_by_one(keys, visitor).await;
         }
         let (engine, options) = (self.store.engine(), ReadOptions::APPLIED);
+        let start = self.store.swap_seqlock.begin_read();
         let mut found = 0;
         for (part, keys) in keys.chunks(KEYS_PER_READ).enumerate() {
             if part > 0 {
@@ -105,6 +106,10 @@ impl Db<'_> {
                 let read = self.peek_paged(keys[index], head, &[Span::ALL], &mut visit);
                 found += usize::from(Box::pin(read).await?);
             }
+        }
+        if !start.is_valid() {
+            visitor.restart();
+            return Box::pin(self.read_one_by_one(keys, visitor)).await;
         }
         Ok(found)
     }

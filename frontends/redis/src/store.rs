@@ -22,6 +22,7 @@ use crate::paged_strings::StringPaging;
 use crate::refusal::{Refusal, Result};
 use crate::scan_cursors::ScanCursors;
 use crate::stripes::Stripes;
+use crate::swap_seqlock::SwapSeqlock;
 use crate::waiters::Waiters;
 
 /// The number of databases, if the engine has as many keyspaces.
@@ -40,6 +41,7 @@ pub struct Store {
     env: Env,
     databases: u32,
     pub(crate) stripes: Stripes,
+    pub(crate) swap_seqlock: SwapSeqlock,
     pub(crate) paging: Paging,
     pub(crate) string_paging: StringPaging,
     pub(crate) waiters: Arc<Waiters>,
@@ -92,6 +94,7 @@ impl Store {
             engine,
             env: env.clone(),
             stripes: Stripes::new(),
+            swap_seqlock: SwapSeqlock::default(),
             paging: Paging::new(),
             string_paging: StringPaging::default(),
             waiters: Arc::new(Waiters::new()),

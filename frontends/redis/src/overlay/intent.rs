@@ -21,7 +21,6 @@ use ferrokit_engine::{
 
 use super::places::SPARES;
 use super::{Overlay, write_batch};
-use crate::key_name::KeyHash;
 use crate::store::{DATABASES, Store};
 
 const KEYSPACE: KeyspaceId = KeyspaceId(19);
@@ -56,25 +55,15 @@ impl Store {
         self.committed(ticket.map_err(unfinished)?).await
     }
 
-    /// The length of a keyspace, without the marker of a commit that runs meanwhile.
-    pub(crate) async fn len_without_marker(&self, keyspace: KeyspaceId) -> Result<KeyspaceLen> {
-        let engine = &**self.engine();
-        // Such a commit writes in all stripes.
-        let version = || self.stripes.version(KeyHash::of(keyspace, MARKER));
-        let before = version();
-        let len = engine.keyspace_len(keyspace).await?;
-        if before.is_some() && before == version() {
-            return Ok(len);
-        }
+    /// The length of a keyspace, but not between the steps of a commit.
+    pub(crate) async fn len_between_commits(&self, keyspace: KeyspaceId) -> Result<KeyspaceLen> {
         loop {
-            let is_marked = has_marker(engine, keyspace).await?;
-            let len = engine.keyspace_len(keyspace).await?;
-            if is_marked == has_marker(engine, keyspace).await? {
-                return Ok(KeyspaceLen {
-                    entries: len.entries.saturating_sub(is_marked.into()),
-                    ..len
-                });
+            let start = self.swap_seqlock.begin_read();
+            let len = self.engine().keyspace_len(keyspace).await?;
+            if start.is_valid() {
+                return Ok(len);
             }
+            self.swaps_done().await;
         }
     }
 }
@@ -95,6 +84,7 @@ impl Overlay {
         intent.add_to(&mut batch.writes);
         self.touch_watched(store).await?;
         let _under_way = store.stripes.write_all();
+        let _swapping = store.swap_seqlock.begin_commit();
         let commit = async {
             shrinking(shrinks, write_batch(store, &batch, options)).await?;
             let completed = shrinking(true, intent.complete(engine, true, options)).await;

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use ferrokit_engine::{Entry, KeyspaceId, KvEngineExt};
-use ferrokit_redis::{ClientId, Db, End, KeySet, Result, Store, Tally, Transaction, WatchList};
+use ferrokit_redis::{
+    ClientId, Db, End, KeySet, ManyVisitor, Result, Store, Tally, Transaction, WatchList,
+};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
@@ -225,11 +227,41 @@ fn an_opening_finishes_a_commit_that_stopped_at_any_step() {
     }
 }
 
+/// The ways in which a reader reaches the engine.
+enum Read {
+    Get,
+    Length,
+    Each,
+    Keys,
+    Size,
+}
+
+struct NoVisitor;
+
+impl ManyVisitor for NoVisitor {
+    fn restart(&mut self) {}
+    fn visit(&mut self, _: usize, _: Entry<'_>) {}
+}
+
+impl Read {
+    async fn finds_key(self, store: &Store, database: KeyspaceId) -> Result<bool> {
+        let mut tally = Tally::default();
+        let mut db = store.db(database, ClientId(0), &mut tally);
+        Ok(match self {
+            Self::Get => db.get(b"k", |_| {}).await?,
+            Self::Length => db.strlen(b"k").await? == 1,
+            Self::Each => db.read_each(&[b"k"], &mut NoVisitor).await? == 1,
+            Self::Keys => db.keys(b"*", usize::MAX).await?.is_some_and(|keys| keys.len() == 1),
+            Self::Size => db.len().await?.entries == 1,
+        })
+    }
+}
+
 #[test]
-fn readers_see_no_marker_and_a_dropped_commit_is_finished() {
+fn readers_wait_for_the_last_step_and_a_dropped_commit_is_finished() {
     for writes in 0..4 {
         let case = Case::open("memory:", SimMachine::new(1));
-        case.run(async |db| db.set(b"k", b"", None).await).unwrap();
+        case.run(async |db| db.set(b"k", b"v", None).await).unwrap();
         let case = case.interrupted(Interruption::Wait, writes);
         let mut transaction = case.host.wait(Transaction::begin(&case.store, KeySet::all()));
         transaction.overlay().defer_database_changes();
@@ -240,8 +272,13 @@ fn readers_see_no_marker_and_a_dropped_commit_is_finished() {
         let mut tally = Tally::default();
         let mut commit = Box::pin(transaction.commit(ClientId(0), &mut tally));
         assert!(commit.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-        assert_eq!(case.state().iter().map(BTreeMap::len).sum::<usize>(), 1);
+        let reads = [Read::Get, Read::Length, Read::Each, Read::Keys, Read::Size];
+        let mut readers = reads.map(|read| Box::pin(read.finds_key(&case.store, DATABASES[1])));
+        for reader in &mut readers {
+            assert!(reader.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
         drop(commit);
+        assert!(readers.into_iter().all(|reader| case.host.wait(reader).unwrap()));
         assert_eq!(case.state().map(|it| it.len()), [0, 1, 0]);
         case.assert_nothing_left();
     }
