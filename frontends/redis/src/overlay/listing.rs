@@ -143,7 +143,12 @@ impl<'o> Listing<'o> {
         let added = self.overlay.added_to(self.place);
         match self.overlay.emptied.get(&self.place) {
             Some(deleted) => KeyspaceLen { entries: (deleted + added).max(0) as u64, exact: true },
-            None => KeyspaceLen { entries: stored.entries.saturating_add_signed(added), ..stored },
+            None => {
+                // The estimate may be too low, so deletes must not bring it to 0.
+                let least = u64::from(!stored.exact && stored.entries > 0);
+                let entries = stored.entries.saturating_add_signed(added).max(least);
+                KeyspaceLen { entries, ..stored }
+            }
         }
     }
 

@@ -6,7 +6,7 @@ mod interrupted;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Waker};
+use std::task::{Context, Wake, Waker};
 
 use ferrokit_engine::{Entry, KeyspaceId, KvEngineExt};
 use ferrokit_redis::{
@@ -236,6 +236,12 @@ enum Read {
     Size,
 }
 
+struct Unheard;
+
+impl Wake for Unheard {
+    fn wake(self: Arc<Self>) {}
+}
+
 struct NoVisitor;
 
 impl ManyVisitor for NoVisitor {
@@ -274,8 +280,10 @@ fn readers_wait_for_the_last_step_and_a_dropped_commit_is_finished() {
         assert!(commit.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         let reads = [Read::Get, Read::Length, Read::Each, Read::Keys, Read::Size];
         let mut readers = reads.map(|read| Box::pin(read.finds_key(&case.store, DATABASES[1])));
+        // A task with the no-op waker does not give way.
+        let waker = Waker::from(Arc::new(Unheard));
         for reader in &mut readers {
-            assert!(reader.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            assert!(reader.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
         }
         drop(commit);
         assert!(readers.into_iter().all(|reader| case.host.wait(reader).unwrap()));
@@ -345,4 +353,26 @@ fn the_refusal_of_a_large_transaction_says_what_was_written() {
         assert_eq!(refusal.unwrap_err().into_text().contains("Nothing was written;"), !is_split);
         assert_eq!(case.state().map(|it| it.len()), [0, usize::from(is_split), 0]);
     }
+}
+
+#[test]
+fn deletes_of_a_transaction_do_not_make_an_estimate_zero() {
+    let case = Case::open("lsm:data", SimMachine::new(1));
+    for key in [b"a", b"b", b"c"] {
+        case.run(async |db| db.set(key, b"v", None).await).unwrap();
+    }
+    // Each of these deletes lowers the engine's estimate.
+    for key in [b"t", b"u"] {
+        let set_and_delete = async |db: &mut Db<'_>| {
+            db.set(key, b"v", None).await?;
+            db.delete(&[key]).await.map(drop)
+        };
+        case.exec(set_and_delete).unwrap();
+    }
+    let count = async |db: &mut Db<'_>| {
+        db.delete(&[b"c"]).await?;
+        assert_ne!(db.len().await?.entries, 0);
+        Ok(())
+    };
+    case.exec(count).unwrap();
 }
