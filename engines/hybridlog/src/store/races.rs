@@ -158,3 +158,24 @@ fn a_delete_that_is_logged_after_a_put_takes_effect_after_it() {
     assert!(store.delete(logged).wait().unwrap().existed);
     assert_eq!(read(&machine, store), None, "a replay would lose what readers have seen");
 }
+
+/// A search has read the head of a chain of two keys. Then the older key gets a new record.
+#[test]
+fn a_key_that_is_replaced_behind_the_head_of_its_chain_is_never_absent() {
+    let machine = SimMachine::new(1);
+    let config = HybridLogConfig { index_bytes: 64, ..config() };
+    let store: &'static Store =
+        Box::leak(Box::new(Store::open(&machine.host(), &config).unwrap().0));
+    let physical = store.keyspaces.load(&store.epochs.enter()).unwrap().of(KS).unwrap().id();
+    let tag = |key: &[u8]| store.name(physical, key).hash.tag();
+    let twin = (0_u32..).map(u32::to_le_bytes).find(|key| tag(key) == tag(b"the key")).unwrap();
+    store.put(Intent::plain(KS, b"the key"), b"value", None).wait().unwrap();
+    store.put(Intent::plain(KS, &twin), b"value", None).wait().unwrap();
+    let replace = move || {
+        let put = || store.put(Intent::plain(KS, b"the key"), &[7; 500], None).wait().unwrap();
+        std::thread::scope(|scope| drop(scope.spawn(put)));
+    };
+    // The first pause is that of the fast path, which looks only at the head.
+    PAUSE.set(Some(Box::new(move || PAUSE.set(Some(Box::new(replace))))));
+    assert_eq!(read(&machine, store), Some(vec![7; 500]));
+}

@@ -192,6 +192,13 @@ impl Store {
                 }
                 address = header.previous();
             }
+            // The key may have got a new head, and its record have been unlinked ahead of this walk.
+            // No other thread changes a held entry.
+            let may_have_missed = address != head.address() && !head.is_held();
+            if may_have_missed && table.find(name.hash, access)?.is_none_or(|(_, now)| now != head)
+            {
+                continue 'anew;
+            }
             if address >= begin {
                 if self.tiers.is_none() {
                     // Compaction has dropped the page meanwhile.

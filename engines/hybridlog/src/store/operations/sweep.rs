@@ -310,6 +310,10 @@ impl Store {
                 }
                 address = record.header().previous();
             }
+            if address != entry.address() && slot.load() != entry {
+                // A key may have got a new head, and its record have been unlinked ahead of this walk.
+                return Err(Interrupt::Again);
+            }
             if address < begin {
                 continue;
             }
