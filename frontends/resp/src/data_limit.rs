@@ -185,7 +185,10 @@ impl Shared {
         self.store.note_expired_collections();
         if !needs_memory && self.store.may_reclaim() {
             // The reclaimer may wait for a busy key, and a read must not.
-            return Ok(true);
+            self.store.reclaim_without_waiting(tally).await?;
+            if self.store.may_reclaim() || self.is_within_data_limit() {
+                return Ok(true);
+            }
         }
         if !evicts || self.is_exhausted() {
             while needs_memory && self.store.may_reclaim() && !self.is_within_data_limit() {

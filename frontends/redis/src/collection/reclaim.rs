@@ -319,6 +319,21 @@ impl Store {
         self.reclaim_step_for(Urgency::LackOfSpace, tally).await
     }
 
+    /// Takes a few steps of the reclaimer that wait for no key. They settle the checks that recent
+    /// writes have asked for.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn reclaim_without_waiting(&self, tally: &mut Tally) -> Result<()> {
+        let mut db = self.db(OWNERS, ClientId::default(), tally);
+        for _ in 0..HELPING_STEPS {
+            if !self.paging.reclaimer.progress.lock().await.step(&mut db).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Asks for a check of the collections that have expired. Their pages count as data until the
     /// reclaimer has seen them, so a caller that lacks space does this before it
     /// [asks](Self::may_reclaim).
