@@ -10,6 +10,7 @@
 //! | `plan` | the inputs of a compaction, and its conflicts with others |
 //! | `moves` | tables that change their level without being rewritten |
 //! | `schedule`, `split` | parallel compactions, and parts of one that run in parallel |
+//! | `restriction` | the compactions that may start after a failure |
 //! | `merge`, `gc` | writes the outputs; decides which versions are dropped |
 //! | `rate_limiter` | limits the write rate |
 //!
@@ -25,6 +26,7 @@ mod picker;
 pub(crate) mod plan;
 mod purge;
 pub(crate) mod rate_limiter;
+mod restriction;
 pub(crate) mod schedule;
 mod split;
 #[cfg(test)]
@@ -82,6 +84,8 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
             tracing::warn!(%error, "a compaction failed; the next flush starts it again");
             tree.compaction_failure.set(tree, Some(error));
         }
+        // A flush may have failed only because this compaction held the reserve.
+        tree.jobs.wake_flush();
         // The schedule knows what is still worth trying.
         return JobProgress::More;
     }

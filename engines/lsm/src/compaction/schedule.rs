@@ -11,13 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ferrokit_engine::{Error, ErrorKind, Result, UnixMillis};
+use ferrokit_engine::{Error, Result, UnixMillis};
 
 use super::garbage::{emptied_by, invisible};
 use super::gc::OpenReaders;
 use super::picker::{self, PickContext};
 use super::plan::{Claims, Compaction, Work};
 use super::purge::{Purge, PurgeSearch};
+use super::restriction::{Allowed, Attempt, Restriction};
 use super::split::split;
 use crate::admission::refuses_puts;
 use crate::alarm::Alarm;
@@ -37,7 +38,7 @@ const PICK_TIME_SHARE: u32 = 20;
 
 pub(crate) struct Schedule {
     running: Mutex<Vec<Arc<RunningCompaction>>>,
-    allowed: Mutex<Allowed>,
+    restriction: Mutex<Restriction>,
     /// The last choice left a compaction out, because it needed more room.
     lacks_room: AtomicBool,
     purges: PurgeSearch,
@@ -49,7 +50,7 @@ impl Default for Schedule {
     fn default() -> Self {
         Self {
             running: Mutex::default(),
-            allowed: Mutex::new(Allowed::All),
+            restriction: Mutex::default(),
             lacks_room: AtomicBool::new(false),
             purges: PurgeSearch::default(),
             last_write: Mutex::default(),
@@ -58,25 +59,27 @@ impl Default for Schedule {
     }
 }
 
-/// The compactions that may start. A failure restricts them until [`wake`](super::wake) is called.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Allowed {
-    All,
-    /// A compaction has run out of space. Tables may still be dropped or purged.
-    Freeing,
-    Nothing,
-}
-
 /// The newest sequence seen by the jobs, and when they first saw it.
 #[derive(Default)]
 struct LastWrite {
     sequence: u64,
     at: Duration,
-    /// The newest sequence when an early flush was last considered, and whether a failed flush was
-    /// in its way.
-    decided_at: Option<(u64, bool)>,
+    /// The state in which an early flush was last considered.
+    decided_at: Option<DecisionKey>,
     /// When that was.
     decided_when: Duration,
+}
+
+/// While this stays the same, so does the decision about an early flush.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct DecisionKey {
+    sequence: u64,
+    /// A failed flush is in the way.
+    has_sealed: bool,
+}
+
+fn decision_key(tree: &Tree, view: &View) -> DecisionKey {
+    DecisionKey { sequence: tree.visible.now(), has_sealed: !view.sealed.is_empty() }
 }
 
 /// A compaction that has been started.
@@ -91,6 +94,7 @@ pub(super) struct RunningCompaction {
     pub(super) emptied: HashSet<u64>,
     /// A part has failed, so the others can stop.
     pub(super) has_failed: AtomicBool,
+    attempt: Attempt,
     parts: Mutex<Parts>,
 }
 
@@ -134,6 +138,7 @@ impl Schedule {
         if let waiting @ Some(_) = Self::take_waiting(&running) {
             return waiting;
         }
+        let restriction = *lock(&self.restriction);
         let view = tree.view.load_full();
         // The manifest does not contain these tables yet.
         let ingested = view.sealed.iter().flat_map(|sealed| &sealed.ingested).map(|it| it.id);
@@ -146,17 +151,17 @@ impl Schedule {
             room,
             lacks_room: Cell::new(false),
         };
-        let Some(picked) = self.pick(&context, &view, purge) else {
+        let Some(picked) = self.pick(&context, &view, purge, restriction.allowed) else {
             if context.lacks_room.get() && !is_short {
                 // The next step looks for a purge.
                 tree.jobs.wake_compact();
-            } else if running.is_empty() && *lock(&self.allowed) == Allowed::All {
+            } else if running.is_empty() && restriction.allowed == Allowed::All {
                 note_nothing_to_do(tree, context.lacks_room.get());
             }
             self.set_alarm(tree, &context, &view, began);
             return None;
         };
-        let begun = Arc::new(RunningCompaction::new(tree, &view.table_set, picked, writers_idle));
+        let begun = Arc::new(RunningCompaction::new(tree, &context, picked, restriction.attempt));
         let range = begun.take_part()?;
         running.push(Arc::clone(&begun));
         // Other jobs can take parts of it, or start another compaction.
@@ -169,8 +174,8 @@ impl Schedule {
         context: &PickContext<'_>,
         view: &View,
         purge: Option<Purge>,
+        allowed: Allowed,
     ) -> Option<Compaction> {
-        let allowed = *lock(&self.allowed);
         if allowed == Allowed::Nothing {
             return None;
         }
@@ -188,8 +193,10 @@ impl Schedule {
         if tree.host.background.is_stepped() {
             return;
         }
-        let has_new_writes =
-            tree.has_new_writes.load(Ordering::Relaxed) && view.has_more_than_active();
+        // The flag alone is not enough: a job may clear it and then wait for a flush, undecided.
+        let is_undecided = lock(&self.last_write).decided_at != Some(decision_key(tree, view));
+        let has_new_writes = view.has_more_than_active()
+            && (is_undecided || tree.has_new_writes.load(Ordering::Relaxed));
         let next = match picker::next_pick_in(context) {
             _ if !context.writers_idle && early_flush::is_filled_enough(&tree.config, view) => {
                 Some(IDLE_AFTER)
@@ -225,15 +232,15 @@ impl Schedule {
             return true;
         }
         let view = tree.view.load_full();
-        let sequence = tree.visible.now();
-        if !self.note_decision(tree, sequence, !view.sealed.is_empty()) {
+        let key = decision_key(tree, &view);
+        if !self.note_decision(tree, key) {
             return false;
         }
         if view.sealed.is_empty() {
             if early_flush::is_worth_flushing(tree) {
                 tree.seal_if_active(&view.active);
             }
-        } else if sequence > view.sealed_sequence() {
+        } else if key.sequence > view.sealed_sequence() {
             // The new writes may have removed what the failed flush had to write.
             tree.jobs.wake_flush();
         }
@@ -242,11 +249,10 @@ impl Schedule {
 
     /// Notes that an early flush is considered. Returns `false` if nothing was written since the
     /// last time. A failed flush that succeeds later leaves the active memtable to be considered.
-    fn note_decision(&self, tree: &Tree, sequence: u64, has_sealed: bool) -> bool {
+    fn note_decision(&self, tree: &Tree, key: DecisionKey) -> bool {
         let mut last = lock(&self.last_write);
         last.decided_when = tree.host.env.clock.monotonic();
-        let decision = (sequence, has_sealed);
-        last.decided_at.replace(decision) != Some(decision)
+        last.decided_at.replace(key) != Some(key)
     }
 
     /// Whether to consider an early flush although writers are busy. While puts are refused, the
@@ -278,19 +284,13 @@ impl Schedule {
 
     /// Removes a compaction that has ended, and releases its claims.
     pub(super) fn end(&self, ended: &Arc<RunningCompaction>, failure: Option<&Error>) {
-        let mut allowed = lock(&self.allowed);
-        *allowed = match (failure.map(Error::kind), *allowed) {
-            (None, _) => Allowed::All,
-            (Some(ErrorKind::OutOfSpace), Allowed::All) => Allowed::Freeing,
-            (Some(_), _) => Allowed::Nothing,
-        };
-        drop(allowed);
+        lock(&self.restriction).note_end(ended.attempt, failure.map(Error::kind));
         lock(&self.running).retain(|it| !Arc::ptr_eq(it, ended));
     }
 
     /// Allows new compactions after a failure.
     pub(super) fn try_again(&self) {
-        *lock(&self.allowed) = Allowed::All;
+        lock(&self.restriction).lift();
     }
 
     /// Drops the compactions that no job is working on. Called when the jobs end.
@@ -318,7 +318,12 @@ fn note_nothing_to_do(tree: &Tree, lacks_room: bool) {
 }
 
 impl RunningCompaction {
-    fn new(tree: &Tree, table_set: &TableSet, compaction: Compaction, writers_idle: bool) -> Self {
+    fn new(
+        tree: &Tree,
+        context: &PickContext<'_>,
+        compaction: Compaction,
+        attempt: Attempt,
+    ) -> Self {
         // A part should write a few tables. On level 0 there is one output only.
         let parts = match (compaction.work, compaction.output_level) {
             (Work::Merge, 1..) => compaction.bytes() / tree.config.file_bytes.saturating_mul(2),
@@ -333,13 +338,14 @@ impl RunningCompaction {
             emptied: match compaction.purged_by {
                 // Moving values would take more space than the table.
                 Some(_) => HashSet::new(),
-                None => emptied_by(&tree.config, &compaction, writers_idle),
+                None => emptied_by(&tree.config, &compaction, context.writers_idle),
             },
             inputs: compaction.as_table_set(),
-            older: compaction.older(table_set),
+            older: compaction.older(context.table_set),
             compaction,
             deletes_since: deletes_since.map_or(now, |since| since.min(now)),
             has_failed: AtomicBool::new(false),
+            attempt,
             parts: Mutex::new(Parts {
                 unfinished: waiting.len(),
                 waiting,
