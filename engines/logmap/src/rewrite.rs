@@ -6,6 +6,9 @@
 //! 3. waits until these copies are synced;
 //! 4. stores the new beginning in the file `BEGIN`, and trims the log before it.
 //!
+//! If the device has no room for all copies, the job runs whenever the data have shrunk. It then takes
+//! a beginning before the end, so that few entries are older.
+//!
 //! Recovery replays the log from the position in `BEGIN`, and so notices if a part is missing.
 //!
 //! ```text
@@ -32,6 +35,9 @@ const STEP_ENTRIES: usize = 1024;
 /// A step ends once its record has reached this size.
 const STEP_BYTES: usize = 64 << 10;
 
+/// On a full device a rewrite copies at most this part of a segment.
+const FULL_DEVICE_SHARE: u64 = 16;
+
 /// Reads the log's beginning from `BEGIN`. Returns `None` for a new store.
 pub(crate) fn read_begin(host: &Host, directory: &str) -> Result<Option<LogPosition>> {
     let path = join(directory, BEGIN);
@@ -54,9 +60,27 @@ pub(crate) fn write_begin(host: &Host, directory: &str, begin: LogPosition) -> R
 }
 
 impl Store {
-    /// Whether the log needs a rewrite. Allows two extra segments, the first and the last, because
-    /// only whole segments can be trimmed.
-    pub(crate) fn is_log_long(&self, state: &State) -> bool {
+    /// Whether the job should look for a new beginning.
+    pub(crate) fn needs_rewrite(&self, state: &State) -> bool {
+        let removed_bytes = state.bytes_at_rewrite.saturating_sub(state.tables.bytes());
+        let has_shrunk = removed_bytes >= self.log_segment_bytes / FULL_DEVICE_SHARE;
+        has_shrunk || self.is_log_long(state)
+    }
+
+    /// The beginning for a rewrite. `None` if none is worth it.
+    fn new_begin(&self, state: &State) -> Option<LogPosition> {
+        let log = self.core.log();
+        let needed_bytes = state.tables.bytes() + self.log_segment_bytes;
+        let near = (!log.reserve().has_with_free(needed_bytes)).then(|| {
+            let bytes_max = self.log_segment_bytes / FULL_DEVICE_SHARE;
+            state.tables.position_after(bytes_max).unwrap_or(log.end())
+        });
+        let frees_segment = |begin: &LogPosition| begin.0 - log.first().0 > self.log_segment_bytes;
+        near.filter(frees_segment).or(self.is_log_long(state).then(|| log.end()))
+    }
+
+    /// Allows two extra segments, the first and the last, because only whole segments can be trimmed.
+    fn is_log_long(&self, state: &State) -> bool {
         let log = self.core.log();
         log.end().0 - log.first().0 > 2 * (state.tables.bytes() + self.log_segment_bytes)
     }
@@ -106,12 +130,17 @@ impl Rewriter {
     fn step(&mut self, store: &Store) -> Result<Progress> {
         match &mut self.phase {
             Phase::Resting => {
-                let state = store.lock();
+                let mut state = store.lock();
                 if !state.is_rewriting {
                     return Ok(Progress::Idle);
                 }
+                state.bytes_at_rewrite = state.tables.bytes();
+                let Some(begin) = store.new_begin(&state) else {
+                    state.is_rewriting = false;
+                    return Ok(Progress::Idle);
+                };
                 self.phase = Phase::Writing {
-                    begin: store.core.log().end(),
+                    begin,
                     keyspaces: state.tables.keyspaces(),
                     passed: None,
                     swaps: state.tables.swaps,
@@ -144,11 +173,12 @@ impl Rewriter {
                 if poll(store, synced)?.is_pending() {
                     return Ok(Progress::Idle);
                 }
-                write_begin(&self.host, &self.directory, *begin)?;
-                store.core.log().trim(*begin)?;
+                let log = store.core.log();
+                log.reserve().with_room(|| write_begin(&self.host, &self.directory, *begin))?;
+                log.trim(*begin)?;
                 self.phase = Phase::Resting;
                 let mut state = store.lock();
-                state.is_rewriting = store.is_log_long(&state);
+                state.is_rewriting = store.needs_rewrite(&state);
             }
         }
         Ok(Progress::More)

@@ -41,6 +41,8 @@ pub(crate) struct State {
     keyspaces_changed: CommitTicket,
     /// Whether a log rewrite is requested or running.
     pub(crate) is_rewriting: bool,
+    /// The greatest size of the data since the job has last looked at the log.
+    pub(crate) bytes_at_rewrite: u64,
 }
 
 pub(crate) struct Store {
@@ -91,6 +93,7 @@ impl Store {
             }
             Ok(())
         })?;
+        state.bytes_at_rewrite = state.tables.bytes();
         Ok(Self {
             core: DurableCore::new(log, lock),
             clock: Arc::clone(&host.env.clock),
@@ -141,7 +144,8 @@ impl Store {
             }
             cleared = state.tables.apply(change, appended.start);
         }
-        if !state.is_rewriting && self.is_log_long(state) {
+        state.bytes_at_rewrite = state.bytes_at_rewrite.max(state.tables.bytes());
+        if !state.is_rewriting && self.needs_rewrite(state) {
             state.is_rewriting = true;
             if let Some(job) = self.rewriter.get().and_then(Weak::upgrade) {
                 job.wake();

@@ -55,6 +55,20 @@ impl Tables {
         self.total.bytes + self.total.entries * HEADER_BYTES as u64
     }
 
+    /// The latest position before which entries of at most `bytes_max` were logged. `None` if that
+    /// holds for every position.
+    pub(crate) fn position_after(&self, bytes_max: u64) -> Option<LogPosition> {
+        let entries = self.tables.values().flatten();
+        let mut sizes: Vec<_> =
+            entries.map(|(key, it)| (it.at, HEADER_BYTES + key.len() + it.value.len())).collect();
+        sizes.sort_unstable();
+        let mut older_bytes = 0;
+        sizes.into_iter().find_map(|(at, bytes)| {
+            older_bytes += bytes as u64;
+            (older_bytes > bytes_max).then_some(at)
+        })
+    }
+
     pub(crate) fn usage(&self) -> Usage {
         Usage { bytes: self.total.bytes + self.total.entries * ENTRY_OVERHEAD_BYTES, ..self.total }
     }

@@ -86,3 +86,28 @@ fn edits_during_a_rewrite_are_short_and_take_effect_once() {
         machine = machine.crash(CrashMode::DropUnsynced);
     }
 }
+
+#[test]
+fn deleting_the_oldest_entries_frees_a_full_device() {
+    let machine = SimMachine::new(3);
+    machine.set_capacity_bytes(2 << 20);
+    let host = machine.host();
+    let config = LogMapConfig { log_segment_bytes: 4 * SEGMENT_BYTES, ..LogMapConfig::new("data") };
+    let engine = LogMapEngine::open(&host, &config).unwrap();
+    let keyspace = KeyspaceId::DEFAULT;
+    let put = |key: u32| {
+        host.settle();
+        host.wait(engine.put(keyspace, &key.to_le_bytes(), &[7; 1000], None, &OS))
+    };
+    let count = (0..).find(|key| put(*key).is_err()).unwrap();
+    // The first entry stays, as the head of a queue does.
+    for key in 1..count / 3 {
+        host.wait(engine.delete(keyspace, &key.to_le_bytes(), &OS)).unwrap();
+        host.settle();
+    }
+    (count..count + 50).for_each(|key| _ = put(key).unwrap());
+    host.wait(engine.close()).unwrap();
+    let engine = LogMapEngine::open(&host, &config).unwrap();
+    let entries = host.wait(engine.keyspace_len(keyspace)).unwrap().entries;
+    assert_eq!(entries, u64::from(count - count / 3 + 51));
+}
