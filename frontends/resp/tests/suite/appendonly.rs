@@ -90,7 +90,13 @@ fn without_the_log_and_save_points_nothing_is_logged_until_that_changes() {
     for engine in KEEPING {
         let directory = Directory::new();
         let engine = engine.replace("{}", &directory.path());
-        let options = ["--engine", engine.as_str(), "--appendonly", "no", "--save", ""];
+        // A rewrite locks a path in `dir`, which the servers of other tests must not share.
+        let own = Directory::new();
+        let dir = own.path();
+        #[expect(clippy::disallowed_methods, reason = "an operator's directory")]
+        std::fs::create_dir_all(&dir).unwrap();
+        let options =
+            ["--engine", engine.as_str(), "--appendonly", "no", "--save", "", "--dir", &dir];
         let server = ChildServer::start(&options);
         let mut client = server.client();
         // With its first write, mvcc logs a reservation of timestamps.
