@@ -85,6 +85,10 @@ impl Fs for Overlay {
         self.base.backend()
     }
 
+    fn is_read_only(&self) -> bool {
+        true
+    }
+
     fn boot_id(&self) -> BootId {
         self.base.boot_id()
     }

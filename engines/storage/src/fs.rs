@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Error, Op, Result};
 
+use crate::pmem::{DirectAccess, Pmem};
+
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum OpenMode {
@@ -83,6 +85,12 @@ pub trait Fs: Send + Sync {
     /// Returns the id of the current boot.
     fn boot_id(&self) -> BootId {
         BootId::default()
+    }
+
+    /// Returns whether this is a view that keeps no change. An engine may then leave out all that
+    /// prepares for writes.
+    fn is_read_only(&self) -> bool {
+        false
     }
 
     /// The bytes that this process may still write on the device of `path`; `None` if that is not
@@ -260,6 +268,16 @@ pub trait File: Send + Sync {
         Ok(None)
     }
 
+    /// Maps the file as persistent memory that may grow to `bytes`. Returns `None` if the file does
+    /// not allow this access.
+    ///
+    /// # Errors
+    /// `Io`, `InvalidArgument` for an impossible length, `Locked` for a device that is in use.
+    fn map_persistent(&self, bytes: u64, access: DirectAccess) -> Result<Option<Arc<dyn Pmem>>> {
+        let _unused = (bytes, access);
+        Ok(None)
+    }
+
     /// Starts the writeback of a range, which the kernel may otherwise delay for half a minute.
     /// Gives no durability guarantee. May block if the device is busy.
     fn begin_writeback(&self, offset: u64, len: u64) {
@@ -319,6 +337,14 @@ pub trait File: Send + Sync {
     /// # Errors
     /// `OutOfSpace`, `Io`.
     fn allocate(&self, offset: u64, len: u64) -> Op<'static, ()>;
+
+    /// As [`allocate`](Self::allocate), but blocks the calling thread.
+    ///
+    /// # Errors
+    /// As [`allocate`](Self::allocate).
+    fn allocate_now(&self, offset: u64, len: u64) -> Result<()> {
+        self.allocate(offset, len).wait()
+    }
 
     /// Gives a range's space back; it reads as zeros. `Unsupported` where the file system cannot.
     ///

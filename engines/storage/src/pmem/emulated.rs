@@ -2,11 +2,11 @@
 
 use std::sync::atomic::AtomicU64;
 
-use ferrokit_engine::{Error, Result};
+use ferrokit_engine::{Error, ErrorKind, Result};
 
 use super::intrinsics::{self, WriteBack};
 use super::mapped::{MappedWords, page_bytes};
-use super::{CACHE_LINE_BYTES, Pmem, PmemKind, StoreObserver, WORD_BYTES, lines};
+use super::{Pmem, PmemKind, StoreObserver, WORD_BYTES};
 
 /// Anonymous memory with the real write-back instructions of the CPU, so that code has the speed
 /// it would have on persistent memory of DRAM latency. Nothing survives the process.
@@ -24,6 +24,18 @@ impl EmulatedPmem {
         let bytes = whole_pages("pmem.emulated", bytes)?;
         let mapping =
             MappedWords::anonymous(bytes).map_err(|error| Error::io("pmem.emulated", error))?;
+        Ok(Self { mapping, write_back: WriteBack::detect() })
+    }
+
+    /// As [`new`](Self::new), but only what [`grow`](Pmem::grow) has allocated counts against the
+    /// limits of the process. A store beyond that ends the process.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn reserved(bytes: u64) -> Result<Self> {
+        let bytes = whole_pages("pmem.emulated", bytes)?;
+        let mapping =
+            MappedWords::reserved(bytes).map_err(|error| Error::io("pmem.emulated", error))?;
         Ok(Self { mapping, write_back: WriteBack::detect() })
     }
 
@@ -47,14 +59,19 @@ impl Pmem for EmulatedPmem {
     }
 
     fn grow(&self, bytes: u64) -> Result<()> {
-        check_growth(self.words(), bytes)
+        check_growth(self.words(), bytes)?;
+        self.mapping.make_writable(bytes.next_multiple_of(page_bytes())).map_err(|error| {
+            let message = format!("the system refuses {bytes} bytes of memory");
+            Error::new(ErrorKind::OutOfSpace, "pmem.grow", message).with_source(error)
+        })
+    }
+
+    fn discard(&self, offset: u64, len: u64) {
+        self.mapping.discard(offset..offset + len);
     }
 
     fn flush(&self, offset: u64, len: u64) {
-        let words_per_line = CACHE_LINE_BYTES / WORD_BYTES;
-        for line in lines(offset, len) {
-            self.write_back.line(&self.words()[(line * words_per_line) as usize]);
-        }
+        self.write_back.range(self.words(), offset, len);
     }
 
     fn fence(&self) -> Result<()> {
@@ -82,7 +99,7 @@ pub(super) fn check_growth(words: &[AtomicU64], bytes: u64) -> Result<()> {
         return Ok(());
     }
     Err(Error::new(
-        ferrokit_engine::ErrorKind::OutOfSpace,
+        ErrorKind::OutOfSpace,
         "pmem.grow",
         format!("{bytes} bytes asked of a region of {len_bytes}"),
     ))

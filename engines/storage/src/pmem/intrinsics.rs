@@ -2,6 +2,8 @@
 
 use std::sync::atomic::AtomicU64;
 
+use super::{CACHE_LINE_BYTES, WORD_BYTES, lines};
+
 /// How this CPU writes a cache line back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum WriteBack {
@@ -37,10 +39,18 @@ impl WriteBack {
         Self::OrderOnly
     }
 
+    /// Starts the write-back of the lines that a range of bytes in `words` touches.
+    #[inline]
+    pub(super) fn range(self, words: &[AtomicU64], offset: u64, len: u64) {
+        for line in lines(offset, len) {
+            self.line(&words[(line * (CACHE_LINE_BYTES / WORD_BYTES)) as usize]);
+        }
+    }
+
     /// Starts the write-back of the line that holds `word`. `self` must be an instruction that
     /// [`detect`](Self::detect) allows on this CPU.
     #[inline]
-    pub(super) fn line(self, word: &AtomicU64) {
+    fn line(self, word: &AtomicU64) {
         #[cfg(target_arch = "x86_64")]
         {
             use std::arch::asm;
@@ -103,7 +113,7 @@ pub(super) fn stream(words: &[AtomicU64], values: &[u64]) {
 
 /// Prefetches the cache line of `word`.
 #[inline]
-pub(super) fn prefetch(word: &AtomicU64) {
+pub fn prefetch(word: &AtomicU64) {
     #[cfg(target_arch = "x86_64")]
     {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};

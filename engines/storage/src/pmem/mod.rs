@@ -11,14 +11,17 @@
 //!
 //! | backend | memory | a fence |
 //! |---|---|---|
+//! | [`File::map_persistent`](crate::File::map_persistent) | a DAX file or device, or a shared mapping that emulates one | `clwb`, `clflushopt` or `clflush`, then `sfence` |
 //! | [`FilePmem`] | a shared mapping of a file | `msync` of the pages flushed; a failure poisons |
-//! | [`EmulatedPmem`] | anonymous memory | `clwb`, `clflushopt` or `clflush`, then `sfence` |
+//! | [`EmulatedPmem`] | anonymous memory | the same instructions |
 //! | [`ShadowPmem`] | two images, volatile and persisted | moves lines from one image to the other |
+//! | [`ShadowFileProvider`] | the same, with the persisted image in a simulated file | writes and syncs that file |
 //!
 //! Engines go through [`PmemRegion`], the typed accessors over a backend. Accesses are atomic
 //! words, so that racing readers and writers are defined, and so that the shadow backend sees
 //! every store.
 
+mod direct;
 mod emulated;
 mod file;
 #[expect(unsafe_code, reason = "instructions of the CPU")]
@@ -30,17 +33,21 @@ mod provider;
 mod raw;
 mod region;
 mod shadow;
+mod shadow_file;
 
 use std::sync::atomic::AtomicU64;
 
 use ferrokit_engine::Result;
 
+pub use direct::DirectAccess;
+pub(crate) use direct::DirectPmem;
 pub use emulated::EmulatedPmem;
 pub use file::FilePmem;
-pub use intrinsics::WriteBack;
+pub use intrinsics::{WriteBack, prefetch};
 pub use provider::{EmulatedProvider, FileProvider, PmemProvider, ShadowProvider};
 pub use region::PmemRegion;
 pub use shadow::{CrashState, ShadowEvent, ShadowPmem, ShadowTrace, Survival};
+pub use shadow_file::ShadowFileProvider;
 
 /// The unit in which stores become persistent.
 pub const CACHE_LINE_BYTES: u64 = 64;
@@ -51,10 +58,10 @@ pub const WORD_BYTES: u64 = 8;
 /// Which backend a region lies on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum PmemKind {
-    /// A mapped file, made durable by `msync`.
+    /// A mapped file, made durable by `msync`, or by write-backs of cache lines if it is DAX.
     File,
-    /// Anonymous memory with real cache-line write-back: for speed work. Nothing survives the
-    /// process.
+    /// Ordinary memory with real cache-line write-back: for speed work. Nothing survives the
+    /// machine.
     Emulated,
     /// A simulation that keeps the volatile and the persisted image apart.
     Shadow,
@@ -79,6 +86,12 @@ pub trait Pmem: Send + Sync {
     /// # Errors
     /// `OutOfSpace` beyond the region's length or the device's space; `Io`.
     fn grow(&self, bytes: u64) -> Result<()>;
+
+    /// Says that a page-aligned range holds nothing of value, so that its memory may go back to the
+    /// system. Its content is arbitrary afterwards.
+    fn discard(&self, offset: u64, len: u64) {
+        let _unused = (offset, len);
+    }
 
     /// Starts the write-back of the lines that `offset .. offset + len` touches.
     ///

@@ -48,6 +48,17 @@ impl PmemRegion {
         self.pmem().grow(bytes)
     }
 
+    /// See [`Pmem::discard`].
+    pub fn discard(&self, offset: u64, len: u64) {
+        self.pmem().discard(offset, len);
+    }
+
+    /// Returns consecutive words. A store to one of them is [transient](Self::transient_word).
+    #[inline]
+    pub fn words(&self, offset: u64, count: usize) -> &[AtomicU64] {
+        &self.words.as_slice()[self.index(offset)..][..count]
+    }
+
     /// Loads a word (acquire).
     #[inline]
     pub fn load(&self, offset: u64) -> u64 {
@@ -96,26 +107,35 @@ impl PmemRegion {
     /// Copies bytes out, word by word: each word is whole, the sequence is not atomic.
     #[inline]
     pub fn read(&self, offset: u64, out: &mut [u8]) {
-        let mut at = offset;
-        for chunk in out.chunks_mut(WORD_BYTES as usize) {
-            let bytes = self.load(at).to_le_bytes();
-            let (head, _) = bytes.split_at(chunk.len());
-            chunk.copy_from_slice(head);
-            at += WORD_BYTES;
+        let words = self.words(offset, out.len().div_ceil(WORD_BYTES as usize));
+        let (whole, tail) = out.as_chunks_mut::<{ WORD_BYTES as usize }>();
+        for (chunk, word) in whole.iter_mut().zip(words) {
+            *chunk = word.load(Ordering::Acquire).to_le_bytes();
+        }
+        if let Some(word) = words.get(whole.len()) {
+            tail.copy_from_slice(&word.load(Ordering::Acquire).to_le_bytes()[..tail.len()]);
         }
     }
 
     /// Copies bytes in, word by word. The rest of the last word becomes zero.
     #[inline]
     pub fn write(&self, offset: u64, data: &[u8]) {
-        let mut at = offset;
         let (whole, tail) = data.as_chunks::<{ WORD_BYTES as usize }>();
-        for chunk in whole {
-            self.store(at, u64::from_le_bytes(*chunk));
-            at += WORD_BYTES;
-        }
+        self.store_all(offset, whole.iter().map(|chunk| u64::from_le_bytes(*chunk)));
         if !tail.is_empty() {
-            self.store(at, partial_word(tail));
+            self.store(offset + whole.len() as u64 * WORD_BYTES, partial_word(tail));
+        }
+    }
+
+    /// Stores consecutive words (release).
+    #[inline]
+    pub fn store_all(&self, offset: u64, values: impl ExactSizeIterator<Item = u64>) {
+        let words = self.words(offset, values.len());
+        match self.observer() {
+            None => words.iter().zip(values).for_each(|(it, new)| it.store(new, Ordering::Release)),
+            Some(observer) => {
+                (self.index(offset)..).zip(values).for_each(|(at, new)| observer.store(at, new));
+            }
         }
     }
 
@@ -207,11 +227,7 @@ impl std::fmt::Debug for PmemRegion {
 /// Returns up to eight bytes as a little-endian word, zeros above them.
 #[inline]
 fn partial_word(bytes: &[u8]) -> u64 {
-    let mut word = [0; WORD_BYTES as usize];
-    for (to, from) in word.iter_mut().zip(bytes) {
-        *to = *from;
-    }
-    u64::from_le_bytes(word)
+    bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
 #[cfg(test)]

@@ -13,12 +13,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
 
-use ferrokit_engine::Result;
+use ferrokit_engine::{Error, Result};
 
-use super::emulated::check_growth;
+use super::emulated::{check_growth, whole_pages};
+use super::mapped::MappedWords;
 use super::{CACHE_LINE_BYTES, Pmem, PmemKind, StoreObserver, WORD_BYTES, lines};
 
-const LINE_WORDS: usize = (CACHE_LINE_BYTES / WORD_BYTES) as usize;
+pub(super) const LINE_WORDS: usize = (CACHE_LINE_BYTES / WORD_BYTES) as usize;
 
 /// States kept per line. A line stored to more often without a fence forgets states between its
 /// first and its last ones.
@@ -27,7 +28,7 @@ const LINE_STATES_MAX: usize = 64;
 /// Events a recording region keeps.
 const TRACE_EVENTS_MAX: usize = 1 << 22;
 
-type Line = [u64; LINE_WORDS];
+pub(super) type Line = [u64; LINE_WORDS];
 
 /// One event of a region, in the order in which they took effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,8 +69,26 @@ pub enum Survival {
 
 /// Simulated persistent memory: see the module.
 pub struct ShadowPmem {
-    words: Box<[AtomicU64]>,
+    words: Volatile,
     shadow: Mutex<Shadow>,
+}
+
+/// The words that loads see.
+enum Volatile {
+    Copied(Box<[AtomicU64]>),
+    /// Takes memory only where it is used.
+    Sparse(MappedWords),
+}
+
+impl std::ops::Deref for Volatile {
+    type Target = [AtomicU64];
+
+    fn deref(&self) -> &[AtomicU64] {
+        match self {
+            Self::Copied(words) => words,
+            Self::Sparse(mapping) => mapping.words(),
+        }
+    }
 }
 
 struct Shadow {
@@ -111,8 +130,41 @@ impl ShadowPmem {
     pub fn from_image(mut image: Vec<u64>) -> Self {
         image.resize(image.len().next_multiple_of(LINE_WORDS), 0);
         let words = image.iter().copied().map(AtomicU64::new).collect();
-        let state = CrashState { persisted: image, unfenced: BTreeMap::new() };
+        Self::with_images(Volatile::Copied(words), image)
+    }
+
+    /// Returns a region of `bytes` that holds these lines, and zeros elsewhere.
+    pub(super) fn from_lines(bytes: u64, lines: &BTreeMap<u64, Line>) -> Result<Self> {
+        let bytes = whole_pages("pmem.shadow", bytes)?;
+        let mapping = MappedWords::anonymous(bytes).map_err(|it| Error::io("pmem.shadow", it))?;
+        let mut persisted = vec![0; mapping.words().len()];
+        for (line, state) in lines {
+            for (word, value) in (*line as usize * LINE_WORDS..).zip(state) {
+                mapping.words()[word].store(*value, Ordering::Relaxed);
+                persisted[word] = *value;
+            }
+        }
+        Ok(Self::with_images(Volatile::Sparse(mapping), persisted))
+    }
+
+    fn with_images(words: Volatile, persisted: Vec<u64>) -> Self {
+        let state = CrashState { persisted, unfenced: BTreeMap::new() };
         Self { words, shadow: Mutex::new(Shadow { state, events: 0, trace: None }) }
+    }
+
+    /// Returns the unfenced lines that a crash at this moment keeps.
+    pub(super) fn surviving_lines(&self, survival: Survival) -> Vec<(u64, Line)> {
+        self.shadow().state.surviving_lines(survival).collect()
+    }
+
+    /// Returns the lines that the next fence of this thread makes persistent.
+    pub(super) fn flushed_lines(&self) -> Vec<(u64, Line)> {
+        let thread = std::thread::current().id();
+        let flushed = |(line, history): (&u64, &LineHistory)| {
+            let last = history.flushed.get(&thread)?.checked_sub(1)?;
+            Some((*line, *history.states.get(last)?))
+        };
+        self.shadow().state.unfenced.iter().filter_map(flushed).collect()
     }
 
     /// Returns the same region, keeping a trace of its events (of about the first four million).
@@ -238,15 +290,34 @@ impl CrashState {
     /// Returns the words that a crash leaves.
     pub fn image(&self, survival: Survival) -> Vec<u64> {
         let mut image = self.persisted.clone();
-        let mut draw = survival;
-        for (line, history) in &self.unfenced {
-            let choice = draw.next(history.states.len());
-            if let Some(state) = choice.checked_sub(1).and_then(|index| history.states.get(index)) {
-                let first = *line as usize * LINE_WORDS;
-                image[first..first + LINE_WORDS].copy_from_slice(state);
+        for (line, state) in self.surviving_lines(survival) {
+            image[line as usize * LINE_WORDS..][..LINE_WORDS].copy_from_slice(&state);
+        }
+        image
+    }
+
+    /// Returns the numbers of the lines that have unfenced stores, in rising order.
+    pub fn unfenced_lines(&self) -> Vec<u64> {
+        self.unfenced.keys().copied().collect()
+    }
+
+    /// Returns the words that a crash leaves if it keeps the last state of these lines, and the
+    /// fenced state of all others.
+    pub fn image_keeping(&self, lines: &[u64]) -> Vec<u64> {
+        let mut image = self.persisted.clone();
+        for line in lines {
+            if let Some(state) = self.unfenced.get(line).and_then(|it| it.states.last()) {
+                image[*line as usize * LINE_WORDS..][..LINE_WORDS].copy_from_slice(state);
             }
         }
         image
+    }
+
+    fn surviving_lines(&self, mut survival: Survival) -> impl Iterator<Item = (u64, Line)> {
+        self.unfenced.iter().filter_map(move |(line, history)| {
+            let index = survival.next(history.states.len()).checked_sub(1)?;
+            Some((*line, *history.states.get(index)?))
+        })
     }
 
     fn apply(&mut self, event: ShadowEvent, volatile: &dyn Fn(usize) -> u64) {

@@ -200,6 +200,12 @@ impl Descriptor {
         }
     }
 
+    /// As [`allocate`](Self::allocate), but a failure gives back what it has added to the file.
+    pub(crate) fn allocate_or_restore(&self, offset: u64, len: u64) -> Result<()> {
+        let len_before = self.len()?;
+        self.allocate(offset, len).or_else(|error| self.set_len(len_before).and(Err(error)))
+    }
+
     /// Gives the space of a range back; blocks.
     pub(crate) fn punch_hole(&self, offset: u64, len: u64) -> Result<()> {
         let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

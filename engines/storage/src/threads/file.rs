@@ -6,6 +6,7 @@ use ferrokit_engine::{Op, Result};
 
 use super::pool::Pool;
 use crate::fs::{File, Mapping, WriteMapping};
+use crate::pmem::{DirectAccess, DirectPmem, Pmem};
 use crate::posix::mapped::Mapped;
 use crate::posix::{Cached, Descriptor, check_range};
 
@@ -79,6 +80,15 @@ impl File for ThreadsFile {
 
     fn map_for_writing(&self, offset: u64) -> Result<Option<Box<dyn WriteMapping>>> {
         self.descriptor.map_for_writing(offset)
+    }
+
+    fn map_persistent(&self, bytes: u64, access: DirectAccess) -> Result<Option<Arc<dyn Pmem>>> {
+        DirectPmem::map(Arc::clone(&self.descriptor), bytes, access)
+    }
+
+    fn allocate_now(&self, offset: u64, len: u64) -> Result<()> {
+        self.check_range("file.allocate", offset, len)?;
+        self.descriptor.allocate_or_restore(offset, len)
     }
 
     fn begin_writeback(&self, offset: u64, len: u64) {

@@ -9,6 +9,7 @@ use super::shared::Shared;
 use super::thread_ring::begin;
 use crate::completion::completion;
 use crate::fs::{File, Mapping, WriteMapping};
+use crate::pmem::{DirectAccess, DirectPmem, Pmem};
 use crate::posix::mapped::Mapped;
 use crate::posix::{Cached, Descriptor, check_range};
 
@@ -94,6 +95,15 @@ impl File for UringFile {
 
     fn map_for_writing(&self, offset: u64) -> Result<Option<Box<dyn WriteMapping>>> {
         self.descriptor.map_for_writing(offset)
+    }
+
+    fn map_persistent(&self, bytes: u64, access: DirectAccess) -> Result<Option<Arc<dyn Pmem>>> {
+        DirectPmem::map(Arc::clone(&self.descriptor), bytes, access)
+    }
+
+    fn allocate_now(&self, offset: u64, len: u64) -> Result<()> {
+        self.check_range("file.allocate", offset, len)?;
+        self.descriptor.allocate_or_restore(offset, len)
     }
 
     fn begin_writeback(&self, offset: u64, len: u64) {
