@@ -128,7 +128,7 @@ impl Advice {
     fn candidates(&self, adapters: &[Adapter]) -> Result<(Vec<Candidate>, Vec<LeftOut>)> {
         let host = Host::system(IoBackend::Auto)?;
         let wrapped = match self.needs.contains(&Need::Transactions) {
-            true => &["mvcc+lsm", "mvcc+hybridlog", "mvcc+memory"][..],
+            true => &["mvcc+lsm", "mvcc+hybridlog", "mvcc+dash", "mvcc+memory"][..],
             false => &[],
         };
         let own = ferrokit_engines::engines().map(|engine| engine.name);
@@ -380,15 +380,18 @@ mod tests {
             .filter(|name| !NOT_ADVISED.contains(name))
             .collect();
         assert_eq!(fitting(&advice("ycsb-a", vec![])), all, "without needs all fit");
-        let (unordered, volatile) = (["dash", "hybridlog"], ["dash", "memory"]);
-        let but = |lacking: [&str; 2]| {
+        let (unordered, volatile) = (&["dash", "hybridlog"], &["memory"]);
+        let but = |lacking: &[&str]| {
             let has = |name: &&&str| !lacking.contains(*name);
             all.iter().filter(has).copied().collect::<Vec<&str>>()
         };
         assert_eq!(fitting(&advice("scan-10", vec![])), but(unordered));
         assert_eq!(fitting(&advice("ycsb-a", vec![Need::LargerThanMemory])), ["lsm"]);
         let transactions = fitting(&advice("ycsb-a", vec![Need::Transactions]));
-        assert_eq!(transactions, ["memory", "mvcc+lsm", "mvcc+hybridlog", "mvcc+memory"]);
+        assert_eq!(
+            transactions,
+            ["memory", "mvcc+lsm", "mvcc+hybridlog", "mvcc+dash", "mvcc+memory"]
+        );
         let mut durable = advice("ycsb-a", vec![]);
         durable.comparison.plan.durability = Promise::Synced;
         assert_eq!(fitting(&durable), but(volatile));

@@ -101,16 +101,16 @@ pub fn url_of(name: &str) -> String {
 
 /// The URL with what the settings give: directory, memory.
 fn complete_url(url: &str, parsed: &EngineUrl, settings: &SubjectSettings) -> String {
+    // If nothing has to be durable, an engine that can work in memory only gets no directory.
+    let is_durable = settings.durability > Durability::Memory;
+    let optional_directory = if is_durable { settings.directory.as_str() } else { "" };
     let (path, options) = match parsed.engine() {
         "memory" => ("", vec![]),
         "hybridlog" => {
             let pages = settings.memory_bytes / HYBRIDLOG_PAGE_BYTES;
-            // If nothing has to be durable, the engine gets no directory and works in memory only.
-            let is_durable = settings.durability > Durability::Memory;
-            let directory = if is_durable { settings.directory.as_str() } else { "" };
-            (directory, vec![("memory", pages * HYBRIDLOG_PAGE_BYTES)])
+            (optional_directory, vec![("memory", pages * HYBRIDLOG_PAGE_BYTES)])
         }
-        "dash" => ("", vec![("capacity", settings.memory_bytes)]),
+        "dash" => (optional_directory, vec![("capacity", settings.memory_bytes)]),
         "lsm" => (
             settings.directory.as_str(),
             vec![
@@ -176,6 +176,8 @@ mod tests {
         let durable = SubjectSettings { durability: Durability::Os, ..settings() };
         let answer = complete_url("hybridlog:", &EngineUrl::parse("hybridlog:").unwrap(), &durable);
         assert_eq!(answer, format!("hybridlog:/d%251?memory={}", 128 << 20));
+        let answer = complete_url("dash:", &EngineUrl::parse("dash:").unwrap(), &durable);
+        assert_eq!(answer, format!("dash:/d%251?capacity={}", 130 << 20));
     }
 
     #[test]

@@ -296,7 +296,7 @@ fn advice_names_an_engine_and_why_others_are_left_out() {
     let (output, _) = bench("advice-of-memory", &arguments.split(' ').collect::<Vec<_>>());
     let text = String::from_utf8_lossy(&output.stdout);
     let durable = text.split_once("choose among: ").map(|(_, names)| names.trim());
-    assert_eq!(durable, Some("hybridlog, lsm."), "with a directory both are durable: {text}");
+    assert_eq!(durable, Some("dash, hybridlog, lsm."), "with a directory they are durable: {text}");
 
     let (output, lines) = bench("no-advice", &["advise", "--rounds", "0"]);
     assert!(!output.status.success() && lines.is_empty());

@@ -20,8 +20,9 @@ const FILES: &[(&str, usize, &str)] = &[
     ("index-", 16, "hybridlog"),
 ];
 
-/// The file of a checkpoint of `memory`.
-const MEMORY_FILE: &str = "memory.checkpoint";
+/// Whole names of files that only one engine uses. That of `memory` is its checkpoint.
+const SINGLE_FILES: &[(&str, &str)] =
+    &[("memory.checkpoint", "memory"), ("dash.state", "dash"), ("dash.pool", "dash")];
 
 /// The directory of the log. `hybridlog` creates it first; `lsm` creates its manifest before.
 const LOG_DIRECTORY: &str = "log";
@@ -109,6 +110,12 @@ pub(crate) fn no_store(path: &str) -> Error {
     Error::new(ErrorKind::NotFound, "open", "there is no store or checkpoint here").with_file(path)
 }
 
+/// Returns whether a user has named a store by its URL, and not by its directory.
+pub(crate) fn is_url(host: &Host, store: &str) -> bool {
+    // If the file system rejects the name, no such directory exists.
+    store.contains(':') && !host.fs.exists(store).unwrap_or(false)
+}
+
 /// Returns the engine whose files are in a directory.
 pub(crate) fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
     let entries = match host.fs.list(path) {
@@ -117,7 +124,8 @@ pub(crate) fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
     };
     let of_file = |name: &str| {
         let file = FILES.iter().find(|(prefix, digits, _)| is_numbered(name, prefix, *digits));
-        file.map(|(.., engine)| *engine).or((name == MEMORY_FILE).then_some("memory"))
+        let single = SINGLE_FILES.iter().find(|(single, _)| name == *single);
+        file.map(|(.., engine)| *engine).or(single.map(|(_, engine)| *engine))
     };
     if let Some(engine) = entries.iter().find_map(|entry| of_file(&entry.name)) {
         return Ok(Some(engine));
@@ -139,6 +147,7 @@ fn is_numbered(name: &str, prefix: &str, digits_min: usize) -> bool {
 
 #[cfg(test)]
 #[cfg(all(feature = "mvcc", feature = "lsm", feature = "hybridlog", feature = "memory"))]
+#[cfg(feature = "dash")]
 mod tests {
     use std::sync::Arc;
 
@@ -150,7 +159,8 @@ mod tests {
     use crate::open;
 
     const KEYSPACE: KeyspaceId = KeyspaceId::DEFAULT;
-    const STORES: [&str; 4] = ["lsm", "mvcc+lsm", "hybridlog", "mvcc+hybridlog"];
+    const STORES: [&str; 6] =
+        ["lsm", "mvcc+lsm", "hybridlog", "mvcc+hybridlog", "dash", "mvcc+dash"];
 
     fn url(store: &str) -> String {
         let options = if store.ends_with("hybridlog") { "?memory=64MiB" } else { "" };

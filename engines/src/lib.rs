@@ -12,12 +12,14 @@
 //!
 //! With `?read_only=true`, several processes can open a store or a checkpoint, and none changes a
 //! byte of it. [`convert`], [`restore`] and [`copy`] move data to another engine.
+//! [`verify`] checks a store that is not open.
 
 #![forbid(unsafe_code)]
 
 mod convert;
 mod directory;
 mod read_only;
+mod verify;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,6 +31,7 @@ use ferrokit_storage::identity::Identity;
 pub use convert::{Converted, Phase, Progress, Restored, convert, copy, restore};
 use directory::StoreDirectory;
 use read_only::{ReadOnlyOptions, Reader};
+pub use verify::{Verified, verify};
 
 /// An engine, or a wrapper around engines, that can be opened by URL.
 #[derive(Debug, Clone, Copy)]
@@ -98,12 +101,13 @@ const ENGINES: &[EngineInfo] = &[
     #[cfg(feature = "dash")]
     EngineInfo {
         name: "dash",
-        description: "Dash extendible hashing laid out on persistent memory",
-        example: "dash:",
+        description: "a hash table for persistent memory or any disk: durable, open at once after a \
+                      crash",
+        example: "dash:./data",
         open: Open::Engine(|url| {
-            use ferrokit_dash::{DashConfig, DashEngine};
-            let config = DashConfig::from_url(url)?;
-            Ok(Box::new(|host| Ok(DashEngine::open(host, config)?)))
+            use ferrokit_dash::{DashEngine, PoolConfig};
+            let config = PoolConfig::from_url(url)?;
+            Ok(Box::new(move |host| Ok(DashEngine::open_pool(host, &config)?)))
         }),
     },
     #[cfg(feature = "hybridlog")]

@@ -8,8 +8,11 @@ use ferrokit_engine::{KeyspaceId, KvEngineExt};
 use ferrokit_storage::{Host, IoBackend};
 
 fn convert(from: &str, to: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrokit"));
-    let output = command.args(["convert", from, to]).output().unwrap();
+    run(&["convert", from, to])
+}
+
+fn run(arguments: &[&str]) -> (Option<i32>, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_ferrokit")).args(arguments).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
@@ -30,5 +33,35 @@ fn the_program_converts_a_store_once() {
     let engine = ferrokit_engines::open(&host, &new).unwrap();
     assert_eq!(host.wait(engine.get(KeyspaceId(2), b"user")).unwrap().unwrap(), b"ada");
     host.wait(engine.close()).unwrap();
+    host.fs.remove_dir_all(&base).unwrap();
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test damages real files")]
+fn the_program_verifies_a_store_of_each_engine() {
+    let host = Host::system(IoBackend::Threads).unwrap();
+    let base = format!("{}/ferrokit-verify-{}", std::env::temp_dir().display(), std::process::id());
+    for (layers, file) in [("dash", "dash.state"), ("mvcc+dash", "dash.pool"), ("lsm", "CURRENT")] {
+        let directory = format!("{base}/{layers}");
+        let url = format!("{layers}:{directory}");
+        assert_eq!(run(&["verify", &directory]).0, Some(2), "there is no store yet");
+        let engine = ferrokit_engines::open(&host, &url).unwrap();
+        host.wait(engine.set(KeyspaceId(2), b"user", b"ada")).unwrap();
+        let (status, said) = run(&["verify", &directory]);
+        assert!(status == Some(2) && said.contains("is open in process"), "{said}");
+        host.wait(engine.close()).unwrap();
+        for store in [&directory, &url] {
+            let (status, said) = run(&["verify", store]);
+            assert!(status == Some(0) && said.contains("sound"), "{said}");
+        }
+        let (status, said) = run(&["verify", &format!("hybridlog:{directory}")]);
+        assert!(status == Some(2) && said.contains(&format!("open it as {layers}:")), "{said}");
+        let path = format!("{directory}/{file}");
+        let mut content = std::fs::read(&path).unwrap();
+        content[10] ^= 0x40;
+        std::fs::write(&path, content).unwrap();
+        let (status, said) = run(&["verify", &directory]);
+        assert!(status == Some(1) && said.contains(file), "{said}");
+    }
     host.fs.remove_dir_all(&base).unwrap();
 }

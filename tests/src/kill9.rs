@@ -180,8 +180,8 @@ fn work_until_killed(open: Open, directory: &str, round: Option<u64>) {
 }
 
 fn perform(engine: &dyn KvEngine, operation: Operation) {
-    // The default is durable: synced when the future is ready.
-    let options = WriteOptions::default();
+    // The write has this durability when the future is ready.
+    let options = WriteOptions::with_durability(engine.capabilities().strongest_durability);
     let written = match operation {
         Operation::Put(key, value) => block_on(engine.put(KEYSPACE, &key, &value, None, &options)),
         Operation::Delete(key) => block_on(engine.delete(KEYSPACE, &key, &options)),

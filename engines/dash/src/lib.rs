@@ -1,39 +1,40 @@
-//! A hash table engine laid out for persistent memory: Dash extendible hashing.
+//! A hash table engine for persistent memory, and for any disk: Dash extendible hashing.
 //!
-//! The design is that of Lu et al., "Dash: Scalable Hashing on Persistent Memory", VLDB 2020.
-//! Readers take no lock. A lookup touches three places: the line of a bucket that holds the
-//! fingerprints, one slot, and the record. A write is published by a single 8-byte store.
+//! The design is that of Lu et al., "Dash: Scalable Hashing on Persistent Memory", VLDB 2020. Readers
+//! take no lock. A write is published by one 8-byte store. An opening takes constant time, also after
+//! a crash.
+//!
+//! Each folder uses only those below it:
 //!
 //! | module | subject |
 //! |---|---|
-//! | `config` | [`DashConfig`]: the options |
-//! | `engine` | [`DashEngine`]: the engine contract |
-//! | `core` | table, keyspaces and clock together |
-//! | `table` | directory, segments, buckets, locks, splits, recovery |
-//! | `alloc` | allocation of space in the region |
-//! | `record`, `hash`, `keyspaces` | the layout of a record, its place, and its keyspace |
-//! | `edits`, `loans` | edits, and the readers that keep one from changing a value in place |
-//! | `purger` | the background job that removes dead records |
+//! | `engine`, [`tools`] | [`DashEngine`]: the engine contract; checking a closed pool |
+//! | `disk` | the directory: backends, write-back, checkpoints, the change feed |
+//! | `store` | keyspaces, reads, recovery |
+//! | `write` | changes of tables: single keys, batches, edits, splits, repairs |
+//! | `table` | directory, segments, buckets, records, locks |
+//! | `alloc` | the free space |
+//! | `pool` | the bytes, and commits: their atomic changes |
 //!
-//! `docs/design.md` describes the layout byte by byte, and what survives a crash.
+//! `docs/design.md` describes every byte, and what survives a crash.
 
 #![deny(unsafe_code)]
 
 mod alloc;
 mod config;
-mod core;
-mod edits;
+mod disk;
 mod engine;
-mod hash;
-mod keyspaces;
-mod loans;
-mod purger;
-#[expect(unsafe_code, reason = "lends record bytes in place")]
-mod raw;
-mod record;
-#[expect(unsafe_code, reason = "vector instructions")]
-mod simd;
+#[doc(hidden)]
+pub mod fuzzing;
+mod pool;
+#[cfg(test)]
+mod schedules;
+mod store;
 mod table;
+mod tasks;
+pub mod tools;
+mod wait;
+mod write;
 
-pub use config::DashConfig;
+pub use config::{Backend, DashConfig, PoolConfig};
 pub use engine::DashEngine;

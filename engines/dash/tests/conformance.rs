@@ -1,31 +1,72 @@
-//! The conformance suite. What dash does not support must return `Unsupported`.
+//! The conformance suite on each backend. What dash does not support must return `Unsupported`.
 
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use ferrokit_conformance::{EngineFactory, Machine, Options, Suite};
-use ferrokit_dash::{DashConfig, DashEngine};
+use ferrokit_dash::{Backend, DashEngine, PoolConfig};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_storage::Host;
+use ferrokit_storage::pmem::ShadowFileProvider;
 
-struct DashFactory;
+#[derive(Clone, Copy, PartialEq)]
+enum Dash {
+    InMemory,
+    File,
+    Zeroizing,
+    Emulated,
+    Shadow,
+}
 
-impl EngineFactory for DashFactory {
+impl EngineFactory for Dash {
     fn name(&self) -> &'static str {
         "dash"
     }
 
-    fn open(&self, host: &Host, _directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
-        let config = if options.is_tiny() {
-            DashConfig { capacity_bytes: 64 << 20 }
-        } else {
-            DashConfig::default()
+    fn open(&self, host: &Host, directory: &str, options: &Options) -> Result<Arc<dyn KvEngine>> {
+        let mut config = PoolConfig::new(if self.durable() { directory } else { "" });
+        if options.is_tiny() {
+            config.capacity_bytes = 64 << 20;
+        }
+        if options.is_tiny() && self.durable() {
+            config.log_bytes = 16 << 10;
+        }
+        config.zeroize = *self == Self::Zeroizing;
+        config.backend = match self {
+            Self::InMemory | Self::Shadow => Backend::Auto,
+            Self::File | Self::Zeroizing => Backend::File,
+            Self::Emulated => Backend::Emulated,
         };
-        Ok(DashEngine::open(host, config)?)
+        if *self != Self::Shadow {
+            return Ok(DashEngine::open_pool(host, &config)?);
+        }
+        config.capacity_bytes = 64 << 20;
+        let provider = ShadowFileProvider::new(Arc::clone(&host.fs), directory);
+        Ok(DashEngine::open_pool_on(host, &config, &provider)?)
+    }
+
+    /// A checkpoint has its pool in its directory, and a provider's region is elsewhere.
+    fn restore(
+        &self,
+        host: &Host,
+        directory: &str,
+        options: &Options,
+    ) -> Result<Arc<dyn KvEngine>> {
+        (if *self == Self::Shadow { Self::File } else { *self }).open(host, directory, options)
     }
 
     fn durable(&self) -> bool {
-        false
+        *self != Self::InMemory
+    }
+
+    fn exclusions(&self) -> &[(&'static str, &'static str)] {
+        match self {
+            Self::Emulated => &[(
+                "metamorphic::every_machine_answers_alike",
+                "it also runs on simulated files, which cannot be mapped",
+            )],
+            _ => &[],
+        }
     }
 
     fn expires_by_system_clock(&self) -> bool {
@@ -35,7 +76,10 @@ impl EngineFactory for DashFactory {
 
 fn main() -> ExitCode {
     ferrokit_conformance::run([
-        Suite::new("dash", DashFactory),
-        Suite::new("dash_threads", DashFactory).on(Machine::Threads).extended(),
+        Suite::new("dash", Dash::InMemory),
+        Suite::new("dash_file", Dash::File),
+        Suite::new("dash_shadow", Dash::Shadow).extended(),
+        Suite::new("dash_emulated", Dash::Emulated).on(Machine::Threads).extended(),
+        Suite::new("dash_zeroizing_on_uring", Dash::Zeroizing).on(Machine::Uring).extended(),
     ])
 }

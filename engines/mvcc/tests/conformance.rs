@@ -66,7 +66,7 @@ impl EngineFactory for Over {
     }
 
     fn durable(&self) -> bool {
-        matches!(self.name(), "lsm" | "hybridlog" | "logmap")
+        matches!(self.name(), "lsm" | "hybridlog" | "logmap" | "dash")
     }
 
     fn expires_by_system_clock(&self) -> bool {

@@ -9,6 +9,8 @@ use ferrokit_engines::{Converted, Phase, Progress};
 use ferrokit_storage::{Host, IoBackend};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 
+/// The exit status for a damaged store.
+const DAMAGED: u8 = 1;
 /// The exit status for a failed command or wrong arguments.
 const FAILED: u8 = 2;
 
@@ -17,7 +19,7 @@ const FAILED: u8 = 2;
     name = "ferrokit",
     version,
     about = "Works on ferrokit stores of any engine",
-    after_help = "The exit status is 0 if all is well, 2 if a command fails."
+    after_help = "The exit status is 0 if all is well, 1 if verify finds damage, 2 if a command fails."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -33,9 +35,21 @@ enum Command {
         /// The URL of the new store, such as lsm:./new. Its directory must be absent or empty
         to: String,
     },
+    /// Reads every byte of a store that is not open, and changes nothing
+    Verify {
+        /// The store's directory, or its URL if it needs options
+        store: String,
+    },
 }
 
-fn convert(from: &str, to: &str) -> Result<()> {
+fn verify(store: &str) -> Result<ExitCode> {
+    let verified = ferrokit_engines::verify(&Host::system(IoBackend::Auto)?, store)?;
+    // The exit status tells the result, even if no one reads this.
+    _ = writeln!(io::stdout(), "{verified}");
+    Ok(if verified.damage.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(DAMAGED) })
+}
+
+fn convert(from: &str, to: &str) -> Result<ExitCode> {
     let host = Host::system(IoBackend::Auto)?;
     // The bar is drawn only if standard error is a terminal.
     let style =
@@ -47,7 +61,7 @@ fn convert(from: &str, to: &str) -> Result<()> {
     let Converted { entries, bytes, .. } = converted?;
     // The store is complete, even if no one reads this.
     _ = writeln!(io::stdout(), "copied and verified {entries} entries, {}", HumanBytes(bytes));
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }
 
 fn show(bar: &ProgressBar, progress: Progress) {
@@ -67,9 +81,10 @@ fn show(bar: &ProgressBar, progress: Progress) {
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Convert { from, to } => convert(&from, &to),
+        Command::Verify { store } => verify(&store),
     };
     match done {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             eprintln!("{error}");
             ExitCode::from(FAILED)

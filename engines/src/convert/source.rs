@@ -5,7 +5,7 @@ use ferrokit_storage::Host;
 use ferrokit_storage::identity::Identity;
 
 use super::refuse_unfinished;
-use crate::directory::{holder, no_store};
+use crate::directory::{holder, is_url, no_store};
 use crate::read_only::ReadOnlyOptions;
 use crate::{Opened, open_layers, parse_url};
 
@@ -43,11 +43,6 @@ pub(super) fn is_store_of(host: &Host, from: &str, target: &EngineUrl) -> Result
     // After any other failure, opening the copy of the files decides.
     let opened = open_read_only(host, &target.clone().with_path(from)?);
     Ok(!opened.is_err_and(|error| error.kind() == ErrorKind::InvalidArgument))
-}
-
-fn is_url(host: &Host, from: &str) -> bool {
-    // If the file system rejects the name, no such directory exists.
-    from.contains(':') && !host.fs.exists(from).unwrap_or(false)
 }
 
 fn engine_of_files(host: &Host, directory: &str) -> Result<&'static str> {

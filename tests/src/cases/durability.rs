@@ -150,7 +150,8 @@ fn a_ticket_is_durable_once_committed(lab: &Lab) {
         let op_key = key(n);
         let op = world.engine().put(KS, &op_key, b"v", None, &options);
         let written = world.wait(op).unwrap();
-        assert!(written.ticket.synced > 0, "an applied synced write has something to wait for");
+        let has_no_log = world.capabilities().persistent_memory;
+        assert!(written.ticket.synced > 0 || has_no_log, "an applied synced write has to wait");
         ticket = ticket.join(written.ticket);
     }
     world.wait(world.engine().committed(ticket)).unwrap();

@@ -1,391 +1,327 @@
-//! [`Allocator`]: allocates space in the region for records, segments and directories.
+//! [`Allocator`]: knows the free space of the heap.
 //!
-//! The region is divided into chunks of 256 KiB. A chunk belongs to a size class, or to a run of
-//! chunks that holds one large object. The chunk table records which; it is the only persistent
-//! state of the allocator.
+//! It stores nothing in the pool. An object is in use if a root, a directory or a slot refers to
+//! it. So the store that publishes an object also allocates it, and no crash can leak space.
 //!
-//! Whether an object is in use is not stored. It is in use if a slot, the directory or the root
-//! refers to it. So an allocation needs no persistent step, and a crash at any point leaks nothing:
-//! recovery frees everything that is unreachable.
+//! After an opening the allocator knows no free space but what is given to it. The recovery
+//! [marks](marks) what is in use, in the background, and then frees the rest.
 //!
-//! Freed space stays with its size class. Threads have free lists of their own (shared if there are
-//! more threads than stripes), which exchange batches with the list of the class.
-//!
-//! Lock order: the list of a stripe, then that of a class, then the chunks.
+//! An empty slab becomes a free extent again, so space moves between size classes. Each lane has a
+//! [`Cache`] of cells, which it exchanges with the slabs in batches.
 
-mod classes;
+pub(crate) mod classes;
+mod extents;
+mod marks;
+mod slabs;
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::ops::Range;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use crossbeam_epoch::Guard;
-use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::PmemRegion;
 
-use crate::table::layout::{CHUNK_BYTES, CHUNK_TABLE};
-use classes::{CLASSES, class_bytes, class_of};
+use crate::pool::layout::{BLOCK_BYTES, HEAP};
+use crate::wait::locked;
+use classes::{CLASSES, Class, Span, rounded_bytes};
+use extents::Extents;
+pub(crate) use marks::Mark;
+use marks::Marks;
+use slabs::Slabs;
 
-/// The number of free lists that threads are spread over.
-const STRIPES: usize = 16;
-/// Objects up to this size have striped free lists.
-const STRIPED_BYTES_MAX: u64 = 4096;
-/// Objects that a stripe exchanges with its class at once.
-const EXCHANGE: usize = 32;
+/// A cache exchanges about so many bytes of a class at once, and holds twice as many.
+const EXCHANGE_BYTES: u64 = 8 << 10;
+/// Free memory goes back to the system in aligned pieces of this size.
+const DISCARD_BYTES: u64 = 2 << 20;
+/// So much free memory is kept for the next writes.
+const KEPT_FREE_BYTES: u64 = 32 << 20;
 
-/// Chunk table: the first chunk of a run. The bits above hold the number of chunks.
-const RUN: u64 = 0xfe;
-/// Chunk table: a further chunk of a run, or the region's header.
-const TAKEN: u64 = 0xff;
+/// What is to be allocated.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Request {
+    Bytes(u64),
+    /// An aligned block, for a segment. It is freed as an object of its size.
+    Block,
+}
 
-/// The allocator of a region.
+impl Request {
+    pub(crate) fn bytes(self) -> u64 {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::Block => BLOCK_BYTES,
+        }
+    }
+}
+
+/// Free cells that one lane may take without a lock. The last one of a class is taken first.
+pub(crate) struct Cache {
+    cells: [Vec<u64>; CLASSES],
+}
+
+impl Default for Cache {
+    fn default() -> Self {
+        Self { cells: [const { Vec::new() }; CLASSES] }
+    }
+}
+
+impl Cache {
+    #[inline]
+    pub(crate) fn take(&mut self, class: Class) -> Option<u64> {
+        self.cells[class.index()].pop()
+    }
+
+    /// The cell that [`take`](Self::take) returns next.
+    #[inline]
+    pub(crate) fn next(&self, class: Class) -> Option<u64> {
+        self.cells[class.index()].last().copied()
+    }
+
+    pub(crate) fn free_bytes(&self) -> u64 {
+        classes().map(|class| self.cells[class.index()].len() as u64 * class.cell_bytes()).sum()
+    }
+}
+
+fn classes() -> impl Iterator<Item = Class> {
+    (0..CLASSES).filter_map(Class::from_index)
+}
+
+#[inline]
+fn exchange_count(class: Class) -> usize {
+    (EXCHANGE_BYTES as u32 / class.cell_bytes() as u32) as usize
+}
+
 pub(crate) struct Allocator {
-    stripes: Vec<Arc<Stripe>>,
-    shared: Arc<Shared>,
+    space: Mutex<Space>,
+    /// Whether freed space still has to be marked.
+    is_marking: AtomicBool,
 }
 
-struct Stripe {
-    /// Retired objects that are not free yet.
-    retired: AtomicUsize,
-    free: Vec<Mutex<Vec<u64>>>,
-    shared: Arc<Shared>,
-}
-
-struct Shared {
+struct Space {
     region: PmemRegion,
-    classes: Vec<Mutex<ClassList>>,
-    chunks: Mutex<Chunks>,
-}
-
-#[derive(Default)]
-struct ClassList {
-    free: Vec<u64>,
-    /// The part of the newest chunk that has never been allocated.
-    fresh: std::ops::Range<u64>,
-}
-
-struct Chunks {
-    next: u64,
-    end: u64,
-    /// Free runs, by their number of chunks.
-    runs: BTreeMap<u64, Vec<u64>>,
+    extents: Extents,
+    slabs: Slabs,
+    /// Present until the recovery has ended.
+    marks: Option<Marks>,
 }
 
 impl Allocator {
-    /// The allocator of a region whose chunk table is empty.
-    pub(crate) fn format(region: &PmemRegion) -> Self {
-        Self::with_chunks(region, first_chunk(region))
-    }
-
-    /// The allocator of a region whose objects in use are at `live` (sorted, without duplicates).
-    pub(crate) fn recover(region: &PmemRegion, live: &[u64]) -> Self {
-        let is_live = |at: &u64| live.binary_search(at).is_ok();
-        let end = region.len_bytes() / CHUNK_BYTES;
-        let mut next = first_chunk(region);
-        let mut chunk = next;
-        let mut free_objects: Vec<(usize, u64)> = Vec::new();
-        let mut free_runs: Vec<(u64, u64)> = Vec::new();
-        while chunk < end {
-            let word = region.load(CHUNK_TABLE + chunk * 8);
-            let at = chunk * CHUNK_BYTES;
-            let mut chunks = 1;
-            if word & 0xff == RUN {
-                chunks = (word >> 8).clamp(1, end - chunk);
-                if !is_live(&at) {
-                    free_runs.push((chunks, at));
-                }
-            } else if let Some(bytes) =
-                (word as usize & 0xff).checked_sub(1).and_then(class_bytes_of)
-            {
-                let objects = (0..CHUNK_BYTES / bytes).map(|index| at + index * bytes);
-                let class = (word & 0xff) as usize - 1;
-                free_objects.extend(objects.filter(|at| !is_live(at)).map(|at| (class, at)));
-            }
-            chunk += chunks;
-            if word != 0 {
-                // Chunks are taken in order, but a crash may lose some of their entries. A chunk
-                // whose entry is 0 below a taken one holds nothing. It stays unused.
-                next = chunk;
-            }
-        }
-        let allocator = Self::with_chunks(region, next);
-        for (class, at) in free_objects {
-            allocator.shared.free_list(class).free.push(at);
-        }
-        for (chunks, at) in free_runs {
-            allocator.shared.chunks().runs.entry(chunks).or_default().push(at);
-        }
-        allocator
-    }
-
-    fn with_chunks(region: &PmemRegion, next: u64) -> Self {
-        let end = region.len_bytes() / CHUNK_BYTES;
-        let shared = Arc::new(Shared {
+    /// The allocator of a pool of this length, of which nothing is known to be free.
+    pub(crate) fn new(region: &PmemRegion, len_bytes: u64) -> Self {
+        let marks = (len_bytes > HEAP).then(|| Marks::new(len_bytes));
+        let is_marking = AtomicBool::new(marks.is_some());
+        let space = Space {
             region: region.clone(),
-            classes: (0..CLASSES).map(|_| Mutex::default()).collect(),
-            chunks: Mutex::new(Chunks { next, end, runs: BTreeMap::new() }),
-        });
-        let stripe = || Stripe {
-            retired: AtomicUsize::new(0),
-            free: (0..CLASSES).map(|_| Mutex::default()).collect(),
-            shared: Arc::clone(&shared),
+            extents: Extents::default(),
+            slabs: Slabs::default(),
+            marks,
         };
-        Self { stripes: (0..STRIPES).map(|_| Arc::new(stripe())).collect(), shared }
+        Self { space: Mutex::new(space), is_marking }
     }
 
-    /// Allocates `bytes`. The content is undefined.
-    ///
-    /// # Errors
-    /// `OutOfSpace`.
-    pub(crate) fn allocate(&self, bytes: u64) -> Result<u64> {
-        let Some(class) = class_of(bytes) else {
-            return self.shared.allocate_run(bytes.div_ceil(CHUNK_BYTES));
+    /// Allocates space, unless that leaves fewer than `kept_bytes` in free extents. For a cell, the
+    /// cache of its class must be empty.
+    pub(crate) fn allocate(
+        &self,
+        cache: &mut Cache,
+        request: Request,
+        kept_bytes: u64,
+    ) -> Option<u64> {
+        let space = &mut *locked(&self.space);
+        let Request::Bytes(bytes) = request else { return space.take_block(kept_bytes) };
+        let Some(class) = Class::of(bytes) else {
+            let bytes = rounded_bytes(bytes);
+            return space.has(bytes + kept_bytes).then(|| space.extents.take(bytes))?;
         };
-        if class_bytes(class) > STRIPED_BYTES_MAX {
-            return self.shared.take(class, 1).map(|taken| taken[0]);
+        let cells = &mut cache.cells[class.index()];
+        space.slabs.take(class, exchange_count(class), cells);
+        if cells.is_empty() {
+            let block = space.take_block(kept_bytes)?;
+            let last = block + class.slab_bytes() - class.cell_bytes();
+            // One cell is taken at once, because a slab of free cells alone would end.
+            space.slabs.give(class, block, last - block);
+            cells.push(last);
         }
-        let stripe = self.stripe();
-        if let Some(at) = locked(&stripe.free[class]).pop() {
-            return Ok(at);
-        }
-        match self.shared.take(class, EXCHANGE) {
-            Ok(mut taken) => {
-                let at = taken.swap_remove(0);
-                locked(&stripe.free[class]).append(&mut taken);
-                Ok(at)
-            }
-            // Objects on the free lists of other threads are the last resort.
-            Err(error) => self
-                .stripes
-                .iter()
-                .find_map(|stripe| locked(&stripe.free[class]).pop())
-                .ok_or(error),
-        }
+        cells.reverse();
+        cells.pop()
     }
 
-    /// Frees space that no other thread has been able to reach since before the oldest pin.
-    pub(crate) fn free(&self, at: u64, bytes: u64) {
-        self.stripe().free(at, bytes);
-    }
-
-    /// Frees space that is no longer reachable, once the threads that may still read it have
-    /// unpinned.
-    pub(crate) fn retire(&self, pinned: &Guard, at: u64, bytes: u64) {
-        let stripe = Arc::clone(self.stripe());
-        stripe.retired.fetch_add(1, Ordering::Relaxed);
-        pinned.defer(move || {
-            stripe.free(at, bytes);
-            stripe.retired.fetch_sub(1, Ordering::Relaxed);
-        });
-    }
-
-    /// Waits until at most `target` retired objects are left. With `own`, the others were retired
-    /// by the caller, and only pins of running threads delay them. Those that other threads have
-    /// retired may wait in these threads for long, so without `own` the wait is short.
-    pub(crate) fn reclaim_retired(&self, target: usize, own: bool) {
-        const OWN_ATTEMPTS: usize = 200_000;
-        // Some milliseconds, so that a preempted reader can finish.
-        const FOREIGN_ATTEMPTS: usize = 10_000;
-        for _ in 0..if own { OWN_ATTEMPTS } else { FOREIGN_ATTEMPTS } {
-            crossbeam_epoch::pin().flush();
-            if self.retired() <= target {
-                return;
-            }
-            std::thread::yield_now();
+    /// Frees an object that no thread can read any more.
+    #[inline]
+    pub(crate) fn free(&self, cache: &mut Cache, at: u64, bytes: u64) {
+        let Some(class) = Class::of(bytes) else { return self.give(Span::of_object(at, bytes)) };
+        let cells = &mut cache.cells[class.index()];
+        cells.push(at);
+        let count = exchange_count(class);
+        if cells.len() > 2 * count {
+            locked(&self.space).give_cells(class, cells.drain(..count));
         }
     }
 
-    /// The number of retired objects that are not free yet.
-    pub(crate) fn retired(&self) -> usize {
-        self.stripes.iter().map(|stripe| stripe.retired.load(Ordering::Relaxed)).sum()
+    /// Adds free space that is marked, or that the pool has grown by.
+    pub(crate) fn give(&self, span: Span) {
+        locked(&self.space).give(span);
     }
 
-    /// Bytes of the chunks that belong to classes and runs.
-    pub(crate) fn taken_bytes(&self) -> u64 {
-        self.shared.chunks().next * CHUNK_BYTES
+    /// Takes all cells back from a cache.
+    pub(crate) fn drain(&self, cache: &mut Cache) {
+        let mut space = locked(&self.space);
+        classes().for_each(|class| space.give_cells(class, cache.cells[class.index()].drain(..)));
     }
 
-    fn stripe(&self) -> &Arc<Stripe> {
-        &self.stripes[thread_index() % STRIPES]
+    /// The free bytes outside the caches.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        let space = locked(&self.space);
+        space.extents.free_bytes() + space.slabs.free_bytes()
+    }
+
+    pub(crate) fn free_extent_bytes(&self) -> u64 {
+        locked(&self.space).extents.free_bytes()
+    }
+
+    /// Up to `count` spans of free space, of all sizes, for the next opening to begin with.
+    pub(crate) fn sample(&self, count: usize) -> Vec<Span> {
+        let space = locked(&self.space);
+        let per_class = count / 2 / CLASSES;
+        let cells = classes().flat_map(|class| space.slabs.spans(class, per_class));
+        let extent = |it: Range<u64>| Span { at: it.start, bytes: it.end - it.start, class: None };
+        cells.chain(space.extents.longest_first().map(extent)).take(count).collect()
+    }
+
+    #[inline]
+    pub(crate) fn is_marking(&self) -> bool {
+        self.is_marking.load(Ordering::Acquire)
+    }
+
+    /// Accounts for spans that are in use or about to be freed. Calls `found` with each result.
+    pub(crate) fn mark(
+        &self,
+        spans: impl IntoIterator<Item = Span>,
+        mut found: impl FnMut(Span, Mark),
+    ) {
+        let marks = &mut locked(&self.space).marks;
+        for span in spans {
+            found(span, marks.as_mut().map_or(Mark::Known, |marks| marks.mark(span)));
+        }
+    }
+
+    /// [Marks](Self::mark) one span.
+    pub(crate) fn mark_one(&self, span: Span) -> Mark {
+        let mut result = Mark::Known;
+        self.mark([span], |_, mark| result = mark);
+        result
+    }
+
+    /// Says that everything in use is marked.
+    pub(crate) fn end_marking(&self) {
+        self.is_marking.store(false, Ordering::Release);
+    }
+
+    /// The unmarked space of a block, after the marking. The caller frees it. `None` behind the
+    /// last block, which ends the recovery.
+    pub(crate) fn unmarked(&self, block: u64) -> Option<Vec<Span>> {
+        let marks = &mut locked(&self.space).marks;
+        marks.take_if(|marks| block >= marks.len_bytes());
+        marks.as_ref().map(|marks| marks.unmarked(block))
     }
 }
 
-impl Stripe {
-    fn free(&self, at: u64, bytes: u64) {
-        let Some(class) = class_of(bytes) else {
-            let chunks = bytes.div_ceil(CHUNK_BYTES);
-            self.shared.chunks().runs.entry(chunks).or_default().push(at);
-            return;
+impl Space {
+    fn has(&self, bytes: u64) -> bool {
+        self.extents.free_bytes() >= bytes
+    }
+
+    fn take_block(&mut self, kept_bytes: u64) -> Option<u64> {
+        self.has(BLOCK_BYTES + kept_bytes).then(|| self.extents.take_block())?
+    }
+
+    fn give_cells(&mut self, class: Class, cells: impl Iterator<Item = u64>) {
+        cells.for_each(|at| self.give(Span { at, bytes: class.cell_bytes(), class: Some(class) }));
+    }
+
+    fn give(&mut self, span: Span) {
+        let extent = match span.class {
+            Some(class) => {
+                self.slabs.give(class, span.at, span.bytes).map(|at| at..at + BLOCK_BYTES)
+            }
+            None => Some(span.at..span.end()),
         };
-        if class_bytes(class) > STRIPED_BYTES_MAX {
-            self.shared.free_list(class).free.push(at);
-            return;
+        let Some(extent) = extent else { return };
+        let has_plenty = self.has(KEPT_FREE_BYTES);
+        let Some(free) = self.extents.give(extent.clone()) else { return };
+        // Only the pieces that this extent has completed.
+        let start = extent.start / DISCARD_BYTES * DISCARD_BYTES;
+        let start = start.max(free.start.next_multiple_of(DISCARD_BYTES));
+        let end = extent.end.next_multiple_of(DISCARD_BYTES);
+        let end = end.min(free.end / DISCARD_BYTES * DISCARD_BYTES);
+        if has_plenty && start < end {
+            self.region.discard(start, end - start);
         }
-        let mut free = locked(&self.free[class]);
-        free.push(at);
-        if free.len() > 4 * EXCHANGE {
-            let surplus = free.split_off(2 * EXCHANGE);
-            drop(free);
-            self.shared.free_list(class).free.extend(surplus);
-        }
     }
-}
-
-impl Shared {
-    /// Takes at least one object and at most `count`.
-    fn take(&self, class: usize, count: usize) -> Result<Vec<u64>> {
-        let mut list = self.free_list(class);
-        let bytes = class_bytes(class);
-        if list.free.is_empty() && list.fresh.is_empty() {
-            let at = self.take_chunks(1, class as u64 + 1)?;
-            list.fresh = at..at + CHUNK_BYTES / bytes * bytes;
-        }
-        let kept = list.free.len().saturating_sub(count);
-        let mut taken = list.free.split_off(kept);
-        while taken.len() < count && !list.fresh.is_empty() {
-            taken.push(list.fresh.start);
-            list.fresh.start += bytes;
-        }
-        Ok(taken)
-    }
-
-    fn allocate_run(&self, chunks: u64) -> Result<u64> {
-        {
-            let mut free = self.chunks();
-            let run = free.runs.get_mut(&chunks).and_then(Vec::pop);
-            if let Some(at) = run {
-                return Ok(at);
-            }
-        }
-        self.take_chunks(chunks, chunks << 8 | RUN)
-    }
-
-    fn take_chunks(&self, count: u64, entry: u64) -> Result<u64> {
-        let mut chunks = self.chunks();
-        let first = chunks.next;
-        let end = first.checked_add(count).filter(|end| *end <= chunks.end).ok_or_else(|| {
-            Error::new(
-                ErrorKind::OutOfSpace,
-                "dash.allocate",
-                "the region is full; raise `capacity` or remove entries",
-            )
-        })?;
-        self.region.grow(end * CHUNK_BYTES)?;
-        for chunk in first..end {
-            let word = if chunk == first { entry } else { TAKEN };
-            self.region.store(CHUNK_TABLE + chunk * 8, word);
-        }
-        self.region.persist(CHUNK_TABLE + first * 8, count * 8)?;
-        chunks.next = end;
-        Ok(first * CHUNK_BYTES)
-    }
-
-    fn free_list(&self, class: usize) -> MutexGuard<'_, ClassList> {
-        locked(&self.classes[class])
-    }
-
-    fn chunks(&self) -> MutexGuard<'_, Chunks> {
-        locked(&self.chunks)
-    }
-}
-
-/// The first chunk after the header and the chunk table.
-fn first_chunk(region: &PmemRegion) -> u64 {
-    (CHUNK_TABLE + region.len_bytes() / CHUNK_BYTES * 8).div_ceil(CHUNK_BYTES)
-}
-
-fn class_bytes_of(class: usize) -> Option<u64> {
-    (class < CLASSES).then(|| class_bytes(class))
-}
-
-/// A small number that identifies the calling thread. It selects the thread's stripes.
-pub(crate) fn thread_index() -> usize {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    thread_local! {
-        static INDEX: usize = NEXT.fetch_add(1, Ordering::Relaxed);
-    }
-    INDEX.with(|index| *index)
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
     use ferrokit_storage::pmem::EmulatedPmem;
     use proptest::prelude::*;
-    use std::collections::BTreeMap;
 
-    fn region(bytes: u64) -> PmemRegion {
-        PmemRegion::new(Arc::new(EmulatedPmem::new(bytes).unwrap()))
+    use super::*;
+
+    const LEN_BYTES: u64 = 4 << 20;
+
+    fn allocator(len_bytes: u64) -> Allocator {
+        Allocator::new(&PmemRegion::new(Arc::new(EmulatedPmem::new(LEN_BYTES).unwrap())), len_bytes)
     }
 
-    /// Panics if two objects overlap or one leaves the region's data.
-    fn check_disjoint(region: &PmemRegion, objects: &BTreeMap<u64, u64>) {
-        let mut end = first_chunk(region) * CHUNK_BYTES;
+    fn allocate(allocator: &Allocator, cache: &mut Cache, bytes: u64) -> Option<u64> {
+        let cached = Class::of(bytes).and_then(|class| cache.take(class));
+        cached.or_else(|| allocator.allocate(cache, Request::Bytes(bytes), 0))
+    }
+
+    fn assert_disjoint(objects: &BTreeMap<u64, u64>) {
+        let mut end = HEAP;
         for (at, bytes) in objects {
-            assert!(*at >= end, "{at} overlaps what ends at {end}");
+            assert!(*at >= end && Span::of_object(*at, *bytes).is_aligned(), "{at} after {end}");
             end = at + bytes;
         }
-        assert!(end <= region.len_bytes());
+        assert!(end <= LEN_BYTES);
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn objects_never_overlap_and_recovery_knows_the_free_ones(
-            steps in prop::collection::vec((any::<bool>(), 1_u64..100_000), 1..200),
+        fn objects_never_overlap_and_all_space_returns_after_a_recovery(
+            steps in prop::collection::vec((any::<bool>(), 3_u32..17, any::<u64>()), 1..300),
         ) {
-            let region = region(64 << 20);
-            let allocator = Allocator::format(&region);
+            let sizes = || steps.iter().map(|(_, log2, noise)| 1 + noise % (1 << log2));
+            let first = allocator(HEAP);
+            first.give(Span { at: HEAP, bytes: LEN_BYTES - HEAP, class: None });
+            let mut cache = Cache::default();
             let mut objects = BTreeMap::new();
-            for (free, bytes) in &steps {
-                if *free {
-                    if let Some((at, bytes)) = objects.pop_first() {
-                        allocator.free(at, bytes);
-                    }
-                } else if let Ok(at) = allocator.allocate(*bytes) {
-                    prop_assert_eq!(at % 16, 0);
-                    prop_assert!(objects.insert(at, *bytes).is_none());
+            for ((frees, ..), bytes) in steps.iter().zip(sizes()) {
+                objects.extend(allocate(&first, &mut cache, bytes).map(|at| (at, bytes)));
+                if let Some((at, bytes)) = frees.then(|| objects.pop_first()).flatten() {
+                    first.free(&mut cache, at, bytes);
                 }
             }
-            check_disjoint(&region, &objects);
-            let live: Vec<u64> = objects.keys().copied().collect();
-            let recovered = Allocator::recover(&region, &live);
-            for (_, bytes) in steps {
-                if let Ok(at) = recovered.allocate(bytes) {
+            assert_disjoint(&objects);
+
+            let second = allocator(LEN_BYTES);
+            let spans = objects.iter().map(|(at, bytes)| Span::of_object(*at, *bytes));
+            second.mark(spans, |_, mark| assert_eq!(mark, Mark::New));
+            let blocks = (HEAP..).step_by(BLOCK_BYTES as usize);
+            blocks.map_while(|block| second.unmarked(block)).flatten().for_each(|it| second.give(it));
+            let mut cache = Cache::default();
+            for bytes in sizes() {
+                if let Some(at) = allocate(&second, &mut cache, bytes) {
                     prop_assert!(objects.insert(at, bytes).is_none());
                 }
             }
-            check_disjoint(&region, &objects);
-        }
-    }
-
-    #[test]
-    fn freed_space_is_used_again_and_a_full_region_says_so() {
-        let allocator = Allocator::format(&region(2 << 20));
-        for bytes in [100, 5_000, 300_000] {
-            let mut objects = Vec::new();
-            let error = loop {
-                match allocator.allocate(bytes) {
-                    Ok(at) => objects.push(at),
-                    Err(error) => break error,
-                }
-            };
-            assert_eq!(error.kind(), ErrorKind::OutOfSpace);
-            let count = objects.len();
-            for at in objects.drain(..) {
-                allocator.free(at, bytes);
-            }
-            for _ in 0..count {
-                allocator.allocate(bytes).unwrap();
-            }
-            if bytes == 100 {
-                assert!(count > 10_000, "{count} objects of 100 bytes in 2 MiB");
-                return;
-            }
+            assert_disjoint(&objects);
+            objects.iter().for_each(|(at, bytes)| second.free(&mut cache, *at, *bytes));
+            second.drain(&mut cache);
+            prop_assert_eq!(allocate(&second, &mut cache, LEN_BYTES - HEAP), Some(HEAP));
         }
     }
 }

@@ -1,46 +1,33 @@
 //! [`Bucket`]: 24 slots, and one cache line that finds the right one.
 //!
 //! Only the slots are persistent state: a slot that is not empty *is* an entry. The first line
-//! (lock, bitmaps, fingerprints, identity) is derived from the slots and the segment header.
-//! Recovery rebuilds it, so it is never flushed.
+//! (lock, bitmaps, fingerprints, identity) is derived from them. It is never flushed, and is made
+//! again when the segment is first used after an opening.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ferrokit_storage::PmemRegion;
+use ferrokit_storage::pmem::prefetch;
 
-use super::layout::{OVERFLOW_FINGERPRINTS, SLOTS, bucket};
 use super::lock::VersionLock;
-use crate::hash::KeyHash;
-use crate::simd;
+use super::simd;
+use super::slot::Slot;
+use crate::wait::schedule_point;
 
-/// A slot: tag (16 bits) and record address (48 bits); 0 is empty. Storing this word publishes an
-/// entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SlotWord(pub(crate) u64);
+pub(crate) const SLOTS: usize = 24;
+/// Four cache lines: the unit in which persistent memory writes internally.
+pub(crate) const BUCKET_WORDS: usize = 32;
+/// Fingerprints of stashed entries that a home bucket stores.
+const OVERFLOW_FINGERPRINTS: usize = 8;
 
-impl SlotWord {
-    pub(crate) const EMPTY: Self = Self(0);
-
-    #[inline]
-    pub(crate) fn new(hash: KeyHash, record: u64) -> Self {
-        Self(u64::from(hash.tag()) << 48 | record)
-    }
-
-    #[inline]
-    pub(crate) fn tag(self) -> u16 {
-        (self.0 >> 48) as u16
-    }
-
-    #[inline]
-    pub(crate) fn record(self) -> u64 {
-        self.0 & ((1 << 48) - 1)
-    }
-
-    #[inline]
-    pub(crate) fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-}
+// The words of a bucket.
+const LOCK: usize = 0;
+const BITMAPS: usize = 1;
+/// Four words: those of the slots, then those of stashed entries.
+const FINGERPRINTS: usize = 2;
+/// The stash bucket of each overflow fingerprint.
+const OVERFLOW_BUCKETS: usize = 6;
+const IDENTITY: usize = 7;
+pub(crate) const FIRST_SLOT: usize = BUCKET_WORDS - SLOTS;
 
 /// The bitmaps of a bucket in one word.
 ///
@@ -93,16 +80,25 @@ impl Bitmaps {
     }
 
     #[inline]
+    pub(crate) fn len(self) -> u32 {
+        self.used().count_ones()
+    }
+
+    #[inline]
     pub(crate) fn free_slot(self) -> Option<usize> {
         let slot = self.used().trailing_ones() as usize;
         (slot < SLOTS).then_some(slot)
     }
 
-    pub(crate) fn with_slot(self, slot: usize, guest: bool) -> Self {
-        Self(self.0 | 1 << slot | u64::from(guest) << (GUEST_SHIFT + slot as u32))
+    #[inline]
+    fn with_slot(self, slot: usize, guest: bool) -> Self {
+        Self(
+            self.without_slot(slot).0 | 1 << slot | u64::from(guest) << (GUEST_SHIFT + slot as u32),
+        )
     }
 
-    pub(crate) fn without_slot(self, slot: usize) -> Self {
+    #[inline]
+    fn without_slot(self, slot: usize) -> Self {
         Self(self.0 & !(1 << slot | 1 << (GUEST_SHIFT + slot as u32)))
     }
 
@@ -111,8 +107,7 @@ impl Bitmaps {
         Self(if used { self.0 | bit } else { self.0 & !bit })
     }
 
-    /// Changes the number of untracked entries by one. A segment has at most 96 of them, so 8 bits
-    /// suffice.
+    /// A segment has at most 96 untracked entries, so 8 bits suffice.
     fn with_untracked(self, count: u32) -> Self {
         Self(self.0 & !(0xff << UNTRACKED_SHIFT) | u64::from(count) << UNTRACKED_SHIFT)
     }
@@ -131,186 +126,162 @@ pub(crate) fn bits(mut mask: u32) -> impl Iterator<Item = usize> {
     })
 }
 
-/// A bucket in a region. Reads are consistent if the version lock validates or the latch is held.
-/// Changes need the latch.
+/// A bucket in a pool. Reads are consistent if the version lock validates or the latch is held.
+/// Changes need the latch. Slots change only by commits.
 #[derive(Clone, Copy)]
-pub(crate) struct Bucket<'a> {
-    region: &'a PmemRegion,
-    at: u64,
-}
+pub(crate) struct Bucket<'a>(pub(super) &'a [AtomicU64; BUCKET_WORDS]);
 
 impl<'a> Bucket<'a> {
     #[inline]
-    pub(crate) fn new(region: &'a PmemRegion, at: u64) -> Self {
-        Self { region, at }
+    pub(crate) fn lock(self) -> VersionLock<'a> {
+        VersionLock::new(&self.0[LOCK])
+    }
+
+    /// Makes a lock of whatever the word holds. No thread may use the bucket.
+    pub(crate) fn reset_lock(self) {
+        self.set(LOCK, 0);
     }
 
     #[inline]
-    pub(crate) fn at(&self) -> u64 {
-        self.at
+    pub(crate) fn bitmaps(self) -> Bitmaps {
+        Bitmaps(self.get(BITMAPS))
     }
 
+    /// A copy of the segment's identity, in the line that every access reads.
     #[inline]
-    pub(crate) fn lock(&self) -> VersionLock<'a> {
-        VersionLock::new(self.word(bucket::LOCK))
+    pub(crate) fn identity(self) -> u64 {
+        self.get(IDENTITY)
     }
 
-    /// Releases a lock that was held when the process crashed.
-    pub(crate) fn reset_lock(&self) {
-        self.word(bucket::LOCK).store(0, Ordering::Relaxed);
+    pub(crate) fn set_identity(self, identity: u64) {
+        self.set(IDENTITY, identity);
     }
 
-    #[inline]
-    pub(crate) fn bitmaps(&self) -> Bitmaps {
-        Bitmaps(self.word(bucket::META).load(Ordering::Relaxed))
-    }
-
-    pub(crate) fn set_bitmaps(&self, bitmaps: Bitmaps) {
-        self.word(bucket::META).store(bitmaps.0, Ordering::Relaxed);
-    }
-
-    #[inline]
-    pub(crate) fn identity(&self) -> u64 {
-        self.word(bucket::IDENTITY).load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_identity(&self, identity: u64) {
-        self.word(bucket::IDENTITY).store(identity, Ordering::Relaxed);
+    /// Makes the first line that of a bucket without entries.
+    pub(crate) fn forget_all(self) {
+        self.set(BITMAPS, 0);
     }
 
     /// The positions whose fingerprint is `wanted`: slots first, overflow fingerprints above them.
     /// Unused positions may match as well.
     #[inline]
-    pub(crate) fn matches(&self, wanted: u8) -> u32 {
-        let word = |index: u64| self.word(bucket::FINGERPRINTS + index * 8).load(Ordering::Relaxed);
-        simd::match_mask([word(0), word(1), word(2), word(3)], wanted)
-    }
-
-    /// Prefetches the line that finds slots.
-    #[inline]
-    pub(crate) fn prefetch(&self) {
-        self.region.prefetch(self.at);
+    pub(crate) fn matches(self, wanted: u8) -> u32 {
+        simd::match_mask(std::array::from_fn(|index| self.get(FINGERPRINTS + index)), wanted)
     }
 
     #[inline]
-    pub(crate) fn slot(&self, slot: usize) -> SlotWord {
-        SlotWord(self.region.load(self.slot_at(slot)))
+    pub(crate) fn prefetch_first_line(self) {
+        prefetch(&self.0[LOCK]);
     }
 
-    /// Stores a slot and starts its write-back.
-    pub(crate) fn store_slot(&self, slot: usize, word: SlotWord) {
-        let at = self.slot_at(slot);
-        self.region.store(at, word.0);
-        self.region.flush(at, 8);
+    #[inline]
+    pub(crate) fn prefetch_slots(self) {
+        (0..SLOTS).step_by(8).for_each(|slot| self.prefetch_slot(slot));
     }
 
-    /// Puts an entry into a free slot.
-    pub(crate) fn fill(&self, slot: usize, hash: KeyHash, word: SlotWord, guest: bool) {
-        self.store_slot(slot, word);
-        self.note(slot, hash, guest);
+    #[inline]
+    pub(crate) fn prefetch_slot(self, slot: usize) {
+        prefetch(&self.0[FIRST_SLOT + slot]);
     }
 
-    /// Records in the first line what a slot holds.
-    pub(crate) fn note(&self, slot: usize, hash: KeyHash, guest: bool) {
-        self.set_lane(slot, hash.fingerprint());
-        self.set_bitmaps(self.bitmaps().with_slot(slot, guest));
+    #[inline]
+    pub(crate) fn slot(self, slot: usize) -> Slot {
+        schedule_point();
+        Slot(self.0[FIRST_SLOT + slot].load(Ordering::Acquire))
     }
 
-    /// Empties a slot.
-    pub(crate) fn vacate(&self, slot: usize) {
-        self.store_slot(slot, SlotWord::EMPTY);
-        self.set_bitmaps(self.bitmaps().without_slot(slot));
+    /// Records in the first line that a slot is in use.
+    #[inline]
+    pub(crate) fn note(self, slot: usize, fingerprint: u8, is_guest: bool) {
+        self.set_byte(FINGERPRINTS, slot, fingerprint);
+        self.set(BITMAPS, self.bitmaps().with_slot(slot, is_guest).0);
+    }
+
+    /// Undoes [`note`](Self::note).
+    pub(crate) fn forget(self, slot: usize) {
+        self.set(BITMAPS, self.bitmaps().without_slot(slot).0);
     }
 
     /// Records that an entry with this home is in a stash bucket.
-    pub(crate) fn note_overflow(&self, hash: KeyHash, stash: usize) {
+    pub(crate) fn note_overflow(self, fingerprint: u8, stash: usize) {
         let bitmaps = self.bitmaps();
         let index = bitmaps.overflow_used().trailing_ones() as usize;
         if index >= OVERFLOW_FINGERPRINTS {
-            self.set_bitmaps(bitmaps.with_untracked(bitmaps.untracked() + 1));
-            return;
+            return self.set(BITMAPS, bitmaps.with_untracked(bitmaps.untracked() + 1).0);
         }
-        self.set_lane(SLOTS + index, hash.fingerprint());
-        self.set_byte(bucket::OVERFLOW_BUCKETS, index, stash as u8);
-        self.set_bitmaps(bitmaps.with_overflow(index, true));
+        self.set_byte(FINGERPRINTS, SLOTS + index, fingerprint);
+        self.set_byte(OVERFLOW_BUCKETS, index, stash as u8);
+        self.set(BITMAPS, bitmaps.with_overflow(index, true).0);
     }
 
     /// Undoes one [`note_overflow`](Self::note_overflow).
-    pub(crate) fn forget_overflow(&self, hash: KeyHash, stash: usize) {
+    pub(crate) fn forget_overflow(self, fingerprint: u8, stash: usize) {
         let bitmaps = self.bitmaps();
-        let tracked = bits(self.matches(hash.fingerprint()) >> SLOTS & bitmaps.overflow_used())
+        let tracked = bits(self.matches(fingerprint) >> SLOTS & bitmaps.overflow_used())
             .find(|index| self.overflow_bucket(*index) == stash);
-        self.set_bitmaps(match tracked {
+        let bitmaps = match tracked {
             Some(index) => bitmaps.with_overflow(index, false),
             None => bitmaps.with_untracked(bitmaps.untracked().saturating_sub(1)),
-        });
+        };
+        self.set(BITMAPS, bitmaps.0);
     }
 
     /// The stash bucket that an overflow fingerprint refers to.
     #[inline]
-    pub(crate) fn overflow_bucket(&self, index: usize) -> usize {
-        let word = self.word(bucket::OVERFLOW_BUCKETS).load(Ordering::Relaxed);
-        usize::from((word >> (index * 8)) as u8)
-    }
-
-    fn set_lane(&self, lane: usize, fingerprint: u8) {
-        self.set_byte(bucket::FINGERPRINTS, lane, fingerprint);
-    }
-
-    fn set_byte(&self, field: u64, index: usize, byte: u8) {
-        let word = self.word(field + index as u64 / 8 * 8);
-        let shift = index as u32 % 8 * 8;
-        let kept = word.load(Ordering::Relaxed) & !(0xff << shift);
-        word.store(kept | u64::from(byte) << shift, Ordering::Relaxed);
+    pub(crate) fn overflow_bucket(self, index: usize) -> usize {
+        usize::from((self.get(OVERFLOW_BUCKETS) >> (index * 8)) as u8)
     }
 
     #[inline]
-    fn slot_at(&self, slot: usize) -> u64 {
-        self.at + bucket::SLOTS + slot as u64 * 8
+    fn set_byte(self, field: usize, index: usize, byte: u8) {
+        let word = field + index / 8;
+        let shift = index % 8 * 8;
+        self.set(word, self.get(word) & !(0xff << shift) | u64::from(byte) << shift);
     }
 
     #[inline]
-    fn word(&self, field: u64) -> &'a AtomicU64 {
-        self.region.transient_word(self.at + field)
+    fn get(self, word: usize) -> u64 {
+        self.0[word].load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    fn set(self, word: usize, value: u64) {
+        schedule_point();
+        self.0[word].store(value, Ordering::Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ferrokit_storage::pmem::EmulatedPmem;
-    use std::sync::Arc;
 
     #[test]
-    fn slots_fingerprints_and_bitmaps_agree() {
-        let region = PmemRegion::new(Arc::new(EmulatedPmem::new(4096).unwrap()));
-        let bucket = Bucket::new(&region, 256);
-        let hash = KeyHash(0xab << 8 | 0x1234 << 16);
-        bucket.fill(3, hash, SlotWord::new(hash, 4096), true);
-        bucket.fill(23, hash, SlotWord::new(hash, 8192), false);
-        assert_eq!(bucket.slot(3).record(), 4096);
-        assert_eq!(bucket.slot(3).tag(), 0x1234);
+    fn fingerprints_and_bitmaps_agree() {
+        let words = Default::default();
+        let bucket = Bucket(&words);
+        bucket.note(3, 0xab, true);
+        bucket.note(23, 0xab, false);
         assert_eq!(bucket.matches(0xab), 1 << 3 | 1 << 23);
         assert_eq!((bucket.bitmaps().guests(), bucket.bitmaps().residents()), (1 << 3, 1 << 23));
-        bucket.vacate(3);
+        bucket.forget(3);
         assert_eq!((bucket.bitmaps().used(), bucket.bitmaps().guests()), (1 << 23, 0));
         assert_eq!(bucket.bitmaps().free_slot(), Some(0));
     }
 
     #[test]
     fn overflow_is_tracked_by_fingerprint_and_then_counted() {
-        let region = PmemRegion::new(Arc::new(EmulatedPmem::new(4096).unwrap()));
-        let bucket = Bucket::new(&region, 0);
-        for entry in 0..10_u64 {
-            bucket.note_overflow(KeyHash(entry << 8), entry as usize % 4);
+        let words = Default::default();
+        let bucket = Bucket(&words);
+        for entry in 0..10 {
+            bucket.note_overflow(entry, usize::from(entry) % 4);
         }
         assert_eq!((bucket.bitmaps().overflow_used(), bucket.bitmaps().untracked()), (0xff, 2));
         assert_eq!(bucket.overflow_bucket(6), 2);
-        bucket.forget_overflow(KeyHash(6 << 8), 2);
+        bucket.forget_overflow(6, 2);
         assert_eq!(bucket.bitmaps().overflow_used(), 0xff & !(1 << 6));
-        for entry in [8_u64, 9, 0, 1, 2, 3, 4, 5, 7] {
+        for entry in [8, 9, 0, 1, 2, 3, 4, 5, 7] {
             assert!(bucket.bitmaps().has_overflow());
-            bucket.forget_overflow(KeyHash(entry << 8), entry as usize % 4);
+            bucket.forget_overflow(entry, usize::from(entry) % 4);
         }
         assert!(!bucket.bitmaps().has_overflow());
     }

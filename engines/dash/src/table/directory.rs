@@ -1,111 +1,185 @@
-//! [`Directory`]: finds the segment of a hash by its most significant bits.
+//! The directory: finds the segment of a hash by its most significant bits.
 //!
-//! The directory is an array of `2^depth` segment addresses. One root word has the array's address
-//! and depth. Readers load the root, then the entry.
+//! In the pool it is an array of `2^depth` entries, each with the address and the depth of a
+//! segment: a [`StoredDirectory`]. Lookups use a copy in ordinary memory, the [`Directory`]. An
+//! entry of the copy is 0 until its segment is repaired, which is how a first use is noticed.
 //!
-//! Doubling builds another array, makes it persistent, and replaces the root. The old array is
-//! freed once no reader can hold it (epoch-based reclamation). A reader of an outdated entry
-//! reaches a segment that no longer holds its hash. It detects that by the segment's [`Identity`],
-//! the prefix that its hashes share.
+//! Doubling makes another array and replaces the root. The copies of all depths are kept, so a
+//! reader needs no lock. By an outdated entry it reaches a segment that says so.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
-use crossbeam_epoch::Guard;
-use ferrokit_engine::{Error, ErrorKind, Result};
-use ferrokit_storage::PmemRegion;
+use super::hash::KeyHash;
+use super::segment::{HashRange, Segment};
+use crate::pool::layout::{BLOCK_BYTES, GRANULE_BYTES, Pointer};
+use crate::pool::{Pool, Step};
+use crate::wait::{schedule_point, spin_locked};
 
-use super::layout::header;
-use super::segment::{Identity, Segment};
-use crate::alloc::Allocator;
-use crate::hash::KeyHash;
+/// The segments of a table of this depth take all addresses.
+pub(crate) const DEPTH_MAX: u32 = 32;
 
-/// The greatest depth. No table needs more: its 64-byte records would first fill 47 bits of address
-/// space.
-pub(crate) const DEPTH_MAX: u32 = 36;
+/// In place of a depth: the table has no directory.
+const EMPTY: u32 = u32::MAX;
+/// In place of a depth: the directory has not been read since the opening.
+const UNREAD: u32 = u32::MAX - 1;
 
-/// The root word.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Root {
-    pub(crate) depth: u32,
+/// The directory in the pool.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredDirectory {
     pub(crate) at: u64,
+    pub(crate) depth: u32,
 }
 
-impl Root {
-    #[inline]
-    pub(crate) fn from_word(word: u64) -> Self {
-        Self { depth: (word >> 56) as u32 & 63, at: word & ((1 << 56) - 1) }
+impl StoredDirectory {
+    /// Reads and checks a root. `None` if its table is empty.
+    pub(crate) fn load(pool: &Pool, root_at: u64) -> Step<Option<Self>> {
+        let Some(root) = Pointer::from_word(pool.region().load(root_at)) else { return Ok(None) };
+        if root.log2 > DEPTH_MAX || !root.at.is_multiple_of(GRANULE_BYTES) {
+            return Err(pool.corrupt("a root names no directory", root_at).into());
+        }
+        let directory = Self { at: root.at, depth: root.log2 };
+        pool.check(directory.at, directory.bytes())?;
+        Ok(Some(directory))
     }
 
-    pub(crate) fn word(self) -> u64 {
-        u64::from(self.depth) << 56 | self.at
+    pub(crate) fn root_word(self) -> u64 {
+        Pointer { at: self.at, log2: self.depth }.word()
     }
 
-    pub(crate) fn entries(self) -> u64 {
-        1 << self.depth
+    pub(crate) fn bytes(self) -> u64 {
+        8 << self.depth
+    }
+
+    pub(crate) fn entry_at(self, index: u64) -> u64 {
+        self.at + index * 8
+    }
+
+    /// Reads and checks the entries of the segment that holds `hash`.
+    pub(crate) fn segment(self, pool: &Pool, table: u16, hash: KeyHash) -> Step<Segment<'_>> {
+        let entry_at = self.entry_at(hash.prefix(self.depth));
+        let damaged = || pool.corrupt("a directory entry names no segment", entry_at);
+        let word = pool.region().load(entry_at);
+        let entry =
+            Pointer::from_word(word).filter(|it| it.log2 <= self.depth).ok_or_else(damaged)?;
+        let range = HashRange::around(hash, entry.log2);
+        let mut entries = range.entries(self.depth).map(|it| pool.region().load(self.entry_at(it)));
+        if !entry.at.is_multiple_of(BLOCK_BYTES) || entries.any(|other| other != word) {
+            return Err(damaged().into());
+        }
+        pool.check(entry.at, BLOCK_BYTES)?;
+        Ok(Segment::new(pool, entry.at, table, range))
     }
 }
 
-/// The directory of a region.
+/// The directory entry of a segment.
+pub(crate) fn entry_word(segment: Segment<'_>) -> u64 {
+    Pointer { at: segment.at(), log2: segment.range().depth }.word()
+}
+
+/// What the directory says of a hash.
+#[derive(Clone, Copy)]
+pub(crate) enum Lookup<'a> {
+    /// The table has no entries.
+    Empty,
+    /// The segment has to be repaired first.
+    Unrepaired,
+    Found(Segment<'a>),
+}
+
+/// The copy of a directory.
 pub(crate) struct Directory {
-    region: PmemRegion,
-    /// Held while entries or the root change.
+    depth: AtomicU32,
+    copies: [OnceLock<Box<[AtomicU64]>>; DEPTH_MAX as usize + 1],
     changing: Mutex<()>,
 }
 
+/// The right to change a directory, in the pool and in its copy.
+pub(crate) struct DirectoryGuard<'a> {
+    directory: &'a Directory,
+    _changing: MutexGuard<'a, ()>,
+}
+
 impl Directory {
-    pub(crate) fn new(region: &PmemRegion) -> Self {
-        Self { region: region.clone(), changing: Mutex::new(()) }
+    pub(crate) fn empty() -> Self {
+        let copies = [const { OnceLock::new() }; DEPTH_MAX as usize + 1];
+        Self { depth: AtomicU32::new(EMPTY), copies, changing: Mutex::new(()) }
     }
 
-    pub(crate) fn root(&self) -> Root {
-        Root::from_word(self.region.load(header::ROOT))
+    pub(crate) fn unread() -> Self {
+        Self { depth: AtomicU32::new(UNREAD), ..Self::empty() }
     }
 
-    /// The segment that holds a hash, or held it until a moment ago. The caller is pinned.
-    #[inline]
-    pub(crate) fn segment(&self, hash: KeyHash, _pinned: &Guard) -> Segment<'_> {
-        let root = self.root();
-        let entry = self.region.load(root.at + hash.prefix(root.depth) * 8);
-        Segment::new(&self.region, entry)
+    pub(crate) fn is_empty(&self) -> bool {
+        self.depth.load(Ordering::Acquire) == EMPTY
     }
 
-    /// Doubles the directory until it is `depth` deep.
-    pub(crate) fn ensure_depth(&self, depth: u32, alloc: &Allocator, pinned: &Guard) -> Result<()> {
-        if depth > DEPTH_MAX {
-            return Err(Error::new(
-                ErrorKind::OutOfSpace,
-                "dash.split",
-                "the directory is at its greatest depth",
-            ));
-        }
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        loop {
-            let old = self.root();
-            if old.depth >= depth {
-                return Ok(());
-            }
-            let new = Root { depth: old.depth + 1, at: alloc.allocate(old.entries() * 16)? };
-            for index in 0..old.entries() {
-                let entry = self.region.load(old.at + index * 8);
-                self.region.store(new.at + index * 16, entry);
-                self.region.store(new.at + index * 16 + 8, entry);
-            }
-            self.region.persist(new.at, new.entries() * 8)?;
-            self.region.store_persist(header::ROOT, new.word())?;
-            alloc.retire(pinned, old.at, old.entries() * 8);
+    /// `None` if the table is empty, or not read yet.
+    pub(crate) fn depth(&self) -> Option<u32> {
+        Some(self.depth.load(Ordering::Acquire)).filter(|depth| *depth <= DEPTH_MAX)
+    }
+
+    /// The segment that holds a hash, or held it a moment ago.
+    #[inline(always)]
+    pub(crate) fn lookup<'a>(&self, pool: &'a Pool, table: u16, hash: KeyHash) -> Lookup<'a> {
+        schedule_point();
+        let depth = self.depth.load(Ordering::Acquire);
+        let Some(copy) = self.copies.get(depth as usize).and_then(OnceLock::get) else {
+            return if depth == EMPTY { Lookup::Empty } else { Lookup::Unrepaired };
+        };
+        schedule_point();
+        match Pointer::from_word(copy[hash.prefix(depth) as usize].load(Ordering::Acquire)) {
+            Some(entry) => Lookup::Found(Segment::new(
+                pool,
+                entry.at,
+                table,
+                HashRange::around(hash, entry.log2),
+            )),
+            None => Lookup::Unrepaired,
         }
     }
 
-    /// Makes all entries of `identity` refer to its segment, durably. The directory must be deep
-    /// enough.
-    pub(crate) fn point(&self, identity: Identity, segment: u64) -> Result<()> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let root = self.root();
-        let count = 1_u64 << (root.depth - identity.depth);
-        let first = root.at + identity.prefix * count * 8;
-        for index in 0..count {
-            self.region.store(first + index * 8, segment);
+    pub(crate) fn lock(&self) -> DirectoryGuard<'_> {
+        DirectoryGuard { directory: self, _changing: spin_locked(&self.changing) }
+    }
+}
+
+impl DirectoryGuard<'_> {
+    /// Switches to the copy of a depth, with these entries.
+    fn switch(&self, depth: u32, entry: impl Fn(usize) -> u64) {
+        let zeros = || (0..1_u64 << depth).map(|_| AtomicU64::new(0)).collect();
+        let copy = self.directory.copies[depth as usize].get_or_init(zeros);
+        copy.iter().enumerate().for_each(|(index, it)| it.store(entry(index), Ordering::Release));
+        schedule_point();
+        self.directory.depth.store(depth, Ordering::Release);
+    }
+
+    fn copy(&self) -> Option<(u32, &[AtomicU64])> {
+        let depth = self.directory.depth()?;
+        Some((depth, self.directory.copies[depth as usize].get()?))
+    }
+
+    /// Begins a copy of this depth, in which no segment is repaired.
+    pub(crate) fn begin(&self, depth: u32) {
+        self.switch(depth, |_| 0);
+    }
+
+    pub(crate) fn double(&self) {
+        if let Some((depth, copy)) = self.copy() {
+            self.switch(depth + 1, |index| copy[index / 2].load(Ordering::Acquire));
         }
-        self.region.persist(first, count * 8)
+    }
+
+    /// Lets lookups find a segment whose first lines are made.
+    pub(crate) fn publish(&self, segment: Segment<'_>) {
+        let Some((depth, copy)) = self.copy() else { return };
+        for index in segment.range().entries(depth) {
+            schedule_point();
+            copy[index as usize].store(entry_word(segment), Ordering::Release);
+        }
+    }
+
+    pub(crate) fn clear(&self) {
+        self.directory.depth.store(EMPTY, Ordering::Release);
     }
 }

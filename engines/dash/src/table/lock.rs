@@ -8,11 +8,12 @@
 //! without locking, and discards what it read if the version has changed. The guarded words are
 //! atomics, so a read that races with a writer is wrong but not undefined behaviour.
 //!
-//! Lock order: bucket locks by (segment address, bucket number), then locks of stash buckets, then
-//! the directory's mutex, then the allocator's. A thread that holds the lock of a stash bucket
-//! waits for no other bucket. Where the order cannot be kept, a thread only tries a lock.
+//! Lock order: a lane, the pause of splits, normal buckets by their address, stash buckets, the directory, the growth of
+//! the pool, the allocator. Where the order cannot be kept, a thread only tries a lock.
 
 use std::sync::atomic::{AtomicU64, Ordering, fence};
+
+use crate::wait::{Backoff, schedule_point};
 
 /// The operations that a version lock needs on its word. Tests implement it with loom's atomics.
 pub(crate) trait LockWord {
@@ -20,18 +21,19 @@ pub(crate) trait LockWord {
     fn compare_exchange(&self, current: u64, new: u64, success: Ordering) -> bool;
     fn store(&self, value: u64, order: Ordering);
     fn fence(order: Ordering);
-    /// Waits a little; `attempt` counts from 0.
-    fn pause(attempt: u32);
+    fn pause(backoff: &mut Backoff);
 }
 
 impl LockWord for AtomicU64 {
     #[inline]
     fn load(&self, order: Ordering) -> u64 {
+        schedule_point();
         self.load(order)
     }
 
     #[inline]
     fn compare_exchange(&self, current: u64, new: u64, success: Ordering) -> bool {
+        schedule_point();
         self.compare_exchange(current, new, success, Ordering::Relaxed).is_ok()
     }
 
@@ -46,18 +48,8 @@ impl LockWord for AtomicU64 {
     }
 
     #[inline]
-    fn pause(attempt: u32) {
-        pause(attempt);
-    }
-}
-
-/// Spins at first. Then it yields, because the holder may need this core.
-#[inline]
-pub(crate) fn pause(attempt: u32) {
-    if attempt < 64 {
-        std::hint::spin_loop();
-    } else {
-        std::thread::yield_now();
+    fn pause(backoff: &mut Backoff) {
+        backoff.pause();
     }
 }
 
@@ -81,18 +73,11 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
         Self(word)
     }
 
-    /// Waits until no writer holds the lock, and returns the version to validate against.
+    /// The version to validate against. `None` while a writer holds the lock.
     #[inline]
-    pub(crate) fn read_begin(self) -> LockStamp {
-        let mut attempt = 0;
-        loop {
-            let word = self.0.load(Ordering::Acquire);
-            if word & 1 == 0 {
-                return LockStamp(word);
-            }
-            W::pause(attempt);
-            attempt = attempt.saturating_add(1);
-        }
+    pub(crate) fn read_begin(self) -> Option<LockStamp> {
+        let word = self.0.load(Ordering::Acquire);
+        (word & 1 == 0).then_some(LockStamp(word))
     }
 
     /// Whether there was no writer since `version` was taken. If so, what was read in between is
@@ -103,11 +88,6 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
         // `try_lock`, a reader that saw a changed word also sees the lock.
         W::fence(Ordering::Acquire);
         self.0.load(Ordering::Relaxed) == version.0
-    }
-
-    /// For the holder: the version that it found, and that remains if it changes nothing.
-    pub(crate) fn version_held(self) -> LockStamp {
-        LockStamp(self.0.load(Ordering::Relaxed) & !1)
     }
 
     /// Locks if the lock is free.
@@ -125,13 +105,12 @@ impl<'a, W: LockWord> VersionLock<'a, W> {
     /// Locks, and waits while another thread holds the lock.
     #[inline]
     pub(crate) fn lock(self) -> Latch<'a, W> {
-        let mut attempt = 0;
+        let mut backoff = Backoff::default();
         loop {
             if let Some(latch) = self.try_lock() {
                 return latch;
             }
-            W::pause(attempt);
-            attempt = attempt.saturating_add(1);
+            W::pause(&mut backoff);
         }
     }
 }
@@ -145,10 +124,17 @@ pub(crate) struct Latch<'a, W: LockWord = AtomicU64> {
 }
 
 impl<W: LockWord> Latch<'_, W> {
+    /// For a bucket that will not be changed, so that readers need not start again.
+    #[inline]
+    pub(crate) fn unchanged(mut self) -> Self {
+        self.changed = false;
+        self
+    }
+
     /// Releases a bucket that was not changed, so that readers need not start again.
     #[inline]
-    pub(crate) fn release_unchanged(mut self) {
-        self.changed = false;
+    pub(crate) fn release_unchanged(self) {
+        drop(self.unchanged());
     }
 }
 
@@ -179,7 +165,7 @@ mod tests {
         fn fence(order: Ordering) {
             loom::sync::atomic::fence(order);
         }
-        fn pause(_: u32) {
+        fn pause(_: &mut Backoff) {
             loom::thread::yield_now();
         }
     }
@@ -202,7 +188,7 @@ mod tests {
         /// One optimistic read. `None` if it did not validate.
         fn try_read(&self) -> Option<(u64, u64)> {
             let lock = VersionLock::new(&self.lock);
-            let version = lock.read_begin();
+            let version = lock.read_begin()?;
             let pair = (self.a.load(Ordering::Relaxed), self.b.load(Ordering::Relaxed));
             lock.validate(version).then_some(pair)
         }
@@ -242,7 +228,7 @@ mod tests {
     fn an_unchanged_release_keeps_readers_valid() {
         let word = AtomicU64::new(0);
         let lock = VersionLock::new(&word);
-        let version = lock.read_begin();
+        let version = lock.read_begin().unwrap();
         let latch = lock.lock();
         assert!(lock.try_lock().is_none());
         assert!(!lock.validate(version));

@@ -1,252 +1,183 @@
-//! [`Table`]: the hash table in a region. Dash extendible hashing (Lu, Hao, Wang, Lo, "Dash:
+//! [`Table`]: the hash table of one keyspace. Dash extendible hashing (Lu, Hao, Wang, Lo, "Dash:
 //! Scalable Hashing on Persistent Memory", VLDB 2020).
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`layout`] | offsets and sizes |
-//! | [`lock`] | version locks and the lock order |
-//! | [`bucket`], [`segment`], [`directory`] | the structure |
-//! | [`modify`], [`batch`], [`split`] | changes: one key, several keys, a full segment |
-//! | [`edit`] | changes of a record in place |
-//! | [`purge`] | removal of dead records |
-//! | [`recovery`] | creates a table, or recovers one from a region |
+//! | [`directory`], [`segment`], [`bucket`], [`slot`], [`record`] | the structure, from the top down |
+//! | [`hash`], [`placement`] | where an entry is, and where a new one goes |
+//! | [`lock`], [`loans`] | what keeps readers and writers apart |
 //!
-//! Readers are optimistic and lock nothing. Writers latch buckets, and hold a latch until what they
-//! published under it is persistent. So a reader never returns data that a crash could undo.
+//! Nothing here changes the pool; [`write`](crate::write) does.
 
-pub(crate) mod batch;
 pub(crate) mod bucket;
 pub(crate) mod directory;
-pub(crate) mod edit;
-pub(crate) mod layout;
+pub(crate) mod hash;
+pub(crate) mod loans;
 pub(crate) mod lock;
-pub(crate) mod modify;
-pub(crate) mod purge;
-pub(crate) mod recovery;
+pub(crate) mod placement;
+#[expect(unsafe_code, reason = "lends values in place")]
+mod raw;
+pub(crate) mod record;
 pub(crate) mod segment;
-mod split;
-#[cfg(test)]
-mod tests;
+#[expect(unsafe_code, reason = "vector instructions")]
+mod simd;
+pub(crate) mod slot;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
-use crossbeam_epoch::Guard;
-use ferrokit_engine::{Result, UnixMillis};
-use ferrokit_storage::PmemRegion;
+use ferrokit_engine::KeyspaceId;
 
-use crate::alloc::Allocator;
-use crate::hash::KeyHash;
-use crate::loans::Loans;
-use crate::record::{self, Probe, RecordHeader, RecordView};
-use bucket::SlotWord;
-use directory::Directory;
-use lock::{LockStamp, VersionLock};
-use segment::{Identity, Segment};
+use crate::pool::Pool;
+use crate::pool::layout::{LANES, root_at};
+use directory::{Directory, Lookup};
+use hash::KeyHash;
+use record::Record;
 
-/// A hash table in a region.
-pub(crate) struct Table {
-    region: PmemRegion,
-    seed: u64,
-    directory: Directory,
-    alloc: Allocator,
-    loans: Loans,
-    segments: AtomicU64,
-    retries: AtomicU64,
-}
-
-/// What the table asks its user about records that may have expired or belong to a cleared
-/// keyspace.
-pub(crate) trait Liveness {
-    /// Whether no reader can see the record any more.
-    fn is_dead(&self, header: &RecordHeader) -> bool;
-
-    /// Called after a dead record was removed.
-    fn dropped(&self, header: &RecordHeader);
-}
-
-/// By how much a write has changed the number of entries, and the bytes of their keys and values.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Growth {
+/// A number of entries and the bytes of their keys and values, or a change of both.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Tally {
     pub(crate) entries: i64,
     pub(crate) bytes: i64,
 }
 
-impl Growth {
-    /// From the record `old` to one whose key and value have `new` bytes.
-    pub(crate) fn of(old: Option<&RecordHeader>, new: Option<usize>) -> Self {
-        Self {
-            entries: i64::from(new.is_some()) - i64::from(old.is_some()),
-            bytes: new.unwrap_or(0) as i64 - old.map_or(0, RecordHeader::payload_bytes) as i64,
-        }
-    }
-}
-
-/// The result of a consistent read, and the version that tells whether it is still current.
-pub(crate) struct Found<'g> {
-    pub(crate) view: Option<RecordView<'g>>,
-    lock: VersionLock<'g>,
-    version: LockStamp,
-}
-
-impl Found<'_> {
-    /// Whether the key's bucket has not changed since the read.
+impl Tally {
     #[inline]
-    pub(crate) fn is_current(&self) -> bool {
-        self.lock.validate(self.version)
+    pub(crate) fn of(record: Option<Record>) -> Self {
+        record.map_or(Self::default(), |it| Self { entries: 1, bytes: it.payload_bytes() as i64 })
+    }
+
+    #[inline]
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self { entries: self.entries + other.entries, bytes: self.bytes + other.bytes }
+    }
+
+    #[inline]
+    pub(crate) fn minus(self, other: Self) -> Self {
+        Self { entries: self.entries - other.entries, bytes: self.bytes - other.bytes }
     }
 }
 
-/// A record that is persistent but not published. Dropping it frees the space.
-pub(crate) struct Prepared<'t> {
-    alloc: &'t Allocator,
-    at: u64,
-    bytes: u64,
-    payload_bytes: usize,
+#[derive(Default)]
+#[repr(align(64))]
+struct LaneTally {
+    entries: AtomicI64,
+    bytes: AtomicI64,
 }
 
-impl Prepared<'_> {
-    /// Retires a record that was published and then removed again. Readers may have seen it.
-    pub(crate) fn retire(self, pinned: &Guard) {
-        self.alloc.retire(pinned, self.at, self.bytes);
-        std::mem::forget(self);
+/// A [`Tally`] with a part for each lane, which only the holder of that lane changes.
+#[derive(Default)]
+pub(crate) struct Tallies {
+    lanes: [LaneTally; LANES],
+    /// One bit for each lane that has added something.
+    used_lanes: AtomicU32,
+}
+
+impl Tallies {
+    #[inline]
+    pub(crate) fn add(&self, lane: usize, change: Tally) {
+        if self.used_lanes.load(Ordering::Relaxed) & 1 << lane == 0 {
+            self.used_lanes.fetch_or(1 << lane, Ordering::Relaxed);
+        }
+        let LaneTally { entries, bytes } = &self.lanes[lane];
+        entries.store(entries.load(Ordering::Relaxed) + change.entries, Ordering::Release);
+        bytes.store(bytes.load(Ordering::Relaxed) + change.bytes, Ordering::Release);
     }
 
-    /// The slot that publishes the record.
-    fn publish(self, hash: KeyHash) -> SlotWord {
-        let word = SlotWord::new(hash, self.at);
-        std::mem::forget(self);
-        word
+    /// It is exact while there are no writers.
+    pub(crate) fn sum(&self) -> Tally {
+        let lanes = bucket::bits(self.used_lanes.load(Ordering::Acquire)).map(|lane| {
+            let LaneTally { entries, bytes } = &self.lanes[lane];
+            Tally { entries: entries.load(Ordering::Acquire), bytes: bytes.load(Ordering::Acquire) }
+        });
+        lanes.fold(Tally::default(), Tally::plus)
     }
 }
 
-impl Drop for Prepared<'_> {
-    fn drop(&mut self) {
-        self.alloc.free(self.at, self.bytes);
-    }
+/// What is in ordinary memory of a table. A swap gives it another keyspace; a clear empties it.
+pub(crate) struct Table {
+    pub(crate) number: u16,
+    keyspace: AtomicU32,
+    pub(crate) directory: Directory,
+    pub(crate) tallies: Tallies,
+    /// The segments that lookups can find.
+    pub(crate) segments: AtomicU64,
+    /// Whether the tallies cover all entries. Otherwise they cover those that are audited.
+    is_counted: AtomicBool,
+    /// Whether the recovery has yet to read the hashes from `unaudited_from` on.
+    needs_audit: AtomicBool,
+    unaudited_from: AtomicU64,
 }
 
 impl Table {
-    /// The hash of a key in this table.
-    #[inline]
-    pub(crate) fn hash(&self, physical: crate::keyspaces::PhysicalKeyspace, key: &[u8]) -> KeyHash {
-        KeyHash::new(self.seed, physical, key)
-    }
-
-    /// Reads a key.
-    #[inline]
-    pub(crate) fn read<'g>(&'g self, probe: &Probe<'_>, pinned: &'g Guard) -> Found<'g> {
-        let mut attempt = 0;
-        loop {
-            let segment = self.directory.segment(probe.hash, pinned);
-            let home = segment.bucket(probe.hash.home());
-            let lock = home.lock();
-            let version = lock.read_begin();
-            if Identity::from_word(home.identity()).holds(probe.hash) {
-                let view = segment.find(probe, pinned).map(|(_, view)| view.on_loan(&self.loans));
-                if lock.validate(version) {
-                    return Found { view, lock, version };
-                }
-            }
-            // The bucket was written or its segment split during the read.
-            self.retries.fetch_add(1, Ordering::Relaxed);
-            lock::pause(attempt);
-            attempt = attempt.saturating_add(1);
+    /// A table without entries, for the keyspace of its number.
+    pub(crate) fn empty(number: u16) -> Self {
+        Self {
+            number,
+            keyspace: AtomicU32::new(number.into()),
+            directory: Directory::empty(),
+            tallies: Tallies::default(),
+            segments: AtomicU64::new(0),
+            is_counted: AtomicBool::new(true),
+            needs_audit: AtomicBool::new(false),
+            unaudited_from: AtomicU64::new(0),
         }
     }
 
-    /// Prefetches the bucket of a hash.
-    #[inline]
-    pub(crate) fn prefetch_bucket(&self, hash: KeyHash, pinned: &Guard) {
-        self.directory.segment(hash, pinned).bucket(hash.home()).prefetch();
+    /// A table that the pool had when it was opened. A close may have saved its tally.
+    pub(crate) fn unread(number: u16, saved: Option<Tally>) -> Self {
+        let table = Self {
+            directory: Directory::unread(),
+            is_counted: AtomicBool::new(saved.is_some()),
+            needs_audit: AtomicBool::new(true),
+            ..Self::empty(number)
+        };
+        table.tallies.add(0, saved.unwrap_or_default());
+        table
     }
 
-    /// Prefetches the record that the bucket's fingerprints suggest for a hash.
-    #[inline]
-    pub(crate) fn prefetch_record(&self, hash: KeyHash, pinned: &Guard) {
-        self.directory.segment(hash, pinned).prefetch_record(hash);
+    #[inline(always)]
+    pub(crate) fn lookup<'a>(&self, pool: &'a Pool, hash: KeyHash) -> Lookup<'a> {
+        self.directory.lookup(pool, self.number, hash)
     }
 
-    /// Reads the entries of the home bucket `home` in the segment that holds `hash`. Returns the
-    /// segment's identity at the same moment.
-    pub(crate) fn read_home<'g>(
-        &'g self,
-        hash: KeyHash,
-        home: usize,
-        pinned: &'g Guard,
-        entries: &mut Vec<RecordView<'g>>,
-    ) -> Identity {
-        let mut located = Vec::new();
-        loop {
-            let segment = self.directory.segment(hash, pinned);
-            let bucket = segment.bucket(home);
-            let lock = bucket.lock();
-            let version = lock.read_begin();
-            let identity = Identity::from_word(bucket.identity());
-            segment.entries_of(home, pinned, &mut located);
-            entries.clear();
-            entries.extend(located.drain(..).map(|(_, view)| view.on_loan(&self.loans)));
-            if lock.validate(version) && identity.holds(hash) {
-                return identity;
+    pub(crate) fn keyspace(&self) -> KeyspaceId {
+        KeyspaceId(self.keyspace.load(Ordering::Relaxed))
+    }
+
+    /// No writer runs meanwhile.
+    pub(crate) fn set_keyspace(&self, keyspace: KeyspaceId) {
+        self.keyspace.store(keyspace.0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn root_at(&self) -> u64 {
+        root_at(self.keyspace().0)
+    }
+
+    #[inline]
+    pub(crate) fn is_counted(&self) -> bool {
+        self.is_counted.load(Ordering::Acquire)
+    }
+
+    /// Whether the tallies cover a hash whose home bucket is latched.
+    #[inline]
+    pub(crate) fn counts(&self, hash: KeyHash) -> bool {
+        self.is_counted() || hash.0 < self.unaudited_from.load(Ordering::Relaxed)
+    }
+
+    /// The first hash that the recovery has not read.
+    pub(crate) fn first_unaudited(&self) -> Option<KeyHash> {
+        let first = KeyHash(self.unaudited_from.load(Ordering::Relaxed));
+        self.needs_audit.load(Ordering::Acquire).then_some(first)
+    }
+
+    /// Notes that all hashes before `next` are audited; `None` for all.
+    pub(crate) fn note_audited(&self, next: Option<KeyHash>) {
+        match next {
+            Some(next) => self.unaudited_from.store(next.0, Ordering::Relaxed),
+            None => {
+                self.is_counted.store(true, Ordering::Release);
+                self.needs_audit.store(false, Ordering::Release);
             }
-            // A writer may wait for these loans.
-            entries.clear();
         }
-    }
-
-    /// Writes a record that no reader can reach yet.
-    pub(crate) fn prepare(
-        &self,
-        probe: &Probe<'_>,
-        value: &[u8],
-        expire_at: Option<UnixMillis>,
-    ) -> Result<Prepared<'_>> {
-        self.prepare_record(&RecordHeader::new(probe, value.len(), expire_at), probe.key, value)
-    }
-
-    fn prepare_record(
-        &self,
-        header: &RecordHeader,
-        key: &[u8],
-        value: &[u8],
-    ) -> Result<Prepared<'_>> {
-        let (bytes, payload_bytes) = (header.record_bytes(), header.payload_bytes());
-        let at = self.alloc.allocate(bytes)?;
-        let prepared = Prepared { alloc: &self.alloc, at, bytes, payload_bytes };
-        record::write(&self.region, at, header, key, value)?;
-        Ok(prepared)
-    }
-
-    pub(crate) fn segments(&self) -> u64 {
-        self.segments.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn directory_depth(&self) -> u32 {
-        self.directory.root().depth
-    }
-
-    pub(crate) fn read_retries(&self) -> u64 {
-        self.retries.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn taken_bytes(&self) -> u64 {
-        self.alloc.taken_bytes()
-    }
-
-    /// Retired records and directories that are not free yet.
-    pub(crate) fn retired(&self) -> usize {
-        self.alloc.retired()
-    }
-
-    /// See [`Allocator::reclaim_retired`].
-    pub(crate) fn reclaim_retired(&self, target: usize, own: bool) {
-        self.alloc.reclaim_retired(target, own);
-    }
-
-    fn segment_at(&self, at: u64) -> Segment<'_> {
-        Segment::new(&self.region, at)
-    }
-
-    fn retire(&self, pinned: &Guard, view: &RecordView<'_>) {
-        self.alloc.retire(pinned, view.at(), view.header.record_bytes());
     }
 }

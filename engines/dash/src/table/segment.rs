@@ -1,65 +1,63 @@
-//! [`Segment`]: the part of the table that holds the hashes with one prefix, and is split when it
-//! is full. It has 64 normal buckets, and 4 stash buckets for their overflow.
+//! [`Segment`]: the part of a table that holds the hashes with one prefix, and is split when it is
+//! full. It has 60 normal buckets, and 4 stash buckets for their overflow.
 //!
-//! A key's hash selects its *home bucket*. An entry with home bucket *b* is in *b* as a *resident*,
-//! in *b + 1* as a *guest*, or in the stash. Every change of the entry happens while *b* is
-//! latched, so a reader validates the version lock of *b* only. Changing which slots of a bucket
-//! are in use also needs that bucket's latch.
+//! A key's hash selects its *home bucket*, any normal one but the last. An entry with home *b* is
+//! in *b* as a *resident*, in *b + 1* as a *guest*, or in the stash. Every change of the entry
+//! happens while *b* is latched, so a reader validates the version lock of *b* only. Changing which
+//! slots of a bucket are in use also needs that bucket's latch.
 
-use crossbeam_epoch::Guard;
-use ferrokit_engine::Result;
-use ferrokit_storage::PmemRegion;
+use std::ops::Range;
+use std::sync::atomic::AtomicU64;
 
-use super::bucket::{Bucket, SlotWord, bits};
-use super::layout::{BUCKET_BYTES, BUCKETS, NORMAL_BUCKETS, SEGMENT_HEADER_BYTES, SLOTS};
-use crate::hash::KeyHash;
-use crate::record::{Probe, RecordHeader, RecordView};
+use ferrokit_storage::pmem::prefetch;
+
+use super::bucket::{BUCKET_WORDS, Bucket, FIRST_SLOT, SLOTS, bits};
+use super::hash::{Key, KeyHash};
+use super::lock::Latch;
+use super::record::Record;
+use super::slot::{Slot, Tag};
+use crate::pool::layout::BLOCK_BYTES;
+use crate::pool::{Pool, Step};
+
+pub(crate) const BUCKETS: usize = BLOCK_BYTES as usize / 8 / BUCKET_WORDS;
+pub(crate) const NORMAL_BUCKETS: usize = BUCKETS - 4;
+pub(crate) const HOMES: usize = NORMAL_BUCKETS - 1;
+pub(crate) const SEGMENT_SLOTS: usize = BUCKETS * SLOTS;
+const STASH: Range<usize> = NORMAL_BUCKETS..BUCKETS;
+
+/// The identity in the buckets of a segment that was split.
+const RETIRED: u64 = 0;
 
 /// The hashes that a segment holds: those whose first `depth` bits are `prefix`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct HashRange {
     pub(crate) depth: u32,
     pub(crate) prefix: u64,
 }
 
-impl Identity {
-    pub(crate) fn from_word(word: u64) -> Self {
-        Self { depth: (word >> 56) as u32, prefix: word & ((1 << 56) - 1) }
-    }
-
-    pub(crate) fn word(self) -> u64 {
-        u64::from(self.depth) << 56 | self.prefix
-    }
-
+impl HashRange {
     #[inline]
+    pub(crate) fn around(hash: KeyHash, depth: u32) -> Self {
+        Self { depth, prefix: hash.prefix(depth) }
+    }
+
     pub(crate) fn holds(self, hash: KeyHash) -> bool {
-        hash.prefix(self.depth & 63) == self.prefix
+        hash.prefix(self.depth) == self.prefix
     }
 
     /// The lower and the upper half.
-    pub(crate) fn halves(self) -> (Self, Self) {
-        let depth = self.depth + 1;
-        let prefix = self.prefix << 1;
-        (Self { depth, prefix }, Self { depth, prefix: prefix | 1 })
+    pub(crate) fn halves(self) -> [Self; 2] {
+        [0, 1].map(|half| Self { depth: self.depth + 1, prefix: self.prefix << 1 | half })
     }
 
-    /// The smallest hash that the segment holds.
-    pub(crate) fn first_hash(self) -> KeyHash {
-        KeyHash(self.prefix.checked_shl(64 - self.depth).unwrap_or(0))
-    }
-
-    /// The number of hashes for each home bucket.
-    pub(crate) fn hashes_per_home(self) -> u64 {
-        1 << 58_u32.saturating_sub(self.depth)
-    }
-
-    /// The first hash after this segment. `None` for the last segment.
+    /// The first hash behind it. `None` for the last range.
     pub(crate) fn next_hash(self) -> Option<KeyHash> {
-        if self.depth == 0 {
-            return None;
-        }
-        let next = u128::from(self.prefix + 1) << (64 - self.depth);
-        u64::try_from(next).ok().map(KeyHash)
+        u64::try_from(u128::from(self.prefix + 1) << (64 - self.depth)).ok().map(KeyHash)
+    }
+
+    /// Its entries in a directory of this depth.
+    pub(crate) fn entries(self, depth: u32) -> Range<u64> {
+        self.prefix << (depth - self.depth)..(self.prefix + 1) << (depth - self.depth)
     }
 }
 
@@ -71,295 +69,323 @@ pub(crate) struct Location {
 }
 
 impl Location {
+    #[inline]
     pub(crate) fn is_stashed(self) -> bool {
         self.bucket >= NORMAL_BUCKETS
     }
+
+    /// Whether an entry with this home is a guest here.
+    #[inline]
+    pub(crate) fn is_guest(self, home: usize) -> bool {
+        !self.is_stashed() && self.bucket != home
+    }
 }
 
-/// A segment in a region.
+/// An entry of a segment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Found {
+    pub(crate) location: Location,
+    pub(crate) record: Record,
+}
+
+/// A segment, as a directory has named it. It may have been split since, and its block may be
+/// another segment by now: the identity in each bucket tells.
 #[derive(Clone, Copy)]
 pub(crate) struct Segment<'a> {
-    region: &'a PmemRegion,
+    buckets: &'a [[AtomicU64; BUCKET_WORDS]; BUCKETS],
     at: u64,
+    range: HashRange,
+    /// The number of its table.
+    table: u16,
 }
 
 impl<'a> Segment<'a> {
-    #[inline]
-    pub(crate) fn new(region: &'a PmemRegion, at: u64) -> Self {
-        Self { region, at }
+    /// The segment in a block that was [checked](Pool::check).
+    #[inline(always)]
+    pub(crate) fn new(pool: &'a Pool, at: u64, table: u16, range: HashRange) -> Self {
+        let (buckets, _) = pool.region().words(at, BUCKETS * BUCKET_WORDS).as_chunks();
+        let buckets = buckets.first_chunk().expect("these are the words of all buckets");
+        Self { buckets, at, range, table }
     }
 
     #[inline]
-    pub(crate) fn at(&self) -> u64 {
+    pub(crate) fn at(self) -> u64 {
         self.at
     }
 
     #[inline]
-    pub(crate) fn bucket(&self, index: usize) -> Bucket<'a> {
-        Bucket::new(self.region, self.at + SEGMENT_HEADER_BYTES + index as u64 * BUCKET_BYTES)
+    pub(crate) fn range(self) -> HashRange {
+        self.range
     }
 
-    pub(crate) fn buckets(&self) -> impl Iterator<Item = Bucket<'a>> + use<'a> {
-        let segment = *self;
-        (0..BUCKETS).map(move |index| segment.bucket(index))
+    #[inline]
+    pub(crate) fn bucket(self, index: usize) -> Bucket<'a> {
+        Bucket(&self.buckets[index])
     }
 
-    /// The persistent identity. The buckets have copies for readers.
-    pub(crate) fn identity(&self) -> Identity {
-        Identity::from_word(self.region.load(self.at))
+    #[inline]
+    pub(crate) fn bucket_at(self, index: usize) -> u64 {
+        self.at + (index * BUCKET_WORDS * 8) as u64
     }
 
-    /// Stores the identity and starts its write-back. The copies in the buckets do not change.
-    pub(crate) fn store_identity(&self, identity: Identity) {
-        self.region.store(self.at, identity.word());
-        self.region.flush(self.at, 8);
+    #[inline]
+    pub(crate) fn slot_at(self, location: Location) -> u64 {
+        self.bucket_at(location.bucket) + (FIRST_SLOT + location.slot) as u64 * 8
+    }
+
+    #[inline]
+    pub(crate) fn tag(self, hash: KeyHash) -> Tag {
+        Tag::new(hash, self.range.depth)
+    }
+
+    #[inline]
+    fn identity(self) -> u64 {
+        1 << 63
+            | u64::from(self.table) << 48
+            | u64::from(self.range.depth) << 40
+            | self.range.prefix
+    }
+
+    /// Whether the block still is this segment, by a bucket that is latched or will be validated.
+    #[inline]
+    pub(crate) fn is_current(self, bucket: usize) -> bool {
+        self.bucket(bucket).identity() == self.identity()
+    }
+
+    /// Latches a bucket. `None` if the segment was split.
+    #[inline]
+    pub(crate) fn latch(self, bucket: usize) -> Option<Latch<'a>> {
+        let latch = self.bucket(bucket).lock().lock();
+        if self.is_current(bucket) {
+            return Some(latch);
+        }
+        latch.release_unchanged();
+        None
+    }
+
+    /// Latches all normal buckets, which also keeps writers out of the stash. `None` if the segment
+    /// was split.
+    pub(crate) fn latch_all(self) -> Option<Vec<Latch<'a>>> {
+        (0..NORMAL_BUCKETS).map(|bucket| self.latch(bucket)).collect()
+    }
+
+    /// Tells threads that come by an older directory entry that the segment was split.
+    pub(crate) fn retire(self) {
+        (0..BUCKETS).for_each(|bucket| self.bucket(bucket).set_identity(RETIRED));
+    }
+
+    /// Prefetches what a lookup reads of the segment, so that its cache misses overlap.
+    #[inline]
+    pub(crate) fn prefetch(self, home: usize) {
+        self.prefetch_first_lines(home);
+        self.bucket(home).prefetch_slots();
+    }
+
+    #[inline]
+    pub(crate) fn prefetch_first_lines(self, home: usize) {
+        self.bucket(home).prefetch_first_line();
+        self.bucket(home + 1).prefetch_first_line();
+    }
+
+    /// The first slot in a normal bucket whose fingerprint is that of `hash`, for prefetching.
+    #[inline]
+    pub(crate) fn first_candidate(self, hash: KeyHash) -> Option<(Bucket<'a>, usize)> {
+        let home = self.bucket(hash.home());
+        let next = self.bucket(hash.home() + 1);
+        let residents = home.matches(hash.fingerprint()) & home.bitmaps().residents();
+        let guests = next.matches(hash.fingerprint()) & next.bitmaps().guests();
+        let (bucket, slots) = if residents != 0 { (home, residents) } else { (next, guests) };
+        bits(slots).next().map(|slot| (bucket, slot))
+    }
+
+    /// Whether the first lines alone tell that a key is absent, as they mostly do if it is.
+    #[inline(always)]
+    pub(crate) fn rules_out(self, hash: KeyHash) -> bool {
+        let home = self.bucket(hash.home());
+        let next = self.bucket(hash.home() + 1);
+        let bitmaps = home.bitmaps();
+        let at_home = home.matches(hash.fingerprint())
+            & (bitmaps.residents() | bitmaps.overflow_used() << SLOTS);
+        let guests = next.matches(hash.fingerprint()) & next.bitmaps().guests();
+        at_home | guests | bitmaps.untracked() == 0
     }
 
     /// Finds the entry of a key.
-    #[inline]
-    pub(crate) fn find<'g>(
-        &self,
-        probe: &Probe<'_>,
-        pinned: &'g Guard,
-    ) -> Option<(Location, RecordView<'g>)>
-    where
-        'a: 'g,
-    {
-        let fingerprint = probe.hash.fingerprint();
-        let home = self.bucket(probe.hash.home());
-        let matches = home.matches(fingerprint);
+    #[inline(always)]
+    pub(crate) fn find(self, pool: &Pool, key: Key<'_>) -> Step<Option<Found>> {
+        let tag = self.tag(key.hash);
+        let home = self.bucket(tag.home());
+        let matches = home.matches(tag.fingerprint());
         let bitmaps = home.bitmaps();
-        let at_home = self.find_in(probe.hash.home(), matches & bitmaps.residents(), probe, pinned);
-        if at_home.is_some() {
-            return at_home;
+        let found = self.find_in(pool, tag.home(), matches & bitmaps.residents(), tag, key)?;
+        if found.is_some() {
+            return Ok(found);
         }
-        let next = next_of(probe.hash.home());
-        let bucket = self.bucket(next);
-        let guests = bucket.matches(fingerprint) & bucket.bitmaps().guests();
-        let at_next = self.find_in(next, guests, probe, pinned);
-        if at_next.is_some() || !bitmaps.has_overflow() {
-            return at_next;
+        let next = self.bucket(tag.home() + 1);
+        let guests = next.matches(tag.fingerprint()) & next.bitmaps().guests();
+        let found = self.find_in(pool, tag.home() + 1, guests, tag, key)?;
+        let overflows = matches >> SLOTS & bitmaps.overflow_used();
+        if found.is_some() || overflows | bitmaps.untracked() == 0 {
+            return Ok(found);
         }
-        let mut stashes = bits(matches >> SLOTS & bitmaps.overflow_used())
-            .fold(0_u32, |stashes, index| stashes | 1 << (home.overflow_bucket(index) & 31));
-        if bitmaps.untracked() > 0 {
-            stashes = u32::MAX;
-        }
-        (NORMAL_BUCKETS..BUCKETS)
-            .filter(|stash| stashes & 1 << (stash - NORMAL_BUCKETS) != 0)
-            .find_map(|stash| {
-                let bucket = self.bucket(stash);
-                let matches = bucket.matches(fingerprint) & bucket.bitmaps().used();
-                self.find_in(stash, matches, probe, pinned)
-            })
+        self.find_in_stash(pool, overflows, key)
     }
 
-    #[inline]
-    fn find_in<'g>(
-        &self,
+    #[inline(never)]
+    fn find_in_stash(self, pool: &Pool, overflows: u32, key: Key<'_>) -> Step<Option<Found>> {
+        let tag = self.tag(key.hash);
+        let home = self.bucket(tag.home());
+        let may_have_it = |index: &usize| {
+            home.bitmaps().untracked() > 0
+                || bits(overflows).any(|it| home.overflow_bucket(it) == index - NORMAL_BUCKETS)
+        };
+        for index in STASH.filter(may_have_it) {
+            let bucket = self.bucket(index);
+            let candidates = bucket.matches(tag.fingerprint()) & bucket.bitmaps().used();
+            if let found @ Some(_) = self.find_in(pool, index, candidates, tag, key)? {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline(always)]
+    fn find_in(
+        self,
+        pool: &Pool,
         bucket: usize,
         candidates: u32,
-        probe: &Probe<'_>,
-        pinned: &'g Guard,
-    ) -> Option<(Location, RecordView<'g>)>
-    where
-        'a: 'g,
-    {
-        bits(candidates).find_map(|slot| {
-            let word = self.bucket(bucket).slot(slot);
-            if word.is_empty() || word.tag() != probe.hash.tag() {
-                return None;
+        tag: Tag,
+        key: Key<'_>,
+    ) -> Step<Option<Found>> {
+        for index in bits(candidates) {
+            let slot = self.bucket(bucket).slot(index);
+            if slot.tag() != tag || slot.is_empty() {
+                continue;
             }
-            let view = RecordView::new(self.region, word.record(), pinned);
-            view.is_of(probe).then_some((Location { bucket, slot }, view))
-        })
+            prefetch_record(pool, slot);
+            let record = Record::load(pool, slot.record())?;
+            if record.has_key(pool, key.bytes) {
+                return Ok(Some(Found { location: Location { bucket, slot: index }, record }));
+            }
+        }
+        Ok(None)
     }
 
-    /// Prefetches the record that the fingerprints suggest.
-    pub(crate) fn prefetch_record(&self, hash: KeyHash) {
-        let bucket = self.bucket(hash.home());
-        let candidates = bucket.matches(hash.fingerprint()) & bucket.bitmaps().residents();
-        for slot in bits(candidates).take(1) {
-            let word = bucket.slot(slot);
-            if !word.is_empty() && word.tag() == hash.tag() {
-                self.region.prefetch(word.record());
-            }
+    /// The slots of the entries with this home.
+    pub(crate) fn slots_of_home(self, home: usize) -> impl Iterator<Item = Slot> + use<'a> {
+        let bitmaps = self.bucket(home).bitmaps();
+        let normal =
+            [(home, bitmaps.residents()), (home + 1, self.bucket(home + 1).bitmaps().guests())];
+        let stash = STASH.filter(move |_| bitmaps.has_overflow());
+        let stash = stash.map(move |index| (index, self.bucket(index).bitmaps().used()));
+        normal
+            .into_iter()
+            .chain(stash)
+            .flat_map(move |(index, used)| bits(used).map(move |it| self.bucket(index).slot(it)))
+            .filter(move |slot| !slot.is_empty() && slot.tag().home() == home)
+    }
+
+    /// All slots that are not empty, by bucket. It does not rely on the first lines.
+    pub(crate) fn slots(self) -> impl Iterator<Item = (Location, Slot)> + use<'a> {
+        let locations =
+            (0..BUCKETS).flat_map(|bucket| (0..SLOTS).map(move |slot| Location { bucket, slot }));
+        let slots = locations.map(move |it| (it, self.bucket(it.bucket).slot(it.slot)));
+        slots.filter(|(_, slot)| !slot.is_empty())
+    }
+
+    /// Records in the first lines that an entry has this location.
+    #[inline]
+    pub(crate) fn note(self, location: Location, tag: Tag) {
+        let is_guest = location.is_guest(tag.home());
+        self.bucket(location.bucket).note(location.slot, tag.fingerprint(), is_guest);
+        if location.is_stashed() {
+            let stash = location.bucket - NORMAL_BUCKETS;
+            self.bucket(tag.home()).note_overflow(tag.fingerprint(), stash);
         }
     }
 
-    /// Inserts an entry. It tries the emptier of its two buckets (balanced insert), then displaces
-    /// another entry to that entry's other bucket, then uses the stash. `None` if the segment is
-    /// full.
-    ///
-    /// The caller has latched the home bucket and the next one, has made the record persistent, and
-    /// fences afterwards. Without `displace`, no other entry is moved.
-    pub(crate) fn insert(
-        &self,
-        hash: KeyHash,
-        word: SlotWord,
-        displace: bool,
-    ) -> Result<Option<Location>> {
-        if let Some(location) = self.insert_balanced(hash, word) {
-            return Ok(Some(location));
-        }
-        if displace {
-            let home = hash.home();
-            let next = next_of(home);
-            // Residents of the next bucket can move one further, and guests in the home bucket can
-            // move home.
-            for (from, to, wanted) in [(next, next_of(next), false), (home, before(home), true)] {
-                if let Some(slot) = self.displace(from, to, wanted)? {
-                    self.bucket(from).fill(slot, hash, word, from == next);
-                    return Ok(Some(Location { bucket: from, slot }));
-                }
-            }
-        }
-        Ok(self.insert_stashed(hash, word))
-    }
-
-    /// Inserts an entry into the emptier of its two buckets, if one has a free slot.
-    pub(crate) fn insert_balanced(&self, hash: KeyHash, word: SlotWord) -> Option<Location> {
-        let home = hash.home();
-        let next = next_of(home);
-        let (here, there) = (self.bucket(home).bitmaps(), self.bucket(next).bitmaps());
-        let to_next = there.used().count_ones() < here.used().count_ones();
-        let (bucket, bitmaps) = if to_next { (next, there) } else { (home, here) };
-        let slot = bitmaps.free_slot()?;
-        self.bucket(bucket).fill(slot, hash, word, to_next);
-        Some(Location { bucket, slot })
-    }
-
-    fn insert_stashed(&self, hash: KeyHash, word: SlotWord) -> Option<Location> {
-        (NORMAL_BUCKETS..BUCKETS).find_map(|index| {
-            let bucket = self.bucket(index);
-            let latch = bucket.lock().lock();
-            let Some(slot) = bucket.bitmaps().free_slot() else {
-                latch.release_unchanged();
-                return None;
-            };
-            bucket.fill(slot, hash, word, false);
-            self.bucket(hash.home()).note_overflow(hash, index - NORMAL_BUCKETS);
-            Some(Location { bucket: index, slot })
-        })
-    }
-
-    /// Moves one entry from `from` to `to`, its other bucket, and returns the slot that became
-    /// free. It moves a guest if `guest` is set, otherwise a resident. The caller has latched
-    /// `from`. The latch of `to` is only tried, because waiting would break the lock order.
-    fn displace(&self, from: usize, to: usize, guest: bool) -> Result<Option<usize>> {
-        let (source, target) = (self.bucket(from), self.bucket(to));
-        let movable = if guest { source.bitmaps().guests() } else { source.bitmaps().residents() };
-        let Some(slot) = bits(movable).next() else { return Ok(None) };
-        let Some(latch) = target.lock().try_lock() else { return Ok(None) };
-        let Some(free) = target.bitmaps().free_slot() else {
-            latch.release_unchanged();
-            return Ok(None);
-        };
-        let word = source.slot(slot);
-        let hash = RecordHeader::load(self.region, word.record()).hash;
-        target.fill(free, hash, word, !guest);
-        // The entry is in its new place before it leaves the old one. Recovery removes one of two
-        // equal slots.
-        self.region.fence()?;
-        source.vacate(slot);
-        self.region.fence()?;
-        Ok(Some(slot))
-    }
-
-    /// Empties the slot of an entry. The caller has latched the home bucket, and the entry's own
-    /// bucket unless that is a stash bucket. It fences afterwards.
-    pub(crate) fn remove(&self, hash: KeyHash, location: Location) {
+    /// Undoes [`note`](Self::note). The caller has latched the home bucket, and the entry's own
+    /// bucket unless that is a stash bucket.
+    pub(crate) fn forget(self, location: Location, tag: Tag) {
         let bucket = self.bucket(location.bucket);
         if !location.is_stashed() {
-            bucket.vacate(location.slot);
-            return;
+            return bucket.forget(location.slot);
         }
         let _latch = bucket.lock().lock();
-        bucket.vacate(location.slot);
-        self.bucket(hash.home()).forget_overflow(hash, location.bucket - NORMAL_BUCKETS);
+        bucket.forget(location.slot);
+        self.bucket(tag.home())
+            .forget_overflow(tag.fingerprint(), location.bucket - NORMAL_BUCKETS);
     }
 
-    /// The entries whose home bucket is `home`, with location and record.
-    pub(crate) fn entries_of<'g>(
-        &self,
-        home: usize,
-        pinned: &'g Guard,
-        found: &mut Vec<(Location, RecordView<'g>)>,
-    ) where
-        'a: 'g,
-    {
-        let mut collect = |bucket: usize, slots: u32, filter: bool| {
-            for slot in bits(slots) {
-                let word = self.bucket(bucket).slot(slot);
-                if word.is_empty() {
-                    continue;
-                }
-                let view = RecordView::new(self.region, word.record(), pinned);
-                if !filter || view.header.hash.home() == home {
-                    found.push((Location { bucket, slot }, view));
-                }
-            }
+    pub(crate) fn reset_locks(self) {
+        (0..BUCKETS).for_each(|bucket| self.bucket(bucket).reset_lock());
+    }
+
+    /// Makes the first lines from the slots, before the directory names the segment. The locks stay
+    /// as they are.
+    pub(crate) fn derive_first_lines(self) {
+        for bucket in (0..BUCKETS).map(|index| self.bucket(index)) {
+            bucket.forget_all();
+            bucket.set_identity(self.identity());
+        }
+        self.slots().for_each(|(location, slot)| self.note(location, slot.tag()));
+    }
+
+    /// Checks that each slot is in a bucket that its home allows.
+    pub(crate) fn check_homes(self, pool: &Pool) -> Step<()> {
+        let is_misplaced = |(location, slot): &(Location, Slot)| {
+            let home = slot.tag().home();
+            home >= HOMES || !location.is_stashed() && !(home..=home + 1).contains(&location.bucket)
         };
-        let bitmaps = self.bucket(home).bitmaps();
-        collect(home, bitmaps.residents(), false);
-        collect(next_of(home), self.bucket(next_of(home)).bitmaps().guests(), false);
-        if bitmaps.has_overflow() {
-            for stash in NORMAL_BUCKETS..BUCKETS {
-                collect(stash, self.bucket(stash).bitmaps().used(), true);
+        match self.slots().find(is_misplaced) {
+            Some((location, _)) => {
+                Err(pool.corrupt("a slot is in the wrong bucket", self.slot_at(location)).into())
             }
+            None => Ok(()),
         }
     }
 
-    /// Rebuilds the first cache lines of all buckets from their slots. Locks do not change.
-    pub(crate) fn rebuild(&self, identity: Identity) {
-        for bucket in self.buckets() {
-            bucket.set_bitmaps(Default::default());
-            bucket.set_identity(identity.word());
-        }
-        for index in 0..BUCKETS {
-            let bucket = self.bucket(index);
-            for slot in 0..SLOTS {
-                let word = bucket.slot(slot);
-                if word.is_empty() {
-                    continue;
-                }
-                let hash = RecordHeader::load(self.region, word.record()).hash;
-                bucket.note(slot, hash, index < NORMAL_BUCKETS && hash.home() != index);
-                if index >= NORMAL_BUCKETS {
-                    self.bucket(hash.home()).note_overflow(hash, index - NORMAL_BUCKETS);
-                }
-            }
-        }
+    /// The guests that are a second copy of a resident: a crash has interrupted a displacement.
+    pub(crate) fn duplicates(self) -> impl Iterator<Item = Location> + use<'a> {
+        let is_duplicate = move |(location, slot): &(Location, Slot)| {
+            let home = slot.tag().home();
+            location.is_guest(home) && (0..SLOTS).any(|it| self.bucket(home).slot(it) == *slot)
+        };
+        self.slots().filter(is_duplicate).map(|(location, _)| location)
     }
 
-    /// Moves entries from the stash to normal buckets where there is room. All buckets are latched,
-    /// or the segment is not reachable yet.
-    pub(crate) fn unstash(&self) -> Result<()> {
-        let mut moved = Vec::new();
-        for stash in NORMAL_BUCKETS..BUCKETS {
-            for slot in bits(self.bucket(stash).bitmaps().used()) {
-                let word = self.bucket(stash).slot(slot);
-                let hash = RecordHeader::load(self.region, word.record()).hash;
-                if self.insert_balanced(hash, word).is_some() {
-                    moved.push((hash, stash, slot));
-                }
+    /// The entries of a segment that does not change, each checked against the hash of its key.
+    pub(crate) fn checked_entries(self, pool: &Pool, seed: u64) -> Step<Vec<(Found, KeyHash)>> {
+        let slots: Vec<_> = self.slots().collect();
+        let mut key = Vec::new();
+        let mut entries = Vec::with_capacity(slots.len());
+        for (index, (location, slot)) in slots.iter().copied().enumerate() {
+            if let Some((_, ahead)) = slots.get(index + PREFETCH_DISTANCE) {
+                prefetch_record(pool, *ahead);
             }
+            let record = Record::load(pool, slot.record())?;
+            let hash = record.hash(pool, seed, &mut key);
+            let expected = Slot::new(self.tag(hash), record.at(), record.expire_at().is_some());
+            if slot != expected || !self.range.holds(hash) {
+                let message = "a slot and the key of its record disagree";
+                return Err(pool.corrupt(message, self.slot_at(location)).into());
+            }
+            entries.push((Found { location, record }, hash));
         }
-        self.region.fence()?;
-        for (hash, stash, slot) in moved {
-            self.bucket(stash).vacate(slot);
-            self.bucket(hash.home()).forget_overflow(hash, stash - NORMAL_BUCKETS);
-        }
-        self.region.fence()
+        Ok(entries)
     }
 }
 
-/// The next bucket. The first follows the last.
+/// A pass over the records of a segment prefetches so many ahead.
+const PREFETCH_DISTANCE: usize = 8;
+
+/// Prefetches the first two lines of a record.
 #[inline]
-pub(crate) fn next_of(bucket: usize) -> usize {
-    (bucket + 1) % NORMAL_BUCKETS
-}
-
-fn before(bucket: usize) -> usize {
-    (bucket + NORMAL_BUCKETS - 1) % NORMAL_BUCKETS
+pub(crate) fn prefetch_record(pool: &Pool, slot: Slot) {
+    if slot.record() + 128 <= pool.region().len_bytes() {
+        let words = pool.region().words(slot.record(), 16);
+        prefetch(&words[0]);
+        prefetch(&words[8]);
+    }
 }

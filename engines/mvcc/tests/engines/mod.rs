@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrokit_dash::{DashConfig, DashEngine};
+use ferrokit_dash::{DashEngine, PoolConfig};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_logmap::{LogMapConfig, LogMapEngine};
@@ -19,7 +19,11 @@ pub(crate) fn open(host: &Host, name: &str, directory: &str) -> Result<Arc<dyn K
     };
     Ok(match name {
         "memory" => MemoryEngine::open(host, MemoryConfig::default())?,
-        "dash" => DashEngine::open(host, DashConfig::default())?,
+        "dash" => {
+            let mut config = PoolConfig::new(directory);
+            config.log_bytes = 64 << 10;
+            DashEngine::open_pool(host, &config)?
+        }
         "logmap" => LogMapEngine::open(host, &LogMapConfig::new(directory))?,
         "hybridlog in memory" => {
             HybridLogEngine::open(host, HybridLogConfig { memory_bytes: 64 << 20, ..hybridlog })?

@@ -13,7 +13,8 @@ use crate::common::{Case, many_names, url};
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// The engines whose writes wait for a sync.
-const DURABLE_URLS: [&str; 3] = ["lsm:data", "hybridlog:data?memory=64MiB", "mvcc+lsm:data"];
+const DURABLE_URLS: [&str; 4] =
+    ["lsm:data", "dash:data", "hybridlog:data?memory=64MiB", "mvcc+lsm:data"];
 
 fn on_durable_engines(test: impl Fn(&Case)) {
     for url in DURABLE_URLS {

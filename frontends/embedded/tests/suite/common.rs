@@ -6,7 +6,7 @@ use ferrokit_storage::sim::SimMachine;
 
 /// Each engine of the registry, and the wrapper, by name.
 pub(crate) const URLS: &[(&str, &str)] = &[
-    ("dash", "dash:?capacity=64MiB"),
+    ("dash", "dash:data?capacity=64MiB&log=64KiB"),
     ("hybridlog", "hybridlog:?memory=64MiB&page=1MiB"),
     ("logmap", "logmap:data"),
     ("lsm", "lsm:data?memtable=64KiB"),

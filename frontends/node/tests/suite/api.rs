@@ -14,7 +14,7 @@ use crate::support::{LSM, Served, commit, default, fill, kind, reason, until, wr
 
 #[tokio::test]
 async fn every_engine_serves_transactions_and_consistent_backups() {
-    for engine in [LSM, "memory:", "logmap:/data", "hybridlog:/data?memory=32MiB", "dash:"] {
+    for engine in [LSM, "memory:", "logmap:/data", "hybridlog:/data?memory=32MiB", "dash:/data"] {
         println!("{engine}");
         let served = Served::new(engine);
         let client = served.client().await;

@@ -50,7 +50,7 @@ pub(crate) const ENGINES: &[&str] = &[
     "memory:",
     "hybridlog:?memory=64MiB",
     "hybridlog:{}?memory=16MiB&page=1MiB",
-    "dash:",
+    "dash:{}",
     "lsm:{}",
     "mvcc+memory:",
 ];

@@ -107,7 +107,7 @@ fn a_refused_conversion_leaves_nothing() {
         ("logmap:DIR?data_limit=10KiB&eviction=allkeys-lru", OutOfSpace, ""),
         ("logmap:DIR?speed=9", InvalidArgument, "speed"),
         ("lsm:DIR?speed=9", InvalidArgument, "speed"),
-        ("dash:DIR", Unsupported, "no path"),
+        ("dash:DIR?backend=dax", Unsupported, "DAX"),
         ("logmap:old/inside", InvalidArgument, "outside"),
     ];
     for (url, kind, part) in refusals {

@@ -9,13 +9,15 @@ use ferrokit::{Builder, EngineErrorKind, ErrorKind, Ferrokit, Host, Result, Ttl}
 use crate::common::{many_names, text};
 
 /// Small, so that the data reach tables and cold pages.
-pub(super) const DURABLE: [&str; 6] = [
+pub(super) const DURABLE: [&str; 8] = [
     "lsm:DIR?memtable=64KiB&log_segment=256KiB&exact_len=true",
     "hybridlog:DIR?memory=256KiB&page=16KiB&segment=64KiB&log_segment=256KiB",
     "logmap:DIR",
     "mvcc+lsm:DIR?memtable=64KiB&log_segment=256KiB",
     "mvcc+hybridlog:DIR?memory=256KiB&page=16KiB&segment=64KiB&log_segment=256KiB",
     "mvcc+logmap:DIR",
+    "dash:DIR?log=64KiB",
+    "mvcc+dash:DIR?log=64KiB",
 ];
 
 const LAST_KEYSPACE: KeyspaceId = KeyspaceId(700);

@@ -1,0 +1,124 @@
+//! Checkpoints: a copy of the pool as a store of the backend `file`, with an empty log.
+//!
+//! The pages are copied from memory while writers change them. Meanwhile every commit is logged, also
+//! on persistent memory. Applying these patches to the copy gives the pool at the end of the copying.
+
+use ferrokit_engine::{CheckpointInfo, Error, ErrorKind, Result};
+use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::{Fs, LOCK_FILE_NAME, OpenMode, identity};
+
+use super::Disk;
+use crate::pool::Pool;
+use crate::pool::journal::Journal;
+use crate::pool::layout::{HEAP, INTENTS, PAGE_BYTES};
+use crate::pool::page_file::{CHECKSUMS_FILE, POOL_FILE, PageFile, runs_of};
+use crate::pool::state::{Form, State};
+use crate::store::Store;
+use crate::wait::give_way;
+
+/// Makes all commits log their patches while it exists.
+struct Capture<'a>(&'a Journal);
+
+impl Drop for Capture<'_> {
+    fn drop(&mut self) {
+        self.0.end_capture();
+    }
+}
+
+impl Disk {
+    /// Writes a checkpoint into an absolute path. It runs in a job, because it blocks.
+    pub(crate) async fn checkpoint(
+        &self,
+        store: &Store,
+        journal: &Journal,
+        directory: &str,
+    ) -> Result<CheckpointInfo> {
+        let fs = &*self.fs;
+        fs.create_dir_all(directory)?;
+        check_unused(fs, directory)?;
+        let _lock = fs.lock_dir(directory).map_err(|error| match error.kind() {
+            ErrorKind::Locked => in_use(directory),
+            _ => error,
+        })?;
+        check_unused(fs, directory)?;
+        let written = self.write_checkpoint(store, journal, directory).await;
+        if written.as_ref().is_err_and(|error| error.kind() == ErrorKind::OutOfSpace) {
+            // The engine may need the space. Without a state, the empty files are still refused.
+            for name in [POOL_FILE, CHECKSUMS_FILE] {
+                let file = fs.open(&join(directory, name), OpenMode::ReadWrite);
+                _ = file.and_then(|file| file.set_len(0).wait());
+            }
+        }
+        written?;
+        let files = fs.list(directory)?.into_iter().filter(|file| file.name != LOCK_FILE_NAME);
+        let sizes: Vec<u64> = files.map(|file| file.bytes).collect();
+        let bytes = sizes.iter().sum();
+        Ok(CheckpointInfo { sequence: None, bytes, written_bytes: bytes, files: sizes.len() })
+    }
+
+    async fn write_checkpoint(
+        &self,
+        store: &Store,
+        journal: &Journal,
+        directory: &str,
+    ) -> Result<()> {
+        let fs = &*self.fs;
+        let pool = &store.heap.pool;
+        let file = PageFile::open(fs, directory, Form::Logged, OpenMode::CreateNew)?;
+        fs.sync_dir(directory)?;
+        identity::copy(fs, &self.directory, directory)?;
+        let (capture, hold, copied_bytes) = {
+            let _stopped = store.stop_writes()?;
+            journal.begin_capture();
+            (Capture(journal), journal.core().log().retain(None)?, pool.len_bytes())
+        };
+        copy_pages(pool, &file, copied_bytes).await?;
+        let end = journal.end();
+        drop(capture);
+        let mut state = State { stored_bytes: copied_bytes, ..State::new(Form::Logged) };
+        let mut position = hold.position();
+        while position < end {
+            let (patches, next) = journal.read_patches(position, end, self.log_bytes).await?;
+            file.for_each_patched(&state, &patches, |first, bytes| file.write(first, bytes))
+                .await?;
+            let stored_bytes = state.stored_bytes.max(patches.end());
+            file.allocate(state.stored_bytes..stored_bytes)?;
+            state.stored_bytes = stored_bytes;
+            position = next;
+        }
+        // The copy may have a commit whose fence has failed.
+        pool.check_writable()?;
+        let stored_bytes = state.stored_bytes.max(pool.len_bytes());
+        file.allocate(state.stored_bytes..stored_bytes)?;
+        file.sync()?;
+        State { stored_bytes, ..state }.write(fs, directory)
+    }
+}
+
+async fn copy_pages(pool: &Pool, file: &PageFile, len_bytes: u64) -> Result<()> {
+    let mut bytes = Vec::new();
+    for pages in runs_of(0..len_bytes / PAGE_BYTES) {
+        let range = pages.start * PAGE_BYTES..pages.end * PAGE_BYTES;
+        pool.load(range.clone()).await?;
+        bytes.resize((range.end - range.start) as usize, 0);
+        pool.region().read(range.start, &mut bytes);
+        if range.start == 0 {
+            // The patches complete the commits that are running, so nothing may undo them.
+            bytes[INTENTS as usize..HEAP as usize].fill(0);
+        }
+        file.write(pages.start, &bytes)?;
+        give_way().await;
+    }
+    Ok(())
+}
+
+fn check_unused(fs: &dyn Fs, directory: &str) -> Result<()> {
+    match fs.list(directory)?.iter().all(|entry| entry.name == LOCK_FILE_NAME) {
+        true => Ok(()),
+        false => Err(in_use(directory)),
+    }
+}
+
+fn in_use(directory: &str) -> Error {
+    Error::invalid("checkpoint", "the directory is not empty").with_file(directory)
+}

@@ -1,0 +1,180 @@
+//! The log record of a commit, and [`Patches`]: the stores of many records, by page.
+//!
+//! ```text
+//! record = length of the patches(4) patch* changes for the feed
+//! patch  = head(8) word*      head: address / 8 (bits 63..21), words (20..1), all zeros (0)
+//! ```
+//! A patch of zeros has no words. Applying a patch twice does no harm.
+
+use std::ops::Range;
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_storage::{LogPosition, PmemRegion};
+
+use super::commit::Commit;
+use super::layout::PAGE_BYTES;
+
+const LENGTH_BYTES: usize = 4;
+const PATCH_WORDS_MAX: u64 = (1 << 20) - 1;
+
+#[derive(Clone, Copy)]
+struct Head {
+    at: u64,
+    words: u64,
+    is_zeros: bool,
+}
+
+impl Head {
+    fn encode(self) -> [u8; 8] {
+        ((self.at / 8) << 21 | self.words << 1 | u64::from(self.is_zeros)).to_le_bytes()
+    }
+
+    fn decode(bytes: [u8; 8]) -> Self {
+        let word = u64::from_le_bytes(bytes);
+        Self { at: (word >> 21) * 8, words: word >> 1 & PATCH_WORDS_MAX, is_zeros: word & 1 != 0 }
+    }
+
+    /// The heads that cover a range.
+    fn covering(range: &Range<u64>, is_zeros: bool) -> impl Iterator<Item = Self> {
+        let end = range.end;
+        let head = move |at| Self { at, words: ((end - at) / 8).min(PATCH_WORDS_MAX), is_zeros };
+        range.clone().step_by(PATCH_WORDS_MAX as usize * 8).map(head)
+    }
+}
+
+/// Begins the record of a commit, as one without patches.
+pub(super) fn begin_record(commit: &mut Commit) {
+    commit.record.clear();
+    commit.record.extend_from_slice(&[0; LENGTH_BYTES]);
+}
+
+/// Adds the patches of a commit to its record.
+pub(super) fn add_patches(region: &PmemRegion, commit: &mut Commit) {
+    let record = &mut commit.record;
+    for head in commit.erased.iter().flat_map(|range| Head::covering(range, true)) {
+        record.extend_from_slice(&head.encode());
+    }
+    for head in commit.fresh.iter().flat_map(|range| Head::covering(range, false)) {
+        record.extend_from_slice(&head.encode());
+        let start = record.len();
+        record.resize(start + head.words as usize * 8, 0);
+        region.read(head.at, &mut record[start..]);
+    }
+    for stores in [&commit.early, &commit.stores] {
+        let runs = stores.chunk_by(|a, b| a.at + 8 == b.at);
+        for run in runs.flat_map(|run| run.chunks(PATCH_WORDS_MAX as usize)) {
+            let head = Head { at: run[0].at, words: run.len() as u64, is_zeros: false };
+            record.extend_from_slice(&head.encode());
+            record.extend(run.iter().flat_map(|store| store.value.to_le_bytes()));
+        }
+    }
+    let length = (record.len() - LENGTH_BYTES) as u32;
+    record[..LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
+}
+
+/// The patches and the changes of a record.
+pub(crate) fn split_record(position: LogPosition, record: &[u8]) -> Result<(&[u8], &[u8])> {
+    let parts = record
+        .split_first_chunk()
+        .and_then(|(length, rest)| rest.split_at_checked(u32::from_le_bytes(*length) as usize));
+    parts.ok_or_else(|| malformed(position))
+}
+
+pub(crate) fn malformed(position: LogPosition) -> Error {
+    Error::corruption("dash.log", "the record is none of this engine", "log", position.0)
+}
+
+/// The part of a patch that lies in one page.
+#[derive(Debug, Clone, Copy)]
+struct Piece {
+    at: u64,
+    len: u16,
+    /// Where [`Patches::bytes`] has its words. `None` for zeros.
+    source: Option<usize>,
+    /// The end of its record.
+    position: LogPosition,
+}
+
+/// Collects the patches of records, in the order of the log.
+pub(crate) struct PatchCollector {
+    patches: Patches,
+    capacity_bytes: u64,
+}
+
+impl PatchCollector {
+    /// A collector that refuses patches beyond `capacity_bytes`.
+    pub(crate) fn new(capacity_bytes: u64) -> Self {
+        Self { patches: Patches::default(), capacity_bytes }
+    }
+
+    /// Adds the record that ends at `position`.
+    pub(crate) fn add(&mut self, position: LogPosition, record: &[u8]) -> Result<()> {
+        let (mut rest, _) = split_record(position, record)?;
+        let Patches { bytes, pieces } = &mut self.patches;
+        while !rest.is_empty() {
+            let (head, words) = rest.split_first_chunk().ok_or_else(|| malformed(position))?;
+            let head = Head::decode(*head);
+            let end = head.at + head.words * 8;
+            if end > self.capacity_bytes {
+                let message = "the pool in the log is longer than its capacity; raise `capacity`";
+                return Err(Error::invalid("dash.open", message));
+            }
+            let stored_bytes = if head.is_zeros { 0 } else { head.words as usize * 8 };
+            rest = words;
+            let words = rest.split_off(..stored_bytes).ok_or_else(|| malformed(position))?;
+            let mut at = head.at;
+            while at < end {
+                let len = (PAGE_BYTES - at % PAGE_BYTES).min(end - at);
+                let source = (!head.is_zeros).then(|| bytes.len() + (at - head.at) as usize);
+                pieces.push(Piece { at, len: len as u16, source, position });
+                at += len;
+            }
+            bytes.extend_from_slice(words);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> Patches {
+        self.patches.pieces.sort_by_key(|piece| piece.at / PAGE_BYTES);
+        self.patches
+    }
+}
+
+/// The stores of some log records.
+#[derive(Default)]
+pub(crate) struct Patches {
+    bytes: Vec<u8>,
+    /// By page, and within a page in the order of the log.
+    pieces: Vec<Piece>,
+}
+
+impl Patches {
+    /// The numbers of the patched pages, in rising order.
+    pub(crate) fn pages(&self) -> impl Iterator<Item = u64> {
+        let pages = self.pieces.chunk_by(|a, b| a.at / PAGE_BYTES == b.at / PAGE_BYTES);
+        pages.map(|pieces| pieces[0].at / PAGE_BYTES)
+    }
+
+    /// The end of the last patched page.
+    pub(crate) fn end(&self) -> u64 {
+        self.pieces.last().map_or(0, |piece| (piece.at + 1).next_multiple_of(PAGE_BYTES))
+    }
+
+    /// Applies the patches of those records whose end `is_wanted` accepts to a page.
+    pub(crate) fn apply(
+        &self,
+        page: u64,
+        bytes: &mut [u8],
+        is_wanted: impl Fn(LogPosition) -> bool,
+    ) {
+        let first = self.pieces.partition_point(|piece| piece.at / PAGE_BYTES < page);
+        let pieces = self.pieces[first..].iter().take_while(|piece| piece.at / PAGE_BYTES == page);
+        for piece in pieces.filter(|piece| is_wanted(piece.position)) {
+            let target = &mut bytes[(piece.at % PAGE_BYTES) as usize..][..usize::from(piece.len)];
+            match piece.source {
+                Some(source) => target.copy_from_slice(&self.bytes[source..][..target.len()]),
+                None => target.fill(0),
+            }
+        }
+    }
+}

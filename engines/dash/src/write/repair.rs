@@ -1,0 +1,143 @@
+//! What is done for a segment after an opening.
+//!
+//! Its *repair* happens at its first use, and reads nothing but the segment: it resets the locks,
+//! ends an interrupted displacement, and makes the first lines. Its *audit* happens in the
+//! background, and reads the records: it marks their space as in use, and counts them.
+
+use std::sync::atomic::Ordering;
+
+use super::Writer;
+use crate::alloc::Mark;
+use crate::alloc::classes::Span;
+use crate::pool::Step;
+use crate::pool::layout::BLOCK_BYTES;
+use crate::table::directory::{DirectoryGuard, Lookup, StoredDirectory};
+use crate::table::hash::KeyHash;
+use crate::table::lock::Latch;
+use crate::table::segment::Segment;
+use crate::table::slot::Slot;
+use crate::table::{Table, Tally};
+
+impl<'a> Writer<'a, '_> {
+    /// The segment that holds a hash, or held it a moment ago. `None` if the table is empty.
+    #[inline]
+    pub(crate) fn segment(&mut self, table: &'a Table, hash: KeyHash) -> Step<Option<Segment<'a>>> {
+        loop {
+            match table.lookup(&self.heap.pool, hash) {
+                Lookup::Found(segment) => return Ok(Some(segment)),
+                Lookup::Empty => return Ok(None),
+                Lookup::Unrepaired => self.repair(table, hash)?,
+            }
+        }
+    }
+
+    /// The directory of a table that is not empty. The caller has locked it.
+    pub(super) fn stored_directory(&self, table: &Table) -> Step<StoredDirectory> {
+        let pool = &self.heap.pool;
+        let stored = StoredDirectory::load(pool, table.root_at())?;
+        Ok(stored.ok_or_else(|| pool.corrupt("a root has vanished", table.root_at()))?)
+    }
+
+    /// As [`stored_directory`](Self::stored_directory), and begins its copy if there is none.
+    pub(crate) fn read_directory(
+        &self,
+        table: &Table,
+        guard: &DirectoryGuard<'_>,
+    ) -> Step<StoredDirectory> {
+        let stored = self.stored_directory(table)?;
+        if table.directory.depth().is_none() {
+            self.heap.pool.persist_found(stored.at..stored.at + stored.bytes())?;
+            self.mark_new(Span::of_object(stored.at, stored.bytes()))?;
+            guard.begin(stored.depth);
+        }
+        Ok(stored)
+    }
+
+    /// Marks space that only one word of a sound pool refers to.
+    fn mark_new(&self, span: Span) -> Step<()> {
+        match self.heap.space.allocator.mark_one(span) {
+            Mark::New => Ok(()),
+            Mark::Known | Mark::Conflict => Err(self.overlap(span)),
+        }
+    }
+
+    fn overlap(&self, span: Span) -> crate::pool::Stop {
+        self.heap.pool.corrupt("two objects claim the same space", span.at).into()
+    }
+
+    #[cold]
+    fn repair(&mut self, table: &'a Table, hash: KeyHash) -> Step<()> {
+        let pool = &self.heap.pool;
+        let guard = table.directory.lock();
+        if !matches!(table.lookup(pool, hash), Lookup::Unrepaired) {
+            return Ok(());
+        }
+        let segment = self.read_directory(table, &guard)?.segment(pool, table.number, hash)?;
+        segment.check_homes(pool)?;
+        pool.persist_found(segment.at()..segment.at() + BLOCK_BYTES)?;
+        for duplicate in segment.duplicates().collect::<Vec<_>>() {
+            pool.commit_word(segment.slot_at(duplicate), Slot::EMPTY.0, &mut self.lane.costs)?;
+        }
+        self.mark_new(Span::of_object(segment.at(), BLOCK_BYTES))?;
+        segment.reset_locks();
+        segment.derive_first_lines();
+        guard.publish(segment);
+        table.segments.fetch_add(1, Ordering::Relaxed);
+        self.lane.counters.repairs += 1;
+        Ok(())
+    }
+
+    /// Latches the whole segment that holds a hash. `None` if the table is empty.
+    fn latch_segment(
+        &mut self,
+        table: &'a Table,
+        hash: KeyHash,
+    ) -> Step<Option<(Segment<'a>, Vec<Latch<'a>>)>> {
+        loop {
+            let Some(segment) = self.segment(table, hash)? else { return Ok(None) };
+            if let Some(latches) = segment.latch_all() {
+                return Ok(Some((segment, latches)));
+            }
+        }
+    }
+
+    /// Audits the segment that begins with `hash`, the first one that the table needs it for.
+    pub(crate) fn audit(&mut self, table: &'a Table, hash: KeyHash) -> Step<()> {
+        let Some((segment, latches)) = self.latch_segment(table, hash)? else {
+            table.note_audited(None);
+            return Ok(());
+        };
+        let _latches: Vec<_> = latches.into_iter().map(Latch::unchanged).collect();
+        let entries = segment.checked_entries(&self.heap.pool, self.heap.seed)?;
+        let records = || entries.iter().map(|(found, _)| found.record);
+        let mut conflict = None;
+        let spans = records().map(|record| Span::of_object(record.at(), record.bytes()));
+        self.heap.space.allocator.mark(spans, |span, mark| {
+            conflict = conflict.or((mark == Mark::Conflict).then_some(span));
+        });
+        if let Some(span) = conflict {
+            return Err(self.overlap(span));
+        }
+        if !table.is_counted() {
+            self.count(
+                table,
+                records().map(|it| Tally::of(Some(it))).fold(Tally::default(), Tally::plus),
+            );
+        }
+        table.note_audited(segment.range().next_hash());
+        Ok(())
+    }
+
+    /// Removes the expired entries of the segment that holds `hash`. Returns how many, and the first
+    /// hash behind it.
+    pub(crate) fn purge(
+        &mut self,
+        table: &'a Table,
+        hash: KeyHash,
+    ) -> Step<(usize, Option<KeyHash>)> {
+        let Some((segment, _latches)) = self.latch_segment(table, hash)? else {
+            return Ok((0, None));
+        };
+        Ok((self.remove_expired(table, segment)?, segment.range().next_hash()))
+    }
+}

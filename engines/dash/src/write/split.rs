@@ -1,0 +1,246 @@
+//! How a table grows: by its first segment, by splits, and by doubling its directory.
+//!
+//! A split writes both halves into new segments, and one commit makes the directory name them. The
+//! old segment stays latched and unchanged until then, so a crash leaves it or both halves.
+
+use std::sync::atomic::Ordering;
+
+use ferrokit_engine::{Change, Delta, Error, ErrorKind, UnixMillis};
+
+use super::{Writer, deltas};
+use crate::alloc::Request;
+use crate::pool::Step;
+use crate::pool::commit::Commit;
+use crate::pool::layout::BLOCK_BYTES;
+use crate::table::bucket::SLOTS;
+use crate::table::directory::{DEPTH_MAX, DirectoryGuard, StoredDirectory, entry_word};
+use crate::table::hash::WINDOW_BITS;
+use crate::table::placement::Arrangement;
+use crate::table::record::Record;
+use crate::table::segment::{HashRange, Location, SEGMENT_SLOTS, Segment, prefetch_record};
+use crate::table::slot::{Slot, Tag};
+use crate::table::{Table, Tally};
+use crate::wait::spin_locked;
+
+/// A full segment is not split if removing expired entries frees one slot in so many.
+const EXPIRED_SHARE: usize = 8;
+
+impl<'a> Writer<'a, '_> {
+    /// Gives an empty table a directory and a segment.
+    #[cold]
+    pub(super) fn add_first_segment(&mut self, table: &'a Table) -> Step<()> {
+        let guard = table.directory.lock();
+        if !table.directory.is_empty() {
+            return Ok(());
+        }
+        let pool = &self.heap.pool;
+        let mut commit = Commit::default();
+        let all = HashRange { depth: 0, prefix: 0 };
+        let segment = self.new_segment(table, all, &Arrangement::empty(), &mut commit)?;
+        let added = self.add_directory(table, 0, &mut commit, |_| entry_word(segment));
+        added.inspect_err(|_| self.discard_segment(segment))?;
+        guard.begin(0);
+        guard.publish(Segment::new(pool, segment.at(), table.number, all));
+        table.segments.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Writes a directory, and commits the root that names it together with `commit`.
+    fn add_directory(
+        &mut self,
+        table: &Table,
+        depth: u32,
+        commit: &mut Commit,
+        entry: impl Fn(u64) -> u64,
+    ) -> Step<StoredDirectory> {
+        let pool = &self.heap.pool;
+        let new = StoredDirectory { at: self.allocate(Request::Bytes(8 << depth))?, depth };
+        pool.region().store_all(new.at, (0..1_usize << depth).map(|index| entry(index as u64)));
+        pool.flush(new.at..new.at + new.bytes(), &mut self.lane.costs);
+        commit.fresh.push(new.at..new.at + new.bytes());
+        commit.store(table.root_at(), new.root_word());
+        self.commit(commit).inspect_err(|_| self.free(new.at, new.bytes()))?;
+        Ok(new)
+    }
+
+    /// Makes room in a full segment: removes its expired entries, or splits it. Does nothing if
+    /// another writer has split it.
+    #[cold]
+    pub(super) fn make_room(&mut self, table: &'a Table, old: Segment<'a>) -> Step<()> {
+        drop(spin_locked(&self.heap.split_pause));
+        let Some(_latches) = old.latch_all() else { return Ok(()) };
+        if self.remove_expired(table, old)? >= SEGMENT_SLOTS / EXPIRED_SHARE {
+            return Ok(());
+        }
+        let depth = old.range().depth;
+        if depth == DEPTH_MAX {
+            let message = "the directory is at its greatest depth";
+            return Err(Error::new(ErrorKind::OutOfSpace, "dash.split", message).into());
+        }
+        let entries = self.entries_for_halves(old)?;
+        let mut commit = Commit::default();
+        let mut halves = Vec::new();
+        let made = old.range().halves().into_iter().zip([false, true]).try_for_each(
+            |(range, is_upper)| {
+                let half = entries.iter().filter(|(.., upper)| *upper == is_upper);
+                let arrangement =
+                    Arrangement::of(half.map(|(location, slot, _)| (*location, *slot)));
+                halves.push(self.new_segment(table, range, &arrangement, &mut commit)?);
+                Ok(())
+            },
+        );
+        if let Err(stop) = made.and_then(|()| self.publish_halves(table, &halves, &mut commit)) {
+            halves.into_iter().for_each(|half| self.discard_segment(half));
+            return Err(stop);
+        }
+        old.retire();
+        self.lane.retired_segment = Some(old.at());
+        self.lane.counters.splits += 1;
+        self.lane.counters.split_entries += entries.len() as u64;
+        table.segments.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The entries of a latched segment: where each is, its slot one level deeper, and whether it
+    /// belongs to the upper half. The records are read only when the window of the hash is used up.
+    fn entries_for_halves(&self, old: Segment<'_>) -> Step<Vec<(Location, Slot, bool)>> {
+        let depth = old.range().depth;
+        if !(depth + 1).is_multiple_of(WINDOW_BITS) {
+            return Ok(old
+                .slots()
+                .map(|(at, slot)| (at, slot, slot.tag().is_upper(depth)))
+                .collect());
+        }
+        let entries = old.checked_entries(&self.heap.pool, self.heap.seed)?.into_iter();
+        let deeper = entries.map(|(found, hash)| {
+            let expires = found.record.expire_at().is_some();
+            let slot = Slot::new(Tag::new(hash, depth + 1), found.record.at(), expires);
+            (found.location, slot, old.tag(hash).is_upper(depth))
+        });
+        Ok(deeper.collect())
+    }
+
+    /// Writes a segment that no directory names yet.
+    fn new_segment(
+        &mut self,
+        table: &Table,
+        range: HashRange,
+        arrangement: &Arrangement,
+        commit: &mut Commit,
+    ) -> Step<Segment<'a>> {
+        let pool = &self.heap.pool;
+        let segment = match self.lane.retired_segment.take() {
+            // Its locks may be in use.
+            Some(at) => Segment::new(pool, at, table.number, range),
+            None => {
+                let segment =
+                    Segment::new(pool, self.allocate(Request::Block)?, table.number, range);
+                segment.reset_locks();
+                segment
+            }
+        };
+        let slots_of = |bucket| {
+            let first = segment.slot_at(Location { bucket, slot: 0 });
+            first..first + SLOTS as u64 * 8
+        };
+        for (bucket, slots) in arrangement.buckets.iter().enumerate() {
+            pool.region().store_all(slots_of(bucket).start, slots.iter().map(|slot| slot.0));
+        }
+        // Before the write-backs, which may push the slots out of the cache.
+        segment.derive_first_lines();
+        for slots in (0..arrangement.buckets.len()).map(slots_of) {
+            pool.flush(slots.clone(), &mut self.lane.costs);
+            commit.fresh.push(slots);
+        }
+        Ok(segment)
+    }
+
+    /// Gives up a new segment. The first one may have been a retired one, and becomes that again.
+    fn discard_segment(&mut self, segment: Segment<'_>) {
+        segment.retire();
+        match self.lane.retired_segment {
+            None => self.lane.retired_segment = Some(segment.at()),
+            Some(_) => self.free(segment.at(), BLOCK_BYTES),
+        }
+    }
+
+    fn publish_halves(
+        &mut self,
+        table: &Table,
+        halves: &[Segment<'_>],
+        commit: &mut Commit,
+    ) -> Step<()> {
+        let guard = table.directory.lock();
+        let mut directory = self.stored_directory(table)?;
+        if directory.depth < halves[0].range().depth {
+            directory = self.double(table, directory, &guard)?;
+        }
+        for half in halves {
+            let entries = half.range().entries(directory.depth);
+            entries.for_each(|index| commit.store(directory.entry_at(index), entry_word(*half)));
+        }
+        self.commit(commit)?;
+        halves.iter().for_each(|half| guard.publish(*half));
+        Ok(())
+    }
+
+    fn double(
+        &mut self,
+        table: &Table,
+        old: StoredDirectory,
+        guard: &DirectoryGuard<'_>,
+    ) -> Step<StoredDirectory> {
+        let region = self.heap.pool.region();
+        let entry = |index: u64| region.load(old.entry_at(index / 2));
+        let new = self.add_directory(table, old.depth + 1, &mut Commit::default(), entry)?;
+        guard.double();
+        self.free(old.at, old.bytes());
+        Ok(new)
+    }
+
+    /// Removes the expired entries of a segment whose buckets are all latched. Returns how many.
+    pub(super) fn remove_expired(&mut self, table: &Table, segment: Segment<'_>) -> Step<usize> {
+        let heap = self.heap;
+        let expiring: Vec<_> = segment.slots().filter(|(_, slot)| slot.expires()).collect();
+        expiring.iter().for_each(|(_, slot)| prefetch_record(&heap.pool, *slot));
+        // The latches keep out entries from after the clock was set back.
+        let now: UnixMillis = heap.clock.now();
+        let mut expired = Vec::new();
+        for (location, slot) in expiring {
+            let record = Record::load(&heap.pool, slot.record())?;
+            match record.is_expired(|| now) {
+                true => expired.push((location, slot.tag(), record)),
+                false => heap.note_expiry(record.expire_at()),
+            }
+        }
+        if expired.is_empty() {
+            return Ok(0);
+        }
+        let mut commit = Commit::default();
+        let mut key = Vec::new();
+        let wants_changes = self.wants_changes();
+        let mut tally = Tally::default();
+        for (location, tag, record) in &expired {
+            let hash = record.hash(&heap.pool, heap.seed, &mut key);
+            if segment.tag(hash) != *tag {
+                let message = "a slot and the key of its record disagree";
+                return Err(heap.pool.corrupt(message, segment.slot_at(*location)).into());
+            }
+            if table.counts(hash) {
+                tally = tally.minus(Tally::of(Some(*record)));
+            }
+            commit.store(segment.slot_at(*location), Slot::EMPTY.0);
+            if wants_changes {
+                let change = Change::Expired { keyspace: table.keyspace(), key: &key };
+                deltas::encode(Delta::Change(change), &mut commit.changes);
+            }
+        }
+        self.commit(&mut commit)?;
+        self.count(table, tally);
+        for (location, tag, record) in &expired {
+            segment.forget(*location, *tag);
+            self.release(*record);
+        }
+        Ok(expired.len())
+    }
+}

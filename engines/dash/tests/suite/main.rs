@@ -1,0 +1,12 @@
+//! What the conformance suite does not show of dash.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod backends;
+mod common;
+mod concurrency;
+mod damage;
+mod explorer;
+mod fixtures;
+mod recovery;
+mod space;
