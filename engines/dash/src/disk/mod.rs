@@ -12,10 +12,11 @@ pub(crate) mod feed;
 pub(crate) mod open;
 mod write_back;
 
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_engine::{Error, Result};
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{File, Fs, Log};
 
@@ -122,7 +123,8 @@ impl Disk {
             }
             let message =
                 "the device has no space for a longer pool; remove entries or other files";
-            Err(Error::new(ErrorKind::OutOfSpace, "dash.grow", message).with_file(&directory))
+            Err(Error::io("dash.grow", io::Error::new(io::ErrorKind::StorageFull, message))
+                .with_file(&directory))
         })
     }
 

@@ -261,6 +261,8 @@ fn a_batch_that_the_device_refuses_leaves_the_store_usable() {
     (0..8000).for_each(|number| _ = batch.put(KEYSPACE, &key(number), &[1; 1000], None));
     let refusal = db.host.wait(db.engine.write(&batch, &db.options())).unwrap_err();
     assert_eq!(refusal.kind(), ErrorKind::OutOfSpace);
+    // By this, frontends tell a full device from a limit of the engine.
+    assert!(std::error::Error::source(&refusal).unwrap().is::<std::io::Error>());
     db.close();
     let db = Db::open(&machine.host(), "dash:data?log=256KiB");
     for number in 0..2000 {
