@@ -35,8 +35,10 @@ const STEP_ENTRIES: usize = 1024;
 /// A step ends once its record has reached this size.
 const STEP_BYTES: usize = 64 << 10;
 
-/// On a full device a rewrite copies at most this part of a segment.
-const FULL_DEVICE_SHARE: u64 = 16;
+/// The job looks at the log whenever the data have shrunk by this part of a segment.
+const SHRINKAGE_SHARE: u64 = 16;
+/// On a full device a rewrite copies at most this part of the reserve, which deletes need too.
+const RESERVE_SHARE: u64 = 8;
 
 /// Reads the log's beginning from `BEGIN`. Returns `None` for a new store.
 pub(crate) fn read_begin(host: &Host, directory: &str) -> Result<Option<LogPosition>> {
@@ -63,7 +65,7 @@ impl Store {
     /// Whether the job should look for a new beginning.
     pub(crate) fn needs_rewrite(&self, state: &State) -> bool {
         let removed_bytes = state.bytes_at_rewrite.saturating_sub(state.tables.bytes());
-        let has_shrunk = removed_bytes >= self.log_segment_bytes / FULL_DEVICE_SHARE;
+        let has_shrunk = removed_bytes >= self.log_segment_bytes / SHRINKAGE_SHARE;
         has_shrunk || self.is_log_long(state)
     }
 
@@ -72,7 +74,7 @@ impl Store {
         let log = self.core.log();
         let needed_bytes = state.tables.bytes() + self.log_segment_bytes;
         let near = (!log.reserve().has_with_free(needed_bytes)).then(|| {
-            let bytes_max = self.log_segment_bytes / FULL_DEVICE_SHARE;
+            let bytes_max = log.reserve().goal_bytes() / RESERVE_SHARE;
             state.tables.position_after(bytes_max).unwrap_or(log.end())
         });
         let frees_segment = |begin: &LogPosition| begin.0 - log.first().0 > self.log_segment_bytes;

@@ -99,8 +99,8 @@ fn deleting_the_oldest_entries_frees_a_full_device() {
         host.settle();
         host.wait(engine.put(keyspace, &key.to_le_bytes(), &[7; 1000], None, &OS))
     };
-    let count = (0..).find(|key| put(*key).is_err()).unwrap();
-    // The first entry stays, as the head of a queue does.
+    host.wait(engine.set(keyspace, b"head", b"of the queue")).unwrap();
+    let count = (1..).find(|key| put(*key).is_err()).unwrap();
     for key in 1..count / 3 {
         host.wait(engine.delete(keyspace, &key.to_le_bytes(), &OS)).unwrap();
         host.settle();
