@@ -380,7 +380,8 @@ mod tests {
             .filter(|name| !NOT_ADVISED.contains(name))
             .collect();
         assert_eq!(fitting(&advice("ycsb-a", vec![])), all, "without needs all fit");
-        let (unordered, volatile) = (&["dash", "hybridlog"], &["memory"]);
+        let unordered = &["dash", "hybridlog"];
+        let volatile = &["memory"];
         let but = |lacking: &[&str]| {
             let has = |name: &&&str| !lacking.contains(*name);
             all.iter().filter(has).copied().collect::<Vec<&str>>()

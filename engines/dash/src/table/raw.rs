@@ -23,8 +23,8 @@ impl Record {
     #[inline]
     pub(crate) fn lent_value<'a>(&self, pool: &'a Pool, _loan: &'a Loan<'_>) -> &'a [u8] {
         assert!(self.is_long(), "writers do not look for loans of a short value");
-        // SAFETY: the record was an entry after the loan was taken, so whoever edits or frees it
-        // sees the loan. Before the validation it could be free space that is being written.
+        // SAFETY: the record was an entry after the loan was taken, so a writer that edits or frees
+        // it sees the loan. Before the validation it could be free space that is being written.
         unsafe { pool.region().bytes(self.value_at(), self.value_len()) }
     }
 }

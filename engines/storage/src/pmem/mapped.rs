@@ -52,8 +52,7 @@ impl MappedWords {
     pub(super) fn reserved(bytes: usize) -> io::Result<Self> {
         let slack = HUGE_PAGE_BYTES as usize;
         let flags = MapFlags::PRIVATE | MapFlags::NORESERVE;
-        // SAFETY: a new mapping at an address of the kernel's choice overlaps nothing; with a
-        // fixed address it could replace memory in use.
+        // SAFETY: a new mapping at an address of the kernel's choice overlaps nothing.
         let start =
             unsafe { mmap_anonymous(std::ptr::null_mut(), bytes + slack, ProtFlags::READ, flags) }?;
         let skipped = start.addr().next_multiple_of(slack) - start.addr();
