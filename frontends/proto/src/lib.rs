@@ -1,4 +1,4 @@
-//! The gRPC API of ferrokit-node: what is generated from `node.proto`, and the rules that node and
+//! The gRPC API of ferrokit-node: what is generated from the `.proto` files, and the rules that node and
 //! client share. Rust programs usually want `ferrokit-client`.
 
 #![forbid(unsafe_code)]
@@ -30,3 +30,9 @@ pub const DEFAULT_PORT: u16 = 7420;
 /// The calls that a connection is sure to carry at a time, and the most watches among them. The node
 /// refuses a further watch. HTTP/2 may make other calls wait in the client.
 pub const CALLS_PER_CONNECTION: u32 = 256;
+
+/// The calls of a pipeline that run at a time. Further ones wait.
+pub const PIPELINE_CALLS_MAX: usize = 1024;
+
+/// The longest message of calls in a pipeline.
+pub const PIPELINE_MESSAGE_BYTES_MAX: usize = 256 << 10;

@@ -3,7 +3,7 @@
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-use crate::v1::Reason;
+use crate::v1::{Failure, Reason};
 
 /// The metadata that names the reason of a failure.
 pub const REASON_HEADER: &str = "ferrokit-reason";
@@ -37,6 +37,22 @@ impl Reason {
             Self::Unauthenticated => Code::Unauthenticated,
             Self::Unsupported => Code::Unimplemented,
             Self::Storage => Code::Internal,
+        }
+    }
+}
+
+impl From<&Status> for Failure {
+    fn from(status: &Status) -> Self {
+        let reason = Reason::of(status).into();
+        Self { code: status.code().into(), reason, message: status.message().into() }
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Self {
+        match failure.reason() {
+            Reason::Unspecified => Self::new(failure.code.into(), failure.message),
+            reason => reason.status(failure.message),
         }
     }
 }
