@@ -10,14 +10,14 @@ use ferrokit_transact::{Entries, KeyRange, RangeOptions, RetryPolicy, Transact};
 
 use crate::error::{Error, Result};
 use crate::options::Options;
-use crate::pool::{Effect, Pool, unary};
+use crate::pool::{Effect, Pool};
 use crate::streams::{self, Backup, Watch};
 use crate::task::Task;
 use crate::transaction::Transaction;
 use crate::{Status, copy};
 
 /// Connects to the first address of `cluster://host:port,host:port` that answers. If that fails
-/// later, the client turns to another address of the same store.
+/// later, the client turns to another address of the same store, or another node of its cluster.
 ///
 /// # Errors
 /// `InvalidArgument` for a malformed URL; `Unavailable` after one attempt at each address; `Denied`.
@@ -84,7 +84,15 @@ impl Client {
     pub async fn clear_range(&self, range: KeyRange) -> Result<()> {
         let range = Some(self.check_range(&range)?);
         let request = v1::ClearRangeRequest { shard_epoch: 0, namespace: self.namespace, range };
-        unary!(self.pool, Effect::EachTime, clear_range, request).map(drop)
+        let answer = self
+            .pool
+            .call(Effect::EachTime, &|link| {
+                let mut request = link.request(request.clone());
+                request.get_mut().shard_epoch = link.epoch;
+                Box::pin(async move { link.stub().clear_range(request).await })
+            })
+            .await;
+        answer.map(drop)
     }
 
     /// Streams one state of a range. It fails with [`TooOld`](crate::ErrorKind::TooOld) if reading
@@ -108,7 +116,7 @@ impl Client {
     /// [read timestamp](Transaction::read_timestamp). Call it before copying that store's data.
     pub async fn advance_timestamps(&self, after_timestamp: u64) -> Result<()> {
         let request = v1::CommitRequest { after_timestamp, ..Default::default() };
-        unary!(self.pool, Effect::None, commit, request).map(drop)
+        self.pool.send(Effect::None, &request).await.map(drop)
     }
 
     /// The node's engine, limits and figures.
@@ -124,7 +132,7 @@ impl Client {
         self.pool.limits().check_key(&key)?;
         let (namespace, read_timestamp, begin) = (self.namespace, at.unwrap_or(0), at == Some(0));
         let request = v1::GetRequest { shard_epoch: 0, namespace, key, read_timestamp, begin };
-        unary!(self.pool, Effect::None, get, request)
+        self.pool.send(Effect::None, &request).await
     }
 
     pub(crate) fn check_range(&self, range: &KeyRange) -> Result<Range> {
@@ -138,11 +146,11 @@ impl Client {
         limits.check_key(&key)?;
         let Some(value) = value else {
             let request = v1::ClearRequest { shard_epoch: 0, namespace, key };
-            return unary!(self.pool, Effect::EachTime, clear, request).map(drop);
+            return self.pool.send(Effect::EachTime, &request).await.map(drop);
         };
         limits.check_value(&value)?;
         let request = v1::SetRequest { shard_epoch: 0, namespace, key, value };
-        unary!(self.pool, Effect::EachTime, set, request).map(drop)
+        self.pool.send(Effect::EachTime, &request).await.map(drop)
     }
 }
 

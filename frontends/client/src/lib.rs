@@ -19,10 +19,16 @@
 
 #![forbid(unsafe_code)]
 
+mod addresses;
 mod client;
+mod cluster;
 mod error;
+mod hints;
 mod link;
+mod method;
+mod opener;
 mod options;
+mod pipeline;
 mod pool;
 mod streams;
 mod task;
@@ -33,7 +39,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use client::{Client, connect, connect_with};
 pub use error::{Error, ErrorKind, Result};
 pub use ferrokit_proto::v1::{
-    BackupResponse as BackupPage, KeyValue, Limits, Namespace, StatusResponse as Status,
+    BackupResponse as BackupPage, DescribeResponse as ClusterDescription, GroupDescription,
+    KeyValue, Limits, Namespace, NodeDescription, Position, ReplicaDescription,
+    StatusResponse as Status,
 };
 pub use ferrokit_transact::{
     Bytes, Changed, Direction, Entries, KeyRange, Mutation, RangeOptions, RetryPolicy, StampAt,

@@ -34,6 +34,9 @@ pub struct Options {
     pub timeout: Duration,
     /// How often a transaction is run.
     pub retry: RetryPolicy,
+    /// Whether the client learns the addresses of a cluster's nodes, to send each call to the best
+    /// one and to fail over. The default is `true`. Otherwise it connects only to those of the URL.
+    pub follows_hints: bool,
 }
 
 /// The certificates of a client.
@@ -56,30 +59,32 @@ impl Default for Options {
             request_timeout: Duration::from_secs(10),
             timeout: Duration::from_secs(30),
             retry: RetryPolicy::default(),
+            follows_hints: true,
         }
     }
 }
 
 impl Options {
-    /// Checks the options, and returns at least one endpoint.
-    pub(crate) fn endpoints(&self, url: &str) -> Result<Vec<Endpoint>> {
+    /// Checks the options, and returns at least one address.
+    pub(crate) fn addresses(&self, url: &str) -> Result<Vec<String>> {
         if !(1..=CONNECTIONS_MAX).contains(&self.connections) {
             return Err(Error::invalid(format!("connections must be 1 to {CONNECTIONS_MAX}")));
         }
         if self.timeout.is_zero() || self.request_timeout.is_zero() {
             return Err(Error::invalid("a timeout must be above 0"));
         }
-        let malformed = || Error::invalid("the URL must look like cluster://host:port,host:port");
-        let endpoint = |address| {
-            let (host, port) = split_address(address).ok_or_else(malformed)?;
-            self.endpoint(&host, port).map_err(|error| {
-                Error::invalid(causes(&error).last().unwrap_or(&error).to_string()).within(address)
-            })
-        };
-        url.strip_prefix("cluster://").ok_or_else(malformed)?.split(',').map(endpoint).collect()
+        let checked = |address: &str| self.endpoint(address).map(|_| address.to_owned());
+        url.strip_prefix("cluster://").ok_or_else(malformed)?.split(',').map(checked).collect()
     }
 
-    fn endpoint(&self, host: &str, port: u16) -> Result<Endpoint, tonic::transport::Error> {
+    pub(crate) fn endpoint(&self, address: &str) -> Result<Endpoint> {
+        let (host, port) = split_address(address).ok_or_else(malformed)?;
+        self.configure(&host, port).map_err(|error| {
+            Error::invalid(causes(&error).last().unwrap_or(&error).to_string()).within(address)
+        })
+    }
+
+    fn configure(&self, host: &str, port: u16) -> Result<Endpoint, tonic::transport::Error> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{host}:{port}"))?
             .connect_timeout(self.request_timeout)
@@ -95,6 +100,10 @@ impl Options {
         }
         endpoint.tls_config(config)
     }
+}
+
+fn malformed() -> Error {
+    Error::invalid("the URL must look like cluster://host:port,host:port")
 }
 
 fn split_address(address: &str) -> Option<(String, u16)> {
@@ -114,6 +123,7 @@ impl fmt::Debug for Options {
             .field("request_timeout", &self.request_timeout)
             .field("timeout", &self.timeout)
             .field("retry", &self.retry)
+            .field("follows_hints", &self.follows_hints)
             .finish_non_exhaustive()
     }
 }

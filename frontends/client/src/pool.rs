@@ -6,18 +6,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Env, Timer, UnixMillis};
+use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::{Limits, Reason};
-use ferrokit_proto::{TransactionId, certificate_advice};
 use ferrokit_transact::RetryPolicy;
 use tokio::time::{sleep, timeout};
-use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Endpoint;
 use tonic::{ConnectError, Status};
 
+use crate::addresses::{Addresses, Candidate};
 use crate::error::{Error, ErrorKind, Result, causes};
+use crate::hints::{Hints, Place};
 use crate::link::Link;
 use crate::lock;
+use crate::method::Method;
+use crate::opener::Opener;
 use crate::options::Options;
+
+/// A learned address may be out of the client's reach, so a search waits only briefly for it.
+const LEARNED_ADDRESS_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What happens if a call arrives twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,10 +40,12 @@ type Attempt<'a, T> = Pin<Box<dyn Future<Output = tonic::Result<T>> + Send + 'a>
 pub(crate) struct Pool {
     pub(crate) options: Options,
     pub(crate) env: Env,
-    endpoints: Vec<Endpoint>,
-    authorization: Option<AsciiMetadataValue>,
-    /// The endpoint to try next. It is locked during a search, and before `node`.
-    next: tokio::sync::Mutex<usize>,
+    opener: Arc<Opener>,
+    /// Its lock is taken before that of `node`.
+    hints: Hints,
+    addresses: Mutex<Addresses>,
+    /// Held during a search, and taken before all other locks.
+    searching: tokio::sync::Mutex<()>,
     node: Mutex<ChosenNode>,
 }
 
@@ -46,8 +53,8 @@ pub(crate) struct Pool {
 struct ChosenNode {
     /// `None` after a failure.
     link: Option<Arc<Link>>,
-    /// The id of the data, and the first endpoint that had it.
-    store: Option<(Bytes, usize)>,
+    /// The id of the data, and the first address that had it.
+    store: Option<(Bytes, String)>,
     limits: Limits,
     /// The node's time, and the client's monotonic clock at that moment.
     time: (u64, Duration),
@@ -64,19 +71,17 @@ struct Progress {
 
 impl Pool {
     pub(crate) async fn connect(url: &str, options: Options) -> Result<Self> {
-        let authorization = options.token.as_ref().map(|token| format!("Bearer {token}").parse());
-        let mut authorization: Option<AsciiMetadataValue> =
-            authorization.transpose().map_err(|_| Error::invalid("a token must be printable"))?;
-        authorization.iter_mut().for_each(|value| value.set_sensitive(true));
+        let opener = Arc::new(Opener::new(options.clone())?);
         let pool = Self {
-            endpoints: options.endpoints(url)?,
+            addresses: Mutex::new(Addresses::new(options.addresses(url)?)),
             options,
             env: Env { timer: Arc::new(TokioTimer), ..Env::system() },
-            authorization,
-            next: 0.into(),
+            hints: Hints::new(Arc::clone(&opener)),
+            opener,
+            searching: tokio::sync::Mutex::default(),
             node: Mutex::default(),
         };
-        pool.link(pool.options.timeout).await?;
+        within(pool.options.timeout, pool.search()).await?;
         Ok(pool)
     }
 
@@ -91,24 +96,50 @@ impl Pool {
         TransactionId::new(UnixMillis(time_ms.saturating_add(passed_ms)), &*self.env.random)
     }
 
+    /// Calls a method that can use hints and pipelines.
+    pub(crate) async fn send<M: Method>(&self, effect: Effect, message: &M) -> Result<M::Response> {
+        let attempt = |link: Arc<Link>| -> Attempt<'_, _> {
+            Box::pin(async move { link.send(message).await })
+        };
+        self.call_at(message.place(), effect, &attempt).await
+    }
+
     /// Makes attempts until one has an answer that another would not change, or the time is up.
     pub(crate) async fn call<'a, T>(
         &self,
         effect: Effect,
         attempt: &(dyn Fn(Arc<Link>) -> Attempt<'a, T> + Sync),
     ) -> Result<T> {
-        let deadline = self.env.clock.monotonic().saturating_add(self.options.timeout);
+        self.call_at(None, effect, attempt).await
+    }
+
+    /// The first attempt goes to the best node for `place`, if its link is open.
+    async fn call_at<'a, T>(
+        &self,
+        place: Option<Place<'_>>,
+        effect: Effect,
+        attempt: &(dyn Fn(Arc<Link>) -> Attempt<'a, T> + Sync),
+    ) -> Result<T> {
+        let start = self.env.clock.monotonic();
+        let deadline = start.saturating_add(self.options.timeout);
         let mut progress = Progress { effect, deadline, resends: 0, applied_by: None };
         let left = || deadline.saturating_sub(self.env.clock.monotonic());
+        let mut hinted = place.and_then(|place| self.hints.link(place, start, || self.open_link()));
         loop {
-            let error = match self.link(left()).await {
+            let link = match hinted.take().or_else(|| self.open_link()) {
+                Some(link) => Ok(link),
+                None => Box::pin(within(left(), self.search())).await,
+            };
+            let error = match link {
                 Err(error) => error,
                 // A store that was restored from a backup may have the writes, but not their id.
                 Ok(link) if progress.applied_by.as_ref().is_some_and(|id| *id != link.store_id) => {
                     return Err(another_store().into_unknown());
                 }
                 Ok(link) => {
-                    let time = left().min(self.options.request_timeout);
+                    let now = self.env.clock.monotonic();
+                    self.hints.refresh(&link, now);
+                    let time = deadline.saturating_sub(now).min(self.options.request_timeout);
                     match within(time, attempt(Arc::clone(&link))).await {
                         Ok(answer) => return Ok(answer),
                         Err(status) => self.note_failure(&link, status, &mut progress),
@@ -121,11 +152,18 @@ impl Pool {
 
     fn note_failure(&self, link: &Arc<Link>, status: Status, progress: &mut Progress) -> Error {
         let reason = Reason::of(&status);
+        let now = self.env.clock.monotonic();
+        if reason == Reason::Draining {
+            lock(&self.addresses).set_aside(&link.address, now);
+        }
         if matches!(
             reason,
             Reason::Unspecified | Reason::Draining | Reason::WrongEpoch | Reason::IdExpired
         ) {
-            lock(&self.node).link.take_if(|current| Arc::ptr_eq(current, link));
+            // Only a search learns the time anew, whichever node has refused the id.
+            let needs_time = reason == Reason::IdExpired;
+            lock(&self.node).link.take_if(|current| needs_time || Arc::ptr_eq(current, link));
+            self.hints.note_failure(link, now);
         }
         match reason {
             // These hold for all copies of a commit, also for those still on their way.
@@ -155,69 +193,60 @@ impl Pool {
         Err(if may_be_applied { error.into_unknown() } else { error })
     }
 
-    async fn link(&self, time: Duration) -> Result<Arc<Link>> {
-        if let Some(link) = &lock(&self.node).link {
-            return Ok(Arc::clone(link));
-        }
-        Box::pin(within(time, self.search())).await
+    fn open_link(&self) -> Option<Arc<Link>> {
+        lock(&self.node).link.clone()
     }
 
-    /// Tries each endpoint once.
+    /// Tries each candidate once.
     async fn search(&self) -> Result<Arc<Link>> {
-        let mut next = self.next.lock().await;
-        if let Some(link) = &lock(&self.node).link {
-            return Ok(Arc::clone(link));
+        let _searching = self.searching.lock().await;
+        if let Some(link) = self.open_link() {
+            return Ok(link);
         }
-        let mut failures = Vec::new();
-        for _ in &self.endpoints {
-            let index = *next;
-            *next = (index + 1) % self.endpoints.len();
-            let address = self.endpoints[index].uri().authority().map_or("", |it| it.as_str());
-            match self.choose(index).await {
+        let learned = self.hints.addresses();
+        let candidates = lock(&self.addresses).candidates(learned, self.env.clock.monotonic());
+        // A silent address must leave time for the others.
+        let share = self.options.timeout / candidates.len() as u32;
+        let mut kinds = Vec::new();
+        let mut messages = Vec::new();
+        for candidate in &candidates {
+            lock(&self.addresses).note_attempt(&candidate.address);
+            let error = match self.choose(candidate, share).await {
                 Ok(link) => return Ok(link),
-                Err(error) => failures.push(error.within(address)),
+                Err(error) => error.within(&candidate.address),
+            };
+            if candidate.is_learned {
+                lock(&self.addresses).set_aside(&candidate.address, self.env.clock.monotonic());
+            } else {
+                kinds.push(error.kind());
             }
+            messages.push(error.to_string());
         }
-        // An endpoint that is unavailable may come back, whatever the others say.
-        let kind = failures.iter().map(Error::kind).min_by_key(|it| *it != ErrorKind::Unavailable);
-        let messages: Vec<_> = failures.iter().map(Error::to_string).collect();
+        // An address that is unavailable may come back, whatever the others say.
+        let kind = kinds.into_iter().min_by_key(|it| *it != ErrorKind::Unavailable);
         Err(Error::new(kind.unwrap_or(ErrorKind::Unavailable), messages.join("; ")))
     }
 
-    async fn choose(&self, index: usize) -> Result<Arc<Link>> {
-        let Options { connections, request_timeout, .. } = self.options;
-        let opening = Link::open(&self.endpoints[index], self.authorization.clone(), connections);
-        let opening = async { opening.await.map_err(|status| self.explain(status)) };
-        // A silent endpoint must leave time for the others.
-        let share = self.options.timeout / self.endpoints.len() as u32;
-        let (link, status) = within(request_timeout.min(share), opening).await?;
-        let mut node = lock(&self.node);
-        match &node.store {
-            Some((id, _)) if *id == status.store_id => {}
-            Some((_, first)) if *first != index => return Err(another_store()),
-            // An operator may replace the store at an address, for example from a backup.
-            _ => node.store = Some((status.store_id, index)),
+    async fn choose(&self, candidate: &Candidate, share: Duration) -> Result<Arc<Link>> {
+        let mut patience = self.options.request_timeout.min(share);
+        if candidate.is_learned {
+            patience = patience.min(LEARNED_ADDRESS_PATIENCE);
         }
+        let (link, status) = self.opener.open(&candidate.address, patience).await?;
+        let store = lock(&self.node).store.clone();
+        match store {
+            Some((id, _)) if id == status.store_id => {}
+            Some((_, first)) if first != candidate.address => return Err(another_store()),
+            // An operator may replace the store at an address, for example from a backup.
+            _ => {
+                self.hints.forget();
+                lock(&self.node).store = Some((status.store_id, candidate.address.clone()));
+            }
+        }
+        let mut node = lock(&self.node);
         node.limits = status.limits.unwrap_or_default();
         node.time = (status.time_ms, self.env.clock.monotonic());
         Ok(Arc::clone(node.link.insert(Arc::new(link))))
-    }
-
-    /// Names the usual causes if a new connection has failed. The network does not tell them.
-    fn explain(&self, status: Status) -> Error {
-        let is_closed = Reason::of(&status) == Reason::Unspecified && was_connected(&status);
-        let error = Error::from(status);
-        if let Some(advice) = certificate_advice(&error.to_string()) {
-            return error.with_advice(advice);
-        }
-        if !is_closed || error.kind() != ErrorKind::Unavailable {
-            return error;
-        }
-        let wish = match self.options.tls {
-            Some(_) => "a trusted client certificate that has basicConstraints=CA:FALSE",
-            None => "TLS",
-        };
-        error.with_advice(format!("the node may need {wish}, or be at its max-connections"))
     }
 }
 
@@ -225,7 +254,7 @@ fn another_store() -> Error {
     Error::new(ErrorKind::Unavailable, "the node has another store")
 }
 
-fn was_connected(failure: &Status) -> bool {
+pub(crate) fn was_connected(failure: &Status) -> bool {
     !causes(failure).any(|it| it.is::<ConnectError>())
 }
 
@@ -244,19 +273,3 @@ impl Timer for TokioTimer {
         Box::pin(sleep(duration))
     }
 }
-
-/// Calls a unary method with a message that gets the epoch of each attempt.
-macro_rules! unary {
-    ($pool:expr, $effect:expr, $method:ident, $message:expr) => {{
-        let message = &$message;
-        $pool
-            .call($effect, &|link| {
-                let mut request = link.request(Clone::clone(message));
-                request.get_mut().shard_epoch = link.epoch;
-                Box::pin(async move { Ok(link.stub().$method(request).await?.into_inner()) })
-            })
-            .await
-    }};
-}
-
-pub(crate) use unary;

@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 use self::buffer::Buffer;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::pool::{Effect, unary};
+use crate::pool::Effect;
 use crate::{copy, lock};
 
 /// A transaction of a [`Client`]. Its operations are those of [`Txn`].
@@ -59,7 +59,7 @@ impl Transaction {
     pub async fn read_timestamp(&self) -> Result<u64> {
         let obtain = || async {
             let (pool, request) = (&self.shared.client.pool, GetReadVersionRequest::default());
-            unary!(pool, Effect::None, get_read_version, request).map(|it| it.read_timestamp)
+            pool.send(Effect::None, &request).await.map(|it| it.read_timestamp)
         };
         self.shared.read_timestamp.get_or_try_init(obtain).await.copied()
     }
@@ -209,7 +209,7 @@ impl Txn for Transaction {
         request.namespace = client.namespace;
         request.read_timestamp = read_timestamp.get().copied().unwrap_or(0);
         request.transaction_id = client.pool.transaction_id().into();
-        let answer = unary!(client.pool, Effect::Once, commit, request)?;
+        let answer = client.pool.send(Effect::Once, &request).await?;
         Ok(answer.versionstamp[..].try_into().ok().map(Versionstamp))
     }
 }

@@ -1,0 +1,62 @@
+//! The commands of a cluster's operator. Each may arrive twice without harm, so each is resent.
+
+use ferrokit_proto::v1::{
+    DecommissionRequest, DescribeRequest, MergeRequest, Position, RecoverRequest, SplitRequest,
+};
+
+use crate::client::Client;
+use crate::error::Result;
+use crate::pool::Effect;
+use crate::{ClusterDescription, copy};
+
+macro_rules! command {
+    ($pool:expr, $method:ident, $message:expr) => {{
+        let message = &$message;
+        $pool
+            .call(Effect::None, &|link| {
+                let request = link.request(Clone::clone(message));
+                Box::pin(
+                    async move { Ok(link.cluster_stub().$method(request).await?.into_inner()) },
+                )
+            })
+            .await
+    }};
+}
+
+/// A node by itself answers these with [`Unsupported`](crate::ErrorKind::Unsupported).
+impl Client {
+    /// The nodes and the groups of the cluster. It also works without a majority.
+    pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
+        command!(self.pool, describe, DescribeRequest {})
+    }
+
+    /// Lets a range begin at a key of this namespace, and keeps it from merging with the one before.
+    pub async fn split_at(&self, key: impl AsRef<[u8]>) -> Result<()> {
+        let request = SplitRequest { at: Some(self.position(key.as_ref())?) };
+        command!(self.pool, split, request).map(drop)
+    }
+
+    /// Undoes [`split_at`](Self::split_at). The ranges merge once both are small and quiet.
+    pub async fn merge_at(&self, key: impl AsRef<[u8]>) -> Result<()> {
+        let request = MergeRequest { at: Some(self.position(key.as_ref())?) };
+        command!(self.pool, merge, request).map(drop)
+    }
+
+    /// Begins to move all replicas off a node. Then the node is removed for good.
+    pub async fn decommission(&self, node: u64) -> Result<()> {
+        command!(self.pool, decommission, DecommissionRequest { node }).map(drop)
+    }
+
+    /// Goes on without nodes that are lost for good, although they were a majority. Returns the
+    /// groups that had lost their majority. Acknowledged commits that only those nodes had are
+    /// lost, and so may be parts of transactions.
+    pub async fn recover(&self, lost: &[u64]) -> Result<Vec<u64>> {
+        let request = RecoverRequest { lost: lost.to_vec() };
+        Ok(command!(self.pool, recover, request)?.groups)
+    }
+
+    fn position(&self, key: &[u8]) -> Result<Position> {
+        self.pool.limits().check_key(key)?;
+        Ok(Position { namespace: self.namespace, key: copy(key) })
+    }
+}
