@@ -1,0 +1,56 @@
+"""The client of ferrokit-node, an ordered key-value store with transactions."""
+
+import pkgutil
+
+from . import tuples
+from ._client import Client, Namespace, connect
+from ._errors import (
+    ConflictError,
+    DeniedError,
+    FerrokitError,
+    IdExpiredError,
+    InvalidArgumentError,
+    OutcomeUnknownError,
+    RetryableError,
+    StorageError,
+    TooLargeError,
+    TooOldError,
+    UnavailableError,
+    UnreachableError,
+    UnsupportedError,
+)
+from ._keys import KeyRange, KeyValue
+from ._mutation import Mutation
+from ._options import Tls
+from ._transaction import Snapshot, Transaction
+from ._watch import Watch
+
+# Otherwise this package would hide the `ferrokit.v1` that a program generates from the .proto.
+__path__ = pkgutil.extend_path(__path__, __name__)
+
+__all__ = [
+    "Client",
+    "ConflictError",
+    "DeniedError",
+    "FerrokitError",
+    "IdExpiredError",
+    "InvalidArgumentError",
+    "KeyRange",
+    "KeyValue",
+    "Mutation",
+    "Namespace",
+    "OutcomeUnknownError",
+    "RetryableError",
+    "Snapshot",
+    "StorageError",
+    "Tls",
+    "TooLargeError",
+    "TooOldError",
+    "Transaction",
+    "UnavailableError",
+    "UnreachableError",
+    "UnsupportedError",
+    "Watch",
+    "connect",
+    "tuples",
+]
