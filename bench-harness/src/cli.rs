@@ -78,6 +78,8 @@ enum Command {
     Server(crate::server::ServerArgs),
     /// Measures transactions and views, beside bare engines and peers.
     Transactions(TransactionArgs),
+    /// Kill a node of a cluster, and time the failover or the repair.
+    Outage(crate::server::grpc::OutageArgs),
     /// The server `empty-grpc`, which `server` starts.
     #[command(hide = true)]
     EmptyGrpc(crate::server::grpc::EmptyArgs),
@@ -233,6 +235,7 @@ pub fn main_with_transactions(adapters: &[Adapter], peers: &[TransactionAdapter]
         Command::Advise { needs, rounds, options } => advise(adapters, needs, rounds, options),
         Command::Server(arguments) => arguments.run(),
         Command::Transactions(arguments) => arguments.run(peers),
+        Command::Outage(arguments) => arguments.run(),
         Command::EmptyGrpc(arguments) => arguments.run(),
         Command::Report(options) => report::write(&options),
         Command::Diff(options) => return diff_results(&options),

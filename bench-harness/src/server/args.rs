@@ -30,8 +30,9 @@ const ROUNDS_MAX: usize = 1000;
 #[derive(Debug, Args)]
 pub struct ServerArgs {
     /// The servers, separated by commas: ferrokit (with each --engine), ferrokit:ENGINE, redis,
-    /// valkey, memcached. Or those of gRPC: node and embedded (engines as for ferrokit), etcd,
-    /// empty-grpc. A server that is not installed is skipped.
+    /// valkey, memcached. Or those of gRPC: node, client, node-cluster, client-cluster, one-range,
+    /// two-ranges and embedded (engines as for ferrokit), etcd, etcd-cluster, empty-grpc. A server
+    /// that is not installed is skipped.
     #[arg(long, value_delimiter = ',', default_value = "ferrokit,redis,valkey,memcached")]
     servers: Vec<String>,
     /// The engines of ferrokit, by name or URL without a path, separated by commas.
@@ -114,7 +115,7 @@ fn parse_arguments(text: &str) -> Result<(String, Vec<String>), String> {
     Ok((name.to_owned(), words.split_whitespace().map(str::to_owned).collect()))
 }
 
-fn default_directory() -> String {
+pub(super) fn default_directory() -> String {
     std::env::temp_dir().join("ferrokit-bench").to_string_lossy().into_owned()
 }
 
@@ -340,12 +341,13 @@ pub(super) fn split_engine(name: &str) -> (&str, Option<&str>) {
 fn unknown(name: &str) -> Error {
     let message = format!(
         "\"{name}\" is no server; there are ferrokit, ferrokit:ENGINE, redis, valkey, memcached, \
-         node, etcd, empty-grpc, embedded"
+         {}",
+        grpc::Kind::names()
     );
     Error::invalid("bench.server", message)
 }
 
-fn remove_if_empty(directory: &Path) {
+pub(super) fn remove_if_empty(directory: &Path) {
     // Another run may still use the directory.
     let _ = std::fs::remove_dir(directory);
 }

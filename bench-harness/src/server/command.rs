@@ -56,7 +56,7 @@ pub(super) enum Workload {
     Incr,
     /// Overwrites 10 records in one request, which counts as one operation.
     Mset,
-    /// Overwrites 2 records in a transaction. For node and embedded.
+    /// Overwrites 2 records in a transaction. For nodes and embedded.
     Commit,
 }
 

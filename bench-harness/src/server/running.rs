@@ -87,18 +87,32 @@ impl RunningServer {
         stop: &Stop,
     ) -> Result<Self> {
         let mut server = Self::spawn(env, name, command, directory)?;
-        let is_ready = |server: &mut Self| {
-            let log = server.log();
-            let mut lines = log.split_inclusive('\n').filter(|line| line.contains(marker));
-            let port =
-                lines.find_map(|line| port_after(line, "127.0.0.1:").filter(|port| *port != 0));
-            port.inspect(|port| server.address.set_port(*port)).is_some()
-        };
-        server.wait_until_ready(&is_ready, stop).map_err(|error| server.explained(error))?;
+        server.await_announcement(marker, stop)?;
         Ok(server)
     }
 
-    fn spawn(env: &Env, name: &str, mut command: Command, directory: &Path) -> Result<Self> {
+    /// Waits for the line with `marker`, and takes the address from it.
+    pub(super) fn await_announcement(&mut self, marker: &str, stop: &Stop) -> Result<()> {
+        let is_ready = |server: &mut Self| {
+            server.announced(marker).inspect(|address| server.address = *address).is_some()
+        };
+        self.wait_until_ready(&is_ready, stop).map_err(|error| self.explained(error))
+    }
+
+    /// The address in a line of the log with `marker`.
+    pub(super) fn announced(&self, marker: &str) -> Option<SocketAddr> {
+        let log = self.log();
+        let mut lines = log.split_inclusive('\n').filter(|line| line.contains(marker));
+        let port = lines.find_map(|line| port_after(line, "127.0.0.1:").filter(|port| *port != 0));
+        Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port?)))
+    }
+
+    pub(super) fn spawn(
+        env: &Env,
+        name: &str,
+        mut command: Command,
+        directory: &Path,
+    ) -> Result<Self> {
         let failed = |error| {
             Error::io("bench.server.start", error).with_file(&directory.display().to_string())
         };
@@ -226,7 +240,7 @@ impl RunningServer {
     }
 
     /// Whether the process has ended. Does not wait for it.
-    fn has_ended(&self) -> Result<bool> {
+    pub(super) fn has_ended(&self) -> Result<bool> {
         let pid = WaitId::Pid(Pid::from_child(&self.child));
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         match waitid(pid, options) {
@@ -237,7 +251,7 @@ impl RunningServer {
     }
 
     /// Kills what is left of the group. The child must not have been waited for.
-    fn kill_group(&self) {
+    pub(super) fn kill_group(&self) {
         // It is fine if no process is left.
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
     }

@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use ferrokit::Ferrokit;
+use ferrokit_client::Client;
 use ferrokit_engine::{Clock, Error, Result};
 use ferrokit_proto::v1;
 use ferrokit_transact::{Transact, Txn};
 
 use super::channel::Channel;
-use super::{etcd, failed};
+use super::{etcd, failed, layout};
 use crate::dataset::mix;
 use crate::server::check::wrong_answer;
 
@@ -18,30 +19,36 @@ pub(super) const COMMIT_WRITES: usize = 2;
 /// A key and its value.
 pub(super) type Pair = (Bytes, Bytes);
 
-/// A running subject.
+/// A running subject, with the addresses of its members.
 #[derive(Clone, Copy)]
 pub(super) enum Endpoint<'a> {
-    Node(SocketAddr),
+    Node(&'a [SocketAddr]),
+    /// Nodes, through `ferrokit-client`.
+    Client(&'a [SocketAddr]),
     /// Has the node's API, and stores nothing.
-    Empty(SocketAddr),
-    Etcd(SocketAddr),
+    Empty(&'a [SocketAddr]),
+    Etcd(&'a [SocketAddr]),
     Embedded(&'a Ferrokit),
 }
 
 #[derive(Clone)]
 pub(super) enum Caller<'a> {
     Node(Channel),
+    Client(Client),
     Etcd(Channel),
     Embedded(&'a Ferrokit),
 }
 
 impl<'a> Caller<'a> {
-    pub(super) async fn connect(endpoint: Endpoint<'a>) -> Result<Self> {
+    /// Connections take the members in turn, by their `number`.
+    pub(super) async fn connect(endpoint: Endpoint<'a>, number: usize) -> Result<Self> {
+        let connect = |members: &[SocketAddr]| Channel::connect(members[number % members.len()]);
         match endpoint {
-            Endpoint::Node(address) | Endpoint::Empty(address) => {
-                Channel::connect(address).await.map(Self::Node)
+            Endpoint::Node(members) | Endpoint::Empty(members) => {
+                connect(members).await.map(Self::Node)
             }
-            Endpoint::Etcd(address) => Channel::connect(address).await.map(Self::Etcd),
+            Endpoint::Client(members) => layout::connect(members).await.map(Self::Client),
+            Endpoint::Etcd(members) => connect(members).await.map(Self::Etcd),
             Endpoint::Embedded(store) => Ok(Self::Embedded(store)),
         }
     }
@@ -59,6 +66,7 @@ impl<'a> Caller<'a> {
                     channel.call("/etcdserverpb.KV/Range", &etcd::RangeRequest { key }).await?;
                 Ok(answer.entries.pop().map(|entry| entry.value))
             }
+            Self::Client(client) => client.get(key).await.map_err(failed),
             Self::Embedded(store) => store.get(key).await.map_err(failed),
         }
     }
@@ -72,6 +80,7 @@ impl<'a> Caller<'a> {
             Self::Etcd(channel) => {
                 channel.call("/etcdserverpb.KV/Put", &etcd::PutRequest { key, value }).await
             }
+            Self::Client(client) => client.set(key, value).await.map_err(failed),
             Self::Embedded(store) => store.set(key, value).await.map_err(failed),
         }
     }
@@ -100,6 +109,9 @@ impl<'a> Caller<'a> {
                     return Err(wrong_answer("a commit without a versionstamp"));
                 }
                 Ok(())
+            }
+            Self::Client(client) => {
+                client.transact(|txn| set_both(txn, pairs.clone())).await.map_err(failed)
             }
             Self::Etcd(_) => Err(Error::unsupported("bench.grpc", "etcd has no transaction ids")),
             Self::Embedded(store) => {

@@ -16,6 +16,7 @@ use rand::rngs::SmallRng;
 use tokio::runtime::Runtime;
 
 use super::caller::{COMMIT_WRITES, Caller, Endpoint, Pair};
+use super::keys::Keys;
 use super::{cores, failed, runtime};
 use crate::dataset::{Dataset, KeyOrder, Stamp, mix};
 use crate::distribution::{Choice, Chooser};
@@ -36,6 +37,7 @@ const VERIFIED_WRITES_MAX: u64 = 10_000;
 pub(super) struct Load<'a> {
     pub(super) env: &'a Env,
     pub(super) workload: Workload,
+    pub(super) keys: Keys,
     pub(super) plan: &'a ServerPlan,
     pub(super) stop: Stop,
 }
@@ -114,8 +116,12 @@ fn connect(
     let mut workers = Vec::new();
     for thread in 0..threads.min(connections) {
         let (runtime, mut callers) = (runtime()?, Vec::new());
-        for _ in (thread..connections).step_by(threads) {
-            let caller = runtime.block_on(Caller::connect(endpoint))?;
+        for number in (thread..connections).step_by(threads) {
+            let caller = match callers.first() {
+                // As in a program, the callers share a client, which has its own connections.
+                Some(client @ Caller::Client(_)) => client.clone(),
+                _ => runtime.block_on(Caller::connect(endpoint, number))?,
+            };
             callers.extend(std::iter::repeat_n(caller, pipeline));
         }
         workers.push(Worker { callers, runtime });
@@ -235,8 +241,8 @@ impl Run<'_> {
             }
             Action::Get | Action::GetConstant | Action::Verify => {
                 let item = self.item(number);
-                let key = self.dataset.key(item);
-                let value = caller.get(Bytes::copy_from_slice(&key)).await?;
+                let key = self.key(item);
+                let value = caller.get(key.clone()).await?;
                 self.check(action, item, value).map_err(|what| wrong_answer(what).with_key(&key))
             }
         }
@@ -259,12 +265,16 @@ impl Run<'_> {
         let mut random = SmallRng::seed_from_u64(self.load.plan.seed ^ mix(access));
         let (Choice::Loaded(item) | Choice::Inserted(item)) =
             self.chooser.choose(&mut random, access, 0);
-        item
+        self.load.keys.item(access, item, self.load.plan.records)
+    }
+
+    fn key(&self, item: u64) -> Bytes {
+        self.load.keys.key(item, &self.dataset.key(item))
     }
 
     fn pair(&self, item: u64, stamp: Stamp) -> Pair {
         let mut value = Vec::with_capacity(self.load.plan.value_bytes);
         self.dataset.write_value(item, stamp, self.load.plan.value_bytes, &mut value);
-        (Bytes::copy_from_slice(&self.dataset.key(item)), value.into())
+        (self.key(item), value.into())
     }
 }

@@ -1,4 +1,4 @@
-//! Measures the node over gRPC, beside etcd, an empty service and the embedded store.
+//! Measures the node and its cluster over gRPC, beside etcd, an empty service and the embedded store.
 //!
 //! One load generator drives them all. `docs/node.md` describes the method.
 
@@ -6,14 +6,21 @@ mod caller;
 mod channel;
 mod empty;
 mod etcd;
+mod keys;
+mod kind;
+mod layout;
 mod load;
+mod members;
+mod outage;
 mod subject;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 use tokio::runtime::{Builder, Runtime};
 
 pub(crate) use empty::EmptyArgs;
-pub(super) use subject::{Kind, Selection};
+pub(super) use kind::Kind;
+pub(crate) use outage::OutageArgs;
+pub(super) use subject::Selection;
 
 fn runtime() -> Result<Runtime> {
     Builder::new_current_thread().enable_all().build().map_err(failed)
