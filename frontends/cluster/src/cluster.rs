@@ -1,0 +1,382 @@
+//! [`Cluster`]: puts the parts of a node together.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_engine::{KeyspaceId, KvEngine, Result};
+use ferrokit_storage::Host;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tonic::async_trait;
+
+use crate::founding::{CONTACTS_KEY, IDENTITY_KEY, check_welcome, join, refusal};
+use crate::gossip::Gossip;
+use crate::metadata::{Maps, Officers};
+use crate::peers::{self, Dialer, Handler, Peers, Service, VERSIONS};
+use crate::raft::{Admit, directory_exists};
+use crate::store::Store;
+use crate::wire::map_request::Request;
+use crate::wire::map_response::Response;
+use crate::wire::{Contacts, Identity, MapResponse, Member, ReplicaId, decode, encode};
+use crate::{
+    CallError, Catalog, Condition, GroupId, Groups, Incoming, Lane, Liveness, METADATA, Machine,
+    MapError, MapLeader, MapSession, Network, NodeId, Security, lock,
+};
+
+const RUNS_KEY: &[u8] = b"runs";
+/// After so long without the metadata's leader, a node counts as cut off.
+const ISOLATION_TIME: Duration = Duration::from_secs(5);
+const DRAIN_PERIOD: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// How a node takes part in a cluster.
+#[derive(Clone)]
+pub struct Config {
+    /// An ordered, durable engine. The machines keep their state in it too.
+    pub engine: Arc<dyn KvEngine>,
+    /// The keyspace of this crate.
+    pub keyspace: KeyspaceId,
+    /// The directory of the Raft log and of arriving images.
+    pub directory: String,
+    /// What the others learn of this node. Its id and state are ignored.
+    pub member: Member,
+    /// Addresses of nodes. A new node joins through them.
+    pub seeds: Vec<String>,
+    /// The sockets.
+    pub network: Arc<dyn Network>,
+    /// How nodes recognize each other.
+    pub security: Security,
+    /// The program's own maps, each with the role of the nodes that may have a replica.
+    pub maps: Vec<(GroupId, &'static str)>,
+    /// How long a node is silent at least before it counts as dead.
+    pub failure_timeout: Duration,
+    /// The size of the Raft log, on the device and in memory. A replica that is behind by more than
+    /// half of it may need an image.
+    pub log_bytes: u64,
+}
+
+/// A program on a cluster.
+#[async_trait]
+pub trait Application: Send + Sync {
+    /// Makes an empty machine, unless there is no room for its [outline](Machine::outline). Without
+    /// one, the replica was there before the node's start. It must not call the cluster.
+    fn admit(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+        outline: Option<&Bytes>,
+    ) -> Option<Arc<dyn Machine>>;
+
+    /// Answers a [`call`](Cluster::call).
+    async fn answer(&self, request: Bytes) -> Bytes;
+
+    /// Begins to lead the metadata or one of the program's maps.
+    fn lead(&self, group: GroupId, session: Arc<MapSession>) -> Arc<dyn MapLeader>;
+
+    /// Whether a leaving node may still have a replica of one of the program's machines.
+    fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool;
+}
+
+/// A node's part in a cluster. Its tasks run on the tokio runtime that opens it, and end with that.
+pub struct Cluster {
+    pub(crate) store: Store,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) groups: Arc<Groups>,
+    gossip: Arc<Gossip>,
+    maps: Arc<Maps>,
+    config: Config,
+}
+
+struct ApplicationOfficers(Arc<dyn Application>);
+
+/// Breaks the circles of references when the runtime ends.
+struct Release(Arc<Cluster>);
+
+impl Config {
+    pub(crate) fn store(&self) -> Store {
+        Store { engine: Arc::clone(&self.engine), keyspace: self.keyspace }
+    }
+
+    pub(crate) fn dialer(&self) -> Result<Arc<Dialer>> {
+        let network = Arc::clone(&self.network);
+        let dialer = Dialer { network, security: self.security.clone(), versions: VERSIONS };
+        self.seeds.iter().chain([&self.member.peer_address]).try_for_each(|it| dialer.check(it))?;
+        Ok(Arc::new(dialer))
+    }
+}
+
+impl Cluster {
+    /// Whether the store has founded or joined a cluster.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub async fn is_member(config: &Config) -> Result<bool> {
+        Ok(config.store().get::<Identity>(IDENTITY_KEY).await?.is_some())
+    }
+
+    /// Joins a cluster if the store belongs to none, and reads the Raft log.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the cluster rejects the node; `Io` if no seed answers for a minute;
+    /// those of the engine and the log.
+    pub async fn open(host: &Host, config: Config) -> Result<Arc<Self>> {
+        let store = config.store();
+        let dialer = config.dialer()?;
+        let identity = match store.get(IDENTITY_KEY).await? {
+            Some(identity) => identity,
+            None => join(host, &config, &dialer).await?,
+        };
+        let Identity { node, .. } = identity;
+        if !directory_exists(host, &config.directory)? {
+            return Err(refusal(format!(
+                "node {node} has lost its Raft log in {}: decommission it, and let it join with an empty store",
+                config.directory
+            )));
+        }
+        let address = config.member.peer_address.clone();
+        let mut contacts: Contacts = store.get(CONTACTS_KEY).await?.unwrap_or_default();
+        contacts.addresses.insert(node, address.clone());
+        let mut others: Vec<_> =
+            contacts.addresses.values().chain(&config.seeds).cloned().collect();
+        others.retain(|other| *other != address);
+        others.sort_unstable();
+        others.dedup();
+        let peers = Arc::new(Peers::new(identity, address, contacts, Arc::clone(&dialer)));
+        let greetings = check_welcome(&dialer, &others, &peers.hello(0)).await?;
+        if let Some(twin) = greetings.iter().find(|hello| hello.node == node) {
+            return Err(refusal(format!("node {node} runs at {} already", twin.address)));
+        }
+        peers.learn(greetings.into_iter().map(|hello| (hello.node, hello.address)).collect(), &[]);
+
+        let groups = Groups::open(
+            host,
+            store.clone(),
+            Arc::clone(&peers),
+            &config.directory,
+            config.log_bytes,
+        );
+        let groups = groups.await?;
+        let gossip = Arc::new(Gossip::new(Arc::clone(&peers)));
+        let maps = Maps::new(
+            store.clone(),
+            Arc::clone(&peers),
+            Arc::clone(&gossip),
+            Arc::clone(&groups),
+            &config.maps,
+        );
+        Ok(Arc::new(Self { store, peers, groups, gossip, maps: Arc::new(maps), config }))
+    }
+
+    /// Starts the replicas, and serves the other nodes. `stored` are the program's machines.
+    ///
+    /// # Errors
+    /// Those of the engine; `InvalidArgument` for bad certificates.
+    pub async fn run(
+        self: &Arc<Self>,
+        application: Arc<dyn Application>,
+        mut stored: Vec<(GroupId, ReplicaId, Arc<dyn Machine>)>,
+        incoming: Incoming,
+    ) -> Result<()> {
+        let release = Release(Arc::clone(self));
+        tokio::spawn(async move { release.0.keep_records().await });
+        stored
+            .extend(self.maps.load(Arc::new(ApplicationOfficers(Arc::clone(&application)))).await?);
+        self.groups.run(stored, self.admission(&application), self.config.log_bytes).await?;
+
+        let run = self.store.get::<u64>(RUNS_KEY).await?.unwrap_or_default() + 1;
+        self.store.save(RUNS_KEY, &run).await?;
+        Arc::clone(&self.gossip).start(run, self.config.failure_timeout).await?;
+        tokio::spawn(Arc::clone(&self.maps).follow());
+        peers::serve(Arc::clone(&self.peers), self.handler(application), incoming)
+    }
+
+    /// This node.
+    pub fn id(&self) -> NodeId {
+        self.peers.id()
+    }
+
+    /// The id of the cluster.
+    pub fn cluster_id(&self) -> Bytes {
+        self.peers.identity.cluster.clone()
+    }
+
+    /// The nodes that are not removed, as far as this one knows.
+    pub fn nodes(&self) -> Vec<NodeId> {
+        self.peers.nodes()
+    }
+
+    /// The replicas of this node.
+    pub fn groups(&self) -> &Arc<Groups> {
+        &self.groups
+    }
+
+    /// Follows the metadata. It is empty until its leader has answered.
+    pub fn catalog(&self) -> watch::Receiver<Arc<Catalog>> {
+        self.maps.catalog.subscribe()
+    }
+
+    /// Follows the conditions of the nodes.
+    pub fn liveness(&self) -> watch::Receiver<Liveness> {
+        self.gossip.liveness.subscribe()
+    }
+
+    /// Follows whether this node is giving up its leaderships.
+    pub fn draining(&self) -> watch::Receiver<bool> {
+        self.maps.is_draining.subscribe()
+    }
+
+    /// Tells the others how this node is doing.
+    pub fn set_condition(&self, condition: Condition) {
+        *lock(&self.gossip.own_condition) = condition;
+    }
+
+    /// Why this node cannot serve: it was removed, its log has failed, or it is cut off.
+    pub fn problem(&self) -> Option<String> {
+        let is_in_touch =
+            lock(&self.maps.last_fetch).is_some_and(|it| it.elapsed() < ISOLATION_TIME);
+        let failure = self.groups.failure().map(|error| error.to_string());
+        let isolation = (!is_in_touch).then(|| MapError::Unavailable.to_string());
+        self.peers.removal.get().cloned().or(failure).or(isolation)
+    }
+
+    /// Sends a request to the program on another node, at most once.
+    ///
+    /// # Errors
+    /// If there is no answer within `time`, or the link fails.
+    pub async fn call(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        request: Bytes,
+        time: Duration,
+    ) -> Result<Bytes, CallError> {
+        self.peers.call(node, lane, Service::Application, request, time).await
+    }
+
+    /// Sends a request to the program's [leader](MapLeader) of a map, perhaps more than once.
+    ///
+    /// # Errors
+    /// The leader's; `Unavailable` after some seconds.
+    pub async fn ask(&self, group: GroupId, request: Bytes) -> Result<Bytes, MapError> {
+        self.maps.ask(group, Request::Application(request)).await
+    }
+
+    /// Marks a node as leaving. It is removed once its replicas are elsewhere.
+    ///
+    /// # Errors
+    /// `Refused` for an unknown node, and for the last one with a role.
+    pub async fn decommission(&self, node: NodeId) -> Result<(), MapError> {
+        self.maps.ask(METADATA, Request::Decommission(node)).await.map(drop)
+    }
+
+    /// Gives the leaders here up to `time` to hand over.
+    pub async fn drain(&self, time: Duration) {
+        self.maps.is_draining.send_replace(true);
+        let deadline = Instant::now() + time;
+        let has_others = |members: &crate::wire::Members| members.voting().count() > 1;
+        let can_hand_over =
+            |it: &crate::wire::ReplicaReport| it.is_leader && it.members.iter().any(has_others);
+        while Instant::now() < deadline && self.groups.reports().iter().any(can_hand_over) {
+            sleep(DRAIN_PERIOD).await;
+        }
+    }
+
+    /// Stops the replicas, and closes the Raft log. The engine stays open.
+    ///
+    /// # Errors
+    /// Those of the log.
+    pub async fn close(&self) -> Result<()> {
+        self.groups.close().await
+    }
+
+    fn admission(&self, application: &Arc<dyn Application>) -> Admit {
+        let maps = Arc::clone(&self.maps);
+        let application = Arc::clone(application);
+        Arc::new(move |group, id, outline| {
+            maps.admit(group, id).or_else(|| application.admit(group, id, outline))
+        })
+    }
+
+    fn handler(self: &Arc<Self>, application: Arc<dyn Application>) -> Handler {
+        let cluster = Arc::clone(self);
+        Arc::new(move |from, service, body| {
+            if service == Service::Application {
+                let application = Arc::clone(&application);
+                return Box::pin(async move { Ok(application.answer(body).await) });
+            }
+            let cluster = Arc::clone(&cluster);
+            Box::pin(async move {
+                cluster.answer(from, service, body).await.map_err(|error| error.to_string())
+            })
+        })
+    }
+
+    async fn answer(
+        &self,
+        from: NodeId,
+        service: Service,
+        body: Bytes,
+    ) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
+        Ok(match service {
+            Service::Raft => encode(&self.groups.answer(decode(body)?).await?),
+            Service::Pulse => encode(&self.groups.receive_pulse(from, decode(body)?)),
+            Service::Map => encode(&self.maps.answer(decode(body)?).await),
+            Service::Survey => encode(&self.answer_survey(decode(body)?).await?),
+            Service::Join => {
+                let response = match self.maps.ask(METADATA, Request::Join(decode(body)?)).await {
+                    Ok(admission) => Some(Response::Answer(admission)),
+                    Err(MapError::Refused(why)) => Some(Response::Refusal(why)),
+                    Err(MapError::Unavailable) => None,
+                };
+                encode(&MapResponse { response })
+            }
+            Service::Gossip => {
+                self.gossip.receive(from, body);
+                Bytes::new()
+            }
+            Service::Ping | Service::Application => Bytes::new(),
+        })
+    }
+
+    /// Tells the metadata of this node's settings, and stores the addresses of the others.
+    async fn keep_records(&self) {
+        let announce = async {
+            let member = Member { id: self.id(), ..self.config.member.clone() };
+            while self.maps.ask(METADATA, Request::Join(member.clone())).await
+                == Err(MapError::Unavailable)
+            {
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        let store_contacts = async {
+            let mut contacts = self.peers.contacts.subscribe();
+            loop {
+                let current = contacts.borrow_and_update().clone();
+                match self.store.save(CONTACTS_KEY, &current).await {
+                    Ok(()) => _ = contacts.changed().await,
+                    Err(_) => sleep(RETRY_PAUSE).await,
+                }
+            }
+        };
+        tokio::join!(announce, store_contacts);
+    }
+}
+
+impl Officers for ApplicationOfficers {
+    fn lead(&self, group: GroupId, session: Arc<MapSession>) -> Arc<dyn MapLeader> {
+        self.0.lead(group, session)
+    }
+
+    fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool {
+        self.0.has_data_on(catalog, node)
+    }
+}
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        self.0.groups.release();
+        self.0.maps.release();
+    }
+}

@@ -1,0 +1,51 @@
+//! What a ferrokit program needs to run on many machines: authenticated links, membership, failure
+//! detection, and Raft groups that share one log. Consensus is openraft's, gossip is chitchat's, and
+//! the transport is tonic's.
+//!
+//! A program implements [`Application`], and a [`Machine`] for its groups. Then it opens and runs a
+//! [`Cluster`]. Each module uses only those above it.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`wire`] | the messages, as they are sent and stored |
+//! | `store` | the entries that a node keeps for itself |
+//! | `peers` | calls between nodes |
+//! | `gossip` | which nodes are alive |
+//! | `raft` | replicas, their log, their heartbeat, their images |
+//! | `metadata` | replicated maps: the members, and what the program adds; the ring of placement |
+//! | `cluster` | founding, joining, running |
+//!
+//! `docs/design.md` describes the mechanism.
+
+#![forbid(unsafe_code)]
+
+mod cluster;
+mod founding;
+mod gossip;
+mod metadata;
+mod peers;
+mod raft;
+mod store;
+mod survey;
+pub mod wire;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use cluster::{Application, Cluster, Config};
+pub use founding::{Founding, found};
+pub use gossip::{Condition, Liveness};
+pub use metadata::{
+    CONTROLLER_ROLE, Catalog, METADATA, MapError, MapLeader, MapSession, Placement,
+};
+pub use peers::{CallError, Incoming, Lane, Network, PeerTls, Security, Socket, Tcp};
+pub use raft::{Deposed, Groups, Image, Leadership, Machine, Placing, Reservation};
+
+/// The number of a node. The first is 1, and none is used twice.
+pub type NodeId = u64;
+
+/// The number of a Raft group.
+pub type GroupId = u64;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,287 @@
+//! [`Maps`]: a node's view of the replicated maps. It finds their leaders, and follows the metadata.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_engine::Result;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::machine::MapMachine;
+use super::session::{FETCH_TIME, MapLeader, MapSession};
+use super::{CONTROLLER_ROLE, Catalog, METADATA};
+use crate::gossip::Gossip;
+use crate::peers::{Lane, Peers, Service};
+use crate::store::Store;
+use crate::wire::map_request::Request;
+use crate::wire::map_response::Response;
+use crate::wire::{Fetched, MapRequest, MapResponse, Members, ReplicaId, decode, encode};
+use crate::{Deposed, GroupId, Groups, Machine, NodeId, lock};
+
+/// How long a request looks for a leader. It outlasts an election.
+const ASK_TIME: Duration = Duration::from_secs(3);
+const ATTEMPT_TIME: Duration = Duration::from_millis(1500);
+const PAUSE: Duration = Duration::from_millis(20);
+/// How often a waiting call checks whether its node still leads.
+const RECHECK_PERIOD: Duration = Duration::from_millis(100);
+
+/// Why a map's leader has not done something.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MapError {
+    /// The leader will not do it.
+    Refused(String),
+    /// No leader with a majority was reached. The request may have had its effect.
+    Unavailable,
+}
+
+/// The program's part in the maps.
+pub(crate) trait Officers: Send + Sync {
+    fn lead(&self, group: GroupId, session: Arc<MapSession>) -> Arc<dyn MapLeader>;
+
+    fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool;
+}
+
+type Office = (Arc<MapSession>, Arc<dyn MapLeader>);
+
+pub(crate) struct Maps {
+    /// The newest known state of the metadata.
+    pub(crate) catalog: watch::Sender<Arc<Catalog>>,
+    pub(crate) is_draining: watch::Sender<bool>,
+    /// When the metadata's leader has last answered.
+    pub(crate) last_fetch: Mutex<Option<Instant>>,
+    pub(super) store: Store,
+    pub(super) peers: Arc<Peers>,
+    pub(super) gossip: Arc<Gossip>,
+    groups: Arc<Groups>,
+    /// The role of each map's nodes.
+    roles: BTreeMap<GroupId, &'static str>,
+    officers: Mutex<Option<Arc<dyn Officers>>>,
+    offices: Mutex<BTreeMap<GroupId, Office>>,
+    /// The node that has last answered as each map's leader.
+    leaders: Mutex<BTreeMap<GroupId, NodeId>>,
+}
+
+impl Maps {
+    pub(crate) fn new(
+        store: Store,
+        peers: Arc<Peers>,
+        gossip: Arc<Gossip>,
+        groups: Arc<Groups>,
+        further: &[(GroupId, &'static str)],
+    ) -> Self {
+        Self {
+            catalog: watch::Sender::default(),
+            is_draining: watch::Sender::new(false),
+            last_fetch: Mutex::default(),
+            store,
+            peers,
+            gossip,
+            groups,
+            roles: further.iter().copied().chain([(METADATA, CONTROLLER_ROLE)]).collect(),
+            officers: Mutex::default(),
+            offices: Mutex::default(),
+            leaders: Mutex::default(),
+        }
+    }
+
+    /// Returns the stored replicas.
+    pub(crate) async fn load(
+        self: &Arc<Self>,
+        officers: Arc<dyn Officers>,
+    ) -> Result<Vec<(GroupId, ReplicaId, Arc<dyn Machine>)>> {
+        *lock(&self.officers) = Some(officers);
+        let mut machines = Vec::new();
+        for group in self.roles.keys().copied() {
+            if let Some(machine) = MapMachine::load(self, group).await? {
+                machines.push((group, machine.replica, Arc::new(machine) as _));
+            }
+        }
+        Ok(machines)
+    }
+
+    /// An empty replica, if the group is a map.
+    pub(crate) fn admit(
+        self: &Arc<Self>,
+        group: GroupId,
+        id: ReplicaId,
+    ) -> Option<Arc<dyn Machine>> {
+        self.roles.get(&group)?;
+        Some(Arc::new(MapMachine::empty(Arc::clone(self), group, id)))
+    }
+
+    /// Lets go of the program, which refers back to this.
+    pub(crate) fn release(&self) {
+        let officers = lock(&self.officers).take();
+        drop(officers);
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.catalog.borrow())
+    }
+
+    /// Sends a request to the leader of a map, again and again until one answers.
+    pub(crate) async fn ask(&self, group: GroupId, request: Request) -> Result<Bytes, MapError> {
+        let deadline = Instant::now() + ASK_TIME;
+        let request = MapRequest { group, request: Some(request) };
+        let mut next = self.leader(group);
+        for attempt in 0.. {
+            let nodes = self.peers.nodes();
+            let any = nodes.get(attempt % nodes.len().max(1)).copied();
+            let node = next.take().or(any).ok_or(MapError::Unavailable)?;
+            match self.ask_node(node, &request).await {
+                Some(Response::Answer(answer)) => {
+                    lock(&self.leaders).insert(group, node);
+                    return Ok(answer);
+                }
+                Some(Response::Refusal(why)) => return Err(MapError::Refused(why)),
+                Some(Response::Redirection(other)) if other != 0 && other != node => {
+                    next = Some(other)
+                }
+                _ => drop(lock(&self.leaders).remove(&group)),
+            }
+            if Instant::now() >= deadline {
+                break;
+            }
+            if attempt > 0 {
+                sleep(PAUSE).await;
+            }
+            next = next.or_else(|| self.groups.leader(group).filter(|leader| *leader != node));
+        }
+        Err(MapError::Unavailable)
+    }
+
+    pub(crate) async fn answer(&self, call: MapRequest) -> MapResponse {
+        let office = lock(&self.offices).get(&call.group).cloned();
+        let answer = match (office, call.request) {
+            (Some((session, leader)), Some(request)) => session.answer(&*leader, request).await,
+            (Some(_), None) => {
+                Err(MapError::Refused("the leader does not know this request".into()))
+            }
+            (None, _) => Err(MapError::Unavailable),
+        };
+        let response = match answer {
+            Ok(answer) => Response::Answer(answer),
+            Err(MapError::Refused(why)) => Response::Refusal(why),
+            Err(MapError::Unavailable) => {
+                Response::Redirection(self.leader(call.group).unwrap_or(0))
+            }
+        };
+        MapResponse { response: Some(response) }
+    }
+
+    /// Keeps the catalog and the addresses up to date.
+    pub(crate) async fn follow(self: Arc<Self>) {
+        loop {
+            let known = self.catalog();
+            let fetched = self.ask(METADATA, Request::Fetch(known.version)).await;
+            let Some(fetched) = fetched.ok().and_then(|bytes| decode::<Fetched>(bytes).ok()) else {
+                sleep(FETCH_TIME / 10).await;
+                continue;
+            };
+            *lock(&self.last_fetch) = Some(Instant::now());
+            let version = fetched.version.unwrap_or_default();
+            if version != known.version {
+                self.adopt(&known, fetched);
+            }
+            // Changes within this time share a fetch.
+            sleep(PAUSE).await;
+        }
+    }
+
+    fn adopt(&self, known: &Catalog, fetched: Fetched) {
+        let mut catalog = if fetched.is_whole { Catalog::default() } else { known.clone() };
+        catalog.version = fetched.version.unwrap_or_default();
+        catalog.change(fetched.changes);
+        let mut contacts = catalog.contacts();
+        // A node's own greeting has a newer address than a catalog in which that has not changed.
+        let before = known.contacts().addresses;
+        contacts.addresses.retain(|node, address| before.get(node) != Some(address));
+        self.peers.learn(contacts.addresses, &contacts.removed);
+        self.catalog.send_replace(Arc::new(catalog));
+    }
+
+    pub(super) async fn members_of(&self, group: GroupId) -> Result<Members, MapError> {
+        decode(self.ask(group, Request::Members(true)).await?).map_err(|_| MapError::Unavailable)
+    }
+
+    pub(super) fn further_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.roles.keys().copied().filter(|group| *group != METADATA)
+    }
+
+    pub(super) fn role_of(&self, group: GroupId) -> &'static str {
+        self.roles.get(&group).copied().unwrap_or(CONTROLLER_ROLE)
+    }
+
+    pub(super) fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool {
+        let officers = lock(&self.officers).clone();
+        officers.is_none_or(|officers| officers.has_data_on(catalog, node))
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        *self.is_draining.borrow()
+    }
+
+    /// Waits, but no longer than until a drain begins.
+    pub(super) async fn pause(&self, time: Duration) {
+        _ = timeout(time, self.is_draining.subscribe().changed()).await;
+    }
+
+    pub(super) fn enter(
+        &self,
+        group: GroupId,
+        session: &Arc<MapSession>,
+    ) -> Option<Arc<dyn MapLeader>> {
+        let officers = lock(&self.officers).clone()?;
+        let leader = officers.lead(group, Arc::clone(session));
+        lock(&self.offices).insert(group, (Arc::clone(session), Arc::clone(&leader)));
+        Some(leader)
+    }
+
+    pub(super) fn leave(&self, group: GroupId) {
+        let office = lock(&self.offices).remove(&group);
+        drop(office);
+    }
+
+    fn leader(&self, group: GroupId) -> Option<NodeId> {
+        self.groups.leader(group).or_else(|| lock(&self.leaders).get(&group).copied())
+    }
+
+    async fn ask_node(&self, node: NodeId, request: &MapRequest) -> Option<Response> {
+        if node == self.peers.id() {
+            return timeout(ATTEMPT_TIME, self.answer(request.clone())).await.ok()?.response;
+        }
+        let call = self.peers.call(node, Lane::Main, Service::Map, encode(request), ATTEMPT_TIME);
+        // A machine that has lost its power does not close its connections.
+        let leader = self.groups.leader(request.group);
+        let change_of_leader = async {
+            while self.groups.leader(request.group) == leader {
+                sleep(RECHECK_PERIOD).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = call => decode::<MapResponse>(answer.ok()?).ok()?.response,
+            () = change_of_leader => None,
+        }
+    }
+}
+
+impl From<Deposed> for MapError {
+    fn from(_: Deposed) -> Self {
+        Self::Unavailable
+    }
+}
+
+impl fmt::Display for MapError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused(why) => f.write_str(why),
+            Self::Unavailable => f.write_str("the node cannot reach a majority of the cluster"),
+        }
+    }
+}
+
+impl std::error::Error for MapError {}

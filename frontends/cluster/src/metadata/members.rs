@@ -1,0 +1,98 @@
+//! The rules by which nodes join and leave.
+
+use super::maps::{MapError, Maps};
+use super::session::MapSession;
+use super::{Catalog, member_change};
+use crate::NodeId;
+use crate::wire::member::State;
+use crate::wire::{Admission, MapChange, Member, Members};
+
+/// Adds a node, or updates the one with the same store.
+pub(super) fn admit(
+    catalog: &Catalog,
+    mut member: Member,
+    changes: &mut Vec<MapChange>,
+) -> Result<Admission, MapError> {
+    let members = catalog.members();
+    let known = members.iter().find(|known| known.store == member.store);
+    let is_occupant =
+        |it: &&Member| it.state() == State::Active && it.peer_address == member.peer_address;
+    match (known, members.iter().find(is_occupant)) {
+        (Some(known), _) if known.state() == State::Removed => {
+            return refuse(format!("this store belonged to node {}, which was removed", known.id));
+        }
+        (Some(known), _) => {
+            member.id = known.id;
+            member.state = known.state;
+        }
+        (None, Some(Member { id, peer_address, .. })) => {
+            return refuse(format!(
+                "{peer_address} is the address of node {id}, but this store is empty. If that node has lost its store, decommission node {id} first"
+            ));
+        }
+        // Removed members stay in the map, so no id comes twice.
+        (None, None) => member.id = members.last().map_or(1, |last| last.id + 1),
+    }
+    if known != Some(&member) {
+        changes.push(member_change(&member));
+    }
+    Ok(Admission { node: member.id, contacts: Some(catalog.contacts()) })
+}
+
+/// Begins to move the replicas off a node.
+pub(super) fn dismiss(
+    catalog: &Catalog,
+    node: NodeId,
+    changes: &mut Vec<MapChange>,
+) -> Result<(), MapError> {
+    let Some(mut member) = catalog.member(node) else {
+        return refuse(format!("there is no node {node}"));
+    };
+    if member.state() != State::Active {
+        return Ok(());
+    }
+    let mut others = catalog.members();
+    others.retain(|other| other.id != node && other.state() == State::Active);
+    if let Some(role) =
+        member.roles.iter().find(|role| others.iter().all(|it| !it.roles.contains(role)))
+    {
+        return refuse(format!("node {node} is the last with the role {role}: add another first"));
+    }
+    member.set_state(State::Leaving);
+    changes.push(member_change(&member));
+    Ok(())
+}
+
+/// Removes the leaving nodes that have no replicas left. `own` are those of the metadata.
+pub(super) async fn remove_vacated(
+    session: &MapSession,
+    maps: &Maps,
+    own: &Members,
+) -> Result<(), MapError> {
+    let catalog = session.catalog();
+    let mut leaving = catalog.members();
+    leaving.retain(|it| it.state() == State::Leaving && !maps.has_data_on(&catalog, it.id));
+    if leaving.is_empty() {
+        return Ok(());
+    }
+    let mut occupied = own.nodes();
+    for group in maps.further_groups() {
+        let Ok(members) = maps.members_of(group).await else { return Ok(()) };
+        occupied.extend(members.nodes());
+    }
+    leaving.retain(|member| !occupied.contains(&member.id));
+    for mut member in leaving {
+        tracing::info!(node = member.id, "a node has left the cluster");
+        member.set_state(State::Removed);
+        let removal = session.update(|_, changes| {
+            changes.push(member_change(&member));
+            Ok(())
+        });
+        removal.await?;
+    }
+    Ok(())
+}
+
+fn refuse<T>(why: String) -> Result<T, MapError> {
+    Err(MapError::Refused(why))
+}

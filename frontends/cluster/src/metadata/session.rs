@@ -1,0 +1,169 @@
+//! [`MapSession`]: the leader of a map.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{sleep, timeout};
+use tonic::async_trait;
+
+use super::machine::MapMachine;
+use super::maps::{MapError, Maps};
+use super::{Catalog, METADATA, Placement, members};
+use crate::wire::map_request::Request;
+use crate::wire::{MapChange, MapChanges, encode};
+use crate::{Deposed, Leadership, Placing};
+
+/// How long a fetch waits for a change.
+pub(super) const FETCH_TIME: Duration = Duration::from_secs(1);
+const REVIEW_PERIOD: Duration = Duration::from_millis(500);
+const PLACING_PERIOD: Duration = Duration::from_millis(50);
+
+/// What the program does while this node leads a map.
+#[async_trait]
+pub trait MapLeader: Send + Sync {
+    /// Answers a call of [`Cluster::ask`](crate::Cluster::ask). A request may come more than once.
+    async fn answer(&self, request: Bytes) -> Result<Bytes, MapError>;
+
+    /// Works in the background. If it returns, the session ends.
+    async fn run(&self);
+}
+
+/// Reads and changes a map as its leader.
+pub struct MapSession {
+    machine: Arc<MapMachine>,
+    leadership: Leadership,
+    /// Held from a decision until it is applied.
+    turn: Mutex<()>,
+    /// Set when the outcome of a change is unknown, and when the leadership ends.
+    has_ended: watch::Sender<bool>,
+}
+
+/// Ends the session, and withdraws it from the node's maps.
+struct Ending<'a>(&'a MapSession, Option<&'a Maps>);
+
+impl MapSession {
+    /// The map. It is the newest after [`confirm`](Self::confirm).
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.machine.current()
+    }
+
+    /// Follows the map.
+    pub fn subscribe(&self) -> watch::Receiver<Arc<Catalog>> {
+        self.machine.catalog.subscribe()
+    }
+
+    /// Completes if this node has been the leader after the call began.
+    ///
+    /// # Errors
+    /// If it cannot tell.
+    pub async fn confirm(&self) -> Result<(), Deposed> {
+        self.leadership.confirm().await?;
+        if *self.has_ended.borrow() { Err(Deposed) } else { Ok(()) }
+    }
+
+    /// Lets `decide` see the map, and applies its changes before any others.
+    ///
+    /// # Errors
+    /// That of `decide`; `Unavailable`, after which the changes may still be applied.
+    pub async fn update<T>(
+        &self,
+        decide: impl FnOnce(&Catalog, &mut Vec<MapChange>) -> Result<T, MapError>,
+    ) -> Result<T, MapError> {
+        let _turn = self.turn.lock().await;
+        if *self.has_ended.borrow() {
+            return Err(Deposed.into());
+        }
+        let mut changes = Vec::new();
+        let decision = decide(&self.catalog(), &mut changes)?;
+        if !changes.is_empty() {
+            // The next decision would not see changes that are applied after a failure or a drop.
+            let ending = Ending(self, None);
+            self.leadership.propose(encode(&MapChanges { changes })).await?;
+            std::mem::forget(ending);
+        }
+        Ok(decision)
+    }
+
+    pub(super) async fn run(maps: Arc<Maps>, machine: Arc<MapMachine>, leadership: Leadership) {
+        let has_ended = watch::Sender::new(false);
+        let session = Arc::new(Self { machine, leadership, turn: Mutex::default(), has_ended });
+        let Some(leader) = maps.enter(session.machine.group, &session) else { return };
+        let _ending = Ending(&session, Some(&maps));
+        let mut has_ended = session.has_ended.subscribe();
+        tokio::select! {
+            _ = has_ended.wait_for(|has_ended| *has_ended) => {}
+            () = leader.run() => {}
+            _ = session.review(&maps) => {}
+        }
+    }
+
+    pub(super) async fn answer(
+        &self,
+        leader: &dyn MapLeader,
+        request: Request,
+    ) -> Result<Bytes, MapError> {
+        match request {
+            Request::Fetch(version) => {
+                let mut catalog = self.subscribe();
+                _ = timeout(FETCH_TIME, catalog.wait_for(|it| it.version != version)).await;
+                Ok(encode(&self.machine.changes_since(version)))
+            }
+            Request::Members(_) => {
+                self.confirm().await?;
+                Ok(encode(&self.leadership.members()))
+            }
+            Request::Join(member) => {
+                self.confirm().await?;
+                let admission =
+                    self.update(|catalog, changes| members::admit(catalog, member, changes));
+                Ok(encode(&admission.await?))
+            }
+            Request::Decommission(node) => {
+                self.confirm().await?;
+                self.update(|catalog, changes| members::dismiss(catalog, node, changes)).await?;
+                Ok(Bytes::new())
+            }
+            Request::Application(request) => leader.answer(request).await,
+        }
+    }
+
+    /// Keeps the group on live nodes. It also ends a session that has lost its majority, whose
+    /// fetches would otherwise show that nothing changes.
+    async fn review(&self, maps: &Maps) -> Result<(), MapError> {
+        let group = self.machine.group;
+        loop {
+            self.confirm().await?;
+            let catalog = if group == METADATA { self.catalog() } else { maps.catalog() };
+            let members = self.leadership.members();
+            let placement =
+                Placement::new(&catalog, &maps.gossip.liveness.borrow(), maps.role_of(group));
+            let nodes = placement.keep(group, &members.nodes());
+            let mut placing = self.leadership.place(&nodes).await?;
+            let others = || nodes.iter().copied().filter(|node| *node != maps.peers.id());
+            if maps.is_draining()
+                && let Some(successor) = others().find(|node| self.leadership.can_succeed(*node))
+            {
+                placing = Placing::HandOver(successor);
+            }
+            match placing {
+                Placing::HandOver(successor) => self.leadership.hand_over(successor).await,
+                Placing::UnderWay => sleep(PLACING_PERIOD).await,
+                Placing::Done => {
+                    if group == METADATA {
+                        members::remove_vacated(self, maps, &members).await?;
+                    }
+                    maps.pause(REVIEW_PERIOD).await;
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.has_ended.send_replace(true);
+        self.1.inspect(|maps| maps.leave(self.0.machine.group));
+    }
+}

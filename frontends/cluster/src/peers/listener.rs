@@ -1,0 +1,238 @@
+//! Serves the links that other nodes open. Nothing of a link is decoded before it is authenticated.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_engine::{Error, Result};
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use subtle::{Choice, ConstantTimeEq};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep, timeout};
+use tonic::metadata::MetadataMap;
+use tonic::transport::Server;
+use tonic::transport::server::{Connected, TlsConnectInfo};
+use tonic::{Request, Response, Status, Streaming, async_trait};
+
+use super::dialer::{
+    FRAME_BYTES, MESSAGE_BYTES_MAX, REMOVED, TOKEN_HEADER, WINDOW_BYTES, cause, hello_in, put_hello,
+};
+use super::outbox::Outbox;
+use super::{Incoming, Peers, Service, Socket};
+use crate::NodeId;
+use crate::wire::peer_server::{Peer, PeerServer};
+use crate::wire::{Frame, Frames, Hello};
+
+/// How long a connection may stay without an authenticated link.
+const PROBATION: Duration = Duration::from_secs(5);
+/// A live link pings much more often.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Answers a call from a node. An error says why the call was not taken.
+pub(crate) type Handler =
+    Arc<dyn Fn(NodeId, Service, Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
+
+#[derive(Clone)]
+struct Listener {
+    peers: Arc<Peers>,
+    handler: Handler,
+}
+
+/// A connection that fails after its probation, unless it carries a link.
+struct Accepted {
+    socket: Box<dyn Socket>,
+    trust: Trust,
+    probation: Pin<Box<Sleep>>,
+}
+
+#[derive(Clone, Default)]
+struct Trust(Arc<AtomicBool>);
+
+pub(crate) fn serve(peers: Arc<Peers>, handler: Handler, incoming: Incoming) -> Result<()> {
+    let mut server = Server::builder()
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES)
+        .max_concurrent_streams(1);
+    if let Some(tls) = &peers.dialer.security.tls {
+        let invalid = |error| Error::invalid("cluster", format!("peer TLS: {}", cause(&error)));
+        server = server.tls_config(tls.server()).map_err(invalid)?;
+    }
+    let service = PeerServer::new(Listener { peers, handler });
+    let service = service.max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let incoming = incoming.map(|socket| {
+        io::Result::Ok(Accepted {
+            socket,
+            trust: Trust::default(),
+            probation: Box::pin(sleep(PROBATION)),
+        })
+    });
+    tokio::spawn(async move {
+        if let Err(error) = server.serve_with_incoming(service, incoming).await {
+            tracing::error!(%error, "peers are no longer accepted");
+        }
+    });
+    Ok(())
+}
+
+#[async_trait]
+impl Peer for Listener {
+    type ExchangeStream = BoxStream<'static, Result<Frames, Status>>;
+
+    async fn exchange(
+        &self,
+        request: Request<Streaming<Frames>>,
+    ) -> Result<Response<Self::ExchangeStream>, Status> {
+        let admitted = self.admit(request.metadata());
+        let (hello, version) = admitted.inspect_err(|status| {
+            tracing::debug!(error = status.message(), "a peer was refused")
+        })?;
+        if hello.node != 0 {
+            self.peers.learn([(hello.node, hello.address)].into(), &[]);
+        }
+        let extensions = request.extensions();
+        let behind_tls = extensions.get::<TlsConnectInfo<Trust>>().map(TlsConnectInfo::get_ref);
+        let trust = behind_tls.or(extensions.get()).cloned().unwrap_or_default();
+        trust.0.store(true, Ordering::Relaxed);
+
+        let outbox = Arc::new(Outbox::default());
+        outbox.open();
+        let mut response = Response::new(Arc::clone(&outbox).stream().map(Ok).boxed());
+        let own = self.peers.hello(hello.node);
+        let greeting = Hello { oldest_version: version, newest_version: version, ..own };
+        put_hello(response.metadata_mut(), &greeting);
+        let listener = self.clone();
+        tokio::spawn(async move {
+            listener.answer(hello.node, request.into_inner(), &outbox).await;
+            trust.0.store(false, Ordering::Relaxed);
+            outbox.close();
+        });
+        Ok(response)
+    }
+}
+
+impl Listener {
+    /// Returns the caller's greeting, and the newest version that both speak.
+    fn admit(&self, metadata: &MetadataMap) -> Result<(Hello, u32), Status> {
+        if !self.has_token(metadata) {
+            return Err(Status::unauthenticated("the cluster token is missing or wrong"));
+        }
+        let hello = hello_in(metadata)?;
+        let versions = &self.peers.dialer.versions;
+        let version = hello.newest_version.min(*versions.end());
+        if version < hello.oldest_version.max(*versions.start()) {
+            let theirs = hello.oldest_version..=hello.newest_version;
+            return Err(Status::failed_precondition(format!(
+                "it speaks the protocols {versions:?} and the caller {theirs:?}: upgrade one release at a time"
+            )));
+        }
+        let id = self.peers.id();
+        let is_newcomer = hello.cluster.is_empty() && hello.node == 0;
+        if !is_newcomer && hello.cluster != self.peers.identity.cluster {
+            return Err(Status::failed_precondition("it is a node of another cluster"));
+        }
+        if hello.target != 0 && hello.target != id {
+            return Err(Status::not_found(format!("it is node {id}, not node {}", hello.target)));
+        }
+        if self.peers.is_removed(hello.node) {
+            let advice = "to use the machine again, let it join with an empty store";
+            let message = format!("node {} was removed from the cluster: {advice}", hello.node);
+            return Err(Status::new(REMOVED, message));
+        }
+        Ok((hello, version))
+    }
+
+    /// The time of the comparison depends only on the lengths of the tokens.
+    fn has_token(&self, metadata: &MetadataMap) -> bool {
+        let tokens = &self.peers.dialer.security.tokens;
+        let given = metadata.get_bin(TOKEN_HEADER).and_then(|value| value.to_bytes().ok());
+        let given = given.unwrap_or_default();
+        let matches = tokens.iter().map(|token| token.as_bytes().ct_eq(&given));
+        tokens.is_empty() || matches.fold(Choice::from(0), |a, b| a | b).into()
+    }
+
+    async fn answer(&self, from: NodeId, mut calls: Streaming<Frames>, outbox: &Arc<Outbox>) {
+        while let Ok(Ok(Some(Frames { frames }))) = timeout(SILENCE_MAX, calls.message()).await
+            && !self.peers.is_removed(from)
+        {
+            for Frame { id, service, body, .. } in frames {
+                let refuse = |why: &str| Frame { id, refusal: why.into(), ..Frame::default() };
+                match Service::of(service) {
+                    None => outbox.push(refuse("the node has no such service")),
+                    Some(Service::Ping) => outbox.push(Frame { id, ..Frame::default() }),
+                    Some(service) if from == 0 && service != Service::Join => {
+                        outbox.push(refuse("the caller has not joined"));
+                    }
+                    Some(service) => {
+                        let answer = (self.handler)(from, service, body);
+                        let outbox = Arc::clone(outbox);
+                        tokio::spawn(async move {
+                            outbox.push(match answer.await {
+                                Ok(body) => Frame { id, body, ..Frame::default() },
+                                Err(refusal) => Frame { id, refusal, ..Frame::default() },
+                            });
+                        });
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Connected for Accepted {
+    type ConnectInfo = Trust;
+
+    fn connect_info(&self) -> Trust {
+        self.trust.clone()
+    }
+}
+
+impl AsyncRead for Accepted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if !self.trust.0.load(Ordering::Relaxed) && self.probation.as_mut().poll(context).is_ready()
+        {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        Pin::new(&mut self.socket).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Accepted {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write_vectored(context, parts)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}

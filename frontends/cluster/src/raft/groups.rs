@@ -1,0 +1,343 @@
+//! [`Groups`]: the replicas of a node.
+//!
+//! A removed replica leaves a tombstone. Without it, a late call could make the replica anew, and
+//! that would vote as if it had never acknowledged an entry.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_engine::{Durability, Error, ErrorKind, Result, WriteBatch};
+use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::{Host, LogPosition, remove_temporary_files};
+use tokio::sync::Semaphore;
+
+use super::compaction;
+use super::log::{Held, Recovered, SharedLog};
+use super::machine::Machine;
+use super::pulse::Pulse;
+use super::replica::{self, Replica};
+use super::staging::Stage;
+use crate::peers::Peers;
+use crate::store::{Store, numbered};
+use crate::wire::entry::Payload;
+use crate::wire::{
+    self, LogPoint, LogRecord, Members, PulseAnswer, ReplicaId, ReplicaReport, Voters, decode,
+};
+use crate::{GroupId, NodeId, lock};
+
+pub(super) const LOG_START_KEY: &[u8] = b"log-start";
+const TOMBSTONE_PREFIX: &[u8] = b"tombstone/";
+const LOG_DIRECTORY: &str = "log";
+const IMAGE_DIRECTORY: &str = "images";
+/// The images that a node takes at a time.
+const IMAGES_MAX: usize = 3;
+/// A seizure skips so many terms, to pass those that only lost replicas have seen.
+const SEIZURE_TERMS: u64 = 1 << 16;
+
+/// Makes the empty machine of a replica, unless there is no room for its outline. The outline is
+/// `None` for a replica that was empty before the node's start.
+pub(crate) type Admit =
+    Arc<dyn Fn(GroupId, ReplicaId, Option<&Bytes>) -> Option<Arc<dyn Machine>> + Send + Sync>;
+
+/// The replicas of a node.
+pub struct Groups {
+    pub(super) host: Host,
+    pub(super) store: Store,
+    pub(super) peers: Arc<Peers>,
+    pub(super) pulse: Arc<Pulse>,
+    pub(super) log: Arc<SharedLog>,
+    pub(super) config: Arc<openraft::Config>,
+    pub(super) image_places: Arc<Semaphore>,
+    directory: String,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    replicas: BTreeMap<GroupId, Arc<Replica>>,
+    /// The last removed replica of each group.
+    tombstones: BTreeMap<GroupId, ReplicaId>,
+    /// Emptied at the start.
+    recovered: Recovered,
+    admit: Option<Admit>,
+}
+
+/// Makes the directory of a node that is about to get its identity.
+pub(crate) fn prepare_directory(host: &Host, directory: &str) -> Result<()> {
+    host.fs.create_dir_all(&join(directory, LOG_DIRECTORY))
+}
+
+pub(crate) fn directory_exists(host: &Host, directory: &str) -> Result<bool> {
+    host.fs.exists(&join(directory, LOG_DIRECTORY))
+}
+
+impl Groups {
+    pub(crate) async fn open(
+        host: &Host,
+        store: Store,
+        peers: Arc<Peers>,
+        directory: &str,
+        log_bytes: u64,
+    ) -> Result<Arc<Self>> {
+        let mut tombstones = BTreeMap::new();
+        for (group, replica) in store.list(TOMBSTONE_PREFIX).await? {
+            let group = GroupId::from_be_bytes(group[..].try_into().unwrap_or_default());
+            tombstones.insert(group, decode(replica)?);
+        }
+        let images = join(directory, IMAGE_DIRECTORY);
+        host.fs.create_dir_all(&images)?;
+        remove_temporary_files(&*host.fs, &images)?;
+        let start = LogPosition(store.get(LOG_START_KEY).await?.unwrap_or_default());
+        let (log, recovered) =
+            SharedLog::open(host, &join(directory, LOG_DIRECTORY), start, log_bytes)?;
+        let config = replica::config().validate();
+        Ok(Arc::new(Self {
+            host: host.clone(),
+            store,
+            pulse: Pulse::start(Arc::clone(&peers), &*host.env.random),
+            peers,
+            log,
+            config: Arc::new(config.map_err(|error| Error::invalid("cluster", error.to_string()))?),
+            image_places: Arc::new(Semaphore::new(IMAGES_MAX)),
+            directory: images,
+            state: Mutex::new(State { tombstones, recovered, ..State::default() }),
+        }))
+    }
+
+    /// Runs the stored machines, and the empty replicas that have voted.
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        stored: Vec<(GroupId, ReplicaId, Arc<dyn Machine>)>,
+        admit: Admit,
+        log_bytes: u64,
+    ) -> Result<()> {
+        let mut recovered = std::mem::take(&mut lock(&self.state).recovered);
+        for (group, id, machine) in stored {
+            if self.is_gone(group, id) {
+                self.stage(group).discard()?;
+                machine.erase().await?;
+                continue;
+            }
+            self.register(group, id, machine, recovered.remove(&(group, id)).unwrap_or_default());
+        }
+        for ((group, id), held) in recovered {
+            if !self.is_gone(group, id)
+                && let Some(machine) = admit(group, id, None)
+            {
+                self.register(group, id, machine, held);
+            }
+        }
+        lock(&self.state).admit = Some(admit);
+        // An installation can remove other replicas, and holds no reservation now. So all come first.
+        for replica in self.all() {
+            replica.stage.finish_installation(&*replica.machine).await?;
+        }
+        self.all().iter().for_each(|replica| replica.spawn(self, false));
+        let start = LogPosition(self.store.get(LOG_START_KEY).await?.unwrap_or_default());
+        tokio::spawn(compaction::run(Arc::clone(self), start, log_bytes));
+        Ok(())
+    }
+
+    /// Whether [`start`](Self::start) would take a replica of the group.
+    pub fn is_vacant(&self, group: GroupId) -> bool {
+        let state = lock(&self.state);
+        !state.replicas.contains_key(&group) && !state.tombstones.contains_key(&group)
+    }
+
+    /// Runs the founding replica of a new group, whose machine is stored. An eager one stands for
+    /// election at once.
+    pub fn start(self: &Arc<Self>, group: GroupId, machine: Arc<dyn Machine>, is_eager: bool) {
+        let id = ReplicaId::founder(self.peers.id());
+        self.register(group, id, machine, Held::default()).spawn(self, is_eager);
+    }
+
+    /// Stops a replica for good, and adds its tombstone to `batch`. The caller takes over its state.
+    pub async fn absorb(&self, group: GroupId, id: ReplicaId, batch: &mut WriteBatch) {
+        self.store.put(batch, &numbered(TOMBSTONE_PREFIX, group), &id);
+        if let Some(replica) = self.condemn(group, id).await {
+            self.unregister(&replica);
+        }
+    }
+
+    /// Stops a replica for good, and erases its state.
+    ///
+    /// # Errors
+    /// Those of the engine. The call can be repeated.
+    pub async fn remove(&self, group: GroupId, id: ReplicaId) -> Result<()> {
+        let Some(replica) = self.condemn(group, id).await else { return Ok(()) };
+        let _turn = replica.incoming.lock().await;
+        if self.get(group).is_none_or(|current| current.id != id) {
+            return Ok(());
+        }
+        self.store.save(&numbered(TOMBSTONE_PREFIX, group), &id).await?;
+        replica.stage.discard()?;
+        replica.machine.erase().await?;
+        self.unregister(&replica);
+        tracing::debug!(group, "a replica was removed");
+        Ok(())
+    }
+
+    /// The node that leads a group with a replica here, as far as this node knows.
+    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
+        let replica = self.get(group)?;
+        // A new leader's first entry comes before its claim.
+        let voted =
+            replica.log.vote().filter(|vote| vote.is_committed).and_then(|vote| vote.candidate);
+        self.leader_of(&replica).or(voted.map(|leader| leader.node))
+    }
+
+    /// The failure of the log, which lasts until a restart.
+    pub fn failure(&self) -> Option<Error> {
+        self.log.files.poison()
+    }
+
+    /// The state of each replica.
+    pub fn reports(&self) -> Vec<ReplicaReport> {
+        self.all().iter().map(|replica| replica.report()).collect()
+    }
+
+    pub(super) async fn remove_until_done(&self, group: GroupId, id: ReplicaId) {
+        while let Err(error) = self.remove(group, id).await {
+            tracing::warn!(group, %error, "a replica cannot be removed yet");
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
+    }
+
+    /// Makes the replica here the only voter. Entries that only the others have are lost.
+    pub(crate) async fn seize(self: &Arc<Self>, group: GroupId) -> Result<()> {
+        let absent = || Error::new(ErrorKind::NotFound, "cluster", "there is no such replica");
+        let replica = self.get(group).ok_or_else(absent)?;
+        replica.stop().await;
+        let term = replica.term() + SEIZURE_TERMS;
+        let index = replica.log.last().unwrap_or_default().index + 1;
+        let members =
+            Members { voters: vec![Voters { replicas: vec![replica.id] }], learners: Vec::new() };
+        let entry = wire::Entry {
+            point: Some(LogPoint { term, index }),
+            payload: Some(Payload::Members(members)),
+        };
+        let vote = Some(wire::Vote { term, candidate: Some(replica.id), is_committed: false });
+        let written = replica
+            .log
+            .write(LogRecord { vote, entries: vec![entry], ..LogRecord::default() })
+            .await;
+        replica.spawn(self, true);
+        written?;
+        replica.log.flushed().await
+    }
+
+    /// Stops all replicas, and closes the log.
+    pub(crate) async fn close(&self) -> Result<()> {
+        let replicas = self.all();
+        self.release();
+        futures_util::future::join_all(replicas.iter().map(|replica| replica.stop())).await;
+        self.log.files.sync(Durability::Synced).await?;
+        self.log.files.close().await
+    }
+
+    /// Lets go of the machines, which refer back to this.
+    pub(crate) fn release(&self) {
+        let mut state = lock(&self.state);
+        let released = (std::mem::take(&mut state.replicas), state.admit.take());
+        drop(state);
+        drop(released);
+    }
+
+    pub(crate) fn receive_pulse(&self, from: NodeId, pulse: wire::Pulse) -> PulseAnswer {
+        self.pulse.receive(from, pulse)
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Replica>> {
+        lock(&self.state).replicas.values().cloned().collect()
+    }
+
+    pub(super) fn get(&self, group: GroupId) -> Option<Arc<Replica>> {
+        lock(&self.state).replicas.get(&group).cloned()
+    }
+
+    pub(super) fn is_gone(&self, group: GroupId, id: ReplicaId) -> bool {
+        lock(&self.state).tombstones.get(&group).is_some_and(|last| id <= *last)
+    }
+
+    /// The leader by the pulse.
+    pub(super) fn leader_of(&self, replica: &Replica) -> Option<NodeId> {
+        if self.pulse.leads(replica.group) {
+            return Some(self.peers.id());
+        }
+        let term = replica.term();
+        self.pulse.heard.borrow().leader_of(replica.group, replica.id, term)
+    }
+
+    /// Makes an empty replica, which can vote and take an image.
+    pub(super) async fn introduce(
+        self: &Arc<Self>,
+        group: GroupId,
+        id: ReplicaId,
+        outline: &Bytes,
+    ) -> Result<()> {
+        let refusal = |why| Err(Error::new(ErrorKind::Busy, "cluster", why));
+        if let Some(older) =
+            self.get(group).filter(|it| it.id < id && it.machine.applied().is_none())
+        {
+            self.remove(group, older.id).await?;
+        }
+        let mut state = lock(&self.state);
+        match state.replicas.get(&group) {
+            Some(replica) if replica.id == id => return Ok(()),
+            Some(_) => return refusal("the node still has another replica of the group"),
+            None if state.tombstones.get(&group) >= Some(&id) => {
+                return refusal("the replica was removed");
+            }
+            None => {}
+        }
+        let Some(machine) = state.admit.as_ref().and_then(|admit| admit(group, id, Some(outline)))
+        else {
+            return refusal("the node has no room for the replica");
+        };
+        let replica = Arc::new(self.replica(group, id, machine, Held::default()));
+        replica.spawn(self, false);
+        state.replicas.insert(group, replica);
+        Ok(())
+    }
+
+    fn replica(
+        &self,
+        group: GroupId,
+        id: ReplicaId,
+        machine: Arc<dyn Machine>,
+        held: Held,
+    ) -> Replica {
+        Replica::new(id, machine, self.log.part(group, id, held), self.stage(group))
+    }
+
+    fn stage(&self, group: GroupId) -> Stage {
+        let fs = Arc::clone(&self.host.fs);
+        Stage { fs, directory: self.directory.clone(), group, store: self.store.clone() }
+    }
+
+    fn register(
+        &self,
+        group: GroupId,
+        id: ReplicaId,
+        machine: Arc<dyn Machine>,
+        held: Held,
+    ) -> Arc<Replica> {
+        let replica = Arc::new(self.replica(group, id, machine, held));
+        lock(&self.state).replicas.insert(group, Arc::clone(&replica));
+        replica
+    }
+
+    /// Refuses further calls to a replica, and stops it.
+    async fn condemn(&self, group: GroupId, id: ReplicaId) -> Option<Arc<Replica>> {
+        let replica = self.get(group).filter(|replica| replica.id == id)?;
+        lock(&self.state).tombstones.insert(group, id);
+        replica.stop().await;
+        Some(replica)
+    }
+
+    fn unregister(&self, replica: &Replica) {
+        lock(&self.state).replicas.remove(&replica.group);
+    }
+}

@@ -1,0 +1,168 @@
+//! The calls of other replicas.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::Snapshot;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
+};
+use tokio::time::{Instant, sleep};
+
+use super::groups::Groups;
+use super::machine::Contents;
+use super::replica::{Raft, Replica};
+use super::staging::Staged;
+use super::types::{self, Vote};
+use crate::wire::raft_request::Request;
+use crate::wire::raft_response::Verdict;
+use crate::wire::{Append, Candidacy, ImageStep, RaftRequest, RaftResponse};
+
+/// The first calls of a new group come while its other replicas are being made. They wait so long.
+const BIRTH_TIME: Duration = Duration::from_millis(300);
+const BIRTH_PERIOD: Duration = Duration::from_millis(5);
+/// A transfer that pauses so long is given up.
+const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// An error says why the call was not taken.
+type Answer<T = RaftResponse> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+fn verdict(verdict: Verdict) -> RaftResponse {
+    RaftResponse { verdict: verdict.into(), ..RaftResponse::default() }
+}
+
+impl Groups {
+    pub(crate) async fn answer(self: &Arc<Self>, call: RaftRequest) -> Answer {
+        let id = call.to.unwrap_or_default();
+        let vote = types::vote(call.vote.unwrap_or_default());
+        let request = call.request.ok_or("the node does not know this call")?;
+        if self.is_gone(call.group, id) {
+            return Ok(verdict(Verdict::Gone));
+        }
+        if let Request::Introduction(outline) = &request {
+            self.introduce(call.group, id, outline).await?;
+        }
+        let may_be_born = id.term == 0 || matches!(request, Request::Introduction(_));
+        let deadline = Instant::now() + if may_be_born { BIRTH_TIME } else { Duration::ZERO };
+        let (replica, raft) = loop {
+            let replica = self.get(call.group).filter(|replica| replica.id == id);
+            match replica.map(|replica| (replica.raft(), replica)) {
+                Some((Some(raft), replica)) => break (replica, raft),
+                _ if Instant::now() < deadline => sleep(BIRTH_PERIOD).await,
+                Some(_) => return Err("the replica is not running".into()),
+                None => return Ok(verdict(Verdict::Absent)),
+            }
+        };
+        let response = match request {
+            Request::Append(request) => append(&raft, vote, request).await?,
+            Request::Candidacy(request) => self.consider(&replica, &raft, vote, request).await?,
+            Request::HandOver(request) => {
+                let successor = request.successor.unwrap_or_default();
+                let last = request.last.map(types::log_id);
+                raft.handle_transfer_leader(TransferLeaderRequest::new(vote, successor, last))
+                    .await??;
+                verdict(Verdict::Accepted)
+            }
+            Request::Introduction(_) => verdict(Verdict::Accepted),
+            Request::Image(step) => self.receive(&replica, &raft, vote, step).await?,
+        };
+        // This version of openraft may confirm a snapshot before the vote and the entries that
+        // make it unnecessary are durable.
+        replica.log.flushed().await?;
+        Ok(response)
+    }
+
+    async fn consider(
+        &self,
+        replica: &Replica,
+        raft: &Raft,
+        vote: Vote,
+        candidacy: Candidacy,
+    ) -> Answer {
+        let request = VoteRequest {
+            vote,
+            last_log_id: candidacy.last.map(types::log_id),
+            leadership_transfer: candidacy.is_hand_over,
+        };
+        let response = match candidacy.is_pre_vote {
+            // openraft's lease runs out in an idle group, so the pulse protects the leader.
+            true if self
+                .leader_of(replica)
+                .is_some_and(|node| node != vote.leader_id().voted_for.node) =>
+            {
+                return Err("the group has a leader".into());
+            }
+            true => raft.pre_vote(request).await?,
+            false => raft.vote(request).await?,
+        };
+        Ok(RaftResponse {
+            vote: Some(types::stored_vote(response.vote)),
+            last: response.last_log_id.map(types::point),
+            ..verdict(if response.vote_granted { Verdict::Accepted } else { Verdict::Declined })
+        })
+    }
+
+    async fn receive(
+        &self,
+        replica: &Arc<Replica>,
+        raft: &Raft,
+        vote: Vote,
+        step: ImageStep,
+    ) -> Answer {
+        let mut incoming =
+            replica.incoming.try_lock().map_err(|_| "another image is being taken")?;
+        if let Some(head) = step.head {
+            *incoming = None;
+            let busy = |_| "the node takes enough images already";
+            let place = Arc::clone(&self.image_places).try_acquire_owned().map_err(busy)?;
+            let reservation =
+                Box::new((place, Arc::clone(&replica.machine).reserve(&head.outline)?));
+            let staged = replica.stage.begin(step.transfer, head, reservation).await?;
+            *incoming = Some((staged, Instant::now()));
+            tokio::spawn(expire_transfer(Arc::clone(replica), step.transfer));
+            return Ok(verdict(Verdict::Accepted));
+        }
+        let current = incoming.take_if(|(staged, _)| staged.transfer == step.transfer);
+        let (mut staged, _) = current.ok_or("the transfer was given up")?;
+        let Some(page) = step.page else { return install(raft, vote, staged).await };
+        staged.add(&page).await?;
+        *incoming = Some((staged, Instant::now()));
+        Ok(verdict(Verdict::Accepted))
+    }
+}
+
+async fn append(raft: &Raft, vote: Vote, append: Append) -> Answer {
+    let request = AppendEntriesRequest {
+        vote,
+        prev_log_id: append.previous.map(types::log_id),
+        entries: append.entries.iter().map(types::entry).collect(),
+        leader_commit: append.committed.map(types::log_id),
+    };
+    Ok(match raft.append_entries(request).await? {
+        AppendEntriesResponse::Success => verdict(Verdict::Accepted),
+        AppendEntriesResponse::Conflict => verdict(Verdict::Declined),
+        AppendEntriesResponse::HigherVote(vote) => {
+            RaftResponse { vote: Some(types::stored_vote(vote)), ..verdict(Verdict::HigherVote) }
+        }
+        AppendEntriesResponse::PartialSuccess(_) => return Err("a part was appended".into()),
+    })
+}
+
+async fn install(raft: &Raft, vote: Vote, staged: Staged) -> Answer {
+    staged.sync().await?;
+    let meta = types::snapshot_meta(&staged.head.applied.clone().unwrap_or_default());
+    let snapshot = Snapshot { meta, snapshot: Contents::Incoming(staged) };
+    let response = raft.install_full_snapshot(vote, snapshot).await?;
+    Ok(RaftResponse { vote: Some(types::stored_vote(response.vote)), ..verdict(Verdict::Accepted) })
+}
+
+async fn expire_transfer(replica: Arc<Replica>, transfer: u64) {
+    loop {
+        sleep(TRANSFER_PAUSE_MAX / 4).await;
+        let mut incoming = replica.incoming.lock().await;
+        incoming.take_if(|(_, last_step)| last_step.elapsed() >= TRANSFER_PAUSE_MAX);
+        if incoming.as_ref().is_none_or(|(staged, _)| staged.transfer != transfer) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! [`Leadership`]: what the leader of a group can do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver;
+use openraft::impls::ProgressResponder;
+use openraft::vote::leader_id_std::CommittedLeaderId;
+use openraft::{ChangeMembers, EmptyNode, ReadPolicy};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::pulse::Pulse;
+use super::replica::{LEASE, Raft, Replica};
+use super::types::{self, Command};
+use crate::wire::{Members, ReplicaId};
+use crate::{NodeId, lock};
+
+/// A leader that commits nothing for so long makes way for another.
+const STALL_TIME: Duration = Duration::from_secs(10);
+/// A learner becomes a voter when it lacks no more entries than this.
+const LAG_MAX: u64 = 64;
+
+/// The right to decide for a group, in one term.
+#[derive(Clone)]
+pub struct Leadership(Arc<Term>);
+
+struct Term {
+    replica: Arc<Replica>,
+    pulse: Arc<Pulse>,
+    raft: Raft,
+    term: u64,
+    /// The start of the last call that a majority answered.
+    last_contact: Mutex<Option<Instant>>,
+}
+
+/// A majority has not followed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Deposed;
+
+/// How far a group is from the nodes that it should be on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Placing {
+    /// Its voters are on these nodes, and on no others.
+    Done,
+    /// Call again soon.
+    UnderWay,
+    /// The leader's own replica has to go. [Hand over](Leadership::hand_over) to this node.
+    HandOver(NodeId),
+}
+
+impl Leadership {
+    pub(super) fn new(replica: Arc<Replica>, pulse: Arc<Pulse>, raft: Raft, term: u64) -> Self {
+        Self(Arc::new(Term { replica, pulse, raft, term, last_contact: Mutex::default() }))
+    }
+
+    /// The term.
+    pub fn term(&self) -> u64 {
+        self.0.term
+    }
+
+    /// The newest members, which may not be committed yet.
+    pub fn members(&self) -> Members {
+        types::members(self.0.raft.server_metrics().borrow_watched().membership_config.membership())
+    }
+
+    /// Completes if a majority has followed this term after the call began: Raft's read index.
+    ///
+    /// It does not wait for entries to be applied. A leader has applied those of earlier terms, and
+    /// knows which of its own have completed.
+    ///
+    /// # Errors
+    /// Within about a second, if no majority answers.
+    pub async fn confirm(&self) -> Result<(), Deposed> {
+        let started = Instant::now();
+        // Not `ensure_linearizable`: in this version of openraft it can wait for ever, for an index
+        // that a later leader has cut off.
+        let confirmation = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex);
+        let linearizer = timeout(2 * LEASE, confirmation).await?.map_err(|_| Deposed)?;
+        if linearizer.read_log_id().committed_leader_id().term != self.0.term {
+            return Err(Deposed);
+        }
+        self.note_contact(started);
+        Ok(())
+    }
+
+    /// Wakes an idle group, whose proposals openraft would refuse. After a failure here, a caller
+    /// knows that it has proposed nothing.
+    ///
+    /// # Errors
+    /// As [`confirm`](Self::confirm).
+    pub async fn wake(&self) -> Result<(), Deposed> {
+        let is_awake = lock(&self.0.last_contact).is_some_and(|time| time.elapsed() < LEASE / 2);
+        if is_awake { Ok(()) } else { self.confirm().await }
+    }
+
+    /// Appends a command in this term, and completes when it is applied here.
+    ///
+    /// # Errors
+    /// The command may still be applied. The caller must return from [`lead`](super::Machine::lead)
+    /// before it decides anything else.
+    pub async fn propose(&self, command: Bytes) -> Result<(), Deposed> {
+        self.wake().await?;
+        let started = Instant::now();
+        let (responder, applied) = ProgressResponder::complete_only();
+        let write = self.0.raft.write(Command(command)).responder(responder);
+        write.with_leader(CommittedLeaderId::new(self.0.term)).await.map_err(|_| Deposed)?;
+        let applied = timeout(STALL_TIME, applied).await.inspect_err(|_| self.resign())?;
+        applied.map_err(|_| Deposed)?.map_err(|_| Deposed)?;
+        self.note_contact(started);
+        Ok(())
+    }
+
+    /// Whether a node has a voter that answers, and that lacks few entries.
+    pub fn can_succeed(&self, node: NodeId) -> bool {
+        self.members().voting().any(|voter| voter.node == node && self.is_caught_up(voter))
+    }
+
+    /// Makes another voter the leader. It does not return unless there is no such voter.
+    pub async fn hand_over(&self, node: NodeId) {
+        let Some(successor) = self.members().voting().find(|voter| voter.node == node) else {
+            return;
+        };
+        _ = self.0.raft.trigger().transfer_leader(successor).await;
+        sleep(LEASE).await;
+        // In this version of openraft, a leader whose successor fails takes no more writes.
+        self.resign();
+        std::future::pending().await
+    }
+
+    /// Takes one step towards voters on exactly these nodes. New ones catch up as learners, and
+    /// then replace the old ones by joint consensus.
+    ///
+    /// # Errors
+    /// A change may have been begun. The next call goes on with it.
+    pub async fn place(&self, nodes: &[NodeId]) -> Result<Placing, Deposed> {
+        let members = self.members();
+        let own = self.0.replica.id;
+        if let [_, .., last] = &members.voters[..] {
+            return self.change(last.replicas.iter().copied().into()).await;
+        }
+        let gone = lock(&self.0.replica.gone).clone();
+        let is_wanted =
+            |replica: &ReplicaId| nodes.contains(&replica.node) && !gone.contains(replica);
+        let strays: BTreeSet<_> =
+            members.learners.iter().copied().filter(|it| !is_wanted(it)).collect();
+        if !strays.is_empty() {
+            return self.change(ChangeMembers::RemoveNodes(strays)).await;
+        }
+        if members.voting().any(|voter| gone.contains(&voter)) {
+            return self.change(ChangeMembers::RemoveVoters(gone)).await;
+        }
+        let present = members.nodes();
+        let index = self.0.replica.log.last().unwrap_or_default().index;
+        let newcomer =
+            |node: &NodeId| (ReplicaId { node: *node, term: self.0.term, index }, EmptyNode {});
+        let newcomers: BTreeMap<_, _> =
+            nodes.iter().filter(|it| !present.contains(it)).map(newcomer).collect();
+        if !newcomers.is_empty() {
+            return self.change(ChangeMembers::AddNodes(newcomers)).await;
+        }
+        let wanted: BTreeSet<_> = members.replicas().filter(is_wanted).collect();
+        if members.voting().eq(wanted.iter().copied()) {
+            return Ok(Placing::Done);
+        }
+        let ready = wanted.iter().filter(|replica| self.is_caught_up(**replica)).count();
+        if 2 * ready <= wanted.len() || !members.learners.iter().all(|it| self.is_caught_up(*it)) {
+            return Ok(Placing::UnderWay);
+        }
+        if wanted.contains(&own) {
+            return self.change(ChangeMembers::ReplaceAllVoters(wanted)).await;
+        }
+        match nodes.iter().find(|node| self.can_succeed(**node)) {
+            Some(successor) => Ok(Placing::HandOver(*successor)),
+            None => self.change(wanted.into_iter().chain([own]).into()).await,
+        }
+    }
+
+    async fn change(
+        &self,
+        change: ChangeMembers<ReplicaId, EmptyNode>,
+    ) -> Result<Placing, Deposed> {
+        self.confirm().await?;
+        let changed = timeout(STALL_TIME, self.0.raft.change_membership(change, false)).await?;
+        let members = changed.map_err(|_| Deposed)?.membership.as_ref().map(types::members);
+        tracing::debug!(group = self.0.replica.group, ?members, "the members have changed");
+        // The next step must find these members.
+        let is_shown = |it: &openraft::RaftMetrics<_>| {
+            Some(types::members(it.membership_config.membership())) == members
+        };
+        self.0.raft.wait(Some(LEASE)).metrics(is_shown, "members").await.map_err(|_| Deposed)?;
+        Ok(Placing::UnderWay)
+    }
+
+    fn is_caught_up(&self, replica: ReplicaId) -> bool {
+        let metrics = self.0.raft.data_metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&replica)?);
+        let last = metrics.last_log.map_or(0, |last| last.index());
+        matched.is_some_and(|matched| matched.index() + LAG_MAX >= last)
+            && self.0.pulse.answers(replica.node)
+    }
+
+    fn note_contact(&self, time: Instant) {
+        let mut last_contact = lock(&self.0.last_contact);
+        *last_contact = Some(time).max(*last_contact);
+    }
+
+    fn resign(&self) {
+        self.0.replica.restart.notify_waiters();
+    }
+}
+
+impl From<tokio::time::error::Elapsed> for Deposed {
+    fn from(_: tokio::time::error::Elapsed) -> Self {
+        Self
+    }
+}
+
+impl fmt::Display for Deposed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the leader cannot reach a majority")
+    }
+}
+
+impl std::error::Error for Deposed {}

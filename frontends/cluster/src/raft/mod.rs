@@ -1,0 +1,29 @@
+//! Raft groups. openraft decides; this module gives it a log, a network, timers and a state machine.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `types` | openraft's types, and their stored forms |
+//! | `machine` | what a program's state machine must do |
+//! | `log`, `compaction` | the one log of all groups |
+//! | `pulse` | the one heartbeat of all groups |
+//! | `staging` | the file that receives an image |
+//! | `outbound`, `inbound` | the two ends of openraft's calls |
+//! | `leadership` | what a leader can do |
+//! | `replica`, `groups` | the life of one replica, and all of a node |
+
+mod compaction;
+mod groups;
+mod inbound;
+mod leadership;
+mod log;
+mod machine;
+mod outbound;
+mod pulse;
+mod replica;
+mod staging;
+mod types;
+
+pub use self::groups::Groups;
+pub(crate) use self::groups::{Admit, directory_exists, prepare_directory};
+pub use self::leadership::{Deposed, Leadership, Placing};
+pub use self::machine::{Image, Machine, Reservation};

@@ -1,0 +1,190 @@
+//! [`Outbound`]: openraft's calls to one other replica.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ferrokit_engine::Random;
+use futures_util::TryStreamExt;
+use futures_util::future::try_join;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::type_config::alias::SnapshotOf;
+use openraft::{EmptyNode, RaftNetworkFactory, RaftNetworkV2};
+
+use super::machine::{Contents, Image, Machine};
+use super::types::{self, Types, Vote, io_error};
+use crate::peers::{Lane, Peers, Service};
+use crate::wire::raft_request::Request;
+use crate::wire::raft_response::Verdict;
+use crate::wire::{
+    Append, Candidacy, HandOver, ImageHead, ImageStep, RaftRequest, RaftResponse, ReplicaId,
+    decode, encode,
+};
+use crate::{GroupId, lock};
+
+/// A link finds a silent node much sooner. This is for a node whose device hangs.
+const CALL_TIME: Duration = Duration::from_secs(30);
+const INSTALLATION_TIME: Duration = Duration::from_secs(3600);
+
+#[derive(Clone)]
+pub(super) struct Outbound {
+    pub(super) peers: Arc<Peers>,
+    pub(super) random: Arc<dyn Random>,
+    pub(super) group: GroupId,
+    pub(super) machine: Arc<dyn Machine>,
+    /// The replicas that their nodes have removed.
+    pub(super) gone: Arc<Mutex<BTreeSet<ReplicaId>>>,
+    pub(super) to: ReplicaId,
+}
+
+impl Outbound {
+    /// Asks a node that has no such replica to make one, and then repeats the call.
+    async fn call(&self, vote: Vote, request: Request) -> io::Result<RaftResponse> {
+        let mut response = self.call_once(vote, request.clone()).await?;
+        if response.verdict() == Verdict::Absent {
+            self.call_once(vote, Request::Introduction(self.machine.outline())).await?;
+            response = self.call_once(vote, request).await?;
+        }
+        if response.verdict() == Verdict::Gone {
+            lock(&self.gone).insert(self.to);
+        }
+        match response.verdict() {
+            Verdict::Absent | Verdict::Gone => Err(io::Error::other("there is no such replica")),
+            _ => Ok(response),
+        }
+    }
+
+    async fn call_once(&self, vote: Vote, request: Request) -> io::Result<RaftResponse> {
+        let (lane, time) = match request {
+            Request::Image(_) => (Lane::Bulk, INSTALLATION_TIME),
+            _ => (Lane::Main, CALL_TIME),
+        };
+        let body = encode(&RaftRequest {
+            group: self.group,
+            to: Some(self.to),
+            vote: Some(types::stored_vote(vote)),
+            request: Some(request),
+        });
+        let answer = self.peers.call(self.to.node, lane, Service::Raft, body, time).await;
+        decode(answer.map_err(io::Error::other)?).map_err(io_error)
+    }
+
+    async fn ask_for_vote(
+        &self,
+        request: VoteRequest<Types>,
+        is_pre_vote: bool,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let last = request.last_log_id.map(types::point);
+        let candidacy = Candidacy { last, is_pre_vote, is_hand_over: request.leadership_transfer };
+        let response = self.call(request.vote, Request::Candidacy(candidacy)).await;
+        let response = response.map_err(unreachable)?;
+        let is_granted = response.verdict() == Verdict::Accepted;
+        Ok(VoteResponse::new(vote_in(&response), response.last.map(types::log_id), is_granted))
+    }
+
+    /// It reads each page while the one before travels.
+    async fn send_image(&self, vote: Vote, image: Image) -> io::Result<RaftResponse> {
+        let Image { applied, outline, pages } = image;
+        let mut pages = pages.map_err(io_error);
+        let transfer = self.random.next_u64();
+        let step = |head, page| self.call(vote, Request::Image(ImageStep { transfer, head, page }));
+        step(Some(ImageHead { applied: Some(applied), outline }), None).await?;
+        let mut page = pages.try_next().await?;
+        while page.is_some() {
+            page = try_join(step(None, page), pages.try_next()).await?.1;
+        }
+        step(None, None).await
+    }
+}
+
+fn vote_in(response: &RaftResponse) -> Vote {
+    types::vote(response.vote.unwrap_or_default())
+}
+
+fn unreachable(error: io::Error) -> Unreachable<Types> {
+    Unreachable::new(&error)
+}
+
+impl RaftNetworkFactory<Types> for Outbound {
+    type Network = Self;
+
+    async fn new_client(&mut self, to: ReplicaId, _: &EmptyNode) -> Self {
+        Self { to, ..self.clone() }
+    }
+}
+
+impl RaftNetworkV2<Types> for Outbound {
+    type SnapshotData = Contents;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let append = Append {
+            previous: request.prev_log_id.map(types::point),
+            entries: request.entries.into_iter().map(types::stored_entry).collect(),
+            committed: request.leader_commit.map(types::point),
+        };
+        let response =
+            self.call(request.vote, Request::Append(append)).await.map_err(unreachable)?;
+        Ok(match response.verdict() {
+            Verdict::Accepted => AppendEntriesResponse::Success,
+            Verdict::HigherVote => AppendEntriesResponse::HigherVote(vote_in(&response)),
+            _ => AppendEntriesResponse::Conflict,
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.ask_for_vote(request, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.ask_for_vote(request, true).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: SnapshotOf<Types, Contents>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let Contents::Outgoing(image) = snapshot.snapshot else {
+            return Err(unreachable(io::Error::other("the snapshot has no image")).into());
+        };
+        tokio::select! {
+            biased;
+            closed = cancel => Err(closed.into()),
+            response = self.send_image(vote, image) => {
+                Ok(SnapshotResponse::new(vote_in(&response.map_err(unreachable)?)))
+            }
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        let last = request.last_log_id().copied().map(types::point);
+        let hand_over = HandOver { successor: Some(*request.to_node_id()), last };
+        let called = self.call(*request.from_leader(), Request::HandOver(hand_over)).await;
+        called.map_err(unreachable)?;
+        Ok(Ok(()))
+    }
+}

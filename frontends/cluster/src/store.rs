@@ -1,0 +1,74 @@
+//! [`Store`]: the entries that this crate keeps in the program's engine.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ferrokit_engine::{
+    Direction, Durability, Entry, Error, KeyRange, KeyspaceId, KvEngine, KvEngineExt, ReadOptions,
+    Result, ScanLimits, WriteBatch, WriteOptions, shrinking,
+};
+use prost::Message;
+
+use crate::wire::{decode, encode};
+
+/// One keyspace of an ordered engine.
+#[derive(Clone)]
+pub(crate) struct Store {
+    pub(crate) engine: Arc<dyn KvEngine>,
+    pub(crate) keyspace: KeyspaceId,
+}
+
+/// A key that ends in a number.
+pub(crate) fn numbered(prefix: &[u8], number: u64) -> Vec<u8> {
+    [prefix, &number.to_be_bytes()].concat()
+}
+
+impl Store {
+    pub(crate) async fn get<M: Message + Default>(&self, key: &[u8]) -> Result<Option<M>> {
+        let value = self.engine.get(self.keyspace, key).await?;
+        value.map(|value| decode(Bytes::copy_from_slice(&value))).transpose()
+    }
+
+    /// The entries whose keys begin with `prefix`, without it.
+    pub(crate) async fn list(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>> {
+        let unordered = || Error::unsupported("cluster", "a cluster needs an ordered engine");
+        let ordered = self.engine.as_ordered().ok_or_else(unordered)?;
+        let mut entries = Vec::new();
+        let mut rest = Some(KeyRange::prefix(prefix));
+        while let Some(range) = rest {
+            let mut visit = |key: &[u8], entry: Entry<'_>| {
+                let key = Bytes::copy_from_slice(&key[prefix.len()..]);
+                entries.push((key, Bytes::copy_from_slice(entry.value)));
+            };
+            let limits = ScanLimits::entries(1024);
+            let options = ReadOptions::APPLIED;
+            let forward = Direction::Forward;
+            let step =
+                ordered.scan_with(self.keyspace, &range, forward, limits, &options, &mut visit);
+            rest = step.await?.rest;
+        }
+        Ok(entries)
+    }
+
+    pub(crate) fn put(&self, batch: &mut WriteBatch, key: &[u8], value: &impl Message) {
+        batch.put(self.keyspace, key, &encode(value), None);
+    }
+
+    /// Stores one entry, and syncs it with all earlier writes of the engine.
+    pub(crate) async fn save(&self, key: &[u8], value: &impl Message) -> Result<()> {
+        let mut batch = WriteBatch::new();
+        self.put(&mut batch, key, value);
+        self.write(&batch, Durability::Synced).await
+    }
+
+    /// The entries are few and small, and a node needs them to free space. So they may use the
+    /// reserve of a full device.
+    pub(crate) async fn write(&self, batch: &WriteBatch, durability: Durability) -> Result<()> {
+        let options = WriteOptions::with_durability(durability);
+        shrinking(true, async { self.engine.write(batch, &options).await }).await.map(drop)
+    }
+
+    pub(crate) async fn sync(&self) -> Result<()> {
+        self.engine.sync(Durability::Synced).await
+    }
+}
