@@ -1,14 +1,20 @@
 //! [`Commit`]: a commit request that has been checked.
 
 use bytes::Bytes;
-use ferrokit_engine::{KeyspaceId, Mutation, Sequence, StampAt};
+use ferrokit_engine::{Error, KeyspaceId, Mutation, Sequence, StampAt};
 use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::{self, CommitRequest, Limits, Operation, Range, Reason};
 use tonic::Result;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const RESULT_OF_MUTATION: &str = "atomic operation";
+const READS_OF_MUTATIONS: &str = "atomic operations";
 
 pub(crate) struct Commit {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) id: Option<TransactionId>,
+    /// Of the writes, to tell a copy from another commit with the same id. 0 without an id.
+    pub(crate) digest: u64,
     pub(crate) read_timestamp: Option<Sequence>,
     pub(crate) after_timestamp: Option<Sequence>,
     pub(crate) read_keys: Vec<Bytes>,
@@ -56,6 +62,7 @@ impl Commit {
             bytes += write.key.len() + write.value.len() + write.end.as_ref().map_or(0, Bytes::len);
         }
         limits.check_transaction(items, bytes)?;
+        let digest = id.map_or(0, |_| digest(keyspace, &writes, &write_conflicts));
         read_ranges.retain(|range| !range.is_empty());
         write_conflicts.retain(|range| !range.is_empty());
         let writes =
@@ -64,6 +71,7 @@ impl Commit {
         Ok(Self {
             keyspace,
             id,
+            digest,
             read_timestamp: given(request.read_timestamp),
             after_timestamp: given(request.after_timestamp),
             read_keys,
@@ -73,6 +81,10 @@ impl Commit {
             items,
             bytes,
         })
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.writes.is_empty() && self.write_conflicts.is_empty()
     }
 
     pub(crate) fn clears_ranges(&self) -> bool {
@@ -87,6 +99,51 @@ impl Commit {
             matches!(write, Write::Mutate(_, Append | ByteMin | ByteMax | CompareAndClear, _))
         };
         self.writes.iter().filter(is_rewrite).count()
+    }
+}
+
+/// Records hold it, so it must stay the same in all versions.
+fn digest(keyspace: KeyspaceId, writes: &[v1::Write], conflicts: &[Range]) -> u64 {
+    let mut digest = u64::from(keyspace.0);
+    let mut add = |bytes: &[u8]| digest = xxh3_64_with_seed(bytes, digest);
+    for v1::Write { operation, key, value, end, stamp_offset } in writes {
+        add(&[*operation as u8, end.is_some().into()]);
+        add(&stamp_offset.to_le_bytes());
+        [key, value].into_iter().chain(end).for_each(|field| add(field));
+    }
+    for Range { begin, end } in conflicts {
+        add(&[end.is_some().into()]);
+        [begin].into_iter().chain(end).for_each(|field| add(field));
+    }
+    digest
+}
+
+/// Refuses the result of an atomic operation that is too long.
+pub(crate) fn check_result(value: &[u8], limits: &Limits) -> Result<(), Error> {
+    if value.len() as u64 > limits.value_bytes {
+        let message = format!("the result has more than {} bytes", limits.value_bytes);
+        return Err(Error::invalid(RESULT_OF_MUTATION, message));
+    }
+    Ok(())
+}
+
+/// Limits the stored values that the atomic operations of a commit read, because a short request
+/// could otherwise load gigabytes.
+pub(crate) fn check_read_bytes(total: u64, limits: &Limits) -> Result<(), Error> {
+    if total > limits.transaction_bytes {
+        let message =
+            format!("the values to change have more than {} bytes", limits.transaction_bytes);
+        return Err(Error::invalid(READS_OF_MUTATIONS, message));
+    }
+    Ok(())
+}
+
+/// Tells apart the limits that only show while a commit is applied.
+pub(crate) fn reason_of_invalid(error: &Error) -> Reason {
+    match error.operation() {
+        RESULT_OF_MUTATION => Reason::ValueTooLarge,
+        READS_OF_MUTATIONS | "delete_range" => Reason::TransactionTooLarge,
+        _ => Reason::Invalid,
     }
 }
 

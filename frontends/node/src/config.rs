@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ferrokit_cluster::{CONTROLLER_ROLE, PeerTls};
 use ferrokit_engine::{Error, Result};
 use ferrokit_proto::DEFAULT_PORT;
 
@@ -37,6 +38,140 @@ pub struct Config {
     pub transaction_age: Duration,
     /// How long a client may take to make its first call, to send a request, or to read a page.
     pub stall_timeout: Duration,
+    /// Makes the node a part of a cluster.
+    pub cluster: Option<ClusterConfig>,
+}
+
+/// How a node takes part in a cluster. Settings of ranges should be the same on all nodes.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterConfig {
+    /// Where other nodes connect. Without TLS or tokens it must be a loopback address.
+    pub peer_listen: SocketAddr,
+    /// `HOST:PORT` under which other nodes reach this one, if it is not `peer_listen`.
+    pub peer_address: Option<String>,
+    /// `HOST:PORT` under which clients reach it, if that is not the first address that it listens on.
+    pub client_address: Option<String>,
+    /// Peer addresses of some nodes. An empty store joins through them.
+    pub join: Vec<String>,
+    /// The failure domain. The replicas of a group lie in different ones, as far as possible.
+    pub zone: String,
+    /// What the node does. The default is all.
+    pub roles: Vec<Role>,
+    /// If there are any, other nodes need one of them. This node presents the first.
+    pub tokens: Vec<String>,
+    /// Mutual TLS between the nodes.
+    pub tls: Option<PeerTls>,
+    /// How long a node is silent at least before its replicas are made again elsewhere.
+    pub failure_timeout: Duration,
+    /// A range splits at this size.
+    pub range_bytes: u64,
+    /// A range splits at so many requests a second.
+    pub range_load: u64,
+    /// How long a small range must be quiet before it merges.
+    pub merge_delay: Duration,
+    /// The size of the Raft log, on the device and in memory. A device with less than twice as much
+    /// free counts as full.
+    pub log_bytes: u64,
+}
+
+/// A part of a cluster's work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// Serves the reads and writes of clients.
+    Proxy,
+    /// May have a replica of the group that hands out timestamps.
+    Coordinator,
+    /// May have a replica of the group that keeps the members and the range map.
+    Controller,
+    /// May have replicas of ranges.
+    Storage,
+}
+
+impl Role {
+    /// All roles.
+    pub const ALL: [Self; 4] = [Self::Proxy, Self::Coordinator, Self::Controller, Self::Storage];
+
+    /// The name, in lower case.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Proxy => "proxy",
+            Self::Coordinator => "coordinator",
+            Self::Controller => CONTROLLER_ROLE,
+            Self::Storage => "storage",
+        }
+    }
+}
+
+impl Default for ClusterConfig {
+    fn default() -> Self {
+        Self {
+            peer_listen: (Ipv4Addr::LOCALHOST, DEFAULT_PORT + 1).into(),
+            peer_address: None,
+            client_address: None,
+            join: Vec::new(),
+            zone: String::new(),
+            roles: Role::ALL.into(),
+            tokens: Vec::new(),
+            tls: None,
+            failure_timeout: Duration::from_secs(5),
+            range_bytes: 64 << 20,
+            range_load: 50_000,
+            merge_delay: Duration::from_secs(60),
+            log_bytes: 128 << 20,
+        }
+    }
+}
+
+impl ClusterConfig {
+    fn check(&self) -> Result<()> {
+        within(
+            "failure_timeout",
+            self.failure_timeout,
+            Duration::from_secs(1)..=Duration::from_secs(86_400),
+        )?;
+        within("range_bytes", self.range_bytes, 1 << 10..=1 << 40)?;
+        within("range_load", self.range_load, 1..=1 << 40)?;
+        within(
+            "merge_delay",
+            self.merge_delay,
+            Duration::from_secs(1)..=Duration::from_secs(1 << 30),
+        )?;
+        within("log_bytes", self.log_bytes, 32 << 10..=1 << 40)?;
+        within("the number of roles", self.roles.len(), 1..=64)?;
+        within("the length of the zone", self.zone.len(), 0..=256)?;
+        check_tokens(&self.tokens)?;
+        let listen = self.peer_listen.to_string();
+        if self.peer_listen.ip().is_unspecified() && self.peer_address.is_none() {
+            return Err(Error::invalid(
+                "node",
+                format!("other nodes cannot connect to {listen}: set peer_address too"),
+            ));
+        }
+        let public =
+            self.join.iter().chain(&self.peer_address).chain([&listen]).find(|it| !is_loopback(it));
+        if let Some(address) = public.filter(|_| self.tls.is_none() && self.tokens.is_empty()) {
+            let message =
+                format!("{address} is not on loopback: set a cluster token or TLS for peers first");
+            return Err(Error::invalid("node", message));
+        }
+        Ok(())
+    }
+}
+
+fn is_loopback(address: &str) -> bool {
+    address.starts_with("localhost:")
+        || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().to_canonical().is_loopback())
+}
+
+fn check_tokens(tokens: &[String]) -> Result<()> {
+    for token in tokens {
+        within("the length of a token", token.len(), 1..=4096)?;
+        if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(Error::invalid("node", "a token must be printable ASCII without spaces"));
+        }
+    }
+    Ok(())
 }
 
 /// The certificates of a node.
@@ -64,6 +199,7 @@ impl Default for Config {
             buffer_bytes: 256 << 20,
             transaction_age: Duration::from_secs(5),
             stall_timeout: Duration::from_secs(30),
+            cluster: None,
         }
     }
 }
@@ -83,15 +219,8 @@ impl Config {
         within("buffer_bytes", self.buffer_bytes, LARGEST_CALL_BYTES..=usize::MAX / 2)?;
         within("transaction_age", self.transaction_age, times.clone())?;
         within("stall_timeout", self.stall_timeout, times)?;
-        for token in &self.tokens {
-            within("the length of a token", token.len(), 1..=4096)?;
-            if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-                return Err(Error::invalid(
-                    "node",
-                    "a token must be printable ASCII without spaces",
-                ));
-            }
-        }
+        check_tokens(&self.tokens)?;
+        self.cluster.iter().try_for_each(ClusterConfig::check)?;
         let public = self.listen.iter().find(|it| !it.ip().to_canonical().is_loopback());
         if let Some(address) = public.filter(|_| self.tls.is_none() && self.tokens.is_empty()) {
             let message = format!("other machines can reach {address}: set TLS or a token first");
@@ -127,6 +256,7 @@ impl fmt::Debug for Config {
             .field("buffer_bytes", &self.buffer_bytes)
             .field("transaction_age", &self.transaction_age)
             .field("stall_timeout", &self.stall_timeout)
+            .field("peer_listen", &self.cluster.as_ref().map(|cluster| cluster.peer_listen))
             .finish_non_exhaustive()
     }
 }

@@ -11,7 +11,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use crate::controller::Controller;
+use crate::drain::Drain;
 use crate::monitor::Monitor;
 
 const WATCH_PERIOD: Duration = Duration::from_millis(250);
@@ -19,7 +19,7 @@ const WATCH_PERIOD: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub(crate) struct HealthService {
     pub(crate) monitor: Monitor,
-    pub(crate) controller: Arc<dyn Controller>,
+    pub(crate) drain: Arc<Drain>,
 }
 
 impl HealthService {
@@ -38,7 +38,7 @@ impl HealthService {
         sent: Option<ServingStatus>,
     ) -> Option<ServingStatus> {
         loop {
-            let is_draining = self.controller.admit(0).is_err();
+            let is_draining = self.drain.admit().is_err();
             let status = self.status(service);
             if Some(status) != sent {
                 return Some(status);
@@ -48,7 +48,7 @@ impl HealthService {
             }
             tokio::select! {
                 () = sleep(WATCH_PERIOD) => {}
-                _ = self.controller.resigned() => {}
+                _ = self.drain.begun() => {}
             }
         }
     }

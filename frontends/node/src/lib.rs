@@ -5,30 +5,33 @@
 //! | module | subject |
 //! |---|---|
 //! | `transport` | sockets, TLS, tokens, deadlines, the memory of calls |
-//! | `proxy` | the gRPC service: it checks requests and passes them on |
-//! | `controller` | the shard's epoch, and whether this node serves it |
-//! | `coordinator` | read timestamps, and commits that are applied at most once |
-//! | `storage` | reads and writes of the engine |
+//! | `proxy` | the gRPC services: they check requests and pass them to a `backend` |
+//! | `standalone` | the backend of one machine |
+//! | `ranges` | the backend of a cluster |
+//! | `store` | the engine, its health, and the records of transaction ids |
 //!
 //! `docs/design.md` describes the mechanism.
 
 #![forbid(unsafe_code)]
 
+mod backend;
 mod commit;
 mod config;
-mod controller;
-mod coordinator;
+mod drain;
 mod health;
 mod monitor;
 mod node;
 mod proxy;
-mod storage;
+mod ranges;
+mod standalone;
+mod store;
 mod transport;
 mod worker;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub use config::{Config, Tls};
+pub use config::{ClusterConfig, Config, Role, Tls};
+pub use ferrokit_cluster::PeerTls;
 pub use monitor::Monitor;
 pub use node::Node;
 

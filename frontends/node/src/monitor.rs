@@ -11,8 +11,9 @@ use ferrokit_engine::Clock;
 use ferrokit_proto::v1::Reason;
 use tonic::{Code, Status};
 
+use crate::backend::Backend;
+use crate::drain::Drain;
 use crate::lock;
-use crate::proxy::Shard;
 use crate::transport::{Budget, Method};
 
 const BUCKETS_US: [u64; 10] =
@@ -23,7 +24,8 @@ const BUCKETS_US: [u64; 10] =
 pub struct Monitor(Arc<Figures>);
 
 struct Figures {
-    shard: Shard,
+    backend: Arc<dyn Backend>,
+    drain: Arc<Drain>,
     budget: Arc<Budget>,
     clock: Arc<dyn Clock>,
     started: Duration,
@@ -47,11 +49,11 @@ impl Monitor {
     /// Whether the node serves.
     ///
     /// # Errors
-    /// Why not: it is draining, a call has found the engine poisoned or corrupt, or the engine
-    /// refuses writes, as on a full device.
+    /// Why not: it is draining, a call has found the engine poisoned or corrupt, the engine
+    /// refuses writes, as on a full device, or the node cannot reach a majority of its cluster.
     pub fn health(&self) -> Result<(), String> {
-        self.0.shard.controller.admit(0).map_err(|status| status.message().to_owned())?;
-        self.0.shard.storage.problem().map_or(Ok(()), Err)
+        self.0.drain.admit().map_err(|status| status.message().to_owned())?;
+        self.0.backend.problem().map_or(Ok(()), Err)
     }
 
     /// The metrics of the node and its engine, in the text format of Prometheus.
@@ -63,14 +65,15 @@ impl Monitor {
     }
 
     pub(crate) fn new(
-        shard: Shard,
+        backend: Arc<dyn Backend>,
+        drain: Arc<Drain>,
         budget: Arc<Budget>,
         clock: Arc<dyn Clock>,
         workers: usize,
     ) -> Self {
         let workers = (0..workers).map(|_| WorkerFigures::default()).collect();
         let (started, failures) = (clock.monotonic(), Mutex::default());
-        Self(Arc::new(Figures { shard, budget, clock, started, workers, failures }))
+        Self(Arc::new(Figures { backend, drain, budget, clock, started, workers, failures }))
     }
 
     pub(crate) fn uptime(&self) -> Duration {
@@ -113,7 +116,7 @@ impl Monitor {
             writeln!(out, "{name}{{code=\"{code:?}\",reason=\"{reason:?}\"}} {count}")?;
         }
         self.write_durations(out)?;
-        for stat in self.0.shard.storage.stats().iter() {
+        for stat in self.0.backend.stats().iter() {
             let (name, value) = (stat.name, stat.value);
             writeln!(out, "# TYPE ferrokit_engine_{name} untyped\nferrokit_engine_{name} {value}")?;
         }

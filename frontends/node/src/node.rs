@@ -5,41 +5,55 @@ use std::sync::Arc;
 use std::thread::{JoinHandle, available_parallelism};
 use std::time::Duration;
 
-use ferrokit_engine::{Result, block_on};
+use ferrokit_cluster::Tcp;
+use ferrokit_engine::{Error, ErrorKind, Result, block_on};
 use ferrokit_storage::{Host, IoBackend};
-use tokio::time::sleep;
 
-use crate::config::Config;
-use crate::controller::SingleShard;
-use crate::coordinator::LocalCoordinator;
+use crate::backend::Backend;
+use crate::config::{ClusterConfig, Config};
+use crate::drain::Drain;
 use crate::health::HealthService;
 use crate::monitor::Monitor;
-use crate::proxy::{Shard, ShardProxy};
-use crate::storage::{LocalStorage, Storage};
+use crate::proxy::{ClusterService, Proxy};
+use crate::ranges::{Bound, Opened, Ranges};
+use crate::standalone::Standalone;
 use crate::transport::{Access, Budget, Listener, Routes, Transport};
 use crate::worker::Worker;
 
-const MAINTENANCE_PERIOD: Duration = Duration::from_millis(100);
-const REVIEW_PERIOD: Duration = Duration::from_millis(500);
 const DRAIN_PERIOD: Duration = Duration::from_millis(10);
+/// How long a draining node waits for others to take over its leaderships.
+const HAND_OVER_TIME: Duration = Duration::from_secs(2);
+
+type Thread = (Worker, JoinHandle<()>);
+
+/// The node's part in a cluster, with the threads that run it.
+struct Membership {
+    ranges: Ranges,
+    address: SocketAddr,
+    pool: Thread,
+}
 
 /// A running node. Dropping it drains it without grace.
 pub struct Node {
     addresses: Vec<SocketAddr>,
-    shard: Shard,
+    backend: Arc<dyn Backend>,
+    membership: Option<Membership>,
+    drain: Arc<Drain>,
     budget: Arc<Budget>,
     monitor: Monitor,
-    threads: Vec<(Worker, JoinHandle<()>)>,
+    threads: Vec<Thread>,
     host: Host,
     is_stopped: bool,
 }
 
 impl Node {
-    /// Binds the addresses, opens the engine, and serves. It blocks while the engine recovers.
+    /// Binds the addresses, opens the engine, and serves. It blocks while the engine recovers, and
+    /// while an empty store joins its cluster.
     ///
     /// # Errors
-    /// `InvalidArgument` for a wrong setting, and for a store with the data of another program;
-    /// `Io` if an address cannot be bound; the errors of the engine.
+    /// `InvalidArgument` for a wrong setting, and for a store with the data of another program,
+    /// and for one that the cluster rejects; `Io` if an address cannot be bound, or no node to join
+    /// answers; the errors of the engine.
     pub fn start(config: Config) -> Result<Self> {
         Self::start_on(Host::system(IoBackend::Auto)?, config)
     }
@@ -56,14 +70,36 @@ impl Node {
             0 => available_parallelism().map_or(1, usize::from),
             threads => threads,
         };
-        let (shard, budget) = (open_shard(&host, &config)?, Arc::new(Budget::new(&config)));
-        let monitor =
-            Monitor::new(shard.clone(), Arc::clone(&budget), Arc::clone(&host.env.clock), workers);
-        let proxy = ShardProxy::new(shard.clone(), &config, host.env.clone(), monitor.clone());
-        let addresses = listeners.iter().map(|listener| listener.address).collect();
+        let join =
+            |cluster| Membership::start(&host, &config, cluster, listeners[0].address, workers);
+        let membership = config.cluster.as_ref().map(join).transpose()?;
+        let ranges = membership.as_ref().map(|membership| membership.ranges.clone());
+        let backend: Arc<dyn Backend> = match ranges.clone() {
+            Some(ranges) => Arc::new(ranges),
+            None => Arc::new(Standalone::open(&host, &config)?),
+        };
+        let budget = Arc::new(Budget::new(&config));
+        let drain = Arc::new(Drain::default());
+        let clock = Arc::clone(&host.env.clock);
+        let monitor = Monitor::new(
+            Arc::clone(&backend),
+            Arc::clone(&drain),
+            Arc::clone(&budget),
+            clock,
+            workers,
+        );
+        let proxy = Proxy::new(
+            Arc::clone(&backend),
+            Arc::clone(&drain),
+            &config,
+            host.env.clone(),
+            monitor.clone(),
+        );
         let mut node = Self {
-            addresses,
-            shard,
+            addresses: listeners.iter().map(|listener| listener.address).collect(),
+            backend: Arc::clone(&backend),
+            membership,
+            drain: Arc::clone(&drain),
             budget,
             monitor,
             threads: Vec::new(),
@@ -71,24 +107,68 @@ impl Node {
             is_stopped: false,
         };
 
-        let controller = Arc::clone(&node.shard.controller);
-        let health = HealthService { monitor: node.monitor(), controller };
+        let health = HealthService { monitor: node.monitor(), drain: Arc::clone(&drain) };
+        let cluster = ClusterService { ranges, drain: Arc::clone(&drain) };
         let transport = Arc::new(Transport {
-            routes: Routes::new(proxy, health)?,
+            routes: Routes::new(proxy, cluster, health)?,
             access,
             budget: Arc::clone(&node.budget),
-            controller: Arc::clone(&node.shard.controller),
+            drain: Arc::clone(&drain),
             monitor: node.monitor(),
             stall_timeout: config.stall_timeout,
         });
         let control = node.spawn_thread("node-control")?;
         let workers = (0..workers).map(|index| node.spawn_thread(&format!("node-worker-{index}")));
         let workers = workers.collect::<Result<Vec<_>>>()?;
-        control.spawn(maintain(node.shard.clone()));
+        control.spawn(async move {
+            tokio::select! {
+                biased;
+                _ = drain.begun() => {}
+                () = backend.maintain() => {}
+            }
+        });
         for listener in listeners {
             listener.serve(&control, Arc::clone(&transport), workers.clone())?;
         }
         Ok(node)
+    }
+
+    /// Makes the store of `config` the first node of a new cluster, whose groups get `replicas` each.
+    /// The store may be new, or have served one machine. It is not running meanwhile.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the store, or a node that it would join, belongs to a cluster already;
+    /// otherwise as [`start`](Self::start).
+    pub fn bootstrap(config: &Config, replicas: u32) -> Result<()> {
+        config.check()?;
+        if ![1, 3, 5, 7].contains(&replicas) {
+            return Err(Error::invalid(
+                "node",
+                format!("replicas is {replicas}, not 1, 3, 5 or 7"),
+            ));
+        }
+        let host = Host::system(IoBackend::Auto)?;
+        let standalone = Standalone::open(&host, config)?;
+        let timestamp = host.wait(standalone.next_timestamp());
+        host.wait(standalone.close())?;
+        let timestamp = timestamp
+            .map_err(|status| Error::new(ErrorKind::Io, "node", status.message().to_owned()))?;
+
+        let cluster = config.cluster.clone().unwrap_or_default();
+        let bound = Bound { clients: config.listen[0], peers: cluster.peer_listen };
+        let opened = Opened::open(&host, config, &cluster)?;
+        let store = Arc::clone(&opened.store);
+        let thread = Worker::start(&host.env, "node-bootstrap")?;
+        let outcome = thread.0.run(async move {
+            opened.bootstrap(Arc::new(Tcp), bound, replicas, timestamp.0).await
+        });
+        stop_threads(vec![thread]);
+        outcome.and(host.wait(store.engine.close()))
+    }
+
+    /// The id of a node of a cluster, and where it accepts the other nodes.
+    pub fn membership(&self) -> Option<(u64, SocketAddr)> {
+        self.membership.as_ref().map(|membership| (membership.ranges.node(), membership.address))
     }
 
     /// The addresses that the node listens on, with their ports.
@@ -101,8 +181,8 @@ impl Node {
         self.monitor.clone()
     }
 
-    /// Refuses new calls, ends watches, gives other calls up to `grace`, and closes the engine. It
-    /// blocks meanwhile.
+    /// Hands over its leaderships, refuses new calls, ends watches, gives other calls up to `grace`,
+    /// and closes the engine. It blocks meanwhile.
     ///
     /// # Errors
     /// Those of closing the engine.
@@ -112,18 +192,17 @@ impl Node {
 
     fn stop(&mut self, grace: Duration) -> Result<()> {
         self.is_stopped = true;
-        self.shard.controller.resign();
+        self.membership
+            .iter()
+            .for_each(|membership| membership.hand_over(grace.min(HAND_OVER_TIME)));
+        self.drain.begin();
         let deadline = self.monitor.uptime().saturating_add(grace);
         while self.budget.connections() > 0 && self.monitor.uptime() < deadline {
             block_on(self.host.env.timer.sleep(DRAIN_PERIOD));
         }
-        self.threads.iter().for_each(|(worker, _)| worker.stop());
-        for (_, thread) in self.threads.drain(..) {
-            if thread.join().is_err() {
-                tracing::error!("a thread of the node has panicked");
-            }
-        }
-        self.host.wait(self.shard.storage.close())
+        stop_threads(std::mem::take(&mut self.threads));
+        let left = self.membership.take().map_or(Ok(()), Membership::stop);
+        left.and(self.host.wait(self.backend.close()))
     }
 
     fn spawn_thread(&mut self, name: &str) -> Result<Worker> {
@@ -143,27 +222,50 @@ impl Drop for Node {
     }
 }
 
-fn open_shard(host: &Host, config: &Config) -> Result<Shard> {
-    let storage: Arc<dyn Storage> = Arc::new(LocalStorage::open(host, config)?);
-    let (clock, age) = (Arc::clone(&host.env.clock), config.transaction_age);
-    let coordinator = Arc::new(LocalCoordinator::new(Arc::clone(&storage), clock, age));
-    Ok(Shard { controller: Arc::new(SingleShard::default()), coordinator, storage })
-}
+impl Membership {
+    fn start(
+        host: &Host,
+        config: &Config,
+        cluster: &ClusterConfig,
+        clients: SocketAddr,
+        workers: usize,
+    ) -> Result<Self> {
+        let listener = Listener::bind(&cluster.peer_listen)?;
+        let address = listener.address;
+        let opened = Opened::open(host, config, cluster)?;
+        let store = Arc::clone(&opened.store);
+        let pool = Worker::start_pool(&host.env, "node-cluster", workers / 2)?;
+        let started = pool.0.run(async move {
+            let incoming = Tcp::incoming(listener.into_tokio()?);
+            opened.start(Arc::new(Tcp), incoming, Bound { clients, peers: address }).await
+        });
+        match started {
+            Ok(ranges) => Ok(Self { ranges, address, pool }),
+            Err(error) => {
+                stop_threads(vec![pool]);
+                store.close_refused(host);
+                Err(error)
+            }
+        }
+    }
 
-/// Runs until the node drains. The chores run side by side, because some may wait long for the engine.
-async fn maintain(Shard { controller, coordinator, storage }: Shard) {
-    tokio::select! {
-        biased;
-        _ = controller.resigned() => {}
-        () = repeat(MAINTENANCE_PERIOD, || coordinator.maintain()) => {}
-        () = repeat(REVIEW_PERIOD, || coordinator.forget_ids()) => {}
-        () = repeat(REVIEW_PERIOD, || storage.review_health()) => {}
+    fn hand_over(&self, time: Duration) {
+        let ranges = self.ranges.clone();
+        _ = block_on(self.pool.0.runtime.spawn(async move { ranges.hand_over(time).await }));
+    }
+
+    fn stop(self) -> Result<()> {
+        let stopped = self.pool.0.run(async move { self.ranges.stop().await });
+        stop_threads(vec![self.pool]);
+        stopped
     }
 }
 
-async fn repeat<F: Future<Output = ()>>(pause: Duration, chore: impl Fn() -> F) {
-    loop {
-        chore().await;
-        sleep(pause).await;
+fn stop_threads(threads: Vec<Thread>) {
+    threads.iter().for_each(|(worker, _)| worker.stop());
+    for (_, thread) in threads {
+        if thread.join().is_err() {
+            tracing::error!("a thread of the node has panicked");
+        }
     }
 }

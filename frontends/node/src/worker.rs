@@ -5,7 +5,7 @@
 
 use std::thread::JoinHandle;
 
-use ferrokit_engine::{Env, Error, Result};
+use ferrokit_engine::{Env, Error, Result, block_on};
 use futures_util::future::BoxFuture;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
@@ -28,10 +28,28 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn start(env: &Env, name: &str) -> Result<(Self, JoinHandle<()>)> {
-        let failed = |error| Error::io("node.start", error);
         let mut builder = Builder::new_current_thread();
-        builder.enable_all().max_blocking_threads(LONG_COMMITS_MAX).thread_name("node-commit");
-        let runtime = builder.build().map_err(failed)?;
+        Self::start_with(
+            env,
+            name,
+            builder.max_blocking_threads(LONG_COMMITS_MAX).thread_name("node-commit"),
+        )
+    }
+
+    /// A worker whose runtime spreads its own tasks over `threads`.
+    pub(crate) fn start_pool(
+        env: &Env,
+        name: &str,
+        threads: usize,
+    ) -> Result<(Self, JoinHandle<()>)> {
+        let mut builder =
+            if threads > 1 { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+        Self::start_with(env, name, builder.worker_threads(threads.max(1)).thread_name(name))
+    }
+
+    fn start_with(env: &Env, name: &str, builder: &mut Builder) -> Result<(Self, JoinHandle<()>)> {
+        let failed = |error| Error::io("node.start", error);
+        let runtime = builder.enable_all().build().map_err(failed)?;
         let (orders, mut received) = mpsc::unbounded_channel();
         let worker = Self { orders, runtime: runtime.handle().clone() };
         let serve = async move {
@@ -50,6 +68,14 @@ impl Worker {
     /// A worker that has stopped drops the task.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         _ = self.orders.send(Order::Run(Box::pin(task)));
+    }
+
+    /// Runs a task on the runtime, and blocks until it ends.
+    pub(crate) fn run<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        block_on(self.runtime.spawn(task)).map_err(|error| Error::io("node", error.into()))?
     }
 
     /// Ends the thread, and drops its tasks.

@@ -1,38 +1,35 @@
-//! [`Proxy`]: the gRPC service. It checks requests, and knows the other parts only by their traits.
+//! [`Proxy`]: the gRPC service `Node`. It checks requests, and passes them to the backend.
 
+mod cluster;
 mod streams;
 
 use std::sync::Arc;
 
-use ferrokit_engine::{Direction, Env, KeyspaceId, ScanLimits, Sequence};
+use bytes::Bytes;
+use ferrokit_engine::{Direction, Env, KeyspaceId, ScanLimits, Sequence, Versionstamp};
 use ferrokit_proto::TransactionId;
-pub(crate) use ferrokit_proto::v1::node_server::Node as Proxy;
+use ferrokit_proto::v1::node_server::Node;
 use ferrokit_proto::v1::{self, Limits, Namespace, Range, Reason};
-use futures_util::stream::BoxStream;
 use tonic::{Request, Response, Result, async_trait};
 
+pub(crate) use self::cluster::ClusterService;
 use self::streams::Slots;
+use crate::backend::{Backend, Pages, Scan};
 use crate::commit::Commit;
-use crate::config::Config;
-use crate::controller::Controller;
-use crate::coordinator::Coordinator;
+use crate::config::{Config, Role};
+use crate::drain::Drain;
 use crate::monitor::Monitor;
-use crate::storage::{Scan, Storage, keyspace_of};
+use crate::store::keyspace_of;
+
+/// Clients see all keys as one shard, because any node serves any key.
+const SHARD_EPOCH: u64 = 1;
 
 type Answer<T> = Result<Response<T>>;
-type Pages<T> = BoxStream<'static, Result<T>>;
 
-/// The parts that serve a shard.
-#[derive(Clone)]
-pub(crate) struct Shard {
-    pub(crate) controller: Arc<dyn Controller>,
-    pub(crate) coordinator: Arc<dyn Coordinator>,
-    pub(crate) storage: Arc<dyn Storage>,
-}
-
-/// The proxy of one shard.
-pub(crate) struct ShardProxy {
-    shard: Shard,
+pub(crate) struct Proxy {
+    backend: Arc<dyn Backend>,
+    drain: Arc<Drain>,
+    is_switched_off: bool,
     limits: Limits,
     env: Env,
     monitor: Monitor,
@@ -40,20 +37,45 @@ pub(crate) struct ShardProxy {
     backups: Slots,
 }
 
-impl ShardProxy {
-    pub(crate) fn new(shard: Shard, config: &Config, env: Env, monitor: Monitor) -> Self {
-        let watches = Slots::new("watches", config.max_watches);
-        let backups = Slots::new("backups", config.max_backups);
-        Self { limits: shard.storage.description().limits, shard, env, monitor, watches, backups }
+impl Proxy {
+    pub(crate) fn new(
+        backend: Arc<dyn Backend>,
+        drain: Arc<Drain>,
+        config: &Config,
+        env: Env,
+        monitor: Monitor,
+    ) -> Self {
+        Self {
+            limits: backend.store().limits,
+            backend,
+            drain,
+            is_switched_off: config
+                .cluster
+                .as_ref()
+                .is_some_and(|it| !it.roles.contains(&Role::Proxy)),
+            env,
+            monitor,
+            watches: Slots::new("watches", config.max_watches),
+            backups: Slots::new("backups", config.max_backups),
+        }
+    }
+
+    /// The epoch 0 stands for any.
+    fn admit_epoch(&self, epoch: u64) -> Result<()> {
+        self.drain.admit()?;
+        if self.is_switched_off {
+            return Err(Reason::Draining.status("the node is without the role proxy: ask another"));
+        }
+        if epoch != 0 && epoch != SHARD_EPOCH {
+            let message = format!("the shard has the epoch {SHARD_EPOCH}, not {epoch}");
+            return Err(Reason::WrongEpoch.status(message));
+        }
+        Ok(())
     }
 
     fn admit(&self, epoch: u64, namespace: i32) -> Result<KeyspaceId> {
-        self.shard.controller.admit(epoch)?;
-        match Namespace::try_from(namespace) {
-            Ok(open @ (Namespace::User | Namespace::System)) => Ok(keyspace_of(open)),
-            Ok(_) => Err(Reason::Denied.status("the internal namespaces are closed to clients")),
-            Err(_) => Err(Reason::Invalid.status(format!("there is no namespace {namespace}"))),
-        }
+        self.admit_epoch(epoch)?;
+        open_keyspace(namespace)
     }
 
     /// A missing range is not taken for all keys: a forgotten field must not clear the store.
@@ -62,28 +84,36 @@ impl ShardProxy {
         self.limits.check_range(&range).map(|()| range)
     }
 
-    /// Checks a read timestamp, or obtains one for 0.
+    /// Obtains a read timestamp for 0.
     async fn timestamp(&self, given: u64) -> Result<Sequence> {
         match given {
-            0 => self.shard.coordinator.read_timestamp().await,
-            _ => self.shard.coordinator.check_age(Sequence(given)).map(|()| Sequence(given)),
+            0 => self.backend.read_timestamp().await,
+            _ => Ok(Sequence(given)),
         }
     }
 }
 
+fn open_keyspace(namespace: i32) -> Result<KeyspaceId> {
+    match Namespace::try_from(namespace) {
+        Ok(open @ (Namespace::User | Namespace::System)) => Ok(keyspace_of(open)),
+        Ok(_) => Err(Reason::Denied.status("the internal namespaces are closed to clients")),
+        Err(_) => Err(Reason::Invalid.status(format!("there is no namespace {namespace}"))),
+    }
+}
+
 #[async_trait]
-impl Proxy for ShardProxy {
+impl Node for Proxy {
     type GetRangeStream = Pages<v1::GetRangeResponse>;
     type WatchStream = Pages<v1::WatchResponse>;
     type BackupStream = Pages<v1::BackupResponse>;
 
     async fn begin(&self, request: Request<v1::BeginRequest>) -> Answer<v1::BeginResponse> {
-        self.shard.controller.admit(request.get_ref().shard_epoch)?;
+        self.admit_epoch(request.get_ref().shard_epoch)?;
         Ok(Response::new(v1::BeginResponse {
             read_timestamp: self.timestamp(0).await?.0,
-            transaction_id: TransactionId::new(self.shard.coordinator.id_time(), &*self.env.random)
+            transaction_id: TransactionId::new(self.backend.store().id_time(), &*self.env.random)
                 .into(),
-            shard_epoch: self.shard.controller.epoch(),
+            shard_epoch: SHARD_EPOCH,
         }))
     }
 
@@ -91,7 +121,7 @@ impl Proxy for ShardProxy {
         &self,
         request: Request<v1::GetReadVersionRequest>,
     ) -> Answer<v1::GetReadVersionResponse> {
-        self.shard.controller.admit(request.get_ref().shard_epoch)?;
+        self.admit_epoch(request.get_ref().shard_epoch)?;
         Ok(Response::new(v1::GetReadVersionResponse { read_timestamp: self.timestamp(0).await?.0 }))
     }
 
@@ -103,7 +133,7 @@ impl Proxy for ShardProxy {
             0 if !request.begin => None,
             given => Some(self.timestamp(given).await?),
         };
-        let value = self.shard.storage.get(keyspace, &request.key, at).await?;
+        let value = self.backend.get(keyspace, &request.key, at).await?;
         Ok(Response::new(v1::GetResponse { value, read_timestamp: at.map_or(0, |at| at.0) }))
     }
 
@@ -120,14 +150,15 @@ impl Proxy for ShardProxy {
             wanted: ScanLimits { entries: limit(request.limit), bytes: limit(request.limit_bytes) },
             at: self.timestamp(request.read_timestamp).await?,
         };
-        Ok(Response::new(streams::range(self.shard.clone(), scan)))
+        Ok(Response::new(streams::range(Arc::clone(&self.backend), scan)))
     }
 
     async fn commit(&self, request: Request<v1::CommitRequest>) -> Answer<v1::CommitResponse> {
         let request = request.into_inner();
         let keyspace = self.admit(request.shard_epoch, request.namespace)?;
         let commit = Commit::check(keyspace, request, &self.limits)?;
-        let versionstamp = self.shard.coordinator.commit(commit).await?;
+        let stamp = self.backend.commit(commit).await?.map(Versionstamp::of);
+        let versionstamp = stamp.map_or_else(Bytes::new, |stamp| Bytes::copy_from_slice(&stamp.0));
         Ok(Response::new(v1::CommitResponse { versionstamp }))
     }
 
@@ -136,7 +167,8 @@ impl Proxy for ShardProxy {
         let keyspace = self.admit(request.shard_epoch, request.namespace)?;
         self.limits.check_key(&request.key)?;
         let slot = self.watches.take()?;
-        Ok(Response::new(slot.hold(streams::watch(self.shard.clone(), keyspace, request.key))))
+        let values = self.backend.watch(keyspace, request.key);
+        Ok(Response::new(slot.hold(streams::watch(values, Arc::clone(&self.drain)))))
     }
 
     async fn set(&self, request: Request<v1::SetRequest>) -> Answer<v1::SetResponse> {
@@ -144,7 +176,7 @@ impl Proxy for ShardProxy {
         let keyspace = self.admit(request.shard_epoch, request.namespace)?;
         self.limits.check_key(&request.key)?;
         self.limits.check_value(&request.value)?;
-        self.shard.storage.set(keyspace, &request.key, &request.value).await?;
+        self.backend.write(keyspace, &request.key, Some(request.value.clone())).await?;
         Ok(Response::new(v1::SetResponse {}))
     }
 
@@ -152,7 +184,7 @@ impl Proxy for ShardProxy {
         let request = request.get_ref();
         let keyspace = self.admit(request.shard_epoch, request.namespace)?;
         self.limits.check_key(&request.key)?;
-        self.shard.storage.clear(keyspace, &request.key).await?;
+        self.backend.write(keyspace, &request.key, None).await?;
         Ok(Response::new(v1::ClearResponse {}))
     }
 
@@ -162,32 +194,33 @@ impl Proxy for ShardProxy {
     ) -> Answer<v1::ClearRangeResponse> {
         let request = request.into_inner();
         let keyspace = self.admit(request.shard_epoch, request.namespace)?;
-        self.shard.storage.clear_range(keyspace, self.check_range(request.range)?).await?;
+        self.backend.clear_range(keyspace, self.check_range(request.range)?).await?;
         Ok(Response::new(v1::ClearRangeResponse {}))
     }
 
     async fn status(&self, _: Request<v1::StatusRequest>) -> Answer<v1::StatusResponse> {
-        self.shard.controller.admit(0)?;
-        let store = self.shard.storage.description();
-        let (own, engine) = (self.monitor.gauges(), self.shard.storage.stats());
+        self.admit_epoch(0)?;
+        let store = self.backend.store();
+        let capabilities = store.engine.capabilities();
+        let (own, engine) = (self.monitor.gauges(), self.backend.stats());
         let stats = engine.iter().map(|stat| (stat.name, stat.value)).chain(own);
         Ok(Response::new(v1::StatusResponse {
             version: env!("CARGO_PKG_VERSION").into(),
-            engine: store.engine.into(),
-            ordered: store.is_ordered,
+            engine: capabilities.engine.into(),
+            ordered: capabilities.ordered,
             durability: store.durability.into(),
-            shard_epoch: self.shard.controller.epoch(),
-            time_ms: self.shard.coordinator.id_time().0,
+            shard_epoch: SHARD_EPOCH,
+            time_ms: store.id_time().0,
             uptime_ms: self.monitor.uptime().as_millis() as u64,
             limits: Some(self.limits),
             stats: stats.map(|(name, value)| (name.to_owned(), value)).collect(),
-            store_id: store.store_id.clone(),
+            store_id: self.backend.store_id(),
         }))
     }
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Answer<Self::BackupStream> {
-        self.shard.controller.admit(request.get_ref().shard_epoch)?;
+        self.admit_epoch(request.get_ref().shard_epoch)?;
         let slot = self.backups.take()?;
-        Ok(Response::new(slot.hold(self.shard.storage.dump().await?)))
+        Ok(Response::new(slot.hold(self.backend.dump().await?)))
     }
 }

@@ -3,28 +3,26 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ferrokit_engine::KeyspaceId;
 use ferrokit_proto::v1::{GetRangeResponse, Reason, WatchResponse};
-use futures_util::stream::{StreamExt, try_unfold};
+use futures_util::stream::{StreamExt, TryStreamExt, try_unfold};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Result;
 
-use super::{Pages, Shard};
-use crate::storage::{Change, Scan};
+use crate::backend::{Backend, Pages, Scan};
+use crate::drain::Drain;
 
-pub(super) fn range(shard: Shard, scan: Scan) -> Pages<GetRangeResponse> {
-    Box::pin(try_unfold(Some((shard, scan)), |state| async move {
-        let Some((shard, mut scan)) = state else { return Ok(None) };
-        let page = next_page(&shard, &mut scan).await?;
+pub(super) fn range(backend: Arc<dyn Backend>, scan: Scan) -> Pages<GetRangeResponse> {
+    Box::pin(try_unfold(Some((backend, scan)), |state| async move {
+        let Some((backend, mut scan)) = state else { return Ok(None) };
+        let page = next_page(&*backend, &mut scan).await?;
         let goes_on = page.more && scan.wanted.entries > 0 && scan.wanted.bytes > 0;
-        Ok(Some((page, goes_on.then_some((shard, scan)))))
+        Ok(Some((page, goes_on.then_some((backend, scan)))))
     }))
 }
 
-async fn next_page(shard: &Shard, scan: &mut Scan) -> Result<GetRangeResponse> {
+async fn next_page(backend: &dyn Backend, scan: &mut Scan) -> Result<GetRangeResponse> {
     loop {
-        shard.coordinator.check_age(scan.at)?;
-        let (entries, rest) = shard.storage.scan(scan).await?;
+        let (entries, rest) = backend.scan(scan).await?;
         let page = GetRangeResponse { entries, read_timestamp: scan.at.0, more: rest.is_some() };
         let Some(rest) = rest else { return Ok(page) };
         let bytes = page.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum();
@@ -38,15 +36,13 @@ async fn next_page(shard: &Shard, scan: &mut Scan) -> Result<GetRangeResponse> {
     }
 }
 
-pub(super) fn watch(shard: Shard, keyspace: KeyspaceId, key: Bytes) -> Pages<WatchResponse> {
-    let at_once: Change = Box::pin(async { Ok(()) });
-    Box::pin(try_unfold((shard, key, at_once), move |(shard, key, change)| async move {
-        tokio::select! {
-            changed = change => changed?,
-            status = shard.controller.resigned() => return Err(status),
-        }
-        let (value, change) = shard.storage.watch(keyspace, &key).await?;
-        Ok(Some((WatchResponse { value }, (shard, key, change))))
+pub(super) fn watch(values: Pages<Option<Bytes>>, drain: Arc<Drain>) -> Pages<WatchResponse> {
+    Box::pin(try_unfold((values, drain), |(mut values, drain)| async move {
+        let value = tokio::select! {
+            value = values.try_next() => value?,
+            status = drain.begun() => return Err(status),
+        };
+        Ok(value.map(|value| (WatchResponse { value }, (values, drain))))
     }))
 }
 

@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use ferrokit_proto::v1::Reason;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
-use http::header::ALLOW;
+use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri};
 use http_body::Body as _;
 use http_body_util::BodyExt;
@@ -21,6 +21,7 @@ use tracing::Instrument;
 
 use super::budget::Charge;
 use super::connection::Connection;
+use super::pipeline;
 use super::request::{self, Encoding};
 use super::routes::Method;
 
@@ -58,9 +59,9 @@ struct Admission {
 
 /// A message in the queue of HTTP/2, which drops it when it is written.
 pub(super) struct Outgoing {
-    bytes: Bytes,
-    _charge: Arc<Charge>,
-    _written: Option<oneshot::Sender<()>>,
+    pub(super) bytes: Bytes,
+    pub(super) _charge: Arc<Charge>,
+    pub(super) _written: Option<oneshot::Sender<()>>,
 }
 
 pub(super) fn start(
@@ -128,7 +129,7 @@ impl Call {
         if let Err(status) = self.answer(body).await {
             tracing::debug!(code = ?status.code(), error = status.message(), "failed");
             self.connection.transport.monitor.count_failure(&status);
-            self.send_failure(status);
+            self.send_status(status);
         }
         let monitor = &self.connection.transport.monitor;
         let micros = monitor.uptime().saturating_sub(self.started).as_micros() as u64;
@@ -137,6 +138,9 @@ impl Call {
     }
 
     async fn answer(&mut self, body: RecvStream) -> Result<()> {
+        if self.method == Method::Pipeline {
+            return Box::pin(self.run_pipeline(body)).await;
+        }
         let (charge, patience) =
             (Arc::clone(&self.charge), self.connection.transport.stall_timeout);
         let body = tokio::select! {
@@ -161,6 +165,17 @@ impl Call {
         let sent = self.respond.send_response(Response::from_parts(head, ()), body.is_end_stream());
         self.stream = Some(sent.map_err(request::gone)?);
         self.send_body(body).await
+    }
+
+    async fn run_pipeline(&mut self, body: RecvStream) -> Result<()> {
+        let mut head = Response::new(());
+        head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        let sent = self.respond.send_response(head, false).map_err(request::gone)?;
+        let time_left = self.time_left();
+        pipeline::run(&self.connection, self.encoding, time_left, body, self.stream.insert(sent))
+            .await?;
+        self.send_status(Status::ok(""));
+        Ok(())
     }
 
     /// Asks for the next message only when the client has taken the earlier ones.
@@ -205,7 +220,7 @@ impl Call {
             biased;
             status = self.interruption((!is_watch).then_some(transport.stall_timeout)) => status,
             _ = written => return Ok(()),
-            status = transport.controller.resigned(), if is_watch => status,
+            status = transport.drain.begun(), if is_watch => status,
         };
         // Trailers would queue behind the message. A reset frees it.
         self.respond.send_reset(h2::Reason::CANCEL);
@@ -238,7 +253,7 @@ impl Call {
     }
 
     /// Sending fails only if the stream is already closed.
-    fn send_failure(&mut self, status: Status) {
+    fn send_status(&mut self, status: Status) {
         let mut trailers = HeaderMap::new();
         match &mut self.stream {
             None => _ = self.respond.send_response(status.into_http(), true),

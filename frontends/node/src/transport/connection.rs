@@ -70,9 +70,8 @@ impl Connection {
         self: Arc<Self>,
         stream: std::net::TcpStream,
     ) -> Result<(), StdError> {
-        let (controller, stall_timeout) =
-            (&self.transport.controller, self.transport.stall_timeout);
-        let mut resigned = controller.resigned();
+        let (drain, stall_timeout) = (&self.transport.drain, self.transport.stall_timeout);
+        let mut draining = pin!(drain.begun());
         let mut probation = pin!(async {
             sleep(stall_timeout).await;
             if self.is_trusted.load(Ordering::Relaxed) {
@@ -82,13 +81,13 @@ impl Connection {
         let mut http2 = tokio::select! {
             http2 = self.handshake(stream) => http2?,
             () = &mut probation => return Err("the handshake took too long".into()),
-            _ = &mut resigned => return Ok(()),
+            _ = &mut draining => return Ok(()),
         };
         tokio::select! {
             biased;
             ended = self.accept_calls(&mut http2) => return ended,
             () = probation => {}
-            _ = resigned => {}
+            _ = draining => {}
         }
         http2.graceful_shutdown();
         let mut was_idle = self.account.is_idle();

@@ -42,6 +42,11 @@ impl Listener {
         Ok(Self { address: socket.local_addr()?, socket })
     }
 
+    /// The socket, on the current runtime.
+    pub(crate) fn into_tokio(self) -> Result<TcpListener> {
+        TcpListener::from_std(self.socket).map_err(|error| Error::io("node.listen", error))
+    }
+
     /// Accepts on `control` until the node drains.
     pub(crate) fn serve(
         self,
@@ -50,12 +55,11 @@ impl Listener {
         workers: Vec<Worker>,
     ) -> Result<()> {
         let _context = control.runtime.enter();
-        let socket =
-            TcpListener::from_std(self.socket).map_err(|it| Error::io("node.listen", it))?;
+        let socket = self.into_tokio()?;
         control.spawn(async move {
             tokio::select! {
                 () = accept(socket, &transport, &workers) => {}
-                _ = transport.controller.resigned() => {}
+                _ = transport.drain.begun() => {}
             }
         });
         Ok(())

@@ -8,6 +8,7 @@ mod budget;
 mod call;
 mod connection;
 mod listener;
+mod pipeline;
 mod request;
 mod routes;
 
@@ -18,7 +19,7 @@ pub(crate) use self::access::Access;
 pub(crate) use self::budget::{Budget, LARGEST_CALL_BYTES};
 pub(crate) use self::listener::Listener;
 pub(crate) use self::routes::{Method, Routes};
-use crate::controller::Controller;
+use crate::drain::Drain;
 use crate::monitor::Monitor;
 
 /// What all connections share.
@@ -26,7 +27,7 @@ pub(crate) struct Transport {
     pub(crate) routes: Routes,
     pub(crate) access: Access,
     pub(crate) budget: Arc<Budget>,
-    pub(crate) controller: Arc<dyn Controller>,
+    pub(crate) drain: Arc<Drain>,
     pub(crate) monitor: Monitor,
     pub(crate) stall_timeout: Duration,
 }

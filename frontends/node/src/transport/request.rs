@@ -23,12 +23,14 @@ use super::routes::Method;
 pub(super) const MESSAGE_BYTES_MAX: usize = TRANSACTION_BYTES_MAX + 24 * FIELDS_MAX;
 /// For health and reflection.
 pub(super) const SHORT_MESSAGE_BYTES_MAX: usize = 1 << 10;
+/// The flag of compression and the length, before each message.
+pub(super) const PREFIX_BYTES: usize = 5;
 /// The items of a commit, and its other fields.
 const FIELDS_MAX: usize = TRANSACTION_ITEMS_MAX + 16;
 /// The memory of a decoded item, which may have only two bytes in the request.
-const FIELD_BYTES: usize = 320;
+pub(super) const FIELD_BYTES: usize = 320;
 /// A request is held as it came, and as the copy of the decoder or the engine.
-const COPIES: usize = 2;
+pub(super) const COPIES: usize = 2;
 /// Reflection prepares answers ahead of the client.
 const REFLECTION_BYTES: usize = 96 << 10;
 
@@ -126,7 +128,7 @@ pub(super) fn gone(error: h2::Error) -> Status {
     Status::cancelled(error.to_string())
 }
 
-async fn next_chunk(body: &mut RecvStream) -> Result<Option<Bytes>> {
+pub(super) async fn next_chunk(body: &mut RecvStream) -> Result<Option<Bytes>> {
     let Some(chunk) = body.data().await.transpose().map_err(gone)? else { return Ok(None) };
     body.flow_control().release_capacity(chunk.len()).map_err(gone)?;
     Ok(Some(chunk))
@@ -134,7 +136,21 @@ async fn next_chunk(body: &mut RecvStream) -> Result<Option<Bytes>> {
 
 /// The one message of a request, once it is complete.
 fn message(received: &[u8], encoding: Encoding, limit: usize) -> Result<Option<&[u8]>> {
-    let Some((&[flag, length @ ..], message)) = received.split_first_chunk::<5>() else {
+    let Some(length) = announced_length(received, encoding, limit)? else { return Ok(None) };
+    let message = &received[PREFIX_BYTES..];
+    if message.len() > length {
+        return Err(Reason::Invalid.status("the request has more than one message"));
+    }
+    Ok((message.len() == length).then_some(message))
+}
+
+/// The length of the first message, once its prefix has arrived.
+pub(super) fn announced_length(
+    received: &[u8],
+    encoding: Encoding,
+    limit: usize,
+) -> Result<Option<usize>> {
+    let Some(&[flag, length @ ..]) = received.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
     };
     let length = u32::from_be_bytes(length) as usize;
@@ -145,10 +161,7 @@ fn message(received: &[u8], encoding: Encoding, limit: usize) -> Result<Option<&
         let message = format!("{length} bytes in a request exceed the limit of {limit}");
         return Err(Reason::TransactionTooLarge.status(message));
     }
-    if message.len() > length {
-        return Err(Reason::Invalid.status("the request has more than one message"));
-    }
-    Ok((message.len() == length).then_some(message))
+    Ok(Some(length))
 }
 
 /// Counts the fields of a message without decoding them.

@@ -1,8 +1,10 @@
 //! [`Routes`]: the service of each [`Method`].
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result};
+use ferrokit_proto::v1::cluster_server::ClusterServer;
 use ferrokit_proto::v1::node_server::NodeServer;
 use http::{Request, Response};
 use tonic::body::Body;
@@ -11,7 +13,10 @@ use tonic_health::pb::health_server::HealthServer;
 
 use super::request::{MESSAGE_BYTES_MAX, SHORT_MESSAGE_BYTES_MAX};
 use crate::health::HealthService;
-use crate::proxy::Proxy;
+use crate::proxy::{ClusterService, Proxy};
+
+/// For the service `Cluster`. It leaves room for a key.
+const COMMAND_BYTES_MAX: usize = 32 << 10;
 
 macro_rules! methods {
     ($($name:ident = $path:literal,)*) => {
@@ -44,6 +49,13 @@ methods! {
     ClearRange = "/ferrokit.v1.Node/ClearRange",
     Status = "/ferrokit.v1.Node/Status",
     Backup = "/ferrokit.v1.Node/Backup",
+    Pipeline = "/ferrokit.v1.Pipeline/Run",
+    Describe = "/ferrokit.v1.Cluster/Describe",
+    Locate = "/ferrokit.v1.Cluster/Locate",
+    Split = "/ferrokit.v1.Cluster/Split",
+    Merge = "/ferrokit.v1.Cluster/Merge",
+    Decommission = "/ferrokit.v1.Cluster/Decommission",
+    Recover = "/ferrokit.v1.Cluster/Recover",
     HealthCheck = "/grpc.health.v1.Health/Check",
     HealthWatch = "/grpc.health.v1.Health/Watch",
     Reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
@@ -66,12 +78,12 @@ impl Method {
 
     /// It holds a stream of its connection for as long as the client likes.
     pub(super) fn is_endless(self) -> bool {
-        self.is_watch() || matches!(self, Self::Reflection | Self::ReflectionAlpha)
+        self.is_watch() || matches!(self, Self::Pipeline | Self::Reflection | Self::ReflectionAlpha)
     }
 
     /// A commit that has begun runs to its end, so that a copy of it finds its outcome.
     pub(super) fn may_be_interrupted(self) -> bool {
-        !matches!(self, Self::Commit | Self::ClearRange)
+        !matches!(self, Self::Commit | Self::ClearRange | Self::Recover)
     }
 }
 
@@ -79,14 +91,21 @@ type Answer = BoxFuture<Response<Body>, Infallible>;
 type Route = Box<dyn Fn(Request<Body>) -> Answer + Send + Sync>;
 
 pub(crate) struct Routes {
+    /// For the calls of pipelines.
+    pub(super) proxy: Arc<Proxy>,
     node: Route,
+    cluster: Route,
     health: Route,
     reflection: Route,
     reflection_alpha: Route,
 }
 
 impl Routes {
-    pub(crate) fn new(proxy: impl Proxy, health: HealthService) -> Result<Self> {
+    pub(crate) fn new(
+        proxy: Proxy,
+        cluster: ClusterService,
+        health: HealthService,
+    ) -> Result<Self> {
         let reflection = || {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(ferrokit_proto::FILE_DESCRIPTOR_SET)
@@ -95,8 +114,14 @@ impl Routes {
         let failed = |error| Error::invalid("node.reflection", format!("{error}"));
         let current = reflection().build_v1().map_err(failed)?;
         let alpha = reflection().build_v1alpha().map_err(failed)?;
+        let proxy = Arc::new(proxy);
+        let node = NodeServer::from_arc(Arc::clone(&proxy));
         Ok(Self {
-            node: route(NodeServer::new(proxy).max_decoding_message_size(MESSAGE_BYTES_MAX)),
+            proxy,
+            node: route(node.max_decoding_message_size(MESSAGE_BYTES_MAX)),
+            cluster: route(
+                ClusterServer::new(cluster).max_decoding_message_size(COMMAND_BYTES_MAX),
+            ),
             health: route(HealthServer::new(health)),
             reflection: route(current.max_decoding_message_size(SHORT_MESSAGE_BYTES_MAX)),
             reflection_alpha: route(alpha.max_decoding_message_size(SHORT_MESSAGE_BYTES_MAX)),
@@ -108,6 +133,12 @@ impl Routes {
             Method::HealthCheck | Method::HealthWatch => &self.health,
             Method::Reflection => &self.reflection,
             Method::ReflectionAlpha => &self.reflection_alpha,
+            Method::Describe
+            | Method::Locate
+            | Method::Split
+            | Method::Merge
+            | Method::Decommission
+            | Method::Recover => &self.cluster,
             _ => &self.node,
         };
         route(request)

@@ -11,6 +11,7 @@ mod hostile;
 mod idempotence;
 mod isolation;
 mod lifecycle;
+mod pipeline;
 mod process;
 mod program;
 mod relay;

@@ -4,6 +4,8 @@
 
 mod allocator;
 mod cli;
+mod cluster_options;
+mod demo;
 mod options;
 mod serve;
 mod sources;
@@ -14,8 +16,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use ferrokit_node::Node;
 
 /// A result whose error ends the program with a line for the operator.
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
@@ -39,6 +42,16 @@ const SOURCES: &str = "Each option can also be set in the file of --config (max-
 enum Tool {
     /// Reads, writes, backs up and restores the data of a running node
     Cli(Box<cli::Cli>),
+    /// Makes a new or an existing store the first node of a cluster. It takes the options of that node
+    #[command(args_override_self = true)]
+    Bootstrap {
+        #[command(flatten)]
+        founding: Founding,
+        #[command(flatten)]
+        options: Box<options::Options>,
+    },
+    /// Runs a cluster of three nodes on this machine, and prints its URL
+    Demo(demo::Demo),
     /// Writes the man pages, and completions for bash, zsh and fish
     Manuals {
         /// The directory to write into
@@ -46,14 +59,31 @@ enum Tool {
     },
 }
 
+#[derive(Args)]
+struct Founding {
+    /// The copies of all data: 3 outlast the loss of one node, and 5 of two
+    #[arg(long, value_name = "NUMBER", default_value_t = 3)]
+    replicas: u32,
+}
+
 fn main() -> ExitCode {
     let program = Program::parse();
     let outcome = match program.tool {
-        None => sources::merge(program.options.config).and_then(|options| serve::run(&options)),
+        None => {
+            sources::merge(program.options.config, None).and_then(|options| serve::run(&options))
+        }
         Some(Tool::Cli(cli)) => return cli.run(),
+        Some(Tool::Bootstrap { founding, options }) => bootstrap(options.config, founding.replicas),
+        Some(Tool::Demo(demo)) => demo.run(),
         Some(Tool::Manuals { directory }) => write_manuals(&directory).map_err(about(&directory)),
     };
     outcome.map_or_else(|error| fail(&*error, 1), |()| ExitCode::SUCCESS)
+}
+
+fn bootstrap(file: Option<PathBuf>, replicas: u32) -> Outcome {
+    let options = sources::merge(file, Some(Founding::augment_args))?;
+    Node::bootstrap(&options.node_config()?, replicas)?;
+    Ok(writeln!(io::stdout(), "the store is node 1 of a new cluster")?)
 }
 
 fn fail(error: &dyn Error, code: u8) -> ExitCode {

@@ -7,6 +7,7 @@ use clap::{ArgAction, Args, ValueEnum};
 use ferrokit_node::{Config, Tls};
 use ferrokit_service::log::{Format, LevelFilter, Log};
 
+use crate::cluster_options::ClusterOptions;
 use crate::units::{Size, Time};
 use crate::{Outcome, sources};
 
@@ -70,6 +71,8 @@ pub(crate) struct Options {
     /// The format of the log
     #[arg(long, value_name = "FORMAT", value_enum, default_value = "text")]
     log_format: LogFormat,
+    #[command(flatten)]
+    cluster: ClusterOptions,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -113,7 +116,7 @@ impl Options {
         config.threads = self.threads;
         config.tls = self.tls()?;
         if let Some(path) = &self.token_file {
-            config.tokens = sources::tokens(path)?;
+            config.tokens = sources::tokens("token-file", path)?;
         }
         config.max_connections = self.max_connections;
         config.max_watches = self.max_watches;
@@ -121,6 +124,7 @@ impl Options {
         config.buffer_bytes = self.buffer_bytes.0;
         config.transaction_age = self.transaction_age.0;
         config.stall_timeout = self.stall_timeout.0;
+        config.cluster = self.cluster.config()?;
         Ok(config)
     }
 

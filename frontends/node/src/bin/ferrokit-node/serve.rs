@@ -63,6 +63,10 @@ async fn until_signal(
         }
     };
     report.0.get_or_init(|| node.monitor());
+    if let Some((id, address)) = node.membership() {
+        tracing::info!(node = id, "a node of a cluster");
+        tracing::info!(%address, "peers are accepted");
+    }
     let addresses: Vec<String> = node.addresses().iter().map(ToString::to_string).collect();
     // Scripts wait for this line and take the addresses from it: the manual promises it.
     tracing::info!(listen = %addresses.join(","), "ready to accept connections");

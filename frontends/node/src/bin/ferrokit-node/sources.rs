@@ -17,9 +17,15 @@ use crate::options::Options;
 
 /// No parameter of `ferrokit-server` begins with `node-`, so the two can share an environment.
 const VARIABLE_PREFIX: &str = "FERROKIT_NODE_";
+/// The options that may be arrays in the file.
+const LISTS: [&str; 3] = ["listen", "join", "roles"];
 
-/// The options of this process. `file` is the configuration file that its command line names.
-pub(crate) fn merge(file: Option<PathBuf>) -> Outcome<Options> {
+/// The options of this process. `file` is the configuration file that its command line names. The
+/// command line may begin with a `subcommand`, which has further flags.
+pub(crate) fn merge(
+    file: Option<PathBuf>,
+    subcommand: Option<fn(Command) -> Command>,
+) -> Outcome<Options> {
     let command = Options::augment_args(Command::new("ferrokit-node"))
         .no_binary_name(true)
         .disable_help_flag(true)
@@ -34,7 +40,8 @@ pub(crate) fn merge(file: Option<PathBuf>) -> Outcome<Options> {
             flags.push(flag.map_err(|why| format!("{}: {why}", variable(name)))?);
         }
     }
-    flags.extend(std::env::args_os().skip(1));
+    flags.extend(std::env::args_os().skip(1 + usize::from(subcommand.is_some())));
+    let command = subcommand.unwrap_or(std::convert::identity)(command);
     Ok(Options::from_arg_matches(&command.try_get_matches_from(flags)?)?)
 }
 
@@ -61,15 +68,15 @@ pub(crate) fn read(option: &str, path: &Path) -> Outcome<Vec<u8>> {
 }
 
 /// The tokens of a file, one on each line. There is at least one. Errors do not show them.
-pub(crate) fn tokens(path: &Path) -> Outcome<Vec<String>> {
-    let text = read("token-file", path)?;
+pub(crate) fn tokens(option: &str, path: &Path) -> Outcome<Vec<String>> {
+    let text = read(option, path)?;
     let tokens: Vec<&[u8]> = ferrokit_service::encoding::lines(&text)
         .map(<[u8]>::trim_ascii)
         .filter(|line| !line.is_empty() && !line.starts_with(b"#"))
         .collect();
     if tokens.is_empty() || !tokens.iter().all(|token| token.iter().all(u8::is_ascii_graphic)) {
         let why = "it must hold a token on each line, in printable ASCII without spaces";
-        return Err(format!("--token-file {}: {why}", path.display()).into());
+        return Err(format!("--{option} {}: {why}", path.display()).into());
     }
     Ok(tokens.iter().map(|token| String::from_utf8_lossy(token).into_owned()).collect())
 }
@@ -99,7 +106,9 @@ fn flags_of_file(command: &Command, path: &Path) -> Outcome<Vec<OsString>> {
                 Err("it is no switch; give it a value, or leave it out".to_owned())
             }
             ([value], _) => flag(command, &name, OsStr::from_bytes(value)),
-            _ if name == "listen" => flag(command, &name, OsStr::from_bytes(&values.join(&b','))),
+            _ if LISTS.contains(&name.as_str()) => {
+                flag(command, &name, OsStr::from_bytes(&values.join(&b',')))
+            }
             _ => Err("it takes one value".to_owned()),
         };
         flags.push(flag.map_err(|why| format!("{file}, line {line}: {name}: {why}"))?);

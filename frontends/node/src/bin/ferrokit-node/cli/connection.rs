@@ -45,10 +45,11 @@ impl Connection {
         let mut options = Options::default();
         let inherited = || sources::from_environment("token-file").map(PathBuf::from);
         if let Some(path) = self.token_file.clone().or_else(inherited) {
-            options.token = sources::tokens(&path)?.into_iter().next();
+            options.token = sources::tokens("token-file", &path)?.into_iter().next();
         }
         options.tls = self.tls()?;
         options.connections = 1;
+        options.follows_hints = false;
         options.timeout = self.timeout.0;
         options.request_timeout = self.timeout.0;
         Ok(ferrokit_client::connect_with(&url, options).await?)

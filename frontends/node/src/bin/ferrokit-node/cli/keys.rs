@@ -40,6 +40,14 @@ impl Key {
     pub(super) async fn clear(&self, node: &Connection) -> Outcome {
         Ok(self.scope.open(node).await?.clear(&self.name.0).await?)
     }
+
+    pub(super) async fn split(&self, node: &Connection) -> Outcome {
+        Ok(self.scope.open(node).await?.split_at(&self.name.0).await?)
+    }
+
+    pub(super) async fn merge(&self, node: &Connection) -> Outcome {
+        Ok(self.scope.open(node).await?.merge_at(&self.name.0).await?)
+    }
 }
 
 #[derive(Args)]

@@ -5,6 +5,7 @@
 
 mod backup;
 mod backup_file;
+mod cluster;
 mod connection;
 mod escape;
 mod keys;
@@ -48,8 +49,23 @@ enum Action {
     Range(keys::Range),
     /// Prints the state of a key, and again when it changes: "set", a tab and the value, or "clear"
     Watch(keys::Watch),
-    /// Prints the node's properties, limits and figures
+    /// Prints the node's properties, limits and figures, and the nodes and ranges of its cluster
     Status,
+    /// Lets a range of the cluster begin at a key
+    Split(keys::Key),
+    /// Undoes a split. The ranges merge once both are small and quiet
+    Merge(keys::Key),
+    /// Moves all replicas off a node, alive or not, and waits until it is removed for good
+    Decommission {
+        /// The id of the node
+        node: u64,
+    },
+    /// Goes on without nodes that were a majority. Commits that only they had are lost
+    Recover {
+        /// The ids of the nodes that are lost for good, separated by commas
+        #[arg(long, value_name = "IDS", required = true, value_delimiter = ',')]
+        lost: Vec<u64>,
+    },
     /// Writes one state of /user and /system into a file
     Backup {
         /// The file, which is replaced once the backup is complete; - is standard output
@@ -91,7 +107,20 @@ impl Cli {
             Action::Clear(key) => key.clear(node).await?,
             Action::Range(range) => range.run(node, output).await?,
             Action::Watch(watch) => watch.run(node, output).await?,
-            Action::Status => write_status(&node.open().await?.status().await?, output)?,
+            Action::Status => {
+                let client = node.open().await?;
+                write_status(&client.status().await?, output)?;
+                cluster::write_layout(&client, output).await?;
+            }
+            Action::Split(key) => key.split(node).await?,
+            Action::Merge(key) => key.merge(node).await?,
+            Action::Decommission { node: id } => {
+                cluster::decommission(&node.open().await?, *id, output).await?
+            }
+            Action::Recover { lost } => {
+                let groups = node.open().await?.recover(lost).await?;
+                writeln!(output, "{} groups had lost their majority", groups.len())?;
+            }
             Action::Backup { file } => backup::run(&node.open().await?, file, output).await?,
             Action::Restore(restore) => restore.run(node, output).await?,
         }

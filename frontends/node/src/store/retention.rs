@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ferrokit_engine::{Clock, UnixMillis};
 
-use crate::storage::ID_RETENTION_MS;
+use super::ID_RETENTION_MS;
 
 /// A smaller step of the clock is no jump. A record outlives its id by as much.
 const STEP_MS_MAX: u64 = 60_000;

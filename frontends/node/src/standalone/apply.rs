@@ -6,34 +6,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_engine::{
-    Error, KvEngine, Mutation, Result, Sequence, StampAt, Transaction, Update, Versionstamp,
-};
+use ferrokit_engine::{KvEngine, Mutation, Result, Sequence, StampAt, Transaction, Update};
 use ferrokit_mvcc::{BeginOptions, DeferredUpdate, MvccTransaction};
 use ferrokit_proto::v1::{Limits, Reason};
 
-use super::local::Store;
-use super::records::RECORDS;
-use crate::commit::{Commit, Write};
+use super::versioned::Versioned;
+use crate::commit::{Commit, Write, check_read_bytes, check_result};
+use crate::store::{RECORDS, Record};
 
 const ATTEMPTS_MAX: usize = 8;
 
-const RESULT_OF_MUTATION: &str = "atomic operation";
-const READS_OF_MUTATIONS: &str = "atomic operations";
-
-/// Tells apart the limits that only show while a commit is applied.
-pub(super) fn reason_of_invalid(error: &Error) -> Reason {
-    match error.operation() {
-        RESULT_OF_MUTATION => Reason::ValueTooLarge,
-        READS_OF_MUTATIONS | "delete_range" => Reason::TransactionTooLarge,
-        _ => Reason::Invalid,
-    }
-}
-
-impl Store {
-    pub(super) async fn apply(&self, commit: &Commit) -> tonic::Result<Option<Sequence>> {
+impl Versioned {
+    pub(super) async fn apply_here(&self, commit: &Commit) -> tonic::Result<Option<Sequence>> {
         // Bounds the work of clearing ranges. By then a read timestamp is too old for good.
-        let time = Duration::from_millis(2 * self.description.limits.transaction_age_ms + 1000);
+        let time = Duration::from_millis(2 * self.store.limits.transaction_age_ms + 1000);
         let options = BeginOptions::default().blind_writes().name("commit");
         let options = if commit.clears_ranges() { options.max_age(time) } else { options };
         if let Some(timestamp) = commit.read_timestamp {
@@ -41,13 +27,13 @@ impl Store {
         }
         // A conflict promises that no copy of the request will commit. Without a read timestamp a
         // copy could, so the client must not hear of one.
-        let deadline = self.clock.monotonic() + time;
+        let deadline = self.store.clock.monotonic() + time;
         for _ in 0..ATTEMPTS_MAX {
             match self.attempt(commit, options).await {
                 Err(status) if Reason::of(&status) == Reason::Conflict => {}
                 outcome => return outcome,
             }
-            if self.clock.monotonic() > deadline {
+            if self.store.clock.monotonic() > deadline {
                 break;
             }
         }
@@ -60,15 +46,16 @@ impl Store {
         options: BeginOptions,
     ) -> tonic::Result<Option<Sequence>> {
         let mut txn = self.begin(options).await?;
-        self.report(add_conflicts(&mut txn, commit))?;
-        self.report(add_writes(&mut txn, commit, self.description.limits).await)?;
+        self.store.report(add_conflicts(&mut txn, commit))?;
+        self.store.report(add_writes(&mut txn, commit, self.store.limits).await)?;
         // The transaction holds the results of its atomic operations, which no call is charged for.
         // So it ends before the wait for the device.
-        let committed = self.report(txn.commit_with(self.write_options.applied()).await)?;
+        let committed =
+            self.store.report(txn.commit_with(self.store.write_options.applied()).await)?;
         if commit.id.is_some() {
-            self.records.note_written();
+            self.store.records.note_written();
         }
-        self.report(self.mvcc.committed(committed.written.ticket).await)?;
+        self.store.report(self.mvcc.committed(committed.written.ticket).await)?;
         Ok(committed.timestamp)
     }
 }
@@ -106,32 +93,25 @@ async fn add_writes(txn: &mut MvccTransaction, commit: &Commit, limits: Limits) 
         }
     }
     let Some(id) = commit.id else { return Ok(()) };
-    txn.put_versionstamped(RECORDS, &id.0, &[0; Versionstamp::BYTES], None, StampAt::Value(0))
+    let record = Record { timestamp: Sequence(0), digest: Some(commit.digest), anchor: &[] };
+    txn.put_versionstamped(RECORDS, &id.0, &record.encode(), None, StampAt::Value(0))
 }
 
-/// A mutation within the node's limits. The first of each key counts the value that it reads,
-/// because a short request could otherwise load gigabytes.
+/// A mutation within the node's limits. The first of each key counts the value that it reads.
 fn limited(
     mutation: Mutation,
     operand: Bytes,
     read_bytes: Option<Arc<AtomicU64>>,
     limits: Limits,
 ) -> DeferredUpdate {
-    let Limits { value_bytes, transaction_bytes, .. } = limits;
     Box::new(move |entry, out| {
         let bytes = entry.map_or(0, |entry| entry.value.len() as u64);
         let total = read_bytes.as_ref().map(|sum| sum.fetch_add(bytes, Ordering::Relaxed) + bytes);
-        if total > Some(transaction_bytes) {
-            let message = format!("the values to change have more than {transaction_bytes} bytes");
-            return Err(Error::invalid(READS_OF_MUTATIONS, message));
-        }
+        check_read_bytes(total.unwrap_or(0), &limits)?;
         let Some(value) = mutation.apply(entry.map(|entry| entry.value), &operand) else {
             return Ok(Update::Delete);
         };
-        if value.len() as u64 > value_bytes {
-            let message = format!("the result has more than {value_bytes} bytes");
-            return Err(Error::invalid(RESULT_OF_MUTATION, message));
-        }
+        check_result(&value, &limits)?;
         *out = value;
         Ok(Update::Put { expire_at: None })
     })

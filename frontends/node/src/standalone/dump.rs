@@ -5,33 +5,34 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Entry, ReadOptions, Snapshot, SweepCursor};
 use ferrokit_proto::v1::{BackupResponse, KeyValue, Namespace, Reason};
-use futures_util::stream::{BoxStream, try_unfold};
+use futures_util::stream::try_unfold;
 use tonic::Result;
 
-use super::local::{Store, copy};
-use super::{PAGE, keyspace_of};
+use super::versioned::{Versioned, copy};
+use crate::backend::{PAGE, Pages};
+use crate::store::keyspace_of;
 
 /// A sweep has no limit of bytes, and each entry may have the largest size.
 const ENTRIES_PER_STEP: usize = 128;
 
 struct Dump {
-    store: Arc<Store>,
+    data: Arc<Versioned>,
     snapshot: Arc<dyn Snapshot>,
     namespace: Namespace,
     cursor: Option<SweepCursor>,
     swept: VecDeque<KeyValue>,
 }
 
-pub(super) async fn begin(store: Arc<Store>) -> Result<BoxStream<'static, Result<BackupResponse>>> {
-    let snapshot = store.report(store.mvcc.named_snapshot("backup").await)?;
+pub(super) async fn begin(data: Arc<Versioned>) -> Result<Pages<BackupResponse>> {
+    let snapshot = data.store.report(data.mvcc.named_snapshot("backup").await)?;
     let cursor = Some(SweepCursor::start());
-    let dump = Dump { store, snapshot, namespace: Namespace::User, cursor, swept: VecDeque::new() };
+    let dump = Dump { data, snapshot, namespace: Namespace::User, cursor, swept: VecDeque::new() };
     Ok(Box::pin(try_unfold(dump, Dump::next)))
 }
 
 impl Dump {
     async fn next(mut self) -> Result<Option<(BackupResponse, Self)>> {
-        if !self.store.has_snapshots && self.store.is_crowded() {
+        if !self.data.store.engine.capabilities().snapshots && self.data.is_crowded() {
             let message = "the backup needs more older versions than the node may keep";
             return Err(Reason::Busy.status(message));
         }
@@ -57,7 +58,7 @@ impl Dump {
             let mut visit = |key: &[u8], entry: Entry<'_>| self.swept.push_back(copy(key, entry));
             let step =
                 self.snapshot.sweep(keyspace, &cursor, ENTRIES_PER_STEP, &options, &mut visit);
-            self.cursor = self.store.report(step.await)?.next;
+            self.cursor = self.data.store.report(step.await)?.next;
             tokio::task::yield_now().await;
         }
         Ok(entries)

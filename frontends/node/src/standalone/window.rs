@@ -11,13 +11,13 @@ use ferrokit_engine::{Clock, Sequence};
 use ferrokit_proto::v1::Reason;
 use tonic::Result;
 
+use super::versioned::{Retained, Versioned};
 use crate::lock;
-use crate::storage::{Retained, Storage};
 
 const SLICES_PER_AGE: u32 = 10;
 
 pub(super) struct Window {
-    storage: Arc<dyn Storage>,
+    data: Arc<Versioned>,
     clock: Arc<dyn Clock>,
     age: Duration,
     /// Locked before `slices`.
@@ -32,15 +32,15 @@ struct Slice {
 }
 
 impl Window {
-    pub(super) fn new(storage: Arc<dyn Storage>, clock: Arc<dyn Clock>, age: Duration) -> Self {
-        Self { storage, clock, age, extending: Default::default(), slices: Mutex::default() }
+    pub(super) fn new(data: Arc<Versioned>, clock: Arc<dyn Clock>, age: Duration) -> Self {
+        Self { data, clock, age, extending: Default::default(), slices: Mutex::default() }
     }
 
     pub(super) async fn read_timestamp(&self) -> Result<Sequence> {
         if !self.is_current() {
             self.extend().await?;
         }
-        self.storage.last_timestamp().await
+        self.data.last_timestamp().await
     }
 
     pub(super) fn check(&self, timestamp: Sequence) -> Result<()> {
@@ -59,7 +59,7 @@ impl Window {
         if lock(&self.slices).is_empty() {
             return;
         }
-        let (is_crowded, now) = (self.storage.is_crowded(), self.clock.monotonic());
+        let (is_crowded, now) = (self.data.is_crowded(), self.clock.monotonic());
         let mut slices = lock(&self.slices);
         let old = slices.partition_point(|slice| slice.end + self.age < now);
         let least = if is_crowded { slices.len().div_ceil(2) } else { 0 };
@@ -70,7 +70,7 @@ impl Window {
     async fn extend(&self) -> Result<()> {
         let _extending = self.extending.lock().await;
         if !self.is_current() {
-            let retained = self.storage.retain().await?;
+            let retained = self.data.retain().await?;
             let end = self.clock.monotonic() + self.age / SLICES_PER_AGE;
             lock(&self.slices).push_back(Slice { retained, end });
         }

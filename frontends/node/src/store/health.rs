@@ -11,7 +11,7 @@ const PROBE_KEY: &[u8] = b"ferrokit-node/probe";
 /// The statistics by which an engine tells that it refuses writes, before a client has tried one.
 const REFUSAL_STATS: [&str; 2] = ["device_full", "writes_blocked"];
 
-pub(super) struct Health {
+pub(crate) struct Health {
     engine: Arc<dyn KvEngine>,
     write_options: WriteOptions,
     /// Lasts until a restart.
@@ -29,11 +29,15 @@ impl Health {
         health
     }
 
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<String> {
         self.failure.get().cloned().or_else(|| lock(&self.refusal).clone())
     }
 
-    pub(super) fn note(&self, error: &Error) {
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.get().is_some()
+    }
+
+    pub(crate) fn note(&self, error: &Error) {
         match error.kind() {
             ErrorKind::Poisoned | ErrorKind::Corruption => {
                 let is_first = self.failure.set(error.to_string()).is_ok();

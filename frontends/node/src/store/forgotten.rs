@@ -45,17 +45,27 @@ impl Forgotten {
             return;
         }
         self.0.insert(place, time..=time);
+        self.join_close_spans();
+    }
+
+    pub(super) fn absorb(&mut self, other: Self) {
+        self.0.extend(other.0);
+        self.0.sort_by_key(|span| *span.start());
+        self.join_close_spans();
+    }
+
+    fn join_close_spans(&mut self) {
         while let Some((gap_ms, at)) = self.smallest_gap()
             && (gap_ms <= GAP_MS || self.0.len() > SPANS_MAX)
         {
             let second = self.0.remove(at + 1);
-            self.0[at] = *self.0[at].start()..=*second.end();
+            self.0[at] = *self.0[at].start()..=*second.end().max(self.0[at].end());
         }
     }
 
     /// Its length, and the index of the span before it.
     fn smallest_gap(&self) -> Option<(u64, usize)> {
-        self.0.windows(2).map(|pair| pair[1].start() - pair[0].end()).zip(0..).min()
+        self.0.windows(2).map(|pair| pair[1].start().saturating_sub(*pair[0].end())).zip(0..).min()
     }
 }
 
@@ -72,6 +82,14 @@ mod tests {
         for damaged in [&stored[..31], &stored[..24], &[&stored[16..], &stored[..16]].concat()] {
             assert_eq!(Forgotten::decode(damaged), None);
         }
+    }
+
+    #[test]
+    fn the_times_of_two_nodes_are_united() {
+        let far = 1 << 40;
+        let mut own = Forgotten(vec![0..=far, 3 * far..=4 * far]);
+        own.absorb(Forgotten(vec![5..=6, 2 * far..=3 * far + 1, 9 * far..=9 * far]));
+        assert_eq!(own, Forgotten(vec![0..=far, 2 * far..=4 * far, 9 * far..=9 * far]));
     }
 
     #[test]

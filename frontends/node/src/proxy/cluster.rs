@@ -1,0 +1,67 @@
+//! [`ClusterService`]: the gRPC service `Cluster`.
+
+use std::sync::Arc;
+
+use ferrokit_proto::v1::cluster_server::Cluster;
+use ferrokit_proto::v1::{self, Position, Reason};
+use tonic::{Request, Response, Result, async_trait};
+
+use super::{Answer, open_keyspace};
+use crate::backend::Backend;
+use crate::drain::Drain;
+use crate::ranges::Ranges;
+
+pub(crate) struct ClusterService {
+    pub(crate) ranges: Option<Ranges>,
+    pub(crate) drain: Arc<Drain>,
+}
+
+impl ClusterService {
+    fn ranges(&self) -> Result<&Ranges> {
+        self.drain.admit()?;
+        self.ranges
+            .as_ref()
+            .ok_or_else(|| Reason::Unsupported.status("the node belongs to no cluster"))
+    }
+
+    async fn pin(&self, at: Option<Position>, is_pinned: bool) -> Result<()> {
+        let ranges = self.ranges()?;
+        let at = at.ok_or_else(|| Reason::Invalid.status("the request has no position"))?;
+        ranges.store().limits.check_key(&at.key)?;
+        ranges.pin(open_keyspace(at.namespace)?, &at.key, is_pinned).await
+    }
+}
+
+#[async_trait]
+impl Cluster for ClusterService {
+    async fn describe(&self, _: Request<v1::DescribeRequest>) -> Answer<v1::DescribeResponse> {
+        Ok(Response::new(self.ranges()?.describe().await))
+    }
+
+    async fn locate(&self, request: Request<v1::LocateRequest>) -> Answer<v1::LocateResponse> {
+        Ok(Response::new(self.ranges()?.locate(request.get_ref().version)))
+    }
+
+    async fn split(&self, request: Request<v1::SplitRequest>) -> Answer<v1::SplitResponse> {
+        self.pin(request.into_inner().at, true).await?;
+        Ok(Response::new(v1::SplitResponse {}))
+    }
+
+    async fn merge(&self, request: Request<v1::MergeRequest>) -> Answer<v1::MergeResponse> {
+        self.pin(request.into_inner().at, false).await?;
+        Ok(Response::new(v1::MergeResponse {}))
+    }
+
+    async fn decommission(
+        &self,
+        request: Request<v1::DecommissionRequest>,
+    ) -> Answer<v1::DecommissionResponse> {
+        self.ranges()?.decommission(request.get_ref().node).await?;
+        Ok(Response::new(v1::DecommissionResponse {}))
+    }
+
+    async fn recover(&self, request: Request<v1::RecoverRequest>) -> Answer<v1::RecoverResponse> {
+        let groups = self.ranges()?.recover(&request.get_ref().lost).await?;
+        Ok(Response::new(v1::RecoverResponse { groups }))
+    }
+}

@@ -1,0 +1,49 @@
+//! [`Context`]: what the ranges of one node share.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ferrokit_cluster::{Catalog, Cluster, Condition, GroupId};
+use ferrokit_engine::Random;
+use tokio::runtime::Handle;
+
+use super::backup::Views;
+use super::coordinator::Timestamps;
+use super::replicas::Replicas;
+use super::routes::Routes;
+use super::window::Memory;
+use crate::config::ClusterConfig;
+use crate::store::Store;
+
+/// The group that hands out timestamps. The controller is the cluster's metadata.
+pub(super) const COORDINATOR: GroupId = 1;
+pub(super) const FIRST_RANGE: GroupId = 2;
+/// How long a call looks for a leader. It outlasts an election.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(super) struct Context {
+    pub(super) store: Arc<Store>,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) config: ClusterConfig,
+    pub(super) transaction_age: Duration,
+    pub(super) random: Arc<dyn Random>,
+    /// Runs what must outlive the call that began it.
+    pub(super) runtime: Handle,
+    pub(super) replicas: Replicas,
+    pub(super) routes: Mutex<Routes>,
+    pub(super) timestamps: Timestamps,
+    pub(super) memory: Arc<Memory>,
+    pub(super) views: Views,
+    pub(super) condition: Mutex<Condition>,
+}
+
+impl Context {
+    pub(super) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.cluster.catalog().borrow())
+    }
+
+    /// Between a half and the whole of `longest`.
+    pub(super) fn jitter(&self, longest: Duration) -> Duration {
+        longest / 2 + longest * (self.random.next_u64() % 512) as u32 / 1024
+    }
+}

@@ -1,0 +1,322 @@
+//! [`Replica`]: the state machine of a range. The leader has decided everything, so applying an entry
+//! only writes. Doing that twice is harmless, which lets an entry take several writes of the engine.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_cluster::wire::{Applied, Members, ReplicaId, decode, encode};
+use ferrokit_cluster::{GroupId, Image, Leadership, Machine, Reservation};
+use ferrokit_engine::{Error, ErrorKind, KvRead, Result, WriteBatch};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::time::Instant;
+use tonic::async_trait;
+
+use super::context::Context;
+use super::controller::record_of;
+use super::data::{self, Pending, STATES};
+use super::leader::Leader;
+use super::wire::request::Call;
+use super::wire::{Command, RangeState, Request, Span, Split, StoredRange};
+use crate::lock;
+use crate::store::RECORDS;
+
+/// How long an empty replica waits for its image, if the range map does not name its node.
+const EMPTY_TIME: Duration = Duration::from_secs(60);
+
+pub(super) struct Replica {
+    pub(super) group: GroupId,
+    pub(super) id: ReplicaId,
+    /// Present while this replica leads.
+    pub(super) leader: Mutex<Weak<Leader>>,
+    /// Rises before each change of the data. A leader notices by it when another's entries arrive.
+    changes: AtomicU64,
+    /// `None` while it is empty.
+    stored: Mutex<Option<(RangeState, Applied)>>,
+    context: Arc<Context>,
+    this: Weak<Self>,
+    made: Instant,
+}
+
+/// Adds the state of a replica to `batch`.
+pub(super) fn put_state(
+    batch: &mut WriteBatch,
+    id: ReplicaId,
+    state: &RangeState,
+    applied: &Applied,
+) {
+    let stored =
+        StoredRange { state: Some(state.clone()), replica: encode(&id), applied: encode(applied) };
+    batch.put(STATES, &state.id.to_be_bytes(), &encode(&stored), None);
+}
+
+impl Replica {
+    pub(super) fn new(
+        context: &Arc<Context>,
+        group: GroupId,
+        id: ReplicaId,
+        stored: Option<(RangeState, Applied)>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            group,
+            id,
+            leader: Mutex::default(),
+            changes: 0.into(),
+            stored: Mutex::new(stored),
+            context: Arc::clone(context),
+            this: this.clone(),
+            made: Instant::now(),
+        })
+    }
+
+    /// Reads and enters the replicas that the engine has.
+    pub(super) async fn load_all(context: &Arc<Context>) -> Result<Vec<Arc<Self>>> {
+        let mut replicas = Vec::new();
+        for entry in data::pages(Arc::clone(&context.store.engine) as _, &data::whole(STATES))
+            .try_concat()
+            .await?
+        {
+            let stored: StoredRange = decode(entry.value.unwrap_or_default())?;
+            let state = stored.state.unwrap_or_default();
+            let applied = decode(stored.applied)?;
+            let replica = Self::new(
+                context,
+                state.id,
+                decode(stored.replica)?,
+                Some((state.clone(), applied)),
+            );
+            context.replicas.replace(&[], &[(state.span(), &replica)]);
+            replicas.push(replica);
+        }
+        Ok(replicas)
+    }
+
+    pub(super) fn state(&self) -> Option<RangeState> {
+        lock(&self.stored).as_ref().map(|(state, _)| state.clone())
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::SeqCst)
+    }
+
+    /// A range keeps its first key for life. So another that holds it later has absorbed this one.
+    pub(super) fn is_absorbed_by(&self, range: &RangeState) -> bool {
+        self.state().is_some_and(|own| {
+            own.frozen_for.is_some_and(|left| left.id == range.id)
+                && range.generation > own.generation
+                && range.span().contains(&own.span().start)
+        })
+    }
+
+    /// Whether the replica before this one may still apply the merge, and then needs these keys.
+    fn is_awaited(&self, own: &RangeState) -> bool {
+        let left =
+            self.context.replicas.find(&own.span().start, true).and_then(|left| left.state());
+        own.frozen_for.zip(left).is_some_and(|(partner, left)| {
+            partner.id == left.id && left.generation <= partner.generation
+        })
+    }
+
+    /// Shows a new state, whose span has taken the place of those at `starts`.
+    fn adopt(
+        &self,
+        state: RangeState,
+        applied: Applied,
+        starts: &[Bytes],
+        child: Option<(&Span, &Arc<Self>)>,
+    ) {
+        let span = state.span().clone();
+        let before = lock(&self.stored).replace((state, applied));
+        if before.is_none_or(|(before, _)| *before.span() != span)
+            && let Some(this) = self.this.upgrade()
+        {
+            let entered: Vec<_> = [(&span, &this)].into_iter().chain(child).collect();
+            self.context.replicas.replace(starts, &entered);
+        }
+    }
+
+    async fn apply_command(&self, command: Command, applied: Applied) -> Result<()> {
+        let Context { store, cluster, replicas, .. } = &*self.context;
+        let before = self.state().unwrap_or_default();
+        let state = command.state.unwrap_or_else(|| before.clone());
+        for span in &command.cleared {
+            data::clear(&store.engine, span).await?;
+        }
+        let mut batch = WriteBatch::new();
+        put_state(&mut batch, self.id, &state, &applied);
+        let mut starts = Vec::new();
+        if command.absorbed != 0 {
+            let missing =
+                || Error::new(ErrorKind::Corruption, "node", "the range to absorb is not here");
+            let right = replicas
+                .find(&before.span().end, false)
+                .filter(|it| it.group == command.absorbed)
+                .ok_or_else(missing)?;
+            cluster.groups().absorb(right.group, right.id, &mut batch).await;
+            batch.delete(STATES, &right.group.to_be_bytes());
+            starts.push(before.span().end.clone());
+        }
+        let child = command.split.as_ref().and_then(|split| self.found_child(split, &mut batch));
+        data::write(&*store.engine, &command.changes, batch, command.is_shrinking).await?;
+        store.records.note_written();
+        let Some(split) = command.split else {
+            self.adopt(state, applied, &starts, None);
+            return Ok(());
+        };
+        let upper = split.state.unwrap_or_default();
+        #[cfg(test)]
+        super::simulation::planted::at_split(&store.engine, upper.span()).await;
+        match &child {
+            Some(child) => cluster.groups().start(
+                upper.id,
+                Arc::clone(child) as _,
+                split.leader == cluster.id(),
+            ),
+            // The entry is applied, so it must not fail now. An image of these keys erases them too.
+            None => _ = store.report(data::erase(&store.engine, upper.span()).await),
+        }
+        self.adopt(state, applied, &[], child.as_ref().map(|child| (upper.span(), child)));
+        Ok(())
+    }
+
+    /// A node that knows the new group already gets its keys by an image.
+    fn found_child(&self, split: &Split, batch: &mut WriteBatch) -> Option<Arc<Self>> {
+        let cluster = &self.context.cluster;
+        let state = split.state.clone().filter(|state| cluster.groups().is_vacant(state.id))?;
+        let id = ReplicaId::founder(cluster.id());
+        let applied = Applied::founding(&split.nodes);
+        put_state(batch, id, &state, &applied);
+        Some(Self::new(&self.context, state.id, id, Some((state, applied))))
+    }
+
+    async fn load_image(&self, mut image: Image) -> Result<()> {
+        let Context { store, cluster, replicas, .. } = &*self.context;
+        let state: RangeState = decode(image.outline)?;
+        let _reserved = replicas.reserve(&state).ok_or_else(no_room)?;
+        for absorbed in
+            replicas.overlapping(state.span()).iter().filter(|it| it.group != self.group)
+        {
+            cluster.groups().remove(absorbed.group, absorbed.id).await?;
+        }
+        let before = self.state();
+        let span =
+            before.as_ref().map_or(state.span().clone(), |before| before.span().hull(state.span()));
+        data::erase(&store.engine, &span).await?;
+        while let Some(page) = image.pages.try_next().await? {
+            let page: Command = decode(page)?;
+            if !page.forgotten.is_empty() {
+                store.records.adopt_forgotten(&page.forgotten).await?;
+            }
+            data::write(&*store.engine, &page.changes, WriteBatch::new(), false).await?;
+            tokio::task::yield_now().await;
+        }
+        store.records.note_written();
+        let mut batch = WriteBatch::new();
+        put_state(&mut batch, self.id, &state, &image.applied);
+        data::write(&*store.engine, &[], batch, true).await?;
+        self.adopt(state, image.applied, &[], None);
+        Ok(())
+    }
+
+    fn noting<T>(&self, result: Result<T>) -> Result<T> {
+        result.inspect_err(|error| self.context.store.health.note(error))
+    }
+}
+
+fn no_room() -> Error {
+    Error::new(ErrorKind::Busy, "node", "another replica here still has some of the keys")
+}
+
+#[async_trait]
+impl Machine for Replica {
+    fn applied(&self) -> Option<Applied> {
+        lock(&self.stored).as_ref().map(|(_, applied)| applied.clone())
+    }
+
+    fn outline(&self) -> Bytes {
+        encode(&self.state().unwrap_or_default())
+    }
+
+    async fn apply(&self, command: Bytes, applied: Applied) -> Result<()> {
+        if command.is_empty() {
+            let nothing = Command { is_shrinking: true, ..Command::default() };
+            return self.noting(self.apply_command(nothing, applied).await);
+        }
+        self.changes.fetch_add(1, Ordering::SeqCst);
+        self.noting(self.apply_command(decode(command)?, applied).await)
+    }
+
+    async fn image(&self) -> Result<Image> {
+        let (state, applied) = lock(&self.stored).clone().unwrap_or_default();
+        let store = &self.context.store;
+        let snapshot: Arc<dyn KvRead> = data::snapshot(&*store.engine).await?;
+        // After the snapshot, so that it covers every record that the snapshot lacks.
+        let forgotten =
+            Command { forgotten: store.records.forgotten().into(), ..Command::default() };
+        let span = state.span().clone();
+        let entries = data::pages(Arc::clone(&snapshot), &span);
+        let records =
+            data::pages(Arc::clone(&snapshot), &data::whole(RECORDS)).map_ok(move |mut records| {
+                records.retain(|record| data::is_record_of(&span, record));
+                records
+            });
+        let span = state.span().clone();
+        let pending = stream::once(async move { Pending::load(snapshot, &span).await });
+        let pending = pending
+            .map_ok(|it| stream::iter(it.changes()).map(|change| Ok(vec![change])))
+            .try_flatten();
+        let pages = entries
+            .chain(records)
+            .chain(pending)
+            .map_ok(|changes| Command { changes, ..Command::default() });
+        let pages = stream::iter([Ok(forgotten)]).chain(pages).map_ok(|page| encode(&page));
+        Ok(Image { applied, outline: encode(&state), pages: pages.boxed() })
+    }
+
+    fn reserve(self: Arc<Self>, outline: &Bytes) -> Result<Reservation> {
+        Ok(Box::new(self.context.replicas.reserve(&decode(outline.clone())?).ok_or_else(no_room)?))
+    }
+
+    async fn install(&self, image: Image) -> Result<()> {
+        self.changes.fetch_add(1, Ordering::SeqCst);
+        self.noting(self.load_image(image).await)
+    }
+
+    async fn erase(&self) -> Result<()> {
+        let Some(state) = self.state() else { return Ok(()) };
+        let engine = &self.context.store.engine;
+        self.changes.fetch_add(1, Ordering::SeqCst);
+        data::erase(engine, state.span()).await?;
+        let mut batch = WriteBatch::new();
+        batch.delete(STATES, &self.group.to_be_bytes());
+        data::write(&**engine, &[], batch, true).await?;
+        *lock(&self.stored) = None;
+        self.context.replicas.replace(std::slice::from_ref(&state.span().start), &[]);
+        Ok(())
+    }
+
+    async fn is_obsolete(&self) -> bool {
+        let Some(own) = self.state() else {
+            let catalog = self.context.catalog();
+            let is_named =
+                record_of(&catalog, self.group).is_some_and(|it| it.nodes.contains(&self.id.node));
+            return self.made.elapsed() > EMPTY_TIME && catalog.replicas() > 0 && !is_named;
+        };
+        let request = Request::new(&own.span().start, Call::Describe(true));
+        let Ok(answer) = self.context.send(&request).await else { return false };
+        let range = answer.range.unwrap_or_default();
+        let is_dismissed = match range.id == self.group {
+            true => decode::<Members>(answer.members)
+                .is_ok_and(|it| it.replicas().all(|it| it != self.id)),
+            false => range.generation > own.generation,
+        };
+        is_dismissed && !self.is_awaited(&own)
+    }
+
+    async fn lead(self: Arc<Self>, leadership: Leadership) {
+        let group = self.group;
+        let Err(failure) = Leader::run(Arc::clone(&self.context), self, leadership).await;
+        tracing::debug!(group, why = failure.message, "a range has no leader for now");
+    }
+}

@@ -1,0 +1,112 @@
+//! One random schedule: the workloads run while nodes, links, disks and clocks fail, and ranges split,
+//! merge and move. Then all is mended, and the history is checked.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use ferrokit_conformance::Rng;
+use ferrokit_engine::{Clock, ErrorKind, KeyspaceId, UnixMillis};
+use ferrokit_storage::sim::CrashMode;
+use futures_util::future::join_all;
+
+use super::workload::{Api, Run, key};
+use super::world::{World, name};
+use super::{await_health, small_ranges};
+
+const CLIENTS: u64 = 4;
+const FAULTS: usize = 8;
+const CAPACITY_BYTES: u64 = 8 << 30;
+
+/// Returns the number of commits, or how the history is wrong.
+pub(super) fn run(seed: u64) -> Result<usize, String> {
+    let mut rng = Rng::new(seed);
+    let (replicas, count) = [(3, 3), (3, 4), (3, 5), (5, 5)][rng.below(4)];
+    let mut world = World::new(seed, replicas, small_ranges());
+    (0..count).for_each(|_| _ = world.add(|_| ()));
+    await_health(&mut world, 0);
+
+    let run = Rc::new(Run::default());
+    let clients = {
+        let run = Rc::clone(&run);
+        let nodes = world.nodes.clone();
+        world.spawn(async move {
+            join_all((0..CLIENTS).map(|client| run.client(&nodes, seed ^ client << 32))).await
+        })
+    };
+    for _ in 0..FAULTS {
+        world.pass(Duration::from_millis(rng.below(500) as u64));
+        (0..=rng.below(2)).for_each(|_| strike(&mut world, &mut rng, count));
+        world.pass(Duration::from_millis([100, 400, 1500, 2500][rng.below(4)]));
+        if rng.below(4) > 0 {
+            mend(&mut world, count);
+        }
+    }
+    // A node that was starting on a full disk needs a second try.
+    mend(&mut world, count);
+    world.pass(Duration::from_millis(300));
+    run.is_ending.set(true);
+    world.until(|nodes| {
+        nodes.0.borrow().iter().all(|it| it.running.is_some() || it.refusal.is_some())
+    });
+    mend(&mut world, count);
+    world.until(|_| clients.borrow().is_some());
+    await_health(&mut world, 0);
+    world.run(async move |nodes| run.check(&nodes).await.map(|()| run.commits()))
+}
+
+fn strike(world: &mut World, rng: &mut Rng, count: usize) {
+    let node = rng.below(count);
+    let other = (node + 1 + rng.below(count - 1)) % count;
+    let others = (0..count).filter(|it| *it != node);
+    let machine = world.nodes.0.borrow()[node].machine.clone();
+    let kind = rng.below(14);
+    tracing::info!(node, other, kind, time = ?world.sim.elapsed(), "a fault");
+    match kind {
+        0 => world.kill(node, CrashMode::ProcessKill),
+        1 | 2 => world.kill(node, CrashMode::Random(rng.below(1 << 30) as u64)),
+        3 => (0..count).for_each(|node| world.kill(node, CrashMode::DropUnsynced)),
+        4 | 5 => others.for_each(|other| world.sim.partition(name(node), name(other))),
+        6 => world.sim.partition(name(node), name(other)),
+        7 => world.sim.partition_oneway(name(node), name(other)),
+        8 => {
+            world.nodes.0.borrow_mut()[node].stalls_until =
+                world.sim.elapsed() + Duration::from_millis(rng.below(3000) as u64)
+        }
+        9 => machine.set_capacity_bytes(machine.used_bytes() + rng.below(64 << 10) as u64),
+        10 => machine
+            .clock()
+            .set_wall(UnixMillis(machine.clock().now().0 + rng.below(1_200_000) as u64 - 600_000)),
+        _ => {
+            let key = key(["away", "bank", "count", "list", "seat"][rng.below(5)], rng.below(8));
+            let nodes = world.nodes.clone();
+            world.spawn(async move {
+                nodes
+                    .on(
+                        node,
+                        |it| async move { it.ranges.pin(KeyspaceId(0), &key, kind < 13).await },
+                    )
+                    .await
+            });
+        }
+    }
+}
+
+fn mend(world: &mut World, count: usize) {
+    let now = UnixMillis(world.run(async |nodes| nodes.now_ms()));
+    for node in 0..count {
+        (0..node).for_each(|other| world.sim.repair(name(node), name(other)));
+        let refusal = {
+            let node = &world.nodes.0.borrow()[node];
+            node.machine.set_capacity_bytes(CAPACITY_BYTES);
+            node.machine.clock().set_wall(now);
+            node.refusal.clone()
+        };
+        assert!(
+            refusal.as_ref().is_none_or(|it| it.kind() == ErrorKind::OutOfSpace),
+            "{refusal:?}"
+        );
+        if refusal.is_some() || !world.sim.is_host_running(name(node)) {
+            world.restart(node);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! A commit at the node that has received it.
+//!
+//! Within one range it is one request. Across ranges it is an *attempt*: all ranges but the home
+//! prepare their parts side by side, and then the home commits its own part together with the
+//! record of the decision. The home resolves the others. This node need not survive any of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+use tokio::time::{Instant, sleep};
+
+use super::context::{Context, PATIENCE};
+use super::part::Keys;
+use super::routes::Routes;
+use super::wire::failure::Kind;
+use super::wire::request::Call;
+use super::wire::{Attempt, Decision, Failure, Outcome, Part, Request, Span};
+use crate::lock;
+
+/// How long the locks of an attempt are left alone. A large one gets a millisecond more for so
+/// many bytes.
+const LOCK_PATIENCE_MS: u32 = 1500;
+const BYTES_PER_MS: usize = 1000;
+const PAUSE: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+
+/// The parts of a commit by the start of their range.
+struct Division<'a> {
+    whole: &'a Part,
+    routes: &'a Routes,
+    parts: BTreeMap<Bytes, Part>,
+}
+
+impl Context {
+    /// Returns the commit's timestamp.
+    pub(super) async fn commit(self: &Arc<Self>, mut whole: Part) -> Outcome<u64> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut priority = None;
+        let mut doubt = None;
+        let mut pause = PAUSE;
+        loop {
+            whole.start = self.timestamps.newest();
+            let failure = match self.attempt(&whole, *priority.get_or_insert(whole.start)).await {
+                Ok(timestamp) => return Ok(timestamp),
+                Err(failure) => failure,
+            };
+            let may_repeat = match failure.kind() {
+                Kind::Refused => false,
+                Kind::Unknown => !whole.id.is_empty(),
+                Kind::Elsewhere | Kind::Moved | Kind::Yielded => true,
+            };
+            if failure.kind() == Kind::Unknown {
+                doubt = Some(failure.clone());
+            }
+            if !may_repeat || Instant::now() >= deadline {
+                return Err(doubt.filter(|_| !failure.is_final()).unwrap_or(failure));
+            }
+            sleep(self.jitter(pause)).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+            if failure.kind() == Kind::Yielded {
+                // The next attempt must start after the home's fence.
+                _ = self.timestamps.take(0, 0).await;
+            }
+        }
+    }
+
+    /// Learns from the home what became of an attempt, and tells the ranges of `spans`.
+    pub(super) async fn finish(&self, part: &Part, spans: &[Span]) -> Outcome<u64> {
+        let timestamp =
+            self.send(&Request::new(&part.anchor, Call::Inquire(part.clone()))).await?.timestamp;
+        self.resolve(part.attempt_id(), timestamp, spans).await.map(|()| timestamp)
+    }
+
+    /// Commits the prepared parts of an attempt at a timestamp, or aborts them for 0.
+    pub(super) async fn resolve(
+        &self,
+        attempt: &[u8],
+        timestamp: u64,
+        spans: &[Span],
+    ) -> Outcome<()> {
+        let decision =
+            Decision { attempt: Bytes::copy_from_slice(attempt), timestamp, ..Decision::default() };
+        let decision = &decision;
+        let resolve_span = |span: Span| async move {
+            let mut next = span.start;
+            // The range may have split since.
+            while next < span.end {
+                let answer =
+                    self.send(&Request::new(&next, Call::Resolve(decision.clone()))).await?;
+                next = answer.range.map_or(span.end.clone(), |range| range.span().end.clone());
+            }
+            Outcome::Ok(())
+        };
+        try_join_all(spans.iter().cloned().map(resolve_span)).await.map(drop)
+    }
+
+    async fn attempt(self: &Arc<Self>, whole: &Part, priority: u64) -> Outcome<u64> {
+        let mut others = Division::of(whole, &lock(&self.routes));
+        let home = others.iter().position(|part| part.span().contains(&whole.anchor)).unwrap_or(0);
+        let home = others.swap_remove(home);
+        if others.is_empty() {
+            return Ok(self
+                .send(&Request::new(&whole.anchor, Call::Commit(home)))
+                .await?
+                .timestamp);
+        }
+        Box::pin(self.attempt_across(home, others, priority)).await
+    }
+
+    async fn attempt_across(
+        self: &Arc<Self>,
+        mut home: Part,
+        others: Vec<Part>,
+        priority: u64,
+    ) -> Outcome<u64> {
+        let id = [(); 2].map(|()| self.random.next_u64().to_be_bytes()).concat();
+        let bytes: usize = others.iter().chain([&home]).map(prost::Message::encoded_len).sum();
+        let patience_ms = LOCK_PATIENCE_MS + (bytes / BYTES_PER_MS) as u32;
+        let attempt = Attempt { id: id.into(), priority, patience_ms, prepared: Vec::new() };
+        let head = Part { attempt: Some(attempt.clone()), ..home.head() };
+        let spans: Vec<_> = others.iter().map(|part| part.span().clone()).collect();
+
+        let prepare = |part: Part| {
+            let request = Request::new(
+                &part.span().start.clone(),
+                Call::Prepare(Part { attempt: head.attempt.clone(), ..part }),
+            );
+            async move { self.send(&request).await }
+        };
+        let failures =
+            join_all(others.into_iter().map(prepare)).await.into_iter().filter_map(Result::err);
+        let failure = match failures
+            .min_by_key(|failure| (!failure.is_final(), failure.kind() != Kind::Refused))
+        {
+            // Without the home's commit, nothing has had an effect.
+            Some(failure) if failure.kind() == Kind::Unknown => Failure::no_leader(),
+            Some(failure) => failure,
+            None => {
+                home.attempt = Some(Attempt { prepared: spans.clone(), ..attempt });
+                match self.send(&Request::new(&head.anchor, Call::Commit(home))).await {
+                    Ok(answer) => return Ok(answer.timestamp),
+                    Err(failure) if failure.kind() == Kind::Unknown => {
+                        // The home also forgets the decisions that all parts know, so 0 proves nothing.
+                        return self
+                            .finish(&head, &spans)
+                            .await
+                            .ok()
+                            .filter(|it| *it != 0)
+                            .ok_or(failure);
+                    }
+                    Err(failure) => failure,
+                }
+            }
+        };
+        let context = Arc::clone(self);
+        let attempt = Bytes::copy_from_slice(head.attempt_id());
+        let abortion =
+            self.runtime.spawn(async move { context.resolve(&attempt, 0, &spans).await });
+        if failure.kind() != Kind::Refused {
+            _ = abortion.await;
+        } else if !head.id.is_empty() {
+            // The refusal may be the work of another copy.
+            let earlier =
+                self.send(&Request::new(&head.anchor, Call::LookUp(head.clone()))).await?.timestamp;
+            return if earlier == 0 { Err(failure) } else { Ok(earlier) };
+        }
+        Err(failure)
+    }
+}
+
+impl<'a> Division<'a> {
+    /// Each part's span is the hull of its keys.
+    fn of(whole: &'a Part, routes: &'a Routes) -> Vec<Part> {
+        let hull = whole.hull();
+        if routes.spans_over(&hull).len() == 1 {
+            return vec![Part { span: Some(hull), ..whole.clone() }];
+        }
+        let mut division = Self { whole, routes, parts: BTreeMap::new() };
+        division.add(Keys::One(&whole.anchor), |_| ());
+        for key in &whole.read_keys {
+            division.add(Keys::One(key), |part| part.read_keys.push(key.clone()));
+        }
+        for span in &whole.read_spans {
+            division.add(Keys::Many(span.clone()), |part| part.read_spans.push(span.clone()));
+        }
+        for span in &whole.write_spans {
+            division.add(Keys::Many(span.clone()), |part| part.write_spans.push(span.clone()));
+        }
+        for write in &whole.writes {
+            division.add(write.access(whole.start).0, |part| part.writes.push(write.clone()));
+        }
+        division.parts.into_values().collect()
+    }
+
+    fn add(&mut self, keys: Keys<'_>, add: impl Fn(&mut Part)) {
+        let span = keys.into_span();
+        for range in self.routes.spans_over(&span).into_iter().filter(|range| range.overlaps(&span))
+        {
+            let within = span.within(&range);
+            let part = self.parts.entry(range.start).or_insert_with(|| self.whole.head());
+            part.span = Some(part.span.take().map_or(within.clone(), |span| span.hull(&within)));
+            add(part);
+        }
+    }
+}
