@@ -6,6 +6,8 @@ mod link;
 mod listener;
 mod network;
 mod outbox;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

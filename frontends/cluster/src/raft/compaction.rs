@@ -1,6 +1,7 @@
 //! Keeps the shared log within its size, by giving up its older half.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferrokit_engine::{Durability, Error, ErrorKind, Result};
@@ -13,6 +14,8 @@ use super::replica::Replica;
 
 const PERIOD: Duration = Duration::from_millis(100);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+/// So much of a log is kept beyond its size for a follower that is getting an image.
+const CATCH_UP_BYTES_MAX: u64 = 128 << 20;
 /// A replica that takes longer to purge has its entries written again.
 const PURGE_TIME: Duration = Duration::from_secs(1);
 
@@ -46,7 +49,9 @@ async fn cut_off(groups: &Groups, cut: LogPosition) -> Result<()> {
     let replicas = groups.all();
     let purgeable = |replica: &Arc<Replica>| {
         let applied = replica.machine.applied()?.point?.index;
-        Some((Arc::clone(replica), replica.log.last_before(cut)?.min(applied)))
+        let is_affordable = |index: &u64| replica.log.bytes_after(*index) <= CATCH_UP_BYTES_MAX;
+        let needed = replica.followers.image_index().filter(is_affordable).unwrap_or(u64::MAX);
+        Some((Arc::clone(replica), replica.log.last_before(cut)?.min(applied).min(needed)))
     };
     let purges: Vec<_> = replicas.iter().filter_map(purgeable).collect();
     groups.store.sync().await?;
@@ -70,6 +75,7 @@ async fn purge(replica: &Replica, index: u64) -> Option<()> {
     let reaches = move |id: Option<super::types::LogId>| id.is_some_and(|id| id.index() >= index);
     raft.trigger().snapshot().await.ok()?;
     raft.wait(Some(PURGE_TIME)).metrics(|it| reaches(it.snapshot), "snapshot").await.ok()?;
+    replica.followers.purged.fetch_max(index, Ordering::Relaxed);
     raft.trigger().purge_log(index).await.ok()?;
     raft.wait(Some(PURGE_TIME)).metrics(|it| reaches(it.purged), "purge").await.ok().map(drop)
 }

@@ -132,7 +132,8 @@ impl Groups {
         lock(&self.state).admit = Some(admit);
         // An installation can remove other replicas, and holds no reservation now. So all come first.
         for replica in self.all() {
-            replica.stage.finish_installation(&*replica.machine).await?;
+            // The replica tries again, and reports its failure.
+            _ = replica.stage.finish_installation(&*replica.machine).await;
         }
         self.all().iter().for_each(|replica| replica.spawn(self, false));
         let start = LogPosition(self.store.get(LOG_START_KEY).await?.unwrap_or_default());
@@ -156,9 +157,12 @@ impl Groups {
     /// Stops a replica for good, and adds its tombstone to `batch`. The caller takes over its state.
     pub async fn absorb(&self, group: GroupId, id: ReplicaId, batch: &mut WriteBatch) {
         self.store.put(batch, &numbered(TOMBSTONE_PREFIX, group), &id);
-        if let Some(replica) = self.condemn(group, id).await {
-            self.unregister(&replica);
-        }
+        self.condemn(group, id).await;
+    }
+
+    /// Ends an [`absorb`](Self::absorb) whose batch is written.
+    pub fn forget(&self, group: GroupId) {
+        lock(&self.state).replicas.remove(&group);
     }
 
     /// Stops a replica for good, and erases its state.
@@ -174,7 +178,7 @@ impl Groups {
         self.store.save(&numbered(TOMBSTONE_PREFIX, group), &id).await?;
         replica.stage.discard()?;
         replica.machine.erase().await?;
-        self.unregister(&replica);
+        self.forget(group);
         tracing::debug!(group, "a replica was removed");
         Ok(())
     }
@@ -335,9 +339,5 @@ impl Groups {
         lock(&self.state).tombstones.insert(group, id);
         replica.stop().await;
         Some(replica)
-    }
-
-    fn unregister(&self, replica: &Replica) {
-        lock(&self.state).replicas.remove(&replica.group);
     }
 }

@@ -141,7 +141,7 @@ impl Leadership {
         if let [_, .., last] = &members.voters[..] {
             return self.change(last.replicas.iter().copied().into()).await;
         }
-        let gone = lock(&self.0.replica.gone).clone();
+        let gone = self.0.replica.followers.gone.borrow().clone();
         let is_wanted =
             |replica: &ReplicaId| nodes.contains(&replica.node) && !gone.contains(replica);
         let strays: BTreeSet<_> =

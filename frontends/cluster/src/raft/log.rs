@@ -142,6 +142,10 @@ impl ReplicaLog {
         Some(point_of(&held.entries[count.checked_sub(1)?].1).index)
     }
 
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        lock(&self.held).between(index + 1, u64::MAX).map(|entry| entry.encoded_len() as u64).sum()
+    }
+
     /// Completes when all that this replica has written is on the device.
     pub(super) async fn flushed(&self) -> Result<()> {
         let ticket = lock(&self.held).ticket;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EmptyNode, RaftNetworkFactory, RaftNetworkV2};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::machine::{Contents, Image, Machine};
 use super::types::{self, Types, Vote, io_error};
@@ -23,14 +26,41 @@ use crate::peers::{Lane, Peers, Service};
 use crate::wire::raft_request::Request;
 use crate::wire::raft_response::Verdict;
 use crate::wire::{
-    Append, Candidacy, HandOver, ImageHead, ImageStep, RaftRequest, RaftResponse, ReplicaId,
-    decode, encode,
+    Append, Candidacy, HandOver, ImageHead, ImageStep, Members, RaftRequest, RaftResponse,
+    ReplicaId, decode, encode,
 };
 use crate::{GroupId, lock};
 
 /// A link finds a silent node much sooner. This is for a node whose device hangs.
 const CALL_TIME: Duration = Duration::from_secs(30);
+/// How long after the last page of an image the entries that follow it are kept.
+const CATCH_UP_TIME: Duration = Duration::from_secs(20);
 const INSTALLATION_TIME: Duration = Duration::from_secs(3600);
+
+/// What the calls to the other replicas share with the rest of this one.
+#[derive(Default)]
+pub(super) struct Followers {
+    /// The replicas that their nodes have removed.
+    pub(super) gone: watch::Sender<BTreeSet<ReplicaId>>,
+    /// Entries up to this index are no longer sent. openraft would keep them for a slow follower for ever.
+    pub(super) purged: AtomicU64,
+    /// The index of the oldest image that is being sent, and when it last made progress.
+    image: Mutex<Option<(u64, Instant)>>,
+}
+
+impl Followers {
+    /// The entries after this index are needed by a follower that gets an image.
+    pub(super) fn image_index(&self) -> Option<u64> {
+        lock(&self.image).filter(|(_, time)| time.elapsed() < CATCH_UP_TIME).map(|(index, _)| index)
+    }
+
+    fn note_image(&self, index: u64) {
+        let is_oldest = self.image_index().is_none_or(|oldest| index <= oldest);
+        if is_oldest {
+            *lock(&self.image) = Some((index, Instant::now()));
+        }
+    }
+}
 
 #[derive(Clone)]
 pub(super) struct Outbound {
@@ -38,8 +68,7 @@ pub(super) struct Outbound {
     pub(super) random: Arc<dyn Random>,
     pub(super) group: GroupId,
     pub(super) machine: Arc<dyn Machine>,
-    /// The replicas that their nodes have removed.
-    pub(super) gone: Arc<Mutex<BTreeSet<ReplicaId>>>,
+    pub(super) followers: Arc<Followers>,
     pub(super) to: ReplicaId,
 }
 
@@ -52,7 +81,7 @@ impl Outbound {
             response = self.call_once(vote, request).await?;
         }
         if response.verdict() == Verdict::Gone {
-            lock(&self.gone).insert(self.to);
+            self.followers.gone.send_if_modified(|gone| gone.insert(self.to));
         }
         match response.verdict() {
             Verdict::Absent | Verdict::Gone => Err(io::Error::other("there is no such replica")),
@@ -91,12 +120,18 @@ impl Outbound {
     /// It reads each page while the one before travels.
     async fn send_image(&self, vote: Vote, image: Image) -> io::Result<RaftResponse> {
         let Image { applied, outline, pages } = image;
+        // An older state could be followed by entries that only its own members can apply.
+        if applied.members.iter().flat_map(Members::replicas).all(|replica| replica != self.to) {
+            return Err(io::Error::other("the state does not know the replica yet"));
+        }
+        let index = applied.point.unwrap_or_default().index;
         let mut pages = pages.map_err(io_error);
         let transfer = self.random.next_u64();
         let step = |head, page| self.call(vote, Request::Image(ImageStep { transfer, head, page }));
         step(Some(ImageHead { applied: Some(applied), outline }), None).await?;
         let mut page = pages.try_next().await?;
         while page.is_some() {
+            self.followers.note_image(index);
             page = try_join(step(None, page), pages.try_next()).await?.1;
         }
         step(None, None).await
@@ -127,6 +162,10 @@ impl RaftNetworkV2<Types> for Outbound {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let purged = self.followers.purged.load(Ordering::Relaxed);
+        if request.entries.first().is_some_and(|first| first.log_id.index() <= purged) {
+            return Err(unreachable(io::Error::other("the follower needs an image")).into());
+        }
         let append = Append {
             previous: request.prev_log_id.map(types::point),
             entries: request.entries.into_iter().map(types::stored_entry).collect(),

@@ -1,7 +1,6 @@
 //! [`Replica`]: this node's part of one group. Its task runs openraft, starts it again after a
 //! failure, and does the work of its role.
 
-use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use super::groups::Groups;
 use super::leadership::Leadership;
 use super::log::ReplicaLog;
 use super::machine::{Machine, StateMachine};
-use super::outbound::Outbound;
+use super::outbound::{Followers, Outbound};
 use super::pulse::{Heard, Pulse, SILENCE};
 use super::staging::{Stage, Staged};
 use super::types::{self, Types};
@@ -42,8 +41,7 @@ pub(super) struct Replica {
     pub(super) stage: Stage,
     /// The image that is arriving, and the time of its last step.
     pub(super) incoming: tokio::sync::Mutex<Option<(Staged, Instant)>>,
-    /// The replicas of the group that their nodes have removed.
-    pub(super) gone: Arc<Mutex<BTreeSet<ReplicaId>>>,
+    pub(super) followers: Arc<Followers>,
     pub(super) restart: Notify,
     /// The replica's task holds a receiver.
     is_stopped: watch::Sender<bool>,
@@ -91,7 +89,7 @@ impl Replica {
             log,
             stage,
             incoming: tokio::sync::Mutex::default(),
-            gone: Arc::default(),
+            followers: Arc::default(),
             restart: Notify::new(),
             is_stopped: watch::Sender::new(false),
             raft: Mutex::default(),
@@ -164,7 +162,10 @@ impl Replica {
             is_eager = false;
             if let Err(error) = outcome {
                 tracing::warn!(group = self.group, %error, "a replica has failed, and starts again");
-                _ = tokio::time::timeout(PAUSE_AFTER_FAILURE, stopped.changed()).await;
+                tokio::select! {
+                    _ = stopped.changed() => {}
+                    () = self.remove_if_obsolete(&groups, PAUSE_AFTER_FAILURE) => {}
+                }
             }
             groups.pulse.begin_epoch();
         }
@@ -181,7 +182,7 @@ impl Replica {
             random: Arc::clone(&groups.host.env.random),
             group: self.group,
             machine: Arc::clone(&self.machine),
-            gone: Arc::clone(&self.gone),
+            followers: Arc::clone(&self.followers),
             to: self.id,
         };
         let machine = StateMachine {
@@ -245,6 +246,7 @@ impl Replica {
         };
         tokio::select! {
             () = work => {}
+            () = self.step_down_if_alone(&groups.pulse, &leadership) => {}
             () = self.keep_claim(&groups.pulse, raft, &leadership) => {}
         }
     }
@@ -304,14 +306,47 @@ impl Replica {
 
     async fn doubt(&self, groups: &Arc<Groups>) {
         loop {
-            sleep(DOUBT_PERIOD).await;
-            if self.machine.is_obsolete().await {
-                // The removal waits for this task.
-                let groups = Arc::clone(groups);
-                let group = self.group;
-                let id = self.id;
-                tokio::spawn(async move { groups.remove_until_done(group, id).await });
-                std::future::pending::<()>().await;
+            self.remove_if_obsolete(groups, DOUBT_PERIOD).await;
+        }
+    }
+
+    /// After a removal it does not return, since that stops the caller.
+    async fn remove_if_obsolete(&self, groups: &Arc<Groups>, pause: Duration) {
+        sleep(pause).await;
+        if self.machine.is_obsolete().await {
+            let groups = Arc::clone(groups);
+            let group = self.group;
+            let id = self.id;
+            tokio::spawn(async move { groups.remove_until_done(group, id).await });
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Makes a leader without a majority a follower. If its group has gone on elsewhere, it might
+    /// never hear of a later term.
+    async fn step_down_if_alone(&self, pulse: &Pulse, leadership: &Leadership) {
+        let mut contact = pulse.contact.subscribe();
+        let mut gone = self.followers.gone.subscribe();
+        let is_alone = || {
+            let members = leadership.members();
+            let is_gone = |node| {
+                members
+                    .voting()
+                    .any(|it| it.node == node && self.followers.gone.borrow().contains(&it))
+            };
+            !members.has_majority(|node| pulse.answers(node) && !is_gone(node))
+        };
+        loop {
+            if is_alone() {
+                sleep(DOUBT_PERIOD).await;
+                if is_alone() {
+                    self.restart.notify_waiters();
+                }
+                continue;
+            }
+            tokio::select! {
+                _ = contact.changed() => {}
+                _ = gone.changed() => {}
             }
         }
     }

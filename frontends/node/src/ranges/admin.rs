@@ -101,8 +101,8 @@ impl Group<'_> {
 impl Ranges {
     pub(crate) async fn describe(&self) -> DescribeResponse {
         let cluster = &self.0.cluster;
-        let surveys = cluster.survey().await;
         let catalog = self.0.catalog();
+        let surveys = cluster.survey().await;
         let mut members = catalog.members();
         if members.is_empty() {
             members = surveys.keys().map(|id| Member { id: *id, ..Member::default() }).collect();

@@ -170,7 +170,8 @@ impl Leader {
                 None => Ok(Some(earlier)),
             };
         }
-        if part.attempt.is_some() && part.start <= batch.draft.state.fence {
+        let is_fenced = part.attempt.is_some() && part.start <= batch.draft.state.fence;
+        if is_fenced || !part.admits(timestamp) {
             return Err(yielded());
         }
         if !self.validate(batch, part)? {
@@ -194,6 +195,7 @@ impl Leader {
             let anchor = part.anchor.clone();
             let decision =
                 Decision { attempt: attempt.id, anchor, timestamp, prepared: attempt.prepared };
+            batch.bytes += decision.encoded_len();
             batch.draft.changes.push(Change::decision(&decision));
             let decided =
                 Decided { decision: decision.clone(), told: Instant::now(), is_resolved: false };

@@ -9,6 +9,7 @@ use ferrokit_proto::v1::{Limits, Operation};
 
 use super::data;
 use super::part::stamped;
+use super::span_set::SpanSet;
 use super::versions::Versions;
 use super::wire::{Change, Command, Part, RangeState, Span, Split};
 use crate::commit::{check_read_bytes, check_result};
@@ -36,7 +37,7 @@ pub(super) struct Draft {
 /// What one part does. Its values come after its cleared spans.
 #[derive(Default)]
 pub(super) struct Effects {
-    cleared: Vec<Span>,
+    cleared: SpanSet,
     values: BTreeMap<Bytes, Option<Bytes>>,
 }
 
@@ -45,7 +46,7 @@ impl Draft {
         Self { state, ..Self::default() }
     }
 
-    /// Runs the writes of a part. Without `limits` only the engine can make it fail.
+    /// Runs the writes of a part, whose clears come first. Without `limits` only the engine can make it fail.
     pub(super) async fn evaluate(
         &self,
         engine: &dyn KvRead,
@@ -59,7 +60,7 @@ impl Draft {
         for write in &part.writes {
             let value = match (write.operation(), write.operation().mutation()) {
                 (Operation::ClearRange, _) => {
-                    effects.clear(Span::new(&write.key, &write.end).within(part.span()));
+                    effects.cleared.insert(Span::new(&write.key, &write.end).within(part.span()));
                     continue;
                 }
                 (Operation::SetVersionstampedKey, _) => {
@@ -105,9 +106,9 @@ impl Draft {
         let usual_bytes = state.bytes / state.keys.max(1);
         state.last_timestamp = state.last_timestamp.max(timestamp);
         self.is_growing |= !part.only_removes();
-        for span in effects.cleared {
+        if !effects.cleared.is_empty() {
             state.churn = state.churn.saturating_add(state.bytes);
-            self.versions.clear(span, timestamp);
+            self.versions.clear(effects.cleared, timestamp);
         }
         for (key, value) in effects.values {
             let bytes =
@@ -126,7 +127,7 @@ impl Draft {
             value: self.versions.get(key, u64::MAX).flatten(),
         };
         Command {
-            cleared: self.versions.cleared.iter().map(|(span, _)| span.clone()).collect(),
+            cleared: self.versions.cleared.iter().flat_map(|(spans, _)| spans.iter()).collect(),
             changes: self
                 .versions
                 .keys
@@ -151,14 +152,14 @@ impl Draft {
 
     async fn list_small_clears(&self, engine: &dyn KvRead, effects: &mut Effects) -> Result<()> {
         let mut listed_bytes = 0;
-        for span in std::mem::take(&mut effects.cleared) {
+        for span in std::mem::take(&mut effects.cleared).iter() {
             let mut stored = (Vec::new(), Some(span.clone()));
             if listed_bytes < LISTED_BYTES_MAX {
                 stored = data::scan(engine, &span, Direction::Forward, LISTED).await?;
             }
             let (entries, None) = stored else {
                 listed_bytes += LISTED.bytes;
-                effects.cleared.push(span);
+                effects.cleared.insert(span);
                 continue;
             };
             let drafted =
@@ -174,17 +175,6 @@ impl Draft {
 
 impl Effects {
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        let is_cleared = || self.cleared.iter().any(|span| span.contains(key));
-        self.values.get(key).cloned().or_else(|| is_cleared().then_some(None))
-    }
-
-    fn clear(&mut self, span: Span) {
-        if span.is_empty() {
-            return;
-        }
-        let own: Vec<_> =
-            self.values.range::<[u8], _>(span.bounds()).map(|(key, _)| key.clone()).collect();
-        own.iter().for_each(|key| drop(self.values.remove(key)));
-        self.cleared.push(span);
+        self.values.get(key).cloned().or_else(|| self.cleared.contains(key).then_some(None))
     }
 }

@@ -223,7 +223,8 @@ impl Turn<'_> {
             draft.versions.keys.keys().for_each(|key| drop(view.watched.remove(key)));
         }
         if is_reshaped || !command.cleared.is_empty() || draft.state.frozen_for.is_some() {
-            let is_untouched = |key: &Bytes| command.cleared.iter().all(|span| !span.contains(key));
+            let is_untouched =
+                |key: &Bytes| draft.versions.cleared.iter().all(|(spans, _)| !spans.contains(key));
             view.watched.retain(|key, _| {
                 draft.state.frozen_for.is_none()
                     && draft.state.span().contains(key)

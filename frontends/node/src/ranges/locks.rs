@@ -2,6 +2,7 @@
 //! keys, and other copies of its commit.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::Included;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use tokio::time::Instant;
 
 use super::data::record_key;
 use super::part::{Access, Keys};
+use super::span_set::SpanSet;
 use super::wire::{Part, Span};
 
 pub(super) struct Lock {
@@ -16,27 +18,66 @@ pub(super) struct Lock {
     /// The leader's batch that took it.
     pub(super) batch: u64,
     pub(super) since: Instant,
+    footprint: Footprint,
 }
 
 #[derive(Default)]
 pub(super) struct Locks {
     by_attempt: BTreeMap<Bytes, Vec<Arc<Lock>>>,
     by_key: BTreeMap<Bytes, Vec<(Access, Arc<Lock>)>>,
-    by_span: Vec<(Span, Access, Arc<Lock>)>,
+    with_spans: Vec<Arc<Lock>>,
 }
 
-fn accesses(part: &Part) -> impl Iterator<Item = (Keys<'_>, Access)> {
-    part.accesses().filter_map(|(keys, access)| Some((keys.within(part.span())?, access)))
+/// What a part touches within its span, each key once. Its transaction id counts as a written key.
+#[derive(Default)]
+struct Footprint {
+    keys: BTreeMap<Bytes, Access>,
+    /// Three at most.
+    spans: Vec<(Access, SpanSet)>,
 }
 
-/// The keys of a part, and its transaction id as one more.
-fn single_keys(part: &Part) -> impl Iterator<Item = (Bytes, Access)> {
-    let id = (!part.id.is_empty()).then(|| (record_key(&part.id), Access::Write));
-    let keys = accesses(part).filter_map(|(keys, access)| match keys {
-        Keys::One(key) => Some((key.clone(), access)),
-        Keys::Many(_) => None,
-    });
-    keys.chain(id)
+impl Footprint {
+    fn of(part: &Part) -> Self {
+        let mut footprint = Self::default();
+        if !part.id.is_empty() {
+            footprint.keys.insert(record_key(&part.id), Access::Write);
+        }
+        let mut stamp = None;
+        for (keys, mut access) in part.accesses() {
+            if matches!(access, Access::Stamp(_)) && *stamp.get_or_insert(access) != access {
+                access = Access::Write;
+            }
+            match keys.within(part.span()) {
+                // The reads come first, so a write replaces one.
+                Some(Keys::One(key)) => _ = footprint.keys.insert(key.clone(), access),
+                Some(Keys::Many(span)) => footprint.add_span(span, access),
+                None => {}
+            }
+        }
+        footprint
+    }
+
+    fn add_span(&mut self, span: Span, access: Access) {
+        match self.spans.iter_mut().find(|(own, _)| *own == access) {
+            Some((_, spans)) => spans.insert(span),
+            None => self.spans.push((access, [span].into_iter().collect())),
+        }
+    }
+
+    fn accesses(&self) -> impl Iterator<Item = (Keys<'_>, Access)> {
+        let spans = self
+            .spans
+            .iter()
+            .flat_map(|(access, spans)| spans.iter().map(|span| (Keys::Many(span), *access)));
+        self.keys.iter().map(|(key, access)| (Keys::One(key), *access)).chain(spans)
+    }
+
+    fn has_span_against(&self, keys: &Keys<'_>, access: Access) -> bool {
+        self.spans.iter().filter(|(held, _)| access.excludes(*held)).any(|(_, spans)| match keys {
+            Keys::One(key) => spans.contains(key),
+            Keys::Many(span) => spans.overlaps(span),
+        })
+    }
 }
 
 impl Locks {
@@ -49,14 +90,13 @@ impl Locks {
     }
 
     pub(super) fn insert(&mut self, part: Part, batch: u64) {
-        let lock = Arc::new(Lock { part, batch, since: Instant::now() });
-        for (key, access) in single_keys(&lock.part) {
-            self.by_key.entry(key).or_default().push((access, Arc::clone(&lock)));
+        let lock =
+            Arc::new(Lock { footprint: Footprint::of(&part), part, batch, since: Instant::now() });
+        for (key, access) in &lock.footprint.keys {
+            self.by_key.entry(key.clone()).or_default().push((*access, Arc::clone(&lock)));
         }
-        for (keys, access) in accesses(&lock.part) {
-            if let Keys::Many(span) = keys {
-                self.by_span.push((span, access, Arc::clone(&lock)));
-            }
+        if !lock.footprint.spans.is_empty() {
+            self.with_spans.push(Arc::clone(&lock));
         }
         self.by_attempt
             .entry(Bytes::copy_from_slice(lock.part.attempt_id()))
@@ -66,14 +106,14 @@ impl Locks {
 
     pub(super) fn remove(&mut self, attempt: &[u8]) {
         for lock in self.by_attempt.remove(attempt).unwrap_or_default() {
-            for (key, _) in single_keys(&lock.part) {
-                let Some(holders) = self.by_key.get_mut(&key) else { continue };
+            for key in lock.footprint.keys.keys() {
+                let Some(holders) = self.by_key.get_mut(key) else { continue };
                 holders.retain(|(_, holder)| !Arc::ptr_eq(holder, &lock));
                 if holders.is_empty() {
-                    self.by_key.remove(&key);
+                    self.by_key.remove(key);
                 }
             }
-            self.by_span.retain(|(_, _, holder)| !Arc::ptr_eq(holder, &lock));
+            self.with_spans.retain(|holder| !Arc::ptr_eq(holder, &lock));
         }
     }
 
@@ -87,41 +127,27 @@ impl Locks {
         if self.by_attempt.is_empty() {
             return None;
         }
-        let copies =
-            self.by_key.get(&record_key(&part.id)).into_iter().flatten().map(|(_, lock)| &**lock);
-        let mut locks: Vec<_> = copies.collect();
-        for (keys, access) in accesses(part) {
-            locks.extend(self.holders(&keys, access));
-        }
-        let others = locks.into_iter().filter(|lock| lock.part.attempt_id() != part.attempt_id());
-        others.filter_map(|lock| lock.part.rank()).min()
+        let lowest = |(keys, access)| {
+            let others = self
+                .holders(&keys, access)
+                .filter(|lock| lock.part.attempt_id() != part.attempt_id());
+            others.filter_map(|lock| lock.part.rank()).min()
+        };
+        Footprint::of(part).accesses().filter_map(lowest).min()
     }
 
     fn holders<'a>(&'a self, keys: &Keys<'_>, access: Access) -> impl Iterator<Item = &'a Lock> {
         let bounds = match keys {
-            Keys::One(key) => {
-                (std::ops::Bound::Included(&key[..]), std::ops::Bound::Included(&key[..]))
-            }
+            Keys::One(key) => (Included(&key[..]), Included(&key[..])),
             Keys::Many(span) => span.bounds(),
         };
-        let of_keys = self
-            .by_key
-            .range::<[u8], _>(bounds)
-            .flat_map(|(_, holders)| holders)
-            .map(|(held, lock)| (held, lock));
-        let meets = move |span: &Span| match keys {
-            Keys::One(key) => span.contains(key),
-            Keys::Many(other) => span.overlaps(other),
-        };
+        let of_keys = self.by_key.range::<[u8], _>(bounds).flat_map(|(_, holders)| holders);
+        let of_keys = of_keys.filter(move |(held, _)| access.excludes(*held)).map(|(_, lock)| lock);
         let of_spans = self
-            .by_span
+            .with_spans
             .iter()
-            .filter(move |(span, ..)| meets(span))
-            .map(|(_, held, lock)| (held, lock));
-        of_keys
-            .chain(of_spans)
-            .filter(move |(held, _)| access.excludes(**held))
-            .map(|(_, lock)| &**lock)
+            .filter(move |lock| lock.footprint.has_span_against(keys, access));
+        of_keys.chain(of_spans).map(|lock| &**lock)
     }
 }
 

@@ -17,6 +17,7 @@ use super::context::Context;
 use super::controller::record_of;
 use super::data::{self, Pending, STATES};
 use super::leader::Leader;
+use super::replicas::Reserved;
 use super::wire::request::Call;
 use super::wire::{Command, RangeState, Request, Span, Split, StoredRange};
 use crate::lock;
@@ -34,6 +35,8 @@ pub(super) struct Replica {
     changes: AtomicU64,
     /// `None` while it is empty.
     stored: Mutex<Option<(RangeState, Applied)>>,
+    /// The span of an image whose installation has begun and not ended.
+    installing: Mutex<Option<(Span, Reserved)>>,
     context: Arc<Context>,
     this: Weak<Self>,
     made: Instant,
@@ -64,6 +67,7 @@ impl Replica {
             leader: Mutex::default(),
             changes: 0.into(),
             stored: Mutex::new(stored),
+            installing: Mutex::default(),
             context: Arc::clone(context),
             this: this.clone(),
             made: Instant::now(),
@@ -159,6 +163,9 @@ impl Replica {
         }
         let child = command.split.as_ref().and_then(|split| self.found_child(split, &mut batch));
         data::write(&*store.engine, &command.changes, batch, command.is_shrinking).await?;
+        if command.absorbed != 0 {
+            cluster.groups().forget(command.absorbed);
+        }
         store.records.note_written();
         let Some(split) = command.split else {
             self.adopt(state, applied, &starts, None);
@@ -193,7 +200,8 @@ impl Replica {
     async fn load_image(&self, mut image: Image) -> Result<()> {
         let Context { store, cluster, replicas, .. } = &*self.context;
         let state: RangeState = decode(image.outline)?;
-        let _reserved = replicas.reserve(&state).ok_or_else(no_room)?;
+        let reserved = replicas.reserve(&state).ok_or_else(no_room)?;
+        *lock(&self.installing) = Some((state.span().clone(), reserved));
         for absorbed in
             replicas.overlapping(state.span()).iter().filter(|it| it.group != self.group)
         {
@@ -216,6 +224,7 @@ impl Replica {
         put_state(&mut batch, self.id, &state, &image.applied);
         data::write(&*store.engine, &[], batch, true).await?;
         self.adopt(state, image.applied, &[], None);
+        *lock(&self.installing) = None;
         Ok(())
     }
 
@@ -284,8 +293,16 @@ impl Machine for Replica {
     }
 
     async fn erase(&self) -> Result<()> {
-        let Some(state) = self.state() else { return Ok(()) };
         let engine = &self.context.store.engine;
+        let installing = lock(&self.installing).as_ref().map(|(span, _)| span.clone());
+        // What the image has not yet replaced may belong to another replica.
+        if let Some(span) = installing.filter(|span| {
+            self.context.replicas.overlapping(span).iter().all(|it| it.group == self.group)
+        }) {
+            data::erase(engine, &span).await?;
+        }
+        *lock(&self.installing) = None;
+        let Some(state) = self.state() else { return Ok(()) };
         self.changes.fetch_add(1, Ordering::SeqCst);
         data::erase(engine, state.span()).await?;
         let mut batch = WriteBatch::new();
@@ -311,7 +328,8 @@ impl Machine for Replica {
                 .is_ok_and(|it| it.replicas().all(|it| it != self.id)),
             false => range.generation > own.generation,
         };
-        is_dismissed && !self.is_awaited(&own)
+        // The replica may have been frozen meanwhile.
+        is_dismissed && self.state().as_ref() == Some(&own) && !self.is_awaited(&own)
     }
 
     async fn lead(self: Arc<Self>, leadership: Leadership) {

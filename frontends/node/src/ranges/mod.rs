@@ -1,8 +1,8 @@
-//! [`Ranges`]: the backend of a cluster. `docs/cluster-design.md` has the argument for it.
+//! [`Ranges`]: the backend of a cluster. `docs/design.md` has the argument for it.
 //!
 //! | files | subject |
 //! |---|---|
-//! | `wire`, `span`, `part`, `data` | messages, keys, commits, and their place in the engine |
+//! | `wire`, `span`, `span_set`, `part`, `data` | messages, keys, commits, and their place in the engine |
 //! | `machine`, `replicas` | a range's state machine, and those of a node |
 //! | `leader`, `versions`, `window`, `locks`, `load` | what a leader remembers |
 //! | `decide`, `draft`, `reads`, `janitor` | how it writes, reads and cleans up |
@@ -34,6 +34,7 @@ mod routes;
 #[cfg(test)]
 mod simulation;
 mod span;
+mod span_set;
 mod start;
 mod steward;
 mod transaction;

@@ -8,11 +8,16 @@ use ferrokit_proto::v1::{Operation, Range, Reason};
 use tonic::Result;
 
 use super::span::{key_in, successor};
+use super::span_set::SpanSet;
 use super::wire::{Part, Span, Write};
 use crate::commit::{self, Commit};
 
 /// Above every timestamp.
 const TIMESTAMP_END: u64 = 1 << 63;
+
+/// A commit with a versionstamped key, or across ranges, gets a timestamp within this of its start.
+/// That bounds the keys that it must lock.
+const TIMESTAMP_SPREAD: u64 = 1 << 32;
 
 /// The keys that an item of a part touches.
 pub(super) enum Keys<'a> {
@@ -40,8 +45,11 @@ impl Part {
     /// All of a commit. Its span and its start are set for each attempt.
     pub(super) fn of(commit: Commit) -> Result<Self> {
         let keyspace = commit.keyspace;
-        let spans =
-            |ranges: &[Range]| ranges.iter().map(|it| Span::of(keyspace, &it.into())).collect();
+        let spans = |ranges: &[Range]| {
+            let spans: SpanSet =
+                ranges.iter().map(|range| Span::of(keyspace, &range.into())).collect();
+            spans.iter().collect()
+        };
         let writes = commit.writes.into_iter().map(|write| Write::of(keyspace, write));
         let mut part = Self {
             id: commit.id.map(Into::into).unwrap_or_default(),
@@ -53,12 +61,13 @@ impl Part {
             writes: writes.collect::<Result<_>>()?,
             ..Self::default()
         };
-        part.check_stamped_values()?;
         let written = part.writes.iter().map(Write::anchor);
         part.anchor = written
             .chain(part.write_spans.iter().map(|span| span.start.clone()))
             .min()
             .unwrap_or_default();
+        part.put_clears_first();
+        part.check_stamped_values()?;
         Ok(part)
     }
 
@@ -104,6 +113,40 @@ impl Part {
             .all(|write| matches!(write.operation(), Operation::Clear | Operation::ClearRange))
     }
 
+    pub(super) fn has_stamped_keys(&self) -> bool {
+        self.writes.iter().any(|write| write.operation() == Operation::SetVersionstampedKey)
+    }
+
+    /// Whether its keys were chosen for a span of timestamps that has this one.
+    pub(super) fn admits(&self, timestamp: u64) -> bool {
+        timestamp <= self.start + TIMESTAMP_SPREAD
+            || self.attempt.is_none() && !self.has_stamped_keys()
+    }
+
+    /// Joins the cleared spans, and drops the writes that a later one undoes.
+    fn put_clears_first(&mut self) {
+        let mut cleared = SpanSet::default();
+        let mut writes = Vec::with_capacity(self.writes.len());
+        for write in std::mem::take(&mut self.writes).into_iter().rev() {
+            match write.operation() {
+                Operation::ClearRange => cleared.insert(Span { start: write.key, end: write.end }),
+                operation
+                    if operation != Operation::SetVersionstampedKey
+                        && cleared.contains(&write.key) => {}
+                _ => writes.push(write),
+            }
+        }
+        let operation = Operation::ClearRange.into();
+        writes.extend(cleared.iter().map(|Span { start: key, end }| Write {
+            operation,
+            key,
+            end,
+            ..Write::default()
+        }));
+        writes.reverse();
+        self.writes = writes;
+    }
+
     /// Refuses an atomic operation on a value that has the commit's own versionstamp.
     fn check_stamped_values(&self) -> Result<()> {
         let mut stamped = BTreeSet::new();
@@ -111,11 +154,6 @@ impl Part {
             match write.operation() {
                 Operation::SetVersionstampedValue => _ = stamped.insert(&write.key),
                 Operation::Set | Operation::Clear => _ = stamped.remove(&write.key),
-                Operation::ClearRange if !stamped.is_empty() => {
-                    let cleared: Vec<_> =
-                        stamped.range::<&Bytes, _>(&write.key..&write.end).copied().collect();
-                    cleared.into_iter().for_each(|key| _ = stamped.remove(key));
-                }
                 other if other.mutation().is_some() && stamped.contains(&write.key) => {
                     return Err(Reason::Invalid
                         .status("a versionstamped value is unknown before the commit"));
@@ -168,8 +206,9 @@ impl Write {
             Operation::ClearRange => (Keys::Many(Span::new(&self.key, &self.end)), Access::Write),
             Operation::SetVersionstampedKey => {
                 let first = stamped(&self.key, self.stamp_offset, start + 1);
+                let last = stamped(&self.key, self.stamp_offset, start + TIMESTAMP_SPREAD);
                 (
-                    Keys::Many(Span { start: first, end: successor(&self.anchor()) }),
+                    Keys::Many(Span { start: first, end: successor(&last) }),
                     Access::Stamp(self.stamp_offset),
                 )
             }

@@ -31,6 +31,8 @@ use crate::lock;
 
 /// The churn of a range whose size is unknown.
 pub(super) const UNMEASURED: u64 = u64::MAX / 2;
+/// A split waits for locks that would make its entry larger.
+const SPLIT_LOCK_BYTES_MAX: usize = 32 << 20;
 /// How long a merge keeps the right range frozen for a slow node.
 const FREEZE_TIME: Duration = Duration::from_secs(1);
 const FREEZE_PERIOD: Duration = Duration::from_millis(5);
@@ -90,6 +92,9 @@ impl Leader {
                 let half = Part { span: Some(held.part.span().within(side)), ..held.part.clone() };
                 draft.changes.push(Change::lock(&half));
             }
+        }
+        if draft.changes.iter().map(Change::bytes).sum::<usize>() > SPLIT_LOCK_BYTES_MAX {
+            return Ok(false);
         }
         let nodes = self.leadership.members().nodes();
         draft.split = Some(Split { state: Some(upper), nodes, leader: self.context.cluster.id() });

@@ -34,6 +34,8 @@ use crate::store::{Format, Store, is_empty, parse_url, repeat};
 
 /// Within the engine's directory, so that the two are moved and wiped together.
 const DIRECTORY: &str = "raft";
+/// More than the largest prepared part.
+const LOCK_BYTES_MAX: usize = 32 << 20;
 const REVIEW_PERIOD: Duration = Duration::from_millis(250);
 
 /// The engine of a node of a cluster, before the node runs.
@@ -73,6 +75,13 @@ impl Opened {
             .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         let store = Store::open(host, &url, config)?;
         let capabilities = store.engine.capabilities();
+        if capabilities.max_value_bytes < LOCK_BYTES_MAX {
+            store.close_refused(host);
+            return Err(Error::invalid(
+                "node",
+                "a cluster stores prepared commits as values, and needs a value_max of 32 MiB",
+            ));
+        }
         let is_durable = store.write_options.durability == Durability::Synced;
         if !(capabilities.ordered
             && capabilities.snapshots

@@ -24,6 +24,7 @@ use crate::lock;
 /// many bytes.
 const LOCK_PATIENCE_MS: u32 = 1500;
 const BYTES_PER_MS: usize = 1000;
+const FEW_WRITES: usize = 16;
 const PAUSE: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
@@ -41,6 +42,10 @@ impl Context {
         let mut priority = None;
         let mut doubt = None;
         let mut pause = PAUSE;
+        // With an old start, each of these keys could lie in any of many ranges.
+        if whole.writes.len() > FEW_WRITES && whole.has_stamped_keys() {
+            self.timestamps.take(0, 0).await?;
+        }
         loop {
             whole.start = self.timestamps.newest();
             let failure = match self.attempt(&whole, *priority.get_or_insert(whole.start)).await {
@@ -61,7 +66,7 @@ impl Context {
             sleep(self.jitter(pause)).await;
             pause = (pause * 2).min(PAUSE_MAX);
             if failure.kind() == Kind::Yielded {
-                // The next attempt must start after the home's fence.
+                // The next attempt needs a new start, which is after the home's fence.
                 _ = self.timestamps.take(0, 0).await;
             }
         }

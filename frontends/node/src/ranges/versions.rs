@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::span_set::SpanSet;
 use super::wire::Span;
 
 /// What a version needs beside its key and its value.
@@ -15,8 +16,8 @@ pub(super) type Version = (u64, Option<Bytes>);
 #[derive(Default, Clone)]
 pub(super) struct Versions {
     pub(super) keys: BTreeMap<Bytes, Vec<Version>>,
-    /// Each had too many keys to list. A key's version with the same timestamp came after it.
-    pub(super) cleared: Vec<(Span, u64)>,
+    /// The spans with too many keys to list, by commit. The commit's own versions came after them.
+    pub(super) cleared: Vec<(SpanSet, u64)>,
     /// The spans that count as written: each key has the timestamp up to the next one.
     marks: BTreeMap<Bytes, u64>,
     pub(super) bytes: usize,
@@ -28,9 +29,9 @@ impl Versions {
         self.keys.entry(key).or_insert_with(|| Vec::with_capacity(1)).push((timestamp, value));
     }
 
-    pub(super) fn clear(&mut self, span: Span, timestamp: u64) {
-        self.mark(&span, timestamp);
-        self.cleared.push((span, timestamp));
+    pub(super) fn clear(&mut self, spans: SpanSet, timestamp: u64) {
+        spans.iter().for_each(|span| self.mark(&span, timestamp));
+        self.cleared.push((spans, timestamp));
     }
 
     /// Makes readers of the span conflict.
@@ -66,8 +67,10 @@ impl Versions {
         let versions = self.keys.get(key).map_or(&[][..], Vec::as_slice);
         let version =
             versions[..versions.partition_point(|(timestamp, _)| *timestamp <= at)].last();
-        let clears =
-            self.cleared.iter().filter(|(span, timestamp)| *timestamp <= at && span.contains(key));
+        let clears = self
+            .cleared
+            .iter()
+            .filter(|(spans, timestamp)| *timestamp <= at && spans.contains(key));
         match (version, clears.map(|(_, timestamp)| *timestamp).max()) {
             (Some((written, value)), cleared) if cleared <= Some(*written) => Some(value.clone()),
             (_, cleared) => cleared.map(|_| None),

@@ -46,6 +46,19 @@ async fn copies_get_the_first_result_also_after_a_restart() {
 }
 
 #[tokio::test]
+async fn an_id_that_is_reused_with_other_writes_is_refused() {
+    let served = Served::new(LSM);
+    let request = append(&served, false).await;
+    send(&served, &request).await.unwrap();
+    let served = served.after_power_loss();
+    for other in [write(Operation::Append, "log", "y"), write(Operation::Set, "log", "x")] {
+        let reused = CommitRequest { writes: vec![other], ..request.clone() };
+        assert_eq!(reason(send(&served, &reused).await), Reason::Invalid);
+    }
+    assert_eq!(served.client().await.get("log").await.unwrap().unwrap(), "x");
+}
+
+#[tokio::test]
 async fn a_commit_that_was_too_old_stays_so_on_an_idle_store_and_after_a_restart() {
     let served = Served::new(LSM);
     let first = append(&served, true).await;
@@ -103,8 +116,8 @@ async fn what_cannot_be_found_out_is_called_unknown() {
         until(&|| served.calls("Commit") == 1).await;
         let with_record = served.metric("engine_data_bytes");
         served.machine.clock().advance(Duration::from_secs(600));
-        // The note of the forgotten ids takes the place of the record, which has 26 bytes.
-        let with_note = with_record + "ferrokit-node/forgotten-ids".len() as u64 + 16 - 26;
+        // The note of the forgotten ids takes the place of the record, which has 34 bytes.
+        let with_note = with_record + "ferrokit-node/forgotten-ids".len() as u64 + 16 - 34;
         until(&|| served.metric("engine_data_bytes") == with_note).await;
         relay.cut(Some(served.address()));
     };
