@@ -6,6 +6,7 @@
 mod access;
 mod api;
 mod clock;
+mod cluster;
 mod full_store;
 mod hostile;
 mod idempotence;
@@ -17,3 +18,5 @@ mod program;
 mod relay;
 mod support;
 mod transactions;
+#[path = "../workload/mod.rs"]
+mod workload;
