@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ferrokit_engine::{KeyspaceId, KvEngine, Result};
 use ferrokit_storage::Host;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::async_trait;
 
 use crate::founding::{CONTACTS_KEY, IDENTITY_KEY, check_welcome, join, refusal};
@@ -29,6 +29,9 @@ const RUNS_KEY: &[u8] = b"runs";
 /// After so long without the metadata's leader, a node counts as cut off.
 const ISOLATION_TIME: Duration = Duration::from_secs(5);
 const DRAIN_PERIOD: Duration = Duration::from_millis(10);
+/// How long a node stays after its last hand-over, for the others to learn of it. A call that is cut
+/// off has an unknown outcome.
+const LINGER: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// How a node takes part in a cluster.
@@ -273,14 +276,18 @@ impl Cluster {
 
     /// Gives the leaders here up to `time` to hand over.
     pub async fn drain(&self, time: Duration) {
+        self.groups.begin_drain();
         self.maps.is_draining.send_replace(true);
-        let deadline = Instant::now() + time;
-        let has_others = |members: &crate::wire::Members| members.voting().count() > 1;
-        let can_hand_over =
-            |it: &crate::wire::ReplicaReport| it.is_leader && it.members.iter().any(has_others);
-        while Instant::now() < deadline && self.groups.reports().iter().any(can_hand_over) {
-            sleep(DRAIN_PERIOD).await;
-        }
+        let quiet = async {
+            let mut last_lead = Instant::now();
+            while last_lead.elapsed() < LINGER {
+                sleep(DRAIN_PERIOD).await;
+                if self.groups.can_hand_over() {
+                    last_lead = Instant::now();
+                }
+            }
+        };
+        _ = timeout(time, quiet).await;
     }
 
     /// Stops the replicas, and closes the Raft log. The engine stays open.

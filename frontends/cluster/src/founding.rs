@@ -25,6 +25,8 @@ const FIRST_NODE: NodeId = 1;
 /// How long a new node waits for its seeds, which may be starting too.
 const JOIN_TIME: Duration = Duration::from_secs(60);
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
+/// A node that is starting too has bound its port, and does not answer yet.
+const GREETING_TIME: Duration = Duration::from_millis(700);
 const CALL_TIME: Duration = Duration::from_secs(5);
 
 /// What a new cluster begins with.
@@ -153,7 +155,7 @@ async fn greet<'a>(
 ) -> Vec<(&'a String, Result<Hello, CallError>)> {
     let greet = |address: &'a String| async move {
         let link = Link::open(dialer, address.clone(), hello.clone(), Arc::default());
-        let answer = link.call(Service::Ping, Bytes::new(), CALL_TIME).await;
+        let answer = link.call(Service::Ping, Bytes::new(), GREETING_TIME).await;
         link.close();
         (address, answer.map(|_| link.greeting().cloned().unwrap_or_default()))
     };

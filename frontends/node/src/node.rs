@@ -22,7 +22,7 @@ use crate::worker::Worker;
 
 const DRAIN_PERIOD: Duration = Duration::from_millis(10);
 /// How long a draining node waits for others to take over its leaderships.
-const HAND_OVER_TIME: Duration = Duration::from_secs(2);
+const HAND_OVER_TIME: Duration = Duration::from_secs(3);
 
 type Thread = (Worker, JoinHandle<()>);
 

@@ -7,10 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use ferrokit_engine::{Error, Result};
 pub use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
+
+/// These libraries warn of every call to a node that is down. They are heard only in a log that
+/// begins at the level `trace`.
+const TALKATIVE: [&str; 2] = ["openraft", "chitchat"];
 
 type Filter = reload::Handle<LevelFilter, Registry>;
 
@@ -53,8 +58,12 @@ impl Log {
             Format::Text => layer.boxed(),
             Format::Json => layer.json().boxed(),
         };
+        let is_tracing = level == LevelFilter::TRACE;
+        let libraries = Targets::new()
+            .with_default(LevelFilter::TRACE)
+            .with_targets(TALKATIVE.map(|it| (it, if is_tracing { level } else { LevelFilter::OFF })));
         // This fails only if the process has a log already.
-        let _ = tracing_subscriber::registry().with(filter).with(layer).try_init();
+        let _ = tracing_subscriber::registry().with(filter).with(layer).with(libraries).try_init();
         Ok(Self { filter: Some(Arc::new(handle)), output: Some(output) })
     }
 

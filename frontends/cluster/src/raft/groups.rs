@@ -232,6 +232,17 @@ impl Groups {
         replica.log.flushed().await
     }
 
+    /// Tells the other leaders not to hand over to this node.
+    pub(crate) fn begin_drain(&self) {
+        lock(&self.pulse.draining).insert(self.peers.id());
+    }
+
+    /// Whether this node leads a group that another could lead.
+    pub(crate) fn can_hand_over(&self) -> bool {
+        let has_successor = |members: &Members| members.voting().any(|voter| self.pulse.could_lead(voter.node));
+        self.reports().iter().any(|report| report.is_leader && report.members.iter().any(has_successor))
+    }
+
     /// Stops all replicas, and closes the log.
     pub(crate) async fn close(&self) -> Result<()> {
         let replicas = self.all();

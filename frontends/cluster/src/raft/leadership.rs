@@ -115,7 +115,8 @@ impl Leadership {
 
     /// Whether a node has a voter that answers, and that lacks few entries.
     pub fn can_succeed(&self, node: NodeId) -> bool {
-        self.members().voting().any(|voter| voter.node == node && self.is_caught_up(voter))
+        let is_ready = |voter: ReplicaId| voter.node == node && self.is_caught_up(voter);
+ self.0.pulse.could_lead(node) && self.members().voting().any(is_ready)
     }
 
     /// Makes another voter the leader. It does not return unless there is no such voter.

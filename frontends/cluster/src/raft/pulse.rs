@@ -42,6 +42,8 @@ pub(super) struct Pulse {
     /// Rises when the claims may have changed. It begins at a random number, as the epoch does.
     version: watch::Sender<u64>,
     epoch: AtomicU64,
+    /// The nodes that are about to stop. This one may be among them.
+    pub(super) draining: Mutex<BTreeSet<NodeId>>,
     receivers: Mutex<BTreeSet<NodeId>>,
     /// The version and the time of each node's last pulse. Locked before `heard`.
     arrivals: Mutex<BTreeMap<NodeId, (u64, Instant)>>,
@@ -74,6 +76,7 @@ impl Pulse {
             led: Mutex::default(),
             version: watch::Sender::new(random.next_u64() / 2 + 1),
             epoch: random.next_u64().into(),
+            draining: Mutex::default(),
             receivers: Mutex::default(),
             arrivals: Mutex::default(),
         });
@@ -105,6 +108,10 @@ impl Pulse {
         node == self.peers.id() || self.contact.borrow().contains_key(&node)
     }
 
+    pub(super) fn could_lead(&self, node: NodeId) -> bool {
+        self.answers(node) && !lock(&self.draining).contains(&node)
+    }
+
     /// Makes the leaders tell their followers here what is committed.
     pub(super) fn begin_epoch(&self) {
         self.epoch.fetch_add(1, Ordering::Relaxed);
@@ -129,7 +136,8 @@ impl Pulse {
             }
             (None, _) => {}
         }
-        PulseAnswer { version, epoch: self.epoch.load(Ordering::Relaxed) }
+        let is_draining = lock(&self.draining).contains(&self.peers.id());
+        PulseAnswer { version, epoch: self.epoch.load(Ordering::Relaxed), is_draining }
     }
 
     fn note_change(&self) {
@@ -163,6 +171,10 @@ impl Pulse {
             let answer = self.peers.call(node, Lane::Main, Service::Pulse, body, SILENCE).await;
             let answer: Option<PulseAnswer> = answer.ok().and_then(|body| decode(body).ok());
             delivered = answer.map_or(0, |answer| answer.version);
+            match answer.is_some_and(|answer| answer.is_draining) {
+                true => lock(&self.draining).insert(node),
+                false => lock(&self.draining).remove(&node),
+            };
             self.note_contact(node, answer.map(|answer| answer.epoch));
             if answer.is_none() || delivered == version {
                 _ = timeout(PERIOD, versions.changed()).await;

@@ -52,7 +52,7 @@ impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
         match failure.kind() {
             Kind::Unknown => {
-                Self::unavailable(format!("the outcome is unknown: {}", failure.message))
+                Self::unavailable(format!("the leader's answer was lost: {}", failure.message))
             }
             Kind::Refused => {
                 Reason::try_from(failure.reason).unwrap_or_default().status(failure.message)

@@ -75,7 +75,7 @@ impl Versioned {
             }
             Format::Clustered => Err(Error::invalid(
                 "node",
-                "the store is a node of a cluster already: start it with peer-listen",
+                "the store is a node of a cluster already: start it with peer-listen, and without a bootstrap",
             )),
         };
         let mvcc = mvcc.inspect_err(|_| store.close_refused(host))?;
