@@ -179,3 +179,15 @@ impl Write {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_digest_that_records_hold_stays_the_same() {
+        let write = v1::Write { key: "key".into(), value: "value".into(), ..Default::default() };
+        let conflict = Range { begin: "a".into(), end: Some("b".into()) };
+        assert_eq!(digest(KeyspaceId(1), &[write], &[conflict]), 0x42e0_360e_aac8_b18b);
+    }
+}

@@ -59,9 +59,9 @@ impl Log {
             Format::Json => layer.json().boxed(),
         };
         let is_tracing = level == LevelFilter::TRACE;
-        let libraries = Targets::new()
-            .with_default(LevelFilter::TRACE)
-            .with_targets(TALKATIVE.map(|it| (it, if is_tracing { level } else { LevelFilter::OFF })));
+        let libraries = Targets::new().with_default(LevelFilter::TRACE).with_targets(
+            TALKATIVE.map(|it| (it, if is_tracing { level } else { LevelFilter::OFF })),
+        );
         // This fails only if the process has a log already.
         let _ = tracing_subscriber::registry().with(filter).with(layer).with(libraries).try_init();
         Ok(Self { filter: Some(Arc::new(handle)), output: Some(output) })

@@ -130,7 +130,9 @@ pub(super) fn refusal(address: &str, status: &Status) -> CallError {
     match status.code() {
         Code::Unauthenticated | Code::FailedPrecondition | REMOVED => CallError::Rejected(why),
         // rustls has no typed errors at this distance.
-        _ if why.contains("fatal alert") || why.contains("invalid peer certificate") => CallError::Rejected(why),
+        _ if why.contains("fatal alert") || why.contains("invalid peer certificate") => {
+            CallError::Rejected(why)
+        }
         Code::Unimplemented => CallError::Rejected(format!("{address} is no address for peers")),
         _ => CallError::NotTaken(why),
     }

@@ -239,8 +239,11 @@ impl Groups {
 
     /// Whether this node leads a group that another could lead.
     pub(crate) fn can_hand_over(&self) -> bool {
-        let has_successor = |members: &Members| members.voting().any(|voter| self.pulse.could_lead(voter.node));
-        self.reports().iter().any(|report| report.is_leader && report.members.iter().any(has_successor))
+        let has_successor =
+            |members: &Members| members.voting().any(|voter| self.pulse.could_lead(voter.node));
+        self.reports()
+            .iter()
+            .any(|report| report.is_leader && report.members.iter().any(has_successor))
     }
 
     /// Stops all replicas, and closes the log.

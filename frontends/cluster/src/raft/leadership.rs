@@ -116,7 +116,7 @@ impl Leadership {
     /// Whether a node has a voter that answers, and that lacks few entries.
     pub fn can_succeed(&self, node: NodeId) -> bool {
         let is_ready = |voter: ReplicaId| voter.node == node && self.is_caught_up(voter);
- self.0.pulse.could_lead(node) && self.members().voting().any(is_ready)
+        self.0.pulse.could_lead(node) && self.members().voting().any(is_ready)
     }
 
     /// Makes another voter the leader. It does not return unless there is no such voter.
