@@ -121,9 +121,9 @@ impl Pulse {
         let mut arrivals = lock(&self.arrivals);
         let mut version = 0;
         match (pulse.claims, arrivals.entry(from)) {
-            (Some(claims), arrival) => {
+            (Some(claims), _) => {
                 version = pulse.version;
-                arrival.insert_entry((version, Instant::now()));
+                arrivals.insert(from, (version, Instant::now()));
                 self.heard.send_if_modified(|heard| {
                     let is_new = heard.0.get(&from) != Some(&claims);
                     heard.0.insert(from, claims);

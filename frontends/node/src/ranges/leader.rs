@@ -258,7 +258,9 @@ impl Context {
 
 impl Job {
     pub(super) fn answer(mut self, outcome: Outcome<Response>) {
-        self.reply.take().map(|reply| reply.send(outcome));
+        if let Some(reply) = self.reply.take() {
+            _ = reply.send(outcome);
+        }
     }
 }
 

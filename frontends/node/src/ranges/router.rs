@@ -78,16 +78,22 @@ impl Context {
 
     /// Answers a request that has come to this node.
     pub(super) async fn answer(&self, request: Request) -> Outcome {
-        let done = |()| Response::default();
         match &request.call {
             Some(Call::AwaitFrozen(merge)) => {
-                return Box::pin(self.await_frozen(&request.key, merge)).await.map(done);
+                Box::pin(self.await_frozen(&request.key, merge)).await?;
+                return Ok(Response::default());
             }
             Some(Call::ScanView(scan)) => {
                 return Box::pin(self.views.scan(&self.store, scan)).await;
             }
-            Some(Call::KeepViews(backup)) => return Ok(done(self.views.prolong(*backup))),
-            Some(Call::CloseViews(backup)) => return Ok(done(self.views.close(*backup))),
+            Some(Call::KeepViews(backup)) => {
+                self.views.prolong(*backup);
+                return Ok(Response::default());
+            }
+            Some(Call::CloseViews(backup)) => {
+                self.views.close(*backup);
+                return Ok(Response::default());
+            }
             _ => {}
         }
         let replica =

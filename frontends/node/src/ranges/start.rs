@@ -186,9 +186,9 @@ impl Opened {
 
     async fn enter_cluster(&self, config: ferrokit_cluster::Config) -> Result<Arc<Cluster>> {
         let engine = &*self.store.engine;
-        if !Cluster::is_member(&config).await?
-            && !(is_empty(engine, KeyspaceId(0)).await? && is_empty(engine, KeyspaceId(1)).await?)
-        {
+        let may_enter = Cluster::is_member(&config).await?
+            || (is_empty(engine, KeyspaceId(0)).await? && is_empty(engine, KeyspaceId(1)).await?);
+        if !may_enter {
             return Err(Error::invalid(
                 "node",
                 "the store has data: bootstrap it as a first node, or join with an empty one",
