@@ -81,13 +81,23 @@ impl Run {
     pub(crate) async fn client(&self, api: &impl Api, seed: u64) {
         let mut client = Client::new(api, self, seed);
         while !self.is_ending.get() {
-            client.node = client.rng.below(1 << 16);
-            client.txn =
-                Transaction { began: self.history.borrow_mut().tick(), ..Transaction::default() };
+            client.begin();
             match client.transact().await {
                 Ok(()) => client.finish().await,
                 Err(_) => sleep(PAUSE).await,
             }
+        }
+    }
+
+    /// Only reads, so it does not get stuck with the writers at a node that is cut off.
+    pub(crate) async fn reader(&self, api: &impl Api, seed: u64) {
+        let mut client = Client::new(api, self, seed);
+        while !self.is_ending.get() {
+            client.begin();
+            if client.get_latest().await.is_ok() {
+                client.finish().await;
+            }
+            sleep(PAUSE / 3).await;
         }
     }
 
@@ -118,6 +128,12 @@ impl Run {
 impl<'a, A: Api> Client<'a, A> {
     fn new(api: &'a A, run: &'a Run, seed: u64) -> Self {
         Self { api, run, rng: Rng::new(seed), node: 0, txn: Transaction::default() }
+    }
+
+    fn begin(&mut self) {
+        self.node = self.rng.below(1 << 16);
+        let began = self.run.history.borrow_mut().tick();
+        self.txn = Transaction { began, ..Transaction::default() };
     }
 
     async fn transact(&mut self) -> Result<()> {
@@ -201,13 +217,17 @@ impl<'a, A: Api> Client<'a, A> {
                     entries,
                 });
             }
-            _ => {
-                let key = key(["bank", "list", "count"][second % 3], first);
-                let request = GetRequest { key: key.clone(), ..GetRequest::default() };
-                let (value, _) = self.api.get(self.node, request).await?;
-                self.txn.reads.push(Read::of_key(key, value));
-            }
+            _ => self.get_latest().await?,
         }
+        Ok(())
+    }
+
+    /// A read outside of a transaction, which needs no timestamp.
+    async fn get_latest(&mut self) -> Result<()> {
+        let key = key(["bank", "list", "count"][self.rng.below(3)], self.rng.below(KEYS));
+        let request = GetRequest { key: key.clone(), ..GetRequest::default() };
+        let (value, _) = self.api.get(self.node, request).await?;
+        self.txn.reads.push(Read::of_key(key, value));
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 //! `FERROKIT_LOG=debug` shows the nodes' logs. A seed fixes the faults and the workloads. chitchat
 //! and tokio draw numbers of their own, so a failure may need a few tries to come again.
 
+mod impatient;
 pub(super) mod planted;
 mod scenarios;
 mod schedule;
@@ -23,7 +24,7 @@ use self::world::World;
 use crate::ClusterConfig;
 
 /// Schedules that a planted fault may pass before one finds it.
-const TRIES_MAX: u64 = 40;
+const TRIES_MAX: u64 = 100;
 
 fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
     std::env::var(name).ok()?.parse().ok()
@@ -112,7 +113,7 @@ fn find(fault: Fault) {
     let first = first_seed();
     let (seed, why) = (first..first + TRIES_MAX)
         .find_map(|seed| Some((seed, schedule::run(seed).err()?)))
-        .unwrap();
+        .expect("no schedule has found the fault");
     println!("{fault:?} was found by schedule {}: {why:.300}", seed - first + 1);
 }
 

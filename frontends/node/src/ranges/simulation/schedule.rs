@@ -9,11 +9,11 @@ use ferrokit_engine::{Clock, ErrorKind, KeyspaceId, UnixMillis};
 use ferrokit_storage::sim::CrashMode;
 use futures_util::future::join_all;
 
+use super::impatient::Impatient;
 use super::workload::{Api, Run, key};
 use super::world::{World, name};
 use super::{await_health, small_ranges};
 
-const CLIENTS: u64 = 4;
 const FAULTS: usize = 8;
 const CAPACITY_BYTES: u64 = 8 << 30;
 
@@ -30,7 +30,13 @@ pub(super) fn run(seed: u64) -> Result<usize, String> {
         let run = Rc::clone(&run);
         let nodes = world.nodes.clone();
         world.spawn(async move {
-            join_all((0..CLIENTS).map(|client| run.client(&nodes, seed ^ client << 32))).await
+            let impatient = Impatient(nodes.clone());
+            let seed_of = |client: u64| seed ^ client << 32;
+            tokio::join!(
+                join_all([0, 1].map(|client| run.client(&nodes, seed_of(client)))),
+                join_all([2, 3].map(|client| run.client(&impatient, seed_of(client)))),
+                run.reader(&impatient, seed_of(4)),
+            );
         })
     };
     for _ in 0..FAULTS {

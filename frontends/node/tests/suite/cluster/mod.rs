@@ -83,6 +83,7 @@ async fn endure(hosts: &[Host], faults: &[Fault], rng: &mut Rng) {
     let run = Run::default();
     let seed = rng.below(1 << 30) as u64;
     let clients = join_all((0..CLIENTS).map(|client| run.client(&stubs, seed ^ (client << 32))));
+    let clients = async { tokio::join!(clients, run.reader(&stubs, !seed)) };
     let schedule = async {
         let mut faults = faults.to_vec();
         while !faults.is_empty() {
