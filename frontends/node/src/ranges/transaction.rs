@@ -164,13 +164,17 @@ impl Context {
         let attempt = Bytes::copy_from_slice(head.attempt_id());
         let abortion =
             self.runtime.spawn(async move { context.resolve(&attempt, 0, &spans).await });
-        if failure.kind() != Kind::Refused {
-            _ = abortion.await;
-        } else if !head.id.is_empty() {
-            // The refusal may be the work of another copy.
+        // The failure may be the work of another copy. Copies that only learnt it at the home would
+        // take the locks one by one, and a client that keeps resending would never be answered.
+        if matches!(failure.kind(), Kind::Refused | Kind::Yielded) && !head.id.is_empty() {
             let earlier =
                 self.send(&Request::new(&head.anchor, Call::LookUp(head.clone()))).await?.timestamp;
-            return if earlier == 0 { Err(failure) } else { Ok(earlier) };
+            if earlier != 0 {
+                return Ok(earlier);
+            }
+        }
+        if failure.kind() != Kind::Refused {
+            _ = abortion.await;
         }
         Err(failure)
     }

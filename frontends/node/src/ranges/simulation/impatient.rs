@@ -37,7 +37,9 @@ impl Api for Impatient {
     }
 
     async fn commit(&self, node: usize, request: CommitRequest) -> Result<Bytes> {
-        in_time(self.0.commit(node, request)).await
+        // A commit over many ranges may always need longer. Each resend takes the next node.
+        let commit = self.0.commit(node, request);
+        if node.is_multiple_of(8) { commit.await } else { in_time(commit).await }
     }
 
     async fn backup(&self, node: usize) -> Result<Vec<KeyValue>> {

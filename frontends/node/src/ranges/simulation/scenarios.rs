@@ -401,3 +401,22 @@ fn two_commits_with_very_many_items_do_not_cost_their_product() {
     });
     assert_eq!(get(world, 0, "y").unwrap().unwrap()[..], 20_000_u16.to_le_bytes());
 }
+
+#[test]
+fn copies_of_a_commit_do_not_wait_for_each_other() {
+    let world = &mut cluster(3, |_| ());
+    split(world, "m".into());
+    await_health(world, 0);
+    let writes = ["a", "z"].map(|key| write(Operation::Add, key, vec![1])).to_vec();
+    let time = world.run(async move |nodes| {
+        let request = with_id(&nodes, 1, writes);
+        let first = nodes.commit(0, request.clone()).await.unwrap();
+        let begun = tokio::time::Instant::now();
+        let copies = (0..100).map(|node| nodes.commit(node, request.clone()));
+        join_all(copies).await.into_iter().for_each(|stamp| assert_eq!(stamp.unwrap(), first));
+        begun.elapsed()
+    });
+    println!("100 copies took {time:?}");
+    assert!(time < SECOND);
+    assert_eq!(get(world, 0, "z").unwrap().unwrap()[..], [1]);
+}
