@@ -202,7 +202,8 @@ impl Node for Proxy {
         self.admit_epoch(0)?;
         let store = self.backend.store();
         let capabilities = store.engine.capabilities();
-        let (own, engine) = (self.monitor.gauges(), self.backend.stats());
+        let own = self.monitor.gauges();
+        let engine = self.backend.stats();
         let stats = engine.iter().map(|stat| (stat.name, stat.value)).chain(own);
         Ok(Response::new(v1::StatusResponse {
             version: env!("CARGO_PKG_VERSION").into(),

@@ -166,7 +166,8 @@ impl Versioned {
                 format!("the engine {} has no ranges", self.store.engine.capabilities().engine);
             return Err(Reason::Unsupported.status(message));
         };
-        let (mut entries, options) = (Vec::new(), ReadOptions::default());
+        let mut entries = Vec::new();
+        let options = ReadOptions::default();
         if range.is_empty() {
             return Ok((entries, None));
         }
@@ -191,7 +192,8 @@ impl Versioned {
                 written => return self.store.report(written.map(drop)),
             }
         }
-        let (operation, Range { begin: key, end }) = (Operation::ClearRange.into(), range);
+        let operation = Operation::ClearRange.into();
+        let Range { begin: key, end } = range;
         let writes = vec![v1::Write { operation, key, end, ..Default::default() }];
         let request = CommitRequest { writes, ..Default::default() };
         let commit = Commit::check(keyspace, request, &self.store.limits)?;

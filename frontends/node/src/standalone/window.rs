@@ -59,7 +59,8 @@ impl Window {
         if lock(&self.slices).is_empty() {
             return;
         }
-        let (is_crowded, now) = (self.data.is_crowded(), self.clock.monotonic());
+        let is_crowded = self.data.is_crowded();
+        let now = self.clock.monotonic();
         let mut slices = lock(&self.slices);
         let old = slices.partition_point(|slice| slice.end + self.age < now);
         let least = if is_crowded { slices.len().div_ceil(2) } else { 0 };

@@ -70,7 +70,8 @@ impl Connection {
         self: Arc<Self>,
         stream: std::net::TcpStream,
     ) -> Result<(), StdError> {
-        let (drain, stall_timeout) = (&self.transport.drain, self.transport.stall_timeout);
+        let drain = &self.transport.drain;
+        let stall_timeout = self.transport.stall_timeout;
         let mut draining = pin!(drain.begun());
         let mut probation = pin!(async {
             sleep(stall_timeout).await;
