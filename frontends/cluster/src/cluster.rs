@@ -320,6 +320,7 @@ impl Cluster {
         })
     }
 
+    /// Only Raft's future is inline, as each call pays for copies of the largest.
     async fn answer(
         &self,
         from: NodeId,
@@ -329,10 +330,11 @@ impl Cluster {
         Ok(match service {
             Service::Raft => encode(&self.groups.answer(decode(body)?).await?),
             Service::Pulse => encode(&self.groups.receive_pulse(from, decode(body)?)),
-            Service::Map => encode(&self.maps.answer(decode(body)?).await),
-            Service::Survey => encode(&self.answer_survey(decode(body)?).await?),
+            Service::Map => encode(&Box::pin(self.maps.answer(decode(body)?)).await),
+            Service::Survey => encode(&Box::pin(self.answer_survey(decode(body)?)).await?),
             Service::Join => {
-                let response = match self.maps.ask(METADATA, Request::Join(decode(body)?)).await {
+                let admission = Box::pin(self.maps.ask(METADATA, Request::Join(decode(body)?)));
+                let response = match admission.await {
                     Ok(admission) => Some(Response::Answer(admission)),
                     Err(MapError::Refused(why)) => Some(Response::Refusal(why)),
                     Err(MapError::Unavailable) => None,

@@ -20,7 +20,8 @@ pub struct Config {
     pub engine: String,
     /// The addresses to listen on. Without TLS or tokens they must be loopback addresses.
     pub listen: Vec<SocketAddr>,
-    /// The threads that serve connections. 0 is one for each core.
+    /// The threads that serve connections. A node of a cluster has as many again for its replicas.
+    /// 0 makes one thread for each core in all.
     pub threads: usize,
     /// Encrypts all connections.
     pub tls: Option<Tls>,

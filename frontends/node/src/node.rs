@@ -66,8 +66,10 @@ impl Node {
         config.check()?;
         let access = Access::new(&config)?;
         let listeners = config.listen.iter().map(Listener::bind).collect::<Result<Vec<_>>>()?;
+        let cores = available_parallelism().map_or(1, usize::from);
         let workers = match config.threads {
-            0 => available_parallelism().map_or(1, usize::from),
+            0 if config.cluster.is_some() => cores.div_ceil(2),
+            0 => cores,
             threads => threads,
         };
         let join =
@@ -234,7 +236,7 @@ impl Membership {
         let address = listener.address;
         let opened = Opened::open(host, config, cluster)?;
         let store = Arc::clone(&opened.store);
-        let pool = Worker::start_pool(&host.env, "node-cluster", workers / 2)?;
+        let pool = Worker::start_pool(&host.env, "node-cluster", workers)?;
         let started = pool.0.run(async move {
             let incoming = Tcp::incoming(listener.into_tokio()?);
             opened.start(Arc::new(Tcp), incoming, Bound { clients, peers: address }).await

@@ -32,6 +32,7 @@ fn verdict(verdict: Verdict) -> RaftResponse {
 }
 
 impl Groups {
+    /// The rare calls are boxed, as each call pays for copies of the largest future.
     pub(crate) async fn answer(self: &Arc<Self>, call: RaftRequest) -> Answer {
         let id = call.to.unwrap_or_default();
         let vote = types::vote(call.vote.unwrap_or_default());
@@ -40,7 +41,7 @@ impl Groups {
             return Ok(verdict(Verdict::Gone));
         }
         if let Request::Introduction(outline) = &request {
-            self.introduce(call.group, id, outline).await?;
+            Box::pin(self.introduce(call.group, id, outline)).await?;
         }
         let may_be_born = id.term == 0 || matches!(request, Request::Introduction(_));
         let deadline = Instant::now() + if may_be_born { BIRTH_TIME } else { Duration::ZERO };
@@ -55,7 +56,9 @@ impl Groups {
         };
         let response = match request {
             Request::Append(request) => append(&raft, vote, request).await?,
-            Request::Candidacy(request) => self.consider(&replica, &raft, vote, request).await?,
+            Request::Candidacy(request) => {
+                Box::pin(self.consider(&replica, &raft, vote, request)).await?
+            }
             Request::HandOver(request) => {
                 let successor = request.successor.unwrap_or_default();
                 let last = request.last.map(types::log_id);
@@ -64,7 +67,7 @@ impl Groups {
                 verdict(Verdict::Accepted)
             }
             Request::Introduction(_) => verdict(Verdict::Accepted),
-            Request::Image(step) => self.receive(&replica, &raft, vote, step).await?,
+            Request::Image(step) => Box::pin(self.receive(&replica, &raft, vote, step)).await?,
         };
         // This version of openraft may confirm a snapshot before the vote and the entries that
         // make it unnecessary are durable.

@@ -8,6 +8,7 @@
 //! | `pulse` | the one heartbeat of all groups |
 //! | `staging` | the file that receives an image |
 //! | `outbound`, `inbound` | the two ends of openraft's calls |
+//! | `thrift` | the calls that are saved |
 //! | `leadership` | what a leader can do |
 //! | `replica`, `groups` | the life of one replica, and all of a node |
 
@@ -21,6 +22,7 @@ mod outbound;
 mod pulse;
 mod replica;
 mod staging;
+mod thrift;
 mod types;
 
 pub use self::groups::Groups;

@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ferrokit_engine::Random;
-use futures_util::TryStreamExt;
-use futures_util::future::try_join;
+use futures_util::future::{BoxFuture, try_join};
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, TryStreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EmptyNode, RaftNetworkFactory, RaftNetworkV2};
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::machine::{Contents, Image, Machine};
+use super::thrift::{Heartbeats, without_commit_notices};
 use super::types::{self, Types, Vote, io_error};
 use crate::peers::{Lane, Peers, Service};
 use crate::wire::raft_request::Request;
@@ -37,6 +39,8 @@ const CALL_TIME: Duration = Duration::from_secs(30);
 const CATCH_UP_TIME: Duration = Duration::from_secs(20);
 const INSTALLATION_TIME: Duration = Duration::from_secs(3600);
 
+type Answers<'a> = BoxStream<'a, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+
 /// What the calls to the other replicas share with the rest of this one.
 #[derive(Default)]
 pub(super) struct Followers {
@@ -46,6 +50,7 @@ pub(super) struct Followers {
     pub(super) purged: AtomicU64,
     /// The index of the oldest image that is being sent, and when it last made progress.
     image: Mutex<Option<(u64, Instant)>>,
+    heartbeats: Heartbeats,
 }
 
 impl Followers {
@@ -70,6 +75,7 @@ pub(super) struct Outbound {
     pub(super) machine: Arc<dyn Machine>,
     pub(super) followers: Arc<Followers>,
     pub(super) to: ReplicaId,
+    pub(super) is_for_heartbeats: bool,
 }
 
 impl Outbound {
@@ -102,6 +108,14 @@ impl Outbound {
         });
         let answer = self.peers.call(self.to.node, lane, Service::Raft, body, time).await;
         decode(answer.map_err(io::Error::other)?).map_err(io_error)
+    }
+
+    async fn send_heartbeat(&self, vote: Vote, request: Request) -> io::Result<RaftResponse> {
+        let heartbeats = &self.followers.heartbeats;
+        if let Some(members) = self.machine.applied().and_then(|applied| applied.members) {
+            heartbeats.await_need(&members, self.peers.id(), self.to.node).await;
+        }
+        heartbeats.observe(self.to.node, self.call(vote, request)).await
     }
 
     async fn ask_for_vote(
@@ -152,6 +166,10 @@ impl RaftNetworkFactory<Types> for Outbound {
     async fn new_client(&mut self, to: ReplicaId, _: &EmptyNode) -> Self {
         Self { to, ..self.clone() }
     }
+
+    async fn new_heartbeat_client(&mut self, to: ReplicaId, _: &EmptyNode) -> Self {
+        Self { to, is_for_heartbeats: true, ..self.clone() }
+    }
 }
 
 impl RaftNetworkV2<Types> for Outbound {
@@ -171,13 +189,27 @@ impl RaftNetworkV2<Types> for Outbound {
             entries: request.entries.into_iter().map(types::stored_entry).collect(),
             committed: request.leader_commit.map(types::point),
         };
-        let response =
-            self.call(request.vote, Request::Append(append)).await.map_err(unreachable)?;
+        let response = match self.is_for_heartbeats {
+            true => self.send_heartbeat(request.vote, Request::Append(append)).await,
+            false => self.call(request.vote, Request::Append(append)).await,
+        };
+        let response = response.map_err(unreachable)?;
         Ok(match response.verdict() {
             Verdict::Accepted => AppendEntriesResponse::Success,
             Verdict::HigherVote => AppendEntriesResponse::HigherVote(vote_in(&response)),
             _ => AppendEntriesResponse::Conflict,
         })
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Answers<'s>, RPCError<Types>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
+    {
+        stream_append_sequential(self, without_commit_notices(requests), option)
     }
 
     async fn vote(

@@ -184,6 +184,7 @@ impl Replica {
             machine: Arc::clone(&self.machine),
             followers: Arc::clone(&self.followers),
             to: self.id,
+            is_for_heartbeats: false,
         };
         let machine = StateMachine {
             machine: Arc::clone(&self.machine),

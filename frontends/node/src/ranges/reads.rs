@@ -63,6 +63,7 @@ impl Leader {
         }
     }
 
+    /// Only a get's future is inline, as each call pays for copies of the largest.
     pub(super) async fn read(&self, request: Request) -> Outcome {
         match &request.call {
             Some(Call::Get(at)) => {
@@ -72,10 +73,10 @@ impl Leader {
             }
             Some(Call::Scan(scan)) => {
                 self.load.note(&request.key);
-                self.scan(scan).await
+                Box::pin(self.scan(scan)).await
             }
-            Some(Call::Watch(known)) => self.watch(&request.key, *known).await,
-            Some(Call::OpenView(scan)) => self.open_view(scan).await,
+            Some(Call::Watch(known)) => Box::pin(self.watch(&request.key, *known)).await,
+            Some(Call::OpenView(scan)) => Box::pin(self.open_view(scan)).await,
             Some(Call::Describe(_)) => {
                 self.pass_read_index().await?;
                 let range = self.state();
@@ -127,7 +128,7 @@ impl Leader {
                 }
             };
             let Some((base, changes)) = found else {
-                self.await_locks(&Keys::One(key), batch).await?;
+                Box::pin(self.await_locks(&Keys::One(key), batch)).await?;
                 continue;
             };
             let value =
