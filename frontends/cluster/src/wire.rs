@@ -28,6 +28,11 @@ pub fn decode<M: Message + Default>(bytes: Bytes) -> Result<M> {
         .map_err(|error| Error::new(ErrorKind::Corruption, "cluster", error.to_string()))
 }
 
+/// A copy with memory of its own, for a field that outlives its message. A clone would keep it all.
+pub fn detach(field: &Bytes) -> Bytes {
+    Bytes::copy_from_slice(field)
+}
+
 impl ReplicaId {
     /// The id of a replica that its group began with.
     pub const fn founder(node: NodeId) -> Self {

@@ -1,6 +1,7 @@
 //! [`Catalog`]: one state of a replicated map.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,7 +9,7 @@ use prost::Message;
 use crate::NodeId;
 use crate::store::numbered;
 use crate::wire::member::State;
-use crate::wire::{Contacts, LogPoint, MapChange, Member, Settings, encode};
+use crate::wire::{Contacts, LogPoint, MapChange, Member, Settings, detach, encode};
 
 const MEMBER_PREFIX: &[u8] = b"cluster/member/";
 const SETTINGS_KEY: &[u8] = b"cluster/settings";
@@ -32,6 +33,29 @@ impl Catalog {
         let from = self.entries.range(Bytes::copy_from_slice(prefix)..);
         let within = from.take_while(|(key, _)| key.starts_with(prefix));
         within.filter_map(|(_, value)| M::decode(value.clone()).ok()).collect()
+    }
+
+    /// The messages whose keys lie in `keys`, in the order of the keys. Each is decoded when it is reached.
+    pub fn within<M: Message + Default>(
+        &self,
+        keys: Range<Bytes>,
+    ) -> impl DoubleEndedIterator<Item = M> {
+        self.entries.range(keys).filter_map(|(_, value)| M::decode(value.clone()).ok())
+    }
+
+    /// The keys that were added, changed or removed since `earlier`.
+    pub fn changed_keys<'a>(&'a self, earlier: &'a Self) -> Vec<&'a Bytes> {
+        let mut changed = Vec::new();
+        let mut old = earlier.entries.iter().peekable();
+        for (key, value) in &self.entries {
+            while let Some((removed, _)) = old.next_if(|(old_key, _)| *old_key < key) {
+                changed.push(removed);
+            }
+            let old_value = old.next_if(|(old_key, _)| *old_key == key).map(|(_, value)| value);
+            changed.extend((old_value != Some(value)).then_some(key));
+        }
+        changed.extend(old.map(|(removed, _)| removed));
+        changed
     }
 
     /// All nodes that have ever joined.
@@ -63,7 +87,7 @@ impl Catalog {
     pub(super) fn change(&mut self, changes: impl IntoIterator<Item = MapChange>) {
         for MapChange { key, value } in changes {
             match value {
-                Some(value) => self.entries.insert(key, value),
+                Some(value) => self.entries.insert(detach(&key), detach(&value)),
                 None => self.entries.remove(&key),
             };
         }
@@ -97,4 +121,22 @@ pub(crate) fn member_change(member: &Member) -> MapChange {
 
 pub(crate) fn founding_changes(first: &Member, replicas: u32) -> Vec<MapChange> {
     vec![member_change(first), MapChange::put(SETTINGS_KEY, &Settings { replicas })]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn catalog(entries: &[(&'static str, u64)]) -> Catalog {
+        let mut catalog = Catalog::default();
+        catalog.change(entries.iter().map(|(key, value)| MapChange::put(*key, value)));
+        catalog
+    }
+
+    #[test]
+    fn changed_keys_are_those_added_changed_or_removed() {
+        let earlier = catalog(&[("a", 1), ("b", 1), ("d", 1), ("e", 1), ("g", 1)]);
+        let later = catalog(&[("b", 1), ("c", 1), ("d", 2), ("e", 1)]);
+        assert_eq!(later.changed_keys(&earlier), ["a", "c", "d", "g"]);
+    }
 }

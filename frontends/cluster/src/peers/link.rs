@@ -13,7 +13,7 @@ use super::dialer::{REMOVED, reason, refusal};
 use super::outbox::Outbox;
 use super::{CallError, Dialer, Service};
 use crate::lock;
-use crate::wire::{Frame, Frames, Hello};
+use crate::wire::{Frame, Frames, Hello, detach};
 
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 /// After so long a silence the link sends a ping. It fails if several stay unanswered.
@@ -63,8 +63,9 @@ impl Link {
                     CallError::NotTaken(format!("{address}: {}", running.receive(answers).await))
                 }
                 Err(status) => {
-                    if status.code() == REMOVED {
-                        removal.get_or_init(|| status.message().to_owned());
+                    if status.code() == REMOVED && removal.set(status.message().to_owned()).is_ok()
+                    {
+                        tracing::error!(why = status.message(), "this node serves no longer");
                     }
                     refusal(&address, &status)
                 }
@@ -131,7 +132,7 @@ impl Link {
         for Frame { id, body, refusal, .. } in frames {
             let Some(caller) = calls.waiting.remove(&id) else { continue };
             _ = caller.send(if refusal.is_empty() {
-                Ok(body)
+                Ok(detach(&body))
             } else {
                 Err(CallError::NotTaken(refusal))
             });

@@ -27,7 +27,7 @@ use super::outbox::Outbox;
 use super::{Incoming, Peers, Service, Socket};
 use crate::NodeId;
 use crate::wire::peer_server::{Peer, PeerServer};
-use crate::wire::{Frame, Frames, Hello};
+use crate::wire::{Frame, Frames, Hello, detach};
 
 /// How long a connection may stay without an authenticated link.
 const PROBATION: Duration = Duration::from_secs(5);
@@ -170,7 +170,7 @@ impl Listener {
                         outbox.push(refuse("the caller has not joined"));
                     }
                     Some(service) => {
-                        let answer = (self.handler)(from, service, body);
+                        let answer = (self.handler)(from, service, detach(&body));
                         let outbox = Arc::clone(outbox);
                         tokio::spawn(async move {
                             outbox.push(match answer.await {

@@ -12,14 +12,16 @@ fn dialer(tokens: &[&str], versions: RangeInclusive<u32>) -> Arc<Dialer> {
     Arc::new(Dialer { network: Arc::new(Tcp), security, versions })
 }
 
-/// Node 1 of the cluster "c", which has removed node 9. It echoes calls.
+/// Node 1 of the cluster "c", which has removed node 9. It echoes calls that have memory of their own.
 async fn listen(dialer: Arc<Dialer>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let contacts = Contacts { removed: vec![9], ..Contacts::default() };
     let peers =
         Peers::new(Identity { cluster: "c".into(), node: 1 }, address.clone(), contacts, dialer);
-    let echo: Handler = Arc::new(|_, _, body| Box::pin(async { Ok(body) }));
+    let echo: Handler = Arc::new(|_, _, body| {
+        Box::pin(async { body.is_unique().then_some(body).ok_or("shared".into()) })
+    });
     serve(Arc::new(peers), echo, Tcp::incoming(listener)).unwrap();
     address
 }
@@ -32,7 +34,9 @@ fn member() -> Hello {
 async fn gossip(address: &str, dialer: Arc<Dialer>, hello: Hello) -> Result<u32, String> {
     let link = Link::open(&dialer, address.into(), hello, Arc::default());
     let answer = link.call(Service::Gossip, "news".into(), Duration::from_secs(60)).await;
-    assert_eq!(answer.map_err(|error| error.to_string())?, "news");
+    let answer = answer.map_err(|error| error.to_string())?;
+    assert_eq!(answer, "news");
+    assert!(answer.is_unique(), "it keeps the buffer of the link");
     Ok(link.greeting().unwrap().newest_version)
 }
 

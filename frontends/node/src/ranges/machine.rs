@@ -17,6 +17,7 @@ use super::context::Context;
 use super::controller::record_of;
 use super::data::{self, Pending, STATES};
 use super::leader::Leader;
+use super::loader::Loader;
 use super::replicas::Reserved;
 use super::wire::request::Call;
 use super::wire::{Command, RangeState, Request, Span, Split, StoredRange};
@@ -52,6 +53,13 @@ pub(super) fn put_state(
     let stored =
         StoredRange { state: Some(state.clone()), replica: encode(&id), applied: encode(applied) };
     batch.put(STATES, &state.id.to_be_bytes(), &encode(&stored), None);
+}
+
+impl RangeState {
+    /// The state of an idle range would otherwise keep its last entry in memory.
+    fn detached(self) -> Self {
+        Self { span: self.span.as_ref().map(Span::detached), ..self }
+    }
 }
 
 impl Replica {
@@ -143,7 +151,7 @@ impl Replica {
     async fn apply_command(&self, command: Command, applied: Applied) -> Result<()> {
         let Context { store, cluster, replicas, .. } = &*self.context;
         let before = self.state().unwrap_or_default();
-        let state = command.state.unwrap_or_else(|| before.clone());
+        let state = command.state.map_or_else(|| before.clone(), RangeState::detached);
         for span in &command.cleared {
             data::clear(&store.engine, span).await?;
         }
@@ -171,7 +179,7 @@ impl Replica {
             self.adopt(state, applied, &starts, None);
             return Ok(());
         };
-        let upper = split.state.unwrap_or_default();
+        let upper = split.state.unwrap_or_default().detached();
         #[cfg(test)]
         super::simulation::planted::at_split(&store.engine, upper.span()).await;
         match &child {
@@ -190,7 +198,8 @@ impl Replica {
     /// A node that knows the new group already gets its keys by an image.
     fn found_child(&self, split: &Split, batch: &mut WriteBatch) -> Option<Arc<Self>> {
         let cluster = &self.context.cluster;
-        let state = split.state.clone().filter(|state| cluster.groups().is_vacant(state.id))?;
+        let state =
+            split.state.clone().filter(|state| cluster.groups().is_vacant(state.id))?.detached();
         let id = ReplicaId::founder(cluster.id());
         let applied = Applied::founding(&split.nodes);
         put_state(batch, id, &state, &applied);
@@ -211,14 +220,16 @@ impl Replica {
         let span =
             before.as_ref().map_or(state.span().clone(), |before| before.span().hull(state.span()));
         data::erase(&store.engine, &span).await?;
+        let mut loader = Loader::begin(&*store.engine, state.bytes).await?;
         while let Some(page) = image.pages.try_next().await? {
             let page: Command = decode(page)?;
             if !page.forgotten.is_empty() {
                 store.records.adopt_forgotten(&page.forgotten).await?;
             }
-            data::write(&*store.engine, &page.changes, WriteBatch::new(), false).await?;
+            loader.add(&page.changes).await?;
             tokio::task::yield_now().await;
         }
+        loader.finish().await?;
         store.records.note_written();
         let mut batch = WriteBatch::new();
         put_state(&mut batch, self.id, &state, &image.applied);

@@ -3,7 +3,7 @@
 //! | files | subject |
 //! |---|---|
 //! | `wire`, `span`, `span_set`, `part`, `data` | messages, keys, commits, and their place in the engine |
-//! | `machine`, `replicas` | a range's state machine, and those of a node |
+//! | `machine`, `loader`, `replicas` | a range's state machine, how it takes an image, and those of a node |
 //! | `leader`, `versions`, `window`, `locks`, `load` | what a leader remembers |
 //! | `decide`, `draft`, `reads`, `janitor` | how it writes, reads and cleans up |
 //! | `steward`, `reshape` | how it moves, splits and merges its range |
@@ -22,6 +22,7 @@ mod draft;
 mod janitor;
 mod leader;
 mod load;
+mod loader;
 mod locks;
 mod machine;
 mod part;

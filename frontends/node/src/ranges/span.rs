@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
+use ferrokit_cluster::wire::detach;
 use ferrokit_engine::{KeyRange, KeyspaceId};
 
 use super::wire::{Part, RangeRecord, RangeState, Scan, Span};
@@ -36,6 +37,11 @@ impl Span {
         let end = end
             .map_or_else(|| key_in(KeyspaceId(keyspace.0 + 1), &[]), |end| key_in(keyspace, &end));
         Self { start: key_in(keyspace, &start), end }
+    }
+
+    /// See [`detach`].
+    pub(super) fn detached(&self) -> Self {
+        Self { start: detach(&self.start), end: detach(&self.end) }
     }
 
     pub(super) fn point(key: &Bytes) -> Self {
