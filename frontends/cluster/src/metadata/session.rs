@@ -1,10 +1,11 @@
 //! [`MapSession`]: the leader of a map.
 
-use std::sync::Arc;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tonic::async_trait;
 
@@ -13,7 +14,7 @@ use super::maps::{MapError, Maps};
 use super::{Catalog, METADATA, Placement, members};
 use crate::wire::map_request::Request;
 use crate::wire::{MapChange, MapChanges, encode};
-use crate::{Deposed, Leadership, Placing};
+use crate::{Deposed, Leadership, Placing, lock};
 
 /// How long a fetch waits for a change.
 pub(super) const FETCH_TIME: Duration = Duration::from_secs(1);
@@ -34,14 +35,24 @@ pub trait MapLeader: Send + Sync {
 pub struct MapSession {
     machine: Arc<MapMachine>,
     leadership: Leadership,
-    /// Held from a decision until it is applied.
-    turn: Mutex<()>,
+    draft: Mutex<Draft>,
+    has_drafted: Notify,
+    /// How many of the decisions that change the map are applied.
+    applied: watch::Sender<u64>,
     /// Set when the outcome of a change is unknown, and when the leadership ends.
     has_ended: watch::Sender<bool>,
 }
 
+/// The map after all decisions, applied or not.
+struct Draft {
+    catalog: Catalog,
+    /// Those that are not proposed yet.
+    changes: Vec<MapChange>,
+    decisions: u64,
+}
+
 /// Ends the session, and withdraws it from the node's maps.
-struct Ending<'a>(&'a MapSession, Option<&'a Maps>);
+struct Ending<'a>(&'a MapSession, &'a Maps);
 
 impl MapSession {
     /// The map. It is the newest after [`confirm`](Self::confirm).
@@ -63,7 +74,8 @@ impl MapSession {
         if *self.has_ended.borrow() { Err(Deposed) } else { Ok(()) }
     }
 
-    /// Lets `decide` see the map, and applies its changes before any others.
+    /// Lets `decide` see the map after all earlier decisions. It completes when those and its own
+    /// changes are applied. Decisions that come while an entry is in flight share the next one.
     ///
     /// # Errors
     /// That of `decide`; `Unavailable`, after which the changes may still be applied.
@@ -71,29 +83,57 @@ impl MapSession {
         &self,
         decide: impl FnOnce(&Catalog, &mut Vec<MapChange>) -> Result<T, MapError>,
     ) -> Result<T, MapError> {
-        let _turn = self.turn.lock().await;
-        if *self.has_ended.borrow() {
-            return Err(Deposed.into());
-        }
         let mut changes = Vec::new();
-        let decision = decide(&self.catalog(), &mut changes)?;
-        if !changes.is_empty() {
-            // The next decision would not see changes that are applied after a failure or a drop.
-            let ending = Ending(self, None);
-            self.leadership.propose(encode(&MapChanges { changes })).await?;
-            std::mem::forget(ending);
+        let (decision, decisions) = {
+            let mut draft = lock(&self.draft);
+            let decision = decide(&draft.catalog, &mut changes);
+            if decision.is_ok() && !changes.is_empty() {
+                draft.catalog.change(changes.iter().cloned());
+                draft.changes.append(&mut changes);
+                draft.decisions += 1;
+                self.has_drafted.notify_one();
+            }
+            (decision, draft.decisions)
+        };
+        let mut has_ended = self.has_ended.subscribe();
+        let mut applied = self.applied.subscribe();
+        tokio::select! {
+            biased;
+            _ = has_ended.wait_for(|has_ended| *has_ended) => Err(Deposed.into()),
+            _ = applied.wait_for(|applied| *applied >= decisions) => decision,
         }
-        Ok(decision)
+    }
+
+    async fn propose_changes(&self) -> Result<Infallible, Deposed> {
+        loop {
+            self.has_drafted.notified().await;
+            let (changes, decisions) = {
+                let mut draft = lock(&self.draft);
+                (std::mem::take(&mut draft.changes), draft.decisions)
+            };
+            if changes.is_empty() {
+                continue;
+            }
+            self.leadership.propose(encode(&MapChanges { changes })).await?;
+            lock(&self.draft).catalog.version = self.catalog().version;
+            self.applied.send_replace(decisions);
+        }
     }
 
     pub(super) async fn run(maps: Arc<Maps>, machine: Arc<MapMachine>, leadership: Leadership) {
-        let has_ended = watch::Sender::new(false);
-        let session = Arc::new(Self { machine, leadership, turn: Mutex::default(), has_ended });
+        let catalog = Catalog::clone(&machine.current());
+        let session = Arc::new(Self {
+            machine,
+            leadership,
+            draft: Mutex::new(Draft { catalog, changes: Vec::new(), decisions: 0 }),
+            has_drafted: Notify::new(),
+            applied: watch::Sender::new(0),
+            has_ended: watch::Sender::new(false),
+        });
         let Some(leader) = maps.enter(session.machine.group, &session) else { return };
-        let _ending = Ending(&session, Some(&maps));
-        let mut has_ended = session.has_ended.subscribe();
+        let _ending = Ending(&session, &maps);
         tokio::select! {
-            _ = has_ended.wait_for(|has_ended| *has_ended) => {}
+            _ = session.propose_changes() => {}
             () = leader.run() => {}
             _ = session.review(&maps) => {}
         }
@@ -164,6 +204,6 @@ impl MapSession {
 impl Drop for Ending<'_> {
     fn drop(&mut self) {
         self.0.has_ended.send_replace(true);
-        self.1.inspect(|maps| maps.leave(self.0.machine.group));
+        self.1.leave(self.0.machine.group);
     }
 }

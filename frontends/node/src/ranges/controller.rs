@@ -1,6 +1,7 @@
 //! The [`Controller`] keeps the range map in the cluster's metadata. Leaders report their ranges, and
 //! it writes down where each should be, and which should merge. The leaders then do that.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,14 @@ pub(super) fn record_at(catalog: &Catalog, start: &[u8]) -> Option<RangeRecord> 
     catalog.get(&key_of(start))
 }
 
+/// The first keys of the ranges whose records differ.
+pub(super) fn changed_starts<'a>(
+    catalog: &'a Catalog,
+    earlier: &'a Catalog,
+) -> impl Iterator<Item = &'a [u8]> {
+    catalog.changed_keys(earlier).into_iter().filter_map(|key| key.strip_prefix(RANGE_PREFIX))
+}
+
 pub(super) fn record_of(catalog: &Catalog, range: GroupId) -> Option<RangeRecord> {
     records(catalog).into_iter().find(|record| record.id == range)
 }
@@ -66,16 +75,41 @@ fn put(record: &RangeRecord) -> MapChange {
 }
 
 fn note_report(catalog: &Catalog, mut report: RangeRecord, changes: &mut Vec<MapChange>) {
-    let mut replaced = records(catalog);
-    replaced.retain(|record| record.span().overlaps(report.span()));
+    let before_end = catalog.within(RANGE_PREFIX.into()..key_of(&report.span().end).into());
+    let overlaps = |record: &RangeRecord| record.span().overlaps(report.span());
+    let replaced: Vec<_> = before_end.rev().take_while(overlaps).collect();
     if replaced.iter().any(|it| (it.generation, it.term) > (report.generation, report.term)) {
         return;
     }
     let own = replaced.iter().find(|record| record.id == report.id);
     report.target = own.map(|own| own.target.clone()).unwrap_or_default();
     report.absorbs = own.filter(|own| own.span == report.span).map_or(0, |own| own.absorbs);
+    if own == Some(&report) {
+        return;
+    }
     changes.extend(replaced.iter().map(|record| MapChange::remove(key_of(&record.span().start))));
     changes.push(put(&report));
+}
+
+/// The positions of the ranges that should absorb the next one. The pairs of the last plan stay, as
+/// their replicas are on their way already.
+fn pairs_to_merge(records: &[RangeRecord]) -> BTreeSet<usize> {
+    let may_merge = |left: &usize| {
+        let [first, second] = [&records[*left], &records[left + 1]];
+        first.is_small
+            && second.is_small
+            && !second.is_pinned
+            && first.span().end == second.span().start
+    };
+    let candidates = (0..records.len().saturating_sub(1)).filter(may_merge);
+    let earlier = candidates.clone().filter(|left| records[*left].absorbs == records[left + 1].id);
+    let mut pairs = BTreeSet::new();
+    for left in earlier.chain(candidates) {
+        if pairs.range(left.saturating_sub(1)..=left + 1).next().is_none() {
+            pairs.insert(left);
+        }
+    }
+    pairs
 }
 
 /// A range that is to be absorbed goes to the nodes of the one before it.
@@ -87,18 +121,9 @@ fn plan(catalog: &Catalog, liveness: &Liveness, changes: &mut Vec<MapChange>) {
         record.target = placement.choose(record.id, &record.nodes);
         record.absorbs = 0;
     }
-    let mut left = 0;
-    while let Some([first, second]) = planned.get_mut(left..left + 2) {
-        left += 1;
-        if first.is_small
-            && second.is_small
-            && !second.is_pinned
-            && first.span().end == second.span().start
-        {
-            first.absorbs = second.id;
-            second.target.clone_from(&first.target);
-            left += 1;
-        }
+    for left in pairs_to_merge(&known) {
+        planned[left].absorbs = planned[left + 1].id;
+        planned[left + 1].target = planned[left].target.clone();
     }
     changes.extend(
         planned.iter().zip(&known).filter(|(new, old)| new != old).map(|(new, _)| put(new)),
@@ -142,5 +167,26 @@ impl MapLeader for Controller {
             }
             sleep(GATHERING).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_merge_does_not_shift_the_later_pairs() {
+        let small = |id: u8| RangeRecord {
+            id: id.into(),
+            span: Some(Span::new(&vec![id].into(), &vec![id + 1].into())),
+            is_small: true,
+            ..RangeRecord::default()
+        };
+        let mut records: Vec<_> = (1..=7).map(small).collect();
+        assert_eq!(pairs_to_merge(&records), [0, 2, 4].into());
+        records[1].absorbs = records[2].id;
+        assert_eq!(pairs_to_merge(&records), [1, 3, 5].into());
+        records[4].is_pinned = true;
+        assert_eq!(pairs_to_merge(&records), [1, 4].into());
     }
 }

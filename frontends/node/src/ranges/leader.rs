@@ -36,6 +36,8 @@ pub(super) struct Leader {
     pub(super) load: Load,
     /// Wakes the janitor.
     pub(super) has_written: Notify,
+    /// Wakes the steward.
+    pub(super) has_new_record: Notify,
     /// The number of the last batch that has begun, and of the last that has ended.
     pub(super) begun: AtomicU64,
     pub(super) ended: watch::Sender<u64>,
@@ -109,6 +111,7 @@ impl Leader {
             decisions: Mutex::default(),
             load: Load::default(),
             has_written: Notify::new(),
+            has_new_record: Notify::new(),
             begun: 0.into(),
             ended: watch::Sender::new(0),
             turn: tokio::sync::Mutex::default(),

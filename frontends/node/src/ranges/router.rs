@@ -1,5 +1,6 @@
 //! Takes a request to the leader of its key, on this node or another.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_cluster::wire::{decode, encode};
@@ -7,7 +8,7 @@ use ferrokit_cluster::{Lane, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::context::{Context, PATIENCE};
-use super::controller::records;
+use super::controller::{changed_starts, record_at};
 use super::reads::WATCH_TIME;
 use super::wire::failure::Kind;
 use super::wire::request::Call;
@@ -109,14 +110,22 @@ impl Context {
         }
     }
 
-    /// Keeps the routes as new as the range map.
+    /// Keeps the routes as new as the range map, and wakes the stewards whose records change.
     pub(super) async fn follow_range_map(&self) {
         let mut catalog = self.cluster.catalog();
+        let mut known = Arc::default();
         loop {
             let current = catalog.borrow_and_update().clone();
-            records(&current)
-                .into_iter()
-                .for_each(|record| lock(&self.routes).learn_record(record));
+            for start in changed_starts(&current, &known) {
+                if let Some(record) = record_at(&current, start) {
+                    lock(&self.routes).learn_record(record);
+                }
+                let replica = self.replicas.find(start, false);
+                if let Some(leader) = replica.and_then(|replica| lock(&replica.leader).upgrade()) {
+                    leader.has_new_record.notify_one();
+                }
+            }
+            known = current;
             _ = catalog.changed().await;
         }
     }

@@ -36,7 +36,6 @@ struct Notes {
 
 impl Leader {
     pub(super) async fn shape(&self, mut orders: UnboundedReceiver<Job>) -> Outcome<Infallible> {
-        let mut catalog = self.context.cluster.catalog();
         let mut draining = self.context.cluster.draining();
         let now = Instant::now();
         let mut notes = Notes {
@@ -55,7 +54,7 @@ impl Leader {
             tokio::select! {
                 biased;
                 Some(order) = orders.recv() => self.obey(order).await?,
-                _ = catalog.changed() => {}
+                () = self.has_new_record.notified() => {}
                 _ = draining.changed() => {}
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 () = sleep_until(quiet_enough), if Instant::now() < quiet_enough => {}
@@ -179,11 +178,13 @@ impl Leader {
         if record == known {
             return Some(known);
         }
-        _ = self
-            .context
-            .cluster
-            .ask(METADATA, encode(&ControllerRequest { report: Some(record) }))
-            .await;
+        let cluster = &self.context.cluster;
+        let mut draining = cluster.draining();
+        // A hand-over must not wait for a controller that is changing its own leader.
+        tokio::select! {
+            _ = cluster.ask(METADATA, encode(&ControllerRequest { report: Some(record) })) => {}
+            _ = draining.changed() => {}
+        }
         None
     }
 }

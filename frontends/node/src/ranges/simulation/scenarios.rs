@@ -1,8 +1,11 @@
 //! One promise of the cluster at a time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ferrokit_cluster::wire::encode;
+use ferrokit_cluster::{METADATA, Machine};
 use ferrokit_engine::KeyspaceId;
 use ferrokit_proto::v1::{
     CommitRequest, DescribeResponse, GetRangeRequest, GetRequest, Operation, Range, Reason, Write,
@@ -13,13 +16,14 @@ use futures_util::future::join_all;
 use tonic::Result;
 
 use super::workload::Api;
-use super::world::{Nodes, World, name};
+use super::world::{Nodes, Running, World, name};
 use super::{await_health, await_layout, first_seed, small_ranges};
 use crate::ClusterConfig;
 use crate::backend::Backend;
+use crate::ranges::controller;
 use crate::ranges::span::key_in;
 use crate::ranges::wire::request::Call;
-use crate::ranges::wire::{self, Attempt, Part, Request, Span};
+use crate::ranges::wire::{self, Attempt, ControllerRequest, Part, Request, Span};
 
 const USER: KeyspaceId = KeyspaceId(0);
 const SECOND: Duration = Duration::from_secs(1);
@@ -419,4 +423,39 @@ fn copies_of_a_commit_do_not_wait_for_each_other() {
     println!("100 copies took {time:?}");
     assert!(time < SECOND);
     assert_eq!(get(world, 0, "z").unwrap().unwrap()[..], [1]);
+}
+
+#[test]
+fn a_range_keeps_no_entry_in_memory() {
+    let mut world = cluster(1, |_| ());
+    let apply = |node: Running| async move {
+        let replica = node.ranges.0.replicas.find(&key_in(USER, b""), false).unwrap();
+        let entry = encode(&wire::Command { state: replica.state(), ..wire::Command::default() });
+        replica.apply(entry.clone(), replica.applied().unwrap()).await.unwrap();
+        Ok(entry.is_unique())
+    };
+    assert!(world.run(async move |nodes| nodes.on(0, apply).await).unwrap());
+}
+
+#[test]
+fn the_controller_takes_many_requests_in_few_entries_and_a_repeated_report_in_none() {
+    let mut world = cluster(3, |_| ());
+    let entries_for = |world: &mut World, request: ControllerRequest| {
+        let ask = |node: Running| async move {
+            let cluster = &node.ranges.0.cluster;
+            let last_index = || cluster.groups().reports()[0].last.unwrap().index;
+            let before = last_index();
+            let answers = join_all((0..300).map(|_| cluster.ask(METADATA, encode(&request)))).await;
+            let answers: BTreeSet<_> = answers.into_iter().map(|it| it.unwrap()).collect();
+            Ok((last_index() - before, answers.len()))
+        };
+        world.run(async move |nodes| nodes.on(0, ask).await).unwrap()
+    };
+    let (entries, ids) = entries_for(&mut world, ControllerRequest::default());
+    assert_eq!(ids, 300);
+    assert!(entries < 10, "{entries}");
+
+    let catalog = world.nodes.running(0).unwrap().ranges.0.catalog();
+    let report = controller::records(&catalog).pop();
+    assert_eq!(entries_for(&mut world, ControllerRequest { report }), (0, 1));
 }
