@@ -96,7 +96,7 @@ impl Client {
     }
 
     /// Streams one state of a range. It fails with [`TooOld`](crate::ErrorKind::TooOld) if reading
-    /// takes longer than a transaction may.
+    /// takes longer than a transaction may, or if a leader of a cluster changes after the first entries.
     pub fn range(&self, range: KeyRange, options: RangeOptions) -> Entries<Error> {
         let opening = streams::range(self.clone(), range, options);
         Entries::new(async { Task::spawn(opening).await })

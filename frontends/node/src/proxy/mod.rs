@@ -150,7 +150,8 @@ impl Node for Proxy {
             wanted: ScanLimits { entries: limit(request.limit), bytes: limit(request.limit_bytes) },
             at: self.timestamp(request.read_timestamp).await?,
         };
-        Ok(Response::new(streams::range(Arc::clone(&self.backend), scan)))
+        let restarts = if request.read_timestamp == 0 { streams::RESTARTS_MAX } else { 0 };
+        Ok(Response::new(streams::range(Arc::clone(&self.backend), scan, restarts)))
     }
 
     async fn commit(&self, request: Request<v1::CommitRequest>) -> Answer<v1::CommitResponse> {

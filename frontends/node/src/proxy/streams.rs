@@ -11,13 +11,39 @@ use tonic::Result;
 use crate::backend::{Backend, Pages, Scan};
 use crate::drain::Drain;
 
-pub(super) fn range(backend: Arc<dyn Backend>, scan: Scan) -> Pages<GetRangeResponse> {
-    Box::pin(try_unfold(Some((backend, scan)), |state| async move {
-        let Some((backend, mut scan)) = state else { return Ok(None) };
-        let page = next_page(&*backend, &mut scan).await?;
+/// How often a range begins again, if the client has left the timestamp to the node.
+pub(super) const RESTARTS_MAX: usize = 3;
+
+/// A change of leader can make a new timestamp too old. Before the first page, the range begins again
+/// with another one, up to `restarts` times.
+pub(super) fn range(
+    backend: Arc<dyn Backend>,
+    scan: Scan,
+    restarts: usize,
+) -> Pages<GetRangeResponse> {
+    Box::pin(try_unfold(Some((backend, scan, restarts)), |state| async move {
+        let Some((backend, mut scan, restarts)) = state else { return Ok(None) };
+        let page = page_with_restarts(&*backend, &mut scan, restarts).await?;
         let goes_on = page.more && scan.wanted.entries > 0 && scan.wanted.bytes > 0;
-        Ok(Some((page, goes_on.then_some((backend, scan)))))
+        Ok(Some((page, goes_on.then_some((backend, scan, 0)))))
     }))
+}
+
+async fn page_with_restarts(
+    backend: &dyn Backend,
+    scan: &mut Scan,
+    restarts: usize,
+) -> Result<GetRangeResponse> {
+    for _ in 0..restarts {
+        let whole = scan.range.clone();
+        match next_page(backend, scan).await {
+            Err(status) if Reason::of(&status) == Reason::TooOld => {}
+            page => return page,
+        }
+        scan.range = whole;
+        scan.at = backend.read_timestamp().await?;
+    }
+    next_page(backend, scan).await
 }
 
 async fn next_page(backend: &dyn Backend, scan: &mut Scan) -> Result<GetRangeResponse> {
@@ -72,5 +98,33 @@ impl Slot {
         Box::pin(pages.inspect(move |_| {
             let _permit = &self.0;
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_engine::{Direction, KeyRange, KeyspaceId, Sequence};
+    use ferrokit_storage::sim::SimMachine;
+
+    use super::*;
+    use crate::Config;
+    use crate::backend::PAGE;
+    use crate::standalone::Standalone;
+
+    #[tokio::test]
+    async fn a_range_whose_timestamp_is_too_old_begins_again_if_it_may() {
+        let config = Config { engine: "lsm:/data".into(), ..Config::default() };
+        let backend =
+            Arc::new(Standalone::open(&SimMachine::new(1).threaded_host(), &config).unwrap());
+        let keyspace = KeyspaceId(0);
+        backend.write(keyspace, b"key", Some("value".into())).await.unwrap();
+        let first_page = async |restarts| {
+            let direction = Direction::Forward;
+            let scan =
+                Scan { keyspace, range: KeyRange::ALL, direction, wanted: PAGE, at: Sequence(1) };
+            range(Arc::clone(&backend) as _, scan, restarts).next().await.unwrap()
+        };
+        assert_eq!(Reason::of(&first_page(0).await.unwrap_err()), Reason::TooOld);
+        assert_eq!(first_page(1).await.unwrap().entries.len(), 1);
     }
 }

@@ -109,7 +109,11 @@ class Client:
     def range(
         self, keys: KeyRange, *, limit: int | None = None, reverse: bool = False
     ) -> Iterator[KeyValue]:
-        """One state of a range. Raises TooOldError if it takes longer than a transaction may."""
+        """One state of a range.
+
+        Raises TooOldError if it takes longer than a transaction may, or if a leader of a cluster
+        changes after the first entries.
+        """
         return self.begin().snapshot.range(keys, limit=limit, reverse=reverse)
 
     def set(self, key: bytes, value: bytes) -> None:
