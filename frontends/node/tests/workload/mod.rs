@@ -13,6 +13,7 @@ use ferrokit_conformance::Rng;
 use ferrokit_proto::v1::{
     CommitRequest, GetRangeRequest, GetRequest, KeyValue, Operation, Range, Reason, Write,
 };
+use futures_util::future::join_all;
 use tokio::time::sleep;
 use tonic::Result;
 
@@ -99,6 +100,24 @@ impl Run {
             }
             sleep(PAUSE / 3).await;
         }
+    }
+
+    /// Writes some keys through one node, and reads each through another as soon as it is committed.
+    pub(crate) async fn witness(&self, api: &impl Api, writer: usize, reader: usize) {
+        let probe = async |kind| {
+            let mut client = Client::new(api, self, 0);
+            let key = key(kind, KEYS + 1);
+            client.begin();
+            client.node = writer;
+            client.write(Operation::Set, key.clone(), client.txn.began.to_string());
+            client.finish().await;
+            client.begin();
+            client.node = reader;
+            if client.get_latest_of(key).await.is_ok() {
+                client.finish().await;
+            }
+        };
+        join_all(["away", "count", "list", "total"].map(probe)).await;
     }
 
     /// After all clients have ended: sends some commits once more, reads everything, and checks that
@@ -225,6 +244,10 @@ impl<'a, A: Api> Client<'a, A> {
     /// A read outside of a transaction, which needs no timestamp.
     async fn get_latest(&mut self) -> Result<()> {
         let key = key(["bank", "list", "count"][self.rng.below(3)], self.rng.below(KEYS));
+        self.get_latest_of(key).await
+    }
+
+    async fn get_latest_of(&mut self, key: Bytes) -> Result<()> {
         let request = GetRequest { key: key.clone(), ..GetRequest::default() };
         let (value, _) = self.api.get(self.node, request).await?;
         self.txn.reads.push(Read::of_key(key, value));

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 
 use super::impatient::Impatient;
 use super::workload::{Api, Run, key};
-use super::world::{World, name};
+use super::world::{Nodes, World, name};
 use super::{await_health, small_ranges};
 
 const FAULTS: usize = 8;
@@ -39,9 +39,14 @@ pub(super) fn run(seed: u64) -> Result<usize, String> {
             );
         })
     };
+    let mut clients = vec![clients];
     for _ in 0..FAULTS {
         world.pass(Duration::from_millis(rng.below(500) as u64));
-        (0..=rng.below(2)).for_each(|_| strike(&mut world, &mut rng, count));
+        for _ in 0..=rng.below(2) {
+            if let Some(node) = strike(&mut world, &mut rng, count) {
+                clients.push(world.spawn(witness(Rc::clone(&run), world.nodes.clone(), node)));
+            }
+        }
         world.pass(Duration::from_millis([100, 400, 1500, 2500][rng.below(4)]));
         if rng.below(4) > 0 {
             mend(&mut world, count);
@@ -55,12 +60,23 @@ pub(super) fn run(seed: u64) -> Result<usize, String> {
         nodes.0.borrow().iter().all(|it| it.running.is_some() || it.refusal.is_some())
     });
     mend(&mut world, count);
-    world.until(|_| clients.borrow().is_some());
+    world.until(|_| clients.iter().all(|client| client.borrow().is_some()));
     await_health(&mut world, 0);
     world.run(async move |nodes| run.check(&nodes).await.map(|()| run.commits()))
 }
 
-fn strike(world: &mut World, rng: &mut Rng, count: usize) {
+/// Asks a node that is cut off for new writes, while the others have new leaders and its own have not
+/// stepped down. The other clients are mostly stuck by then.
+async fn witness(run: Rc<Run>, nodes: Nodes, cut_off: usize) {
+    let after = async |millis| {
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        run.witness(&nodes, cut_off + 1, cut_off).await;
+    };
+    join_all([1400, 1800, 2200].map(after)).await;
+}
+
+/// Returns the node that it has cut off from all others.
+fn strike(world: &mut World, rng: &mut Rng, count: usize) -> Option<usize> {
     let node = rng.below(count);
     let other = (node + 1 + rng.below(count - 1)) % count;
     let others = (0..count).filter(|it| *it != node);
@@ -95,6 +111,7 @@ fn strike(world: &mut World, rng: &mut Rng, count: usize) {
             });
         }
     }
+    matches!(kind, 4 | 5).then_some(node)
 }
 
 fn mend(world: &mut World, count: usize) {

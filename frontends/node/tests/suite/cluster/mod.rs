@@ -92,6 +92,8 @@ async fn endure(hosts: &[Host], faults: &[Fault], rng: &mut Rng) {
             cluster.strike(fault, rng);
             sleep(Duration::from_millis(FAULT_MILLIS[rng.below(FAULT_MILLIS.len())])).await;
             cluster.mend();
+            let witness = run.witness(&stubs, rng.below(hosts.len()), rng.below(hosts.len()));
+            timeout(PATIENCE, witness).await.expect("a commit gets no verdict");
         }
         cluster.await_commits(&run).await;
         run.is_ending.set(true);
