@@ -1,15 +1,14 @@
 //! [`VictimSearch`]: finds the keys to evict.
 //!
-//! The search goes through the engine in *rounds*, as the hand of CLOCK does. The policy gives each
-//! key a *rank*, and a key whose rank is not above the *threshold* is a victim. The threshold comes
-//! from a sample of the whole previous round, because neighbours in an engine are often alike. It
-//! is set so that one key in [`samples`](Ranking::samples) is a victim. So the first round only
-//! looks.
+//! The search walks through the engine in rounds. The policy gives each key a *rank*, and a
+//! [`Threshold`] says which ranks are victims.
 
 use std::cmp::Reverse;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::{AccessTable, EvictionPolicy, FrequencyOptions, mixed};
+use ferrokit_eviction::{RoundEnd, Threshold, mixed};
+
+use super::{AccessTable, EvictionPolicy, FrequencyOptions};
 use crate::engine::{KvEngine, SweepCursor};
 use crate::entry::{Entry, KeyspaceId, UnixMillis};
 use crate::error::Result;
@@ -18,10 +17,6 @@ use crate::inventory::Candidate;
 
 /// The entries that one step walks over.
 const STEP_ENTRIES: usize = 256;
-/// The ranks that are kept of a round.
-const SAMPLED_MAX: usize = 512;
-/// In a large store, the first round sets a threshold after so many steps.
-const SURVEY_STEPS_MAX: u64 = 1024;
 
 /// How keys are ranked.
 #[derive(Clone, Copy)]
@@ -96,27 +91,25 @@ pub struct VictimSearch {
     state: Mutex<State>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
     policy: EvictionPolicy,
-    rounds: u64,
-    round: Round,
-    threshold: Option<u64>,
-    /// The rounds in a row that have evicted nothing.
-    fruitless_rounds: u32,
+    threshold: Threshold,
+    /// Where the round continues. `None` if it has met all keys.
+    cursor: Option<SweepCursor>,
     /// The best victim is the last.
     victims: Vec<Victim>,
 }
 
-#[derive(Debug, Default)]
-struct Round {
-    cursor: SweepCursor,
-    steps: u64,
-    is_over: bool,
-    has_evicted: bool,
-    /// A uniform sample of the `ranked` keys (Vitter's algorithm R).
-    ranks: Vec<u64>,
-    ranked: u64,
+impl Default for State {
+    fn default() -> Self {
+        Self {
+            policy: EvictionPolicy::default(),
+            threshold: Threshold::default(),
+            cursor: Some(SweepCursor::start()),
+            victims: Vec::new(),
+        }
+    }
 }
 
 /// A key that the policy admits. It ends at `key_end` in a buffer of keys.
@@ -133,14 +126,15 @@ impl VictimSearch {
     /// # Errors
     /// Those of [`Inventory::walk`](crate::Inventory::walk). The next step begins a new round.
     pub async fn step(&self, engine: &dyn KvEngine, ranking: &Ranking<'_>) -> Result<SearchStep> {
-        let (cursor, rounds) = {
+        let (cursor, round) = {
             let mut state = self.lock();
             if let Some(step) = state.step_without_walk(ranking) {
                 return Ok(step);
             }
-            (state.round.cursor.clone(), state.rounds)
+            (state.cursor.clone().unwrap_or_default(), state.threshold.round())
         };
-        let (mut keys, mut met) = (Vec::new(), Vec::with_capacity(STEP_ENTRIES));
+        let mut keys = Vec::new();
+        let mut met = Vec::with_capacity(STEP_ENTRIES);
         let mut visit = |Candidate { keyspace, key, expire_at }: Candidate<'_>| {
             if keyspace.0 < ranking.keyspaces && ranking.policy.admits(expire_at) {
                 keys.extend_from_slice(key);
@@ -155,15 +149,14 @@ impl VictimSearch {
                 fallback::walk(engine, first, &cursor, STEP_ENTRIES, &mut visit)
             }
         };
-        let next = walk.await.inspect_err(|_| self.lock().round = Round::default())?;
+        let next = walk.await.inspect_err(|_| self.lock().abandon_round())?;
         if let Some(accesses) = ranking.accesses.filter(|_| ranking.policy.goes_by_use()) {
             accesses.prefetch(met.iter().map(|met| met.hash));
         }
         let mut state = self.lock();
         // Another thread may have taken the same step meanwhile.
-        if state.rounds == rounds && state.round.cursor == cursor && !state.round.is_over {
-            state.round.is_over = next.is_none();
-            state.round.cursor = next.unwrap_or_default();
+        if state.threshold.round() == round && state.cursor == Some(cursor) {
+            state.cursor = next;
             state.judge(ranking, &keys, &met);
             prefetch(engine, &state.victims);
         }
@@ -172,7 +165,7 @@ impl VictimSearch {
 
     /// Records that a victim was deleted.
     pub fn note_evicted(&self, victim: &Victim, ranking: &Ranking<'_>) {
-        self.lock().round.has_evicted = true;
+        self.lock().threshold.note_evicted();
         if let Some(accesses) = ranking.accesses {
             accesses.make_ghost(victim.hash);
         }
@@ -206,78 +199,55 @@ impl State {
         }
         while let Some(victim) = self.victims.pop() {
             // A key that was used since it was met gets a second chance.
-            if Some(ranking.rank(victim.hash, victim.expire_at, self.rounds)) <= self.threshold {
+            let rank = ranking.rank(victim.hash, victim.expire_at, self.threshold.round());
+            if self.threshold.admits(rank) {
                 // The caller finds an expired key absent, and its look removes it.
-                self.round.has_evicted |= Entry::is_expired_at(victim.expire_at, ranking.now);
+                if Entry::is_expired_at(victim.expire_at, ranking.now) {
+                    self.threshold.note_evicted();
+                }
                 return Some(SearchStep::Found(victim));
             }
         }
-        if !self.round.is_over {
+        if self.cursor.is_some() {
             return None;
         }
-        let has_tried_all = self.threshold.map_or(self.round.ranked == 0, |rank| rank == u64::MAX);
-        // One round is no proof: it may have begun long ago, and ends before the newer keys.
-        if has_tried_all && !self.round.has_evicted && self.fruitless_rounds > 0 {
-            self.restart(ranking.policy);
-            return Some(SearchStep::Exhausted);
+        self.cursor = Some(SweepCursor::start());
+        match self.threshold.end_round(ranking.samples) {
+            RoundEnd::NextRound => None,
+            RoundEnd::Exhausted => Some(SearchStep::Exhausted),
         }
-        self.fruitless_rounds = if self.round.has_evicted { 0 } else { self.fruitless_rounds + 1 };
-        self.set_threshold(ranking);
-        (self.round, self.rounds) = (Round::default(), self.rounds + 1);
-        None
     }
 
     fn restart(&mut self, policy: EvictionPolicy) {
-        *self = Self { policy, rounds: self.rounds + 1, ..Self::default() };
+        self.policy = policy;
+        self.threshold.restart();
+        self.cursor = Some(SweepCursor::start());
+        self.victims.clear();
+    }
+
+    fn abandon_round(&mut self) {
+        self.threshold.abandon_round();
+        self.cursor = Some(SweepCursor::start());
     }
 
     /// Samples the ranks of some keys, and keeps the victims among them.
     fn judge(&mut self, ranking: &Ranking<'_>, keys: &[u8], met: &[Met]) {
         let mut key_start = 0;
         for &Met { keyspace, key_end, hash, expire_at } in met {
-            let rank = ranking.rank(hash, expire_at, self.rounds);
-            let is_victim = Some(rank) <= self.threshold;
+            let rank = ranking.rank(hash, expire_at, self.threshold.round());
+            let is_victim = self.threshold.admits(rank);
             if is_victim {
                 let key = keys[key_start..key_end].into();
                 self.victims.push(Victim { keyspace, key, hash, expire_at, rank });
             }
             if !(is_victim && ranking.new_keys_rank_highest()) {
-                self.round.sample(rank, hash);
+                self.threshold.sample(rank, hash);
             }
             key_start = key_end;
         }
-        self.round.steps += 1;
-        if self.threshold.is_none() && self.round.steps >= SURVEY_STEPS_MAX {
-            self.set_threshold(ranking);
-        }
+        self.threshold.end_step(ranking.samples);
         // Among equal ranks, the engine's order decides.
         self.victims.reverse();
         self.victims.sort_by_key(|victim| Reverse(victim.rank));
-    }
-
-    /// The share of victims doubles while rounds evict nothing. So the search ends even if the keys
-    /// of the lowest ranks are no longer there.
-    fn set_threshold(&mut self, ranking: &Ranking<'_>) {
-        let doublings = self.fruitless_rounds.saturating_sub(2);
-        let samples = ranking.samples.checked_shr(doublings).unwrap_or(0);
-        let ranks = &mut self.round.ranks;
-        self.threshold = match ranks.len().checked_sub(1) {
-            _ if samples <= 1 => Some(u64::MAX),
-            Some(last) => Some(*ranks.select_nth_unstable(last / samples).1),
-            None => None,
-        };
-    }
-}
-
-impl Round {
-    fn sample(&mut self, rank: u64, hash: u64) {
-        self.ranked += 1;
-        if self.ranks.len() < SAMPLED_MAX {
-            return self.ranks.push(rank);
-        }
-        let place = (u128::from(mixed(!hash ^ self.ranked)) * u128::from(self.ranked)) >> 64;
-        if let Some(sampled) = self.ranks.get_mut(place as usize) {
-            *sampled = rank;
-        }
     }
 }

@@ -1,9 +1,11 @@
 //! Eviction at the data limit (`maxmemory-policy`).
 //!
 //! The contract's [search](ferrokit_engine::eviction::VictimSearch) names the keys. They are
-//! removed here, as by a command: under their locks, and with their notifications.
+//! removed here, as by a command: under their locks, and with their notifications. The loop
+//! around [`Store::evict_step`] is the contract's [`Evictor`](ferrokit_engine::eviction::Evictor).
 
 pub use ferrokit_engine::EvictionPolicy;
+pub use ferrokit_engine::eviction::EvictionStep;
 use ferrokit_engine::eviction::{Ranking, SearchStep, Victim};
 use ferrokit_engine::{Edit, KeyspaceId, Parts, Update};
 
@@ -15,17 +17,6 @@ use crate::store::Store;
 use crate::stripes::KeyHash;
 
 const EVICTED: Event = Event::new(EventClass::EVICTED, "evicted");
-
-/// The result of one step of an eviction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EvictionStep {
-    /// A key was evicted.
-    Evicted,
-    /// No candidate has been found yet. The next step continues the search.
-    Searching,
-    /// All databases were searched, and no key may be evicted.
-    Exhausted,
-}
 
 impl Store {
     /// Evicts one key. Returns false if the policy allows none. The search takes as long as it

@@ -1,13 +1,11 @@
 //! The engine traits of [`Limited`]. Point reads record uses, and writes make room first.
 
-use std::sync::atomic::Ordering::Relaxed;
-
-use super::{Limited, Shared, lacks};
+use super::{Limited, Limiter, lacks};
 use crate::*;
 
 /// Implements [`KvRead`] by an inner reader. Sweeps and scans do not count as uses.
 macro_rules! reads_that_note_uses {
-    ($reader:ty, $this:ident => ($shared:expr, $inner:expr)) => {
+    ($reader:ty, $this:ident => ($limiter:expr, $inner:expr)) => {
         impl KvRead for $reader {
             fn get_with<'a>(
                 &'a self,
@@ -17,7 +15,7 @@ macro_rules! reads_that_note_uses {
                 visit: &'a mut (dyn FnMut(Entry<'_>) + Send + 'a),
             ) -> Op<'a, Seen> {
                 let $this = self;
-                $shared.noting_use(keyspace, key, $inner.get_with(keyspace, key, options, visit))
+                $limiter.noting_use(keyspace, key, $inner.get_with(keyspace, key, options, visit))
             }
 
             fn get_many_with<'a>(
@@ -30,7 +28,7 @@ macro_rules! reads_that_note_uses {
                 let ($this, options) = (self, *options);
                 Op::start(async move {
                     let mut visit = |index: usize, entry: Entry<'_>| {
-                        $shared.note_use(keyspace, keys[index]);
+                        $limiter.note_use(keyspace, keys[index]);
                         visit(index, entry);
                     };
                     $inner.get_many_with(keyspace, keys, &options, &mut visit).await
@@ -65,7 +63,7 @@ pub(super) use reads_that_note_uses;
 
 reads_that_note_uses!(Limited, this => (this.0, this.0.engine));
 
-impl Shared {
+impl Limiter {
     pub(super) fn noting_use<'a>(
         &'a self,
         keyspace: KeyspaceId,
@@ -249,7 +247,7 @@ impl KvEngine for Limited {
         stats
             .push("data_limit_bytes", self.0.limit.bytes)
             .push("data_limit_used_bytes", usage.bytes)
-            .push("entries_evicted", self.0.evicted.load(Relaxed));
+            .push("entries_evicted", self.0.evictor.evicted());
         stats
     }
 

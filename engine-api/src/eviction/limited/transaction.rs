@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Limited, Shared, lacks};
+use super::{Limited, Limiter, lacks};
 use crate::*;
 
 impl Transactions for Limited {
@@ -10,9 +10,9 @@ impl Transactions for Limited {
         let Some(transactions) = self.0.engine.as_transactions() else {
             return Op::err(lacks("transactions"));
         };
-        let shared = Arc::clone(&self.0);
+        let limiter = Arc::clone(&self.0);
         transactions.begin(options).map(|inner| {
-            Box::new(LimitedTransaction { inner, shared, stored: Vec::new() })
+            Box::new(LimitedTransaction { inner, limiter, stored: Vec::new() })
                 as Box<dyn Transaction>
         })
     }
@@ -20,7 +20,7 @@ impl Transactions for Limited {
 
 struct LimitedTransaction {
     inner: Box<dyn Transaction>,
-    shared: Arc<Shared>,
+    limiter: Arc<Limiter>,
     stored: Vec<(KeyspaceId, Box<[u8]>)>,
 }
 
@@ -87,15 +87,15 @@ impl Transaction for LimitedTransaction {
     }
 
     fn commit(self: Box<Self>, options: &WriteOptions) -> Op<'static, Written> {
-        let (Self { inner, shared, stored }, options) = (*self, *options);
+        let (Self { inner, limiter, stored }, options) = (*self, *options);
         Op::start(async move {
-            if !stored.is_empty() && !shared.make_room(options.durability).await? {
-                return Err(shared.refusal());
+            if !stored.is_empty() && !limiter.make_room(options.durability).await? {
+                return Err(limiter.refusal());
             }
-            stored.iter().for_each(|(keyspace, key)| shared.note_use(*keyspace, key));
+            stored.iter().for_each(|(keyspace, key)| limiter.note_use(*keyspace, key));
             inner.commit(&options).await
         })
     }
 }
 
-super::engine::reads_that_note_uses!(LimitedTransaction, this => (this.shared, this.inner));
+super::engine::reads_that_note_uses!(LimitedTransaction, this => (this.limiter, this.inner));
