@@ -2,17 +2,18 @@
 
 use std::ops::ControlFlow;
 
-use ferrokit_engine::{Entry, UnixMillis};
+use ferrokit_engine::UnixMillis;
 
-use crate::collection::{ADDED_AT_ONCE, Collection, Deque, Element, End};
+use crate::collection::{ADDED_AT_ONCE, Collection, Deque, Element, End, Kind, Peeked};
 use crate::db::Db;
-use crate::dump::{self, Contents, Strings};
+use crate::dump::{self, Contents, Payload, Strings};
 use crate::events::Event;
-use crate::refusal::{Refusal, RefusalKind, Result};
-use crate::value::{Type, Value, encode_string};
+use crate::refusal::{Refusal, Result};
+use crate::types::{self, AnyContents};
+use crate::value::{Type, encode_string};
 use crate::{hashes, lists, sets, sorted_sets, streams};
 
-const UNKNOWN_TYPE: Refusal = Refusal::text("ERR a later version has written this type of value");
+const RESTORE: Event = Event::generic("restore");
 const TOO_LARGE: Refusal = Refusal::text("ERR an entry of the stream is too large for a payload");
 
 /// The options of RESTORE.
@@ -32,64 +33,75 @@ impl Db<'_> {
     /// DUMP: the payload of a key. `None` if the key is absent.
     ///
     /// # Errors
-    /// A value that has no payload; the engine's errors.
+    /// A value that has no payload; a type that is not registered; the engine's errors.
     pub async fn dump(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        let contents = self.peek_contents(key).await?;
-        self.looked_up(key, contents.is_some());
-        let Some(contents) = contents else { return Ok(None) };
-        self.touch(key);
-        dump::write(&contents).map(Some).ok_or(TOO_LARGE)
+        let payload = match self.peek_any(key).await? {
+            Some(value) => Some(payload_of(value).await?),
+            None => None,
+        };
+        self.looked_up(key, payload.is_some());
+        if payload.is_some() {
+            self.touch(key);
+        }
+        Ok(payload)
+    }
+
+    /// Like [`peek_any_contents`](Self::peek_any_contents), for the built-in types.
+    ///
+    /// # Errors
+    /// A type of a module, or one that this version does not know; the engine's errors.
+    pub async fn peek_contents(&mut self, key: &[u8]) -> Result<Option<Contents>> {
+        match self.peek_any_contents(key).await? {
+            None => Ok(None),
+            Some(AnyContents::Builtin(contents)) => Ok(Some(contents)),
+            Some(AnyContents::Module(contents)) => {
+                Err(Refusal::Text(format!("ERR '{}' is no built-in type", contents.name).into()))
+            }
+        }
     }
 
     /// Copies the whole value of a key into memory, as of one moment. `None` if the key is absent.
-    /// Does not count as an access, a hit or a miss.
+    /// Does not count as an access, a hit or a miss. A module's type need not be registered.
     ///
     /// # Errors
     /// A type that this version does not know; the engine's errors.
-    pub async fn peek_contents(&mut self, key: &[u8]) -> Result<Option<Contents>> {
-        loop {
-            let (mut kind, mut string) = (None, None);
-            let mut visit = |entry: Entry<'_>| {
-                let value = Value::decode(entry.value);
-                (kind, string) = (value.kind(), value.as_string().map(<[u8]>::to_vec));
-            };
-            if !self.peek(key, &mut visit).await? || string.is_some() {
-                return Ok(string.map(Contents::String));
-            }
-            let (kind, keyspace, tally) = (kind.ok_or(UNKNOWN_TYPE)?, self.keyspace, *self.tally);
-            let contents = self.at(keyspace).without_touching().export_collection(key, kind).await;
-            (self.tally.hits, self.tally.misses) = (tally.hits, tally.misses);
-            match contents {
-                // Another client has replaced the value since its type was read.
-                Err(refusal) if refusal.kind() == RefusalKind::WrongType => {
-                    self.store.pause().await
-                }
-                contents => return contents,
-            }
-        }
+    pub async fn peek_any_contents(&mut self, key: &[u8]) -> Result<Option<AnyContents>> {
+        let contents = match self.peek_any(key).await? {
+            None => return Ok(None),
+            Some(Peeked::String(string)) => AnyContents::Builtin(Contents::String(string)),
+            Some(Peeked::Collection(mut collection)) => match collection.kind() {
+                Kind::Builtin(kind) => AnyContents::Builtin(export(&mut collection, kind).await?),
+                Kind::Module(name) => AnyContents::Module(types::export(collection, name).await?),
+            },
+        };
+        Ok(Some(contents))
     }
 
     /// RESTORE: returns whether the key was stored. An existing key is replaced only if `replaces`
     /// is set. A value that has expired is not stored, but removes the key that it replaces.
     ///
     /// # Errors
-    /// A payload that [`dump::read`] refuses; the engine's errors.
+    /// A payload that [`dump::read`] or the type of a module refuses; a type that is not
+    /// registered; the engine's errors.
     pub async fn restore(
         &mut self,
         key: &[u8],
         payload: &[u8],
         options: &RestoreOptions,
     ) -> Result<bool> {
-        let contents = dump::read(payload, self.store().string_bytes_max())?;
+        let payload = Payload::parse(payload, self.store.string_bytes_max())?;
+        if let Payload::Module(reader) = &payload {
+            self.store.types.for_payload(reader)?;
+        }
         if options.expire_at.is_some_and(|at| at <= self.now()) {
             return self.restore_expired(key, options.replaces).await;
         }
-        let is_put = if let Contents::String(value) = &contents {
+        let is_put = if let Payload::Builtin(Contents::String(value)) = &payload {
             let mut scratch = Vec::new();
-            let (stored, event) = (encode_string(value, &mut scratch), Event::generic("restore"));
-            self.put_value(key, stored, options.expire_at, options.replaces, event).await?
+            let stored = encode_string(value, &mut scratch);
+            self.put_value(key, stored, options.expire_at, options.replaces, RESTORE).await?
         } else {
-            self.restore_collection(key, contents, options).await?
+            self.restore_collection(key, payload, options).await?
         };
         if is_put && (options.idle_secs.is_some() || options.frequency.is_some()) {
             self.set_access(key, options.idle_secs.unwrap_or(0), options.frequency);
@@ -97,21 +109,17 @@ impl Db<'_> {
         Ok(is_put)
     }
 
-    async fn export_collection(&mut self, key: &[u8], kind: Type) -> Result<Option<Contents>> {
-        let mut collection = self.read_collection(key, kind).await?;
-        if !collection.exists() {
-            return Ok(None);
-        }
-        export(&mut collection, kind).await.map(Some)
-    }
-
     async fn restore_collection(
         &mut self,
         key: &[u8],
-        contents: Contents,
+        payload: Payload<'_>,
         options: &RestoreOptions,
     ) -> Result<bool> {
-        let mut collection = self.replace_collection(key, contents.kind()).await?;
+        let kind = match &payload {
+            Payload::Builtin(contents) => Kind::Builtin(contents.kind()),
+            Payload::Module(reader) => Kind::Module(reader.type_name()),
+        };
+        let mut collection = self.replace_collection(key, kind).await?;
         if collection.exists() {
             if !options.replaces {
                 return Ok(false);
@@ -119,9 +127,12 @@ impl Db<'_> {
             // The key counts as new, because the one before is removed.
             collection.notify(Event::NEW);
         }
-        import(&mut collection, contents).await?;
+        match payload {
+            Payload::Builtin(contents) => import(&mut collection, contents).await?,
+            Payload::Module(reader) => collection = types::restore(collection, reader).await?,
+        }
         collection.expire_at = options.expire_at;
-        collection.notify(Event::generic("restore"));
+        collection.notify(RESTORE);
         collection.commit().await?;
         Ok(true)
     }
@@ -135,6 +146,17 @@ impl Db<'_> {
         }
         Ok(true)
     }
+}
+
+async fn payload_of(value: Peeked<'_>) -> Result<Vec<u8>> {
+    let contents = match value {
+        Peeked::String(string) => Contents::String(string),
+        Peeked::Collection(mut collection) => match collection.kind() {
+            Kind::Builtin(kind) => export(&mut collection, kind).await?,
+            Kind::Module(name) => return types::dump(collection, name).await,
+        },
+    };
+    dump::write(&contents).ok_or(TOO_LARGE)
 }
 
 async fn export(collection: &mut Collection<'_>, kind: Type) -> Result<Contents> {

@@ -35,6 +35,8 @@ impl EventClass {
     pub const KEY_MISS: Self = Self(1 << 9);
     /// `n`: a key was created.
     pub const NEW: Self = Self(1 << 10);
+    /// `d`: the types of modules.
+    pub const MODULE: Self = Self(1 << 11);
 
     /// The letters of `notify-keyspace-events` and their classes.
     pub const LETTERS: &[(u8, Self)] = &[
@@ -47,6 +49,7 @@ impl EventClass {
         (b'x', Self::EXPIRED),
         (b'e', Self::EVICTED),
         (b't', Self::STREAM),
+        (b'd', Self::MODULE),
         (b'm', Self::KEY_MISS),
         (b'n', Self::NEW),
     ];

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ferrokit_engine::{Edit, Entry, KeyspaceId, Parts, UnixMillis, Update};
 
-use crate::collection::Header;
+use crate::collection::{Header, Kind};
 use crate::db::{Db, ManyVisitor};
 use crate::events::Event;
 use crate::refusal::{Refusal, Result};
@@ -40,7 +40,8 @@ impl ExpireConditions {
 /// Data about a key, without its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyInfo {
-    /// The type. `None` if a newer version wrote the value.
+    /// The built-in type. `None` for the type of a module, which [`Db::type_of`] names, and if a
+    /// newer version wrote the value.
     pub kind: Option<Type>,
     /// What OBJECT ENCODING answers.
     pub encoding: &'static str,
@@ -135,9 +136,10 @@ impl Db<'_> {
         let mut visit = |parts: Parts<'_>| {
             let start = parts.span(Header::SPAN).unwrap_or_default();
             let value = Value::decode(start);
+            let is_of_module = matches!(Kind::split(start), Some((Kind::Module(_), _)));
             info = Some(KeyInfo {
                 kind: value.kind(),
-                encoding: value.encoding(),
+                encoding: if is_of_module { "raw" } else { value.encoding() },
                 expire_at: parts.expire_at,
                 value_bytes: parts.value_len() + Header::of(start).map_or(0, |it| it.paged_bytes()),
             });
@@ -281,7 +283,7 @@ impl Db<'_> {
     /// `replaces` is set.
     ///
     /// # Errors
-    /// The engine's errors.
+    /// A type that is not registered; the engine's errors.
     pub async fn copy(
         &mut self,
         from: &[u8],
@@ -301,9 +303,17 @@ impl Db<'_> {
             self.commit(scope).await?;
             return Ok(false);
         };
+        let module_type = match Kind::split(&copied.value) {
+            Some((Kind::Module(name), _)) => Some(db.store.types.named(name)?),
+            _ => None,
+        };
         let mut destination = db.at(to_keyspace);
         let value = destination.copy_pages(copied.value, to).await?;
         destination.put_as_new(to, &value, copied.expire_at).await?;
+        if let Some(module_type) = module_type {
+            let adjusted = Box::pin(destination.adjust_copy(to, module_type)).await;
+            destination.all_or_nothing(adjusted)?;
+        }
         destination.happened(Event::generic("copy_to"), to);
         self.commit(scope).await?;
         Ok(true)

@@ -28,6 +28,7 @@
 //! | [`access`] | when and how often keys were accessed |
 //! | [`pace`] | pauses long work, so that other tasks of the thread can run |
 //! | [`value`] | [`Value`]: the stored form of a Redis value |
+//! | [`types`] | [`ValueType`](types::ValueType): the types that modules define |
 //! | [`refusal`] | [`Refusal`]: why a command was refused |
 //! | [`bits`] | strings as arrays of bits |
 //! | [`dump`] | the payloads of DUMP and RESTORE |
@@ -83,6 +84,7 @@ pub mod strings;
 mod stripes;
 mod swap_seqlock;
 pub mod transaction;
+pub mod types;
 pub mod value;
 pub mod waiters;
 pub mod watch;

@@ -23,6 +23,7 @@ use crate::refusal::{Refusal, Result};
 use crate::scan_cursors::ScanCursors;
 use crate::stripes::Stripes;
 use crate::swap_seqlock::SwapSeqlock;
+use crate::types::TypeRegistry;
 use crate::waiters::Waiters;
 
 /// The number of databases, if the engine has as many keyspaces.
@@ -48,6 +49,7 @@ pub struct Store {
     pub(crate) accesses: Option<AccessTable>,
     pub(crate) expiry_schedule: ExpirySchedule,
     pub(crate) victims: VictimSearch,
+    pub(crate) types: TypeRegistry,
     opened_at: Duration,
     durability: AtomicU8,
     key_bytes_max: usize,
@@ -91,6 +93,7 @@ impl Store {
             databases,
             expiry_schedule: ExpirySchedule::new(databases),
             victims: VictimSearch::default(),
+            types: TypeRegistry::default(),
             engine,
             env: env.clone(),
             stripes: Stripes::new(),

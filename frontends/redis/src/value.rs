@@ -8,7 +8,7 @@
 //! |---|---|
 //! | below `0xF8` | none: the byte is the first one of a string |
 //! | `0xF8` ... `0xFC` | list, hash, set, sorted set, stream (`docs/collections.md`) |
-//! | `0xFD` | the id of a further type: 0 is the [head](crate::paged_strings) of a long string |
+//! | `0xFD` | the id of a further type: 0 is a [long string](crate::paged_strings), 1 a [module's type](crate::types) |
 //! | `0xFE` | a string that was edited while it was short; its encoding is `raw` |
 //! | `0xFF` | a string that begins with a byte of `0xF8` or above |
 
@@ -23,7 +23,8 @@ pub(crate) const ESCAPED: u8 = 0xFF;
 /// Up to this length Redis stores a string inside its object (`embstr`).
 const EMBEDDED_BYTES_MAX: usize = 44;
 
-/// The type of a value, in the order of the marks.
+/// A built-in type, in the order of the marks. [`KeyType`](crate::types::KeyType) also has the types
+/// of modules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Type {
     /// Bytes.
@@ -76,8 +77,8 @@ pub enum Value<'a> {
         /// The bytes after the mark.
         bytes: &'a [u8],
     },
-    /// A mark that this version does not know, or a [head](crate::paged_strings::StringHead) that
-    /// was not followed to its string.
+    /// A value of a [module's type](crate::types::KeyType::of), a mark that this version does not
+    /// know, or a [head](crate::paged_strings::StringHead) that was not followed to its string.
     Unknown(u8),
 }
 

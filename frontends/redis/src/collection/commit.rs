@@ -11,6 +11,7 @@ use ferrokit_engine::{
 use super::Collection;
 use super::draft::{Buffer, Change};
 use super::header::Header;
+use super::kind::Kind;
 use super::pages::{OWNERS, PAGES};
 use crate::events::Event;
 use crate::refusal::Result;
@@ -18,8 +19,8 @@ use crate::store::Store;
 use crate::transaction::Overlay;
 use crate::value::Type;
 
-/// A list or a stream that has shrunk into its head gives up its pages, if they are more than these.
-/// A queue that often outgrows its head by a little uses the same few again.
+/// A list, a stream or a module's value that has shrunk into its head gives up its pages, if they are
+/// more than these. A queue that often outgrows its head by a little uses the same few again.
 const FREE_NODES_KEPT: u32 = 16;
 
 /// A changed value with its key.
@@ -98,7 +99,7 @@ impl Collection<'_> {
         }
         let header = &mut draft.header;
         // A table keeps its id, because the cursors of its listings depend on the seed.
-        if matches!(self.kind, Type::List | Type::Stream)
+        if matches!(self.kind, Kind::Builtin(Type::List | Type::Stream) | Kind::Module(_))
             && header.nodes > FREE_NODES_KEPT
             && header.sections.iter().all(|it| it.shape == 0)
             && !self.has_new_id

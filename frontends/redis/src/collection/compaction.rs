@@ -6,26 +6,26 @@
 use std::collections::VecDeque;
 
 use super::draft::Place;
+use super::kind::Kind;
 use super::pages::{PageKind, PageNumber};
 use super::relocation::Batches;
 use super::{Collection, tree};
 use crate::refusal::Result;
 use crate::value::Type;
+use crate::{sorted_sets, types};
 
 /// About what the engine spends on a free node.
 const FREE_NODE_BYTES: usize = 56;
 const NODES_MIN: u32 = 1024;
 /// The collection's writers wait for the copy.
 const COPIED_BYTES_MAX: usize = 16 << 20;
-/// The section of a sorted set that is no tree.
-const TABLE: (Type, usize) = (Type::SortedSet, 1);
 
 impl Collection<'_> {
     /// Whether most nodes are free, and all others belong to trees.
     pub(super) fn is_worth_compacting(&self) -> bool {
         let header = &self.draft.header;
         let bytes_max = COPIED_BYTES_MAX.min(header.nodes as usize * FREE_NODE_BYTES * 2);
-        matches!(self.kind, Type::List | Type::SortedSet | Type::Stream)
+        !matches!(self.kind, Kind::Builtin(Type::Hash | Type::Set))
             && header.nodes >= NODES_MIN
             && header.first_free != 0
             && header.detached == 0
@@ -40,7 +40,7 @@ impl Collection<'_> {
         let mut nodes = Renumbering::default();
         for index in 0..self.draft.header.sections.len() {
             let height = self.draft.header.sections[index].shape;
-            if height > 0 && (self.kind, index) != TABLE {
+            if height > 0 && table_section(self.kind) != Some(index) {
                 let mut root = self.draft.bytes(Place::Section(index)).to_vec();
                 nodes.renumber_children(&mut root, height).ok_or_else(|| self.damaged())?;
                 self.draft.splice(Place::Section(index), 0..root.len(), &root);
@@ -65,6 +65,15 @@ impl Collection<'_> {
         self.draft.header.first_free = 0;
         self.adopt_copy(id);
         Ok(())
+    }
+}
+
+/// The section that is a table, in a collection that also has trees.
+fn table_section(kind: Kind) -> Option<usize> {
+    match kind {
+        Kind::Builtin(Type::SortedSet) => Some(sorted_sets::layout::SCORES.0),
+        Kind::Builtin(_) => None,
+        Kind::Module(_) => Some(types::layout::TABLE.0),
     }
 }
 

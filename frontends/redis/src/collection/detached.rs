@@ -23,13 +23,13 @@ use super::element::elements;
 use super::header::{CollectionId, Header};
 use super::pages::{OWNERS, PageKind, PageNumber};
 use super::reclaim::before;
-use super::{Collection, Tree, orphan, tree};
+use super::{Collection, Kind, Tree, orphan, tree};
 use crate::db::{Db, Tally};
 use crate::events::ClientId;
 use crate::refusal::Result;
 use crate::sorted_sets::layout;
 use crate::store::{DATABASES, Store};
-use crate::value::{Type, Value};
+use crate::value::Type;
 
 const RECORD_HEADER_BYTES: usize = 6;
 const NODE_BYTES: usize = 4;
@@ -198,12 +198,12 @@ async fn find_head(
     db: &mut Db<'_>,
     id: CollectionId,
     key: &[u8],
-) -> Result<Option<(KeyspaceId, Type)>> {
+) -> Result<Option<(KeyspaceId, Kind)>> {
     for keyspace in (0..DATABASES).map(KeyspaceId) {
         let mut found = None;
         let mut visit = |head: Parts<'_>| {
             if Header::id_in(head) == id
-                && let Some(Value::Other { kind, .. }) = head.span(Header::SPAN).map(Value::decode)
+                && let Some((kind, _)) = head.span(Header::SPAN).and_then(Kind::split)
             {
                 found = Some((keyspace, kind));
             }

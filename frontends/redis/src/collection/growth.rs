@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use super::Collection;
 use super::header::Header;
+use super::kind::Kind;
 use crate::overlay::WriteStamp;
 use crate::value::Type;
 
@@ -22,7 +23,7 @@ pub(super) struct Size {
 
 impl Size {
     #[inline]
-    pub(super) fn of(header: &Header, kind: Type) -> Self {
+    pub(super) fn of(header: &Header, kind: Kind) -> Self {
         let counted = if kind == Type::Stream { STREAM_ENTRY_SECTIONS } else { usize::MAX };
         let mut size = Self { elements: 0, bytes: header.outside_bytes.cast_signed() };
         for section in header.sections.iter().take(counted) {

@@ -1,7 +1,7 @@
 //! [`Header`]: the start of a collection's head.
 //!
 //! ```text
-//! head    = mark format encoding id [seed nodes first_free outside] {detached} section_count section* content*
+//! head    = kind format encoding id [seed nodes first_free outside] {detached} section_count section* content*
 //! section = len count shape [weight]                            numbers are unsigned LEB128
 //! ```
 //!
@@ -13,6 +13,7 @@
 use std::ops::Deref;
 
 use super::element::{push_number, take_number};
+use super::kind::{KIND_BYTES_MAX, Kind};
 use crate::value::Type;
 
 const FORMAT: u8 = 0;
@@ -20,7 +21,7 @@ const FORMAT_WITH_DETACHED: u8 = 1;
 /// The most sections of a collection.
 pub(super) const SECTIONS: usize = 6;
 /// No header is longer.
-pub(super) const HEADER_BYTES_MAX: usize = 4 + 10 * (6 + 4 * SECTIONS);
+pub(super) const HEADER_BYTES_MAX: usize = KIND_BYTES_MAX + 3 + 10 * (6 + 4 * SECTIONS);
 
 /// The encoding that Redis would give to a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -84,7 +85,7 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    /// Parses the bytes behind the mark, and leaves the contents of the sections.
+    /// Parses the bytes behind the kind, and leaves the contents of the sections.
     #[inline]
     pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
         let format = *bytes.split_off_first().filter(|format| **format <= FORMAT_WITH_DETACHED)?;
@@ -111,12 +112,13 @@ impl Header {
         Some(header)
     }
 
-    /// Returns the mark and the header.
-    pub(super) fn encode(&self, kind: Type) -> EncodedHeader {
+    /// Returns the kind and the header.
+    pub(super) fn encode(&self, kind: Kind) -> EncodedHeader {
         let mut out = EncodedHeader { bytes: [0; HEADER_BYTES_MAX], len: 0 };
         let has_detached = self.detached != 0;
         let format = if has_detached { FORMAT_WITH_DETACHED } else { FORMAT };
-        out.extend([kind.mark(), format, self.encoding as u8]);
+        kind.encode(&mut out);
+        out.extend([format, self.encoding as u8]);
         let mut push = |numbers: &[u64]| numbers.iter().for_each(|it| push_number(&mut out, *it));
         push(&[self.id]);
         if self.id != 0 {

@@ -126,7 +126,11 @@ impl<'a> Head<'a> {
         changed.weight = changed.len;
         let (len, bytes) = deque::size(&self.header);
         self.header.encoding = list_encoding(store, self.header.encoding, len, bytes);
-        splice_difference(&self.bytes[..self.header_len], &self.header.encode(Type::List), edit);
+        splice_difference(
+            &self.bytes[..self.header_len],
+            &self.header.encode(Type::List.into()),
+            edit,
+        );
         len
     }
 }

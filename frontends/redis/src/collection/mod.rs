@@ -1,4 +1,5 @@
-//! [`Collection`]: a list, hash, set, sorted set or stream that one command has opened.
+//! [`Collection`]: a list, hash, set, sorted set, stream or value of a module that one command has
+//! opened.
 //!
 //! The value under the collection's key is its *head*. A head has a few *sections*, each a
 //! [`Table`], a [`Tree`] or a note. A section that outgrows the head moves its elements to *pages*,
@@ -18,6 +19,7 @@ mod draft;
 mod element;
 mod growth;
 mod header;
+mod kind;
 mod list_ends;
 mod orphan;
 mod ownership;
@@ -44,6 +46,7 @@ pub(crate) use self::element::{Element, push_number, take_number};
 pub(crate) use self::growth::Growth;
 use self::growth::Size;
 pub(crate) use self::header::{CollectionId, Encoding, Header};
+pub(crate) use self::kind::Kind;
 use self::pages::damaged;
 pub(crate) use self::pages::{OWNERS, PAGES, first_page_key, id_of};
 pub(crate) use self::paging::Paging;
@@ -54,8 +57,9 @@ use crate::claims::{Claim, Claimed};
 use crate::db::Db;
 use crate::events::Event;
 use crate::key_name::{KeyHash, KeyName};
-use crate::refusal::{Refusal, Result};
+use crate::refusal::{Refusal, RefusalKind, Result};
 use crate::store::Store;
+use crate::types::layout::STATE;
 use crate::value::{Type, Value};
 
 /// A collection that is open for one command. An absent key is opened as an empty collection.
@@ -63,7 +67,7 @@ pub(crate) struct Collection<'c> {
     db: Db<'c>,
     key: &'c [u8],
     hash: KeyHash,
-    kind: Type,
+    kind: Kind,
     exists: bool,
     /// The expiry after the commit.
     pub(crate) expire_at: Option<UnixMillis>,
@@ -87,6 +91,13 @@ pub(crate) struct Collection<'c> {
     claim: Option<Claim<'c>>,
 }
 
+/// A value of any type, as of one moment.
+#[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
+pub(crate) enum Peeked<'c> {
+    String(Vec<u8>),
+    Collection(Collection<'c>),
+}
+
 impl Db<'_> {
     /// Opens a collection for reading, as of one moment. Counts a hit or a miss.
     ///
@@ -95,26 +106,41 @@ impl Db<'_> {
     pub(crate) async fn read_collection<'c>(
         &'c mut self,
         key: &'c [u8],
-        kind: Type,
+        kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind);
-        let (store, hash, mut latched_id) = (collection.db.store, collection.hash, 0);
-        let read = loop {
-            let version = store.stripes.version(hash);
-            let read = collection.read_head().await;
-            let id = collection.draft.header.id;
-            if read.is_err() || id == 0 || id == latched_id || collection.db.overlay.is_some() {
-                break read;
-            }
-            collection.latch = None;
-            (collection.latch, latched_id) = (Some(store.paging.share(id).await), id);
-            // After a write since the head was read, the pages may belong to a later head.
-            if version.is_some() && store.stripes.version(hash) == version {
-                break read;
-            }
-        };
+        let mut collection = Collection::new(self, key, kind.into());
+        let read = collection.read_head_latched().await;
         collection.db.looked_up(key, collection.exists);
         read.map(|()| collection)
+    }
+
+    /// Copies a string, or opens a collection of any kind for reading. `None` if the key is absent.
+    /// Does not count as an access, a hit or a miss.
+    ///
+    /// # Errors
+    /// A type that this version does not know; the engine's errors.
+    pub(crate) async fn peek_any<'c>(&'c mut self, key: &'c [u8]) -> Result<Option<Peeked<'c>>> {
+        let mut collection = Collection::new(self, key, Type::String.into());
+        collection.db.set_touching(false);
+        loop {
+            let mut kind = None;
+            let mut string = None;
+            let mut visit = |entry: Entry<'_>| {
+                kind = Kind::split(entry.value).map(|(kind, _)| kind);
+                string = Value::decode(entry.value).as_string().map(<[u8]>::to_vec);
+            };
+            if !collection.db.peek(key, &mut visit).await? || string.is_some() {
+                return Ok(string.map(Peeked::String));
+            }
+            collection.kind = kind.ok_or(UNKNOWN_TYPE)?;
+            match collection.read_head_latched().await {
+                Ok(()) => return Ok(collection.exists.then_some(Peeked::Collection(collection))),
+                // Another client has replaced the value since its type was read.
+                Err(refusal) if refusal.kind() == RefusalKind::WrongType => collection.latch = None,
+                Err(refusal) => return Err(refusal),
+            }
+            collection.db.store.pause().await;
+        }
     }
 
     /// Reads only the header of a collection, which is empty if the key is absent. Counts a hit or a
@@ -150,9 +176,9 @@ impl Db<'_> {
     pub(crate) async fn write_collection<'c>(
         &'c mut self,
         key: &'c [u8],
-        kind: Type,
+        kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind);
+        let mut collection = Collection::new(self, key, kind.into());
         collection.lock().await;
         collection.read_head().await?;
         Ok(collection)
@@ -162,9 +188,9 @@ impl Db<'_> {
     pub(crate) async fn write_collection_counted<'c>(
         &'c mut self,
         key: &'c [u8],
-        kind: Type,
+        kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind);
+        let mut collection = Collection::new(self, key, kind.into());
         collection.lock().await;
         let read = collection.read_head().await;
         collection.db.looked_up(key, collection.exists);
@@ -178,9 +204,9 @@ impl Db<'_> {
     pub(crate) async fn replace_collection<'c>(
         &'c mut self,
         key: &'c [u8],
-        kind: Type,
+        kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind);
+        let mut collection = Collection::new(self, key, kind.into());
         collection.lock().await;
         let replaced = collection.db.peek_collection_id(key).await?;
         (collection.exists, collection.replaced_id) = (replaced.is_some(), replaced.unwrap_or(0));
@@ -191,7 +217,7 @@ impl Db<'_> {
 
 impl<'c> Collection<'c> {
     #[inline]
-    fn new(db: &'c mut Db<'_>, key: &'c [u8], kind: Type) -> Self {
+    fn new(db: &'c mut Db<'_>, key: &'c [u8], kind: Kind) -> Self {
         let keyspace = db.keyspace;
         Self {
             db: db.at(keyspace),
@@ -221,11 +247,33 @@ impl<'c> Collection<'c> {
         }
     }
 
+    /// Reads the head, and shares the latch of the pages that belong to it.
+    #[inline]
+    async fn read_head_latched(&mut self) -> Result<()> {
+        let store = self.db.store;
+        let mut latched_id = None;
+        loop {
+            let version = store.stripes.version(self.hash);
+            self.read_head().await?;
+            let id = self.draft.header.id;
+            if id == 0 || latched_id == Some(id) || self.db.overlay.is_some() {
+                return Ok(());
+            }
+            self.latch = None;
+            self.latch = Some(store.paging.share(id).await);
+            latched_id = Some(id);
+            // After a write since the head was read, the pages may belong to a later head.
+            if version.is_some() && store.stripes.version(self.hash) == version {
+                return Ok(());
+            }
+        }
+    }
+
     async fn read_head(&mut self) -> Result<()> {
         let (head, mut is_of_kind) = (&mut self.draft.head, false);
         self.expire_at = None;
         let mut visit = |entry: Entry<'_>| {
-            is_of_kind = entry.value.first() == Some(&self.kind.mark());
+            is_of_kind = self.kind.strip_from(entry.value).is_some();
             if is_of_kind {
                 head.reset(entry.value, Change::None);
                 self.expire_at = entry.expire_at;
@@ -240,7 +288,7 @@ impl<'c> Collection<'c> {
         if !is_of_kind {
             return Err(Refusal::WRONG_TYPE);
         }
-        let mut contents = &self.draft.head.bytes[1..];
+        let mut contents = self.kind.strip_from(&self.draft.head.bytes).unwrap_or_default();
         let header = Header::take(&mut contents).ok_or_else(|| self.damaged())?;
         if header.contents_len() != contents.len() {
             return Err(self.damaged());
@@ -270,15 +318,36 @@ impl<'c> Collection<'c> {
         Ok(())
     }
 
-    /// Whether nothing keeps the key in existence. The note of a stream does.
-    fn is_empty(&self) -> bool {
-        let is_stream = self.kind == Type::Stream;
-        self.draft.header.sections.iter().all(|it| it.count == 0 && (it.len == 0 || !is_stream))
+    /// Whether nothing keeps the key in existence. The note of a stream does, and so does the state
+    /// of a module's value.
+    pub(crate) fn is_empty(&self) -> bool {
+        let sections = &self.draft.header.sections;
+        sections.iter().all(|it| it.count == 0)
+            && match self.kind {
+                Kind::Builtin(Type::Stream) => sections.iter().all(|it| it.len == 0),
+                Kind::Builtin(_) => true,
+                Kind::Module(_) => sections[STATE].len == 0,
+            }
     }
 
     /// Whether the key existed when the collection was opened.
     pub(crate) fn exists(&self) -> bool {
         self.exists
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// The bytes of the head, and of the elements in pages.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.draft.head.bytes.len() + self.draft.header.paged_bytes()
+    }
+
+    /// Makes the commit remove the key. Nothing but the commit may follow.
+    pub(crate) fn clear(&mut self) {
+        self.draft.header.sections = Default::default();
+        self.draft.header.detached = 0;
     }
 
     pub(crate) fn store(&self) -> &'c Store {
@@ -338,13 +407,15 @@ impl<'c> Collection<'c> {
     }
 }
 
+const UNKNOWN_TYPE: Refusal = Refusal::text("ERR a later version has written this type of value");
+
 /// Elements or pages between two pauses.
 const PACE: usize = 64;
 
 impl Header {
     /// Returns the header of a stored value, if that is a collection.
     pub(crate) fn of(stored: &[u8]) -> Option<Self> {
-        let Value::Other { mut bytes, .. } = Value::decode(stored) else { return None };
+        let (_, mut bytes) = Kind::split(stored)?;
         Self::take(&mut bytes)
     }
 }

@@ -3,11 +3,11 @@
 use ferrokit_engine::{Entry, Parts, Span};
 
 use super::header::{CollectionId, HEADER_BYTES_MAX, Header};
+use super::kind::Kind;
 use super::pages::{HAS_PAGED, OWNERS, PAGES, PageKind, PageNumber};
 use crate::db::Db;
 use crate::paged_strings::StringHead;
 use crate::refusal::Result;
-use crate::value::Value;
 
 impl Header {
     /// The bytes of a head that have its header.
@@ -59,7 +59,7 @@ impl Db<'_> {
 
     /// Copies the pages of a value within this view's transaction. Returns the value for `key`.
     pub(crate) async fn copy_pages(&mut self, stored: Vec<u8>, key: &[u8]) -> Result<Vec<u8>> {
-        let Value::Other { kind, bytes: mut contents } = Value::decode(&stored) else {
+        let Some((kind, mut contents)) = Kind::split(&stored) else {
             return Ok(stored);
         };
         let Some(header) = Header::take(&mut contents).filter(|it| it.id != 0) else {

@@ -30,6 +30,7 @@ pub mod functions;
 pub mod lzf;
 
 mod listpack;
+mod module;
 mod packed;
 mod stream;
 mod values;
@@ -37,6 +38,8 @@ mod values;
 pub use budget::contents_bytes_max;
 pub use contents::{Contents, Strings};
 pub use crc64::crc64;
+pub use module::{PayloadReader, PayloadWriter};
+pub(crate) use values::Payload;
 pub use values::{read, write};
 
 use std::fmt;

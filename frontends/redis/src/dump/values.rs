@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use super::budget::Budget;
 use super::listpack::read_listpack;
+use super::module::{MODULE, PayloadReader};
 use super::packed::{self, Item, Visit, read_intset, read_ziplist, read_zipmap};
 use super::stream::{self, Revision};
 use super::{Contents, DumpError, Input, STRING, Strings};
@@ -37,7 +38,24 @@ const PLAIN_NODE: usize = 1;
 /// A node of a quicklist that is a listpack.
 const PACKED_NODE: usize = 2;
 /// Shorter elements rarely shrink enough to pay for the setup of the compressor.
-const COMPRESSED_BYTES_MIN: usize = 128;
+pub(super) const COMPRESSED_BYTES_MIN: usize = 128;
+
+/// A payload of any type.
+pub(crate) enum Payload<'a> {
+    Builtin(Contents),
+    /// Only the module can parse the rest.
+    Module(PayloadReader<'a>),
+}
+
+impl<'a> Payload<'a> {
+    /// Like [`read`], but also accepts the payload of a module's type.
+    pub(crate) fn parse(payload: &'a [u8], string_bytes_max: usize) -> Result<Self, DumpError> {
+        if payload.first() == Some(&MODULE) {
+            return PayloadReader::new(payload, string_bytes_max).map(Self::Module);
+        }
+        read(payload, string_bytes_max).map(Self::Builtin)
+    }
+}
 
 /// Parses a payload in which no string or element is longer than `string_bytes_max`. As in Redis,
 /// bytes between the value and the footer are ignored.

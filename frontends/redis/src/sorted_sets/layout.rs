@@ -21,7 +21,7 @@ use crate::encoding_limits::EncodingLimit;
 use crate::refusal::Result;
 
 const ORDER: Tree = Tree(0);
-const SCORES: Table = Table(1);
+pub(crate) const SCORES: Table = Table(1);
 const SIGN: u64 = 1 << 63;
 /// The members that a scan or the removal of a range holds in memory at a time.
 const HELD_MEMBERS_MAX: usize = 256;

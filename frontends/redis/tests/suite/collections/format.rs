@@ -15,7 +15,7 @@ use super::{Case, OWNERS, PAGES, elements, slices};
 
 const LONG_KEY: [u8; 9000] = [b'k'; 9000];
 
-fn load(mut fixture: &[u8]) -> Case {
+pub(super) fn load(mut fixture: &[u8]) -> Case {
     let (case, options) = (
         Case::open("memory:", SimMachine::new(5)),
         WriteOptions::with_durability(Durability::Memory),
@@ -97,7 +97,7 @@ fn check_detached_and_long(fixture: &[u8]) {
 
 /// Returns the entries as a fixture, and writes it to the file that a variable names.
 #[expect(clippy::disallowed_methods, reason = "a fixture is written to the real disk")]
-fn save(case: &Case, variable: &str) -> Vec<u8> {
+pub(super) fn save(case: &Case, variable: &str) -> Vec<u8> {
     let mut fixture = Vec::new();
     for keyspace in [KeyspaceId(0), PAGES, OWNERS] {
         for (key, value) in case.entries(keyspace) {

@@ -8,6 +8,7 @@ mod full_device;
 mod history;
 mod large_removals;
 mod long_elements;
+mod module_values;
 mod paged_strings;
 mod space;
 mod unlogged;
