@@ -122,12 +122,7 @@ pub(crate) fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         entries => entries?,
     };
-    let of_file = |name: &str| {
-        let file = FILES.iter().find(|(prefix, digits, _)| is_numbered(name, prefix, *digits));
-        let single = SINGLE_FILES.iter().find(|(single, _)| name == *single);
-        file.map(|(.., engine)| *engine).or(single.map(|(_, engine)| *engine))
-    };
-    if let Some(engine) = entries.iter().find_map(|entry| of_file(&entry.name)) {
+    if let Some(engine) = entries.iter().find_map(|entry| engine_of_file(&entry.name)) {
         return Ok(Some(engine));
     }
     if !entries.iter().any(|entry| entry.is_dir && entry.name == LOG_DIRECTORY) {
@@ -137,6 +132,13 @@ pub(crate) fn holder(host: &Host, path: &str) -> Result<Option<&'static str>> {
     let is_segment =
         |name: &str| name.strip_suffix(".log").is_some_and(|stem| is_numbered(stem, "log-", 16));
     Ok(log.iter().any(|entry| is_segment(&entry.name)).then_some("hybridlog"))
+}
+
+/// Returns the engine of a file whose name no other engine uses.
+pub(crate) fn engine_of_file(name: &str) -> Option<&'static str> {
+    let file = FILES.iter().find(|(prefix, digits, _)| is_numbered(name, prefix, *digits));
+    let single = SINGLE_FILES.iter().find(|(single, _)| name == *single);
+    file.map(|(.., engine)| *engine).or(single.map(|(_, engine)| *engine))
 }
 
 /// Returns whether a name is `prefix` followed by a number, decimal or hexadecimal.

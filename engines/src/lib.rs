@@ -4,7 +4,7 @@
 //! [`open`] opens one: `lsm:./data?memory=1GiB`, `memory:`, `mvcc+hybridlog:`. [`open_at`] takes
 //! the path as a separate argument.
 //!
-//! Every engine also takes the options of a [`DataLimit`]:
+//! Every engine also takes the options of a [`DataLimit`](ferrokit_engine::DataLimit):
 //! `hybridlog:./cache?data_limit=10GiB&eviction=allkeys-lfu`.
 //!
 //! A directory belongs to the engine and the wrapper that it was first opened with. Others refuse
@@ -12,26 +12,29 @@
 //!
 //! With `?read_only=true`, several processes can open a store or a checkpoint, and none changes a
 //! byte of it. [`convert`], [`restore`] and [`copy`] move data to another engine.
-//! [`verify`] checks a store that is not open.
+//! [`verify`], [`repair`] and [`dump`] work on a store that is not open. The program `ferrokit`
+//! (feature `cli`) runs them.
 
 #![forbid(unsafe_code)]
 
 mod convert;
 mod directory;
+mod options;
 mod read_only;
-mod verify;
+mod tools;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use ferrokit_engine::{DataLimit, EngineUrl, Error, KvEngine, Limited, Op, Result, Sequence};
+use ferrokit_engine::{EngineUrl, Error, KvEngine, Limited, Op, Result, Sequence};
 use ferrokit_storage::Host;
 use ferrokit_storage::identity::Identity;
 
 pub use convert::{Converted, Phase, Progress, Restored, convert, copy, restore};
 use directory::StoreDirectory;
+use options::CommonOptions;
 use read_only::{ReadOnlyOptions, Reader};
-pub use verify::{Verified, verify};
+pub use tools::{Dump, Repaired, Verified, dump, repair, verify};
 
 /// An engine, or a wrapper around engines, that can be opened by URL.
 #[derive(Debug, Clone, Copy)]
@@ -230,7 +233,8 @@ fn open_layers(host: &Host, url: &EngineUrl, read_only: Option<ReadOnlyOptions>)
         let path = host.fs.absolute(url.path())?;
         url = url.with_path(path)?;
     }
-    let read_only = ReadOnlyOptions::from_url(&url)?.or(read_only);
+    let common = CommonOptions::from_url(&url)?;
+    let read_only = common.read_only.or(read_only);
     let host = &read_only.map_or_else(|| host.clone(), |_| read_only::with_forward_clock(host));
     let prepare_engine = match find(url.engine(), "engine")?.open {
         Open::Engine(prepare) => prepare,
@@ -246,7 +250,7 @@ fn open_layers(host: &Host, url: &EngineUrl, read_only: Option<ReadOnlyOptions>)
         },
     };
     // A limit concerns only writes.
-    let limit = DataLimit::from_url(&url)?.filter(|_| read_only.is_none());
+    let limit = common.limit.filter(|_| read_only.is_none());
     // Check the whole URL before anything is written.
     let open_engine = prepare_engine(&url)?;
     let reader = read_only.map(|options| Reader::lock(host, url.path(), options)).transpose()?;

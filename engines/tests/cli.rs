@@ -38,7 +38,7 @@ fn the_program_converts_a_store_once() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test damages real files")]
-fn the_program_verifies_a_store_of_each_engine() {
+fn the_program_verifies_dumps_and_repairs_a_store_of_each_engine() {
     let host = Host::system(IoBackend::Threads).unwrap();
     let base = format!("{}/ferrokit-verify-{}", std::env::temp_dir().display(), std::process::id());
     for (layers, file) in [("dash", "dash.state"), ("mvcc+dash", "dash.pool"), ("lsm", "CURRENT")] {
@@ -54,6 +54,10 @@ fn the_program_verifies_a_store_of_each_engine() {
             let (status, said) = run(&["verify", store]);
             assert!(status == Some(0) && said.contains("sound"), "{said}");
         }
+        assert_eq!(run(&["dump", &directory]), (Some(0), "2 user = ada\n".to_owned()));
+        let is_tree = layers == "lsm";
+        assert_eq!(run(&["dump", &directory, "--tables"]).1.contains("last sequence"), is_tree);
+        assert_eq!(run(&["repair", &directory]), (Some(0), "nothing to repair\n".to_owned()));
         let (status, said) = run(&["verify", &format!("hybridlog:{directory}")]);
         assert!(status == Some(2) && said.contains(&format!("open it as {layers}:")), "{said}");
         let path = format!("{directory}/{file}");
@@ -62,6 +66,8 @@ fn the_program_verifies_a_store_of_each_engine() {
         std::fs::write(&path, content).unwrap();
         let (status, said) = run(&["verify", &directory]);
         assert!(status == Some(1) && said.contains(file), "{said}");
+        let (status, said) = run(&["repair", &directory]);
+        assert!(status == Some(if is_tree { 0 } else { 2 }) && said.contains(file), "{said}");
     }
     host.fs.remove_dir_all(&base).unwrap();
 }

@@ -1,25 +1,21 @@
-//! `ferrokit`: works on stores of any engine.
+//! `ferrokit`: verifies, repairs, dumps and converts stores of any engine.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use ferrokit_engine::Result;
-use ferrokit_engines::{Converted, Phase, Progress};
-use ferrokit_storage::{Host, IoBackend};
+use ferrokit_engines::{Converted, Dump, Phase, Progress, dump, repair, verify};
+use ferrokit_storage::Host;
+use ferrokit_storage::console::{self, EXIT_STATUS_HELP};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
-
-/// The exit status for a damaged store.
-const DAMAGED: u8 = 1;
-/// The exit status for a failed command or wrong arguments.
-const FAILED: u8 = 2;
 
 #[derive(Parser)]
 #[command(
     name = "ferrokit",
     version,
-    about = "Works on ferrokit stores of any engine",
-    after_help = "The exit status is 0 if all is well, 1 if verify finds damage, 2 if a command fails."
+    about = "Verifies, repairs, dumps and converts ferrokit stores of any engine",
+    after_help = EXIT_STATUS_HELP
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -40,28 +36,73 @@ enum Command {
         /// The store's directory, or its URL if it needs options
         store: String,
     },
+    /// Makes a damaged lsm or hybridlog store one that opens; what is damaged goes to lost/
+    Repair {
+        /// The store's directory, or its URL: new files are written with those options
+        store: String,
+    },
+    /// Prints the entries of a store that is not open: keyspace, key, value and expiry
+    Dump {
+        /// The store's directory, or its URL if it needs options
+        store: String,
+        #[command(flatten)]
+        files: LsmFiles,
+    },
 }
 
-fn verify(store: &str) -> Result<ExitCode> {
-    let verified = ferrokit_engines::verify(&Host::system(IoBackend::Auto)?, store)?;
-    // The exit status tells the result, even if no one reads this.
-    _ = writeln!(io::stdout(), "{verified}");
-    Ok(if verified.damage.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(DAMAGED) })
+#[derive(Args)]
+#[group(multiple = false)]
+#[command(next_help_heading = "Instead of the entries, for lsm")]
+struct LsmFiles {
+    /// The tables by level
+    #[arg(long)]
+    tables: bool,
+    /// The versions in the table of this number
+    #[arg(long, value_name = "NUMBER")]
+    table: Option<u64>,
+    /// The records of the log
+    #[arg(long)]
+    log: bool,
 }
 
-fn convert(from: &str, to: &str) -> Result<ExitCode> {
-    let host = Host::system(IoBackend::Auto)?;
+impl LsmFiles {
+    fn selected(&self) -> Dump {
+        match *self {
+            Self { table: Some(id), .. } => Dump::Table(id),
+            Self { tables: true, .. } => Dump::Tables,
+            Self { log: true, .. } => Dump::Log,
+            _ => Dump::Entries,
+        }
+    }
+}
+
+fn main() -> ExitCode {
+    let command = Arguments::parse().command;
+    console::run("print", |host, console| match command {
+        Command::Convert { from, to } => convert(host, &from, &to),
+        Command::Verify { store } => {
+            let verified = verify(host, &store)?;
+            console.verdict(&verified, &verified.damage)
+        }
+        Command::Repair { store } => console.line(repair(host, &store)?),
+        Command::Dump { store, files } => {
+            dump(host, &store, files.selected(), &mut |line| console.line(line))
+        }
+    })
+}
+
+fn convert(host: &Host, from: &str, to: &str) -> Result<()> {
     // The bar is drawn only if standard error is a terminal.
     let style =
         ProgressStyle::with_template("{msg:9} {bar:30} {human_pos}/{human_len}, {eta} left");
     let bar =
         ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-    let converted = ferrokit_engines::convert(&host, from, to, &mut |it| show(&bar, it));
+    let converted = ferrokit_engines::convert(host, from, to, &mut |it| show(&bar, it));
     bar.finish_and_clear();
     let Converted { entries, bytes, .. } = converted?;
     // The store is complete, even if no one reads this.
     _ = writeln!(io::stdout(), "copied and verified {entries} entries, {}", HumanBytes(bytes));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn show(bar: &ProgressBar, progress: Progress) {
@@ -76,18 +117,4 @@ fn show(bar: &ProgressBar, progress: Progress) {
     }
     bar.set_length(progress.entries_total);
     bar.set_position(progress.entries);
-}
-
-fn main() -> ExitCode {
-    let done = match Arguments::parse().command {
-        Command::Convert { from, to } => convert(&from, &to),
-        Command::Verify { store } => verify(&store),
-    };
-    match done {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::from(FAILED)
-        }
-    }
 }

@@ -8,10 +8,10 @@ const CHUNK_BYTES: usize = 4 << 20;
 pub(super) const CHUNK_ENTRIES: usize = 1024;
 
 /// A copy of an entry.
-pub(super) struct Item {
-    pub(super) key: Vec<u8>,
-    pub(super) value: Vec<u8>,
-    pub(super) expire_at: Option<UnixMillis>,
+pub(crate) struct Item {
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: Vec<u8>,
+    pub(crate) expire_at: Option<UnixMillis>,
 }
 
 impl Item {

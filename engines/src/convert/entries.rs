@@ -122,6 +122,21 @@ impl<'a> Transfer<'a> {
     }
 }
 
+/// Visits all entries of an engine, keyspace by keyspace.
+pub(crate) fn for_each_entry(
+    host: &Host,
+    engine: &dyn KvEngine,
+    mut visit: impl FnMut(KeyspaceId, &Item) -> Result<()>,
+) -> Result<()> {
+    let mut ignore = |_| {};
+    for keyspace in Transfer::survey(host, engine, &mut ignore)?.keyspaces {
+        for_each_chunk(host, engine, keyspace, |items| {
+            items.iter().try_for_each(|item| visit(keyspace, item))
+        })?;
+    }
+    Ok(())
+}
+
 /// Refuses an engine that has entries.
 pub(super) fn check_empty(host: &Host, engine: &dyn KvEngine) -> Result<()> {
     let mut ignore = |_| {};

@@ -21,8 +21,10 @@ use crate::directory::keeps_files;
 use crate::read_only::ReadOnlyOptions;
 use crate::{Opened, open_layers, open_parsed, parse_url};
 use entries::Transfer;
+pub(crate) use entries::for_each_entry;
 use new_directory::NewDirectory;
 pub(crate) use new_directory::refuse_unfinished;
+pub(crate) use source::open as open_source;
 
 /// A part of a conversion. They follow each other in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Recognises and opens the store that a conversion reads.
+//! Recognises and opens the store that a conversion or a dump reads.
 
 use ferrokit_engine::{EngineUrl, ErrorKind, Result};
 use ferrokit_storage::Host;
@@ -10,7 +10,7 @@ use crate::read_only::ReadOnlyOptions;
 use crate::{Opened, open_layers, parse_url};
 
 /// Opens a store read-only, by its directory or its URL.
-pub(super) fn open(host: &Host, from: &str) -> Result<Opened> {
+pub(crate) fn open(host: &Host, from: &str) -> Result<Opened> {
     if is_url(host, from) {
         return open_read_only(host, &parse_url(host, from)?);
     }

@@ -20,6 +20,7 @@
 //! | [`identity`] | which engine a directory belongs to |
 //! | [`Notify`] | waiting for a state change |
 //! | [`host`] | [`Host`]: environment, files and jobs together |
+//! | [`console`] | output and exit status of the programs that verify and repair stores |
 //! | [`testing`] | the behaviour every [`Fs`] shares, as cases to run |
 
 #![deny(unsafe_code)]
@@ -30,6 +31,7 @@ pub mod background;
 mod bounded_queue;
 pub mod codec;
 mod completion;
+pub mod console;
 mod dir_lock;
 pub mod durable;
 pub mod fs;

@@ -1,6 +1,6 @@
 //! Tools for a store that is not open: [`verify`] reads every byte back, and [`repair`] rebuilds a
-//! damaged store from its readable records. The program `ferrokit-hybridlog` (feature `cli`) runs
-//! them.
+//! damaged store from its readable records. The programs `ferrokit` and `ferrokit-hybridlog`
+//! (feature `cli`) run them.
 //!
 //! | file | subject |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! Tools for a tree that is not open. [`verify()`] reads all of it and reports damage, [`repair()`]
-//! turns a damaged tree into one that opens, and [`dump()`] prints its content. The program
-//! `ferrokit-lsm` (feature `cli`) runs them.
+//! turns a damaged tree into one that opens, and [`dump()`] prints its content. The programs
+//! `ferrokit` and `ferrokit-lsm` (feature `cli`) run them.
 //!
 //! | file | subject |
 //! |---|---|

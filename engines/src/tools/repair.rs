@@ -1,0 +1,60 @@
+//! Repairs a store that is not open, with the repair of its engine.
+
+use std::fmt;
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_storage::Host;
+
+use super::locate::locate;
+use super::verify::verify_url;
+
+/// What [`repair`] did. It displays as the engine's report.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Repaired {
+    /// The damage that was found, with file and offset. Empty if the store was sound.
+    pub damage: Vec<Error>,
+    report: String,
+}
+
+impl fmt::Display for Repaired {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.report)
+    }
+}
+
+/// Turns a damaged store of `lsm` or `hybridlog` into one that opens. The damaged files are kept in
+/// `lost/`. A sound store of any engine stays as it is. Blocks.
+///
+/// `store` is the directory, or its URL: new files are written with those options.
+///
+/// # Errors
+/// `Unsupported` for a damaged store of another engine, which is not changed; `InvalidArgument` if
+/// the engine cannot be told from the directory; otherwise as [`verify`](crate::verify).
+pub fn repair(host: &Host, store: &str) -> Result<Repaired> {
+    let located = locate(host, store)?;
+    located.check_writable()?;
+    let url = &located.url;
+    match url.engine() {
+        #[cfg(feature = "hybridlog")]
+        "hybridlog" => {
+            let config = ferrokit_hybridlog::HybridLogConfig::from_url(url)?;
+            let repaired = ferrokit_hybridlog::tools::repair(host, &config)?;
+            Ok(Repaired { report: repaired.to_string(), damage: repaired.damage })
+        }
+        #[cfg(feature = "lsm")]
+        "lsm" => {
+            let config = ferrokit_lsm::LsmConfig::from_url(url)?;
+            let repaired = ferrokit_lsm::tools::repair(host, &config)?;
+            Ok(Repaired { report: repaired.to_string(), damage: repaired.damage })
+        }
+        engine => match verify_url(host, url)?.damage.into_iter().next() {
+            None => Ok(Repaired { report: "nothing to repair".to_owned(), damage: Vec::new() }),
+            Some(damage) => {
+                let message =
+                    format!("the store is damaged, and {engine} has no repair; restore a backup");
+                Err(Error::unsupported("repair", message).with_source(damage))
+            }
+        },
+    }
+}

@@ -1,0 +1,132 @@
+//! The tools on stores of every engine.
+
+use ferrokit_engine::{ErrorKind, KeyspaceId, KvEngineExt, UnixMillis, WriteOptions};
+use ferrokit_storage::identity::IDENTITY_FILE_NAME;
+use ferrokit_storage::sim::SimMachine;
+use ferrokit_storage::{Host, OpenMode};
+
+use super::*;
+use crate::{convert, open};
+
+const EXPIRY: UnixMillis = UnixMillis(9_000_000_000_000);
+const ENTRIES: [&str; 2] = ["0 user = ada\\n", "2 session = 7 until 9000000000000 ms"];
+
+/// Each engine, with a part of the name of a file that holds its data.
+const ENGINES: [(&str, &str); 5] = [
+    ("lsm", "MANIFEST"),
+    ("hybridlog", "checkpoint-"),
+    ("dash", "dash.state"),
+    ("logmap", "log/log-"),
+    ("memory", "memory.checkpoint"),
+];
+
+/// Returns a machine with a store of `layers` in the directory `data`.
+fn store_of(layers: &str) -> Host {
+    let host = SimMachine::new(1).host();
+    let engine = open(&host, "logmap:origin?log_segment=16KiB").unwrap();
+    host.wait(engine.set(KeyspaceId(0), b"user", b"ada\n")).unwrap();
+    let options = WriteOptions::default();
+    host.wait(engine.put(KeyspaceId(2), b"session", b"7", Some(EXPIRY), &options)).unwrap();
+    host.wait(engine.close()).unwrap();
+    // A check reads whole log segments, also their unused parts.
+    let has_segments = ["lsm", "hybridlog", "logmap"].iter().any(|it| layers.ends_with(it));
+    let options = if has_segments { "?log_segment=16KiB" } else { "" };
+    // Only a conversion gives every engine a directory.
+    convert(&host, "origin", &format!("{layers}:data{options}"), &mut |_| {}).unwrap();
+    host
+}
+
+fn for_each_store(check: impl Fn(&Host, &str, &str)) {
+    for (engine, file) in ENGINES {
+        for layers in [engine.to_owned(), format!("mvcc+{engine}")] {
+            check(&store_of(&layers), &layers, file);
+        }
+    }
+}
+
+fn dumped(host: &Host, store: &str, what: Dump) -> ferrokit_engine::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    dump(host, store, what, &mut |line| {
+        lines.push(line.to_owned());
+        Ok(())
+    })?;
+    Ok(lines)
+}
+
+/// Returns the paths of the store's files that contain `part`.
+fn files(host: &Host, part: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    for directory in ["data", "data/log"] {
+        let entries = host.fs.list(directory).unwrap_or_default();
+        paths.extend(entries.iter().map(|entry| format!("{directory}/{}", entry.name)));
+    }
+    paths.retain(|path| path.contains(part));
+    assert!(!paths.is_empty(), "no file is named {part}");
+    paths
+}
+
+#[test]
+fn a_sound_store_of_any_engine_is_verified_dumped_and_needs_no_repair() {
+    for_each_store(|host, layers, _| {
+        let wrapper_option = if layers.starts_with("mvcc+") { "&mvcc_views=9" } else { "" };
+        for store in ["data", &format!("{layers}:data?data_limit=1GiB{wrapper_option}")] {
+            let verified = verify(host, store).unwrap();
+            assert!(verified.to_string().ends_with("sound"), "{layers}: {verified}");
+            assert_eq!(repair(host, store).unwrap().to_string(), "nothing to repair", "{layers}");
+            assert_eq!(dumped(host, store, Dump::Entries).unwrap(), ENTRIES, "{layers}");
+        }
+        match dumped(host, "data", Dump::Tables) {
+            Ok(lines) => assert!(layers.ends_with("lsm") && lines[0].starts_with("last sequence")),
+            Err(error) => assert!(!layers.ends_with("lsm"), "{error}"),
+        }
+    });
+}
+
+#[test]
+fn damage_is_found_in_any_engine_and_is_repaired_or_refused() {
+    for_each_store(|host, layers, part| {
+        for path in files(host, part) {
+            let file = host.fs.open(&path, OpenMode::ReadWrite).unwrap();
+            host.wait(file.write_at(20, vec![0xA5; 8])).unwrap();
+        }
+        let verified = verify(host, "data").unwrap();
+        assert!(verified.to_string().contains(part), "{layers}: {verified}");
+        assert!(!verified.damage.is_empty(), "{layers}");
+        let repaired = repair(host, "data");
+        if layers.ends_with("lsm") || layers.ends_with("hybridlog") {
+            assert!(!repaired.unwrap().damage.is_empty(), "{layers}");
+            assert!(verify(host, "data").unwrap().damage.is_empty(), "{layers}");
+            assert_eq!(dumped(host, "data", Dump::Entries).unwrap(), ENTRIES, "{layers}");
+        } else {
+            let error = repaired.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Unsupported, "{layers}");
+            assert!(error.to_string().contains(part), "{error}");
+        }
+    });
+}
+
+#[test]
+fn no_repair_runs_on_a_guess_or_on_a_read_only_store() {
+    let host = store_of("logmap");
+    let refusal = |store| repair(&host, store).unwrap_err().to_string();
+    assert!(refusal("lsm:data").contains("this is a store of logmap"));
+    assert!(refusal("logmap:data?read_only=true").contains("read_only"));
+    assert!(refusal("lsm:absent").contains("there is no store"));
+    host.fs.remove_file(&format!("data/{IDENTITY_FILE_NAME}")).unwrap();
+    assert!(refusal("data").contains("name it in a URL"));
+}
+
+#[test]
+fn a_tree_without_manifest_and_identity_is_known_by_its_tables() {
+    let host = SimMachine::new(1).host();
+    let engine = open(&host, "lsm:data?memtable=1KiB&log_segment=16KiB").unwrap();
+    for number in 0..100_u32 {
+        host.wait(engine.set(KeyspaceId(0), &number.to_be_bytes(), b"value")).unwrap();
+    }
+    host.wait(engine.close()).unwrap();
+    for path in [files(&host, "MANIFEST"), files(&host, IDENTITY_FILE_NAME)].concat() {
+        host.fs.remove_file(&path).unwrap();
+    }
+    repair(&host, "data").unwrap();
+    assert_eq!(dumped(&host, "data", Dump::Entries).unwrap().len(), 100);
+}

@@ -1,0 +1,79 @@
+//! Checks a store that is not open, with the check of its engine.
+
+use std::fmt;
+
+use ferrokit_engine::{EngineUrl, Error, ErrorKind, Result};
+use ferrokit_storage::Host;
+
+use super::locate::locate;
+use crate::convert::for_each_entry;
+use crate::open_layers;
+use crate::read_only::ReadOnlyOptions;
+
+/// What [`verify`] found. It displays as the engine's report.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Verified {
+    /// The damage, with file and offset. Empty if the store is sound.
+    pub damage: Vec<Error>,
+    report: String,
+}
+
+impl fmt::Display for Verified {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.report)
+    }
+}
+
+/// Reads every byte of a store or a checkpoint of any engine, and changes nothing. `store` is its
+/// directory, or its URL if it needs options. Blocks.
+///
+/// # Errors
+/// `Locked` if the store is open, `NotFound` if there is none, `InvalidArgument` if the URL names
+/// another engine. Damage is in the result.
+pub fn verify(host: &Host, store: &str) -> Result<Verified> {
+    verify_url(host, &locate(host, store)?.url)
+}
+
+pub(super) fn verify_url(host: &Host, url: &EngineUrl) -> Result<Verified> {
+    match url.engine() {
+        #[cfg(feature = "dash")]
+        "dash" => {
+            let config = ferrokit_dash::PoolConfig::from_url(url)?;
+            let verified = ferrokit_dash::tools::verify(host, &config)?;
+            Ok(Verified { report: verified.to_string(), damage: verified.damage })
+        }
+        #[cfg(feature = "hybridlog")]
+        "hybridlog" => {
+            let config = ferrokit_hybridlog::HybridLogConfig::from_url(url)?;
+            let verified = ferrokit_hybridlog::tools::verify(host, &config)?;
+            Ok(Verified { report: verified.to_string(), damage: verified.damage })
+        }
+        #[cfg(feature = "lsm")]
+        "lsm" => {
+            let config = ferrokit_lsm::LsmConfig::from_url(url)?;
+            let verified = ferrokit_lsm::tools::verify(host, &config.directory)?;
+            Ok(Verified { report: verified.to_string(), damage: verified.damage })
+        }
+        _ => verify_by_opening(host, url),
+    }
+}
+
+/// Checks an engine that keeps all data in memory. It reads all of its files when it opens, and
+/// stops at the first damage.
+fn verify_by_opening(host: &Host, url: &EngineUrl) -> Result<Verified> {
+    let mut entries = 0_u64;
+    let read = open_layers(host, url, Some(ReadOnlyOptions::default())).and_then(|source| {
+        for_each_entry(host, &*source.engine, |_, _| {
+            entries += 1;
+            Ok(())
+        })
+    });
+    match read {
+        Ok(()) => Ok(Verified { report: format!("{entries} entries: sound"), damage: Vec::new() }),
+        Err(error) if error.kind() == ErrorKind::Corruption => {
+            Ok(Verified { report: format!("{error}\nthe store is damaged"), damage: vec![error] })
+        }
+        Err(error) => Err(error),
+    }
+}
