@@ -83,4 +83,4 @@ pub use shrinking::{is_shrinking, shrinking};
 pub use snapshot::{Snapshot, Snapshots};
 pub use stats::{Stat, Stats};
 pub use transaction::{Isolation, Savepoint, Transaction, TransactionOptions, Transactions};
-pub use url::EngineUrl;
+pub use url::{EngineUrl, UrlOption};

@@ -8,6 +8,7 @@
 //! escapes a byte in the path and in values. [`EngineUrl::with_path`] takes a path literally.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,12 +19,38 @@ const MAX_URL_BYTES: usize = 8192;
 
 /// A parsed engine URL. An engine takes the options that it knows and then calls
 /// [`finish`](Self::finish), which refuses the others. So no option is silently ignored.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct EngineUrl {
     wrapper: Option<String>,
     engine: String,
     path: String,
     options: RefCell<Vec<(String, String)>>,
+    asked_for: RefCell<BTreeSet<String>>,
+}
+
+impl PartialEq for EngineUrl {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { wrapper, engine, path, options, asked_for: _ } = other;
+        self.wrapper == *wrapper
+            && self.engine == *engine
+            && self.path == *path
+            && self.options == *options
+    }
+}
+
+impl Eq for EngineUrl {}
+
+/// Describes an option of a URL. The texts are Markdown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UrlOption {
+    /// The name in a URL.
+    pub name: &'static str,
+    /// The kind and the range of its values.
+    pub values: &'static str,
+    /// The default: a value in backticks, or a description.
+    pub default: &'static str,
+    /// What it does.
+    pub meaning: &'static str,
 }
 
 impl EngineUrl {
@@ -55,7 +82,13 @@ impl EngineUrl {
             }
             options.push((key, unescape(value)?));
         }
-        Ok(Self { wrapper, engine, path: unescape(path)?, options: RefCell::new(options) })
+        Ok(Self {
+            wrapper,
+            engine,
+            path: unescape(path)?,
+            options: RefCell::new(options),
+            asked_for: RefCell::default(),
+        })
     }
 
     /// Returns this URL with another path, which is taken literally: `%` and `?` have no special
@@ -92,6 +125,7 @@ impl EngineUrl {
 
     /// Takes an option as text.
     pub fn take(&self, option: &str) -> Option<String> {
+        self.asked_for.borrow_mut().insert(option.to_owned());
         let mut options = self.options.borrow_mut();
         let index = options.iter().position(|(key, _)| key == option)?;
         Some(options.swap_remove(index).1)
@@ -155,6 +189,12 @@ impl EngineUrl {
                 Err(bad_value(option, &text, &format!("one of {}", words.join(", "))))
             }
         }
+    }
+
+    /// Returns the options that parsers have tried to take, whether or not the URL has them. A test
+    /// compares them with the engine's table of [`UrlOption`]s.
+    pub fn asked_for(&self) -> BTreeSet<String> {
+        self.asked_for.borrow().clone()
     }
 
     /// Refuses options that were not taken.

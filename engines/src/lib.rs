@@ -21,17 +21,22 @@ mod convert;
 mod directory;
 mod options;
 mod read_only;
+#[cfg(test)]
+#[cfg(all(feature = "dash", feature = "hybridlog", feature = "logmap", feature = "lsm"))]
+#[cfg(all(feature = "memory", feature = "mvcc"))]
+mod reference;
 mod tools;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use ferrokit_engine::{EngineUrl, Error, KvEngine, Limited, Op, Result, Sequence};
+use ferrokit_engine::{EngineUrl, Error, KvEngine, Limited, Op, Result, Sequence, UrlOption};
 use ferrokit_storage::Host;
 use ferrokit_storage::identity::Identity;
 
 pub use convert::{Converted, Phase, Progress, Restored, convert, copy, restore};
 use directory::StoreDirectory;
+pub use options::COMMON_OPTIONS;
 use options::CommonOptions;
 use read_only::{ReadOnlyOptions, Reader};
 pub use tools::{Dump, Repaired, Verified, dump, repair, verify};
@@ -45,6 +50,8 @@ pub struct EngineInfo {
     pub description: &'static str,
     /// An example of a URL.
     pub example: &'static str,
+    /// The options of its URL, beside the [`COMMON_OPTIONS`].
+    pub options: &'static [UrlOption],
     open: Open,
 }
 
@@ -107,6 +114,7 @@ const ENGINES: &[EngineInfo] = &[
         description: "a hash table for persistent memory or any disk: durable, open at once after a \
                       crash",
         example: "dash:./data",
+        options: ferrokit_dash::URL_OPTIONS,
         open: Open::Engine(|url| {
             use ferrokit_dash::{DashEngine, PoolConfig};
             let config = PoolConfig::from_url(url)?;
@@ -119,6 +127,7 @@ const ENGINES: &[EngineInfo] = &[
         description: "a hybrid log with a latch-free hash index and updates in place, in memory or \
                       with a directory: durable, larger than memory",
         example: "hybridlog:./data?memory=1GiB",
+        options: ferrokit_hybridlog::URL_OPTIONS,
         open: Open::Engine(|url| {
             use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
             let config = HybridLogConfig::from_url(url)?;
@@ -130,6 +139,7 @@ const ENGINES: &[EngineInfo] = &[
         name: "logmap",
         description: "a sorted map in memory that is stored as a log: the smallest durable engine, to be copied",
         example: "logmap:./data",
+        options: ferrokit_logmap::URL_OPTIONS,
         open: Open::Engine(|url| {
             use ferrokit_logmap::{LogMapConfig, LogMapEngine};
             let config = LogMapConfig::from_url(url)?;
@@ -141,6 +151,7 @@ const ENGINES: &[EngineInfo] = &[
         name: "lsm",
         description: "a log-structured merge-tree: durable, ordered, larger than memory",
         example: "lsm:./data",
+        options: ferrokit_lsm::URL_OPTIONS,
         open: Open::Engine(|url| {
             use ferrokit_lsm::{LsmConfig, LsmEngine};
             let config = LsmConfig::from_url(url)?;
@@ -152,6 +163,7 @@ const ENGINES: &[EngineInfo] = &[
         name: "memory",
         description: "the ordered in-memory model, complete and untuned",
         example: "memory:",
+        options: ferrokit_memory::URL_OPTIONS,
         open: Open::Engine(|url| {
             use ferrokit_memory::{MemoryConfig, MemoryEngine};
             let config = MemoryConfig::from_url(url)?;
@@ -163,6 +175,7 @@ const ENGINES: &[EngineInfo] = &[
         name: "mvcc",
         description: "wraps an engine: versions, snapshots, serializable transactions",
         example: "mvcc+memory:",
+        options: ferrokit_mvcc::URL_OPTIONS,
         open: Open::Wrapper(|host, url| {
             use ferrokit_mvcc::{Mvcc, MvccOptions, ViewOptions};
             let options = MvccOptions::from_url(url, Arc::clone(&host.env.clock))?;

@@ -33,8 +33,10 @@ mod store;
 mod table;
 mod tasks;
 pub mod tools;
+mod url_options;
 mod wait;
 mod write;
 
 pub use config::{Backend, DashConfig, PoolConfig};
 pub use engine::DashEngine;
+pub use url_options::URL_OPTIONS;

@@ -50,10 +50,12 @@ mod raw;
 mod read_cache;
 mod store;
 pub mod tools;
+mod url_options;
 
 pub use config::HybridLogConfig;
 pub use engine::HybridLogEngine;
 pub use store::upkeep::migration::TierLimits;
+pub use url_options::URL_OPTIONS;
 
 #[cfg(test)]
 #[cfg(loom)]

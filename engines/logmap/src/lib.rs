@@ -9,6 +9,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`config`] | the options |
+//! | `url_options` | their descriptions, for the reference of URLs |
 //! | `record` | the format of log records |
 //! | `tables` | the data: a sorted map for each keyspace |
 //! | `store` | reading and writing: tables, log and expiry together |
@@ -25,6 +26,8 @@ mod record;
 mod rewrite;
 mod store;
 mod tables;
+mod url_options;
 
 pub use config::LogMapConfig;
 pub use engine::LogMapEngine;
+pub use url_options::URL_OPTIONS;

@@ -77,6 +77,7 @@ mod table_files;
 mod table_set;
 pub mod tools;
 mod tree;
+mod url_options;
 mod value_log;
 mod view;
 mod visible;
@@ -87,3 +88,4 @@ mod writes;
 
 pub use config::{CompactionStyle, FilterKind, LsmConfig};
 pub use engine::LsmEngine;
+pub use url_options::URL_OPTIONS;

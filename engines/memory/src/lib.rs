@@ -39,7 +39,9 @@ mod snapshot;
 mod state;
 mod table;
 mod transaction;
+mod url_options;
 mod value;
 
 pub use config::MemoryConfig;
 pub use engine::MemoryEngine;
+pub use url_options::URL_OPTIONS;
