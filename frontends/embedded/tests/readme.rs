@@ -2,11 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
+use std::path::Path;
 use std::time::Duration;
 
 use ferrokit::{Result, block_on};
 
-const README: &str = include_str!("../../../README.md");
 const THIS: &str = include_str!("readme.rs");
 
 async fn shown() -> Result<()> {
@@ -43,9 +43,15 @@ fn words<'t>(source: &'t str, begin: &str, end: &str) -> Vec<&'t str> {
 
 #[test]
 fn the_readme_shows_what_is_run_here() {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    // `cargo package` leaves this file. The repository's README is no part of a package.
+    if package.join("Cargo.toml.orig").exists() {
+        return;
+    }
+    let readme = std::fs::read_to_string(package.join("../../README.md")).unwrap();
     let begin = "    // It begins here:\n";
     let run = words(THIS, begin, "    // It ends here.\n");
-    assert_eq!(words(README, "```rust,ignore\n", "```"), run);
+    assert_eq!(words(&readme, "```rust,ignore\n", "```"), run);
 }
 
 /// The only test that cares for the working directory, in a process of its own.
