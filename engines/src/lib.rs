@@ -4,6 +4,10 @@
 //! [`open`] opens one: `lsm:./data?memory=1GiB`, `memory:`, `mvcc+hybridlog:`. [`open_at`] takes
 //! the path as a separate argument.
 //!
+//! `lsm` includes the feature `zstd`, and `hybridlog` also `encryption`, so they can open all of
+//! their stores. `lsm-lean` and `hybridlog-lean` are the same engines without those. An option or
+//! a stored block that needs a missing feature gets `Unsupported`, with the feature's name.
+//!
 //! Every engine also takes the options of a [`DataLimit`](ferrokit_engine::DataLimit):
 //! `hybridlog:./cache?data_limit=10GiB&eviction=allkeys-lfu`.
 //!
@@ -121,7 +125,7 @@ const ENGINES: &[EngineInfo] = &[
             Ok(Box::new(move |host| Ok(DashEngine::open_pool(host, &config)?)))
         }),
     },
-    #[cfg(feature = "hybridlog")]
+    #[cfg(feature = "hybridlog-lean")]
     EngineInfo {
         name: "hybridlog",
         description: "a hybrid log with a latch-free hash index and updates in place, in memory or \
@@ -146,7 +150,7 @@ const ENGINES: &[EngineInfo] = &[
             Ok(Box::new(move |host| Ok(LogMapEngine::open(host, &config)?)))
         }),
     },
-    #[cfg(feature = "lsm")]
+    #[cfg(feature = "lsm-lean")]
     EngineInfo {
         name: "lsm",
         description: "a log-structured merge-tree: durable, ordered, larger than memory",
@@ -388,7 +392,7 @@ mod tests {
         assert!(refusal("mvcc+memory:?mvcc_speed=9").contains("no option \"mvcc_speed\""));
     }
 
-    #[cfg(feature = "lsm")]
+    #[cfg(feature = "lsm-lean")]
     #[test]
     fn a_durable_engine_keeps_its_data_after_closing() {
         use ferrokit_engine::KvEngineExt;
@@ -409,7 +413,7 @@ mod tests {
         host.fs.remove_dir_all(&directory.display().to_string()).unwrap();
     }
 
-    #[cfg(feature = "lsm")]
+    #[cfg(feature = "lsm-lean")]
     #[test]
     fn a_path_is_not_silently_read_as_a_url() {
         let host = host();

@@ -1,6 +1,7 @@
 //! [`HybridLogConfig`]: sizes of an engine, and how they are named in a URL.
 
 use ferrokit_engine::{EngineUrl, Error, Result, Tier};
+use ferrokit_storage::codec::Feature;
 use ferrokit_storage::{Compression, Fs};
 
 use crate::store::upkeep::migration::TierLimits;
@@ -233,7 +234,7 @@ impl HybridLogConfig {
     /// Refuses sizes out of range.
     ///
     /// # Errors
-    /// `InvalidArgument`, naming the option.
+    /// `InvalidArgument`, naming the option; `Unsupported` for an option without its cargo feature.
     pub fn check(&self) -> Result<()> {
         if self.page_bytes == 0 {
             return self.clone().with_pages(None).check();
@@ -285,7 +286,18 @@ impl HybridLogConfig {
         require(
             (1..=MAX_KEYSPACES).contains(&u64::from(self.keyspaces)),
             "keyspaces: from 1 to 65536",
-        )
+        )?;
+        self.check_features()
+    }
+
+    fn check_features(&self) -> Result<()> {
+        if !self.object.is_empty() && matches!(self.object_codec, Compression::Zstd(_)) {
+            Feature::Zstd.require("hybridlog option object_codec")?;
+        }
+        if !self.object_key.is_empty() {
+            Feature::Encryption.require("hybridlog option object_key")?;
+        }
+        Ok(())
     }
 
     /// Returns the size limits of the tiers.

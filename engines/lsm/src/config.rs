@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ferrokit_engine::{EngineUrl, Error, Result};
+use ferrokit_storage::codec::Feature;
 use ferrokit_storage::{BlockCodec, Compression};
 
 use crate::table_set::LEVELS;
@@ -233,8 +234,11 @@ impl LsmConfig {
     /// Checks that the options can work together.
     ///
     /// # Errors
-    /// `InvalidArgument`, naming the option.
+    /// `InvalidArgument`, naming the option; `Unsupported` for zstd without its cargo feature.
     pub fn validate(&self) -> Result<()> {
+        if self.compression.iter().any(|it| matches!(it, Compression::Zstd(_))) {
+            Feature::Zstd.require("lsm option compression")?;
+        }
         let checks = [
             (self.memory_bytes >= 16 << 10, "memory must be at least 16KiB"),
             (

@@ -38,7 +38,7 @@ pub fn dump(
     }
     let url = locate(host, store)?.url;
     match url.engine() {
-        #[cfg(feature = "lsm")]
+        #[cfg(feature = "lsm-lean")]
         "lsm" => {
             use ferrokit_lsm::tools::Dump as LsmDump;
             let what = match what {

@@ -36,13 +36,13 @@ pub fn repair(host: &Host, store: &str) -> Result<Repaired> {
     located.check_writable()?;
     let url = &located.url;
     match url.engine() {
-        #[cfg(feature = "hybridlog")]
+        #[cfg(feature = "hybridlog-lean")]
         "hybridlog" => {
             let config = ferrokit_hybridlog::HybridLogConfig::from_url(url)?;
             let repaired = ferrokit_hybridlog::tools::repair(host, &config)?;
             Ok(Repaired { report: repaired.to_string(), damage: repaired.damage })
         }
-        #[cfg(feature = "lsm")]
+        #[cfg(feature = "lsm-lean")]
         "lsm" => {
             let config = ferrokit_lsm::LsmConfig::from_url(url)?;
             let repaired = ferrokit_lsm::tools::repair(host, &config)?;

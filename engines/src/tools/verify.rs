@@ -43,13 +43,13 @@ pub(super) fn verify_url(host: &Host, url: &EngineUrl) -> Result<Verified> {
             let verified = ferrokit_dash::tools::verify(host, &config)?;
             Ok(Verified { report: verified.to_string(), damage: verified.damage })
         }
-        #[cfg(feature = "hybridlog")]
+        #[cfg(feature = "hybridlog-lean")]
         "hybridlog" => {
             let config = ferrokit_hybridlog::HybridLogConfig::from_url(url)?;
             let verified = ferrokit_hybridlog::tools::verify(host, &config)?;
             Ok(Verified { report: verified.to_string(), damage: verified.damage })
         }
-        #[cfg(feature = "lsm")]
+        #[cfg(feature = "lsm-lean")]
         "lsm" => {
             let config = ferrokit_lsm::LsmConfig::from_url(url)?;
             let verified = ferrokit_lsm::tools::verify(host, &config.directory)?;

@@ -20,18 +20,30 @@
 //!
 //! Thread-safety: a codec may be used by any number of threads at once.
 
+#[cfg(feature = "encryption")]
+mod aes;
 mod compression;
+mod feature;
 mod keys;
+#[cfg(not(feature = "encryption"))]
+mod no_aes;
+#[cfg(feature = "zstd")]
+mod zstandard;
 
 pub use compression::Compression;
+pub use feature::Feature;
 pub use keys::{FileKey, KeyId, KeyRing, WRAPPED_KEY_BYTES, WrappedKey};
 
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 
-use self::compression::Compressor;
+#[cfg(feature = "encryption")]
+use self::aes::Cipher;
+use self::compression::{Compressor, ZSTD};
 use self::keys::AUTHENTICATION_TAG_BYTES;
+#[cfg(not(feature = "encryption"))]
+use self::no_aes::Cipher;
 
 /// Bytes before the payload.
 const HEADER_BYTES: usize = 5;
@@ -61,6 +73,11 @@ impl BlockContext<'_> {
     }
 
     #[cold]
+    fn locate(&self, error: Error) -> Error {
+        error.with_file(self.file).with_offset(self.offset)
+    }
+
+    #[cold]
     fn corruption(&self, message: impl Into<std::borrow::Cow<'static, str>>) -> Error {
         Error::corruption("block.decode", message, self.file, self.offset)
     }
@@ -80,7 +97,8 @@ impl BlockCodec {
     /// `plain_bytes_max` bytes (at most 1 GiB). It decodes blocks of every compression.
     ///
     /// # Errors
-    /// `InvalidArgument` for a limit or a zstd level out of range.
+    /// `InvalidArgument` for a limit or a zstd level out of range; `Unsupported` for a missing
+    /// [`Feature`].
     pub fn new(compression: Compression, plain_bytes_max: usize) -> Result<Self> {
         if plain_bytes_max > 1 << 30 {
             return Err(Error::invalid(
@@ -140,7 +158,7 @@ impl BlockCodec {
     /// # Errors
     /// `Corruption`, naming file and offset, if `stored` is not exactly what was encoded for this
     /// place; `VersionTooNew` for a compression this code does not know; `InvalidArgument` for an
-    /// encrypted block where the codec has no key.
+    /// encrypted block where the codec has no key; `Unsupported` for a missing [`Feature`].
     pub fn decode(&self, context: BlockContext<'_>, stored: &[u8]) -> Result<Vec<u8>> {
         let (covered, checksum) = stored
             .split_last_chunk::<CHECKSUM_BYTES>()
@@ -167,7 +185,7 @@ impl BlockCodec {
             (Some(key), true) => {
                 let associated = [&header[..], &place].concat();
                 let payload = key
-                    .open(context.offset, &associated, payload)
+                    .open(context.offset, &associated, payload)?
                     .ok_or_else(|| context.corruption("authentication failed"))?;
                 self.decompress(context, compression, &payload, plain_bytes)
             }
@@ -175,9 +193,11 @@ impl BlockCodec {
                 Err(context.corruption("a block in the clear in an encrypted file"))
             }
             (None, true) => {
-                Err(Error::invalid("block.decode", "the block is encrypted, and no key was given")
-                    .with_file(context.file)
-                    .with_offset(context.offset))
+                Feature::Encryption
+                    .require("block.decode")
+                    .map_err(|error| context.locate(error))?;
+                let message = "the block is encrypted, and no key was given";
+                Err(context.locate(Error::invalid("block.decode", message)))
             }
         }
     }
@@ -190,13 +210,13 @@ impl BlockCodec {
         plain_bytes: usize,
     ) -> Result<Vec<u8>> {
         match self.compressor.decompress(compression, payload, plain_bytes) {
-            None => Err(Error::new(
-                ErrorKind::VersionTooNew,
-                "block.decode",
-                format!("compression {compression} is not known to this version"),
-            )
-            .with_file(context.file)
-            .with_offset(context.offset)),
+            None if compression == ZSTD => {
+                Err(context.locate(Feature::Zstd.missing("block.decode")))
+            }
+            None => {
+                let message = format!("compression {compression} is not known to this version");
+                Err(context.locate(Error::new(ErrorKind::VersionTooNew, "block.decode", message)))
+            }
             Some(Ok(plain)) => Ok(plain),
             Some(Err(why)) => Err(context.corruption(why)),
         }
@@ -204,4 +224,5 @@ impl BlockCodec {
 }
 
 #[cfg(test)]
+#[cfg(all(feature = "zstd", feature = "encryption"))]
 mod tests;

@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::atomic_file::read_file;
+use ferrokit_storage::codec::Feature;
 use ferrokit_storage::codec::WRAPPED_KEY_BYTES;
 use ferrokit_storage::{BlockCodec, Compression, FileKey, Fs, KeyId, KeyRing, WrappedKey};
 use xxhash_rust::xxh3::xxh3_64;
@@ -82,7 +83,8 @@ impl Packing {
     /// Unwraps the key stored in the object or file `file_id`.
     ///
     /// # Errors
-    /// `InvalidArgument` if `object_key` is missing or wrong.
+    /// `InvalidArgument` if `object_key` is missing or wrong; `Unsupported` without the cargo
+    /// feature `encryption`.
     pub(crate) fn key(
         &self,
         file_id: u64,
@@ -90,6 +92,7 @@ impl Packing {
         path: &str,
         offset: u64,
     ) -> Result<FileKey> {
+        Feature::Encryption.require("hybridlog.unpack").map_err(|error| error.with_file(path))?;
         let refuse = |what: &'static str| {
             Error::invalid("hybridlog.unpack", what).with_file(path).with_offset(offset)
         };

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use ferrokit_engine::Result;
+use ferrokit_engine::{ErrorKind, Result};
 use ferrokit_storage::{BlockCodec, BlockContext, Compression, File};
 
 use super::table_reader::Visit;
@@ -42,10 +42,14 @@ pub(super) fn find_blocks(
     let mut last: Option<(StoredKey, u64)> = None;
     let (mut at, mut most) = (0, usize::MAX);
     while at < bytes.len() {
-        let found = next_block(&bytes, id, at, most).and_then(|(start, stored)| {
-            let context = BlockContext { file: file.path(), file_id: id, offset: start as u64 };
-            Some((start, start + stored.len(), codec.decode(context, stored).ok()?))
-        });
+        let found = match next_block(&bytes, id, at, most) {
+            Some((start, stored)) => {
+                let context = BlockContext { file: file.path(), file_id: id, offset: start as u64 };
+                let plain = if_readable(codec.decode(context, stored))?;
+                plain.map(|plain| (start, start + stored.len(), plain))
+            }
+            None => None,
+        };
         let Some((start, end, plain)) = found else {
             (at, most) = (at + 1, BLOCK_BYTES_MAX);
             continue;
@@ -59,6 +63,15 @@ pub(super) fn find_blocks(
         (at, most) = (end, usize::MAX);
     }
     Ok(())
+}
+
+/// Returns `None` for what is lost. Data that only needs a missing cargo feature is not lost, and a
+/// repair must not go on without it.
+fn if_readable<T>(read: Result<T>) -> Result<Option<T>> {
+    match read {
+        Err(error) if error.kind() == ErrorKind::Unsupported => Err(error),
+        read => Ok(read.ok()),
+    }
 }
 
 /// Finds the block that begins at `at`. Directly after an intact block it may also begin at the
@@ -150,7 +163,7 @@ fn visit_block(
             let files =
                 pointer.and_then(|pointer| values.open_pointer(pointer).ok()).unwrap_or_default();
             let found = Found::in_block(block, &record, &files);
-            if found.value_now().is_err() {
+            if if_readable(found.value_now())?.is_none() {
                 continue;
             }
             visit(&key, found)?;
@@ -163,6 +176,22 @@ fn visit_block(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(not(feature = "zstd"))]
+    #[test]
+    fn a_repair_discards_no_block_for_a_missing_feature() {
+        let host = ferrokit_storage::sim::SimMachine::new(1).host();
+        // A table that has lost all but one block of zstd.
+        let mut table = vec![2, 9, 0, 0, 0, 42];
+        let place = [5_u64, 0].map(u64::to_le_bytes).concat();
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(&place), &table);
+        table.extend_from_slice(&checksum.to_le_bytes());
+        host.fs.create_dir_all("data").unwrap();
+        host.wait(ferrokit_storage::replace_file(&*host.fs, "data", "000005.sst", table)).unwrap();
+        let error = crate::tools::repair(&host, &crate::LsmConfig::new("data")).unwrap_err();
+        assert!(error.to_string().contains("feature `zstd`"), "{error}");
+        assert!(host.fs.exists("data/000005.sst").unwrap());
+    }
 
     /// The zeros that fill a page, and the bytes after them, must not be taken for the header of a
     /// block.

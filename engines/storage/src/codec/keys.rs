@@ -17,13 +17,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use aes_gcm::aead::rand_core::RngCore;
-use aes_gcm::aead::{AeadInPlace, KeyInit, OsRng};
-use aes_gcm::{Aes256Gcm, Nonce, Tag};
 use ferrokit_engine::{Error, ErrorKind, Result};
 
+use super::Cipher;
+
 /// Bytes of a key.
-const KEY_BYTES: usize = 32;
+pub(super) const KEY_BYTES: usize = 32;
 /// Bytes of a nonce.
 const NONCE_BYTES: usize = 12;
 /// Bytes of an AES-GCM tag.
@@ -46,7 +45,7 @@ pub type WrappedKey = [u8; WRAPPED_KEY_BYTES];
 pub struct KeyId(pub u32);
 
 /// The key of one file.
-pub struct FileKey(Aes256Gcm);
+pub struct FileKey(Cipher);
 
 impl fmt::Debug for FileKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -62,38 +61,36 @@ impl FileKey {
         associated: &[u8],
         bytes: &mut [u8],
     ) -> Result<[u8; AUTHENTICATION_TAG_BYTES]> {
-        self.0
-            .encrypt_in_place_detached(&nonce_of(offset), associated, bytes)
-            .map(Into::into)
-            .map_err(|_| Error::invalid("block.encode", "too long for AES-GCM"))
+        self.0.seal(&nonce_of(offset), associated, bytes)
     }
 
     /// Decrypts ciphertext and tag; `None` if they are not authentic.
-    pub(super) fn open(&self, offset: u64, associated: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
-        let (ciphertext, tag) = sealed.split_last_chunk::<AUTHENTICATION_TAG_BYTES>()?;
+    pub(super) fn open(
+        &self,
+        offset: u64,
+        associated: &[u8],
+        sealed: &[u8],
+    ) -> Result<Option<Vec<u8>>> {
+        let Some((ciphertext, tag)) = sealed.split_last_chunk::<AUTHENTICATION_TAG_BYTES>() else {
+            return Ok(None);
+        };
         let mut plain = ciphertext.to_vec();
-        self.0
-            .decrypt_in_place_detached(
-                &nonce_of(offset),
-                associated,
-                &mut plain,
-                Tag::from_slice(tag),
-            )
-            .ok()?;
-        Some(plain)
+        let is_authentic = self.0.open(&nonce_of(offset), associated, &mut plain, tag)?;
+        Ok(is_authentic.then_some(plain))
     }
 }
 
 /// Returns a block's nonce. It is unique under the file's key, because each offset is written once.
-fn nonce_of(offset: u64) -> Nonce<aes_gcm::aes::cipher::consts::U12> {
+fn nonce_of(offset: u64) -> [u8; NONCE_BYTES] {
     let mut nonce = [0; NONCE_BYTES];
     nonce[..8].copy_from_slice(&offset.to_le_bytes());
-    nonce.into()
+    nonce
 }
 
-/// Key-encryption keys, one of them active.
+/// Key-encryption keys, one of them active. Without the feature `encryption`, wrapping and
+/// unwrapping fail with `Unsupported`.
 pub struct KeyRing {
-    keys: BTreeMap<KeyId, Aes256Gcm>,
+    keys: BTreeMap<KeyId, Cipher>,
     active: KeyId,
 }
 
@@ -107,7 +104,7 @@ impl fmt::Debug for KeyRing {
 impl KeyRing {
     /// Returns a ring of one key, active.
     pub fn new(id: KeyId, key: &[u8; KEY_BYTES]) -> Self {
-        Self { keys: BTreeMap::from([(id, Aes256Gcm::new(key.into()))]), active: id }
+        Self { keys: BTreeMap::from([(id, Cipher::new(key))]), active: id }
     }
 
     /// Adds a key and makes it the active one; the others still unwrap.
@@ -118,7 +115,7 @@ impl KeyRing {
         if self.keys.contains_key(&id) {
             return Err(Error::invalid("keys.rotate", format!("key {} is there already", id.0)));
         }
-        self.keys.insert(id, Aes256Gcm::new(key.into()));
+        self.keys.insert(id, Cipher::new(key));
         self.active = id;
         Ok(())
     }
@@ -145,9 +142,9 @@ impl KeyRing {
     /// `Io` if the system has no randomness.
     pub fn new_file_key(&self, file_id: u64) -> Result<(FileKey, WrappedKey)> {
         let mut key = [0; KEY_BYTES];
-        random(&mut key)?;
+        Cipher::randomize(&mut key)?;
         let wrapped = self.wrap(file_id, &key)?;
-        Ok((FileKey(Aes256Gcm::new(&key.into())), wrapped))
+        Ok((FileKey(Cipher::new(&key)), wrapped))
     }
 
     /// Returns the key stored in the file `file_id`.
@@ -156,7 +153,7 @@ impl KeyRing {
     /// `NotFound` if its key-encryption key is not in the ring, `Corruption` if it is not
     /// authentic, `VersionTooNew`.
     pub fn unwrap_key(&self, file_id: u64, wrapped: &WrappedKey) -> Result<FileKey> {
-        Ok(FileKey(Aes256Gcm::new(&self.unwrap_bytes(file_id, wrapped)?.into())))
+        Ok(FileKey(Cipher::new(&self.unwrap_bytes(file_id, wrapped)?)))
     }
 
     /// Returns the same key of the file, wrapped by the active key.
@@ -181,16 +178,10 @@ impl KeyRing {
         header[0] = WRAPPED_VERSION;
         header[4..].copy_from_slice(&self.active.0.to_le_bytes());
         let (nonce, rest) = rest.split_at_mut(NONCE_BYTES);
-        random(nonce)?;
+        Cipher::randomize(nonce)?;
         let (ciphertext, tag) = rest.split_at_mut(KEY_BYTES);
         ciphertext.copy_from_slice(key);
-        let sealed = cipher
-            .encrypt_in_place_detached(
-                Nonce::from_slice(nonce),
-                &associated(header, file_id),
-                ciphertext,
-            )
-            .map_err(|_| Error::invalid("keys.wrap", "AES-GCM refused the key"))?;
+        let sealed = cipher.seal(nonce, &associated(header, file_id), ciphertext)?;
         tag.copy_from_slice(&sealed);
         Ok(wrapped)
     }
@@ -211,20 +202,10 @@ impl KeyRing {
         let (ciphertext, tag) = rest.split_at(KEY_BYTES);
         let mut key = [0; KEY_BYTES];
         key.copy_from_slice(ciphertext);
-        cipher
-            .decrypt_in_place_detached(
-                Nonce::from_slice(nonce),
-                &associated(header, file_id),
-                &mut key,
-                Tag::from_slice(tag),
-            )
-            .map_err(|_| {
-                Error::new(
-                    ErrorKind::Corruption,
-                    OPERATION,
-                    format!("the key of file {file_id} is not authentic under key {}", id.0),
-                )
-            })?;
+        if !cipher.open(nonce, &associated(header, file_id), &mut key, tag)? {
+            let message = format!("the key of file {file_id} is not authentic under key {}", id.0);
+            return Err(Error::new(ErrorKind::Corruption, OPERATION, message));
+        }
         Ok(key)
     }
 }
@@ -235,10 +216,4 @@ fn associated(header: &[u8], file_id: u64) -> Vec<u8> {
 
 fn missing(operation: &'static str, id: KeyId) -> Error {
     Error::new(ErrorKind::NotFound, operation, format!("key {} is not in the key ring", id.0))
-}
-
-fn random(bytes: &mut [u8]) -> Result<()> {
-    OsRng
-        .try_fill_bytes(bytes)
-        .map_err(|error| Error::io("keys.random", std::io::Error::other(error.to_string())))
 }
