@@ -15,7 +15,7 @@ use crate::primitive::{AtomicU64, Ordering};
 /// Memory is taken from the system page by page as it is first touched.
 #[cfg(all(unix, not(loom), not(miri)))]
 pub(crate) struct Words {
-    pointer: std::ptr::NonNull<AtomicU64>,
+    mapping: memmap2::MmapRaw,
     len: usize,
 }
 
@@ -36,47 +36,28 @@ impl Words {
     /// # Errors
     /// Those of `mmap`.
     pub(crate) fn sparse(len: usize) -> std::io::Result<Self> {
-        use rustix::mm::{MapFlags, ProtFlags, mmap_anonymous};
-        let too_large = || std::io::Error::from(std::io::ErrorKind::OutOfMemory);
-        let bytes = len.max(1).checked_mul(size_of::<AtomicU64>()).ok_or_else(too_large)?;
-        if isize::try_from(bytes).is_err() {
-            return Err(too_large());
-        }
-        // SAFETY: a fresh private anonymous mapping at an address of the kernel's choosing
-        // overlaps no memory that Rust knows of. With a fixed address it could.
-        let pointer = unsafe {
-            mmap_anonymous(
-                std::ptr::null_mut(),
-                bytes,
-                ProtFlags::READ | ProtFlags::WRITE,
-                MapFlags::PRIVATE | MapFlags::NORESERVE,
-            )
-        }?;
-        let pointer = std::ptr::NonNull::new(pointer.cast()).ok_or_else(too_large)?;
-        Ok(Self { pointer, len })
+        let bytes = len.max(1).checked_mul(size_of::<AtomicU64>());
+        let bytes = bytes.filter(|bytes| isize::try_from(*bytes).is_ok());
+        let bytes = bytes.ok_or(std::io::ErrorKind::OutOfMemory)?;
+        let mapping = memmap2::MmapOptions::new().len(bytes).no_reserve_swap().map_anon()?;
+        Ok(Self { mapping: mapping.into(), len })
     }
 
     fn advise_huge_pages(&self) {
-        let bytes = self.len.max(1) * size_of::<AtomicU64>();
+        // If the advice is refused, only speed is lost.
         #[cfg(target_os = "linux")]
-        // SAFETY: the range is exactly the mapping. The advice changes no content; it may be
-        // refused, and then only speed is lost.
-        let _ = unsafe {
-            rustix::mm::madvise(
-                self.pointer.as_ptr().cast(),
-                bytes,
-                rustix::mm::Advice::LinuxHugepage,
-            )
-        };
+        let _ = self.mapping.advise(memmap2::Advice::HugePage);
     }
 
     /// Releases the memory of the unused range `words` to the system. Later reads see zeros or the
     /// old content. Only whole system pages are released.
     pub(crate) fn give_back(&self, words: std::ops::Range<usize>) {
-        let Some(given) = self.get(words) else { return };
+        if self.get(words.clone()).is_none() {
+            return;
+        }
         let page = rustix::param::page_size();
-        let start = (given.as_ptr() as usize).next_multiple_of(page);
-        let end = (given.as_ptr() as usize + size_of_val(given)) / page * page;
+        let start = (words.start * size_of::<AtomicU64>()).next_multiple_of(page);
+        let end = words.end * size_of::<AtomicU64>() / page * page;
         if start >= end {
             return;
         }
@@ -85,10 +66,10 @@ impl Words {
         // zeroed: valid words, reached as atomics alone, so that a late reader reads an old or a
         // zero word. A range beyond the mapping would zero memory of others.
         let _ = unsafe {
-            rustix::mm::madvise(
-                std::ptr::with_exposed_provenance_mut(start),
+            self.mapping.unchecked_advise_range(
+                memmap2::UncheckedAdvice::DontNeed,
+                start,
                 end - start,
-                rustix::mm::Advice::LinuxDontNeed,
             )
         };
     }
@@ -100,31 +81,12 @@ impl Deref for Words {
 
     #[inline]
     fn deref(&self) -> &[AtomicU64] {
-        // SAFETY: the mapping holds `len` words from `pointer` (page aligned) and lives as long
+        // SAFETY: the mapping holds `len` words from its start (page aligned) and lives as long
         // as `self`; it came zeroed, and zero is a valid `AtomicU64`; it is only ever reached
         // through shared references to atomics. A wrong `len` would let callers leave the mapping.
-        unsafe { std::slice::from_raw_parts(self.pointer.as_ptr(), self.len) }
+        unsafe { std::slice::from_raw_parts(self.mapping.as_mut_ptr().cast(), self.len) }
     }
 }
-
-#[cfg(all(unix, not(loom), not(miri)))]
-impl Drop for Words {
-    fn drop(&mut self) {
-        let bytes = self.len.max(1) * size_of::<AtomicU64>();
-        // SAFETY: the mapping is exactly this range, and no reference into it outlives `self`
-        // (`deref` ties them to it). Unmapping twice or another range would pull memory from under
-        // others. Failure leaves it mapped: a leak, no more.
-        let _ = unsafe { rustix::mm::munmap(self.pointer.as_ptr().cast(), bytes) };
-    }
-}
-
-// SAFETY: the mapping is owned by this value alone and is only reached as `&[AtomicU64]`, which
-// threads may share and whose owner may move between threads.
-#[cfg(all(unix, not(loom), not(miri)))]
-unsafe impl Send for Words {}
-// SAFETY: as above.
-#[cfg(all(unix, not(loom), not(miri)))]
-unsafe impl Sync for Words {}
 
 /// Zeroed words from the allocator, from the first cache line that begins in them: where there is
 /// no `mmap`, and for loom and Miri.

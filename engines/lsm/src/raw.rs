@@ -1,6 +1,8 @@
 //! [`Pages`]: large blocks of memory for memtables and cached blocks. They are mapped directly from
 //! the system, so that freed memory returns to it and an allocator retains none. They use huge
 //! pages, because random accesses would otherwise cost a page-table walk each.
+//!
+//! `memmap2` cannot align a mapping to a huge page, which takes unmapping its two ends.
 
 #![expect(unsafe_code, reason = "memory mapped from the system, and prefetches")]
 

@@ -1,4 +1,6 @@
 //! Memory mappings, as slices of atomic words.
+//!
+//! `memmap2` cannot make them: a region grows in place at a fixed address, and DAX needs `MAP_SYNC`.
 
 use std::fs::File;
 use std::io;

@@ -1,7 +1,7 @@
 //! [`Window`]: a writable memory mapping of part of a file. A short write reaches the operating
 //! system by a copy, without a system call.
 //!
-//! Unsafe code: `mmap`, `munmap`, copies into the mapping, and a system call that `rustix` lacks.
+//! Unsafe code: copies into the mapping, prefetches, and a system call that `rustix` lacks.
 //!
 //! Touching a page that the kernel cannot provide raises SIGBUS. So the pages are populated before
 //! the first write, with `MADV_POPULATE_WRITE`, which returns an error instead. Windows are used
@@ -16,10 +16,9 @@
 
 use std::fs::File;
 use std::io;
-use std::ptr::NonNull;
 
 use ferrokit_engine::Result;
-use rustix::mm::{Advice, MapFlags, ProtFlags};
+use memmap2::{MmapOptions, MmapRaw};
 
 use crate::fs::WriteMapping;
 
@@ -30,15 +29,11 @@ const PREFETCH_AHEAD_BYTES: usize = 512;
 
 /// Mapped, writable pages of a file. Only one thread writes at a time.
 pub(crate) struct Window {
-    base: NonNull<u8>,
+    /// It is never a slice, because the kernel reads and writes the same pages.
+    pages: MmapRaw,
     /// The file offset of the window.
     offset: u64,
-    len: usize,
 }
-
-// SAFETY: the pages belong to the window alone and are not tied to a thread; bytes are written
-// through `&mut self` only. With a shared way to write, two threads could race on them.
-unsafe impl Send for Window {}
 
 impl Window {
     /// Returns whether a file can be written through memory, and never lacks space for it.
@@ -68,34 +63,19 @@ impl Window {
         if offset >= file_bytes {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        // SAFETY: a new mapping at an address the kernel chooses touches no memory of this process;
-        // the result is owned by the `Window` alone. With a fixed address it could replace memory
-        // in use.
-        let base = unsafe {
-            rustix::mm::mmap(
-                std::ptr::null_mut(),
-                len,
-                ProtFlags::READ | ProtFlags::WRITE,
-                MapFlags::SHARED,
-                file,
-                start,
-            )
-        }?;
-        let base = NonNull::new(base.cast::<u8>())
-            .ok_or_else(|| io::Error::other("mapped at address 0"))?;
-        let window = Self { base, offset: start, len };
+        let pages = MmapOptions::new().offset(start).len(len).map_raw(file)?;
+        let window = Self { pages, offset: start };
         window.populate()?;
         Ok(window)
     }
 
     #[cfg(target_os = "linux")]
     fn populate(&self) -> io::Result<()> {
+        use memmap2::Advice;
         // `Random` keeps folios small: ext4 visits all blocks of a large folio whenever a part
         // becomes writable. `WillNeed` fetches any old content with a single read.
-        for advice in [Advice::Random, Advice::WillNeed, Advice::LinuxPopulateWrite] {
-            // SAFETY: the range that `around` mapped. The advice makes its pages present and
-            // writable, and changes no byte; another could drop what was written.
-            unsafe { rustix::mm::madvise(self.base.as_ptr().cast(), self.len, advice) }?;
+        for advice in [Advice::Random, Advice::WillNeed, Advice::PopulateWrite] {
+            self.pages.advise(advice)?;
         }
         Ok(())
     }
@@ -107,12 +87,12 @@ impl Window {
 
     fn write_part(&mut self, offset: u64, data: &[u8]) -> usize {
         let at = offset.checked_sub(self.offset).and_then(|at| usize::try_from(at).ok());
-        let Some(at) = at.filter(|at| *at < self.len) else { return 0 };
-        let count = data.len().min(self.len - at);
+        let Some(at) = at.filter(|at| *at < self.pages.len()) else { return 0 };
+        let count = data.len().min(self.pages.len() - at);
         // SAFETY: `at + count <= len`, the bytes that `around` mapped writable; `data` is borrowed
         // memory of this process, of which the window is no part. One byte more would hit another
         // mapping. Readers of the file go through the kernel meanwhile.
-        unsafe { self.base.as_ptr().add(at).copy_from_nonoverlapping(data.as_ptr(), count) };
+        unsafe { self.pages.as_mut_ptr().add(at).copy_from_nonoverlapping(data.as_ptr(), count) };
         self.prefetch(at + PREFETCH_AHEAD_BYTES, count.min(PREFETCH_AHEAD_BYTES));
         count
     }
@@ -121,11 +101,11 @@ impl Window {
     /// write would wait for it.
     fn prefetch(&self, at: usize, len: usize) {
         #[cfg(target_arch = "x86_64")]
-        for line in (at..self.len.min(at + len)).step_by(64) {
+        for line in (at..self.pages.len().min(at + len)).step_by(64) {
             use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
             // SAFETY: a prefetch neither faults nor changes anything, whatever the address; SSE is
             // part of every x86-64.
-            unsafe { _mm_prefetch::<_MM_HINT_T0>(self.base.as_ptr().wrapping_add(line).cast()) };
+            unsafe { _mm_prefetch::<_MM_HINT_T0>(self.pages.as_ptr().wrapping_add(line).cast()) };
         }
         #[cfg(not(target_arch = "x86_64"))]
         let _ = (at, len);
@@ -134,21 +114,11 @@ impl Window {
 
 impl WriteMapping for Window {
     fn end(&self) -> u64 {
-        self.offset + self.len as u64
+        self.offset + self.pages.len() as u64
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<usize> {
         Ok(self.write_part(offset, data))
-    }
-}
-
-impl Drop for Window {
-    fn drop(&mut self) {
-        // SAFETY: exactly the range that `around` mapped, once; nothing refers to it any more. A
-        // second unmap could take away memory that was mapped there since. The pages stay the
-        // file's.
-        let unmapped = unsafe { rustix::mm::munmap(self.base.as_ptr().cast(), self.len) };
-        debug_assert!(unmapped.is_ok(), "munmap of a live mapping failed: {unmapped:?}");
     }
 }
 
