@@ -257,6 +257,8 @@ impl fmt::Display for Error {
     }
 }
 
+// Not derived with `thiserror`: that would return the `Arc` as the source, and callers could not
+// downcast it to the `io::Error` inside.
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match &self.0.source {

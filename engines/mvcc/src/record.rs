@@ -20,9 +20,13 @@ pub(crate) const HISTORY: KeyspaceId = KeyspaceId(1);
 /// The number of inner keyspaces before the physical ones.
 pub(crate) const RESERVED_KEYSPACES: u32 = 2;
 
-const FLAG_TOMBSTONE: u8 = 1;
-const FLAG_EXPIRES: u8 = 2;
-const KNOWN_FLAGS: u8 = FLAG_TOMBSTONE | FLAG_EXPIRES;
+bitflags::bitflags! {
+    /// The second byte of a header.
+    struct HeaderFlags: u8 {
+        const TOMBSTONE = 1;
+        const EXPIRES = 2;
+    }
+}
 
 const _: () = assert!(HEADER_BYTES == 1 + 1 + 2 + 4 + 8 + 8 + 8);
 
@@ -38,7 +42,7 @@ impl Header {
     pub(crate) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0] = FORMAT;
-        bytes[1] = if self.expire_at.is_some() { FLAG_EXPIRES } else { 0 };
+        bytes[1] = if self.expire_at.is_some() { HeaderFlags::EXPIRES.bits() } else { 0 };
         bytes[8..16].copy_from_slice(&self.timestamp.to_le_bytes());
         let expire_at = self.expire_at.map_or(0, |at| at.0);
         bytes[24..32].copy_from_slice(&expire_at.to_le_bytes());
@@ -62,15 +66,14 @@ impl Header {
         if bytes[0] > FORMAT {
             return Err(too_new());
         }
-        let flags = bytes[1];
-        if bytes[0] == 0 || flags & !KNOWN_FLAGS != 0 || bytes[2] != 0 || bytes[3] != 0 {
-            return Err(corrupt("a version's header has unknown flags"));
-        }
-        let expire_at = match flags {
-            0 => None,
-            FLAG_EXPIRES => Some(UnixMillis(u64_at(&bytes, 24))),
+        let flags = HeaderFlags::from_bits(bytes[1])
+            .filter(|_| bytes[0] != 0 && bytes[2] == 0 && bytes[3] == 0)
+            .ok_or_else(|| corrupt("a version's header has unknown flags"))?;
+        let expire_at = if flags.contains(HeaderFlags::TOMBSTONE) {
             // A tombstone of an earlier release is absent and removable, as an expired entry is.
-            _ => Some(UnixMillis(0)),
+            Some(UnixMillis(0))
+        } else {
+            flags.contains(HeaderFlags::EXPIRES).then(|| UnixMillis(u64_at(&bytes, 24)))
         };
         Ok((Self { timestamp: u64_at(&bytes, 8), expire_at }, value))
     }
@@ -181,7 +184,7 @@ mod tests {
     #[test]
     fn a_record_reads_back_and_its_bytes_are_where_the_document_says() {
         let record = [&header().encode()[..], b"value"].concat();
-        assert_eq!((record[0], record[1], &record[2..4]), (1, FLAG_EXPIRES, &[0, 0][..]));
+        assert_eq!((record[0], record[1], &record[2..4]), (1, 2, &[0, 0][..]));
         assert_eq!(record[8..16], [8, 7, 6, 5, 4, 3, 2, 1]);
         assert_eq!(record[16..24], [0; 8]);
         assert_eq!(record[24..32], [77, 0, 0, 0, 0, 0, 0, 0]);

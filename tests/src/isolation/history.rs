@@ -31,6 +31,8 @@ pub struct Counts {
 }
 
 /// Why a history fails its check.
+#[derive(thiserror::Error)]
+#[error("{run}{}", explained(.anomalies))]
 pub struct Violation {
     /// One explained example of each kind of anomaly. The kinds are those of `adya`, such as
     /// `G2-item`, and `incomplete-run`, `garbage-read`, `wrong-total` and `wrong-count`.
@@ -38,11 +40,8 @@ pub struct Violation {
     run: String,
 }
 
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.run)?;
-        self.anomalies.iter().try_for_each(|(kind, example)| write!(f, "\n{kind}: {example}"))
-    }
+fn explained(anomalies: &BTreeMap<String, String>) -> String {
+    anomalies.iter().map(|(kind, example)| format!("\n{kind}: {example}")).collect()
 }
 
 // Keeps the explanations readable when a test unwraps.
@@ -51,8 +50,6 @@ impl fmt::Debug for Violation {
         fmt::Display::fmt(self, f)
     }
 }
-
-impl std::error::Error for Violation {}
 
 impl History {
     /// Checks that the history is strictly serializable, and keeps its workload's invariant.

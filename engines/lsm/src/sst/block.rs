@@ -27,13 +27,18 @@ use crate::key::{HashedKey, KEYSPACE_BYTES, compare_versions, key_hash};
 use crate::memtable::Kind;
 use crate::raw::{prefetch, prefetch_slice};
 
-const FLAG_DELETE: u8 = 1;
-const FLAG_EXPIRES: u8 = 2;
-/// The record has the same key as the previous one in the block.
-const FLAG_REPEATS: u8 = 4;
-/// The value is in the value log, and this record holds the pointer to it.
-const FLAG_VALUE_POINTER: u8 = 8;
-const KNOWN_FLAGS: u8 = FLAG_DELETE | FLAG_EXPIRES | FLAG_REPEATS | FLAG_VALUE_POINTER;
+bitflags::bitflags! {
+    /// The first byte of a record.
+    #[derive(Clone, Copy)]
+    pub(super) struct RecordFlags: u8 {
+        const DELETE = 1;
+        const EXPIRES = 2;
+        /// The record has the same key as the previous one in the block.
+        const REPEATS = 4;
+        /// The value is in the value log, and this record holds the pointer to it.
+        const VALUE_POINTER = 8;
+    }
+}
 
 const COUNT_IS_WIDE: u32 = 1 << 31;
 const COUNT_HAS_FINGERPRINTS: u32 = 1 << 30;
@@ -278,17 +283,12 @@ impl BlockBuilder {
 }
 
 fn put_record(out: &mut Vec<u8>, record: &Pending, suffix: &[u8], value: &[u8]) {
-    let mut flags = if record.kind == Kind::Delete { FLAG_DELETE } else { 0 };
-    if record.repeats {
-        flags |= FLAG_REPEATS;
-    }
-    if record.expire_at.is_some() {
-        flags |= FLAG_EXPIRES;
-    }
-    if record.is_in_value_log {
-        flags |= FLAG_VALUE_POINTER;
-    }
-    out.push(flags);
+    let mut flags = RecordFlags::empty();
+    flags.set(RecordFlags::DELETE, record.kind == Kind::Delete);
+    flags.set(RecordFlags::EXPIRES, record.expire_at.is_some());
+    flags.set(RecordFlags::REPEATS, record.repeats);
+    flags.set(RecordFlags::VALUE_POINTER, record.is_in_value_log);
+    out.push(flags.bits());
     if let Some(at) = record.expire_at {
         out.extend_from_slice(&at.0.to_le_bytes());
     }
@@ -422,13 +422,14 @@ impl<'b> Block<&'b [u8]> {
         let bytes =
             self.bytes.get(at..).ok_or(Malformed("a slot points outside of the records"))?;
         let mut reader = Reader::new(bytes);
-        let flags = reader.u8()?;
-        if flags & !KNOWN_FLAGS != 0 {
-            return Err(Malformed("unknown record flags"));
-        }
-        let expire_at =
-            if flags & FLAG_EXPIRES != 0 { Some(UnixMillis(reader.u64()?)) } else { None };
-        let kind = if flags & FLAG_DELETE != 0 { Kind::Delete } else { Kind::Put };
+        let flags =
+            RecordFlags::from_bits(reader.u8()?).ok_or(Malformed("unknown record flags"))?;
+        let expire_at = if flags.contains(RecordFlags::EXPIRES) {
+            Some(UnixMillis(reader.u64()?))
+        } else {
+            None
+        };
+        let kind = if flags.contains(RecordFlags::DELETE) { Kind::Delete } else { Kind::Put };
         let (suffix_len, value_len) = (reader.length()?, reader.length()?);
         let sequence = reader.varint()?;
         let prefix_len = self.layout.records_at - self.layout.prefix_at;
@@ -441,7 +442,7 @@ impl<'b> Block<&'b [u8]> {
         }
         let suffix_at = self.bytes.len() - rest;
         let value_at = suffix_at + suffix_len;
-        let repeats = flags & FLAG_REPEATS != 0;
+        let repeats = flags.contains(RecordFlags::REPEATS);
         Ok(Record {
             suffix_at,
             value_at,
@@ -450,7 +451,7 @@ impl<'b> Block<&'b [u8]> {
             kind,
             expire_at,
             repeats,
-            is_in_value_log: flags & FLAG_VALUE_POINTER != 0,
+            is_in_value_log: flags.contains(RecordFlags::VALUE_POINTER),
         })
     }
 

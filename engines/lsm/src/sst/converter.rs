@@ -4,13 +4,13 @@ use std::cmp::Ordering;
 
 use ferrokit_engine::UnixMillis;
 
-use super::block::{BlockBuilder, STORED_KEY_BYTES_MAX};
+use super::block::{BlockBuilder, RecordFlags, STORED_KEY_BYTES_MAX};
 use crate::encoding::{Malformed, Reader};
 use crate::key::compare_versions;
 use crate::memtable::Kind;
 
-const FLAG_DELETE: u8 = 1;
-const FLAG_EXPIRES: u8 = 2;
+/// The flags that the earlier formats had.
+const OLD_FLAGS: RecordFlags = RecordFlags::DELETE.union(RecordFlags::EXPIRES);
 /// The limit on the total length of the keys, unless the old block is longer. A damaged block could
 /// otherwise stand for much more.
 const KEY_BYTES_MAX: usize = 64 << 20;
@@ -31,13 +31,16 @@ impl BlockConverter {
 
     /// Reads the beginning of a record: its kind and its expiry.
     pub(super) fn head(reader: &mut Reader<'_>) -> Result<(Kind, Option<UnixMillis>), Malformed> {
-        let flags = reader.u8()?;
-        if flags & !(FLAG_DELETE | FLAG_EXPIRES) != 0 {
+        let flags = RecordFlags::from_bits_retain(reader.u8()?);
+        if !OLD_FLAGS.contains(flags) {
             return Err(Malformed("unknown record flags"));
         }
-        let expire_at =
-            if flags & FLAG_EXPIRES != 0 { Some(UnixMillis(reader.u64()?)) } else { None };
-        Ok((if flags & FLAG_DELETE != 0 { Kind::Delete } else { Kind::Put }, expire_at))
+        let expire_at = if flags.contains(RecordFlags::EXPIRES) {
+            Some(UnixMillis(reader.u64()?))
+        } else {
+            None
+        };
+        Ok((if flags.contains(RecordFlags::DELETE) { Kind::Delete } else { Kind::Put }, expire_at))
     }
 
     /// Adds a record. Its key is the first `shared` bytes of the previous key, and `suffix`.

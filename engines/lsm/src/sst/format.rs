@@ -18,8 +18,13 @@ pub(crate) const FOOTER_BYTES: usize = 60;
 /// The page size of the page cache and of most devices. Data blocks that fill a page begin at one
 /// where possible.
 pub(crate) const PAGE_BYTES: u64 = 4096;
-const FLAG_TWO_LEVEL_INDEX: u32 = 1;
-const FLAG_FILTER: u32 = 2;
+
+bitflags::bitflags! {
+    struct FooterFlags: u32 {
+        const TWO_LEVEL_INDEX = 1;
+        const FILTER = 2;
+    }
+}
 
 const _: () = assert!(FOOTER_BYTES == MAGIC.len() + 4 + 4 + 3 * BlockHandle::BYTES + 4 + 4);
 
@@ -98,17 +103,13 @@ impl From<Malformed> for BadFooter {
 
 impl Footer {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut flags = 0;
-        if self.two_level_index {
-            flags |= FLAG_TWO_LEVEL_INDEX;
-        }
-        if self.filter.is_some() {
-            flags |= FLAG_FILTER;
-        }
+        let mut flags = FooterFlags::empty();
+        flags.set(FooterFlags::TWO_LEVEL_INDEX, self.two_level_index);
+        flags.set(FooterFlags::FILTER, self.filter.is_some());
         let mut out = Vec::with_capacity(FOOTER_BYTES);
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&self.version.to_le_bytes());
-        out.extend_from_slice(&u32::to_le_bytes(flags));
+        out.extend_from_slice(&flags.bits().to_le_bytes());
         self.filter.unwrap_or(BlockHandle { offset: 0, len: 0 }).put_fixed(&mut out);
         self.index.put_fixed(&mut out);
         self.properties.put_fixed(&mut out);
@@ -132,18 +133,16 @@ impl Footer {
         if version > VERSION {
             return Err(BadFooter::TooNew(version));
         }
-        let flags = reader.u32()?;
-        if version == 0 || flags & !(FLAG_TWO_LEVEL_INDEX | FLAG_FILTER) != 0 {
-            return Err(Malformed("unknown footer flags").into());
-        }
+        let flags = FooterFlags::from_bits(reader.u32()?).filter(|_| version != 0);
+        let flags = flags.ok_or(Malformed("unknown footer flags"))?;
         let filter = BlockHandle::read_fixed(&mut reader)?;
         let index = BlockHandle::read_fixed(&mut reader)?;
         let properties = BlockHandle::read_fixed(&mut reader)?;
         Ok(Self {
             version,
-            filter: (flags & FLAG_FILTER != 0).then_some(filter),
+            filter: flags.contains(FooterFlags::FILTER).then_some(filter),
             index,
-            two_level_index: flags & FLAG_TWO_LEVEL_INDEX != 0,
+            two_level_index: flags.contains(FooterFlags::TWO_LEVEL_INDEX),
             properties,
         })
     }
