@@ -1,9 +1,8 @@
 //! What opening a store has to know about the pages of large collections.
 
-use ferrokit_engine::{Entry, Error, KeyspaceId, KvEngine, ReadOptions, Result, SweepCursor};
+use ferrokit_engine::{Entry, Error, KvEngine, ReadOptions, Result, SweepCursor};
+use ferrokit_redis::keyspaces::OWNERS;
 
-/// Here ferrokit-redis keeps a record for each collection with pages, under its 64-bit id.
-const OWNERS: KeyspaceId = KeyspaceId(17);
 /// A key in [`OWNERS`] that is written before the first page.
 const HAS_PAGED: &[u8] = b"paged";
 const SWEPT_AT_ONCE: usize = 256;

@@ -6,8 +6,10 @@ use ferrokit_engine::{
     Scanned, SweepCursor, Swept,
 };
 
+use crate::commit::Write;
 use crate::db::Db;
 use crate::glob;
+use crate::keyspaces::is_database;
 use crate::overlay::{Chunk, MARKER, SweepStep};
 use crate::pace::give_way;
 use crate::refusal::{Refusal, Result};
@@ -20,6 +22,10 @@ const SWEEP_BUDGET: usize = 1000;
 const RANDOM_SAMPLE: usize = 64;
 /// A flush inside a transaction deletes up to this many keys in the transaction's batch.
 const FLUSHED_KEYS_MAX: usize = 100_000;
+
+const NO_SPARES: Refusal = Refusal::text(
+    "ERR a store with commit hooks needs the keyspaces 32 to 47 to be empty for this",
+);
 
 type Keys = Vec<Box<[u8]>>;
 
@@ -68,23 +74,24 @@ impl Db<'_> {
             self.tally.changes += databases.len() as u64;
             return Ok(());
         }
-        if let Some(overlay) = self.overlay.as_deref_mut()
-            && overlay.can_defer_flush(self.store, databases).await?
+        let mut scope = self.begin(KeySet::all()).await;
+        let mut db = self.within(&mut scope);
+        if let Some(overlay) = db.overlay.as_deref_mut()
+            && overlay.can_defer_flush(db.store, databases).await?
         {
             databases.iter().for_each(|database| overlay.defer_flush(*database));
             overlay.note_flush(told);
-            self.tally.changes += databases.len() as u64;
-            return Ok(());
+            db.tally.changes += databases.len() as u64;
+            return self.commit(scope).await;
         }
-        let mut scope = self.begin(KeySet::all()).await;
-        let mut db = self.within(&mut scope);
+        db.check_no_hook_is_bypassed(databases)?;
         db.split().await?;
         for &keyspace in databases {
             db.touch_watched(keyspace, None).await?;
             let store = db.store();
             let _under_way = store.stripes.write_all();
             let options = db.write_options();
-            let written = store.engine().clear_keyspace(keyspace, &options).await?;
+            let written = store.commit(Write::Clear(keyspace), &options).await?;
             store.note_emptied(keyspace);
             db.tally().join(written.ticket);
             db.tally().changes += 1;
@@ -120,22 +127,23 @@ impl Db<'_> {
     /// # Errors
     /// The engine's errors.
     pub async fn swap(&mut self, a: KeyspaceId, b: KeyspaceId) -> Result<()> {
-        if let Some(overlay) = self.overlay.as_deref_mut()
-            && overlay.can_defer(self.store, &[a, b])
-        {
-            overlay.defer_swap(a, b);
-            self.tally.changes += 1;
-            return Ok(());
-        }
         let mut scope = self.begin(KeySet::all()).await;
         let mut db = self.within(&mut scope);
+        if let Some(overlay) = db.overlay.as_deref_mut()
+            && overlay.can_defer(db.store, &[a, b])
+        {
+            overlay.defer_swap(a, b);
+            db.tally.changes += 1;
+            return self.commit(scope).await;
+        }
+        db.check_no_hook_is_bypassed(&[a, b])?;
         db.split().await?;
         db.touch_watched(a, Some(b)).await?;
         db.touch_watched(b, Some(a)).await?;
         let store = db.store();
         let under_way = store.stripes.write_all();
-        let written =
-            store.engine().swap_keyspaces(a, b, &store.logged(&db.write_options())).await?;
+        let options = store.logged(&db.write_options());
+        let written = store.commit(Write::Swap(a, b), &options).await?;
         drop(under_way);
         db.tally().join(written.ticket);
         db.tally().changes += 1;
@@ -150,6 +158,13 @@ impl Db<'_> {
     #[inline]
     pub(crate) fn place(&self) -> KeyspaceId {
         self.overlay.as_deref().map_or(self.keyspace, |overlay| overlay.place_of(self.keyspace))
+    }
+
+    /// A swap or a flush that takes effect at once is no batch, so no hook could add to it.
+    fn check_no_hook_is_bypassed(&self, keyspaces: &[KeyspaceId]) -> Result<()> {
+        let is_bypassed =
+            !self.store.hooks.is_empty() && keyspaces.iter().copied().any(is_database);
+        if is_bypassed { Err(NO_SPARES) } else { Ok(()) }
     }
 
     /// Commits the first part of a transaction, before a swap or a flush that takes effect at once.

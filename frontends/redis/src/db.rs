@@ -11,12 +11,15 @@
 //!
 //! A key that is too long for the engine is absent, and cannot be written.
 
+use std::pin::Pin;
+
 use ferrokit_engine::{
     CommitTicket, Durability, Entry, KeyspaceId, KvRead, Parts, ReadOptions, Span, UnixMillis,
     Update, WriteOptions,
 };
 
 use crate::collection::Header;
+use crate::commit::Write;
 use crate::events::{ClientId, Event, EventClass, Interest};
 use crate::pace::note_bytes;
 use crate::paged_strings::{INLINE_BYTES_MAX, StringHead, has_heads};
@@ -54,6 +57,16 @@ pub type Change<'a> = dyn FnMut(Option<Entry<'_>>, &mut Vec<u8>) -> Update + Sen
 /// Receives the elements or members of a collection.
 pub type VisitBytes<'a, T = ()> = dyn FnMut(&[u8]) -> T + Send + 'a;
 
+/// The future of an operation that is recursive, or behind a trait object.
+pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+
+/// Whether a put reports that its key existed. That may cost a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Existence {
+    Reported,
+    Ignored,
+}
+
 /// What the function of an update or an edit has decided.
 #[derive(Clone, Copy)]
 pub(crate) struct Decision {
@@ -89,6 +102,7 @@ pub struct Db<'s> {
     /// What the overlay lies upon, if not the engine.
     pub(crate) base: Option<&'s dyn KvRead>,
     notes_accesses: bool,
+    tells_of_misses: bool,
     /// `false` for a write that can serve no waiter, such as XACK.
     pub(crate) wakes_waiters: bool,
     /// `None` uses the store's durability.
@@ -111,6 +125,7 @@ impl<'s> Db<'s> {
             overlay: None,
             base: None,
             notes_accesses: true,
+            tells_of_misses: true,
             wakes_waiters: true,
             durability: None,
         }
@@ -126,6 +141,11 @@ impl<'s> Db<'s> {
     #[must_use]
     pub fn without_touching(self) -> Self {
         Self { notes_accesses: false, ..self }
+    }
+
+    /// This view, but no client can tell that it reads.
+    pub(crate) fn unnoticed(self) -> Self {
+        Self { notes_accesses: false, tells_of_misses: false, ..self }
     }
 
     /// This view, but its writes are durable at `level` instead of the store's. Writes inside a
@@ -185,6 +205,7 @@ impl<'s> Db<'s> {
             overlay: self.overlay.as_deref_mut(),
             base: self.base,
             notes_accesses: self.notes_accesses,
+            tells_of_misses: self.tells_of_misses,
             wakes_waiters: self.wakes_waiters,
             durability: self.durability,
         }
@@ -302,8 +323,9 @@ impl<'s> Db<'s> {
         stored: &[u8],
         expire_at: Option<UnixMillis>,
     ) -> Result<Option<bool>> {
-        let asks = self.tells_of_new_keys();
-        let existed = self.put_quietly(key, stored, expire_at, asks).await?;
+        let existence =
+            if self.tells_of_new_keys() { Existence::Reported } else { Existence::Ignored };
+        let existed = self.put_quietly(key, stored, expire_at, existence).await?;
         if existed == Some(false) {
             self.notify(Event::NEW, key);
         }
@@ -318,7 +340,7 @@ impl<'s> Db<'s> {
         stored: &[u8],
         expire_at: Option<UnixMillis>,
     ) -> Result<()> {
-        self.put_quietly(key, stored, expire_at, false).await?;
+        self.put_quietly(key, stored, expire_at, Existence::Ignored).await?;
         self.notify(Event::NEW, key);
         Ok(())
     }
@@ -328,12 +350,13 @@ impl<'s> Db<'s> {
         key: &[u8],
         stored: &[u8],
         expire_at: Option<UnixMillis>,
-        asks: bool,
+        existence: Existence,
     ) -> Result<Option<bool>> {
         if self.store.is_too_long(key) {
             return Err(self.store.too_long(key));
         }
         note_bytes(stored.len());
+        let asks = existence == Existence::Reported;
         // A write by any client resets the key's age.
         let hash = KeyHash::of(self.keyspace, key);
         self.store.note_access(hash);
@@ -342,24 +365,41 @@ impl<'s> Db<'s> {
             return Ok(asks.then_some(existed));
         }
         if self.overlay.is_some() {
-            let existed = if asks { Some(self.has(key).await?) } else { None };
-            self.release_pending_page(key);
-            if let Some(overlay) = self.overlay.as_deref_mut() {
-                overlay.put(self.keyspace, key, stored, expire_at);
-            }
-            return Ok(existed);
+            return self.put_inside(key, stored, expire_at, existence).await;
         }
         let mut write = self.store.stripes.write(self.keyspace, key, hash).await;
+        if self.is_hooked(key) {
+            write.abandon();
+            return self.put_hooked(key, stored, expire_at, existence).await;
+        }
         let mut options = self.write_options();
         options.report_existed = asks;
-        let engine = self.store.engine();
-        let put = engine.put(self.keyspace, key, stored, expire_at, &options);
+        let put = self.store.commit(Write::put(self.keyspace, key, stored, expire_at), &options);
         let written = write.answer(put).await?;
         self.tally.join(written.ticket);
         if let Some(at) = expire_at {
             self.note_expiry(&mut write, key, at);
         }
         Ok(written.existed)
+    }
+
+    /// Adds the put of a value that needs no page to this view's transaction.
+    pub(crate) async fn put_inside(
+        &mut self,
+        key: &[u8],
+        stored: &[u8],
+        expire_at: Option<UnixMillis>,
+        existence: Existence,
+    ) -> Result<Option<bool>> {
+        let existed = match existence {
+            Existence::Reported => Some(self.has(key).await?),
+            Existence::Ignored => None,
+        };
+        self.release_pending_page(key);
+        if let Some(overlay) = self.overlay.as_deref_mut() {
+            overlay.put(self.keyspace, key, stored, expire_at);
+        }
+        Ok(existed)
     }
 
     /// Records an expiry that this write has set.
@@ -409,8 +449,12 @@ impl<'s> Db<'s> {
             return Ok(false);
         }
         let mut write = self.store.stripes.write(self.keyspace, key, hash).await;
+        if self.is_hooked(key) {
+            write.abandon();
+            return self.remove_hooked(key).await;
+        }
         let options = self.write_options().reporting_existed();
-        let deleted = self.store.engine().delete(self.keyspace, key, &options);
+        let deleted = self.store.commit(Write::delete(self.keyspace, key), &options);
         let written = write.answer(deleted).await?;
         self.tally.join(written.ticket);
         let existed = written.existed == Some(true);
@@ -426,26 +470,25 @@ impl<'s> Db<'s> {
     /// # Errors
     /// The engine's errors.
     pub async fn update<'a>(&mut self, key: &'a [u8], change: &'a mut Change<'a>) -> Result<bool> {
-        let mut is_new = false;
-        let is_changed = self.update_quietly(key, change, &mut is_new).await?;
-        if is_new {
+        let decision = self.update_quietly(key, change).await?;
+        if decision.is_new() {
             self.notify(Event::NEW, key);
         }
-        Ok(is_changed)
+        Ok(decision.changes())
     }
 
-    /// Like [`update`](Self::update), but the caller sends the notification of a new key, if
-    /// `is_new`.
-    pub(crate) async fn update_quietly<'a>(
+    /// Like [`update`](Self::update), but the caller sends the notification of a new key.
+    pub(crate) async fn update_quietly(
         &mut self,
-        key: &'a [u8],
-        change: &'a mut Change<'a>,
-        is_new: &'a mut bool,
-    ) -> Result<bool> {
+        key: &[u8],
+        change: &mut Change<'_>,
+    ) -> Result<Decision> {
         if self.store.is_too_long(key) {
-            return self.refuse_too_long(key, change(None, &mut Vec::new()));
+            self.refuse_too_long(key, change(None, &mut Vec::new()))?;
+            return Ok(Decision::NONE);
         }
-        let (hash, mut decision) = (KeyHash::of(self.keyspace, key), Decision::NONE);
+        let hash = KeyHash::of(self.keyspace, key);
+        let mut decision = Decision::NONE;
         let Self { store, keyspace, durability, .. } = *self;
         let mut is_paged = false;
         let mut noting = |entry: Option<Entry<'_>>, out: &mut Vec<u8>| {
@@ -466,9 +509,12 @@ impl<'s> Db<'s> {
             self.update_inside(key, &mut noting).await?;
         } else {
             let mut write = self.store.stripes.write(self.keyspace, key, hash).await;
+            if self.is_hooked(key) {
+                write.abandon();
+                return self.update_hooked(key, change).await;
+            }
             let options = self.write_options();
-            let engine = self.store.engine();
-            let updated = engine.update(self.keyspace, key, &options, &mut noting);
+            let updated = store.commit(Write::update(keyspace, key, &mut noting), &options);
             let written = write.answer(updated).await?;
             self.tally.join(written.ticket);
             self.finish_write(write, key, decision);
@@ -477,8 +523,7 @@ impl<'s> Db<'s> {
             decision = Box::pin(self.update_paged(key, change)).await?;
         }
         self.note_decision(hash, decision);
-        *is_new = decision.is_new();
-        Ok(decision.changes())
+        Ok(decision)
     }
 
     /// Answers an update of a key that is too long to exist.
@@ -600,7 +645,9 @@ impl<'s> Db<'s> {
             self.tally.hits += 1;
         } else {
             self.tally.misses += 1;
-            self.notify(Event::MISSED, key);
+            if self.tells_of_misses {
+                self.notify(Event::MISSED, key);
+            }
         }
     }
 
@@ -658,6 +705,7 @@ impl<'s> Db<'s> {
             overlay,
             base: self.base,
             notes_accesses: self.notes_accesses,
+            tells_of_misses: self.tells_of_misses,
             wakes_waiters: self.wakes_waiters,
             durability: self.durability,
         }
@@ -703,4 +751,4 @@ impl<'s> Db<'s> {
 
 /// The transaction that a command has begun, if it was not already inside one.
 #[must_use]
-pub struct Scope<'s>(Option<Transaction<'s>>);
+pub struct Scope<'s>(pub(crate) Option<Transaction<'s>>);

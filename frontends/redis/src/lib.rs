@@ -5,6 +5,8 @@
 //! |---|---|
 //! | [`store`] | [`Store`]: an engine with databases, locks, watches and an observer |
 //! | [`db`] | [`Db`]: one caller's view of one database, and the basic operations |
+//! | [`commit`] | the one write path, and [`CommitHook`](commit::CommitHook) for secondary indexes |
+//! | [`keyspaces`] | what each keyspace of the engine holds |
 //! | [`strings`], [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
 //! | [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`sort`] | the commands on collections |
 //! | `set_inputs` | the sets of a union, an intersection or a difference, read in batches |
@@ -43,6 +45,7 @@ mod bitmaps;
 pub mod bits;
 mod claims;
 mod collection;
+pub mod commit;
 mod databases;
 pub mod db;
 pub mod decimal;
@@ -60,6 +63,7 @@ mod hyperloglog_commands;
 pub mod integer;
 mod key_name;
 pub mod keys;
+pub mod keyspaces;
 pub mod lcs;
 pub mod lists;
 mod named_locks;

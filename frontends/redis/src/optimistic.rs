@@ -25,8 +25,9 @@ use ferrokit_engine::{
 use smallvec::SmallVec;
 
 use crate::claims::{Claim, Claimed};
-use crate::collection::{CollectionId, OWNERS, id_of};
+use crate::collection::{CollectionId, id_of};
 use crate::key_name::KeyName;
+use crate::keyspaces::OWNERS;
 use crate::overlay::Overlay;
 use crate::stripes::BatchWrite;
 use crate::{ClientId, Db, Expiry, Store};
@@ -214,6 +215,9 @@ impl WriteSet {
     }
 
     /// Takes the locks for the commit. A durability of `None` is that of the store.
+    ///
+    /// # Panics
+    /// If a [hook](crate::commit::CommitHook) covers a written key. It cannot see this commit.
     pub async fn lock<'s>(
         &'s mut self,
         store: &'s Store,
@@ -248,6 +252,12 @@ impl WriteSet {
                 }
             };
         }
+        let is_hooked = |name: &KeyName| store.hooks.cover(name.keyspace, &name.key);
+        assert!(
+            !self.writes.iter().any(|(name, _)| is_hooked(name))
+                && !self.stamped.iter().any(|(name, _)| is_hooked(name)),
+            "an optimistic transaction has written a key that a commit hook covers"
+        );
         let (mut options, mut latches) = (store.write_options(durability), Vec::new());
         let collections: Vec<_> = self.collections().collect();
         if !collections.is_empty() {

@@ -9,6 +9,7 @@ use ferrokit_engine::{
     Edit, EditValue, Entry, Error, ErrorKind, Parts, ReadOptions, Span, UnixMillis, Update,
 };
 
+use crate::commit::Write;
 use crate::db::{Db, Decision};
 use crate::key_name::KeyName;
 use crate::overlay::{PendingEdit, PendingWrite, Uncopied};
@@ -31,7 +32,7 @@ pub(crate) type VisitParts<'a> = dyn FnMut(Parts<'_>) + Send + 'a;
 
 /// What an edit applies to, if the key holds a paged string.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Target {
+pub(crate) enum Target {
     Value,
     Entry,
 }
@@ -39,8 +40,7 @@ enum Target {
 impl Store {
     /// Whether a transaction may keep an edit of a value with this expiry, instead of the value.
     pub(crate) fn may_commit_edit(&self, expire_at: Option<UnixMillis>) -> bool {
-        self.engine().as_edit_batches().is_some()
-            && !self.expires_within(EXPIRY_MARGIN_MILLIS, expire_at)
+        self.takes_edit_batches() && !self.expires_within(EXPIRY_MARGIN_MILLIS, expire_at)
     }
 
     fn expires_within(&self, millis: u64, expire_at: Option<UnixMillis>) -> bool {
@@ -127,7 +127,7 @@ impl Db<'_> {
         self.edit_target(Target::Entry, key, spans, change).await
     }
 
-    async fn edit_target(
+    pub(crate) async fn edit_target(
         &mut self,
         target: Target,
         key: &[u8],
@@ -160,8 +160,13 @@ impl Db<'_> {
             while !Box::pin(self.edit_inside(key, spans, &mut noting)).await? {}
         } else {
             let mut write = self.store.stripes.write(self.keyspace, key, hash).await;
+            if self.is_hooked(key) {
+                write.abandon();
+                return self.edit_hooked(target, key, spans, change).await;
+            }
             let options = self.write_options();
-            let edited = self.store.engine().edit(self.keyspace, key, spans, &options, &mut noting);
+            let edited =
+                store.commit(Write::edit(self.keyspace, key, spans, &mut noting), &options);
             self.tally.join(write.answer(edited).await?.ticket);
             // A command that reads the whole value may well change the head, and would read twice.
             if let Some(head) = head.filter(|_| is_paged && !spans.contains(&Span::ALL))
@@ -374,7 +379,7 @@ impl Db<'_> {
             None if self.base.is_some() => false,
             // In frozen time, the overlay copies the value if it comes close to its expiry.
             None if self.overlay.as_deref().is_some_and(|it| it.frozen_at.is_some()) => {
-                is_long && engine.as_edit_batches().is_some()
+                is_long && self.store.takes_edit_batches()
             }
             None => is_long && self.store.may_commit_edit(old_expiry),
         };

@@ -17,13 +17,13 @@ use ferrokit_engine::{
     CommitTicket, Durability, Entry, ErrorKind, KeyspaceId, ReadOptions, SweepCursor, WriteOptions,
 };
 
+use crate::commit::Write;
 use crate::db::Db;
+use crate::keyspaces::SCAN_CURSORS;
 use crate::pace::note_work;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
-/// The keyspace of written cursors, after those of the databases and of collections.
-const KEYSPACE: KeyspaceId = KeyspaceId(18);
 /// How long a written cursor is kept.
 const KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How long a cursor must be unused before it is written.
@@ -174,12 +174,12 @@ impl Store {
             }
         };
         let key = key_of(number);
-        self.engine().get_with(KEYSPACE, &key, &ReadOptions::APPLIED, &mut visit).await?;
+        self.engine().get_with(SCAN_CURSORS, &key, &ReadOptions::APPLIED, &mut visit).await?;
         Ok(cursor)
     }
 
     fn writes_cursors(&self) -> bool {
-        self.engine().capabilities().max_keyspaces > KEYSPACE.0
+        self.has_keyspace(SCAN_CURSORS)
     }
 
     /// Writes cursors that no client has used since, so that they survive a restart.
@@ -206,7 +206,7 @@ impl Store {
             let key = key_of(number);
             // On a full device the cursor is not written, and after a restart its scan begins
             // again. That is not an error.
-            match self.engine().put(KEYSPACE, &key, &bytes, expire_at, &options).await {
+            match self.commit(Write::put(SCAN_CURSORS, &key, &bytes, expire_at), &options).await {
                 Ok(written) => ticket = ticket.join(written.ticket),
                 Err(_) => return,
             }
@@ -215,7 +215,8 @@ impl Store {
         // A sweep makes the engine remove expired cursors.
         let (cursor, options) = (SweepCursor::start(), ReadOptions::APPLIED);
         let budget = 2 * WRITTEN_PER_STEP;
-        let _met = self.engine().sweep(KEYSPACE, &cursor, budget, &options, &mut |_, _| {}).await;
+        let _met =
+            self.engine().sweep(SCAN_CURSORS, &cursor, budget, &options, &mut |_, _| {}).await;
     }
 }
 

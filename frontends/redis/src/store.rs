@@ -13,10 +13,12 @@ use ferrokit_engine::{
 };
 
 use crate::collection::Paging;
+use crate::commit::Hooks;
 use crate::db::{Db, Tally};
 use crate::encoding_limits::EncodingLimits;
 use crate::events::{ClientId, Event, Interest, Observer};
 use crate::expiry::ExpirySchedule;
+pub use crate::keyspaces::DATABASES;
 use crate::pace;
 use crate::paged_strings::StringPaging;
 use crate::refusal::{Refusal, Result};
@@ -26,8 +28,6 @@ use crate::swap_seqlock::SwapSeqlock;
 use crate::types::TypeRegistry;
 use crate::waiters::Waiters;
 
-/// The number of databases, if the engine has as many keyspaces.
-pub const DATABASES: u32 = 16;
 /// The default limit for the length of a string.
 const STRING_BYTES_MAX: usize = 512 << 20;
 /// The stored form of a string is at most this much longer.
@@ -50,6 +50,7 @@ pub struct Store {
     pub(crate) expiry_schedule: ExpirySchedule,
     pub(crate) victims: VictimSearch,
     pub(crate) types: TypeRegistry,
+    pub(crate) hooks: Hooks,
     opened_at: Duration,
     durability: AtomicU8,
     key_bytes_max: usize,
@@ -94,6 +95,7 @@ impl Store {
             expiry_schedule: ExpirySchedule::new(databases),
             victims: VictimSearch::default(),
             types: TypeRegistry::default(),
+            hooks: Hooks::default(),
             engine,
             env: env.clone(),
             stripes: Stripes::new(),

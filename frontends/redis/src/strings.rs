@@ -201,10 +201,9 @@ impl Db<'_> {
             let kept = current.and_then(|entry| entry.expire_at);
             Update::Put { expire_at: options.expiry.applied_to(kept) }
         };
-        let mut is_new = false;
-        self.update_quietly(key, &mut change, &mut is_new).await?;
+        let decision = self.update_quietly(key, &mut change).await?;
         self.looked_up(key, existed);
-        if is_new {
+        if decision.is_new() {
             self.notify(Event::NEW, key);
         }
         outcome

@@ -65,7 +65,7 @@ impl<'s> Transaction<'s> {
         Some(Self::over(store, store.stripes.try_claim(keys.claimed).await?))
     }
 
-    fn over(store: &'s Store, locked: Claim<'s>) -> Self {
+    pub(crate) fn over(store: &'s Store, locked: Claim<'s>) -> Self {
         Self { store, overlay: Overlay::default(), durability: None, locked, added: HashMap::new() }
     }
 

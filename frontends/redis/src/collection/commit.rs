@@ -12,8 +12,9 @@ use super::Collection;
 use super::draft::{Buffer, Change};
 use super::header::Header;
 use super::kind::Kind;
-use super::pages::{OWNERS, PAGES};
+use crate::commit::Write;
 use crate::events::Event;
+use crate::keyspaces::{OWNERS, PAGES};
 use crate::refusal::Result;
 use crate::store::Store;
 use crate::transaction::Overlay;
@@ -25,7 +26,7 @@ const FREE_NODES_KEPT: u32 = 16;
 
 /// A changed value with its key.
 #[derive(Clone, Copy)]
-struct Write<'a> {
+struct ValueWrite<'a> {
     keyspace: KeyspaceId,
     key: &'a [u8],
     buffer: &'a Buffer,
@@ -50,7 +51,7 @@ impl Collection<'_> {
         if store.is_too_long(key) {
             return Err(store.too_long(key));
         }
-        if self.db.overlay.is_some() || self.has_new_id {
+        if self.db.overlay.is_some() || self.has_new_id || self.db.is_hooked(key) {
             Box::pin(self.write_by_overlay()).await?;
             self.db.note_pending_write(key);
         } else {
@@ -129,8 +130,8 @@ impl Collection<'_> {
         self.draft.head.change != Change::Removed && self.draft.header.id != 0
     }
 
-    fn head_write(&self) -> Write<'_> {
-        Write {
+    fn head_write(&self) -> ValueWrite<'_> {
+        ValueWrite {
             keyspace: self.db.keyspace,
             key: self.key,
             buffer: &self.draft.head,
@@ -138,10 +139,10 @@ impl Collection<'_> {
         }
     }
 
-    fn for_each_page_write(&self, mut take: impl FnMut(Write<'_>)) {
+    fn for_each_page_write(&self, mut take: impl FnMut(ValueWrite<'_>)) {
         if self.keeps_pages() {
             for (number, buffer) in self.draft.changed_pages() {
-                take(Write {
+                take(ValueWrite {
                     keyspace: PAGES,
                     key: &number.key(self.draft.header.id),
                     buffer,
@@ -152,7 +153,8 @@ impl Collection<'_> {
     }
 
     /// Writes to the caller's transaction. A collection that gets its first pages uses an overlay
-    /// in any case, because that can write more pages than one batch holds.
+    /// in any case, because that can write more pages than one batch holds. So does one that a hook
+    /// covers.
     async fn write_by_overlay(&mut self) -> Result<()> {
         let (store, id) = (self.db.store, self.draft.header.id);
         let resize = self.resize();
@@ -195,17 +197,13 @@ impl Collection<'_> {
     }
 
     async fn write_batch(&mut self, options: &WriteOptions) -> Result<Option<Written>> {
-        let engine = self.db.store.engine();
-        let (mut batch, batches) =
-            (std::mem::take(&mut self.draft.batch), engine.as_edit_batches());
-        self.for_each_page_write(|write| write.add_to_batch(&mut batch, batches.is_some()));
+        let store = self.db.store;
+        let mut batch = std::mem::take(&mut self.draft.batch);
+        self.for_each_page_write(|write| write.add_to_batch(store, &mut batch));
         if self.draft.head.change != Change::None {
-            self.head_write().add_to_batch(&mut batch, batches.is_some());
+            self.head_write().add_to_batch(store, &mut batch);
         }
-        let written = match batches {
-            Some(batches) => batches.write_edits(&batch, options).await,
-            None => engine.write(&batch.writes, options).await,
-        };
+        let written = store.commit(Write::EditBatch(&batch), options).await;
         batch.clear();
         self.draft.batch = batch;
         match written {
@@ -222,29 +220,31 @@ impl Collection<'_> {
     }
 }
 
-impl Write<'_> {
+impl ValueWrite<'_> {
     async fn alone(
         self,
         store: &Store,
         options: &WriteOptions,
     ) -> ferrokit_engine::Result<Written> {
-        let (Self { keyspace, key, buffer, expire_at }, engine) = (self, store.engine());
+        let Self { keyspace, key, buffer, expire_at } = self;
         let Some(splices) = buffer.splices() else {
             return match buffer.change {
-                Change::Removed => engine.delete(keyspace, key, options).await,
-                _ => engine.put(keyspace, key, &buffer.bytes, expire_at, options).await,
+                Change::Removed => store.commit(Write::delete(keyspace, key), options).await,
+                _ => {
+                    store.commit(Write::put(keyspace, key, &buffer.bytes, expire_at), options).await
+                }
             };
         };
         let mut unless_expired = |current: Option<Parts<'_>>, edit: &mut Edit| {
             edit.extend(splices);
             current.map_or(Update::Keep, |_| Update::Put { expire_at })
         };
-        engine.edit(keyspace, key, &[], options, &mut unless_expired).await
+        store.commit(Write::edit(keyspace, key, &[], &mut unless_expired), options).await
     }
 
-    fn add_to_batch(self, batch: &mut EditBatch, takes_edits: bool) {
+    fn add_to_batch(self, store: &Store, batch: &mut EditBatch) {
         let Self { keyspace, key, buffer, expire_at } = self;
-        match buffer.splices().filter(|_| takes_edits) {
+        match buffer.splices().filter(|_| store.takes_edit_batches()) {
             Some(splices) => _ = batch.edit(keyspace, key, splices, expire_at),
             None if buffer.change == Change::Removed => _ = batch.writes.delete(keyspace, key),
             None => _ = batch.writes.put(keyspace, key, &buffer.bytes, expire_at),

@@ -21,14 +21,15 @@ use ferrokit_engine::{KeyspaceId, Parts};
 use super::draft::{Change, Place};
 use super::element::elements;
 use super::header::{CollectionId, Header};
-use super::pages::{OWNERS, PageKind, PageNumber};
+use super::pages::{PageKind, PageNumber};
 use super::reclaim::before;
 use super::{Collection, Kind, Tree, orphan, tree};
 use crate::db::{Db, Tally};
 use crate::events::ClientId;
+use crate::keyspaces::{DATABASES, OWNERS};
 use crate::refusal::Result;
 use crate::sorted_sets::layout;
-use crate::store::{DATABASES, Store};
+use crate::store::Store;
 use crate::value::Type;
 
 const RECORD_HEADER_BYTES: usize = 6;

@@ -48,7 +48,7 @@ use self::growth::Size;
 pub(crate) use self::header::{CollectionId, Encoding, Header};
 pub(crate) use self::kind::Kind;
 use self::pages::damaged;
-pub(crate) use self::pages::{OWNERS, PAGES, first_page_key, id_of};
+pub(crate) use self::pages::{first_page_key, id_of};
 pub(crate) use self::paging::Paging;
 pub(crate) use self::table::Table;
 pub(crate) use self::tree::Tree;

@@ -8,11 +8,13 @@ use std::sync::atomic::Ordering;
 use ferrokit_engine::{Durability, Entry, KeyspaceId, Parts, UnixMillis, WriteBatch, WriteOptions};
 
 use super::header::{CollectionId, Header};
-use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
-use crate::db::Db;
+use super::pages::{PageKind, PageNumber};
+use crate::commit::Write;
+use crate::db::{Db, Existence};
+use crate::keyspaces::{DATABASES, OWNERS, PAGES};
 use crate::pace::note_work;
 use crate::refusal::Result;
-use crate::store::{DATABASES, Store};
+use crate::store::Store;
 use crate::transaction::{KeySet, Transaction};
 
 /// Pages of each kind in one batch of deletes.
@@ -61,7 +63,7 @@ impl Orphan {
         if is_last {
             batch.delete(OWNERS, &self.id.to_be_bytes());
         }
-        write(db, &batch, false).await?;
+        write(db, &batch, Existence::Ignored).await?;
         Ok((!is_last).then_some(self))
     }
 }
@@ -163,17 +165,18 @@ pub(super) async fn log_heads(db: &mut Db<'_>, key: &[u8]) -> Result<()> {
         if !batch.is_empty() {
             // Without `report_existed`, an engine may count an absent key as removed. With it, an
             // engine may not log the delete of a key that an unlogged write has removed.
-            write(db, &batch, !may_be_unlogged).await?;
+            let existence = if may_be_unlogged { Existence::Ignored } else { Existence::Reported };
+            write(db, &batch, existence).await?;
         }
     }
     Ok(())
 }
 
-async fn write(db: &mut Db<'_>, batch: &WriteBatch, report_existed: bool) -> Result<()> {
+async fn write(db: &mut Db<'_>, batch: &WriteBatch, existence: Existence) -> Result<()> {
     note_work(batch.len());
     let mut options = db.store.logged(&WriteOptions::with_durability(Durability::Memory));
-    options.report_existed = report_existed;
-    let written = db.store.engine().write(batch, &options).await?;
+    options.report_existed = existence == Existence::Reported;
+    let written = db.store.commit(Write::Batch(batch), &options).await?;
     db.tally.join(written.ticket);
     Ok(())
 }

@@ -4,8 +4,10 @@ use ferrokit_engine::{Entry, Parts, Span};
 
 use super::header::{CollectionId, HEADER_BYTES_MAX, Header};
 use super::kind::Kind;
-use super::pages::{HAS_PAGED, OWNERS, PAGES, PageKind, PageNumber};
+use super::pages::{HAS_PAGED, PageKind, PageNumber};
+use crate::commit::Write;
 use crate::db::Db;
+use crate::keyspaces::{OWNERS, PAGES};
 use crate::paged_strings::StringHead;
 use crate::refusal::Result;
 
@@ -38,7 +40,7 @@ impl Db<'_> {
         Box::pin(self.store.help_reclaimer(self.tally)).await;
         if !self.store.paging.reclaimer.has_pages() {
             let options = self.store.logged(&self.write_options());
-            self.store.engine().put(OWNERS, HAS_PAGED, &[], None, &options).await?;
+            self.store.commit(Write::put(OWNERS, HAS_PAGED, &[], None), &options).await?;
         }
         loop {
             let id = self.store.env().random.next_u64();

@@ -9,13 +9,9 @@ use smallvec::SmallVec;
 use super::Collection;
 use super::draft::{Change, Place};
 use super::header::CollectionId;
+use crate::keyspaces::{OWNERS, PAGES};
 use crate::pace::note_bytes;
 use crate::refusal::{Refusal, Result};
-
-/// The keyspace of all pages.
-pub(crate) const PAGES: KeyspaceId = KeyspaceId(16);
-/// The keyspace that has the key of the head for each [`CollectionId`].
-pub(crate) const OWNERS: KeyspaceId = KeyspaceId(17);
 
 /// This key of [`OWNERS`] exists once any collection has had pages.
 pub(super) const HAS_PAGED: &[u8] = b"paged";

@@ -8,8 +8,8 @@ use ferrokit_engine::{Durability, WriteOptions};
 
 use super::detached::Backlog;
 use super::header::CollectionId;
-use super::pages::OWNERS;
 use super::reclaim::Reclaimer;
+use crate::keyspaces::OWNERS;
 use crate::store::Store;
 
 const LATCHES: usize = 512;
@@ -84,10 +84,15 @@ impl Store {
     /// Whether collections may have pages. If the engine lacks their keyspaces, or evicts entries
     /// by itself, each collection stays one value.
     pub(crate) fn may_page(&self) -> bool {
-        *self.paging.is_possible.get_or_init(|| {
-            self.engine().capabilities().max_keyspaces > OWNERS.0
-                && self.engine().stats().get("data_limit_bytes").is_none()
-        })
+        *self
+            .paging
+            .is_possible
+            .get_or_init(|| self.has_keyspace(OWNERS) && !self.evicts_by_itself())
+    }
+
+    /// Whether the engine may remove any entry of any keyspace, to stay within its own data limit.
+    pub(crate) fn evicts_by_itself(&self) -> bool {
+        self.engine().stats().get("data_limit_bytes").is_some()
     }
 
     /// The options for a write that involves pages. It is logged whatever its caller asks: after a

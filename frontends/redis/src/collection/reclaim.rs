@@ -28,10 +28,11 @@ use ferrokit_engine::{Entry, SweepCursor};
 
 use super::header::CollectionId;
 use super::orphan::{self, Orphan, Verdict};
-use super::pages::{HAS_PAGED, OWNERS, id_of};
+use super::pages::{HAS_PAGED, id_of};
 use super::registry::Registry;
 use crate::db::{Db, Tally};
 use crate::events::ClientId;
+use crate::keyspaces::OWNERS;
 use crate::pace::note_work;
 use crate::refusal::Result;
 use crate::store::Store;
@@ -452,11 +453,10 @@ impl Progress {
 
     /// Registers the collections of the next owner records.
     async fn sweep(&mut self, db: &mut Db<'_>) -> Result<()> {
-        let (registry, engine) =
-            (&db.store.paging.reclaimer.registry, db.store.engine().capabilities());
+        let registry = &db.store.paging.reclaimer.registry;
         // On a hashed engine a sweep visits all keyspaces, so a store that never had pages skips
         // it.
-        self.is_swept = engine.max_keyspaces <= OWNERS.0 || !db.has(HAS_PAGED).await?;
+        self.is_swept = !db.store.has_keyspace(OWNERS) || !db.has(HAS_PAGED).await?;
         if !self.is_swept {
             let mut note = |key: &[u8], owner: Entry<'_>| {
                 if let Some(id) = id_of(OWNERS, key).filter(|id| registry.add(*id)) {

@@ -12,8 +12,8 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use ferrokit_engine::UnixMillis;
 
 use super::header::CollectionId;
-use super::pages::OWNERS;
 use crate::key_name::KeyHash;
+use crate::keyspaces::OWNERS;
 
 const OWNER_COUNTS: usize = 1 << 16;
 

@@ -14,8 +14,10 @@ use ferrokit_engine::{Entry, ErrorKind, WriteBatch};
 use super::Collection;
 use super::draft::Change;
 use super::header::{CollectionId, HEADER_BYTES_MAX};
-use super::pages::{OWNERS, PAGES, PageKind, PageNumber};
+use super::pages::{PageKind, PageNumber};
+use crate::commit::Write;
 use crate::db::Db;
+use crate::keyspaces::{OWNERS, PAGES};
 use crate::pace::note_work;
 use crate::refusal::{Refusal, Result};
 
@@ -217,7 +219,7 @@ impl Batches {
         if !self.batch.is_empty() {
             note_work(self.batch.len());
             let options = db.store.logged(&db.write_options());
-            db.tally.join(db.store.engine().write(&self.batch, &options).await?.ticket);
+            db.tally.join(db.store.commit(Write::Batch(&self.batch), &options).await?.ticket);
             self.unawaited_bytes += self.batch.bytes();
             self.batch.clear();
         }

@@ -3,12 +3,13 @@
 //! No reader can reach these pages before the commit. Without a commit they are orphans, which the
 //! reclaimer deletes once the key is no longer locked.
 
-use ferrokit_engine::{EditBatch, WriteOptions};
+use ferrokit_engine::EditBatch;
 
 use super::Collection;
 use super::draft::{Buffer, Change};
-use super::pages::{OWNERS, PAGES};
+use crate::commit::Write;
 use crate::db::Db;
+use crate::keyspaces::{OWNERS, PAGES};
 use crate::overlay::WRITTEN_AHEAD_BYTES;
 use crate::refusal::Result;
 use crate::store::Store;
@@ -66,13 +67,13 @@ impl<'c> Collection<'c> {
         let store = self.db.store;
         let id = self.draft.header.id;
         let options = store.logged(&self.db.write_options());
-        let takes_edits = store.engine().as_edit_batches().is_some();
+        let takes_edits = store.takes_edit_batches();
         let mut batch = EditBatch::new();
         let mut batch_bytes = 0;
         batch.writes.put(OWNERS, &id.to_be_bytes(), self.key, None);
         for (number, buffer) in self.draft.changed_pages() {
             if batch_bytes >= WRITTEN_AHEAD_BYTES {
-                write(store, &batch, &options).await?;
+                store.commit(Write::EditBatch(&batch), &options).await?;
                 batch.clear();
                 batch_bytes = 0;
                 store.pause().await;
@@ -85,14 +86,7 @@ impl<'c> Collection<'c> {
             }
             batch_bytes += key.len() + buffer.bytes.len();
         }
-        write(store, &batch, &options).await
+        store.commit(Write::EditBatch(&batch), &options).await?;
+        Ok(())
     }
-}
-
-async fn write(store: &Store, batch: &EditBatch, options: &WriteOptions) -> Result<()> {
-    match store.engine().as_edit_batches() {
-        Some(batches) => batches.write_edits(batch, options).await?,
-        None => store.engine().write(&batch.writes, options).await?,
-    };
-    Ok(())
 }

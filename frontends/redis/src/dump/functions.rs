@@ -4,16 +4,17 @@
 //! footer. The engine holds one payload with all libraries, so every change is atomic. It lies
 //! outside the databases, so FLUSHALL leaves it.
 
-use ferrokit_engine::{Entry, KeyspaceId, ReadOptions};
+use ferrokit_engine::{Entry, ReadOptions};
 
 use super::{Input, finish, push_string, verify};
+use crate::commit::Write;
 use crate::key_name::KeyName;
+use crate::keyspaces::METADATA;
 use crate::{Db, Refusal, Result, Store, Tally};
 
 const LIBRARY: u8 = 0xF5;
 /// Written by the release candidates of Redis 7.0.
 const EARLY_LIBRARY: u8 = 0xF6;
-const KEYSPACE: KeyspaceId = KeyspaceId(19);
 const KEY: &[u8] = b"libraries";
 const TOO_FEW_KEYSPACES: Refusal =
     Refusal::text("ERR functions need an engine with at least 20 keyspaces");
@@ -57,7 +58,7 @@ impl Store {
         if self.has_library_keyspace() {
             let mut visit = |entry: Entry<'_>| libraries = read(entry.value, usize::MAX);
             let _seen =
-                self.engine().get_with(KEYSPACE, KEY, &ReadOptions::APPLIED, &mut visit).await?;
+                self.engine().get_with(METADATA, KEY, &ReadOptions::APPLIED, &mut visit).await?;
         }
         libraries
     }
@@ -72,10 +73,10 @@ impl Store {
         }
         let options = self.write_options(None);
         let written = if libraries.is_empty() {
-            self.engine().delete(KEYSPACE, KEY, &options).await?
+            self.commit(Write::delete(METADATA, KEY), &options).await?
         } else {
             let payload = write(libraries.iter().copied());
-            self.engine().put(KEYSPACE, KEY, &payload, None, &options).await?
+            self.commit(Write::put(METADATA, KEY, &payload, None), &options).await?
         };
         tally.join(written.ticket);
         tally.changes += 1;
@@ -83,7 +84,7 @@ impl Store {
     }
 
     fn has_library_keyspace(&self) -> bool {
-        self.engine().capabilities().max_keyspaces > KEYSPACE.0
+        self.has_keyspace(METADATA)
     }
 }
 
@@ -103,7 +104,7 @@ impl Db<'_> {
         let payload = (!libraries.is_empty()).then(|| write(libraries.iter().copied()));
         let capabilities = self.store.engine().capabilities();
         capabilities.check_value("functions", KEY, payload.as_deref().unwrap_or_default())?;
-        overlay.last_entry = Some((KeyName::new(KEYSPACE, KEY), payload));
+        overlay.last_entry = Some((KeyName::new(METADATA, KEY), payload));
         self.tally.changes += 1;
         Ok(())
     }

@@ -19,11 +19,11 @@ use ferrokit_engine::{
     ReadOptions, Result, WriteBatch, WriteOptions, block_on, shrinking,
 };
 
-use super::places::SPARES;
-use super::{Overlay, write_batch};
-use crate::store::{DATABASES, Store};
+use super::Overlay;
+use crate::commit::Write;
+use crate::keyspaces::{DATABASES, METADATA, SPARES};
+use crate::store::Store;
 
-const KEYSPACE: KeyspaceId = KeyspaceId(19);
 const KEY: &[u8] = b"intent";
 const FORMAT: u8 = 0;
 /// Its random end keeps it apart from the keys of users.
@@ -33,6 +33,13 @@ pub(crate) const MARKER: &[u8] =
 struct Intent {
     swaps: Vec<(KeyspaceId, KeyspaceId)>,
     current: usize,
+}
+
+/// Whether the swap that an intent names as the current one has happened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CurrentSwap {
+    Due,
+    Done,
 }
 
 impl Store {
@@ -46,12 +53,13 @@ impl Store {
         if engine.capabilities().max_keyspaces < SPARES.end {
             return Ok(());
         }
-        let Some(record) = engine.get(KEYSPACE, KEY).await? else { return Ok(()) };
+        let Some(record) = engine.get(METADATA, KEY).await? else { return Ok(()) };
         let intent = Intent::decode(&record)?;
         let is_due = has_marker(engine, intent.swaps[intent.current].0).await?;
+        let current_swap = if is_due { CurrentSwap::Due } else { CurrentSwap::Done };
         let strongest = engine.capabilities().strongest_durability;
         let options = WriteOptions::with_durability(strongest).applied();
-        let ticket = shrinking(true, intent.complete(engine, is_due, &options)).await;
+        let ticket = shrinking(true, intent.complete(self, current_swap, &options)).await;
         self.committed(ticket.map_err(unfinished)?).await
     }
 
@@ -74,20 +82,21 @@ impl Overlay {
         &self,
         store: &Store,
         mut batch: EditBatch,
-        shrinks: bool,
         options: &WriteOptions,
     ) -> Result<CommitTicket> {
         let engine = &**store.engine();
         let options = &store.logged(options);
-        let shrinks = shrinks || self.stored().next().is_none();
+        let shrinks = self.shrinks() || self.stored().next().is_none();
         let intent = Intent { swaps: self.places.swaps(), current: 0 };
         intent.add_to(&mut batch.writes);
         self.touch_watched(store).await?;
         let _under_way = store.stripes.write_all();
         let _swapping = store.swap_seqlock.begin_commit();
         let commit = async {
-            shrinking(shrinks, write_batch(store, &batch, options)).await?;
-            let completed = shrinking(true, intent.complete(engine, true, options)).await;
+            let write = async { store.commit(Write::EditBatch(&batch), options).await };
+            shrinking(shrinks, write).await?;
+            let completed =
+                shrinking(true, intent.complete(store, CurrentSwap::Due, options)).await;
             if completed.is_err() {
                 // The next opening would swap later writes along. The first error says more.
                 _ = engine.close().await;
@@ -148,20 +157,20 @@ impl Intent {
     fn add_to(&self, batch: &mut WriteBatch) {
         let mut record = vec![FORMAT, self.current as u8];
         record.extend(self.swaps.iter().flat_map(|(a, b)| [a.0 as u8, b.0 as u8]));
-        batch.put(KEYSPACE, KEY, &record, None);
+        batch.put(METADATA, KEY, &record, None);
         batch.put(self.swaps[self.current].0, MARKER, &[], None);
     }
 
-    /// Runs the remaining steps. The current swap is among them if it `is_due`.
+    /// Runs the remaining steps.
     async fn complete(
         mut self,
-        engine: &dyn KvEngine,
-        is_due: bool,
+        store: &Store,
+        current_swap: CurrentSwap,
         options: &WriteOptions,
     ) -> Result<CommitTicket> {
         let (first, mut marked) = self.swaps[self.current];
-        if is_due {
-            engine.swap_keyspaces(first, marked, options).await?;
+        if current_swap == CurrentSwap::Due {
+            store.commit(Write::Swap(first, marked), options).await?;
         }
         while let Some(&(a, b)) = self.swaps.get(self.current + 1) {
             self.current += 1;
@@ -170,18 +179,18 @@ impl Intent {
                 batch.delete(marked, MARKER);
             }
             self.add_to(&mut batch);
-            engine.write(&batch, options).await?;
-            engine.swap_keyspaces(a, b, options).await?;
+            store.commit(Write::Batch(&batch), options).await?;
+            store.commit(Write::Swap(a, b), options).await?;
             marked = b;
         }
         // An engine may otherwise count the marker as removed twice, after a crash.
-        engine.delete(marked, MARKER, &options.reporting_existed()).await?;
+        store.commit(Write::delete(marked, MARKER), &options.reporting_existed()).await?;
         for spare in SPARES.map(KeyspaceId) {
             if self.swaps.iter().any(|(_, place)| *place == spare) {
-                engine.clear_keyspace(spare, options).await?;
+                store.commit(Write::Clear(spare), options).await?;
             }
         }
-        Ok(engine.delete(KEYSPACE, KEY, options).await?.ticket)
+        Ok(store.commit(Write::delete(METADATA, KEY), options).await?.ticket)
     }
 }
 

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
 
 use ferrokit_engine::{
-    Edit, EditBatch, Entry, ErrorKind, KeyspaceId, Splices, UnixMillis, WriteBatch, WriteOptions,
-    Written,
+    BatchOp, Edit, EditBatch, Entry, ErrorKind, KeyspaceId, Splices, UnixMillis, WriteBatch,
+    WriteOptions,
 };
 
 pub(crate) use self::expiring::Uncopied;
@@ -21,6 +21,7 @@ pub(crate) use self::listing::{Chunk, SweepStep};
 use self::places::Places;
 use self::size::Size;
 use crate::collection::{CollectionId, id_of};
+use crate::commit::Write;
 use crate::db::Tally;
 use crate::events::{ClientId, Event};
 use crate::key_name::{KeyName, NameHasher};
@@ -106,6 +107,8 @@ pub struct Overlay {
     defers_databases: bool,
     /// Whether the engine has a first part of the transaction already.
     pub(crate) is_split: bool,
+    /// Whether the caller tells of the written keys, so that the commit sends only their events.
+    pub(crate) is_told_by_caller: bool,
     /// An entry outside the databases, with its new value. Only the last batch has it.
     pub(crate) last_entry: Option<(KeyName, Option<Vec<u8>>)>,
 }
@@ -278,6 +281,17 @@ impl Overlay {
         }
     }
 
+    /// Adds a write outside the databases.
+    pub(crate) fn add_untold(&mut self, write: BatchOp<'_>) {
+        match write {
+            BatchOp::Put { keyspace, key, value, expire_at } => {
+                self.put(keyspace, key, value, expire_at)
+            }
+            BatchOp::Delete { keyspace, key } => self.delete(keyspace, key),
+        }
+        self.write_to(write.keyspace(), write.key()).is_untold = true;
+    }
+
     /// Writes the overlay as one batch, and sends the notifications.
     pub(crate) async fn write_out(
         &mut self,
@@ -293,7 +307,7 @@ impl Overlay {
             if self.uncopied.is_due(store) {
                 Box::pin(self.copy_expiring(store)).await?;
             }
-            let written = self.write_entries(store, options, tally).await;
+            let written = self.write_with_hooks(store, options, tally).await;
             // A write that fails may leave pages too.
             self.note_new_pages(store);
             written.map_err(|refusal| self.explain(store, refusal))?;
@@ -303,6 +317,7 @@ impl Overlay {
             let Some(keyspace) = self.places.database_at(entry.name.keyspace) else { continue };
             let key = &entry.name.key;
             match entry.edit.is_some() && entry.expire_at.is_none() {
+                _ if self.is_told_by_caller => {}
                 true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),
                 false if entry.waking_writes == 0 => {
                     store.tell_modified_without_waking(keyspace, key, client);
@@ -365,6 +380,25 @@ impl Overlay {
         self.written().filter(|it| it.value.is_some() || it.edit.is_some())
     }
 
+    /// Whether a full device should accept the commit.
+    fn shrinks(&self) -> bool {
+        ferrokit_engine::is_shrinking() || self.only_removes_elements()
+    }
+
+    async fn write_with_hooks(
+        &mut self,
+        store: &Store,
+        options: &WriteOptions,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        let mut options = *options;
+        if !store.hooks.is_empty() && Box::pin(store.hooks.prepare(store, self, tally)).await? {
+            // After a crash, a logged entry of a hook must not meet a key of an earlier time.
+            options = store.logged(&options);
+        }
+        self.write_entries(store, &options, tally).await
+    }
+
     async fn write_entries(
         &self,
         store: &Store,
@@ -393,17 +427,16 @@ impl Overlay {
                 (None, None) => _ = batch.writes.delete(*keyspace, key),
             }
         }
-        let shrinks = ferrokit_engine::is_shrinking() || self.only_removes_elements();
         if self.places.moved().next().is_some() {
-            tally.join(Box::pin(self.write_and_swap(store, batch, shrinks, &options)).await?);
+            tally.join(Box::pin(self.write_and_swap(store, batch, &options)).await?);
             return Ok(());
         }
         let keys = self.written().filter(|entry| entry.collection().is_none());
         let _under_way = store
             .stripes
             .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));
-        let written =
-            ferrokit_engine::shrinking(shrinks, write_batch(store, &batch, &options)).await?;
+        let write = async { store.commit(Write::EditBatch(&batch), &options).await };
+        let written = ferrokit_engine::shrinking(self.shrinks(), write).await?;
         tally.join(written.ticket);
         Ok(())
     }
@@ -420,7 +453,8 @@ impl Overlay {
         let mut batch = WriteBatch::new();
         let mut written = self.write_ahead(store, options, &mut batch).await;
         if written.is_ok() && !batch.is_empty() {
-            written = store.engine().write(&batch, options).await.map(drop).map_err(Refusal::from);
+            written =
+                store.commit(Write::Batch(&batch), options).await.map(drop).map_err(Refusal::from);
         }
         self.note_new_pages(store);
         written?;
@@ -449,23 +483,11 @@ impl Overlay {
             if batch.put(entry.name.keyspace, &entry.name.key, value, None).bytes()
                 >= WRITTEN_AHEAD_BYTES
             {
-                store.engine().write(batch, options).await?;
+                store.commit(Write::Batch(batch), options).await?;
                 batch.clear();
                 give_way().await;
             }
         }
         Ok(())
-    }
-}
-
-async fn write_batch(
-    store: &Store,
-    batch: &EditBatch,
-    options: &WriteOptions,
-) -> ferrokit_engine::Result<Written> {
-    // The overlay has edits only if the engine takes them.
-    match store.engine().as_edit_batches().filter(|_| batch.edits().len() > 0) {
-        Some(batches) => batches.write_edits(batch, options).await,
-        None => store.engine().write(&batch.writes, options).await,
     }
 }

@@ -4,16 +4,12 @@
 //! database at its *place*. SWAPDB exchanges two places. A flush gives its database an empty *spare*
 //! keyspace.
 
-use std::ops::Range;
-
 use ferrokit_engine::KeyspaceId;
 
 use super::Overlay;
+use crate::keyspaces::{DATABASES, SPARES, is_database};
 use crate::refusal::Result;
-use crate::store::{DATABASES, Store};
-
-/// One keyspace for each database. They are empty between commits.
-pub(super) const SPARES: Range<u32> = 32..32 + DATABASES;
+use crate::store::Store;
 
 /// The place of each database. `None` while each is at its own number.
 #[derive(Debug, Default)]
@@ -33,7 +29,7 @@ impl Places {
     pub(super) fn database_at(&self, place: KeyspaceId) -> Option<KeyspaceId> {
         let Some(places) = &self.0 else { return Some(place) };
         let found = databases().zip(places.iter()).find(|(_, it)| **it == place);
-        found.map(|(database, _)| database).or(Some(place).filter(|_| place.0 >= DATABASES))
+        found.map(|(database, _)| database).or(Some(place).filter(|place| !is_database(*place)))
     }
 
     /// The databases that are not at their own numbers, and their places.
@@ -66,7 +62,7 @@ fn databases() -> impl Iterator<Item = KeyspaceId> {
 
 /// The spare that takes the contents of a place. A spare has none: the engine has nothing in it.
 fn spare_of(place: KeyspaceId) -> Option<KeyspaceId> {
-    (place.0 < DATABASES).then(|| KeyspaceId(SPARES.start + place.0))
+    is_database(place).then(|| KeyspaceId(SPARES.start + place.0))
 }
 
 impl Overlay {
@@ -84,11 +80,25 @@ impl Overlay {
         self.places.of(keyspace)
     }
 
-    /// Whether a swap or a flush of these databases can wait for the commit.
+    /// The databases that are swapped or flushed, and their places.
+    pub(crate) fn moved_databases(&self) -> impl Iterator<Item = (KeyspaceId, KeyspaceId)> {
+        self.places.moved()
+    }
+
+    /// The written keys of databases, each with the number that its database has after the commit.
+    pub(crate) fn written_keys(&self) -> impl Iterator<Item = (KeyspaceId, &[u8])> {
+        self.written().filter_map(|entry| {
+            let database = self.places.database_at(entry.name.keyspace)?;
+            is_database(database).then_some((database, &*entry.name.key))
+        })
+    }
+
+    /// Whether a swap or a flush of these databases can wait for the commit. With hooks it has to, so
+    /// that it is atomic with their writes.
     pub(crate) fn can_defer(&self, store: &Store, databases: &[KeyspaceId]) -> bool {
-        self.defers_databases
+        (self.defers_databases || !store.hooks.is_empty())
             && store.engine().capabilities().max_keyspaces >= SPARES.end
-            && databases.iter().all(|database| database.0 < DATABASES)
+            && databases.iter().all(|database| is_database(*database))
     }
 
     /// Whether a flush of these databases can wait for the commit. A program with access to the

@@ -25,8 +25,10 @@ use ferrokit_engine::{
     Span, UnixMillis,
 };
 
-use crate::collection::{CollectionId, OWNERS, PAGES, first_page_key};
-use crate::store::{DATABASES, Store};
+use crate::collection::{CollectionId, first_page_key};
+use crate::keyspaces::is_database;
+use crate::keyspaces::{OWNERS, PAGES};
+use crate::store::Store;
 use crate::value::{EXTENDED, Value};
 
 /// A string whose stored form is longer gets a page.
@@ -116,7 +118,7 @@ impl StringHead {
 /// Whether the entries of a keyspace may be heads. A page may have any bytes.
 #[inline]
 pub(crate) fn has_heads(keyspace: KeyspaceId) -> bool {
-    keyspace.0 < DATABASES
+    is_database(keyspace)
 }
 
 /// What a store does about paged strings.
@@ -150,7 +152,7 @@ impl Store {
         }
         let engine = self.engine();
         let options = ReadOptions::APPLIED;
-        let may_exist = engine.capabilities().max_keyspaces > OWNERS.0
+        let may_exist = self.has_keyspace(OWNERS)
             && (least_durability.is_some()
                 || engine.get_with(OWNERS, HAS_PAGED_STRINGS, &options, &mut |_| {}).await?.found
                     > 0);

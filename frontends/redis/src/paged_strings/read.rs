@@ -4,8 +4,9 @@ use ferrokit_engine::{Entry, Parts, Span};
 use smallvec::SmallVec;
 
 use super::{StringHead, missing_page};
-use crate::collection::{PAGES, first_page_key};
+use crate::collection::first_page_key;
 use crate::db::Db;
+use crate::keyspaces::PAGES;
 use crate::parts::VisitParts;
 use crate::refusal::Result;
 

@@ -9,11 +9,12 @@ use ferrokit_engine::{
 
 use super::read::Found;
 use super::{HAS_PAGED_STRINGS, INLINE_BYTES_MAX, StringHead, has_heads, missing_page};
-use crate::claims::{Claim, Claimed};
-use crate::collection::{CollectionId, OWNERS, PAGES, first_page_key};
+use crate::collection::{CollectionId, first_page_key};
+use crate::commit::Write;
 use crate::db::{Change, Db, Decision, whole};
 use crate::events::Event;
-use crate::key_name::{KeyHash, KeyName};
+use crate::key_name::KeyHash;
+use crate::keyspaces::{OWNERS, PAGES};
 use crate::pace::note_bytes;
 use crate::parts::VisitParts;
 use crate::refusal::Result;
@@ -27,7 +28,7 @@ const BATCH_SPARE_BYTES: usize = 64;
 /// A value in its stored form, with its expiry.
 type Stored<'a> = (&'a [u8], Option<UnixMillis>);
 
-impl<'s> Db<'s> {
+impl Db<'_> {
     /// Whether a value that is put under a key gets a page.
     #[inline]
     pub(crate) fn needs_page(&self, key: &[u8], stored: &[u8]) -> bool {
@@ -51,9 +52,11 @@ impl<'s> Db<'s> {
     /// Stores a value that [needs a page](Self::needs_page). Returns whether the key existed.
     #[cold]
     pub(crate) async fn put_paged(&mut self, key: &[u8], new: Stored<'_>) -> Result<bool> {
-        let _claim = self.claim(key).await;
-        let found = self.peek_string_head(key).await?;
-        self.put_claimed(key, new, found.head()).await?;
+        let mut lock = self.lock_key(key).await;
+        let mut db = self.within(&mut lock.scope);
+        let found = db.peek_string_head(key).await?;
+        db.put_claimed(key, new, found.head()).await?;
+        self.commit(lock.scope).await?;
         Ok(found.exists())
     }
 
@@ -66,21 +69,23 @@ impl<'s> Db<'s> {
         condition: Condition,
         expiry: Expiry,
     ) -> Result<bool> {
-        let _claim = self.claim(key).await;
+        let mut lock = self.lock_key(key).await;
+        let mut db = self.within(&mut lock.scope);
         let mut before = None;
         let mut look = |parts: Parts<'_>| before = Some(parts.expire_at);
-        let head = self.peek_unless_paged(key, &[], &mut look).await?.head();
+        let head = db.peek_unless_paged(key, &[], &mut look).await?.head();
         let before = before.or(head.map(|head| head.expire_at));
         let mut decision = Decision { existed: before.is_some(), update: Update::Keep };
         if condition.holds(decision.existed) {
-            if self.store.is_too_long(key) {
-                return Err(self.store.too_long(key));
+            if db.store.is_too_long(key) {
+                return Err(db.store.too_long(key));
             }
             let expire_at = expiry.applied_to(before.flatten());
             note_bytes(stored.len());
-            self.put_claimed(key, (stored, expire_at), head).await?;
+            db.put_claimed(key, (stored, expire_at), head).await?;
             decision.update = Update::Put { expire_at };
         }
+        self.commit(lock.scope).await?;
         self.note_decision(KeyHash::of(self.keyspace, key), decision);
         if decision.is_new() {
             self.notify(Event::NEW, key);
@@ -91,10 +96,12 @@ impl<'s> Db<'s> {
     /// Removes a key that has just shown a head. Returns whether the key existed.
     #[cold]
     pub(crate) async fn remove_paged(&mut self, key: &[u8]) -> Result<bool> {
-        let _claim = self.claim(key).await;
-        let found = self.peek_string_head(key).await?;
+        let mut lock = self.lock_key(key).await;
+        let mut db = self.within(&mut lock.scope);
+        let found = db.peek_string_head(key).await?;
         if found.exists() {
-            self.write_entry(key, None, found.head()).await?;
+            db.write_entry(key, None, found.head()).await?;
+            self.commit(lock.scope).await?;
             self.store.forget_accesses(KeyHash::of(self.keyspace, key));
         }
         Ok(found.exists())
@@ -107,21 +114,23 @@ impl<'s> Db<'s> {
         key: &[u8],
         change: &mut Change<'_>,
     ) -> Result<Decision> {
-        let _claim = self.claim(key).await;
+        let mut lock = self.lock_key(key).await;
+        let mut db = self.within(&mut lock.scope);
         let mut out = Vec::new();
         let mut update = Update::Keep;
         let mut decide = |parts: Parts<'_>| update = change(Some(whole(parts)), &mut out);
-        let found = self.peek_claimed(key, &[Span::ALL], &mut decide).await?;
+        let found = db.peek_claimed(key, &[Span::ALL], &mut decide).await?;
         if !found.exists() {
             update = change(None, &mut out);
         }
         match update {
             Update::Put { expire_at } => {
-                self.put_claimed(key, (&out, expire_at), found.head()).await?;
+                db.put_claimed(key, (&out, expire_at), found.head()).await?;
             }
-            Update::Delete if found.exists() => self.write_entry(key, None, found.head()).await?,
+            Update::Delete if found.exists() => db.write_entry(key, None, found.head()).await?,
             Update::Delete | Update::Keep => {}
         }
+        self.commit(lock.scope).await?;
         Ok(Decision { existed: found.exists(), update })
     }
 
@@ -142,7 +151,7 @@ impl<'s> Db<'s> {
         };
         let page = first_page_key(head.id);
         let options = self.page_options();
-        let edited = self.store.engine().edit(PAGES, &page, spans, &options, &mut if_in_page);
+        let edited = self.store.commit(Write::edit(PAGES, &page, spans, &mut if_in_page), &options);
         self.tally.join(write.answer(edited).await?.ticket);
         let update = decided.ok_or_else(|| missing_page(key))?;
         let is_done = update == keeps_head || update == Update::Keep;
@@ -157,28 +166,31 @@ impl<'s> Db<'s> {
         spans: &[Span],
         change: &mut EditValue<'_>,
     ) -> Result<Decision> {
-        let _claim = self.claim(key).await;
-        loop {
+        let mut lock = self.lock_key(key).await;
+        let mut db = self.within(&mut lock.scope);
+        let decision = loop {
             let mut edit = Edit::new();
             let mut decided = None;
             let mut decide = |parts: Parts<'_>| {
                 decided = Some((parts.value_len(), change(Some(parts), &mut edit)));
             };
-            let found = self.peek_claimed(key, spans, &mut decide).await?;
+            let found = db.peek_claimed(key, spans, &mut decide).await?;
             let (len, update) = decided.unwrap_or_else(|| (0, change(None, &mut edit)));
             match update {
                 Update::Put { expire_at } => {
-                    if !self.apply_edit(key, (found, len), &edit, expire_at).await? {
+                    if !db.apply_edit(key, (found, len), &edit, expire_at).await? {
                         continue;
                     }
                 }
                 Update::Delete if found.exists() => {
-                    self.write_entry(key, None, found.head()).await?;
+                    db.write_entry(key, None, found.head()).await?;
                 }
                 Update::Delete | Update::Keep => {}
             }
-            return Ok(Decision { existed: found.exists(), update });
-        }
+            break Decision { existed: found.exists(), update };
+        };
+        self.commit(lock.scope).await?;
+        Ok(decision)
     }
 
     /// Deletes the page of a string that this view's transaction has written and now replaces.
@@ -316,9 +328,12 @@ impl<'s> Db<'s> {
         let _under_way = store.stripes.write_claimed([(KeyHash::of(keyspace, key), keyspace, key)]);
         let written = match (new, released) {
             (Some((stored, expire_at)), None) => {
-                store.engine().put(keyspace, key, stored, expire_at, &options).await
+                store.commit(Write::put(keyspace, key, stored, expire_at), &options).await
             }
-            _ => store.engine().write(&batch_of((keyspace, key), new, released), &options).await,
+            _ => {
+                let batch = batch_of((keyspace, key), new, released);
+                store.commit(Write::Batch(&batch), &options).await
+            }
         };
         // The reclaimer also has to forget a page that is gone.
         self.suspect(replaced.map_or(0, |head| head.id));
@@ -342,7 +357,7 @@ impl<'s> Db<'s> {
         let id = self.new_collection_id().await?;
         let mut batch = WriteBatch::new();
         batch.put(OWNERS, HAS_PAGED_STRINGS, &[], None).put(OWNERS, &id.to_be_bytes(), key, None);
-        let written = self.store.engine().write(&batch, &self.page_options()).await;
+        let written = self.store.commit(Write::Batch(&batch), &self.page_options()).await;
         // A write that fails may have taken effect.
         self.store.paging.reclaimer.note_pages(id);
         self.tally.join(written?.ticket);
@@ -352,7 +367,8 @@ impl<'s> Db<'s> {
     /// Writes a page to the engine, also from within a transaction.
     async fn put_page(&mut self, id: CollectionId, stored: &[u8]) -> Result<()> {
         let page = first_page_key(id);
-        let put = self.store.engine().put(PAGES, &page, stored, None, &self.page_options()).await?;
+        let options = self.page_options();
+        let put = self.store.commit(Write::put(PAGES, &page, stored, None), &options).await?;
         self.tally.join(put.ticket);
         Ok(())
     }
@@ -369,7 +385,8 @@ impl<'s> Db<'s> {
             Update::Put { expire_at: None }
         };
         let options = self.page_options();
-        let edited = self.store.engine().edit(PAGES, &page, &[], &options, &mut apply).await?;
+        let edited =
+            self.store.commit(Write::edit(PAGES, &page, &[], &mut apply), &options).await?;
         self.tally.join(edited.ticket);
         Ok(())
     }
@@ -386,14 +403,6 @@ impl<'s> Db<'s> {
             self.peek_page(key, head, spans, visit).await?;
         }
         Ok(found)
-    }
-
-    /// Locks a key, unless this view's transaction has it.
-    async fn claim(&self, key: &[u8]) -> Option<Claim<'s>> {
-        if self.overlay.is_some() {
-            return None;
-        }
-        Some(self.store.stripes.claim(Claimed::One(KeyName::new(self.keyspace, key))).await)
     }
 
     fn page_options(&self) -> WriteOptions {

@@ -49,6 +49,12 @@ impl KeyWrite<'_> {
     pub(crate) fn unmodified(&mut self) {
         self.is_modified = false;
     }
+
+    /// Ends a write that has not reached the engine.
+    #[cold]
+    pub(crate) fn abandon(mut self) {
+        self.unmodified();
+    }
 }
 
 impl Drop for KeyWrite<'_> {

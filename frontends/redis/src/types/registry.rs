@@ -1,9 +1,9 @@
 //! [`TypeRegistry`]: the types of modules that a store knows.
 
 use std::any::TypeId;
-use std::pin::Pin;
 
 use super::{PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter};
+use crate::db::Boxed;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
@@ -90,8 +90,6 @@ impl TypeRegistry {
 fn not_registered(name: TypeName) -> Refusal {
     Refusal::Text(format!("ERR the module of the value type '{name}' is not loaded").into())
 }
-
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
 /// The methods of a [`ValueType`], for a trait object.
 pub(super) trait Methods: Send + Sync {

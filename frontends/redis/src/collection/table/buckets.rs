@@ -1,13 +1,12 @@
 //! Linear hashing: which bucket has a key, and how buckets are split and merged.
 
-use std::pin::Pin;
-
 use super::{Table, outside};
 use crate::collection::Collection;
 use crate::collection::draft::{Change, Place};
 use crate::collection::element::{element_at, elements};
 use crate::collection::header::Section;
 use crate::collection::pages::{PageKind, PageNumber};
+use crate::db::Boxed;
 use crate::refusal::Result;
 
 /// The most bytes of a bucket on average. Each command copies and searches a bucket, and the engine
@@ -57,10 +56,7 @@ impl Table {
     }
 
     /// Gives the table the number of buckets that suits its size.
-    pub(super) fn balance<'a>(
-        self,
-        collection: &'a mut Collection<'_>,
-    ) -> Pin<Box<dyn Future<Output = Result<()>> + Send + 'a>> {
+    pub(super) fn balance<'a>(self, collection: &'a mut Collection<'_>) -> Boxed<'a, ()> {
         Box::pin(async move {
             if self.section(collection).shape == 0 {
                 self.leave_head(collection).await?;

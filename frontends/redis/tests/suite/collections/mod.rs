@@ -18,20 +18,20 @@ use ferrokit_redis::{ClientId, Db, Result, Store, Tally};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;
 
-const HYBRIDLOG: &str = "hybridlog:data?memory=256KiB&page=16KiB";
-const LSM: &str = "lsm:data?memtable=64KiB";
+pub(crate) const HYBRIDLOG: &str = "hybridlog:data?memory=256KiB&page=16KiB";
+pub(crate) const LSM: &str = "lsm:data?memtable=64KiB";
 const DURABLE: [&str; 3] = [HYBRIDLOG, LSM, "mvcc+lsm:data?memtable=64KiB"];
 const PAGES: KeyspaceId = KeyspaceId(16);
 const OWNERS: KeyspaceId = KeyspaceId(17);
 
-struct Case {
-    store: Store,
-    host: Host,
-    machine: SimMachine,
+pub(crate) struct Case {
+    pub(crate) store: Store,
+    pub(crate) host: Host,
+    pub(crate) machine: SimMachine,
 }
 
 impl Case {
-    fn open(url: &str, machine: SimMachine) -> Self {
+    pub(crate) fn open(url: &str, machine: SimMachine) -> Self {
         let host = machine.host();
         Self {
             store: Store::new(ferrokit_engines::open(&host, url).unwrap(), &host.env),
@@ -41,7 +41,7 @@ impl Case {
     }
 
     /// Runs commands on the first database, and waits until they are durable.
-    fn run<T>(&self, commands: impl AsyncFnOnce(&mut Db<'_>) -> Result<T>) -> Result<T> {
+    pub(crate) fn run<T>(&self, commands: impl AsyncFnOnce(&mut Db<'_>) -> Result<T>) -> Result<T> {
         let mut tally = Tally::default();
         let answer =
             self.host.wait(commands(&mut self.store.db(KeyspaceId(0), ClientId(0), &mut tally)))?;
@@ -53,7 +53,7 @@ impl Case {
         self.host.wait(self.store.run_expiry_cycle(100))
     }
 
-    fn entries(&self, keyspace: KeyspaceId) -> Vec<(Vec<u8>, Vec<u8>)> {
+    pub(crate) fn entries(&self, keyspace: KeyspaceId) -> Vec<(Vec<u8>, Vec<u8>)> {
         let (mut entries, mut next) = (Vec::new(), Some(SweepCursor::start()));
         while let Some(cursor) = next {
             let sweep = async |db: &mut Db<'_>| {
@@ -69,7 +69,7 @@ impl Case {
     }
 
     #[track_caller]
-    fn assert_all_reclaimed(&self) {
+    pub(crate) fn assert_all_reclaimed(&self) {
         self.reclaim().unwrap();
         assert_eq!(self.entries(PAGES).len(), 0, "pages are left");
         assert!(self.entries(OWNERS).iter().all(|(key, _)| key == b"paged"), "owners are left");
