@@ -34,7 +34,7 @@ fn explore(preemptions: usize, model: impl Fn() + Sync + Send + 'static) {
 
 /// Returns tag bits that cover no doubling of a small table, so migration has to read the records.
 fn high_tag_bits() -> TagBits {
-    TagBits::for_tables_up_to(1 << 32, false)
+    TagBits::for_tables_up_to(1 << 32)
 }
 
 fn address(number: u64) -> LogicalAddress {

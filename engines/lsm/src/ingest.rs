@@ -75,29 +75,36 @@ struct State {
 
 /// The state that the caller and the job share.
 #[derive(Default)]
-pub(crate) struct SharedState {
+pub(crate) struct Handover {
     state: Mutex<State>,
     /// Whether the caller has dropped the ingest. The job holds it while the tables take effect, so
     /// they never do after the drop.
     is_dropped: Mutex<bool>,
 }
 
-impl SharedState {
+impl Handover {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
+/// Whether more entries follow those that are handed to the job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Piece {
+    Inner,
+    Last,
+}
+
 /// The running ingests.
 #[derive(Default)]
 pub(crate) struct Ingests {
-    jobs: Mutex<Vec<(Arc<SharedState>, JobHandle)>>,
+    jobs: Mutex<Vec<(Arc<Handover>, JobHandle)>>,
     /// The number of ingests that hold writers back.
     pub(crate) holds: AtomicUsize,
 }
 
 impl Ingests {
-    fn lock(&self) -> MutexGuard<'_, Vec<(Arc<SharedState>, JobHandle)>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<(Arc<Handover>, JobHandle)>> {
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -111,7 +118,7 @@ impl Ingests {
         drop(jobs);
     }
 
-    fn wake_one(&self, of: &Arc<SharedState>) {
+    fn wake_one(&self, of: &Arc<Handover>) {
         self.lock().iter().filter(|(it, _)| Arc::ptr_eq(it, of)).for_each(|(_, job)| job.wake());
     }
 }
@@ -150,7 +157,7 @@ pub(crate) fn begin(tree: &Arc<Tree>, keyspace: KeyspaceId) -> Result<Box<dyn In
     tree.capabilities.check_keyspace("lsm.ingest", keyspace)?;
     check_feeds(tree)?;
     let physical = tree.view.load().keyspaces.physical(keyspace);
-    let shared = Arc::new(SharedState::default());
+    let shared = Arc::new(Handover::default());
     let mut jobs = tree.ingests.lock();
     jobs.retain(|(ingest, _)| !ingest.lock().has_ended);
     if jobs.len() >= INGESTS_MAX {
@@ -176,7 +183,7 @@ pub(crate) fn begin(tree: &Arc<Tree>, keyspace: KeyspaceId) -> Result<Box<dyn In
 
 struct LsmIngest {
     tree: Arc<Tree>,
-    shared: Arc<SharedState>,
+    shared: Arc<Handover>,
     keyspace: KeyspaceId,
     physical: PhysicalKeyspace,
     chunk: Chunk,
@@ -209,7 +216,7 @@ impl LsmIngest {
     }
 
     /// Hands the entries to the job. `None` if too many pieces are waiting.
-    fn hand_over(&mut self, is_last: bool) -> Option<Result<()>> {
+    fn hand_over(&mut self, piece: Piece) -> Option<Result<()>> {
         let mut state = self.shared.lock();
         if let Some(failure) = &state.failure {
             return Some(Err(failure.clone()));
@@ -218,22 +225,22 @@ impl LsmIngest {
             return None;
         }
         state.chunks.push_back(std::mem::take(&mut self.chunk));
-        state.is_complete = is_last;
+        state.is_complete = piece == Piece::Last;
         drop(state);
         self.tree.ingests.wake_one(&self.shared);
         Some(Ok(()))
     }
 
-    async fn hand_over_later(&mut self, is_last: bool) -> Result<()> {
+    async fn hand_over_later(&mut self, piece: Piece) -> Result<()> {
         let tree = Arc::clone(&self.tree);
-        wait_for(&tree, "lsm.ingest", || self.hand_over(is_last)).await?
+        wait_for(&tree, "lsm.ingest", || self.hand_over(piece)).await?
     }
 
     async fn finish(mut self: Box<Self>) -> Result<Written> {
         if self.last.is_none() {
             return Ok(Written::default());
         }
-        self.hand_over_later(true).await?;
+        self.hand_over_later(Piece::Last).await?;
         let Installed(sequence, flushes) = wait_for(&self.tree, "lsm.ingest", || {
             let state = self.shared.lock();
             match &state.failure {
@@ -266,9 +273,9 @@ impl Ingest for LsmIngest {
         if self.chunk.bytes.len() < CHUNK_BYTES {
             return Op::ok(());
         }
-        match self.hand_over(false) {
+        match self.hand_over(Piece::Inner) {
             Some(answer) => Op::Ready(answer),
-            None => Op::pending(self.hand_over_later(false)),
+            None => Op::pending(self.hand_over_later(Piece::Inner)),
         }
     }
 
@@ -296,7 +303,7 @@ impl Drop for RunningJob {
 
 /// Writes the tables of an ingest, and puts them in place.
 struct IngestJob {
-    ingest: Arc<SharedState>,
+    ingest: Arc<Handover>,
     keyspace: KeyspaceId,
     physical: PhysicalKeyspace,
     open: Option<(TableBuilder<'static>, UnfinishedTable)>,
@@ -444,7 +451,7 @@ fn is_in_memtables(view: &View, range: &StoredRange) -> bool {
 /// keys.
 fn install(
     tree: &Tree,
-    ingest: &SharedState,
+    ingest: &Handover,
     keyspace: KeyspaceId,
     physical: PhysicalKeyspace,
     new: &mut Vec<NewTable>,

@@ -14,7 +14,7 @@ use ferrokit_engine::{
     ErrorKind, KeyEdit, KeyspaceId, Op, Result, Sequence, UnixMillis,
 };
 
-use crate::state::Shared;
+use crate::state::LockedState;
 
 /// Bytes counted for a change beyond its key and value.
 const CHANGE_OVERHEAD_BYTES: usize = 64;
@@ -246,13 +246,13 @@ fn batch_bytes(changes: &[Delta<'_>]) -> usize {
 
 /// An open feed of the engine.
 pub(crate) struct MemoryFeed {
-    shared: Arc<Shared>,
+    shared: Arc<LockedState>,
     feed: u64,
     position: u64,
 }
 
 impl MemoryFeed {
-    pub(crate) fn new(shared: Arc<Shared>, feed: u64, position: u64) -> Self {
+    pub(crate) fn new(shared: Arc<LockedState>, feed: u64, position: u64) -> Self {
         Self { shared, feed, position }
     }
 
@@ -268,7 +268,7 @@ impl MemoryFeed {
             let batches = state.log.read(self.position, budget_bytes);
             if batches.is_empty() {
                 if self.shared.is_closed() {
-                    return Some(Err(Shared::closed("changes.next")));
+                    return Some(Err(LockedState::closed("changes.next")));
                 }
                 if let (Some(waker), Some(slot)) = (waker, state.log.feeds.get_mut(&self.feed)) {
                     slot.waker = Some(waker.clone());

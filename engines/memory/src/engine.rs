@@ -19,7 +19,7 @@ use crate::ingest::MemoryIngest;
 use crate::read::{live_range, scan_chunk, sweep_chunk, sweep_range};
 use crate::recovery;
 use crate::snapshot::MemorySnapshot;
-use crate::state::{CAPABILITIES, Committed, Shared, State, wake};
+use crate::state::{CAPABILITIES, Committed, LockedState, State, wake};
 use crate::transaction::MemoryTransaction;
 
 /// A step of a walk ends after it has removed this many expired records.
@@ -27,7 +27,7 @@ const WALK_EXPIRED_MAX: usize = 512;
 
 /// The ordered in-memory engine. See the crate's documentation.
 pub struct MemoryEngine {
-    shared: Arc<Shared>,
+    shared: Arc<LockedState>,
     host: Host,
 }
 

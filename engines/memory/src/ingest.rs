@@ -6,20 +6,20 @@ use ferrokit_engine::{
     Change, CommitTicket, Delta, Error, Ingest, KeyspaceId, Op, Result, UnixMillis, Written,
 };
 
-use crate::state::{CAPABILITIES, Shared, wake};
+use crate::state::{CAPABILITIES, LockedState, wake};
 
 /// Key, value and expiry.
 type Pending = (Vec<u8>, Vec<u8>, Option<UnixMillis>);
 
 /// Sorted entries that no reader sees until the ingestion is finished.
 pub(crate) struct MemoryIngest {
-    shared: Arc<Shared>,
+    shared: Arc<LockedState>,
     keyspace: KeyspaceId,
     entries: Vec<Pending>,
 }
 
 impl MemoryIngest {
-    pub(crate) fn new(shared: Arc<Shared>, keyspace: KeyspaceId) -> Self {
+    pub(crate) fn new(shared: Arc<LockedState>, keyspace: KeyspaceId) -> Self {
         Self { shared, keyspace, entries: Vec::new() }
     }
 

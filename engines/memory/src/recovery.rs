@@ -11,18 +11,18 @@ use crate::format::{
     BLOCK_HEADER_BYTES, FILE_NAME, HEADER_BYTES, Header, block_checksum, decode_block_header,
     decode_records,
 };
-use crate::state::{CAPABILITIES, Shared, State};
+use crate::state::{CAPABILITIES, LockedState, State};
 use crate::table::Table;
 
 /// A greater number in a checkpoint is refused, so that later numbers cannot overflow.
 const SEQUENCE_MAX: Sequence = Sequence(1 << 62);
 
-pub(crate) fn open(host: &Host, config: &MemoryConfig) -> Result<Shared> {
+pub(crate) fn open(host: &Host, config: &MemoryConfig) -> Result<LockedState> {
     let (header, tables) = match &config.checkpoint {
         Some(directory) => load(host, directory)?,
         None => (Header { sequence: Sequence(0), clock: UnixMillis(0) }, BTreeMap::new()),
     };
-    Ok(Shared::new(
+    Ok(LockedState::new(
         config,
         Arc::clone(&host.env.clock),
         State::new(config, tables, header.sequence),

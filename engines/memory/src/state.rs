@@ -1,4 +1,4 @@
-//! [`Shared`] and [`State`]: all state of the engine, behind one lock.
+//! [`LockedState`] and [`State`]: all state of the engine, behind one lock.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -42,7 +42,7 @@ pub(crate) const CAPABILITIES: Capabilities = Capabilities {
 };
 
 /// Shared by the engine, its snapshots, transactions and feeds.
-pub(crate) struct Shared {
+pub(crate) struct LockedState {
     state: Mutex<State>,
     closed: AtomicBool,
     /// The system's clock, which may be set back.
@@ -59,7 +59,7 @@ pub(crate) struct View {
     pub(crate) opened_at: UnixMillis,
 }
 
-impl Shared {
+impl LockedState {
     pub(crate) fn new(config: &MemoryConfig, clock: Arc<dyn Clock>, state: State) -> Self {
         Self {
             state: Mutex::new(state),
@@ -133,7 +133,7 @@ impl Shared {
 
 /// A registered snapshot or transaction. Dropping it removes it.
 pub(crate) struct ViewGuard {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<LockedState>,
 }
 
 impl Drop for ViewGuard {

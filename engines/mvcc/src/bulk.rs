@@ -17,7 +17,7 @@ use crate::image::{Image, Version};
 use crate::name::Name;
 use crate::record::Header;
 use crate::resolver::{Move, memory_of};
-use crate::timestamps::Timestamp;
+use crate::timestamps::{Need, Timestamp};
 
 const ENTRIES_PER_STEP: usize = 1024;
 
@@ -49,8 +49,9 @@ impl Core {
         let inner_options = options.applied();
         let access = self.lock(self.stripes.all()).await?;
         self.release_spares().await?;
-        let is_reserved =
-            self.reserve_plain(matches!(write, RangeWrite::Clear | RangeWrite::Delete(_))).await?;
+        let only_removes = matches!(write, RangeWrite::Clear | RangeWrite::Delete(_));
+        let need = if only_removes { Need::Optional } else { Need::Required };
+        let is_reserved = self.reserve_plain(need).await?;
         let (timestamp, has_views) = self.announce_range(&access, keyspaces, &range)?;
         let written = match has_views {
             true => self.write_beside_views(timestamp, keyspaces, write, &inner_options).await?,
@@ -218,7 +219,7 @@ impl Bulk for Mvcc {
         let core = Arc::clone(&self.core);
         Op::start(async move {
             let inner = core.inner_bulk()?.ingest(core.check("ingest", keyspace, &[])?).await?;
-            core.reserve_plain(false).await?;
+            core.reserve_plain(Need::Required).await?;
             let timestamp = core.between_commits(|| core.timestamps.next()).await?;
             Ok(Box::new(Ingestion {
                 core,

@@ -16,8 +16,8 @@ use ferrokit_engine::{
 use crate::core::{Access, Core, conflict};
 use crate::image::Version;
 use crate::record::Header;
-use crate::resolver::{Claim, Signals};
-use crate::timestamps::Timestamp;
+use crate::resolver::{CommitRequest, Signals};
+use crate::timestamps::{Need, Timestamp};
 
 /// By so much a commit may exceed the memory for older versions.
 const UNCHECKED_BYTES_MAX: usize = 1 << 20;
@@ -81,7 +81,7 @@ impl Core {
         &self,
         access: &Access<'_>,
         writes: &mut [KeyWrite<'_>],
-        mut claim: Option<&mut Claim>,
+        mut request: Option<&mut CommitRequest>,
         options: &WriteOptions,
     ) -> Result<Applied> {
         for write in &mut *writes {
@@ -92,20 +92,20 @@ impl Core {
             }
         }
         let only_removes = writes.iter().all(KeyWrite::removes);
-        let is_reserved = match claim.as_ref().map(|claim| claim.timestamp) {
-            Some(given) => {
-                self.reserve(given.unwrap_or(0), only_removes && given.is_none()).await?
-            }
-            None => self.reserve_plain(only_removes).await?,
+        let need = if only_removes { Need::Optional } else { Need::Required };
+        let is_reserved = match request.as_ref().map(|request| request.timestamp) {
+            Some(Some(given)) => self.reserve(given, Need::Required).await?,
+            Some(None) => self.reserve(0, need).await?,
+            None => self.reserve_plain(need).await?,
         };
         let (timestamp, should_open_gate) = loop {
-            if access.pass.is_some() && claim.is_none() {
+            if access.pass.is_some() && request.is_none() {
                 break (self.timestamps.next(), false);
             }
-            if let Some(decided) = self.decide(access, writes, claim.as_deref_mut())? {
+            if let Some(decided) = self.decide(access, writes, request.as_deref_mut())? {
                 break decided;
             }
-            let is_prepared = claim.as_ref().is_some_and(|claim| claim.is_prepared);
+            let is_prepared = request.as_ref().is_some_and(|request| request.is_prepared);
             Box::pin(self.read_replaced(writes, is_prepared)).await?;
         };
         let options = WriteOptions::with_durability(options.durability).applied();
@@ -157,26 +157,26 @@ impl Core {
         &self,
         access: &Access<'_>,
         writes: &mut [KeyWrite<'_>],
-        mut claim: Option<&mut Claim>,
+        mut request: Option<&mut CommitRequest>,
     ) -> Result<Option<(Timestamp, bool)>> {
         let mut signals = Signals::default();
         let mut resolver = self.resolver();
         let next = self.timestamps.last() + 1;
-        let timestamp = claim.as_ref().and_then(|claim| claim.timestamp).unwrap_or(next);
-        if !claim.as_ref().is_some_and(|claim| claim.is_prepared) {
-            resolver.validate(writes, claim.as_deref())?;
+        let timestamp = request.as_ref().and_then(|request| request.timestamp).unwrap_or(next);
+        if !request.as_ref().is_some_and(|request| request.is_prepared) {
+            resolver.validate(writes, request.as_deref())?;
             if timestamp < next {
                 return Err(conflict("another commit has passed the timestamp; begin again"));
             }
         }
-        if !resolver.has_versions(writes, timestamp, claim.as_deref())? {
+        if !resolver.has_versions(writes, timestamp, request.as_deref())? {
             return Ok(None);
         }
-        let trash = claim.as_mut().map(|claim| {
-            claim.is_closed = true;
-            resolver.close(claim.view)
+        let trash = request.as_mut().map(|request| {
+            request.is_closed = true;
+            resolver.close(request.view)
         });
-        let should_open_gate = resolver.record(writes, timestamp, claim.as_deref(), &mut signals);
+        let should_open_gate = resolver.record(writes, timestamp, request.as_deref(), &mut signals);
         access.stripes.announce(timestamp);
         self.timestamps.raise(timestamp);
         drop((resolver, trash));

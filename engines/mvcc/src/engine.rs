@@ -19,7 +19,8 @@ use crate::options::{MvccOptions, ViewOptions};
 use crate::reads::{Visit, VisitIndexed, VisitKeyed};
 use crate::record::{META, MetaKey};
 use crate::recovery::recover;
-use crate::timestamps::{Timestamps, long_start, short_start};
+use crate::resolver::Among;
+use crate::timestamps::{Need, Timestamps, long_start, short_start};
 use crate::writes::{KeyRequest, Request, UpdateValue};
 
 /// An engine that adds snapshots and transactions to the engine it wraps. All writes must go
@@ -107,7 +108,7 @@ impl Mvcc {
     /// # Errors
     /// `InvalidArgument` for a timestamp near 2^63 or above; those of a write.
     pub async fn advance_to(&self, timestamp: Sequence) -> Result<()> {
-        self.core.reserve(timestamp.0, false).await?;
+        self.core.reserve(timestamp.0, Need::Required).await?;
         self.core.between_commits(|| self.core.timestamps.raise(timestamp.0)).await
     }
 
@@ -339,7 +340,7 @@ impl KvEngine for Mvcc {
         // The inner engine may be a wrapper too, which keeps the versions of snapshots.
         let total = |name, own: u64| own + inner.get(name).unwrap_or(0);
         let resolver = core.resolver();
-        let oldest = resolver.views.describe_oldest(core.options.clock.monotonic(), true);
+        let oldest = resolver.views.describe_oldest(core.options.clock.monotonic(), Among::All);
         stats
             .push("mvcc_last_timestamp", core.timestamps.last())
             .push("mvcc_views_open", resolver.views.len() as u64)

@@ -6,6 +6,7 @@ use ferrokit_engine::{
 
 use crate::core::Core;
 use crate::engine::Mvcc;
+use crate::timestamps::Need;
 
 /// A step of a walk meets entries of about this many bytes. The inner engine may have to decode a
 /// whole value to lend its header.
@@ -21,7 +22,7 @@ impl Inventory for Mvcc {
         Op::start(async move {
             core.check_open("count")?;
             // The first reservation removes what earlier runs kept for their views.
-            core.reserve_plain(true).await?;
+            core.reserve_plain(Need::Optional).await?;
             core.release_spares().await?;
             count().await
         })

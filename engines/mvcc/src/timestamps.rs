@@ -95,25 +95,35 @@ impl Mvcc {
         let last = self.core.timestamps.last();
         let rounded = round_up_to_double(last);
         if rounded > last {
-            self.core.reserve(rounded, true).await?;
+            self.core.reserve(rounded, Need::Optional).await?;
             self.core.between_commits(|| self.core.timestamps.raise(rounded)).await?;
         }
         Ok(Sequence(rounded))
     }
 }
 
+/// Whether a caller can go on without a reservation of timestamps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// It fails on a full device.
+    Required,
+    /// It stores no timestamp, so it may have one that the next run uses again.
+    Optional,
+}
+
 impl Core {
     /// Reserves the next timestamps, and those up to `wanted`.
     ///
-    /// Returns `false` if a full device has used up its reserve and the caller `may_do_without`. Work
-    /// that frees space stores no timestamp, so it may have one that the next run uses again.
+    /// Returns `false` if a full device has used up its reserve and the need is optional.
     #[inline]
-    pub(crate) async fn reserve(&self, wanted: Timestamp, may_do_without: bool) -> Result<bool> {
+    pub(crate) async fn reserve(&self, wanted: Timestamp, need: Need) -> Result<bool> {
         if self.timestamps.is_reserved(wanted.max(self.timestamps.last())) {
             return Ok(true);
         }
         match Box::pin(self.extend_reservation(wanted)).await {
-            Err(error) if may_do_without && error.kind() == ErrorKind::OutOfSpace => Ok(false),
+            Err(error) if need == Need::Optional && error.kind() == ErrorKind::OutOfSpace => {
+                Ok(false)
+            }
             extended => extended.map(|()| true),
         }
     }
@@ -121,9 +131,9 @@ impl Core {
     /// Reserves for a write outside a transaction. A transparent wrapper stores no timestamp for
     /// it, and leaves its counter alone until a transaction has needed that.
     #[inline]
-    pub(crate) async fn reserve_plain(&self, only_removes: bool) -> Result<bool> {
+    pub(crate) async fn reserve_plain(&self, need: Need) -> Result<bool> {
         let is_needed = self.layout.has_headers() || self.timestamps.has_reservation();
-        Ok(is_needed && self.reserve(0, only_removes).await?)
+        Ok(is_needed && self.reserve(0, need).await?)
     }
 
     async fn extend_reservation(&self, wanted: Timestamp) -> Result<()> {

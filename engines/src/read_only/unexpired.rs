@@ -16,20 +16,20 @@ pub(super) type VisitKeyed<'a> = dyn FnMut(&[u8], Entry<'_>) + Send + 'a;
 /// Reads an engine or one of its snapshots.
 pub(super) struct Unexpired {
     source: Arc<dyn KvRead>,
-    shared: Arc<Shared>,
+    shared: Arc<ClockAndStatus>,
     /// The time and the sequence of a snapshot.
     snapshot: Option<(UnixMillis, Option<Sequence>)>,
 }
 
 /// What an engine shares with its snapshots.
-struct Shared {
+struct ClockAndStatus {
     clock: Arc<dyn Clock>,
     is_closed: AtomicBool,
 }
 
 impl Unexpired {
     pub(super) fn new(source: Arc<dyn KvRead>, clock: Arc<dyn Clock>) -> Self {
-        let shared = Shared { clock, is_closed: false.into() };
+        let shared = ClockAndStatus { clock, is_closed: false.into() };
         Self { source, shared: Arc::new(shared), snapshot: None }
     }
 

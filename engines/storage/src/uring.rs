@@ -20,7 +20,7 @@ mod event;
 mod file;
 mod request;
 mod ring;
-mod shared;
+mod shared_ring;
 mod thread_ring;
 
 pub use thread_ring::ThreadRing;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use ferrokit_engine::{Env, Error, ErrorKind, Result};
 
 use self::file::UringFile;
-use self::shared::Shared;
+use self::shared_ring::SharedRing;
 use crate::dir_lock::FlockDirLock;
 use crate::fs::{BootId, DirEntry, DirLock, File, Fs, OpenMode, ThreadIo};
 use crate::posix::namespace;
@@ -57,7 +57,7 @@ impl Default for UringOptions {
 
 /// The file system of the machine, through io_uring.
 pub struct UringFs {
-    shared: Arc<Shared>,
+    shared: Arc<SharedRing>,
 }
 
 impl UringFs {
@@ -79,7 +79,7 @@ impl UringFs {
         if options.queue_len == 0 {
             return Err(Error::invalid("uring.start", "a queue of no length"));
         }
-        Ok(Self { shared: Shared::start(env, options)? })
+        Ok(Self { shared: SharedRing::start(env, options)? })
     }
 }
 

@@ -20,18 +20,18 @@ use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
 use wake_signal::{Call, WakeSignal};
 
-struct Shared {
+struct Mailbox {
     signal: WakeSignal,
     /// The number of posts. Relaxed on purpose: the signal must provide the ordering.
     posted: AtomicUsize,
 }
 
 /// Returns a sleeper that steps until it has seen `total` posts.
-fn sleeper(shared: &Arc<Shared>, total: usize) -> thread::JoinHandle<()> {
-    let shared = Arc::clone(shared);
+fn sleeper(mailbox: &Arc<Mailbox>, total: usize) -> thread::JoinHandle<()> {
+    let mailbox = Arc::clone(mailbox);
     thread::spawn(move || {
-        while shared.signal.wait() == Call::Run {
-            if shared.posted.load(Ordering::Relaxed) == total {
+        while mailbox.signal.wait() == Call::Run {
+            if mailbox.posted.load(Ordering::Relaxed) == total {
                 return;
             }
         }
@@ -45,18 +45,18 @@ type Wake = fn(&WakeSignal, &thread::Thread);
 /// Two threads post and wake. After each wake the sleeper runs a step that sees the earlier post.
 fn both_are_answered(first: Wake, second: Wake) {
     loom::model(move || {
-        let shared = Arc::new(Shared { signal: WakeSignal::new(), posted: AtomicUsize::new(0) });
-        let sleeper = sleeper(&shared, 2);
+        let mailbox = Arc::new(Mailbox { signal: WakeSignal::new(), posted: AtomicUsize::new(0) });
+        let sleeper = sleeper(&mailbox, 2);
         let thread = sleeper.thread().clone();
         let other = {
-            let (shared, thread) = (Arc::clone(&shared), thread.clone());
+            let (mailbox, thread) = (Arc::clone(&mailbox), thread.clone());
             thread::spawn(move || {
-                shared.posted.fetch_add(1, Ordering::Relaxed);
-                first(&shared.signal, &thread);
+                mailbox.posted.fetch_add(1, Ordering::Relaxed);
+                first(&mailbox.signal, &thread);
             })
         };
-        shared.posted.fetch_add(1, Ordering::Relaxed);
-        second(&shared.signal, &thread);
+        mailbox.posted.fetch_add(1, Ordering::Relaxed);
+        second(&mailbox.signal, &thread);
         other.join().expect("the other thread ends");
         // Were a wake lost, the sleeper would park forever: loom reports the deadlock.
         sleeper.join().expect("the sleeper ends");

@@ -34,10 +34,11 @@ impl Head {
         Self { at: (word >> 21) * 8, words: word >> 1 & PATCH_WORDS_MAX, is_zeros: word & 1 != 0 }
     }
 
-    /// The heads that cover a range.
-    fn covering(range: &Range<u64>, is_zeros: bool) -> impl Iterator<Item = Self> {
+    /// The heads that cover a range with words of their own.
+    fn covering(range: &Range<u64>) -> impl Iterator<Item = Self> {
         let end = range.end;
-        let head = move |at| Self { at, words: ((end - at) / 8).min(PATCH_WORDS_MAX), is_zeros };
+        let head =
+            move |at| Self { at, words: ((end - at) / 8).min(PATCH_WORDS_MAX), is_zeros: false };
         range.clone().step_by(PATCH_WORDS_MAX as usize * 8).map(head)
     }
 }
@@ -51,10 +52,10 @@ pub(super) fn begin_record(commit: &mut Commit) {
 /// Adds the patches of a commit to its record.
 pub(super) fn add_patches(region: &PmemRegion, commit: &mut Commit) {
     let record = &mut commit.record;
-    for head in commit.erased.iter().flat_map(|range| Head::covering(range, true)) {
-        record.extend_from_slice(&head.encode());
+    for head in commit.erased.iter().flat_map(Head::covering) {
+        record.extend_from_slice(&Head { is_zeros: true, ..head }.encode());
     }
-    for head in commit.fresh.iter().flat_map(|range| Head::covering(range, false)) {
+    for head in commit.fresh.iter().flat_map(Head::covering) {
         record.extend_from_slice(&head.encode());
         let start = record.len();
         record.resize(start + head.words as usize * 8, 0);

@@ -468,7 +468,7 @@ mod tests {
         Facts {
             engine: 1,
             hash_seed: 2,
-            tag_bits: TagBits::for_tables_up_to(1 << 20, false),
+            tag_bits: TagBits::for_tables_up_to(1 << 20),
             page_bytes: 4096,
             pages_per_segment: 4,
             begin_page: 3,

@@ -29,8 +29,16 @@ impl TagBits {
     const FIRST_MAX: u32 = 28;
 
     /// Chooses the bits for tables of up to `primaries_max` buckets.
-    pub(crate) fn for_tables_up_to(primaries_max: u64, in_memory: bool) -> Self {
-        let doublings = if in_memory { Self::DOUBLINGS_IN_MEMORY } else { Self::DOUBLINGS };
+    pub(crate) fn for_tables_up_to(primaries_max: u64) -> Self {
+        Self::covering(primaries_max, Self::DOUBLINGS)
+    }
+
+    /// The same for an engine without a directory.
+    pub(crate) fn for_memory_tables_up_to(primaries_max: u64) -> Self {
+        Self::covering(primaries_max, Self::DOUBLINGS_IN_MEMORY)
+    }
+
+    fn covering(primaries_max: u64, doublings: u32) -> Self {
         let first = primaries_max.max(1).ilog2().saturating_sub(doublings);
         Self { first: first.min(Self::FIRST_MAX) }
     }
@@ -290,7 +298,7 @@ mod tests {
     #[test]
     fn a_tag_tells_the_half_that_the_hash_goes_to() {
         for primaries_max in [1_u64, 16, 1 << 10, 1 << 20, 1 << 32] {
-            let bits = TagBits::for_tables_up_to(primaries_max, false);
+            let bits = TagBits::for_tables_up_to(primaries_max);
             assert_eq!(TagBits::from_first(bits.get()), Some(bits));
             let mut told = 0;
             for log2 in 0..primaries_max.ilog2() {

@@ -112,7 +112,7 @@ impl HashIndex {
         primaries_max: u64,
         epochs: Arc<Epochs>,
     ) -> Result<Self, Error> {
-        let tag_bits = TagBits::for_tables_up_to(primaries_max, true);
+        let tag_bits = TagBits::for_memory_tables_up_to(primaries_max);
         let table = Table::new(primaries, 0)?;
         let index = Self::of(table, (primaries, primaries_max), tag_bits, Arc::clone(&epochs));
         index.allow_sharing(&epochs.enter());

@@ -410,9 +410,16 @@ struct Balances {
     others: Mutex<HashMap<PhysicalKeyspace, i64>>,
 }
 
+/// Whether a keyspace that has no counter gets a free one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfAbsent {
+    Assign,
+    Skip,
+}
+
 impl Balances {
-    /// The counter of a keyspace. If `is_added`, a free one is assigned to it.
-    fn counter(&self, keyspace: PhysicalKeyspace, is_added: bool) -> Option<&AtomicI64> {
+    /// The counter of a keyspace.
+    fn counter(&self, keyspace: PhysicalKeyspace, absent: IfAbsent) -> Option<&AtomicI64> {
         // 0 marks a free counter.
         let name = u64::from(keyspace.0) + 1;
         let found = self.first.iter().find(|(owner, _)| {
@@ -422,13 +429,13 @@ impl Balances {
                     Ok(_) => true,
                     Err(other) => other == name,
                 };
-            now == name || (now == 0 && is_added && is_taken())
+            now == name || (now == 0 && absent == IfAbsent::Assign && is_taken())
         });
         found.map(|(_, balance)| balance)
     }
 
     fn add(&self, keyspace: PhysicalKeyspace, change: i64) {
-        match self.counter(keyspace, true) {
+        match self.counter(keyspace, IfAbsent::Assign) {
             Some(balance) => {
                 balance.fetch_add(change, Ordering::Relaxed);
             }
@@ -440,7 +447,7 @@ impl Balances {
     }
 
     fn of(&self, keyspace: PhysicalKeyspace) -> i64 {
-        match self.counter(keyspace, false) {
+        match self.counter(keyspace, IfAbsent::Skip) {
             Some(balance) => balance.load(Ordering::Relaxed),
             None => {
                 let others = self.others.lock().unwrap_or_else(PoisonError::into_inner);

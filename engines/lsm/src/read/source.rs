@@ -11,7 +11,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::cache::{BlockCache, BlockPosition};
 use crate::sst::block::Block;
-use crate::sst::{BlockHandle, BlockRef, PAGE_BYTES, Table};
+use crate::sst::{BlockHandle, BlockRef, PAGE_BYTES, ReadMode, Table};
 use crate::value_log::ValueFile;
 
 /// Files are read in pieces of this size when a table is read from beginning to end, unless a block
@@ -101,10 +101,10 @@ impl Missing {
 }
 
 impl Part {
-    fn read(&self, blocks_thread: bool) -> Op<'static, Vec<u8>> {
+    fn read(&self, mode: ReadMode) -> Op<'static, Vec<u8>> {
         match self {
-            Self::Blocks(blocks) => blocks.read(blocks_thread),
-            Self::Value(file, at) => file.read(*at, blocks_thread),
+            Self::Blocks(blocks) => blocks.read(mode),
+            Self::Value(file, at) => file.read(*at, mode),
         }
     }
 }
@@ -155,10 +155,10 @@ impl MissingBlocks {
         self.blocks.first().map_or(0, |(_, handle)| handle.offset)
     }
 
-    fn read(&self, blocks_thread: bool) -> Op<'static, Vec<u8>> {
+    fn read(&self, mode: ReadMode) -> Op<'static, Vec<u8>> {
         let end = self.blocks.last().and_then(|(_, handle)| handle.end()).unwrap_or(u64::MAX);
         let len = usize::try_from(end.saturating_sub(self.start())).unwrap_or(usize::MAX);
-        self.table.read(self.start(), len, blocks_thread)
+        self.table.read(self.start(), len, mode)
     }
 
     /// Decodes the blocks. Damage in a block that was only read ahead is ignored.
@@ -271,8 +271,9 @@ impl HeldBlocks {
     ) -> Result<()> {
         let parts: SmallVec<[(Part, bool); 1]> =
             missing.into_iter().flat_map(|missing| self.begin(missing)).collect();
-        let blocks_thread = parts.len() == 1 && may_block();
-        let read = |part: (Part, bool)| (part.0.read(blocks_thread), Some(part));
+        let may_block = parts.len() == 1 && may_block();
+        let mode = if may_block { ReadMode::Blocking } else { ReadMode::Async };
+        let read = |part: (Part, bool)| (part.0.read(mode), Some(part));
         let mut reads: SmallVec<[_; 1]> = parts.into_iter().map(read).collect();
         // Polls all reads in every round, so that all of them are started.
         std::future::poll_fn(|cx| {
@@ -295,7 +296,7 @@ impl HeldBlocks {
     /// Fetches what is missing, and blocks. Does not use the cache.
     pub(crate) fn fetch_now(&mut self, missing: Missing) -> Result<()> {
         self.begin(missing).try_for_each(|(part, is_wanted)| {
-            let read = part.read(true).wait();
+            let read = part.read(ReadMode::Blocking).wait();
             self.take(None, part, read).or_else(|error| if is_wanted { Err(error) } else { Ok(()) })
         })
     }
@@ -429,13 +430,14 @@ impl BlockSource for LoadedBlocks {
             Some(stored) => table.decode(handle, stored)?,
             // An index partition is stored after its data blocks, which are read next.
             None if block_ref.is_to_partition() => {
-                let stored = table.read(handle.offset, handle.len as usize, true).wait()?;
+                let stored =
+                    table.read(handle.offset, handle.len as usize, ReadMode::Blocking).wait()?;
                 table.decode(handle, &stored)?
             }
             None => {
                 let rest = table.file_bytes().saturating_sub(handle.offset);
                 let len = CHUNK_BYTES.min(rest).max(u64::from(handle.len)) as usize;
-                let bytes = table.read(handle.offset, len, true).wait()?;
+                let bytes = table.read(handle.offset, len, ReadMode::Blocking).wait()?;
                 let chunk = Chunk { table: table.id(), offset: handle.offset, bytes };
                 if let Some(known) = known {
                     self.chunks.remove(known);

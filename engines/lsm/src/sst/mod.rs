@@ -26,4 +26,4 @@ pub(crate) mod v2;
 
 pub(crate) use builder::{BuiltTable, TableBuilder};
 pub(crate) use format::{BlockHandle, PAGE_BYTES};
-pub(crate) use table::{BlockRef, Table, TableContext};
+pub(crate) use table::{BlockRef, ReadMode, Table, TableContext};

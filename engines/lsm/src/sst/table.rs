@@ -20,6 +20,15 @@ use crate::key::HashedKey;
 use crate::read::{CachedBlocks, Fault, Found};
 use crate::value_log::{ValueFiles, ValueLog};
 
+/// How a read waits for its file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadMode {
+    /// It blocks the calling thread, which must have nothing else to wait for.
+    Blocking,
+    /// It blocks no thread.
+    Async,
+}
+
 /// The largest accepted filter, properties or index block.
 const META_BYTES_MAX: usize = 1 << 30;
 /// The cache slots of a table are estimated to take one byte per this many bytes of its file.
@@ -398,19 +407,13 @@ impl Table {
         }
     }
 
-    /// Reads a part of the file. If `blocks_thread` is set, it blocks the calling thread, which
-    /// must have nothing else to wait for. Otherwise it blocks no thread.
-    pub(crate) fn read(
-        &self,
-        offset: u64,
-        len: usize,
-        blocks_thread: bool,
-    ) -> Op<'static, Vec<u8>> {
+    /// Reads a part of the file.
+    pub(crate) fn read(&self, offset: u64, len: usize, mode: ReadMode) -> Op<'static, Vec<u8>> {
         let end = offset.checked_add(len as u64);
         if end.is_none_or(|end| end > self.file_bytes) {
             return Op::err(self.malformed(offset, Malformed("a block is outside of its file")));
         }
-        if blocks_thread {
+        if mode == ReadMode::Blocking {
             return Op::Ready(self.file.read_now(offset, len));
         }
         self.file.read_at(offset, len)

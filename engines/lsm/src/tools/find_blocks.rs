@@ -40,9 +40,11 @@ pub(super) fn find_blocks(
     let version = footer.and_then(|it| Some(Footer::decode(it).ok()?.version));
     let codec = BlockCodec::new(Compression::None, 1 << 30)?;
     let mut last: Option<(StoredKey, u64)> = None;
-    let (mut at, mut most) = (0, usize::MAX);
+    let mut at = 0;
+    // There is no limit directly after an intact block.
+    let mut bytes_max = None;
     while at < bytes.len() {
-        let found = match next_block(&bytes, id, at, most) {
+        let found = match next_block(&bytes, id, at, bytes_max) {
             Some((start, stored)) => {
                 let context = BlockContext { file: file.path(), file_id: id, offset: start as u64 };
                 let plain = if_readable(codec.decode(context, stored))?;
@@ -51,7 +53,8 @@ pub(super) fn find_blocks(
             None => None,
         };
         let Some((start, end, plain)) = found else {
-            (at, most) = (at + 1, BLOCK_BYTES_MAX);
+            at += 1;
+            bytes_max = Some(BLOCK_BYTES_MAX);
             continue;
         };
         if let Some(bytes) = as_present(plain, version)
@@ -60,7 +63,8 @@ pub(super) fn find_blocks(
         {
             visit_block(block, values, &mut last, visit)?;
         }
-        (at, most) = (end, usize::MAX);
+        at = end;
+        bytes_max = None;
     }
     Ok(())
 }
@@ -76,12 +80,18 @@ fn if_readable<T>(read: Result<T>) -> Result<Option<T>> {
 
 /// Finds the block that begins at `at`. Directly after an intact block it may also begin at the
 /// next page, if only zeros fill the current one.
-fn next_block(bytes: &[u8], id: u64, at: usize, most: usize) -> Option<(usize, &[u8])> {
+fn next_block(
+    bytes: &[u8],
+    id: u64,
+    at: usize,
+    bytes_max: Option<usize>,
+) -> Option<(usize, &[u8])> {
     let page = at.next_multiple_of(PAGE_BYTES as usize);
     let fills_page = || bytes.get(at..page).is_some_and(|it| it.iter().all(|byte| *byte == 0));
     // The next page is tried first: a few zeros and the bytes after them can look like the header
     // of a huge block.
-    let page = Some(page).filter(|page| most == usize::MAX && *page > at && fills_page());
+    let page = Some(page).filter(|page| bytes_max.is_none() && *page > at && fills_page());
+    let most = bytes_max.unwrap_or(usize::MAX);
     page.into_iter()
         .chain([at])
         .find_map(|start| Some((start, stored_block(bytes.get(start..)?, id, start as u64, most)?)))
@@ -207,9 +217,9 @@ mod tests {
                 let context = BlockContext { file: "table", file_id: 5, offset };
                 codec.encode(context, &plain, &mut bytes).unwrap();
             }
-            let (at, first) = next_block(&bytes, 5, 0, usize::MAX).unwrap();
+            let (at, first) = next_block(&bytes, 5, 0, None).unwrap();
             assert_eq!((at, first.len()), (0, PAGE - filling));
-            let (at, second) = next_block(&bytes, 5, first.len(), usize::MAX).unwrap();
+            let (at, second) = next_block(&bytes, 5, first.len(), None).unwrap();
             assert_eq!((at, second.len()), (PAGE, PAGE - filling));
         }
     }

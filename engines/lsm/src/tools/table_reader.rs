@@ -14,7 +14,7 @@ use crate::memtable::Kind;
 use crate::read::Found;
 use crate::sst::block::Block;
 use crate::sst::format::{FOOTER_BYTES, Footer, Properties};
-use crate::sst::{BlockHandle, PAGE_BYTES, Table, TableContext};
+use crate::sst::{BlockHandle, PAGE_BYTES, ReadMode, Table, TableContext};
 use crate::table_files;
 use crate::value_log::ValueLog;
 
@@ -147,7 +147,7 @@ impl<'a, 'v> Pass<'a, 'v> {
     }
 
     fn load(&mut self, handle: BlockHandle) -> Result<Option<Block<Vec<u8>>>> {
-        let stored = self.table.read(handle.offset, handle.len as usize, true).wait();
+        let stored = self.table.read(handle.offset, handle.len as usize, ReadMode::Blocking).wait();
         let block = stored.and_then(|stored| {
             let malformed = |malformed| self.table.malformed(handle.offset, malformed);
             Block::parse(self.table.decode(handle, &stored)?).map_err(malformed)
@@ -281,7 +281,7 @@ impl<'a, 'v> Pass<'a, 'v> {
         if from > to || to != from.next_multiple_of(PAGE_BYTES) {
             return Ok(false);
         }
-        let between = self.table.read(from, (to - from) as usize, true).wait()?;
+        let between = self.table.read(from, (to - from) as usize, ReadMode::Blocking).wait()?;
         Ok(between.iter().all(|byte| *byte == 0))
     }
 }

@@ -11,7 +11,7 @@ use ferrokit_storage::{BlockCodec, BlockContext, Compression, File};
 use super::ValuePointer;
 use super::footer::FOOTER_BYTES;
 use crate::config::MAX_VALUE_BYTES;
-use crate::sst::{BlockHandle, TableContext};
+use crate::sst::{BlockHandle, ReadMode, TableContext};
 
 /// How much of a value file a table uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -92,7 +92,8 @@ impl ValueFile {
     /// and its file then stay. The compaction must not fail for that, because writers may wait for
     /// it. Blocks.
     pub(crate) fn read_to_move(&self, at: BlockHandle) -> Option<Vec<u8>> {
-        let value = self.read(at, true).wait().and_then(|stored| self.decode(at, &stored));
+        let value =
+            self.read(at, ReadMode::Blocking).wait().and_then(|stored| self.decode(at, &stored));
         value
             .inspect_err(|error| {
                 tracing::warn!(%error, "a value could not be moved to a new file; its old file is kept");
@@ -114,14 +115,13 @@ impl ValueFile {
         }
     }
 
-    /// Reads a stored value. If `blocks_thread` is set, it blocks the calling thread, which must
-    /// have nothing else to wait for. Otherwise it blocks no thread.
-    pub(crate) fn read(&self, at: BlockHandle, blocks_thread: bool) -> Op<'static, Vec<u8>> {
+    /// Reads a stored value.
+    pub(crate) fn read(&self, at: BlockHandle, mode: ReadMode) -> Op<'static, Vec<u8>> {
         if at.end().is_none_or(|end| end > self.file_bytes) {
             let what = "a value is outside of its file";
             return Op::err(Error::corruption("lsm.read", what, self.file.path(), at.offset));
         }
-        if blocks_thread {
+        if mode == ReadMode::Blocking {
             return Op::Ready(self.file.read_now(at.offset, at.len as usize));
         }
         self.file.read_at(at.offset, at.len as usize)
@@ -166,7 +166,7 @@ impl ValueFiles {
     /// Reads the value that a pointer refers to. Blocks.
     pub(crate) fn read_now(&self, pointer: &[u8]) -> Result<Vec<u8>> {
         let (file, at) = self.find(pointer)?;
-        file.decode(at, &file.read(at, true).wait()?)
+        file.decode(at, &file.read(at, ReadMode::Blocking).wait()?)
     }
 
     /// Counts the table as a user of its value files.

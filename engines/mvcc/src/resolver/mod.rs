@@ -18,7 +18,7 @@ pub(crate) use self::events::{Location, Move};
 pub(crate) use self::versions::memory_of;
 use self::versions::{Chain, Versions};
 use self::views::Views;
-pub(crate) use self::views::{ViewId, ViewInfo, ViewKind};
+pub(crate) use self::views::{Among, ViewId, ViewInfo, ViewKind};
 use self::watches::Watches;
 pub(crate) use self::watches::{Signal, Signals, WatchId};
 use crate::commit::{KeyWrite, NewValue};
@@ -60,7 +60,7 @@ pub(crate) struct Intent {
 }
 
 /// What a transaction brings to its commit, beside the writes of keys.
-pub(crate) struct Claim {
+pub(crate) struct CommitRequest {
     pub(crate) view: ViewId,
     /// What must not have been written since the view.
     pub(crate) unchanged: NameSet,
@@ -121,7 +121,7 @@ impl Resolver {
         }
         if self.views.len() + self.intents.len() >= self.max_views {
             let what = format!("{} snapshots and transactions are open", self.max_views);
-            return Err(self.busy(&what, true));
+            return Err(self.busy(&what, Among::All));
         }
         if timestamp > last {
             let message = format!("the timestamp {timestamp} is after the last commit, {last}");
@@ -196,14 +196,14 @@ impl Resolver {
     pub(crate) fn validate(
         &mut self,
         writes: &[KeyWrite<'_>],
-        claim: Option<&Claim>,
+        request: Option<&CommitRequest>,
     ) -> Result<()> {
         let is_held = |intent: &Intent| {
             let mut names = writes.iter().map(|write| Name::new(write.keyspace, write.key));
             names.any(|name| intent.reads.contains(&name) || intent.writes.contains(&name))
         };
         let is_held = self.intents.iter().any(is_held);
-        let Some(Claim { view, unchanged, ranges, expire_at, .. }) = claim else {
+        let Some(CommitRequest { view, unchanged, ranges, expire_at, .. }) = request else {
             return if is_held { Err(held()) } else { Ok(()) };
         };
         self.check_view(*view)?;
@@ -229,9 +229,9 @@ impl Resolver {
         &mut self,
         writes: &mut [KeyWrite<'_>],
         timestamp: Timestamp,
-        claim: Option<&Claim>,
+        request: Option<&CommitRequest>,
     ) -> Result<bool> {
-        let own = claim.map(|claim| claim.view);
+        let own = request.map(|request| request.view);
         if self.views.needing(0..timestamp, own).is_none() {
             return Ok(true);
         }
@@ -241,7 +241,8 @@ impl Resolver {
             write.is_replaced_needed = self.views.needing(since..timestamp, own).is_some();
         }
         // A prepared transaction has promised to commit.
-        if writes.iter().any(|it| it.is_replaced_needed) && !claim.is_some_and(|it| it.is_prepared)
+        if writes.iter().any(|it| it.is_replaced_needed)
+            && !request.is_some_and(|it| it.is_prepared)
         {
             self.check_room(1, 0)?;
         }
@@ -253,7 +254,7 @@ impl Resolver {
         &mut self,
         writes: &mut [KeyWrite<'_>],
         timestamp: Timestamp,
-        claim: Option<&Claim>,
+        request: Option<&CommitRequest>,
         signals: &mut Signals,
     ) -> bool {
         let has_views = self.views.oldest().is_some();
@@ -265,10 +266,10 @@ impl Resolver {
             }
             if self.watches.len() > 0 {
                 let name = Name::new(write.keyspace, write.key);
-                self.watches.take_key(name, claim.map(|claim| claim.view), signals);
+                self.watches.take_key(name, request.map(|request| request.view), signals);
             }
         }
-        for range in claim.iter().flat_map(|claim| &claim.ranges) {
+        for range in request.iter().flat_map(|request| &request.ranges) {
             self.events.record(timestamp, range.clone());
         }
         self.versions.collect(&mut self.views, 2 * writes.len());
@@ -294,9 +295,10 @@ impl Resolver {
         }
         if is_full(self) {
             let (count, bytes) = (self.max_versions, self.max_version_bytes);
-            return Err(
-                self.busy(&format!("views need {count} older versions or {bytes} bytes"), false)
-            );
+            return Err(self.busy(
+                &format!("views need {count} older versions or {bytes} bytes"),
+                Among::KeptHere,
+            ));
         }
         Ok(())
     }
@@ -313,7 +315,9 @@ impl Resolver {
             return Err(held());
         }
         if self.events.moves.len() >= MOVES_MAX {
-            return Err(self.busy(&format!("a view is {MOVES_MAX} bulk writes behind"), false));
+            return Err(
+                self.busy(&format!("a view is {MOVES_MAX} bulk writes behind"), Among::KeptHere)
+            );
         }
         let mut signals = Signals::default();
         for range in ranges {
@@ -349,8 +353,8 @@ impl Resolver {
     }
 
     #[cold]
-    fn busy(&self, what: &str, with_inner: bool) -> Error {
-        let oldest = self.views.describe_oldest(self.clock.monotonic(), with_inner);
+    fn busy(&self, what: &str, among: Among) -> Error {
+        let oldest = self.views.describe_oldest(self.clock.monotonic(), among);
         let advice =
             oldest.map(|it| format!(": close the oldest view, {it}, open for {} ms", it.age_ms));
         Error::new(

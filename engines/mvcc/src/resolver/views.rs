@@ -8,6 +8,15 @@ use std::time::Duration;
 use super::versions::VersionId;
 use crate::timestamps::Timestamp;
 
+/// A selection of the open views.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Among {
+    /// Also the snapshots of the inner engine.
+    All,
+    /// Those whose versions the wrapper keeps.
+    KeptHere,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ViewId {
     pub(crate) timestamp: Timestamp,
@@ -117,10 +126,10 @@ impl Views {
         self.open.iter().filter(|(_, view)| is_overdue(view)).map(|(id, _)| *id).collect()
     }
 
-    /// The oldest view, of all or of those that need versions here.
-    pub(crate) fn describe_oldest(&self, now: Duration, with_inner: bool) -> Option<Described> {
+    /// The oldest of some views.
+    pub(crate) fn describe_oldest(&self, now: Duration, among: Among) -> Option<Described> {
         let open = self.open.first_key_value().map(|(id, view)| (id, &view.info));
-        let inner = self.inner.first_key_value().filter(|_| with_inner);
+        let inner = self.inner.first_key_value().filter(|_| among == Among::All);
         let (id, info) = open.into_iter().chain(inner).min_by_key(|(id, _)| **id)?;
         let age_ms = now.saturating_sub(info.opened).as_millis() as u64;
         Some(Described { id: *id, name: info.name, age_ms })

@@ -16,9 +16,9 @@ use crate::commit::{Applied, KeyWrite, NewValue, stamp};
 use crate::core::{Access, Core};
 use crate::image::Version;
 use crate::name::{Name, NameSet};
-use crate::resolver::{Claim, Intent};
+use crate::resolver::{CommitRequest, Intent};
 use crate::stripes::Indexes;
-use crate::timestamps::Timestamp;
+use crate::timestamps::{Need, Timestamp};
 
 /// The result of a commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,15 +64,15 @@ impl MvccTransaction {
                 "a versionstamped key is unknown before the decision",
             ));
         }
-        let mut claim = self.claim(None)?;
+        let mut request = self.commit_request(None)?;
         let (core, buffer) = (&*self.view.core, &mut self.buffer);
         let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
         let access = core.lock(buffer.stripes(core)).await?;
-        core.reserve(0, false).await?;
+        core.reserve(0, Need::Required).await?;
         buffer.read_stored(core, &access, observed).await?;
         core.complete(Completion::Durable, observed.ticket).await?;
         let mut writes =
-            NameSet { keys: buffer.keys.keys().cloned().collect(), ranges: claim.ranges.clone() };
+            NameSet { keys: buffer.keys.keys().cloned().collect(), ranges: request.ranges.clone() };
         writes.sort();
         let keys: Vec<_> = buffer
             .keys
@@ -80,17 +80,21 @@ impl MvccTransaction {
             .map(|it| KeyWrite::new(it.keyspace, &it.key, NewValue::Deleted))
             .collect();
         let mut resolver = core.resolver();
-        resolver.validate(&keys, Some(&claim))?;
+        resolver.validate(&keys, Some(&request))?;
         resolver.check_room(1, 0)?;
         let timestamp = core.timestamps.next();
         resolver.intents.push(Intent {
             timestamp,
-            reads: std::mem::take(&mut claim.unchanged),
+            reads: std::mem::take(&mut request.unchanged),
             writes,
         });
-        let trash = resolver.close(claim.view);
+        let trash = resolver.close(request.view);
         drop((resolver, trash, access, keys));
-        Ok(Prepared { transaction: self, claim: Claim { is_prepared: true, ..claim }, timestamp })
+        Ok(Prepared {
+            transaction: self,
+            request: CommitRequest { is_prepared: true, ..request },
+            timestamp,
+        })
     }
 
     pub(super) async fn run_commit(
@@ -101,24 +105,24 @@ impl MvccTransaction {
         self.view.core.check_writable("commit", options)?;
         let mut applied = Applied::default();
         if !self.buffer.is_empty() {
-            let mut claim = self.claim(timestamp)?;
-            let written = self.write_out(&mut claim, options).await;
-            applied = written.map_err(|error| self.with_contested_key(error, &claim))?;
-            self.view.is_closed = claim.is_closed;
+            let mut request = self.commit_request(timestamp)?;
+            let written = self.write_out(&mut request, options).await;
+            applied = written.map_err(|error| self.with_contested_key(error, &request))?;
+            self.view.is_closed = request.is_closed;
         }
         self.finish(applied, options).await
     }
 
-    /// Adds to a conflict the first key of the claim that another commit has written.
+    /// Adds to a conflict the first key of the request that another commit has written.
     #[cold]
-    fn with_contested_key(&self, error: Error, claim: &Claim) -> Error {
+    fn with_contested_key(&self, error: Error, request: &CommitRequest) -> Error {
         if error.kind() != ErrorKind::Conflict {
             return error;
         }
         let resolver = self.view.core.resolver();
         let versions = &resolver.versions;
-        let since = claim.view.timestamp..Timestamp::MAX;
-        let key = claim.unchanged.keys.iter().find(|name| {
+        let since = request.view.timestamp..Timestamp::MAX;
+        let key = request.unchanged.keys.iter().find(|name| {
             let chain = versions.chain(name.keyspace, &name.key);
             chain.is_some_and(|chain| chain.version(since.clone()).is_some())
         });
@@ -129,13 +133,13 @@ impl MvccTransaction {
             let written = chains.find(|(_, chain)| chain.version(since.clone()).is_some());
             written.map(|(name, _)| name.clone())
         };
-        match key.cloned().or_else(|| claim.unchanged.ranges.iter().find_map(in_range)) {
+        match key.cloned().or_else(|| request.unchanged.ranges.iter().find_map(in_range)) {
             Some(name) => error.with_key(&name.key),
             None => error,
         }
     }
 
-    fn claim(&mut self, timestamp: Option<Timestamp>) -> Result<Claim> {
+    fn commit_request(&mut self, timestamp: Option<Timestamp>) -> Result<CommitRequest> {
         self.view.check_age()?;
         let (core, observed) =
             (&self.view.core, self.observed.get_mut().unwrap_or_else(PoisonError::into_inner));
@@ -159,7 +163,7 @@ impl MvccTransaction {
             }
         }
         let ranges = std::mem::take(&mut self.buffer.ranges);
-        Ok(Claim {
+        Ok(CommitRequest {
             view: self.view.id,
             unchanged,
             ranges,
@@ -170,7 +174,11 @@ impl MvccTransaction {
         })
     }
 
-    async fn write_out(&mut self, claim: &mut Claim, options: &WriteOptions) -> Result<Applied> {
+    async fn write_out(
+        &mut self,
+        request: &mut CommitRequest,
+        options: &WriteOptions,
+    ) -> Result<Applied> {
         let (core, buffer) = (&*self.view.core, &mut self.buffer);
         let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
         let access = core.lock(buffer.stripes(core)).await?;
@@ -178,11 +186,11 @@ impl MvccTransaction {
             Box::pin(buffer.read_stored(core, &access, observed)).await?;
         }
         if !buffer.stamped_keys.is_empty() {
-            core.reserve(0, false).await?;
-            buffer.stamp_keys(*claim.timestamp.get_or_insert_with(|| core.timestamps.last() + 1));
+            core.reserve(0, Need::Required).await?;
+            buffer.stamp_keys(*request.timestamp.get_or_insert_with(|| core.timestamps.last() + 1));
         }
         let mut writes = buffer.writes(&mut observed.copies);
-        core.commit(&access, &mut writes, Some(claim), options).await
+        core.commit(&access, &mut writes, Some(request), options).await
     }
 
     async fn finish(&mut self, mut applied: Applied, options: &WriteOptions) -> Result<Committed> {
@@ -288,7 +296,7 @@ impl Buffer {
 #[must_use = "dropping it aborts the transaction"]
 pub struct Prepared {
     transaction: MvccTransaction,
-    claim: Claim,
+    request: CommitRequest,
     timestamp: Timestamp,
 }
 
@@ -314,8 +322,8 @@ impl Prepared {
                 "the timestamp is before that of the preparation",
             ));
         }
-        self.claim.timestamp = Some(timestamp.0);
-        let applied = self.transaction.write_out(&mut self.claim, &options).await?;
+        self.request.timestamp = Some(timestamp.0);
+        let applied = self.transaction.write_out(&mut self.request, &options).await?;
         self.release();
         self.transaction.finish(applied, &options).await
     }

@@ -21,7 +21,7 @@ use crate::engine::Mvcc;
 use crate::image::{Image, Version};
 use crate::reads::{Reader, Visit, VisitIndexed};
 use crate::resolver::{Location, Resolver, ViewId, ViewInfo, ViewKind, too_old};
-use crate::timestamps::Timestamp;
+use crate::timestamps::{Need, Timestamp};
 
 /// The state of all keyspaces at a timestamp. Its methods take inner keyspaces.
 pub(crate) struct View {
@@ -326,7 +326,7 @@ impl Mvcc {
     /// `Busy` if too many views are open; those of a write, except `OutOfSpace`.
     pub async fn keep_history(&self) -> Result<History> {
         // Timestamps that leave the process must not be used again by the next run.
-        self.core.reserve(0, true).await?;
+        self.core.reserve(0, Need::Optional).await?;
         let opened = self.core.options.clock.monotonic();
         let info = ViewInfo { kind: ViewKind::History, name: "history", opened, deadline: None };
         View::open(&self.core, None, info).await.map(History)

@@ -42,11 +42,12 @@ impl ThreadBackground {
 
 impl Background for ThreadBackground {
     fn register(&self, name: &str, job: Box<dyn Job>) -> Result<JobHandle> {
-        let shared = Arc::new(Shared { signal: WakeSignal::new(), failed: AtomicBool::new(false) });
+        let job_state =
+            Arc::new(JobState { signal: WakeSignal::new(), failed: AtomicBool::new(false) });
         let spare = self.spare()?;
         Ok(JobHandle::new(Arc::new_cyclic(|this| ThreadControl {
             this: Weak::clone(this),
-            shared,
+            job_state,
             spawner: Arc::clone(&self.spawner),
             spare,
             name: name.to_owned(),
@@ -66,12 +67,12 @@ impl Background for ThreadBackground {
     }
 }
 
-struct Shared {
+struct JobState {
     signal: WakeSignal,
     failed: AtomicBool,
 }
 
-impl Shared {
+impl JobState {
     /// Runs the main loop of a job's thread.
     fn run(&self, name: &str, mut job: Box<dyn Job>) {
         self.catch(name, || {
@@ -116,7 +117,7 @@ impl Shared {
 /// job may wake itself.
 pub(super) struct ThreadControl {
     this: Weak<Self>,
-    shared: Arc<Shared>,
+    job_state: Arc<JobState>,
     spawner: Arc<dyn Spawner>,
     spare: Arc<SpareThread>,
     name: String,
@@ -165,7 +166,7 @@ impl ThreadControl {
             Body::Lent { .. } => Body::Lent { is_woken: true },
             Body::Started(join) => {
                 // Another caller has already started the thread.
-                self.shared.signal.wake(join.thread());
+                self.job_state.signal.wake(join.thread());
                 Body::Started(join)
             }
             body => body,
@@ -174,15 +175,15 @@ impl ThreadControl {
 
     /// Starts the job's thread. Returns `Unstarted` if spawning fails.
     fn spawn(&self, job: Box<dyn Job>) -> Body {
-        self.shared.signal.wake_first();
+        self.job_state.signal.wake_first();
         // A failing spawner drops the closure, so the job is kept outside it.
         let job = Arc::new(Mutex::new(Some(job)));
-        let (shared, of_thread) = (Arc::clone(&self.shared), Arc::clone(&job));
+        let (job_state, of_thread) = (Arc::clone(&self.job_state), Arc::clone(&job));
         let name = self.name.clone();
         let run = move || {
             let job = of_thread.lock().unwrap_or_else(PoisonError::into_inner).take();
             if let Some(job) = job {
-                shared.run(&name, job);
+                job_state.run(&name, job);
             }
         };
         match self.spawner.spawn(&self.name, Box::new(run)) {
@@ -218,11 +219,11 @@ impl ThreadControl {
         };
         *body = Body::Lent { is_woken: false };
         drop(body);
-        let progress = self.shared.catch(&self.name, || job.run()).unwrap_or(Progress::Finished);
+        let progress = self.job_state.catch(&self.name, || job.run()).unwrap_or(Progress::Finished);
         let mut body = self.body();
-        if progress == Progress::Finished || self.shared.signal.is_stopped() {
+        if progress == Progress::Finished || self.job_state.signal.is_stopped() {
             drop(body);
-            self.shared.drop_job(&self.name, job);
+            self.job_state.drop_job(&self.name, job);
             *self.body() = Body::Ended;
             self.returned.notify_all();
             return;
@@ -240,14 +241,14 @@ impl ThreadControl {
 impl JobControl for ThreadControl {
     fn wake(&self) {
         match self.thread.get() {
-            Some(thread) => self.shared.signal.wake(thread),
+            Some(thread) => self.job_state.signal.wake(thread),
             None => self.start(),
         }
     }
 
     fn wake_soon(&self) {
         match self.thread.get() {
-            Some(thread) => self.shared.signal.wake_soon(thread),
+            Some(thread) => self.job_state.signal.wake_soon(thread),
             None => self.start(),
         }
     }
@@ -256,10 +257,10 @@ impl JobControl for ThreadControl {
         if let Some(thread) = self.thread.get() {
             if std::thread::current().id() == thread.id() {
                 // A thread cannot wait for its own end: the step in progress is the last one.
-                self.shared.signal.stop_self();
+                self.job_state.signal.stop_self();
                 return;
             }
-            self.shared.signal.stop(thread);
+            self.job_state.signal.stop(thread);
         }
         let current = std::thread::current().id();
         let mut body = self.body();
@@ -271,7 +272,7 @@ impl JobControl for ThreadControl {
                 Body::Ending(thread) => *thread == current,
                 _ => break,
             };
-            self.shared.signal.stop_self();
+            self.job_state.signal.stop_self();
             if is_own {
                 return;
             }
@@ -279,7 +280,7 @@ impl JobControl for ThreadControl {
         }
         match std::mem::replace(&mut *body, Body::Ended) {
             Body::Started(join) => {
-                self.shared.signal.stop(join.thread());
+                self.job_state.signal.stop(join.thread());
                 *body = Body::Ending(join.thread().id());
                 drop(body);
                 // `run` catches panics of the job.
@@ -296,7 +297,7 @@ impl JobControl for ThreadControl {
     }
 
     fn has_failed(&self) -> bool {
-        self.shared.failed.load(Ordering::Acquire)
+        self.job_state.failed.load(Ordering::Acquire)
     }
 }
 

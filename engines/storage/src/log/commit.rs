@@ -7,7 +7,7 @@ use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Result};
 
 use super::recovery::Recovered;
 use super::segment::Segment;
-use super::shared::{Batch, SHORT_WRITE_BYTES_MAX, Shared};
+use super::state::{Batch, LogState, SHORT_WRITE_BYTES_MAX};
 use super::store::Store;
 use crate::background::{Job, JobHandle, Progress};
 
@@ -20,7 +20,7 @@ const SPINS_MAX: usize = 200;
 /// Does all log writes other than copies into mapped pages. One step takes the buffer, writes it,
 /// and syncs if a caller requested a sync.
 pub(super) struct Committer {
-    shared: Arc<Shared>,
+    shared: Arc<LogState>,
     store: Arc<Store>,
     epoch: u32,
     current: Segment,
@@ -38,7 +38,11 @@ enum Outcome {
 }
 
 impl Committer {
-    pub(super) fn new(shared: Arc<Shared>, recovered: Recovered, preparer: Arc<JobHandle>) -> Self {
+    pub(super) fn new(
+        shared: Arc<LogState>,
+        recovered: Recovered,
+        preparer: Arc<JobHandle>,
+    ) -> Self {
         Self {
             shared,
             store: recovered.store,
@@ -186,10 +190,10 @@ impl Committer {
 }
 
 /// A guard that marks a slow commit, so that waiting threads sleep instead of spinning.
-struct TakesLong(Arc<Shared>);
+struct TakesLong(Arc<LogState>);
 
 impl TakesLong {
-    fn new(shared: &Arc<Shared>) -> Self {
+    fn new(shared: &Arc<LogState>) -> Self {
         shared.commit_takes_long.store(true, Ordering::Relaxed);
         Self(Arc::clone(shared))
     }
@@ -210,7 +214,7 @@ pub(super) struct SharedCommitter {
     committer: Arc<Mutex<Committer>>,
     /// The number of threads that spin for the committer's lock.
     spinners: Arc<AtomicUsize>,
-    shared: Arc<Shared>,
+    shared: Arc<LogState>,
 }
 
 impl SharedCommitter {
@@ -317,13 +321,13 @@ impl Job for SharedCommitter {
 
 /// A guard that fails the log if the committer panics, so that waiting threads do not hang.
 struct FailOnUnwind<'s> {
-    shared: &'s Shared,
+    shared: &'s LogState,
     /// A thread may commit while it is already unwinding. That does not count as a committer panic.
     was_panicking: bool,
 }
 
 impl<'s> FailOnUnwind<'s> {
-    fn new(shared: &'s Shared) -> Self {
+    fn new(shared: &'s LogState) -> Self {
         Self { shared, was_panicking: std::thread::panicking() }
     }
 }

@@ -38,8 +38,8 @@ mod prepare;
 mod reader;
 mod recovery;
 mod segment;
-mod shared;
 mod space;
+mod state;
 mod store;
 mod tail;
 #[cfg(test)]
@@ -60,7 +60,7 @@ pub use recovery::fuzz_segment;
 use crate::background::JobHandle;
 use crate::host::Host;
 use crate::reserve::Reserve;
-use shared::{Effect, Shared};
+use state::{Effect, LogState};
 
 /// How a [`Log`] is laid out and bounded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,7 +131,7 @@ impl Appended {
 
 /// The log. See the [module](self).
 pub struct Log {
-    shared: Arc<Shared>,
+    shared: Arc<LogState>,
     committer: commit::SharedCommitter,
     commits: Arc<JobHandle>,
     mapper: JobHandle,
@@ -176,7 +176,7 @@ impl Log {
     ) -> Result<Arc<Self>> {
         config.check()?;
         let recovered = recovery::recover(host, directory, &config, reserve, from, replay)?;
-        let shared = Arc::new(Shared::new(config, &recovered));
+        let shared = Arc::new(LogState::new(config, &recovered));
         let preparer = prepare::Preparer::new(Arc::clone(&recovered.store), Arc::clone(&shared));
         let preparer = host.background.register("log-prepare", Box::new(preparer))?;
         let preparer = Arc::new(preparer);

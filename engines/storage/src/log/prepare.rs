@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use ferrokit_engine::Result;
 
 use super::segment::{Segment, Spare};
-use super::shared::Shared;
+use super::state::LogState;
 use super::store::Store;
 use crate::background::{Job, Progress};
 
@@ -27,7 +27,7 @@ const FILLED_FROM_SYNCS: u64 = 64;
 /// is harmless: an append that finds no spare file creates one.
 pub(super) struct Preparer {
     store: Arc<Store>,
-    shared: Arc<Shared>,
+    shared: Arc<LogState>,
     /// How often the log had been synced when the last file was ready.
     syncs_before: u64,
     /// The file being prepared, and how far it is filled.
@@ -37,7 +37,7 @@ pub(super) struct Preparer {
 }
 
 impl Preparer {
-    pub(super) fn new(store: Arc<Store>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(store: Arc<Store>, shared: Arc<LogState>) -> Self {
         Self { store, shared, syncs_before: 0, filling: None, begun: (0, 0) }
     }
 

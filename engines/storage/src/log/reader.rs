@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
 
 use super::format::{Expected, Parsed, RECORD_HEADER_BYTES, RecordKind, parse};
-use super::shared::Shared;
+use super::state::LogState;
 use super::{Appended, LogPosition};
 
 /// The minimum and maximum size of a read, unless a record needs more.
@@ -14,13 +14,13 @@ const READ_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads records from a position on. While it lives, nothing from its position on is trimmed.
 pub struct LogReader {
-    shared: Arc<Shared>,
+    shared: Arc<LogState>,
     hold: u64,
     position: u64,
 }
 
 impl LogReader {
-    pub(super) fn new(shared: Arc<Shared>, from: Option<LogPosition>) -> Result<Self> {
+    pub(super) fn new(shared: Arc<LogState>, from: Option<LogPosition>) -> Result<Self> {
         let mut segments = shared.segments();
         let end = shared.end();
         let position = from.map_or(end, |from| from.0);

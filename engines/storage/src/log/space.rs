@@ -8,7 +8,7 @@ use ferrokit_engine::{Error, ErrorKind, Result, is_shrinking};
 
 use super::format::SEGMENT_HEADER_BYTES;
 use super::segment::Spare;
-use super::shared::{Effect, Shared};
+use super::state::{Effect, LogState};
 use crate::reserve::device_is_full;
 
 /// A new segment takes at most one part in so many of the free space.
@@ -18,7 +18,7 @@ const RESERVE_PARTS: u64 = 128;
 /// A segment of up to this size counts as short.
 const SHORT_SEGMENT_BYTES: u64 = 1 << 20;
 
-impl Shared {
+impl LogState {
     /// The size for a new segment, given the `usual` one. Blocks.
     pub(super) fn affordable_bytes(&self, usual: u64) -> u64 {
         let free = self.reserve().free_bytes();

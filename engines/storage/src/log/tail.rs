@@ -8,7 +8,7 @@ use ferrokit_engine::Result;
 
 use super::prepare::PAGE_GROUP_BYTES_MAX;
 use super::segment::Segment;
-use super::shared::Shared;
+use super::state::LogState;
 use crate::background::{Job, JobHandle, Progress};
 use crate::fs::WriteMapping;
 
@@ -73,14 +73,14 @@ impl Tail {
 /// The job that maps windows, and wakes the [`Preparer`](super::prepare::Preparer) when that has
 /// work. The mapper waits for the device only to read the old content of a recycled file.
 pub(super) struct Mapper {
-    shared: Arc<Shared>,
+    shared: Arc<LogState>,
     preparer: Arc<JobHandle>,
     /// The group of log pages for which the preparer was last woken.
     group: u64,
 }
 
 impl Mapper {
-    pub(super) fn new(shared: Arc<Shared>, preparer: Arc<JobHandle>) -> Self {
+    pub(super) fn new(shared: Arc<LogState>, preparer: Arc<JobHandle>) -> Self {
         Self { shared, preparer, group: 0 }
     }
 

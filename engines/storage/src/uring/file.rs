@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Op, Result};
+use io_uring::types::FsyncFlags;
 
 use super::request::{Action, Request};
-use super::shared::Shared;
+use super::shared_ring::SharedRing;
 use super::thread_ring::begin;
 use crate::completion::completion;
 use crate::fs::{File, Mapping, WriteMapping};
@@ -15,11 +16,11 @@ use crate::posix::{Cached, Descriptor, check_range};
 
 pub(super) struct UringFile {
     descriptor: Arc<Descriptor>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedRing>,
 }
 
 impl UringFile {
-    pub(super) fn new(descriptor: Descriptor, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(descriptor: Descriptor, shared: Arc<SharedRing>) -> Self {
         Self { descriptor: Arc::new(descriptor), shared }
     }
 
@@ -32,9 +33,9 @@ impl UringFile {
         self.shared.pool.run(move || work(&descriptor))
     }
 
-    fn sync(&self, data_only: bool) -> Op<'static, ()> {
+    fn sync(&self, flags: FsyncFlags) -> Op<'static, ()> {
         let (completer, completion) = completion();
-        let request = Request::new(&self.descriptor, Action::Sync { data_only, completer });
+        let request = Request::new(&self.descriptor, Action::Sync { flags, completer });
         begin(&self.shared, request, completion)
     }
 
@@ -119,7 +120,7 @@ impl File for UringFile {
     }
 
     fn sync_data(&self) -> Op<'static, ()> {
-        self.sync(true)
+        self.sync(FsyncFlags::DATASYNC)
     }
 
     fn sync_data_now(&self) -> Result<()> {
@@ -127,7 +128,7 @@ impl File for UringFile {
     }
 
     fn sync_all(&self) -> Op<'static, ()> {
-        self.sync(false)
+        self.sync(FsyncFlags::empty())
     }
 
     fn len(&self) -> Result<u64> {

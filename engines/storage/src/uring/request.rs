@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result};
+use io_uring::types::FsyncFlags;
 use rustix::io::Errno;
 
 use crate::completion::Completer;
@@ -19,7 +20,7 @@ pub(super) enum Action {
     /// Write the buffer from byte `done` on.
     Write { offset: u64, buffer: Vec<u8>, done: usize, completer: Completer<Vec<u8>> },
     /// `fdatasync` or `fsync`.
-    Sync { data_only: bool, completer: Completer<()> },
+    Sync { flags: FsyncFlags, completer: Completer<()> },
 }
 
 /// An action with its open file and its retry count.
@@ -185,7 +186,7 @@ mod tests {
         let descriptor =
             crate::posix::namespace::open("/dev/null", OpenMode::ReadWrite, true).unwrap();
         let (completer, completion) = completion();
-        let action = Action::Sync { data_only: true, completer };
+        let action = Action::Sync { flags: FsyncFlags::DATASYNC, completer };
         let request = Request::new(&Arc::new(descriptor), action);
         let request = again(request.completed(-Errno::CANCELED.raw_os_error()));
         finish(request.completed(-Errno::INTR.raw_os_error()));

@@ -12,7 +12,7 @@ use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::Duration;
 
-use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
+use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, Probe, opcode, squeue};
 use rustix::io::Errno;
 
@@ -244,9 +244,6 @@ fn entry_of(request: &mut Request) -> squeue::Entry {
             let len = rest.len().min(TRANSFER_BYTES_MAX) as u32;
             opcode::Write::new(fd, rest.as_ptr(), len).offset(*offset + *done as u64).build()
         }
-        Action::Sync { data_only, .. } => {
-            let flags = if *data_only { FsyncFlags::DATASYNC } else { FsyncFlags::empty() };
-            opcode::Fsync::new(fd).flags(flags).build()
-        }
+        Action::Sync { flags, .. } => opcode::Fsync::new(fd).flags(*flags).build(),
     }
 }

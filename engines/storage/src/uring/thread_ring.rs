@@ -24,7 +24,7 @@ use super::event::Event;
 use super::refused;
 use super::request::{Finished, Request};
 use super::ring::Ring;
-use super::shared::{Shared, complete};
+use super::shared_ring::{SharedRing, complete};
 use crate::completion::Completion;
 use crate::fs::ThreadIo;
 
@@ -37,7 +37,7 @@ thread_local! {
 }
 
 struct Current {
-    shared: Arc<Shared>,
+    shared: Arc<SharedRing>,
     core: Arc<Core>,
 }
 
@@ -160,7 +160,7 @@ pub struct ThreadRing {
 
 impl ThreadRing {
     /// Gives the calling thread a ring.
-    pub(super) fn register(shared: &Arc<Shared>) -> Result<Self> {
+    pub(super) fn register(shared: &Arc<SharedRing>) -> Result<Self> {
         CURRENT.with_borrow_mut(|current| {
             if current.is_some() {
                 return Err(Error::invalid("uring.register", "the thread has a ring already"));
@@ -202,7 +202,7 @@ impl Drop for ThreadRing {
 
 /// Begins a request on this thread's ring, or on the shared one.
 pub(super) fn begin<T: Send + 'static>(
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedRing>,
     request: Request,
     completion: Completion<T>,
 ) -> Op<'static, T> {

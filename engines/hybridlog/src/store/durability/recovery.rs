@@ -447,7 +447,7 @@ fn begin_anew(host: &Host, config: &HybridLogConfig) -> Result<InitialState> {
     let pages_per_segment = (config.segment_bytes / config.page_bytes).max(1);
     let layout = Layout { page_bytes: config.page_bytes, pages_per_segment, engine };
     let hash_seed = seed_file::keep(&**fs, directory, host.env.random.next_u64())?;
-    let facts = Facts::empty(layout, hash_seed, TagBits::for_tables_up_to(primaries_max, false));
+    let facts = Facts::empty(layout, hash_seed, TagBits::for_tables_up_to(primaries_max));
     // Other files may be left from a crash, or be the remains of a damaged store. They stay until
     // the log has shown which is the case.
     let (objects, _) = open_objects(host, &config, layout)?;

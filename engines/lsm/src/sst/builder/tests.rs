@@ -47,7 +47,10 @@ fn tables_of(machine: &SimMachine, lengths: &[usize]) -> (Arc<LsmEngine>, Blocks
     for (_, table) in view.table_set.tables() {
         for top in 0..table.index().len() {
             let (_, partition) = table.child_of_top(top).unwrap().stored(0).unwrap();
-            let stored = table.read(partition.offset, partition.len as usize, true).wait().unwrap();
+            let stored = table
+                .read(partition.offset, partition.len as usize, crate::sst::ReadMode::Blocking)
+                .wait()
+                .unwrap();
             let index = table.decode(partition, &stored).unwrap();
             let index = Block::parse(&index[..]).unwrap();
             for at in 0..index.len() {

@@ -1,4 +1,4 @@
-//! [`Shared`]: the state that the log's writers, readers and jobs share.
+//! [`LogState`]: the state that the log's writers, readers and jobs share.
 //!
 //! An append gives a record its position and adds it to the [`Buffer`], under one lock. The writer
 //! may then copy the buffer into the mapped end of the segment. Otherwise the committer takes the
@@ -127,7 +127,7 @@ impl Buffer {
     }
 }
 
-pub(super) struct Shared {
+pub(super) struct LogState {
     config: LogConfig,
     epoch: u32,
     pub(super) store: Arc<Store>,
@@ -203,7 +203,7 @@ pub(super) struct Counters {
     room_waits: AtomicU64,
 }
 
-impl Shared {
+impl LogState {
     pub(super) fn new(config: LogConfig, recovered: &Recovered) -> Self {
         let end = recovered.end;
         Self {
@@ -847,11 +847,11 @@ fn settled(answer: Result<bool>) -> Option<Result<()>> {
     }
 }
 
-type Check = fn(&Shared, u64) -> Option<Result<()>>;
+type Check = fn(&LogState, u64) -> Option<Result<()>>;
 
 /// A future that completes when `check` returns a result.
 struct Wait {
-    shared: Arc<Shared>,
+    shared: Arc<LogState>,
     event: Event,
     position: u64,
     check: Check,
@@ -859,7 +859,7 @@ struct Wait {
 }
 
 impl Wait {
-    fn new(shared: &Arc<Shared>, event: Event, position: u64, check: Check) -> Self {
+    fn new(shared: &Arc<LogState>, event: Event, position: u64, check: Check) -> Self {
         Self { shared: Arc::clone(shared), event, position, check, key: None }
     }
 

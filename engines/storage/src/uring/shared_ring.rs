@@ -1,4 +1,4 @@
-//! [`Shared`]: the shared io_uring and its thread. It serves all threads that have no ring of their
+//! [`SharedRing`]: the shared io_uring and its thread. It serves all threads that have no ring of their
 //! own.
 //!
 //! The thread owns the ring alone. Callers reach it through the queue; while it waits in the
@@ -28,7 +28,7 @@ use crate::threads::pool::Pool;
 const WATCH_PERIOD: Duration = Duration::from_millis(10);
 
 /// The shared ring. Dropping it lets the queue run empty and joins the thread.
-pub(super) struct Shared {
+pub(super) struct SharedRing {
     queue: Arc<BoundedQueue<Request>>,
     bell: Arc<Bell>,
     /// Runs the operations that do not use a ring.
@@ -66,7 +66,7 @@ impl Bell {
     }
 }
 
-impl Shared {
+impl SharedRing {
     pub(super) fn start(env: &Env, options: UringOptions) -> Result<Arc<Self>> {
         let ring = Ring::for_one_thread(options.shared_entries).map_err(refused)?;
         let event = Event::new().map_err(|error| Error::io("uring.start", error))?;
@@ -136,7 +136,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for SharedRing {
     fn drop(&mut self) {
         self.queue.close();
         let thread = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
