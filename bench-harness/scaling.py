@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A discrete-event model of a cluster's rate at 3 to 100 nodes, from measured service times.
 
-docs/node.md describes the model. All times are in microseconds.
+docs/benchmarks/node.md describes the model. All times are in microseconds.
 """
 
 import argparse

@@ -1,5 +1,5 @@
-//! [`Record`]: a line of the JSON output. The crate's README documents the schema. While [`SCHEMA`]
-//! stays the same, fields may be added, but never changed or removed.
+//! [`Record`]: a line of the JSON output. `docs/benchmarks/method.md` has the schema.
+//! While [`SCHEMA`] stays the same, fields may be added, but never changed or removed.
 
 use std::io::Write;
 

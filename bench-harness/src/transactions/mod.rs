@@ -1,7 +1,7 @@
 //! `ferrokit-bench transactions`: transactions and views, beside bare engines and peers.
 //!
-//! Each store is loaded once. Rounds last a fixed time and are interleaved. `docs/transactions.md`
-//! describes the method.
+//! Each store is loaded once. Rounds last a fixed time and are interleaved.
+//! `docs/benchmarks/transactions.md` describes the method.
 
 mod args;
 mod client;

@@ -60,7 +60,8 @@ fn without_eviction_writes_are_refused_and_reads_and_deletions_are_not() {
 fn a_transaction_that_needs_memory_is_discarded_where_there_is_none() {
     let _alone = alone();
     let server = TestServer::on("memory:");
-    let (mut client, mut other) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut other = server.client();
     client.check("SET k 1", "+OK\r\n");
     client.check_in_multi("MULTI", "+OK\r\n");
     client.check_in_multi("SET x 1", "+QUEUED\r\n");
@@ -139,7 +140,8 @@ fn every_engine_evicts_and_keeps_the_keys_in_use() {
         client.check("SET in-use 1", "+OK\r\n");
         client.check("GET in-use", "$1\r\n1\r\n");
         assert_eq!(fill(&mut client, "k", 1200), None, "{engine}");
-        let (used, left) = (used_bytes(&mut client), client.scan("COUNT 1000").len());
+        let used = used_bytes(&mut client);
+        let left = client.scan("COUNT 1000").len();
         assert!(used < 110 << 10 && (200..500).contains(&left), "{engine}: {left} keys, {used} B");
         assert_eq!(client.ask("EXISTS in-use").integer(), 1, "{engine}");
     }
@@ -182,7 +184,8 @@ fn what_is_read_without_touching_counts_as_unused() {
     let server = TestServer::with("memory:", |config| {
         config.set("maxmemory-policy", "allkeys-lfu").unwrap();
     });
-    let (mut client, mut quiet) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut quiet = server.client();
     client.check("SET k v", "+OK\r\n");
     quiet.check("CLIENT NO-TOUCH ON", "+OK\r\n");
     let mut frequency = || client.ask("OBJECT FREQ k").integer();
@@ -243,11 +246,13 @@ fn a_search_without_result_blocks_no_other_client() {
     let server = TestServer::with("hybridlog:?memory=64MiB", |config| {
         config.set("io-threads", "1").unwrap();
     });
-    let (mut client, mut other) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut other = server.client();
     client.check("CONFIG SET maxmemory 8mb maxmemory-policy volatile-lru", "+OK\r\n");
     client.check("SET volatile 1 EX 1000", "+OK\r\n");
     let clock = ferrokit_engine::Env::system().clock;
-    let (mut refused, mut longest) = (0, std::time::Duration::ZERO);
+    let mut refused = 0;
+    let mut longest = std::time::Duration::ZERO;
     for round in 0.. {
         let set = |number| request(&["SET", &format!("k{round}:{number}"), &"x".repeat(200)]);
         client.send(&(0..100).flat_map(set).collect::<Vec<u8>>());

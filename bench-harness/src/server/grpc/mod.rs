@@ -1,6 +1,6 @@
 //! Measures the node and its cluster over gRPC, beside etcd, an empty service and the embedded store.
 //!
-//! One load generator drives them all. `docs/node.md` describes the method.
+//! One load generator drives them all. `docs/benchmarks/node.md` describes the method.
 
 mod caller;
 mod channel;

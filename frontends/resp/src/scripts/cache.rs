@@ -75,7 +75,7 @@ impl Cache {
 
     pub(crate) fn clear(&self) {
         let table = std::mem::take(&mut *self.0.write().unwrap_or_else(PoisonError::into_inner));
-        crate::lazy_free::end(table.bytes, move || drop(table));
+        crate::system::lazy_free::end(table.bytes, move || drop(table));
     }
 
     /// The number of scripts, and their bytes.

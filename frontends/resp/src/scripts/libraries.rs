@@ -5,20 +5,26 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_engine::Error;
+use ferrokit_engine::{Clock, Error};
 use ferrokit_lua::{Function, Host, LogLevel, Protocol, Stop};
-use ferrokit_redis::{Refusal, Result};
+use ferrokit_redis::{Refusal, Result, Store};
 use tokio::sync::OwnedMutexGuard;
 
 use super::pool::new_interpreter;
 use super::source::{Source, library_name};
 use super::{Scripts, refusal};
-use crate::shared::Shared;
 
 /// The most bytes of all source texts.
 pub(crate) const LIBRARIES_BYTES_MAX: usize = 64 << 20;
 /// How long the code of a library may run.
 const LOAD_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// What happens if a library of the same name is loaded already.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Existing {
+    Refuse,
+    Replace,
+}
 
 /// A library with the functions that its code registers.
 pub(crate) struct Library {
@@ -89,11 +95,11 @@ impl Libraries {
     pub(crate) async fn load(
         &mut self,
         text: &[u8],
-        may_replace: bool,
+        existing: Existing,
         mut loader: Loader<'_>,
     ) -> Result<String> {
         let name = library_name(text)?;
-        if self.remove(&name) && !may_replace {
+        if self.remove(&name) && existing == Existing::Refuse {
             return Err(refusal(format!("ERR Library '{name}' already exists")));
         }
         let source = Source::new(text);
@@ -107,9 +113,9 @@ impl Libraries {
     }
 
     /// Adds other libraries. After an error the set must be dropped.
-    pub(crate) fn join(&mut self, others: Self, may_replace: bool) -> Result<()> {
+    pub(crate) fn join(&mut self, others: Self, existing: Existing) -> Result<()> {
         for name in others.by_name.keys() {
-            if self.remove(name) && !may_replace {
+            if self.remove(name) && existing == Existing::Refuse {
                 return Err(refusal(format!("ERR Library {name} already exists")));
             }
         }
@@ -129,13 +135,19 @@ impl Libraries {
 }
 
 /// Loads the libraries that the engine holds, when the server starts.
-pub(crate) fn recover(shared: &Shared) -> ferrokit_engine::Result<()> {
-    let recovered = shared.host.wait(async {
+pub(crate) fn recover(
+    scripts: &Scripts,
+    store: &Store,
+    host: &ferrokit_storage::Host,
+) -> ferrokit_engine::Result<()> {
+    let recovered = host.wait(async {
         let mut libraries = Libraries::default();
-        for text in shared.store.libraries().await? {
-            libraries.load(&text, false, Loader { shared, deadline: None }).await?;
+        for text in store.libraries().await? {
+            libraries
+                .load(&text, Existing::Refuse, Loader { clock: &*host.env.clock, deadline: None })
+                .await?;
         }
-        shared.scripts.libraries.store(Arc::new(libraries));
+        scripts.libraries.store(Arc::new(libraries));
         Ok(())
     });
     recovered.map_err(|refusal| match refusal {
@@ -146,14 +158,14 @@ pub(crate) fn recover(shared: &Shared) -> ferrokit_engine::Result<()> {
 
 /// The host of a library's code, which can run no commands.
 pub(crate) struct Loader<'s> {
-    shared: &'s Shared,
+    clock: &'s dyn Clock,
     /// `None` at the start of the server, where a slow machine must not lose a library.
     deadline: Option<Duration>,
 }
 
 impl<'s> Loader<'s> {
-    pub(crate) fn new(shared: &'s Shared) -> Self {
-        Self { shared, deadline: Some(shared.host.env.clock.monotonic() + LOAD_TIME_MAX) }
+    pub(crate) fn new(clock: &'s dyn Clock) -> Self {
+        Self { clock, deadline: Some(clock.monotonic() + LOAD_TIME_MAX) }
     }
 }
 
@@ -173,7 +185,7 @@ impl Host for Loader<'_> {
 
     async fn pause(&mut self) -> Result<(), Stop> {
         let Some(deadline) = &mut self.deadline else { return Ok(()) };
-        let clock = &self.shared.host.env.clock;
+        let clock = self.clock;
         let paused_at = clock.monotonic();
         if paused_at > *deadline {
             return Err(Stop("FUNCTION LOAD timeout"));

@@ -1,8 +1,8 @@
 //! [`Scripts`]: the server's Lua scripts, libraries of functions and interpreters.
 //!
 //! Lock order: the keys of a transaction come first, then an interpreter or the right to change the
-//! libraries. EXEC keeps that right until its commit, and holds all keys meanwhile. The holder of one
-//! of those two never waits for another transaction.
+//! libraries. EXEC keeps that right until its commit, and holds all keys meanwhile. The holder of
+//! one of those two never waits for another transaction.
 
 mod cache;
 mod libraries;
@@ -19,7 +19,7 @@ use ferrokit_redis::Refusal;
 
 pub(crate) use cache::Script;
 pub(crate) use libraries::{
-    LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, log, recover,
+    Existing, LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, log, recover,
 };
 pub(crate) use outbox::Outbox;
 pub(crate) use watchdog::{Kind, SHUTDOWN, Watchdog};

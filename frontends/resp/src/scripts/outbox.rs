@@ -2,7 +2,7 @@
 
 use ferrokit_redis::{Refusal, Result};
 
-use crate::pubsub::{Kind, PubSub};
+use crate::clients::pubsub::{Kind, PubSub};
 
 const BYTES_MAX: usize = 1 << 30;
 

@@ -9,8 +9,8 @@ use ferrokit_redis::Result;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::refusal;
-use crate::client::lock;
-use crate::commands::REDIS_VERSION;
+use crate::configuration::REDIS_VERSION;
+use crate::system::lock;
 
 /// The most scripts that one worker runs at a time.
 const INTERPRETERS_MAX: usize = 8;
@@ -86,5 +86,5 @@ impl Lease<'_> {
 }
 
 fn discard(interpreter: Interpreter) {
-    crate::lazy_free::end(interpreter.memory_bytes(), move || drop(interpreter));
+    crate::system::lazy_free::end(interpreter.memory_bytes(), move || drop(interpreter));
 }

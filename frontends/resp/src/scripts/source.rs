@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferrokit_lua::{Chunk, Flags, check_name};
+use ferrokit_protocol::split_line;
 use ferrokit_redis::{Refusal, Result};
 
 use super::refusal;
-use crate::resp::split_line;
 
 /// A text as its client sent it.
 pub(crate) struct Source {

@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use ferrokit_engine::Clock;
 use ferrokit_lua::Stop;
+use ferrokit_protocol::{Command, OwnedCommand};
 use ferrokit_redis::{Refusal, Result};
 
-use crate::client::lock;
-use crate::resp::{Command, OwnedCommand};
-use crate::shared::{Shared, special};
+use crate::configuration::settings::Settings;
+use crate::system::lock;
 
 /// How long a script runs before the other tasks of its worker do.
 const SLICE: Duration = Duration::from_millis(1);
@@ -63,12 +64,19 @@ impl RunningScript {
 /// The long scripts of all workers, oldest first.
 #[derive(Default)]
 pub(crate) struct RunningScripts {
-    /// The server's BUSY bit changes only under this lock.
     scripts: Mutex<Vec<Arc<RunningScript>>>,
+    /// Changed under the lock, and read without it by every command.
+    has_busy: AtomicBool,
     is_shutting_down: AtomicBool,
 }
 
 impl RunningScripts {
+    /// Whether a script is over the threshold.
+    #[inline]
+    pub(crate) fn has_busy(&self) -> bool {
+        self.has_busy.load(Ordering::Relaxed)
+    }
+
     /// The kind of the oldest script that is over the threshold.
     pub(crate) fn busy(&self) -> Option<Kind> {
         lock(&self.scripts).iter().find(|script| script.is_busy()).map(|script| script.kind)
@@ -111,7 +119,9 @@ impl RunningScripts {
 
 /// Watches one run of a script.
 pub(crate) struct Watchdog<'s> {
-    shared: &'s Shared,
+    all: &'s RunningScripts,
+    settings: &'s Settings,
+    clock: &'s dyn Clock,
     kind: Kind,
     request: Command<'s>,
     /// When the slice began. The first one begins with the first check.
@@ -121,8 +131,23 @@ pub(crate) struct Watchdog<'s> {
 }
 
 impl<'s> Watchdog<'s> {
-    pub(crate) fn new(shared: &'s Shared, kind: Kind, request: Command<'s>) -> Self {
-        Self { shared, kind, request, resumed_at: None, has_written: false, running: None }
+    pub(crate) fn new(
+        all: &'s RunningScripts,
+        settings: &'s Settings,
+        clock: &'s dyn Clock,
+        kind: Kind,
+        request: Command<'s>,
+    ) -> Self {
+        Self {
+            all,
+            settings,
+            clock,
+            kind,
+            request,
+            resumed_at: None,
+            has_written: false,
+            running: None,
+        }
     }
 
     pub(crate) fn is_busy(&self) -> bool {
@@ -143,25 +168,26 @@ impl<'s> Watchdog<'s> {
     }
 
     /// Gives way if the slice is over.
-    pub(crate) async fn check(&mut self, now: Duration) -> Result<(), Stop> {
+    pub(crate) async fn check(&mut self) -> Result<(), Stop> {
+        let now = self.clock.monotonic();
         let resumed_at = *self.resumed_at.get_or_insert(now);
         if now < resumed_at + SLICE {
             return Ok(());
         }
-        let (shared, script) = (self.shared, self.register(resumed_at));
-        let threshold_ms = shared.settings.busy_reply_threshold.get_unsigned();
+        let script = self.register(resumed_at);
+        let threshold_ms = self.settings.busy_reply_threshold.get_unsigned();
         if threshold_ms > 0
             && !script.is_busy()
             && now.saturating_sub(script.since) >= Duration::from_millis(threshold_ms)
         {
             tracing::warn!(threshold_ms, "a script is slow: clients get BUSY until it ends");
-            let _scripts = lock(&shared.scripts.running.scripts);
+            let _scripts = lock(&self.all.scripts);
             script.is_busy.store(true, Ordering::Relaxed);
-            shared.set_special(special::BUSY, true);
+            self.all.has_busy.store(true, Ordering::SeqCst);
         }
         tokio::task::yield_now().await;
-        self.resumed_at = Some(shared.host.env.clock.monotonic());
-        if script.is_busy() && shared.scripts.running.is_shutting_down.load(Ordering::Relaxed) {
+        self.resumed_at = Some(self.clock.monotonic());
+        if script.is_busy() && self.all.is_shutting_down.load(Ordering::Relaxed) {
             return Err(SHUTDOWN);
         }
         if script.fate.get() == Some(&Fate::Killed) { Err(KILLED) } else { Ok(()) }
@@ -178,7 +204,7 @@ impl<'s> Watchdog<'s> {
                 fate,
                 is_busy: false.into(),
             });
-            lock(&self.shared.scripts.running.scripts).push(Arc::clone(&script));
+            lock(&self.all.scripts).push(Arc::clone(&script));
             script
         }))
     }
@@ -187,8 +213,8 @@ impl<'s> Watchdog<'s> {
 impl Drop for Watchdog<'_> {
     fn drop(&mut self) {
         let Some(ended) = &self.running else { return };
-        let mut scripts = lock(&self.shared.scripts.running.scripts);
+        let mut scripts = lock(&self.all.scripts);
         scripts.retain(|script| !Arc::ptr_eq(script, ended));
-        self.shared.set_special(special::BUSY, scripts.iter().any(|script| script.is_busy()));
+        self.all.has_busy.store(scripts.iter().any(|script| script.is_busy()), Ordering::SeqCst);
     }
 }

@@ -36,7 +36,8 @@ impl Honest {
     /// Groups of clients send requests in turn for some time.
     pub(crate) fn ask_for(&mut self, time: Duration) -> Latencies {
         let clock = Env::system().clock;
-        let (start, mut latencies) = (clock.monotonic(), Latencies::default());
+        let start = clock.monotonic();
+        let mut latencies = Latencies::default();
         while clock.monotonic() - start < time {
             self.ask(&mut latencies);
         }

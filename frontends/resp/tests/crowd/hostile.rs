@@ -157,7 +157,8 @@ pub(crate) fn harass(kind: &Kind, count: usize, port: u16, is_over: &AtomicBool)
     stand_back();
     let body = (kind.body)();
     let mut foes: Vec<Foe> = (0..count).map(|_| Foe::default()).collect();
-    let (mut sent, mut connected) = (0_u64, 0_u64);
+    let mut sent = 0_u64;
+    let mut connected = 0_u64;
     let mut buffer = vec![0; 64 << 10];
     while !is_over.load(Ordering::Relaxed) {
         for foe in &mut foes {

@@ -3,7 +3,8 @@
 //!
 //! # Environment
 //! - `FERROKIT_SOAK=1`: 10,000 connections, 500 of them hostile, for half a minute, in a release
-//!   build; the honest ones' 99.9th percentile must stay within twice what it was.
+//!   build; the honest ones' 99.9th percentile must stay within twice what it was, plus the time of
+//!   one slow command. A worker shares its time between commands, and interrupts none.
 //! - `FERROKIT_CROWD_SECONDS`: how long each phase takes.
 //!
 //! Without `FERROKIT_SOAK` the test runs a few hundred connections briefly. Latencies mean little
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 use honest::{Honest, Latencies};
 use hostile::{KINDS, harass};
-use support::{ChildServer, info_field};
+use support::{ChildServer, Client, info_field};
 
 /// The number of clients and the time of each phase.
 struct Crowd {
@@ -89,7 +90,8 @@ fn hostile_clients_hardly_slow_the_others() {
         for (index, kind) in KINDS.iter().enumerate() {
             let share =
                 crowd.hostile / KINDS.len() + usize::from(index < crowd.hostile % KINDS.len());
-            let (port, is_over) = (server.port, &is_over);
+            let port = server.port;
+            let is_over = &is_over;
             scope.spawn(move || harass(kind, share, port, is_over));
         }
         // The hostile clients are stopped even after a failure, or the test would wait for them
@@ -106,12 +108,21 @@ fn hostile_clients_hardly_slow_the_others() {
     assert!(at_worst < 3 << 30, "{at_worst} bytes");
     let after = honest.ask_for(crowd.phase / 4);
     println!("afterwards: {after}");
-    check(&crowd, &before, &during);
+    check(&crowd, &before, &during, slow_command(&mut watcher));
 }
 
-fn check(crowd: &Crowd, before: &Latencies, during: &Latencies) {
+/// The 99th percentile of the kind of command that takes longest.
+fn slow_command(watcher: &mut Client) -> Duration {
+    let figures = watcher.ask("INFO latencystats");
+    let micros = figures.text().split(',').filter_map(|figure| figure.strip_prefix("p99="));
+    let longest = micros.map(|micros| micros.parse().unwrap()).reduce(f64::max).unwrap();
+    Duration::from_secs_f64(longest / 1e6)
+}
+
+fn check(crowd: &Crowd, before: &Latencies, during: &Latencies, slow_command: Duration) {
+    println!("a slow command takes {slow_command:?}");
     let (bound, what) = if crowd.is_soak && !cfg!(debug_assertions) {
-        (before.percentile(99.9) * 2, "twice what it was")
+        (before.percentile(99.9) * 2 + slow_command, "twice what it was, plus a slow command")
     } else {
         (Duration::from_secs(1), "a second")
     };

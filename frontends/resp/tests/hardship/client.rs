@@ -71,7 +71,8 @@ impl<'w> Client<'w> {
     }
 
     fn note_crash(&mut self) {
-        (self.connection, self.was_starved) = (None, false);
+        self.connection = None;
+        self.was_starved = false;
         for (key, entry) in std::mem::take(&mut self.removed) {
             self.model.entry(key).or_insert(entry);
         }
@@ -147,7 +148,8 @@ impl<'w> Client<'w> {
             2 => {
                 // Two keys that only ever change together.
                 let first = self.key("pair", OTHER_KEYS);
-                let (second, value) = (format!("{first}:twin"), self.new_value());
+                let second = format!("{first}:twin");
+                let value = self.new_value();
                 let request = words(&["MSET", &first, &value, &second, &value]);
                 let entry = Some(Entry::plain(value));
                 let after = vec![(first, entry.clone()), (second, entry)];
@@ -158,7 +160,8 @@ impl<'w> Client<'w> {
                 delete(self.model.contains_key(&key), key)
             }
             _ => {
-                let (key, value) = (self.plain_key(), self.new_value());
+                let key = self.plain_key();
+                let value = self.new_value();
                 let request = words(&["SET", &key, &value]);
                 let after = vec![(key, Some(Entry::plain(value)))];
                 Command { words: request, reply: ok(), after, frees: false }
@@ -218,7 +221,8 @@ impl<'w> Client<'w> {
 
     /// SET NX with an expiry: a lock that is given to no other client before its time is over.
     fn take_lease(&mut self) -> Result<()> {
-        let (key, value) = (self.key("lease", OTHER_KEYS), self.random.next().to_string());
+        let key = self.key("lease", OTHER_KEYS);
+        let value = self.random.next().to_string();
         let lasts_ms = [300, 3000, 600_000][self.random.below(3) as usize];
         let lasts = lasts_ms.to_string();
         let may_refuse = self.world.is_full.load(Ordering::SeqCst);
@@ -250,7 +254,8 @@ impl<'w> Client<'w> {
                     assert!(may_refuse, "SET {key} NX: {why:?}");
                 }
                 let after = vec![(key, Some(after))];
-                let (words, reply_if_done) = (Vec::new(), Reply::Null);
+                let words = Vec::new();
+                let reply_if_done = Reply::Null;
                 self.unresolved.push(Command { words, reply: reply_if_done, after, frees: false });
                 reply?;
             }
@@ -325,7 +330,8 @@ impl<'w> Client<'w> {
         self.resolve()?;
         self.check_keys(self.model.keys().cloned().collect())?;
         let pattern = format!("{}:*", self.name);
-        let (mut cursor, mut listed) = ("0".to_owned(), BTreeSet::new());
+        let mut cursor = "0".to_owned();
+        let mut listed = BTreeSet::new();
         loop {
             let connection = self.connection.as_mut().unwrap();
             let reply = connection.ask(&["SCAN", &cursor, "MATCH", &pattern, "COUNT", "1000"])?;

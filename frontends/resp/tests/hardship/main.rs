@@ -149,7 +149,8 @@ fn endure(engine: &str, duration: Duration, seed: u64) {
     std::thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS)
             .map(|number| {
-                let (world, seed) = (&world, random.next());
+                let world = &world;
+                let seed = random.next();
                 scope.spawn(move || Client::new(world, number, seed).run())
             })
             .collect();

@@ -40,7 +40,8 @@ fn signal(server: &ChildServer, signal: &str) {
 #[test]
 fn without_the_log_data_is_there_after_an_orderly_end() {
     for engine in KEEPING {
-        let (directory, dir) = (Directory::new(), Directory::new());
+        let directory = Directory::new();
+        let dir = Directory::new();
         let engine = engine.replace("{}", &directory.path());
         #[expect(clippy::disallowed_methods, reason = "an operator's directory")]
         std::fs::create_dir_all(dir.path()).unwrap();

@@ -63,7 +63,8 @@ fn nothing_but_auth_is_answered_before_the_password() {
 #[test]
 fn a_password_can_be_set_and_taken_away_while_the_server_runs() {
     let server = TestServer::on("memory:");
-    let (mut admin, mut early) = (server.client(), server.client());
+    let mut admin = server.client();
+    let mut early = server.client();
     early.check("PING", "+PONG\r\n");
     admin.check("AUTH default anything", OK);
     // A password may consist of any bytes.
@@ -164,7 +165,8 @@ fn the_default_user_is_the_only_one() {
     client.check("ACL DRYRUN default GET", arity);
     let mut password =
         |bits: &str| client.ask(format!("ACL GENPASS {bits}").trim_end()).text().to_owned();
-    let (one, other) = (password(""), password(""));
+    let one = password("");
+    let other = password("");
     assert!(one.len() == 64 && one != other, "{one} {other}");
     assert!(one.bytes().all(|digit| digit.is_ascii_hexdigit()));
     assert_eq!((password("5").len(), password("4096").len()), (2, 1024));

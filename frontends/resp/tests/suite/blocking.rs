@@ -48,7 +48,8 @@ fn wait_waits_for_replicas_until_its_time_is_over() {
 #[test]
 fn another_client_ends_a_wait() {
     let server = TestServer::on("memory:");
-    let (mut client, mut other) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut other = server.client();
     let id = id_of(&mut client);
     other.check(&format!("CLIENT UNBLOCK {id}"), ":0\r\n");
     let unblocked = "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n";
@@ -73,7 +74,8 @@ fn another_client_ends_a_wait() {
 #[test]
 fn a_blocked_client_gets_messages_and_can_be_killed() {
     let server = TestServer::on("memory:");
-    let (mut client, mut other) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut other = server.client();
     client.ask("HELLO 3");
     client.send(b"SUBSCRIBE c\r\n");
     client.expect(b">3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");

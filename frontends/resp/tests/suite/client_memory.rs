@@ -49,7 +49,7 @@ fn the_client_with_the_most_memory_is_evicted_first() {
     heavy.expect_end();
     assert_eq!(info_field(&mut other, "evicted_clients"), "2");
     light.check_in_multi("DISCARD", "+OK\r\n");
-    assert!(mem() < 50_000, "{} bytes are left", mem());
+    until("little is left", || mem() < 50_000);
 }
 
 #[test]

@@ -135,7 +135,8 @@ fn clients_are_killed_by_address_and_by_what_they_are() {
 #[test]
 fn a_pause_puts_off_writes_or_everything() {
     let server = TestServer::on("memory:");
-    let (mut one, mut other) = (server.client(), server.client());
+    let mut one = server.client();
+    let mut other = server.client();
     for (request, reply) in [
         ("CLIENT PAUSE -1", "-ERR timeout is negative\r\n"),
         ("CLIENT PAUSE x", "-ERR timeout is not an integer or out of range\r\n"),
@@ -191,6 +192,21 @@ fn a_pause_puts_off_writes_or_everything() {
     one.check("GET gone", "$-1\r\n");
 }
 
+#[test]
+fn a_pause_of_writes_delays_an_exec_whose_write_was_queued_before() {
+    let server = TestServer::on("memory:");
+    let mut admin = server.client();
+    let mut writer = server.client();
+    writer.send(b"MULTI\r\nSET k v\r\n");
+    writer.expect(b"+OK\r\n+QUEUED\r\n");
+    admin.check("CLIENT PAUSE 100000 WRITE", "+OK\r\n");
+    writer.send(b"EXEC\r\n");
+    until("EXEC waits", || info_field(&mut admin, "blocked_clients") == "1");
+    admin.check_in_multi("GET k", "$-1\r\n");
+    admin.check("CLIENT UNPAUSE", "+OK\r\n");
+    writer.expect(b"*1\r\n+OK\r\n");
+}
+
 /// The rest of a line of MONITOR, after its time.
 fn monitored(monitor: &mut Client) -> String {
     let Value::Text(line) = monitor.read_value() else { panic!("no line") };
@@ -202,7 +218,8 @@ fn monitored(monitor: &mut Client) -> String {
 #[test]
 fn a_monitor_sees_every_command_but_no_secret() {
     let server = TestServer::on("memory:");
-    let (mut monitor, mut one) = (server.client(), server.client());
+    let mut monitor = server.client();
+    let mut one = server.client();
     one.check("SET k v", "+OK\r\n");
     monitor.check("MONITOR", "+OK\r\n");
     let own = monitor.0.local_addr().unwrap();

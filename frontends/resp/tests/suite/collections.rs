@@ -15,7 +15,8 @@ use crate::support::{
 
 /// Connects a client that waits in a command.
 fn waiting(server: &TestServer, command: &str) -> Client {
-    let (mut observer, mut client) = (server.client(), server.client());
+    let mut observer = server.client();
+    let mut client = server.client();
     let before = info_field(&mut observer, "blocked_clients");
     client.send(format!("{command}\r\n").as_bytes());
     until("the client waits", || info_field(&mut observer, "blocked_clients") != before);
@@ -44,7 +45,8 @@ fn waiters_are_served_in_their_order_before_the_pusher_goes_on() {
 #[test]
 fn a_waiter_that_has_left_takes_nothing() {
     let server = TestServer::on("memory:");
-    let (mut pusher, mut waiter) = (server.client(), waiting(&server, "BZPOPMIN k 0"));
+    let mut pusher = server.client();
+    let mut waiter = waiting(&server, "BZPOPMIN k 0");
     // Further requests must not hide the end of the connection.
     waiter.send(&b"PING\r\n".repeat(400_000));
     drop(waiter);
@@ -66,7 +68,8 @@ fn a_waiter_that_sends_beyond_the_limit_is_disconnected() {
 #[test]
 fn a_watched_key_with_an_expiry_does_not_outlive_a_flush_in_a_transaction() {
     let server = TestServer::on("memory:");
-    let (mut client, mut watcher) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut watcher = server.client();
     watcher.check("WATCH k", "+OK\r\n");
     for seconds in [30, 1000] {
         client.send(
@@ -132,7 +135,8 @@ fn a_pusher_does_not_wait_for_consumers_that_return() {
 #[test]
 fn a_write_that_keeps_the_expiry_keeps_the_event() {
     let server = TestServer::on("memory:");
-    let (mut client, mut subscriber) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut subscriber = server.client();
     client.ask("CONFIG SET notify-keyspace-events Ex");
     subscriber.ask("SUBSCRIBE __keyevent@0__:expired");
     for write in ["HINCRBY k field 1", "INCR k"] {
@@ -243,10 +247,8 @@ fn load_command(number: usize) -> String {
 fn commands_kept(client: &mut Client) -> usize {
     let numbers =
         |reply: Value| texts(&reply).iter().map(|it| it.parse().unwrap()).collect::<Vec<usize>>();
-    let (list, scored) = (
-        numbers(client.ask("LRANGE list 0 -1")),
-        numbers(client.ask("ZRANGE zset 0 -1 WITHSCORES")),
-    );
+    let list = numbers(client.ask("LRANGE list 0 -1"));
+    let scored = numbers(client.ask("ZRANGE zset 0 -1 WITHSCORES"));
     let entries = client.ask("XRANGE stream - +");
     let rounds =
         entries.array().iter().map(|entry| texts(&entry.array()[1])[1].parse::<usize>().unwrap());
@@ -267,7 +269,8 @@ fn kill_9_under_load_loses_and_doubles_nothing() {
     for engine in
         [hybridlog, "lsm:DIR?memtable=64KiB", "mvcc+lsm:DIR", &format!("mvcc+{hybridlog}")]
     {
-        let (directory, mut answered) = (Directory::new(), 0);
+        let directory = Directory::new();
+        let mut answered = 0;
         let engine = engine.replace("DIR", &directory.path());
         for kill in 0..=kills {
             let server = ChildServer::start(&["--engine", &engine, "--appendfsync", "always"]);

@@ -302,12 +302,14 @@ fn scan_filters_and_refuses() {
 #[test]
 fn a_scan_returns_every_key_that_stays() {
     on_each_engine(|server| {
-        let (mut client, mut other) = (server.client(), server.client());
+        let mut client = server.client();
+        let mut other = server.client();
         for number in 0..500 {
             client.ask(&format!("SET stays:{number} v"));
         }
         let mut seen = std::collections::HashSet::new();
-        let (mut cursor, mut steps) = ("0".to_owned(), 0);
+        let mut cursor = "0".to_owned();
+        let mut steps = 0;
         loop {
             let reply = client.ask(&format!("SCAN {cursor} COUNT 7 MATCH stays:*"));
             let [next, keys] = reply.array() else { panic!("{reply:?}") };
@@ -350,7 +352,9 @@ fn a_scan_of_the_longest_keys_answers_in_bounded_steps() {
             for key in &expected {
                 assert_eq!(client.ask(&format!("SET {key} v")).text(), "OK");
             }
-            let (mut cursor, mut found, mut steps) = ("0".to_owned(), Vec::new(), 0);
+            let mut cursor = "0".to_owned();
+            let mut found = Vec::new();
+            let mut steps = 0;
             while steps == 0 || cursor != "0" {
                 let reply = client.ask(&format!("SCAN {cursor} COUNT 100000"));
                 let [next, keys] = reply.array() else { panic!("{reply:?}") };

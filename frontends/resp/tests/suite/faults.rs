@@ -133,7 +133,8 @@ fn a_full_device_is_reported_until_there_is_space() {
 #[test]
 fn a_failed_save_leaves_no_files() {
     let machine = SimMachine::new(12);
-    let (server, fs) = (start(&machine, AppendFsync::Always), machine.host().fs);
+    let server = start(&machine, AppendFsync::Always);
+    let fs = machine.host().fs;
     let mut client = Client::connect(server.port());
     client.check("SET k v", "+OK\r\n");
     let fault = FaultPlan::new().on(OpKind::Create, "checkpoint.new/data/", FaultKind::Error, 1);

@@ -184,7 +184,8 @@ fn a_client_beyond_maxclients_gets_an_error() {
     let server = TestServer::with("memory:", |config| {
         config.set("maxclients", "2").unwrap();
     });
-    let (mut first, mut second) = (server.client(), server.client());
+    let mut first = server.client();
+    let mut second = server.client();
     first.check("PING", "+PONG\r\n");
     second.check("PING", "+PONG\r\n");
     let mut third = server.client();

@@ -400,7 +400,8 @@ fn the_server_reports_that_it_is_standalone() {
 #[test]
 fn while_jobs_are_paused_silent_clients_stay() {
     let server = debuggable();
-    let (mut client, mut silent) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut silent = server.client();
     silent.check("PING", "+PONG\r\n");
     client.check("DEBUG PAUSE-CRON x", "-ERR value is not an integer or out of range\r\n");
     client.check("DEBUG PAUSE-CRON 1", OK);

@@ -22,19 +22,24 @@ fn number(map: &Value, name: &str) -> i64 {
 fn line(spec: &Value) -> String {
     let mut access: Vec<&str> = get(spec, "flags").array().iter().map(Value::text).collect();
     access.sort_unstable();
-    let (begin, find) = (get(spec, "begin_search"), get(spec, "find_keys"));
+    let begin = get(spec, "begin_search");
+    let find = get(spec, "find_keys");
     let place = match (get(begin, "type").text(), get(find, "type").text()) {
         ("unknown", "unknown") => "?".to_owned(),
         ("index", "range") => {
-            let (begin, find) = (get(begin, "spec"), get(find, "spec"));
+            let begin = get(begin, "spec");
+            let find = get(find, "spec");
             assert_eq!(number(find, "limit"), 0);
-            let (first, last) = (number(begin, "index"), number(find, "lastkey"));
+            let first = number(begin, "index");
+            let last = number(find, "lastkey");
             format!("at {first} to {last} by {}", number(find, "keystep"))
         }
         ("index", "keynum") => format!("counted at {}", number(get(begin, "spec"), "index")),
         ("keyword", "range") => {
-            let (begin, limit) = (get(begin, "spec"), number(get(find, "spec"), "limit"));
-            let (keyword, from) = (get(begin, "keyword").text(), number(begin, "startfrom"));
+            let begin = get(begin, "spec");
+            let limit = number(get(find, "spec"), "limit");
+            let keyword = get(begin, "keyword").text();
+            let from = number(begin, "startfrom");
             format!("behind {keyword} from {from} limit {limit}")
         }
         other => panic!("{other:?}"),

@@ -45,7 +45,8 @@ fn an_orderly_end_keeps_everything_at_any_setting() {
         let engine = format!("lsm:{}", directory.path());
         let options = ["--engine", engine.as_str(), "--appendfsync", "no"];
         let server = ChildServer::start(&options);
-        let (mut client, mut idle) = (server.client(), server.client());
+        let mut client = server.client();
+        let mut idle = server.client();
         for number in 0..500 {
             client.ask(&format!("SET k{number} v{number} EX 1000"));
         }

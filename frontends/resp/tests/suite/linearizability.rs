@@ -217,7 +217,8 @@ fn is_linearizable(port: u16, seed: u64, mset_nx: MSetNx) -> bool {
     let history: Mutex<Vec<Operation<Database>>> = Mutex::default();
     std::thread::scope(|scope| {
         for number in 0..CLIENTS {
-            let (clock, history) = (&clock, &history);
+            let clock = &clock;
+            let history = &history;
             scope.spawn(move || {
                 let mut client = Client::connect(port);
                 let mut random = seed ^ (number as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);

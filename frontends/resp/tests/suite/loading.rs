@@ -104,7 +104,8 @@ const LOADING: &str = "-LOADING Redis is loading the dataset in memory\r\n";
 
 #[test]
 fn until_the_engine_is_open_clients_are_told_so_and_then_served() {
-    let (directory, gate) = (Directory::new(), Arc::new(Gate::default()));
+    let directory = Directory::new();
+    let gate = Arc::new(Gate::default());
     let (host, server) = begin(&directory, &gate);
     let mut client = Client::connect(server.port());
     for words in ["PING", "GET k", "SET k v", "DBSIZE", "SAVE", "DEBUG POPULATE 1"] {
@@ -147,7 +148,8 @@ fn until_the_engine_is_open_clients_are_told_so_and_then_served() {
 
 #[test]
 fn a_server_that_ends_before_its_engine_is_open_leaves_nothing_open() {
-    let (directory, gate) = (Directory::new(), Arc::new(Gate::default()));
+    let directory = Directory::new();
+    let gate = Arc::new(Gate::default());
     let (_host, server) = begin(&directory, &gate);
     let mut client = Client::connect(server.port());
     client.check_in_multi("PING", LOADING);

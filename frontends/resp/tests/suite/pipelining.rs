@@ -8,7 +8,8 @@ use crate::support::{TestServer, on_each_engine, request};
 fn a_run_of_gets_is_answered_in_order_whatever_lies_between() {
     on_each_engine(|server| {
         let mut client = server.client();
-        let (mut input, mut expected) = (Vec::new(), Vec::new());
+        let mut input = Vec::new();
+        let mut expected = Vec::new();
         for number in 0..300 {
             if number % 3 != 0 {
                 let value = "v".repeat(number);
@@ -43,7 +44,8 @@ fn a_run_of_gets_is_answered_in_order_whatever_lies_between() {
 fn commands_of_a_pipeline_take_effect_in_order() {
     on_each_engine(|server| {
         let mut client = server.client();
-        let (mut input, mut expected) = (Vec::new(), Vec::new());
+        let mut input = Vec::new();
+        let mut expected = Vec::new();
         for number in 0..200 {
             input.extend(request(&["SET", "k", &number.to_string()]));
             input.extend(request(&["GET", "k"]));
@@ -119,7 +121,9 @@ fn a_long_pipeline_may_be_sent_before_its_replies_are_read() {
 #[test]
 fn a_counter_counts_every_increment_of_sixteen_connections() {
     on_each_engine(|server| {
-        let (connections, rounds, batch) = (16, 20, 25);
+        let connections = 16;
+        let rounds = 20;
+        let batch = 25;
         std::thread::scope(|scope| {
             for _ in 0..connections {
                 scope.spawn(|| {
@@ -159,7 +163,8 @@ fn no_reader_sees_half_an_mset() {
                 if let [crate::support::Value::Text(a), crate::support::Value::Text(b)] =
                     reply.array()
                 {
-                    let (a, b): (i64, i64) = (a.parse().unwrap(), b.parse().unwrap());
+                    let a: i64 = a.parse().unwrap();
+                    let b: i64 = b.parse().unwrap();
                     assert!(b >= a, "a new and b old: {a} {b}");
                 }
             }

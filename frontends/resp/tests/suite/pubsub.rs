@@ -20,7 +20,8 @@ fn confirmed(kind: char, word: &str, name: &str, count: usize) -> String {
 #[test]
 fn in_resp2_a_subscriber_gets_messages_and_may_do_little_else() {
     let server = TestServer::on("memory:");
-    let (mut one, mut other) = (server.client(), server.client());
+    let mut one = server.client();
+    let mut other = server.client();
     one.send(b"SUBSCRIBE x y x\r\n");
     for (name, count) in [("x", 1), ("y", 2), ("x", 2)] {
         one.expect(confirmed('*', "subscribe", name, count).as_bytes());
@@ -110,7 +111,7 @@ fn in_resp3_messages_are_pushes_and_commands_go_on() {
         one.expect(reply.as_bytes());
     }
     let help = one.ask("PUBSUB HELP");
-    assert_eq!(help.array().len(), 14);
+    assert_eq!(help.array().len(), 13);
     assert_eq!(help.array()[13].text(), "    Show this list.");
     // Back in RESP2 it is a subscriber as any other.
     one.ask("HELLO 2");
@@ -228,7 +229,8 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_others_go_on() {
     let server = TestServer::with("memory:", |config| {
         config.set("client-output-buffer-limit", "pubsub 1mb 0 0").unwrap();
     });
-    let (mut slow, mut good) = (server.client(), server.client());
+    let mut slow = server.client();
+    let mut good = server.client();
     slow.ask("SUBSCRIBE c");
     good.ask("SUBSCRIBE c");
     let mut publisher = server.client();
@@ -304,7 +306,6 @@ fn subscribers_may_leave_at_any_moment() {
 #[test]
 fn an_idle_subscriber_does_not_time_out_and_costs_little() {
     let server = ChildServer::start(&["--engine", "memory:", "--timeout", "1"]);
-    let mut active = server.client();
     let before = server.allocated_resident_bytes();
     let mut idle: Vec<Client> = (0..500)
         .map(|_| {
@@ -314,7 +315,7 @@ fn an_idle_subscriber_does_not_time_out_and_costs_little() {
         })
         .collect();
     let mut plain = server.client();
-    assert_eq!(active.ask("PUBLISH c m").integer(), 500);
+    assert_eq!(server.client().ask("PUBLISH c m").integer(), 500);
     let after = server.allocated_resident_bytes();
     let each = after.saturating_sub(before) / 500;
     println!("{each} bytes per idle subscriber");

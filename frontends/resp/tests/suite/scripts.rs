@@ -75,7 +75,8 @@ fn a_script_that_runs_again_has_its_effects_once() {
 #[test]
 fn a_message_follows_the_writes_before_it_even_in_multi() {
     let server = TestServer::on("memory:");
-    let (mut client, mut subscriber) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut subscriber = server.client();
     subscriber.ask("SUBSCRIBE news");
     client.ask("MULTI");
     eval(&mut client, "redis.call('set', 'k', 'v') redis.call('publish', 'news', 'first')");
@@ -115,7 +116,8 @@ fn a_failing_script_keeps_its_writes_but_not_its_database() {
 #[test]
 fn clients_track_the_keys_that_their_scripts_read() {
     let server = TestServer::on("memory:");
-    let (mut client, mut listener) = (server.client(), server.client());
+    let mut client = server.client();
+    let mut listener = server.client();
     let id = listener.ask("CLIENT ID").integer();
     listener.ask("SUBSCRIBE __redis__:invalidate");
     client.check(&format!("CLIENT TRACKING ON REDIRECT {id}"), OK);
@@ -186,7 +188,8 @@ fn functions_survive_flushall_and_are_in_checkpoints() {
 #[test]
 fn a_long_script_shares_its_worker_and_can_be_killed() {
     let server = TestServer::with("memory:", |config| _ = config.set("workers", "1").unwrap());
-    let (mut looping, mut client) = (server.client(), server.client());
+    let mut looping = server.client();
+    let mut client = server.client();
     looping.send(&request(&["EVAL", "while true do end", "1", "held"]));
     until("the script runs", || fails_with(&client.ask("FUNCTION KILL"), "SCRIPT KILL"));
     assert_eq!(eval(&mut client, "return redis.call('incr', 'other')"), Value::Integer(1));
@@ -202,7 +205,8 @@ fn a_shutdown_discards_the_writes_of_a_busy_script() {
     let directory = Directory::new();
     let options = ["--engine", &format!("lsm:{}", directory.path()), "--busy-reply-threshold", "1"];
     let server = ChildServer::start(&options);
-    let (mut looping, mut client) = (server.client(), server.client());
+    let mut looping = server.client();
+    let mut client = server.client();
     looping.send(&request(&["EVAL", "redis.call('set', 'half', 1) while true do end", "0"]));
     until_busy(&mut client);
     assert!(fails_with(&client.ask("SCRIPT KILL"), "UNKILLABLE"));

@@ -118,7 +118,8 @@ fn what_is_shown_can_be_set() {
     let before = all(&mut client);
     assert!(before.len() > 60, "{}", before.len());
     for pair in before.chunks(2) {
-        let (name, value) = (pair[0].text(), pair[1].text());
+        let name = pair[0].text();
+        let value = pair[1].text();
         client.send(&crate::support::request(&["CONFIG", "SET", name, value]));
         match client.read_value() {
             Value::Text(text) => assert_eq!(text, "OK"),
@@ -351,7 +352,8 @@ fn an_include_may_be_a_pattern() {
     let directory = Directory::new();
     write(&directory, "1.part", "timeout 5\nslowlog-max-len 5\n");
     write(&directory, "2.part", "timeout 6\n");
-    let (path, port) = (directory.path(), "port 0\nengine memory:\n");
+    let path = directory.path();
+    let port = "port 0\nengine memory:\n";
     let text = format!("include {path}/*.part\ninclude {path}/*.none\n{port}");
     let server = ChildServer::start(&[&write(&directory, "redis.conf", &text)]);
     let mut client = server.client();

@@ -249,14 +249,14 @@ fn objects() {
         (
             "OBJECT HELP",
             "*11\r\n+OBJECT <subcommand> [<argument> ...]; the subcommands are:\r\n\
-             +ENCODING <key>\r\n\
-             +    Name the format the value is stored in.\r\n\
-             +FREQ <key>\r\n\
-             +    Tell how often the key was used lately, on a logarithmic scale from 0 to 255.\r\n\
-             +IDLETIME <key>\r\n\
-             +    Tell how many seconds ago the key was last used.\r\n\
-             +REFCOUNT <key>\r\n\
-             +    Tell how many references the value has.\r\n\
+             +ENCODING key\r\n\
+             +    Names the format a value is stored in.\r\n\
+             +FREQ key\r\n\
+             +    Tells how often a key was used lately, on a logarithmic scale.\r\n\
+             +IDLETIME key\r\n\
+             +    Tells how many seconds ago a key was last used.\r\n\
+             +REFCOUNT key\r\n\
+             +    Tells how many references a value has.\r\n\
              +HELP\r\n\
              +    Show this list.\r\n",
         ),

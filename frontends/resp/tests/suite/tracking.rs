@@ -22,7 +22,8 @@ fn in_resp3(server: &TestServer) -> Client {
 #[test]
 fn a_key_written_then_read_in_a_transaction_is_invalidated_by_the_next_change_only() {
     crate::support::on_each_engine(|server| {
-        let (mut one, mut other) = (in_resp3(server), server.client());
+        let mut one = in_resp3(server);
+        let mut other = server.client();
         one.check("CLIENT TRACKING ON", "+OK\r\n");
         one.send(b"MULTI\r\nMSET x 1 y 2\r\nGET x\r\nGET y\r\nSET y 3\r\nEXEC\r\nPING\r\n");
         one.expect(b"+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n");
@@ -46,7 +47,8 @@ fn a_read_of_an_expired_key_publishes_its_expiry() {
     let server = TestServer::with("memory:", |config| {
         config.set("enable-debug-command", "yes").expect("a value of the parameter");
     });
-    let (mut one, mut other) = (in_resp3(&server), server.client());
+    let mut one = in_resp3(&server);
+    let mut other = server.client();
     one.check("CLIENT TRACKING ON", "+OK\r\n");
     other.check("DEBUG SET-ACTIVE-EXPIRE 0", "+OK\r\n");
     for (reader, request) in [("itself", "MGET x k"), ("another", "GET k"), ("another", "TTL k")] {
@@ -67,7 +69,8 @@ fn a_read_of_an_expired_key_publishes_its_expiry() {
 #[test]
 fn a_lower_limit_of_the_table_holds_at_once() {
     let server = TestServer::on("memory:");
-    let (mut one, mut other) = (in_resp3(&server), server.client());
+    let mut one = in_resp3(&server);
+    let mut other = server.client();
     one.check("CLIENT TRACKING ON", "+OK\r\n");
     one.check("MGET a b c", "*3\r\n_\r\n_\r\n_\r\n");
     other.check("CONFIG SET tracking-table-max-keys 1", "+OK\r\n");
@@ -80,7 +83,8 @@ fn a_lower_limit_of_the_table_holds_at_once() {
 #[test]
 fn a_client_that_read_a_key_gets_one_invalidation() {
     crate::support::on_each_engine(|server| {
-        let (mut one, mut other) = (in_resp3(server), server.client());
+        let mut one = in_resp3(server);
+        let mut other = server.client();
         one.check("CLIENT TRACKING ON", "+OK\r\n");
         one.check("GET k", "_\r\n");
         other.check("SET k 1", "+OK\r\n");
@@ -125,7 +129,8 @@ fn a_client_that_read_a_key_gets_one_invalidation() {
 #[test]
 fn optin_and_optout_select_the_tracked_keys() {
     let server = TestServer::on("memory:");
-    let (mut one, mut other) = (in_resp3(&server), server.client());
+    let mut one = in_resp3(&server);
+    let mut other = server.client();
     for (request, reply) in [
         ("CLIENT GETREDIR", ":-1\r\n"),
         (
@@ -203,7 +208,8 @@ fn optin_and_optout_select_the_tracked_keys() {
 #[test]
 fn in_broadcast_mode_all_keys_under_a_prefix_are_invalidated() {
     let server = TestServer::on("memory:");
-    let (mut one, mut other) = (in_resp3(&server), server.client());
+    let mut one = in_resp3(&server);
+    let mut other = server.client();
     let overlap = "Prefixes for a single client must not overlap.\r\n";
     for (request, reply) in [
         (
@@ -238,7 +244,9 @@ fn in_broadcast_mode_all_keys_under_a_prefix_are_invalidated() {
 #[test]
 fn invalidations_are_redirected_until_the_receiver_disconnects() {
     let server = TestServer::on("memory:");
-    let (mut one, mut other, mut target) = (server.client(), server.client(), server.client());
+    let mut one = server.client();
+    let mut other = server.client();
+    let mut target = server.client();
     let id = target.ask("CLIENT ID").integer();
     one.check(&format!("CLIENT TRACKING ON REDIRECT {id}"), "+OK\r\n");
     one.check("CLIENT GETREDIR", &format!(":{id}\r\n"));
@@ -291,7 +299,8 @@ fn a_cache_that_applies_invalidations_never_stays_stale() {
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for writer in 0..3 {
-            let (server, over) = (&server, &over);
+            let server = &server;
+            let over = &over;
             scope.spawn(move || {
                 let mut client = server.client();
                 for round in 0..3000 {
@@ -358,7 +367,8 @@ fn drain(client: &mut Client, cache: &mut HashMap<String, Value>) {
 #[test]
 fn events_of_keys_are_published_as_far_as_they_are_asked_for() {
     let server = TestServer::on("memory:");
-    let (mut listener, mut one) = (server.client(), server.client());
+    let mut listener = server.client();
+    let mut one = server.client();
     listener.ask("PSUBSCRIBE *");
     let mut expect = |expected: &[(&str, &str)]| {
         for (channel, message) in expected {
@@ -393,7 +403,8 @@ fn events_of_keys_are_published_as_far_as_they_are_asked_for() {
     let server = TestServer::with("memory:", |config| {
         config.set("notify-keyspace-events", "Ex").unwrap();
     });
-    let (mut listener, mut one) = (server.client(), server.client());
+    let mut listener = server.client();
+    let mut one = server.client();
     listener.ask("SUBSCRIBE __keyevent@0__:expired");
     one.check("SET k v PX 30", "+OK\r\n");
     assert_eq!(listener.read_value().array()[2].text(), "k");

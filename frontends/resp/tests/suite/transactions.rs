@@ -10,7 +10,8 @@ const QUEUED: &str = "+QUEUED\r\n";
 #[test]
 fn what_is_queued_runs_at_exec() {
     on_each_engine(|server| {
-        let (mut client, mut other) = (server.client(), server.client());
+        let mut client = server.client();
+        let mut other = server.client();
         for (words, reply) in [
             ("MULTI", OK),
             ("SET a 1", QUEUED),
@@ -83,7 +84,8 @@ fn a_refused_command_spoils_the_transaction() {
 #[test]
 fn a_watched_key_that_changed_aborts_the_transaction() {
     on_each_engine(|server| {
-        let (mut client, mut other) = (server.client(), server.client());
+        let mut client = server.client();
+        let mut other = server.client();
         for (change, is_aborted) in [
             ("PING", false),
             ("SET k 2", true),
@@ -122,10 +124,12 @@ fn races_of_sixteen_connections_are_exact() {
     const ROUNDS: usize = 150;
     on_each_engine(|server| {
         let port = server.server.port();
-        let (won, exchanged) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let won = AtomicUsize::new(0);
+        let exchanged = AtomicUsize::new(0);
         std::thread::scope(|scope| {
             for number in 0..CLIENTS {
-                let (won, exchanged) = (&won, &exchanged);
+                let won = &won;
+                let exchanged = &exchanged;
                 scope.spawn(move || {
                     let mut client = Client::connect(port);
                     for round in 0..ROUNDS {

@@ -194,7 +194,8 @@ impl Client {
 
     /// All keys a SCAN with these options returns, sorted.
     pub(crate) fn scan(&mut self, options: &str) -> Vec<String> {
-        let (mut cursor, mut keys) = ("0".to_owned(), Vec::new());
+        let mut cursor = "0".to_owned();
+        let mut keys = Vec::new();
         for _ in 0..100_000 {
             let reply = self.ask(format!("SCAN {cursor} {options}").trim_end());
             let [next, found] = reply.array() else { panic!("{reply:?}") };

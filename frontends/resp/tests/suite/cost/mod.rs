@@ -47,7 +47,8 @@ impl Cost {
     /// and a command may pass over its data a few times.
     fn linear(ballast: Ballast, growth: Growth) -> Self {
         let (things, bytes) = ballast.size();
-        let (things, bytes) = (things as u64, bytes as u64);
+        let things = things as u64;
+        let bytes = bytes as u64;
         let reads = match ballast {
             Ballast::Waiters | Ballast::Groups => {
                 Self { operations: 12 * things, wake_ups: 6 * things, ..Self::default() }

@@ -1,4 +1,4 @@
-//! The format of a backup. `docs/operating.md` describes its bytes.
+//! The format of a backup. `docs/design.md` describes its bytes.
 //!
 //! Each checksum covers all bytes before it except other checksums. So a lost, repeated or moved
 //! entry is noticed like a changed byte.

@@ -1,0 +1,43 @@
+//! [`Call`]: what the handler of a command gets, and [`Handler`]: how the server keeps it.
+
+use std::pin::Pin;
+
+use ferrokit_protocol::{Command, Reply};
+use ferrokit_redis::{Db, Refusal};
+
+/// The outcome of a command: its reply is written, or it is refused. A refusal replaces whatever
+/// the handler has written.
+pub type Outcome = Result<(), Refusal>;
+
+/// A handler that has begun.
+pub type Running<'a> = Pin<Box<dyn Future<Output = Outcome> + 'a>>;
+
+/// One call of a command.
+#[non_exhaustive]
+pub struct Call<'c> {
+    /// The request. Argument 0 is the command's name, and the arity is checked.
+    pub args: Command<'c>,
+    /// The client's database. In EXEC and in a script it is seen from within their transaction.
+    pub db: Db<'c>,
+    /// Takes exactly one reply, which may be an array. It is sent when the writes are durable.
+    pub reply: &'c mut Reply,
+}
+
+impl<'c> Call<'c> {
+    /// A call, as the server or a test makes it.
+    pub fn new(args: Command<'c>, db: Db<'c>, reply: &'c mut Reply) -> Self {
+        Self { args, db, reply }
+    }
+}
+
+/// The code of a command. Every async function or closure of a [`Call`] is one.
+pub trait Handler: Send + Sync {
+    /// Begins a call.
+    fn start<'a>(&'a self, call: &'a mut Call<'_>) -> Running<'a>;
+}
+
+impl<F: AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync> Handler for F {
+    fn start<'a>(&'a self, call: &'a mut Call<'_>) -> Running<'a> {
+        Box::pin(self(call))
+    }
+}

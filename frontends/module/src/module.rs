@@ -1,0 +1,77 @@
+//! [`Module`]: the commands and value types that a crate adds to the server.
+
+use std::pin::Pin;
+
+use ferrokit_redis::commit::CommitHook;
+use ferrokit_redis::types::ValueType;
+use ferrokit_redis::{Refusal, Result, Store};
+
+use crate::declaration::{Arity, Declaration};
+use crate::handler::{Call, Handler, Outcome};
+
+/// Prepares a store that has been opened and does not serve yet.
+pub type StoreSetup = Box<dyn for<'s> FnOnce(&'s mut Store) -> Preparing<'s> + Send>;
+
+type Preparing<'s> = Pin<Box<dyn Future<Output = Result<()>> + 's>>;
+
+/// The commands and value types of a crate.
+#[non_exhaustive]
+pub struct Module {
+    /// Its name in MODULE LIST.
+    pub name: &'static str,
+    /// Its version in MODULE LIST.
+    pub version: u32,
+    /// Its commands. A container has no handler.
+    pub commands: Vec<(Declaration, Option<Box<dyn Handler>>)>,
+    /// What registers its value types and hooks.
+    pub setups: Vec<StoreSetup>,
+}
+
+impl Module {
+    /// A module that adds nothing yet.
+    pub fn new(name: &'static str, version: u32) -> Self {
+        Self { name, version, commands: Vec::new(), setups: Vec::new() }
+    }
+
+    /// Adds a command, or with a name like `container|subcommand` a subcommand. The caller
+    /// completes the declaration.
+    pub fn command(
+        &mut self,
+        name: &'static str,
+        arity: Arity,
+        handler: impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static,
+    ) -> &mut Declaration {
+        self.add(Declaration::new(name, arity), Some(Box::new(handler)))
+    }
+
+    /// Adds a command that only has subcommands.
+    pub fn container(&mut self, name: &'static str) -> &mut Declaration {
+        self.add(Declaration::new(name, Arity::AtLeast(2)), None)
+    }
+
+    /// Adds a type of values. The server does not start if another type has its name.
+    pub fn value_type(&mut self, value_type: impl ValueType) {
+        self.setups.push(Box::new(move |store| {
+            let registered = store.register_type(value_type);
+            let registered = registered.map_err(|why| Refusal::Text(why.to_string().into()));
+            Box::pin(std::future::ready(registered))
+        }));
+    }
+
+    /// Adds a hook that sees commits and adds writes to them, as a secondary index does.
+    pub fn hook(&mut self, hook: impl CommitHook) {
+        self.setups.push(Box::new(move |store| {
+            Box::pin(async move { store.register_hook(hook).await.map(drop) })
+        }));
+    }
+
+    fn add(
+        &mut self,
+        declaration: Declaration,
+        handler: Option<Box<dyn Handler>>,
+    ) -> &mut Declaration {
+        let index = self.commands.len();
+        self.commands.push((declaration, handler));
+        &mut self.commands[index].0
+    }
+}

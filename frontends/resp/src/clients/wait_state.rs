@@ -1,0 +1,41 @@
+//! [`WaitState`]: how CLIENT UNBLOCK reaches a client that waits.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+/// How CLIENT UNBLOCK ends a wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Unblocking {
+    /// As if the timeout had passed.
+    Timeout = 2,
+    /// With an error.
+    Error = 3,
+}
+
+const IDLE: u8 = 0;
+const WAITING: u8 = 1;
+
+/// Whether a client is blocked, and how it was unblocked.
+#[derive(Debug, Default)]
+pub(crate) struct WaitState(AtomicU8);
+
+impl WaitState {
+    /// Ends the wait. Returns false if the client is not blocked.
+    pub(crate) fn unblock(&self, how: Unblocking) -> bool {
+        let order = Ordering::AcqRel;
+        self.0.compare_exchange(WAITING, how as u8, order, Ordering::Acquire).is_ok()
+    }
+
+    pub(crate) fn begin(&self) {
+        self.0.store(WAITING, Ordering::Release);
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.0.load(Ordering::Acquire) > WAITING
+    }
+
+    /// Clears the state. Returns whether the command is answered with an error.
+    pub(crate) fn end(&self) -> bool {
+        self.0.swap(IDLE, Ordering::AcqRel) == Unblocking::Error as u8
+    }
+}

@@ -1,0 +1,209 @@
+//! Whether a request may run now. [`admit`] decides that for every origin.
+
+use std::sync::atomic::Ordering;
+
+use ferrokit_lua::Flags as ScriptFlags;
+use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_protocol::{Command, Protocol};
+use ferrokit_redis::Refusal;
+
+use super::context::{Context, Origin, Request, ScriptState};
+use super::entry::{CommandEntry, ScriptSource, Treatment};
+use super::registry::Lookup;
+use super::services::Services;
+use super::session::{Modes, Session};
+use crate::clients::pause::Paused;
+use crate::persistence::data_limit::Evicting;
+use crate::scripts::Script;
+
+const UNSAVED: Refusal = Refusal::text(
+    "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to \
+     persist to disk. Commands that may modify the data set are disabled, because this \
+     instance is configured to report errors during writes if RDB snapshotting fails \
+     (stop-writes-on-bgsave-error option). Please check the Redis logs for details about \
+     the RDB error.",
+);
+const OUT_OF_MEMORY: Refusal =
+    Refusal::text("OOM command not allowed when used memory > 'maxmemory'.");
+
+/// The proof that [`admit`] has let a request pass. No handler runs without one.
+#[must_use]
+pub(super) struct Admitted(());
+
+/// Refuses a request that may not run now.
+#[inline]
+pub(super) fn admit(
+    services: &Services,
+    session: &Session,
+    request: Request<'_>,
+) -> Result<Admitted, Refusal> {
+    check_access(session, request.entry)?;
+    match request.origin {
+        Origin::Client | Origin::Run if is_usual(services, session) => {}
+        Origin::Client | Origin::Run => check_state(services, session, request)?,
+        Origin::Script(script) => check_script(services, request.entry, script)?,
+        // The state of the server was checked when the client sent the request, and again for EXEC.
+        Origin::Exec | Origin::Retry => {}
+    }
+    Ok(Admitted(()))
+}
+
+/// Whether this client may run the command at all.
+#[inline]
+fn check_access(session: &Session, entry: &CommandEntry) -> Outcome {
+    if session.is_authenticated || entry.flags.contains(Flags::NO_AUTH) {
+        return Ok(());
+    }
+    Err(Refusal::text("NOAUTH Authentication required."))
+}
+
+/// Whether [`check_state`] would refuse no command.
+#[inline]
+fn is_usual(services: &Services, session: &Session) -> bool {
+    !session.modes.contains(Modes::SUBSCRIBED)
+        && !services.persistence.is_loading()
+        && !services.persistence.saves().has_failed()
+        && !services.scripts.running.has_busy()
+}
+
+/// Whether the state of the server and of the session allow a client's request.
+#[cold]
+fn check_state(services: &Services, session: &Session, request: Request<'_>) -> Outcome {
+    let entry = request.entry;
+    if services.persistence.stops_writes()
+        && (flags_with_queue(services, session, request).contains(Flags::WRITE)
+            || entry.treatment.contains(Treatment::REPORTS_FAILED_SAVE))
+    {
+        return Err(UNSAVED);
+    }
+    // In RESP2 a subscriber could not tell other replies from messages.
+    if session.modes.contains(Modes::SUBSCRIBED)
+        && session.client.protocol() == Protocol::Resp2
+        && !entry.treatment.contains(Treatment::WHILE_SUBSCRIBED)
+    {
+        let text = format!(
+            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / \
+             RESET are allowed in this context",
+            entry.name
+        );
+        return Err(Refusal::Text(text.into()));
+    }
+    let needs_data =
+        !entry.flags.contains(Flags::LOADING) || entry.treatment.contains(Treatment::NEEDS_DATA);
+    if needs_data && services.persistence.is_loading() {
+        return Err(Refusal::text("LOADING Redis is loading the dataset in memory"));
+    }
+    if !entry.flags.contains(Flags::ALLOW_BUSY)
+        && let Some(kind) = services.scripts.running.busy()
+    {
+        return Err(kind.busy());
+    }
+    Ok(())
+}
+
+/// Whether a script may run the command.
+fn check_script(services: &Services, entry: &CommandEntry, script: ScriptState) -> Outcome {
+    let has = |flags| entry.flags.intersects(flags);
+    if has(Flags::NOSCRIPT) && !is_allowed_for_tests(services, entry) {
+        return Err(Refusal::text("ERR This Redis command is not allowed from script"));
+    }
+    if script.is_read_only && has(Flags::WRITE | Flags::MAY_REPLICATE) {
+        return Err(Refusal::text("ERR Write commands are not allowed from read-only scripts."));
+    }
+    // A script that has begun to write is not cut off in the middle.
+    if !script.has_written {
+        if has(Flags::WRITE) && services.persistence.stops_writes() {
+            return Err(UNSAVED);
+        }
+        if has(Flags::DENYOOM) && script.lacks_memory {
+            return Err(OUT_OF_MEMORY);
+        }
+    }
+    Ok(())
+}
+
+/// Scripts and transactions stay refused, since they would wait for the script that runs them.
+fn is_allowed_for_tests(services: &Services, entry: &CommandEntry) -> bool {
+    services.scripts.allows_noscript.load(Ordering::Relaxed)
+        && !entry.categories.intersects(Categories::SCRIPTING | Categories::TRANSACTION)
+}
+
+/// Evicts keys until the data is within its limit, before a client's request runs or is queued. If
+/// that fails, the request is refused if it needs memory.
+#[cold]
+pub(super) async fn make_room(cx: &mut Context<'_>) -> Outcome {
+    let services = cx.services;
+    if cx.entry.flags.contains(Flags::ALLOW_BUSY) && services.scripts.running.has_busy() {
+        // An eviction could wait for a key of the script that this command is to end.
+        return Ok(());
+    }
+    let needs_memory = cx.session.queues(cx.entry)
+        || flags_with_queue(services, cx.session, cx.request()).contains(Flags::DENYOOM);
+    let may_write = needs_memory || cx.entry.script.is_some();
+    let evicting = if may_write { Evicting::ForWrite } else { Evicting::ForRead };
+    // Boxed, since it would make every connection larger.
+    let has_room = Box::pin(services.persistence.make_room(evicting, cx.db.tally())).await;
+    cx.session.found_no_room = !matches!(has_room, Ok(true));
+    let client = &cx.session.client;
+    if client.has_pushes() && !cx.session.modes.contains(Modes::REPLIES) {
+        // Invalidations of evicted keys come before the reply, which may show such a key again.
+        client.take_pushes(cx.reply);
+        cx.session.has_pushed = true;
+    }
+    if !needs_memory || has_room? {
+        return Ok(());
+    }
+    Err(OUT_OF_MEMORY)
+}
+
+/// Whether CLIENT PAUSE delays a client's request. A request that will be refused is not delayed.
+#[inline]
+pub(crate) fn is_paused(
+    services: &Services,
+    session: &Session,
+    lookup: Lookup<'_>,
+    args: Command<'_>,
+) -> bool {
+    let pause = &services.clients.pause;
+    if !pause.may_be_on() {
+        return false;
+    }
+    let Some(what) = pause.check(services.monotonic()) else { return false };
+    let Ok(entry) = lookup else { return false };
+    let flags =
+        flags_with_queue(services, session, Request { entry, args, origin: Origin::Client });
+    let is_write = flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE);
+    (what == Paused::All || is_write) && check_access(session, entry).is_ok()
+}
+
+/// The flags of a request. For EXEC they include those of the queued commands.
+fn flags_with_queue(services: &Services, session: &Session, request: Request<'_>) -> Flags {
+    let runs_queue = request.entry.treatment.contains(Treatment::RUNS_QUEUE);
+    let queue = session.queue().filter(|_| runs_queue);
+    flags_of(services, request) | queue.map_or(Flags::empty(), |queue| queue.flags)
+}
+
+/// The flags of a request. What a script declares replaces what its command assumes.
+pub(super) fn flags_of(services: &Services, request: Request<'_>) -> Flags {
+    let flags = request.entry.flags;
+    let Some(declared) = declared_flags(services, request) else { return flags };
+    let added = match (declared.may_write(), declared.allows_oom()) {
+        (false, _) => Flags::empty(),
+        (true, true) => Flags::WRITE,
+        (true, false) => Flags::WRITE | Flags::DENYOOM,
+    };
+    (flags - Flags::MAY_REPLICATE) | added
+}
+
+fn declared_flags(services: &Services, request: Request<'_>) -> Option<ScriptFlags> {
+    let source = request.entry.script?;
+    let argument = request.args.at(1);
+    match source {
+        ScriptSource::Text => Script::flags_of(argument),
+        ScriptSource::Digest => services.scripts.cache.get(argument)?.flags,
+        ScriptSource::Function => {
+            let (library, index) = services.scripts.libraries.load().find(argument)?;
+            Some(library.functions[index].flags)
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! [`Blocked`]: a command that is answered later, as BLPOP and WAIT are. Until then its connection
+//! runs no other command.
+//!
+//! The command puts a [`Blocked`] into its session. That ends the batch, and the replies before it
+//! are sent. Then the connection waits for its turn at a key, for a timeout, for another client's
+//! CLIENT UNBLOCK, or for its own end. Requests that arrive meanwhile run afterwards.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use ferrokit_protocol::{OwnedCommand, Reply};
+use ferrokit_redis::Waiter;
+
+use crate::clients::client::{Client, ClientFlags};
+
+/// The reply of a command whose timeout has passed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DeferredReply {
+    /// A command that waits for keys: a null array.
+    Nothing,
+    /// WAIT: the number of replicas that have the writes.
+    Replicas(i64),
+    /// WAITAOF: the number of logs that have the writes, of this server and of replicas.
+    Logs { local: i64, replicas: i64 },
+}
+
+/// A command that waits.
+pub(crate) struct Blocked {
+    /// `None` for no limit.
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) reply: DeferredReply,
+    /// False after CLIENT REPLY OFF or SKIP.
+    pub(crate) is_answered: bool,
+    pub(crate) retry: Option<Retry>,
+}
+
+/// What a command that waits for keys needs to run again.
+pub(crate) struct Retry {
+    pub(crate) waiter: Waiter,
+    /// The number of its command.
+    pub(super) number: u16,
+    pub(super) request: OwnedCommand,
+}
+
+/// Marks a client as blocked until it is dropped.
+pub(crate) struct Waiting<'c>(&'c Client);
+
+impl<'c> Waiting<'c> {
+    pub(crate) fn begin(client: &'c Client, blocked: &Blocked) -> Self {
+        client.waits.begin();
+        client.add_flags(ClientFlags::BLOCKED);
+        client.set_flag(ClientFlags::TIMED, blocked.timeout.is_some());
+        Self(client)
+    }
+
+    /// Completes at the timeout, or when the client is unblocked.
+    pub(crate) async fn over(&self, timeout: Option<Duration>) {
+        // CLIENT UNBLOCK wakes the client's task.
+        let unblocked = poll_fn(|_| match self.0.waits.is_over() {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        });
+        match timeout {
+            None => unblocked.await,
+            Some(timeout) => tokio::select! {
+                () = unblocked => {}
+                () = tokio::time::sleep(timeout) => {}
+            },
+        }
+    }
+
+    /// Answers the command. Returns the error, if the reply is one.
+    pub(crate) fn answer(&self, blocked: &Blocked, reply: &mut Reply) -> Option<&'static str> {
+        let is_error = self.0.waits.end();
+        if !blocked.is_answered {
+            return None;
+        }
+        if is_error {
+            reply.error(UNBLOCKED);
+            return Some(UNBLOCKED);
+        }
+        match blocked.reply {
+            DeferredReply::Nothing => reply.null_array(),
+            DeferredReply::Replicas(count) => reply.integer(count),
+            DeferredReply::Logs { local, replicas } => {
+                reply.array(2);
+                reply.integer(local);
+                reply.integer(replicas);
+            }
+        }
+        None
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.waits.end();
+        self.0.remove_flags(ClientFlags::BLOCKED | ClientFlags::TIMED);
+    }
+}
+
+const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";

@@ -1,0 +1,293 @@
+//! CLIENT LIST, KILL, PAUSE and UNBLOCK: the subcommands that concern other clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_module::Arity::{AtLeast, Exactly};
+use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_protocol::shown;
+use ferrokit_redis::Refusal;
+
+use crate::clients::client::{Client, Ending};
+use crate::clients::line::LastCommand;
+use crate::clients::pause::Paused;
+use crate::clients::wait_state::Unblocking;
+use crate::commands::builtin::help;
+use crate::commands::context::Context;
+use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
+use crate::commands::services::Services;
+use crate::configuration::settings::output_limits::Class;
+
+pub(super) fn declare(commands: &mut Commands) {
+    let mut group = commands.group("connection", Categories::CONNECTION);
+    group
+        .treated(Treatment::KEEPS_CACHING)
+        .immediate("client|info", Exactly(2), info)
+        .flags(Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .tips(&["nondeterministic_output"])
+        .summary("Describes this connection.")
+        .complexity("O(1)")
+        .since("6.2.0");
+    group
+        .treated(Treatment::KEEPS_CACHING)
+        .immediate("client|kill", AtLeast(3), kill)
+        .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .summary("Disconnects the clients that match a filter.")
+        .arguments(
+            "filter(old-format:string\"ip:port\"!2.8.12|\
+                 new-format([client-id:integer=ID@2.8.12]|[client-type=TYPE(normal=normal|\
+                 master=master@3.2.0|slave=slave|replica=replica@5.0.0|pubsub=pubsub)@2.8.12]|\
+                 [username:string=USER]|[addr:string=ADDR\"ip:port\"]|\
+                 [laddr:string=LADDR\"ip:port\"@6.2.0]|[skipme=SKIPME(yes=YES|no=NO)])...)",
+        )
+        .complexity("O(N) where N is the number of client connections")
+        .since("2.4.0")
+        .changed("2.8.12", "Takes filters by name.")
+        .changed("2.8.12", "`ID` filters by client.")
+        .changed("3.2.0", "`TYPE` knows `master`.")
+        .changed("5.0.0", "`TYPE` knows `replica`, another word for `slave`.")
+        .changed("6.2.0", "`LADDR` filters by the server's address.");
+    group
+        .treated(Treatment::KEEPS_CACHING)
+        .immediate("client|list", AtLeast(2), list)
+        .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .tips(&["nondeterministic_output"])
+        .summary("Describes all connections, one a line.")
+        .arguments(
+            "[client-type=TYPE(normal=normal|master=master|replica=replica|\
+                 pubsub=pubsub)@5.0.0] [client-id:integer=ID...@6.2.0]",
+        )
+        .complexity("O(N) where N is the number of client connections")
+        .since("2.4.0")
+        .changed("2.8.12", "Shows `id`.")
+        .changed("5.0.0", "`TYPE` filters by kind of client.")
+        .changed("6.0.0", "Shows `user`.")
+        .changed(
+            "6.2.0",
+            "Shows `laddr`, `redir`, `argv-mem` and `tot-mem`; `ID` filters by client.",
+        )
+        .changed("7.0.0", "Shows `resp`, `rbs`, `rbp` and `multi-mem`.")
+        .changed("7.0.3", "Shows `ssub`.");
+    group
+        .treated(Treatment::KEEPS_CACHING)
+        .immediate("client|pause", AtLeast(3), pause)
+        .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .summary("Holds back the commands of all clients for a while.")
+        .arguments("timeout:integer [mode(write=WRITE|all=ALL)@6.2.0]")
+        .complexity("O(1)")
+        .since("3.0.0")
+        .changed("6.2.0", "`WRITE` holds back writes alone.");
+    group
+        .treated(Treatment::KEEPS_CACHING)
+        .immediate("client|unblock", AtLeast(3), unblock)
+        .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .summary("Ends the wait of a client whose command blocks.")
+        .arguments("client-id:integer [unblock-type(timeout=TIMEOUT|error=ERROR)]")
+        .complexity("O(log N) where N is the number of client connections")
+        .since("5.0.0");
+    group
+        .treated(Treatment::KEEPS_CACHING)
+        .immediate("client|unpause", Exactly(2), unpause)
+        .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .summary("Ends a pause before its time.")
+        .complexity("O(N) Where N is the number of paused clients")
+        .since("6.2.0");
+}
+
+/// Appends the line of a client.
+fn describe(cx: &Context<'_>, client: &Client, lines: &mut String) {
+    let registry = &cx.services.registry;
+    let name = client.last_command().map_or("NULL", |number| registry.by_number(number).name);
+    let is_self = client.id == cx.session.client.id;
+    let argument_bytes = if is_self { cx.args.from(0).map(<[u8]>::len).sum() } else { 0 };
+    client.describe(cx.services.instance.uptime(), LastCommand { name, argument_bytes }, lines);
+    lines.push('\n');
+}
+
+fn info(cx: &mut Context<'_>) -> Outcome {
+    let mut line = String::new();
+    describe(cx, &cx.session.client, &mut line);
+    cx.reply.verbatim(&line);
+    Ok(())
+}
+
+/// Parses a type of clients. It is a class of clients, or `MASTER`, of which there are none.
+fn client_type(name: &[u8]) -> Result<Option<Class>, Refusal> {
+    if name.eq_ignore_ascii_case(b"master") {
+        return Ok(None);
+    }
+    Class::from_name(name)
+        .map(Some)
+        .ok_or_else(|| Refusal::Text(format!("ERR Unknown client type '{}'", shown(name)).into()))
+}
+
+/// `CLIENT LIST [TYPE NORMAL|MASTER|REPLICA|PUBSUB] [ID id ...]`.
+fn list(cx: &mut Context<'_>) -> Outcome {
+    let mut ids = None;
+    let mut class = None;
+    match cx.args.get(2) {
+        None => {}
+        Some(option) if option.eq_ignore_ascii_case(b"type") && cx.args.len() == 4 => {
+            class = Some(client_type(cx.args.at(3))?);
+        }
+        Some(option) if option.eq_ignore_ascii_case(b"id") && cx.args.len() > 3 => {
+            let mut wanted = Vec::new();
+            for index in 3..cx.args.len() {
+                let id =
+                    cx.args.integer(index).map_err(|_| Refusal::text("ERR Invalid client ID"))?;
+                // No client has a negative id.
+                wanted.extend(u64::try_from(id));
+            }
+            ids = Some(wanted);
+        }
+        Some(_) => return Err(Refusal::SYNTAX),
+    }
+    let mut lines = String::new();
+    for client in live(cx.services) {
+        let is_asked = ids.as_ref().is_none_or(|ids| ids.contains(&client.id))
+            && class.is_none_or(|class| class == Some(client.class()));
+        if is_asked {
+            describe(cx, &client, &mut lines);
+        }
+    }
+    cx.reply.verbatim(&lines);
+    Ok(())
+}
+
+/// All clients except those that are cut off but have not ended yet.
+fn live(services: &Services) -> impl Iterator<Item = Arc<Client>> + use<> {
+    services.clients.table.all().into_iter().filter(|client| client.ending() != Ending::Cut)
+}
+
+/// The clients that CLIENT KILL disconnects.
+#[derive(Default)]
+struct Filter<'f> {
+    id: Option<u64>,
+    class: Option<Option<Class>>,
+    peer: Option<&'f [u8]>,
+    local: Option<&'f [u8]>,
+    spares_self: bool,
+}
+
+impl<'f> Filter<'f> {
+    /// Parses pairs of options and values.
+    fn parse(cx: &Context<'f>) -> Result<Self, Refusal> {
+        let mut filter = Self { spares_self: true, ..Self::default() };
+        let mut index = 2;
+        while let Some(option) = cx.args.get(index) {
+            let value = cx.args.get(index + 1).ok_or(Refusal::SYNTAX)?;
+            match option.to_ascii_lowercase().as_slice() {
+                b"id" => {
+                    let id = cx.args.integer(index + 1).ok().filter(|id| *id > 0);
+                    let id = id.ok_or(Refusal::text("ERR client-id should be greater than 0"))?;
+                    filter.id = Some(id.unsigned_abs());
+                }
+                b"type" => filter.class = Some(client_type(value)?),
+                b"addr" => filter.peer = Some(value),
+                b"laddr" => filter.local = Some(value),
+                // All clients belong to the default user.
+                b"user" if value == b"default" => {}
+                b"user" => {
+                    return Err(Refusal::Text(
+                        format!("ERR No such user '{}'", shown(value)).into(),
+                    ));
+                }
+                b"skipme" => {
+                    filter.spares_self = match value.to_ascii_lowercase().as_slice() {
+                        b"yes" => true,
+                        b"no" => false,
+                        _ => return Err(Refusal::SYNTAX),
+                    };
+                }
+                _ => return Err(Refusal::SYNTAX),
+            }
+            index += 2;
+        }
+        Ok(filter)
+    }
+
+    fn admits(&self, client: &Client, own_id: u64) -> bool {
+        self.id.is_none_or(|id| id == client.id)
+            && self.class.is_none_or(|class| class == Some(client.class()))
+            && self.peer.is_none_or(|peer| client.peer.to_string().as_bytes() == peer)
+            && self.local.is_none_or(|local| client.local.to_string().as_bytes() == local)
+            && !(self.spares_self && client.id == own_id)
+    }
+}
+
+/// CLIENT KILL address, or by options: ID, TYPE, USER, ADDR, LADDR, SKIPME.
+fn kill(cx: &mut Context<'_>) -> Outcome {
+    let is_old_form = cx.args.len() == 3;
+    let filter = if is_old_form {
+        Filter { peer: Some(cx.args.at(2)), ..Filter::default() }
+    } else {
+        Filter::parse(cx)?
+    };
+    let own_id = cx.session.client.id;
+    let mut killed = 0;
+    for client in live(cx.services).filter(|client| filter.admits(client, own_id)) {
+        killed += 1;
+        if client.id == own_id {
+            // The reply is sent first.
+            cx.session.is_closing = true;
+        } else {
+            client.end(Ending::Cut);
+        }
+    }
+    match killed {
+        0 if is_old_form => return Err(Refusal::text("ERR No such client")),
+        _ if is_old_form => cx.reply.ok(),
+        _ => cx.reply.integer(killed),
+    }
+    Ok(())
+}
+
+/// `CLIENT PAUSE milliseconds [WRITE|ALL]`.
+fn pause(cx: &mut Context<'_>) -> Outcome {
+    if cx.args.len() > 4 {
+        return Err(help::wrong_subcommand(cx, "CLIENT"));
+    }
+    let what = match cx.args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
+        None | Some(b"all") => Paused::All,
+        Some(b"write") => Paused::Writes,
+        Some(_) => return Err(Refusal::text("ERR CLIENT PAUSE mode must be WRITE or ALL")),
+    };
+    let millis = cx
+        .args
+        .integer(2)
+        .map_err(|_| Refusal::text("ERR timeout is not an integer or out of range"))?;
+    let millis = u64::try_from(millis).map_err(|_| Refusal::text("ERR timeout is negative"))?;
+    let now = cx.services.host.env.clock.now().0;
+    let end = now.checked_add(millis).and_then(|end| i64::try_from(end).ok());
+    end.ok_or(Refusal::text("ERR timeout is out of range"))?;
+    let now = cx.services.monotonic();
+    cx.services.clients.pause.begin(what, now, now.saturating_add(Duration::from_millis(millis)));
+    cx.reply.ok();
+    Ok(())
+}
+
+fn unpause(cx: &mut Context<'_>) -> Outcome {
+    cx.services.clients.pause.end();
+    cx.reply.ok();
+    Ok(())
+}
+
+/// `CLIENT UNBLOCK id [TIMEOUT|ERROR]`.
+fn unblock(cx: &mut Context<'_>) -> Outcome {
+    if cx.args.len() > 4 {
+        return Err(help::wrong_subcommand(cx, "CLIENT"));
+    }
+    let how = match cx.args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
+        None | Some(b"timeout") => Unblocking::Timeout,
+        Some(b"error") => Unblocking::Error,
+        Some(_) => {
+            return Err(Refusal::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
+        }
+    };
+    let client =
+        u64::try_from(cx.args.integer(2)?).ok().and_then(|id| cx.services.clients.table.by_id(id));
+    let is_unblocked = client.is_some_and(|client| client.unblock(how));
+    cx.reply.integer(i64::from(is_unblocked));
+    Ok(())
+}

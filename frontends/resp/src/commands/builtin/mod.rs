@@ -1,0 +1,109 @@
+//! The server's own commands, one file for each group.
+//!
+//! A file has the declarations of its commands in `declare`, and their handlers below. A new
+//! command touches nothing else.
+
+mod acl;
+mod arguments;
+mod bitmaps;
+mod client;
+mod cluster;
+mod command;
+mod config;
+mod connection;
+mod counters;
+mod databases;
+mod debug;
+mod expire_time;
+mod expiry;
+mod functions;
+mod hashes;
+mod help;
+mod hyperloglog;
+mod info;
+mod keys;
+mod keyspace;
+mod latency;
+mod lcs;
+mod lists;
+mod memory;
+mod modules;
+mod monitor;
+mod object;
+mod payloads;
+mod pubsub;
+mod replication;
+mod saves;
+mod scan;
+mod scripting;
+mod server;
+mod sets;
+mod slow_log;
+mod sort;
+mod sorted_sets;
+mod streams;
+mod strings;
+mod transactions;
+mod waiting;
+
+use ferrokit_module::Module;
+
+use super::declaring::Commands;
+use super::registry::Registry;
+
+const GROUPS: &[fn(&mut Commands)] = &[
+    acl::declare,
+    bitmaps::declare,
+    client::declare,
+    cluster::declare,
+    command::declare,
+    config::declare,
+    connection::declare,
+    counters::declare,
+    databases::declare,
+    debug::declare,
+    expiry::declare,
+    functions::declare,
+    hashes::declare,
+    hyperloglog::declare,
+    info::declare,
+    keys::declare,
+    keyspace::declare,
+    latency::declare,
+    lcs::declare,
+    lists::declare,
+    memory::declare,
+    modules::declare,
+    monitor::declare,
+    object::declare,
+    payloads::declare,
+    pubsub::declare,
+    replication::declare,
+    saves::declare,
+    scan::declare,
+    scripting::declare,
+    server::declare,
+    sets::declare,
+    slow_log::declare,
+    sort::declare,
+    sorted_sets::declare,
+    streams::declare,
+    strings::declare,
+    transactions::declare,
+];
+
+/// The registry of a server that has these modules beside its own commands.
+///
+/// # Errors
+/// The first faulty declaration, in words.
+pub(super) fn registry(modules: Vec<Module>) -> Result<Registry, String> {
+    let mut commands = Commands::default();
+    GROUPS.iter().for_each(|declare| declare(&mut commands));
+    Registry::new(commands, vec![ferrokit_geo::module()], modules)
+}
+
+/// The names of the commands and subcommands that every server has.
+pub(crate) fn names() -> Vec<&'static str> {
+    let registry = registry(Vec::new()).expect("the server's own declarations are sound");
+    registry.entries().iter().map(|entry| entry.name).collect()
+}

@@ -1,0 +1,317 @@
+//! Pub/sub: SUBSCRIBE, PUBLISH, PUBSUB and similar commands.
+
+use std::sync::Arc;
+
+use ferrokit_module::Arity::{AtLeast, Exactly};
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_redis::Refusal;
+
+use super::help;
+use crate::clients::pubsub::{Kind, Subscriptions};
+use crate::commands::context::Context;
+use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
+use crate::commands::session::Modes;
+
+pub(super) fn declare(commands: &mut Commands) {
+    let mut group = commands.group("pubsub", Categories::empty());
+    group
+        .treated(Treatment::WHILE_SUBSCRIBED)
+        .immediate("psubscribe", AtLeast(2), psubscribe)
+        .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Subscribes to every channel whose name matches a pattern.")
+        .arguments("pattern:pattern...")
+        .complexity("O(N) where N is the number of patterns to subscribe to.")
+        .since("2.0.0");
+    group
+        .immediate("publish", Exactly(3), publish)
+        .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
+        .categories(Categories::PUBSUB)
+        .summary("Sends a message to the subscribers of a channel.")
+        .arguments("channel:string message:string")
+        .complexity(
+            "O(N+M) where N is the number of clients subscribed to the receiving channel \
+                 and M is the total number of subscribed patterns (by any client).",
+        )
+        .since("2.0.0");
+    group
+        .container("pubsub")
+        .summary("Shows channels and how many subscribers they have.")
+        .since("2.8.0");
+    group
+        .immediate("pubsub|channels", AtLeast(2), channels)
+        .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Names the channels that have subscribers.")
+        .arguments("[pattern:pattern]")
+        .complexity(
+            "O(N) where N is the number of active channels, and assuming constant time \
+                 pattern matching (relatively short channels and patterns)",
+        )
+        .since("2.8.0");
+    group
+        .immediate("pubsub|help", Exactly(2), help::show)
+        .flags(Flags::LOADING | Flags::STALE)
+        .summary("Lists the subcommands and what each is for.")
+        .complexity("O(1)")
+        .since("6.2.0");
+    group
+        .immediate("pubsub|numpat", Exactly(2), num_pat)
+        .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Counts the different patterns that clients subscribe to.")
+        .complexity("O(1)")
+        .since("2.8.0");
+    group
+        .immediate("pubsub|numsub", AtLeast(2), num_sub)
+        .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Counts the subscribers of each given channel.")
+        .arguments("[channel:string...]")
+        .complexity("O(N) for the NUMSUB subcommand, where N is the number of requested channels")
+        .since("2.8.0");
+    group
+        .immediate("pubsub|shardchannels", AtLeast(2), shard_channels)
+        .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Names the shard channels that have subscribers.")
+        .arguments("[pattern:pattern]")
+        .complexity(
+            "O(N) where N is the number of active shard channels, and assuming constant \
+                 time pattern matching (relatively short shard channels).",
+        )
+        .since("7.0.0");
+    group
+        .immediate("pubsub|shardnumsub", AtLeast(2), shard_num_sub)
+        .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Counts the subscribers of each given shard channel.")
+        .arguments("[shardchannel:string...]")
+        .complexity(
+            "O(N) for the SHARDNUMSUB subcommand, where N is the number of requested shard \
+                 channels",
+        )
+        .since("7.0.0");
+    group
+        .treated(Treatment::WHILE_SUBSCRIBED)
+        .immediate("punsubscribe", AtLeast(1), punsubscribe)
+        .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Ends subscriptions to patterns: those given, or all.")
+        .arguments("[pattern:pattern...]")
+        .complexity("O(N) where N is the number of patterns to unsubscribe.")
+        .since("2.0.0");
+    group
+        .immediate("spublish", Exactly(3), spublish)
+        .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
+        .keys(Keys::at(1, Access::NOT_KEY))
+        .categories(Categories::PUBSUB)
+        .summary("Sends a message to the subscribers of a shard channel.")
+        .arguments("shardchannel:string message:string")
+        .complexity(
+            "O(N) where N is the number of clients subscribed to the receiving shard \
+                 channel.",
+        )
+        .since("7.0.0");
+    group
+        .treated(Treatment::WHILE_SUBSCRIBED)
+        .immediate("ssubscribe", AtLeast(2), ssubscribe)
+        .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .keys(Keys::rest(1, Access::NOT_KEY))
+        .categories(Categories::PUBSUB)
+        .summary("Subscribes to shard channels.")
+        .arguments("shardchannel:string...")
+        .complexity("O(N) where N is the number of shard channels to subscribe to.")
+        .since("7.0.0");
+    group
+        .treated(Treatment::WHILE_SUBSCRIBED)
+        .immediate("subscribe", AtLeast(2), subscribe)
+        .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Subscribes to channels.")
+        .arguments("channel:string...")
+        .complexity("O(N) where N is the number of channels to subscribe to.")
+        .since("2.0.0");
+    group
+        .treated(Treatment::WHILE_SUBSCRIBED)
+        .immediate("sunsubscribe", AtLeast(1), sunsubscribe)
+        .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .keys(Keys::rest(1, Access::NOT_KEY))
+        .categories(Categories::PUBSUB)
+        .summary("Ends subscriptions to shard channels: those given, or all.")
+        .arguments("[shardchannel:string...]")
+        .complexity("O(N) where N is the number of shard channels to unsubscribe.")
+        .since("7.0.0");
+    group
+        .treated(Treatment::WHILE_SUBSCRIBED)
+        .immediate("unsubscribe", AtLeast(1), unsubscribe)
+        .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .categories(Categories::PUBSUB)
+        .summary("Ends subscriptions to channels: those given, or all.")
+        .arguments("[channel:string...]")
+        .complexity("O(N) where N is the number of channels to unsubscribe.")
+        .since("2.0.0");
+}
+
+fn publish(cx: &mut Context<'_>) -> Outcome {
+    publish_as(cx, Kind::Channel)
+}
+
+fn spublish(cx: &mut Context<'_>) -> Outcome {
+    publish_as(cx, Kind::ShardChannel)
+}
+
+/// The messages of a script wait for its commit, and so do later ones of the same EXEC.
+fn publish_as(cx: &mut Context<'_>, kind: Kind) -> Outcome {
+    let channel = cx.args.at(1);
+    let message = cx.args.at(2);
+    let receivers = if cx.origin.is_script() || cx.session.outbox.is_some() {
+        cx.session.outbox.get_or_insert_default().push(kind, channel, message)?;
+        cx.services.clients.pubsub.receivers(kind, channel)
+    } else {
+        cx.services.clients.pubsub.publish_as(kind, channel, message)
+    };
+    cx.reply.count(receivers);
+    Ok(())
+}
+
+fn subscribe(cx: &mut Context<'_>) -> Outcome {
+    subscribe_to(cx, Kind::Channel, b"subscribe");
+    Ok(())
+}
+
+fn psubscribe(cx: &mut Context<'_>) -> Outcome {
+    subscribe_to(cx, Kind::Pattern, b"psubscribe");
+    Ok(())
+}
+
+fn ssubscribe(cx: &mut Context<'_>) -> Outcome {
+    if cx.origin.is_in_transaction() {
+        return Err(Refusal::text("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
+    }
+    subscribe_to(cx, Kind::ShardChannel, b"ssubscribe");
+    Ok(())
+}
+
+fn unsubscribe(cx: &mut Context<'_>) -> Outcome {
+    unsubscribe_from(cx, Kind::Channel, b"unsubscribe");
+    Ok(())
+}
+
+fn punsubscribe(cx: &mut Context<'_>) -> Outcome {
+    unsubscribe_from(cx, Kind::Pattern, b"punsubscribe");
+    Ok(())
+}
+
+fn sunsubscribe(cx: &mut Context<'_>) -> Outcome {
+    unsubscribe_from(cx, Kind::ShardChannel, b"sunsubscribe");
+    Ok(())
+}
+
+/// Subscribes to each name and confirms each. The limit of the server ends this with an error, and
+/// the confirmed subscriptions stay.
+fn subscribe_to(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
+    cx.session.has_pushed = true;
+    cx.session.modes.insert(Modes::SUBSCRIBED);
+    let session = &mut *cx.session;
+    let subscriptions = session.subscriptions.get_or_insert_with(|| {
+        let table = Arc::clone(&cx.services.clients.pubsub);
+        Box::new(Subscriptions::new(table, Arc::clone(&session.client)))
+    });
+    for name in cx.args.from(1) {
+        if !subscriptions.subscribe(kind, name) {
+            cx.services.statistics.workers[session.worker].errors.add(1);
+            cx.reply.error("ERR max number of subscriptions reached");
+            break;
+        }
+        cx.reply.push(3);
+        cx.reply.bulk(word);
+        cx.reply.bulk(name);
+        cx.reply.count(subscriptions.count_with(kind));
+    }
+    forget_if_empty(cx);
+}
+
+/// Unsubscribes from each name, or from all subscriptions of the kind, and confirms each.
+fn unsubscribe_from(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
+    cx.session.has_pushed = true;
+    let names: Vec<Vec<u8>> = if cx.args.len() > 1 {
+        cx.args.from(1).map(<[u8]>::to_vec).collect()
+    } else {
+        cx.session.subscriptions.as_ref().map(|it| it.names(kind)).unwrap_or_default()
+    };
+    if names.is_empty() {
+        confirm_end(cx, kind, word, None);
+    }
+    for name in names {
+        if let Some(subscriptions) = &mut cx.session.subscriptions {
+            subscriptions.unsubscribe(kind, &name);
+            if !cx.origin.is_in_transaction() {
+                // Earlier messages come before the confirmation, and none come after it.
+                cx.session.client.take_pushes(cx.reply);
+            }
+        }
+        confirm_end(cx, kind, word, Some(&name));
+    }
+    forget_if_empty(cx);
+}
+
+fn confirm_end(cx: &mut Context<'_>, kind: Kind, word: &[u8], name: Option<&[u8]>) {
+    let left = cx.session.subscriptions.as_ref().map_or(0, |it| it.count_with(kind));
+    cx.reply.push(3);
+    cx.reply.bulk(word);
+    match name {
+        Some(name) => cx.reply.bulk(name),
+        None => cx.reply.null(),
+    }
+    cx.reply.count(left);
+}
+
+/// Drops the state of subscriptions when none are left.
+fn forget_if_empty(cx: &mut Context<'_>) {
+    if cx.session.subscriptions.as_ref().is_none_or(|it| it.is_empty()) {
+        cx.session.give_up_subscriptions();
+    }
+}
+
+fn channels(cx: &mut Context<'_>) -> Outcome {
+    names(cx, Kind::Channel)
+}
+
+fn shard_channels(cx: &mut Context<'_>) -> Outcome {
+    names(cx, Kind::ShardChannel)
+}
+
+fn names(cx: &mut Context<'_>, kind: Kind) -> Outcome {
+    if cx.args.len() > 3 {
+        return Err(help::wrong_subcommand(cx, "PUBSUB"));
+    }
+    let names = cx.services.clients.pubsub.names(kind, cx.args.get(2));
+    cx.reply.array(names.len());
+    names.iter().for_each(|name| cx.reply.bulk(name));
+    Ok(())
+}
+
+fn num_sub(cx: &mut Context<'_>) -> Outcome {
+    subscriber_counts(cx, Kind::Channel);
+    Ok(())
+}
+
+fn shard_num_sub(cx: &mut Context<'_>) -> Outcome {
+    subscriber_counts(cx, Kind::ShardChannel);
+    Ok(())
+}
+
+fn subscriber_counts(cx: &mut Context<'_>, kind: Kind) {
+    cx.reply.array(2 * (cx.args.len() - 2));
+    for name in cx.args.from(2) {
+        cx.reply.bulk(name);
+        cx.reply.count(cx.services.clients.pubsub.subscribers(kind, name));
+    }
+}
+
+fn num_pat(cx: &mut Context<'_>) -> Outcome {
+    cx.reply.count(cx.services.clients.pubsub.count(Kind::Pattern));
+    Ok(())
+}

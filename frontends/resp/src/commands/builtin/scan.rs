@@ -1,0 +1,215 @@
+//! SCAN, and the options and replies that HSCAN, SSCAN and ZSCAN share with it.
+
+use ferrokit_engine::Entry;
+use ferrokit_module::Arity::AtLeast;
+use ferrokit_module::{Categories, Flags, Outcome};
+use ferrokit_protocol::{Protocol, Reply};
+use ferrokit_redis::paged_strings::StringHead;
+use ferrokit_redis::types::KeyType;
+use ferrokit_redis::{Refusal, Type, glob};
+
+use crate::commands::context::Context;
+use crate::commands::declaring::Commands;
+
+/// The default COUNT.
+const COUNT: usize = 10;
+/// The largest COUNT. Higher values are lowered to it.
+const COUNT_MAX: usize = 100_000;
+const INVALID_CURSOR: Refusal = Refusal::text("ERR invalid cursor");
+
+pub(super) fn declare(commands: &mut Commands) {
+    let mut group = commands.group("generic", Categories::KEYSPACE);
+    group
+        .command("scan", AtLeast(2), scan)
+        .flags(Flags::READONLY)
+        .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
+        .summary("Lists keys in portions, from one call to the next.")
+        .arguments(
+            "cursor:integer [pattern:pattern=MATCH] [count:integer=COUNT] \
+                 [type:string=TYPE@6.0.0]",
+        )
+        .complexity("O(1) for every call. O(N) for a complete iteration.")
+        .since("2.8.0")
+        .changed("6.0.0", "`TYPE` filters by type of value.");
+}
+
+struct ScanOptions<'c> {
+    pattern: Option<&'c [u8]>,
+    budget: usize,
+    /// The name of the type of values.
+    kind: Option<&'c [u8]>,
+}
+
+impl ScanOptions<'_> {
+    fn wants_key(&self, key: &[u8]) -> bool {
+        self.pattern.is_none_or(|pattern| glob::matches(pattern, key))
+    }
+
+    fn wants_type(&self, kind: KeyType) -> bool {
+        self.kind.is_none_or(|wanted| wanted.eq_ignore_ascii_case(kind.name().as_bytes()))
+    }
+}
+
+/// What a scan lists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scanned {
+    Keys,
+    Elements,
+}
+
+fn parse<'c>(cx: &Context<'c>, scanned: Scanned) -> Result<ScanOptions<'c>, Refusal> {
+    let first = if scanned == Scanned::Keys { 2 } else { 3 };
+    let mut options = ScanOptions { pattern: None, budget: COUNT, kind: None };
+    for index in (first..cx.args.len()).step_by(2) {
+        let (option, Some(value)) = (cx.args.at(index), cx.args.get(index + 1)) else {
+            return Err(Refusal::SYNTAX);
+        };
+        if option.eq_ignore_ascii_case(b"count") {
+            let count = cx.args.integer(index + 1)?;
+            if count < 1 {
+                return Err(Refusal::SYNTAX);
+            }
+            options.budget = usize::try_from(count).unwrap_or(COUNT_MAX).min(COUNT_MAX);
+        } else if option.eq_ignore_ascii_case(b"match") {
+            options.pattern = (value != b"*").then_some(value);
+        } else if option.eq_ignore_ascii_case(b"type") && scanned == Scanned::Keys {
+            options.kind = Some(value);
+        } else {
+            return Err(Refusal::SYNTAX);
+        }
+    }
+    Ok(options)
+}
+
+/// As in Redis, an empty cursor is 0, and a negative one wraps around.
+fn cursor_number(text: &[u8]) -> Option<u64> {
+    match std::str::from_utf8(text).ok()? {
+        "" => Some(0),
+        text => text.parse().ok().or_else(|| text.parse().ok().map(i64::cast_unsigned)),
+    }
+}
+
+async fn scan(cx: &mut Context<'_>) -> Outcome {
+    let from = cursor_number(cx.args.at(1)).ok_or(INVALID_CURSOR)?;
+    let options = parse(cx, Scanned::Keys)?;
+    let step = list(cx, from, &options).await?;
+    if step.keys.has_overflowed() {
+        cx.reply.overflow();
+    }
+    cx.reply.array(2);
+    cx.reply.bulk(step.next.to_string().as_bytes());
+    cx.reply.array(step.count);
+    cx.reply.raw(step.keys.unsent());
+    Ok(())
+}
+
+/// The result of one step.
+struct Step {
+    /// The next cursor.
+    next: u64,
+    /// The encoded keys.
+    keys: Reply,
+    count: usize,
+}
+
+/// Lists keys from a cursor on. It returns fewer than asked for if they are large.
+///
+/// A visitor cannot end a step early. So a step that finds too much is discarded and repeated with
+/// the number of entries that fitted, which is at least one. Each try is at most half as long as
+/// the one before.
+async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Result<Step, Refusal> {
+    let limits = &cx.services.limits;
+    let mut budget = options.budget;
+    loop {
+        let is_last_try = budget == 1;
+        let limit_bytes = if is_last_try { limits.output_hard_bytes } else { limits.scan_bytes };
+        let mut keys = Reply::new(Protocol::Resp2, limit_bytes);
+        let mut count = 0;
+        let mut fitting = 0;
+        // A long value is lent as empty, so its type is looked up afterwards.
+        let mut untyped = Vec::new();
+        let mut untyped_bytes = 0;
+        let mut visit = |key: &[u8], entry: Entry<'_>| {
+            let is_wanted = untyped_bytes <= limit_bytes && options.wants_key(key);
+            if is_wanted && options.kind.is_some() && entry.value.is_empty() {
+                untyped_bytes += key.len();
+                untyped.push(key.to_vec());
+            } else if is_wanted && options.wants_type(type_of(entry)) {
+                keys.bulk(key);
+                count += 1;
+            }
+            fitting += usize::from(!keys.has_overflowed() && untyped_bytes <= limit_bytes);
+        };
+        let next = cx.db.list_with(false, from, budget, &mut visit).await?;
+        for key in untyped {
+            cx.services.store().pause().await;
+            if cx.db.type_of(&key).await?.is_some_and(|kind| options.wants_type(kind)) {
+                keys.bulk(&key);
+                count += 1;
+            }
+        }
+        if untyped_bytes > limit_bytes {
+            keys.overflow();
+        }
+        if is_last_try || !keys.has_overflowed() {
+            return Ok(Step { next, keys, count });
+        }
+        budget = fitting.min(budget / 2).max(1);
+    }
+}
+
+/// One step of HSCAN, SSCAN or ZSCAN.
+pub(super) struct ElementScan<'c> {
+    pub(super) cursor: u64,
+    pub(super) count: usize,
+    pattern: Option<&'c [u8]>,
+    /// Where the reply begins, and how many strings it has.
+    mark: usize,
+    written: usize,
+}
+
+impl<'c> ElementScan<'c> {
+    pub(super) async fn parse(cx: &mut Context<'c>, kind: Type) -> Result<Self, Refusal> {
+        let cursor = cursor_number(cx.args.at(2)).ok_or(INVALID_CURSOR)?;
+        let (pattern, count) = match parse(cx, Scanned::Elements) {
+            Ok(options) => (options.pattern, options.budget),
+            // As in Redis, an absent key and a wrong type go before wrong options.
+            Err(refusal) => match cx.db.key_info(cx.args.at(1)).await? {
+                Some(info) if info.kind == Some(kind) => return Err(refusal),
+                _ => (None, COUNT),
+            },
+        };
+        Ok(Self { cursor, count, pattern, mark: cx.reply.mark(), written: 0 })
+    }
+
+    /// Returns a function that tells whether a name matches the pattern.
+    pub(super) fn matcher(&self) -> impl Fn(&[u8]) -> bool + use<'c> {
+        let pattern = self.pattern;
+        move |name| pattern.is_none_or(|pattern| glob::matches(pattern, name))
+    }
+
+    /// Adds an element to the reply, if its name matches the pattern.
+    pub(super) fn write(&mut self, reply: &mut Reply, name: &[u8], value: Option<&[u8]>) {
+        if self.matcher()(name) {
+            for string in std::iter::once(name).chain(value) {
+                reply.bulk(string);
+                self.written += 1;
+            }
+        }
+    }
+
+    pub(super) fn finish(self, reply: &mut Reply, next: u64) {
+        reply.insert(self.mark, |reply| {
+            reply.array(2);
+            reply.bulk(next.to_string().as_bytes());
+            reply.array(self.written);
+        });
+    }
+}
+
+fn type_of(entry: Entry<'_>) -> KeyType {
+    match StringHead::of(entry) {
+        Some(_) => KeyType::Builtin(Type::String),
+        None => KeyType::of(entry.value),
+    }
+}

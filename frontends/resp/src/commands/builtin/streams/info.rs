@@ -1,0 +1,177 @@
+//! The subcommands of XINFO.
+
+use ferrokit_module::Arity::{AtLeast, Exactly};
+use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
+use ferrokit_protocol::Reply;
+use ferrokit_redis::Refusal;
+use ferrokit_redis::streams::{ConsumerInfo, Delivery, GroupInfo, StreamDetails, StreamInfo};
+
+use super::arguments::{self, look_up, unlimited_if_zero};
+use super::replies::StreamReply;
+use crate::commands::builtin::help;
+use crate::commands::context::Context;
+use crate::commands::declaring::Commands;
+
+/// How many entries each list of FULL has by default.
+const FULL_COUNT: usize = 10;
+
+pub(super) fn declare(commands: &mut Commands) {
+    let mut group = commands.group("stream", Categories::empty());
+    group
+        .container("xinfo")
+        .summary("Describes streams, groups and consumers.")
+        .complexity("Depends on the subcommand.")
+        .since("5.0.0");
+    group
+        .command("xinfo|consumers", Exactly(4), consumers)
+        .flags(Flags::READONLY)
+        .keys(Keys::at(2, Access::READ))
+        .categories(Categories::STREAM)
+        .tips(&["nondeterministic_output"])
+        .summary("Describes the consumers of a group.")
+        .arguments("key:key group:string")
+        .complexity("O(log N) for each consumer")
+        .since("5.0.0");
+    group
+        .command("xinfo|groups", Exactly(3), groups)
+        .flags(Flags::READONLY)
+        .keys(Keys::at(2, Access::READ))
+        .categories(Categories::STREAM)
+        .summary("Describes the groups of a stream.")
+        .arguments("key:key")
+        .complexity("O(log N) for each group")
+        .since("5.0.0");
+    group
+        .immediate("xinfo|help", Exactly(2), help::show)
+        .flags(Flags::LOADING | Flags::STALE)
+        .categories(Categories::STREAM)
+        .summary("Lists the subcommands.")
+        .complexity("O(1)")
+        .since("5.0.0");
+    group
+        .command("xinfo|stream", AtLeast(3), stream)
+        .flags(Flags::READONLY)
+        .keys(Keys::at(2, Access::READ))
+        .categories(Categories::STREAM)
+        .summary("Describes a stream.")
+        .arguments("key:key [full-block{full=FULL [count:integer=COUNT]}]")
+        .complexity("O(log N) for each returned item")
+        .since("5.0.0");
+}
+
+async fn stream(cx: &mut Context<'_>) -> Outcome {
+    let key = cx.args.at(2);
+    let full = match cx.args.len() {
+        3 => Ok(None),
+        4 if cx.args.is(3, "full") => Ok(Some(FULL_COUNT)),
+        6 if cx.args.is(3, "full") && cx.args.is(4, "count") => {
+            arguments::count(cx, 5).map(|count| Some(count.map_or(FULL_COUNT, unlimited_if_zero)))
+        }
+        _ => Err(help::wrong_subcommand(cx, "XINFO")),
+    };
+    if full.is_err() && look_up(cx, key, b"").await?.is_none() {
+        return Err(Refusal::NO_SUCH_KEY);
+    }
+    let info = cx.db.stream_info(key, full?).await?;
+    write_stream(cx.reply, &info);
+    Ok(())
+}
+
+async fn groups(cx: &mut Context<'_>) -> Outcome {
+    let groups = cx.db.stream_groups(cx.args.at(2)).await?;
+    cx.reply.array(groups.len());
+    for group in &groups {
+        cx.reply.map(6);
+        field(cx.reply, "name").bulk(&group.name);
+        field(cx.reply, "consumers").count(group.consumer_count);
+        field(cx.reply, "pending").count(group.pending_count);
+        write_progress(cx.reply, group);
+    }
+    Ok(())
+}
+
+async fn consumers(cx: &mut Context<'_>) -> Outcome {
+    let consumers = cx.db.stream_consumers(cx.args.at(2), cx.args.at(3)).await?;
+    let now = cx.db.now().0;
+    let since = |time: u64| now.saturating_sub(time).cast_signed();
+    cx.reply.array(consumers.len());
+    for consumer in &consumers {
+        cx.reply.map(4);
+        field(cx.reply, "name").bulk(&consumer.name);
+        field(cx.reply, "pending").count(consumer.pending_count);
+        field(cx.reply, "idle").integer(since(consumer.seen_at));
+        field(cx.reply, "inactive").integer(consumer.active_at.map_or(-1, since));
+    }
+    Ok(())
+}
+
+fn write_stream(reply: &mut Reply, info: &StreamInfo) {
+    reply.map(if matches!(info.details, StreamDetails::Full { .. }) { 9 } else { 10 });
+    field(reply, "length").count(info.len);
+    field(reply, "radix-tree-keys").integer(info.nodes.cast_signed());
+    // There is no radix tree. This is the least size that it could have.
+    field(reply, "radix-tree-nodes").integer(info.nodes.cast_signed().saturating_add(1));
+    field(reply, "last-generated-id").stream_id(info.last_id);
+    field(reply, "max-deleted-entry-id").stream_id(info.max_deleted_id);
+    field(reply, "entries-added").integer(info.entries_added.cast_signed());
+    field(reply, "recorded-first-entry-id").stream_id(info.first_id);
+    match &info.details {
+        StreamDetails::Brief { group_count, first_entry, last_entry } => {
+            field(reply, "groups").count(*group_count);
+            field(reply, "first-entry").stream_entry_or_null(first_entry.as_ref());
+            field(reply, "last-entry").stream_entry_or_null(last_entry.as_ref());
+        }
+        StreamDetails::Full { entries, groups } => {
+            field(reply, "entries").array(entries.len());
+            entries.iter().for_each(|entry| reply.stream_entry_or_null(Some(entry)));
+            field(reply, "groups").array(groups.len());
+            groups.iter().for_each(|group| write_full_group(reply, group));
+        }
+    }
+}
+
+fn write_full_group(reply: &mut Reply, group: &GroupInfo) {
+    reply.map(7);
+    field(reply, "name").bulk(&group.name);
+    write_progress(reply, group);
+    field(reply, "pel-count").count(group.pending_count);
+    field(reply, "pending").array(group.pending.len());
+    group.pending.iter().for_each(|it| write_delivery(reply, it.delivery, Some(&*it.consumer)));
+    field(reply, "consumers").array(group.consumers.len());
+    group.consumers.iter().for_each(|consumer| write_full_consumer(reply, consumer));
+}
+
+fn write_full_consumer(reply: &mut Reply, consumer: &ConsumerInfo) {
+    reply.map(5);
+    field(reply, "name").bulk(&consumer.name);
+    field(reply, "seen-time").integer(consumer.seen_at.cast_signed());
+    field(reply, "active-time").integer(consumer.active_at.map_or(-1, u64::cast_signed));
+    field(reply, "pel-count").count(consumer.pending_count);
+    field(reply, "pending").array(consumer.pending.len());
+    consumer.pending.iter().for_each(|delivery| write_delivery(reply, *delivery, None));
+}
+
+fn write_progress(reply: &mut Reply, group: &GroupInfo) {
+    field(reply, "last-delivered-id").stream_id(group.last_id);
+    let entries_read = group.entries_read.map(u64::cast_signed);
+    for (name, count) in [("entries-read", entries_read), ("lag", group.lag)] {
+        match count {
+            Some(count) => field(reply, name).integer(count),
+            None => field(reply, name).null(),
+        }
+    }
+}
+
+fn write_delivery(reply: &mut Reply, delivery: Delivery, consumer: Option<&[u8]>) {
+    reply.array(3 + usize::from(consumer.is_some()));
+    reply.stream_id(delivery.id);
+    consumer.into_iter().for_each(|name| reply.bulk(name));
+    reply.integer(delivery.delivered_at.cast_signed());
+    reply.integer(delivery.count.cast_signed());
+}
+
+/// Writes a key of a map. Its value follows.
+fn field<'r>(reply: &'r mut Reply, name: &str) -> &'r mut Reply {
+    reply.bulk(name.as_bytes());
+    reply
+}

@@ -1,0 +1,22 @@
+//! Streams: XADD, XRANGE, XREADGROUP, XCLAIM and others.
+//!
+//! For several of these commands, Redis looks at the key before it parses the arguments. The
+//! handlers parse first, and look at the key separately only if that fails.
+
+mod arguments;
+mod entries;
+mod groups;
+mod info;
+mod pending;
+mod read;
+mod replies;
+
+use crate::commands::declaring::Commands;
+
+pub(super) fn declare(commands: &mut Commands) {
+    entries::declare(commands);
+    groups::declare(commands);
+    info::declare(commands);
+    pending::declare(commands);
+    read::declare(commands);
+}

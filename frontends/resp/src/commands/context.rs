@@ -1,0 +1,99 @@
+//! [`Context`]: all that the handler of one of the server's own commands gets.
+
+use std::sync::Arc;
+
+use ferrokit_protocol::{Command, Reply};
+use ferrokit_redis::Db;
+
+use super::effects::{Effect, Effects};
+use super::entry::CommandEntry;
+use super::scratch::Scratch;
+use super::services::Services;
+use super::session::Session;
+use crate::statistics::counters::WorkerStats;
+
+/// One call of a command.
+pub(super) struct Context<'c> {
+    pub(super) services: &'c Arc<Services>,
+    pub(super) session: &'c mut Session,
+    /// The session's database, as seen from within the running transaction, if there is one.
+    pub(super) db: Db<'c>,
+    /// If the handler refuses the command, what it wrote is removed and the refusal is the reply.
+    pub(super) reply: &'c mut Reply,
+    pub(super) scratch: &'c mut Scratch,
+    pub(super) args: Command<'c>,
+    pub(super) entry: &'c CommandEntry,
+    pub(super) origin: Origin,
+    /// Holds back the effects of a script's commands.
+    pub(super) held: Option<&'c mut Effects>,
+}
+
+impl<'c> Context<'c> {
+    #[inline]
+    pub(super) fn request(&self) -> Request<'c> {
+        Request { entry: self.entry, args: self.args, origin: self.origin }
+    }
+
+    pub(super) fn stats(&self) -> &'c WorkerStats {
+        &self.services.statistics.workers[self.session.worker]
+    }
+
+    /// How many requests the call answers.
+    #[inline]
+    pub(super) fn calls(&self) -> usize {
+        if matches!(self.origin, Origin::Run) { self.args.len() - 1 } else { 1 }
+    }
+
+    /// Applies an effect, or holds it back for a script.
+    pub(super) fn record(&mut self, effect: Effect) {
+        match &mut self.held {
+            Some(held) => held.push(effect),
+            None => effect.apply(self.services, self.session),
+        }
+    }
+}
+
+/// A request whose command is known, and whose arity is right.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'r> {
+    pub(super) entry: &'r CommandEntry,
+    pub(super) args: Command<'r>,
+    pub(super) origin: Origin,
+}
+
+/// Where a request comes from.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Origin {
+    /// The client has just sent it.
+    Client,
+    /// The client has sent it as one of a [`Run`](super::run::Run).
+    Run,
+    /// It has waited for a key, and runs again.
+    Retry,
+    /// MULTI has queued it, and EXEC runs it.
+    Exec,
+    /// A script has sent it.
+    Script(ScriptState),
+}
+
+impl Origin {
+    /// Whether the command is part of EXEC or of a script. Then it cannot wait for another client.
+    pub(super) fn is_in_transaction(self) -> bool {
+        matches!(self, Self::Exec | Self::Script(_))
+    }
+
+    pub(super) fn is_script(self) -> bool {
+        matches!(self, Self::Script(_))
+    }
+}
+
+/// What a script has declared and done, when it sends a command.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ScriptState {
+    pub(super) is_read_only: bool,
+    /// The data was over its limit at the start, and the script does not allow that.
+    pub(super) lacks_memory: bool,
+    pub(super) has_written: bool,
+    /// It has run for longer than `busy-reply-threshold`.
+    pub(super) is_busy: bool,
+}

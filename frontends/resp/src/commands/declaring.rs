@@ -1,0 +1,89 @@
+//! [`Commands`] collects the declarations from which the registry is built.
+//!
+//! A file declares its commands in its function `declare`:
+//!
+//! ```text
+//! let mut group = commands.group("hash", Categories::HASH);
+//! group
+//!     .command("hlen", Exactly(2), len)
+//!     .flags(Flags::READONLY | Flags::FAST)
+//!     .keys(Keys::at(1, Access::RO))
+//!     .summary("Counts the fields of a hash.")
+//!     .arguments("key:key");
+//! ```
+
+use ferrokit_module::{Arity, Categories, Declaration, Outcome};
+
+use super::context::Context;
+use super::entry::{CommandEntry, Handler, ScriptSource, Treatment};
+
+/// The commands that are declared so far.
+#[derive(Default)]
+pub(super) struct Commands {
+    pub(super) entries: Vec<CommandEntry>,
+}
+
+impl Commands {
+    /// Begins commands that have this section of the documentation and these categories.
+    pub(super) fn group(&mut self, name: &'static str, categories: Categories) -> Group<'_> {
+        Group { commands: self, name, categories, treatment: Treatment::empty(), script: None }
+    }
+}
+
+/// Declares commands that have some facts in common.
+pub(super) struct Group<'c> {
+    commands: &'c mut Commands,
+    name: &'static str,
+    categories: Categories,
+    treatment: Treatment,
+    script: Option<ScriptSource>,
+}
+
+impl Group<'_> {
+    /// Gives the next command a treatment.
+    pub(super) fn treated(&mut self, treatment: Treatment) -> &mut Self {
+        self.treatment = treatment;
+        self
+    }
+
+    /// Says that the next command runs Lua.
+    pub(super) fn running(&mut self, source: ScriptSource) -> &mut Self {
+        self.script = Some(source);
+        self
+    }
+
+    /// Declares a command, or with a name like `container|subcommand` a subcommand.
+    pub(super) fn command(
+        &mut self,
+        name: &'static str,
+        arity: Arity,
+        handler: impl AsyncFn(&mut Context<'_>) -> Outcome + Send + Sync + 'static,
+    ) -> &mut Declaration {
+        self.add(name, arity, Handler::Async(Box::new(handler)))
+    }
+
+    /// Declares a command whose handler never waits.
+    pub(super) fn immediate(
+        &mut self,
+        name: &'static str,
+        arity: Arity,
+        handler: fn(&mut Context<'_>) -> Outcome,
+    ) -> &mut Declaration {
+        self.add(name, arity, Handler::Immediate(handler))
+    }
+
+    /// Declares a command that only has subcommands.
+    pub(super) fn container(&mut self, name: &'static str) -> &mut Declaration {
+        self.add(name, Arity::AtLeast(2), Handler::Container).complexity("Depends on subcommand.")
+    }
+
+    fn add(&mut self, name: &'static str, arity: Arity, handler: Handler) -> &mut Declaration {
+        let entries = &mut self.commands.entries;
+        let index = entries.len();
+        let mut entry = CommandEntry::new(Declaration::new(name, arity), handler);
+        entry.treatment = std::mem::replace(&mut self.treatment, Treatment::empty());
+        entry.script = self.script.take();
+        entries.push(entry);
+        entries[index].declaration.group(self.name).categories(self.categories)
+    }
+}

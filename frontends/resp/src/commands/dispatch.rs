@@ -1,0 +1,167 @@
+//! [`Caller`] takes a client's requests from its connection to the commands.
+
+use std::sync::Arc;
+
+use ferrokit_module::{Flags, Outcome};
+use ferrokit_protocol::{Command, Reply, shown};
+use ferrokit_redis::{ClientId, Refusal, Tally};
+
+use super::blocked::Retry;
+use super::context::{Context, Origin, Request};
+use super::entry::{CommandEntry, Treatment};
+use super::registry::{Lookup, NotFound};
+use super::run::Run;
+use super::scratch::Scratch;
+use super::services::Services;
+use super::session::{Modes, Session};
+use super::{admission, invocation};
+use crate::clients::client::ClientFlags;
+
+/// The most bytes of arguments that the error of an unknown command shows.
+const SHOWN_BYTES: usize = 128;
+
+/// A client, with what its connection lends to a command.
+pub(crate) struct Caller<'c> {
+    pub(crate) services: &'c Arc<Services>,
+    pub(crate) session: &'c mut Session,
+    pub(crate) tally: &'c mut Tally,
+    pub(crate) reply: &'c mut Reply,
+    pub(crate) scratch: &'c mut Scratch,
+}
+
+impl<'c> Caller<'c> {
+    /// Runs one request and writes its reply, or queues it.
+    pub(crate) async fn execute(self, lookup: Lookup<'c>, args: Command<'c>) {
+        let entry = match lookup {
+            Ok(entry) => entry,
+            Err(why) => return self.refuse_unknown(why, args),
+        };
+        self.session.client.set_last_command(entry.number);
+        let cx = &mut self.into_context(Request { entry, args, origin: Origin::Client });
+        let mut admitted = admission::admit(cx.services, cx.session, cx.request());
+        if admitted.is_ok() && !cx.services.persistence.is_within_data_limit() {
+            admitted = admission::make_room(cx).await.and(admitted);
+        }
+        let refused = match admitted {
+            Ok(_) if cx.session.queues(entry) => queue(cx).err(),
+            Ok(admitted) => {
+                invocation::invoke(cx, admitted).await;
+                None
+            }
+            Err(refusal) => Some(refusal),
+        };
+        if let Some(refusal) = refused {
+            reject(cx.services, cx.session, cx.reply, Some(entry), refusal);
+        }
+        if cx.session.modes.contains(Modes::CACHING) {
+            cx.session.forget_caching(entry);
+        }
+    }
+
+    /// Runs the requests of a run, which lie in `input`. If there are several and the reply
+    /// overflows, none of them counts as run.
+    pub(crate) async fn execute_run(self, run: &'c mut Run, input: &'c [u8]) {
+        let Some((number, args, admitted)) = run.take(input) else { return };
+        self.session.client.set_last_command(number);
+        let entry = self.services.registry.by_number(number);
+        let cx = &mut self.into_context(Request { entry, args, origin: Origin::Run });
+        invocation::invoke(cx, admitted).await;
+    }
+
+    /// Runs a waiting command again, and returns whether it is answered.
+    pub(crate) async fn retry(self, retry: &'c Retry) -> bool {
+        let entry = self.services.registry.by_number(retry.number);
+        let args = retry.request.as_command();
+        let cx = &mut self.into_context(Request { entry, args, origin: Origin::Retry });
+        invocation::admit_and_invoke(cx).await;
+        cx.session.blocked.take().is_none()
+    }
+
+    #[inline]
+    fn into_context(self, request: Request<'c>) -> Context<'c> {
+        let Self { services, session, tally, reply, scratch } = self;
+        let Request { entry, args, origin } = request;
+        let mut db = services.store().db(session.keyspace, ClientId(session.client.id), tally);
+        if session.client.is(ClientFlags::NO_TOUCH) {
+            db.set_touching(false);
+        }
+        Context { services, session, db, reply, scratch, args, entry, origin, held: None }
+    }
+
+    #[cold]
+    fn refuse_unknown(self, why: NotFound<'_>, args: Command<'_>) {
+        // A malicious web page can make a browser send commands as the lines of an HTTP request.
+        if args.is(0, "post") || args.is(0, "host:") {
+            let client = &self.session.client.peer;
+            tracing::warn!(%client, "disconnected: it speaks HTTP, somebody may misuse a browser");
+            self.session.is_closing = true;
+            return;
+        }
+        let refusal = match why {
+            NotFound::Command => unknown_command(args),
+            NotFound::Subcommand(container) => unknown_subcommand(container, args.at(1)),
+            NotFound::Arity(entry) => Refusal::wrong_arity(entry.name),
+        };
+        let entry = self.services.registry.named_by(args).ok();
+        reject(self.services, self.session, self.reply, entry, refusal);
+    }
+}
+
+/// Queues the current command for EXEC.
+fn queue(cx: &mut Context<'_>) -> Outcome {
+    if cx.entry.flags.contains(Flags::NO_MULTI) {
+        return Err(Refusal::text("ERR Command not allowed inside a transaction"));
+    }
+    let flags = admission::flags_of(cx.services, cx.request());
+    let Some(queue) = cx.session.queue_mut() else { return Ok(()) };
+    queue.push(cx.entry.number, cx.args, flags)?;
+    let queued = queue.requests.len();
+    cx.session.client.show_queued(Some(queued));
+    cx.reply.status("QUEUED");
+    Ok(())
+}
+
+/// Answers a request that does not run. After MULTI that makes the transaction fail.
+#[cold]
+fn reject(
+    services: &Arc<Services>,
+    session: &mut Session,
+    reply: &mut Reply,
+    entry: Option<&CommandEntry>,
+    mut refusal: Refusal,
+) {
+    services.persistence.note_refusal(&refusal);
+    if entry.is_some_and(|entry| entry.treatment.contains(Treatment::RUNS_QUEUE)) {
+        session.end_transaction(services);
+        let text = refusal.into_text();
+        let why = text.strip_prefix("ERR ").unwrap_or(&text);
+        refusal =
+            Refusal::Text(format!("EXECABORT Transaction discarded because of: {why}").into());
+    } else if let Some(queue) = session.queue_mut() {
+        queue.is_spoiled = true;
+    }
+    invocation::reject(reply, entry, refusal).apply(services, session);
+}
+
+fn unknown_command(args: Command<'_>) -> Refusal {
+    let mut arguments = String::new();
+    for argument in args.from(1) {
+        if arguments.len() >= SHOWN_BYTES {
+            break;
+        }
+        let room = SHOWN_BYTES - arguments.len();
+        let argument = argument.get(..room).unwrap_or(argument);
+        arguments.push('\'');
+        arguments.push_str(&String::from_utf8_lossy(argument));
+        arguments.push_str("' ");
+    }
+    let name = shown(args.at(0));
+    let text = format!("ERR unknown command '{name}', with args beginning with: {arguments}");
+    Refusal::Text(text.into())
+}
+
+fn unknown_subcommand(container: &CommandEntry, name: &[u8]) -> Refusal {
+    let name = shown(name);
+    let container = container.name.to_ascii_uppercase();
+    Refusal::Text(format!("ERR unknown subcommand '{name}'. Try {container} HELP.").into())
+}

@@ -1,5 +1,0 @@
-//! COMMAND DOCS of transaction commands, in the notation of `arguments.rs`.
-
-use super::{Docs, takes};
-
-pub(super) const DOCS: &[Docs] = &[takes("watch", "key:key...")];

@@ -1,0 +1,80 @@
+//! [`Effect`]: what a command does to statistics, monitors and logs.
+
+use std::borrow::Cow;
+
+use ferrokit_lua::LogLevel;
+use ferrokit_protocol::OwnedCommand;
+
+use super::metering;
+use super::services::Services;
+use super::session::Session;
+use crate::statistics::TimedCalls;
+
+/// Numbers are those of commands in the registry.
+pub(super) enum Effect {
+    /// A script's command has run. Its request is kept if it was slow.
+    Ran(TimedCalls, Option<OwnedCommand>),
+    /// A handler has refused its command with this error.
+    Failed(u16, Cow<'static, str>),
+    /// A request was refused before it ran.
+    Rejected(Option<u16>, Cow<'static, str>),
+    MonitorLine(String),
+    Log(LogLevel, String),
+}
+
+impl Effect {
+    pub(super) fn apply(self, services: &Services, session: &Session) {
+        let stats = &services.statistics.workers[session.worker];
+        match self {
+            Self::Ran(taken, request) => {
+                stats.commands.add(1);
+                let request = request.as_ref().map(OwnedCommand::as_command);
+                metering::account(services, session, taken, request);
+            }
+            Self::Failed(number, text) => {
+                stats.count_errors(&text, 1);
+                stats.of(number).failed.add(1);
+            }
+            Self::Rejected(number, text) => {
+                stats.count_errors(&text, 1);
+                if let Some(number) = number {
+                    stats.of(number).rejected.add(1);
+                }
+            }
+            Self::MonitorLine(line) => services.clients.monitors.send(&line),
+            Self::Log(level, message) => crate::scripts::log(level, &message),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let held = match self {
+            Self::Ran(_, request) => request.as_ref().map_or(0, OwnedCommand::bytes),
+            Self::Failed(_, text) | Self::Rejected(_, text) => text.len(),
+            Self::MonitorLine(text) | Self::Log(_, text) => text.len(),
+        };
+        size_of::<Self>() + held
+    }
+}
+
+/// The effects of a script. They are held back while it may have to run again.
+#[derive(Default)]
+pub(super) struct Effects {
+    held: Vec<Effect>,
+    bytes: usize,
+}
+
+impl Effects {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn push(&mut self, effect: Effect) {
+        self.bytes += effect.bytes();
+        self.held.push(effect);
+    }
+
+    pub(super) fn apply(&mut self, services: &Services, session: &Session) {
+        self.bytes = 0;
+        self.held.drain(..).for_each(|effect| effect.apply(services, session));
+    }
+}

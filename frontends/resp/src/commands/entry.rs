@@ -1,0 +1,111 @@
+//! [`CommandEntry`]: a command as the registry keeps it.
+
+use std::ops::Deref;
+
+use bitflags::bitflags;
+use ferrokit_module::{Declaration, Outcome, Running};
+
+use super::admission::Admitted;
+use super::context::Context;
+
+/// A declaration with its handler.
+pub(crate) struct CommandEntry {
+    pub(super) declaration: Declaration,
+    /// Its index in the registry and in the statistics.
+    pub(super) number: u16,
+    /// How many entries after this one are its subcommands.
+    pub(super) subcommands: usize,
+    handler: Handler,
+    pub(super) treatment: Treatment,
+    /// Present if the command runs a script or a function.
+    pub(super) script: Option<ScriptSource>,
+    /// The module that a program has added it with.
+    pub(super) module: Option<&'static str>,
+}
+
+impl CommandEntry {
+    /// An entry that has no place in a registry yet.
+    pub(super) fn new(declaration: Declaration, handler: Handler) -> Self {
+        Self {
+            declaration,
+            number: 0,
+            subcommands: 0,
+            handler,
+            treatment: Treatment::empty(),
+            script: None,
+            module: None,
+        }
+    }
+
+    /// The handler, for a request that is admitted. There is no other way to it.
+    #[inline]
+    pub(super) fn handler(&self, _: Admitted) -> &Handler {
+        &self.handler
+    }
+}
+
+impl Deref for CommandEntry {
+    type Target = Declaration;
+
+    #[inline]
+    fn deref(&self) -> &Declaration {
+        &self.declaration
+    }
+}
+
+bitflags! {
+    /// How the server treats one of its own commands, beyond what flags can say.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(super) struct Treatment: u16 {
+        /// After MULTI it runs at once.
+        const NOT_QUEUED = 1;
+        /// It runs the queued commands. So it has their flags, and its refusal discards them.
+        const RUNS_QUEUE = 1 << 1;
+        /// A subscriber may run it in RESP2.
+        const WHILE_SUBSCRIBED = 1 << 2;
+        /// It is refused like a write after a failed save, so that health checks notice.
+        const REPORTS_FAILED_SAVE = 1 << 3;
+        /// Redis runs it while it loads, but here it needs the open engine.
+        const NEEDS_DATA = 1 << 4;
+        /// It usually takes microseconds, although Redis does not call it fast.
+        const QUICK = 1 << 5;
+        /// Its argument is the database of the commands after it.
+        const SELECTS_DATABASE = 1 << 6;
+        /// It has no keys and no effects, so a script that starts over may run it again.
+        const REPEATABLE = 1 << 7;
+        /// It reads one key, and its handler also takes a [`Run`](super::run::Run) of several.
+        const RUNS_TOGETHER = 1 << 8;
+        /// It does not use up a CLIENT CACHING.
+        const KEEPS_CACHING = 1 << 9;
+    }
+}
+
+/// What the first argument of a command that runs Lua is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ScriptSource {
+    Text,
+    Digest,
+    Function,
+}
+
+/// The code of a command.
+pub(super) enum Handler {
+    /// It never waits, so it needs no future.
+    Immediate(fn(&mut Context<'_>) -> Outcome),
+    Async(Box<dyn AsyncHandler>),
+    Module(Box<dyn ferrokit_module::Handler>),
+    /// The command only has subcommands.
+    Container,
+}
+
+/// An async function of a [`Context`]. Its future is boxed, so that it does not make every
+/// connection larger.
+pub(super) trait AsyncHandler: Send + Sync {
+    fn start<'a>(&'a self, cx: &'a mut Context<'_>) -> Running<'a>;
+}
+
+impl<F: AsyncFn(&mut Context<'_>) -> Outcome + Send + Sync> AsyncHandler for F {
+    fn start<'a>(&'a self, cx: &'a mut Context<'_>) -> Running<'a> {
+        Box::pin(self(cx))
+    }
+}

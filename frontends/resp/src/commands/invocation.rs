@@ -1,0 +1,107 @@
+//! [`invoke`] runs the handler of a request, whatever its origin.
+
+use std::fmt::Display;
+use std::sync::atomic::Ordering;
+
+use ferrokit_module::{Call, Flags};
+use ferrokit_protocol::Reply;
+use ferrokit_redis::Refusal;
+
+use super::admission::{self, Admitted};
+use super::context::{Context, Origin};
+use super::effects::Effect;
+use super::entry::{CommandEntry, Handler};
+use super::session::Modes;
+use super::{metering, tracked_reads};
+use crate::clients::monitor;
+
+/// Runs the handler, and writes its reply or its refusal.
+pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
+    let entry = cx.entry;
+    let mark = cx.reply.mark();
+    if cx.session.modes.contains(Modes::TRACKING) {
+        tracked_reads::remember(cx);
+    }
+    // Monitors see a script before its commands.
+    if entry.script.is_some() && cx.services.clients.monitors.any() {
+        show_to_monitors(cx);
+    }
+    let began = metering::begin(cx);
+    let mut outcome = match entry.handler(admitted) {
+        Handler::Immediate(handler) => handler(cx),
+        Handler::Async(handler) => handler.start(cx).await,
+        Handler::Module(handler) => {
+            let db = cx.db.at(cx.session.keyspace);
+            handler.start(&mut Call::new(cx.args, db, cx.reply)).await
+        }
+        Handler::Container => Err(Refusal::wrong_arity(entry.name)),
+    };
+    if cx.reply.has_overflowed() {
+        match cx.origin {
+            // The requests run again, fewer at a time.
+            Origin::Run if cx.calls() > 1 => return,
+            Origin::Script(_) => {
+                cx.reply.recover(mark);
+                outcome = Err(Refusal::text("ERR the reply is too large for a script"));
+            }
+            _ => {}
+        }
+    }
+    metering::end(cx, began);
+    if let Err(refusal) = outcome {
+        fail(cx, mark, refusal);
+    }
+    if cx.services.clients.monitors.any() && !entry.flags.contains(Flags::SKIP_MONITOR) {
+        show_to_monitors(cx);
+    }
+}
+
+/// Admits a request that needs no further step, and invokes it.
+pub(super) async fn admit_and_invoke(cx: &mut Context<'_>) {
+    match admission::admit(cx.services, cx.session, cx.request()) {
+        Ok(admitted) => invoke(cx, admitted).await,
+        Err(refusal) => {
+            let effect = reject(cx.reply, Some(cx.entry), refusal);
+            cx.record(effect);
+        }
+    }
+}
+
+/// Answers a request that is refused before it runs. Returns what the statistics must count.
+#[cold]
+pub(super) fn reject(reply: &mut Reply, entry: Option<&CommandEntry>, refusal: Refusal) -> Effect {
+    let text = refusal.into_text();
+    reply.error(&text);
+    Effect::Rejected(entry.map(|entry| entry.number), text)
+}
+
+/// Replaces what a handler has written since `mark` by its refusal.
+#[cold]
+fn fail(cx: &mut Context<'_>, mark: usize, refusal: Refusal) {
+    cx.services.persistence.note_refusal(&refusal);
+    let text = refusal.into_text();
+    cx.reply.rewind(mark);
+    for _ in 0..cx.calls() {
+        cx.reply.error(&text);
+        cx.record(Effect::Failed(cx.entry.number, text.clone()));
+    }
+}
+
+/// Administrative commands and passwords are not shown.
+#[cold]
+fn show_to_monitors(cx: &mut Context<'_>) {
+    let client = &cx.session.client;
+    let origin: &dyn Display = match cx.origin {
+        _ if cx.entry.flags.contains(Flags::ADMIN) => return,
+        // A retry was shown when it came, and a run began before the monitor did.
+        Origin::Retry | Origin::Run => return,
+        Origin::Script(_) => &"lua",
+        Origin::Client | Origin::Exec => &client.peer,
+    };
+    let arguments = cx.args.from(0).enumerate().map(|(index, argument)| {
+        if cx.entry.is_secret(cx.args, index) { b"(redacted)".as_slice() } else { argument }
+    });
+    let database = client.database.load(Ordering::Relaxed);
+    let line = monitor::line(cx.services.host.env.clock.now(), database, origin, arguments);
+    cx.record(Effect::MonitorLine(line));
+}

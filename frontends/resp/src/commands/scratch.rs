@@ -1,0 +1,34 @@
+//! [`Scratch`]: memory that commands reuse.
+
+use ferrokit_protocol::ReplySegment;
+
+/// How many keys and replies it keeps room for.
+const KEPT_ENTRIES: usize = 1024;
+
+/// Memory that commands reuse.
+#[derive(Default)]
+pub(crate) struct Scratch {
+    keys: Vec<&'static [u8]>,
+    pub(super) segments: Vec<ReplySegment>,
+}
+
+impl Scratch {
+    /// Frees what a large command has left.
+    pub(crate) fn shrink(&mut self) {
+        self.segments.clear();
+        self.segments.shrink_to(KEPT_ENTRIES);
+    }
+
+    /// An empty vector of keys, which must be given back.
+    pub(crate) fn take_keys<'a>(&mut self) -> Vec<&'a [u8]> {
+        std::mem::take(&mut self.keys)
+    }
+
+    /// Keeps the memory of the vector.
+    pub(crate) fn give_back_keys(&mut self, mut keys: Vec<&[u8]>) {
+        keys.clear();
+        keys.shrink_to(KEPT_ENTRIES);
+        // The vector is empty, so collecting keeps just its allocation.
+        self.keys = keys.into_iter().map(|_| -> &'static [u8] { &[] }).collect();
+    }
+}

@@ -1,0 +1,212 @@
+//! [`Session`]: the state that a connection keeps between commands.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bitflags::bitflags;
+use ferrokit_engine::KeyspaceId;
+
+use super::blocked::Blocked;
+use super::entry::{CommandEntry, Treatment};
+use super::services::Services;
+use super::transacting::{Queue, Transacting};
+use crate::clients::client::{Client, ClientFlags};
+use crate::clients::pubsub::Subscriptions;
+use crate::clients::tracking;
+use crate::scripts::{LibraryChange, Outbox};
+use crate::statistics::Meter;
+use crate::system::lazy_free;
+
+/// Whether a client wants replies (CLIENT REPLY).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Replies {
+    On,
+    Off,
+    /// The current command is not answered.
+    SkipThis,
+    /// The next command is not answered.
+    SkipNext,
+}
+
+bitflags! {
+    /// States of a session in which something happens before or after each of its commands.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(super) struct Modes: u8 {
+        /// Replies are off, or one is skipped.
+        const REPLIES = 1;
+        /// The client has subscriptions.
+        const SUBSCRIBED = 1 << 1;
+        /// Keys that the client reads may have to be tracked.
+        const TRACKING = 1 << 2;
+        /// CLIENT CACHING was given.
+        const CACHING = 1 << 3;
+        /// The shutdown has cut off a script, so its transaction must not commit.
+        const ABANDONED = 1 << 4;
+    }
+}
+
+/// The state of a client's session.
+pub(crate) struct Session {
+    pub(crate) client: Arc<Client>,
+    /// The index of the worker, whose counters the session uses.
+    pub(crate) worker: usize,
+    pub(crate) keyspace: KeyspaceId,
+    replies: Replies,
+    /// The client may run commands: it gave the password, or there is none.
+    pub(crate) is_authenticated: bool,
+    pub(super) modes: Modes,
+    pub(super) subscriptions: Option<Box<Subscriptions>>,
+    /// Set by CLIENT TRACKING ON.
+    pub(super) tracking: Option<Box<tracking::Options>>,
+    /// The current command wrote pushes, which are sent whatever CLIENT REPLY says.
+    pub(crate) has_pushed: bool,
+    /// Present while the client watches keys or queues commands.
+    pub(super) transacting: Option<Box<Transacting>>,
+    /// Set if the current command is answered later.
+    pub(crate) blocked: Option<Box<Blocked>>,
+    /// Present from a script's first PUBLISH until its transaction ends.
+    pub(super) outbox: Option<Box<Outbox>>,
+    /// Present from the first change of the libraries in EXEC until its commit.
+    pub(super) library_change: Option<Box<LibraryChange>>,
+    /// The last eviction for this client left the data over its limit.
+    pub(super) found_no_room: bool,
+
+    /// Measures how long its commands take.
+    pub(crate) meter: Meter,
+    /// The connection ends after the replies written so far.
+    pub(crate) is_closing: bool,
+}
+
+impl Session {
+    pub(crate) fn new(client: Arc<Client>, worker: usize) -> Self {
+        Self {
+            client,
+            worker,
+            keyspace: KeyspaceId::DEFAULT,
+            replies: Replies::On,
+            is_authenticated: false,
+            modes: Modes::empty(),
+            subscriptions: None,
+            tracking: None,
+            has_pushed: false,
+            transacting: None,
+            blocked: None,
+            outbox: None,
+            library_change: None,
+            found_no_room: false,
+
+            meter: Meter::default(),
+            is_closing: false,
+        }
+    }
+
+    /// The commands that are queued since MULTI.
+    #[inline]
+    pub(super) fn queue(&self) -> Option<&Queue> {
+        self.transacting.as_ref()?.queue.as_ref()
+    }
+
+    pub(super) fn queue_mut(&mut self) -> Option<&mut Queue> {
+        self.transacting.as_mut()?.queue.as_mut()
+    }
+
+    /// Whether a request of this command is queued for EXEC.
+    #[inline]
+    pub(super) fn queues(&self, entry: &CommandEntry) -> bool {
+        self.queue().is_some() && !entry.treatment.contains(Treatment::NOT_QUEUED)
+    }
+
+    /// Drops the watches and the queue.
+    pub(crate) fn end_transaction(&mut self, services: &Arc<Services>) {
+        if let Some(mut transacting) = self.transacting.take() {
+            let bytes = transacting.queued_bytes() + transacting.watched_bytes();
+            let services = Arc::clone(services);
+            lazy_free::end(bytes, move || {
+                let Transacting { watched, .. } = &mut *transacting;
+                services.store().unwatch(watched);
+            });
+        }
+        self.client.show_queued(None);
+    }
+
+    /// Ends subscriptions, tracking and MONITOR, so that nothing is pushed to the client any more.
+    pub(crate) fn end_pushes(&mut self, services: &Services) {
+        self.give_up_subscriptions();
+        self.end_tracking(services);
+        services.clients.monitors.remove(&self.client);
+    }
+
+    /// Turns tracking off, if it is on.
+    pub(super) fn end_tracking(&mut self, services: &Services) {
+        if self.tracking.take().is_none() {
+            return;
+        }
+        let modes = ClientFlags::BROKEN_REDIRECT | ClientFlags::BROADCAST | ClientFlags::NO_LOOP;
+        self.client.remove_flags(ClientFlags::TRACKING | modes);
+        self.client.redirect_to.store(0, Ordering::Relaxed);
+        self.modes.remove(Modes::TRACKING | Modes::CACHING);
+        services.clients.tracking.remove(&self.client);
+        services.refresh_interest();
+    }
+
+    /// Publishes the memory that the session holds, for CLIENT LIST and the memory limit.
+    #[inline]
+    pub(crate) fn show_memory(&self) {
+        if self.transacting.is_some() || self.subscriptions.is_some() {
+            self.show_much();
+        } else {
+            self.client.sizes.queued.store(0, Ordering::Relaxed);
+            self.client.sizes.interests.store(0, Ordering::Relaxed);
+        }
+    }
+
+    #[cold]
+    fn show_much(&self) {
+        let transacting = self.transacting.as_deref();
+        let queued = transacting.map_or(0, Transacting::queued_bytes);
+        let watched = transacting.map_or(0, Transacting::watched_bytes);
+        let subscribed = self.subscriptions.as_ref().map_or(0, |it| it.bytes());
+        self.client.sizes.queued.store(queued, Ordering::Relaxed);
+        self.client.sizes.interests.store(watched + subscribed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn replies(&self) -> Replies {
+        self.replies
+    }
+
+    pub(crate) fn set_replies(&mut self, replies: Replies) {
+        self.replies = replies;
+        self.modes.set(Modes::REPLIES, replies != Replies::On);
+    }
+
+    /// Drops all subscriptions without confirming them.
+    pub(crate) fn give_up_subscriptions(&mut self) {
+        self.subscriptions = None;
+        self.modes.remove(Modes::SUBSCRIBED);
+    }
+
+    /// Called after each command. CLIENT CACHING applies to one command, or to the transaction that
+    /// the command is queued for.
+    pub(super) fn forget_caching(&mut self, entry: &CommandEntry) {
+        if entry.treatment.contains(Treatment::KEEPS_CACHING) || self.client.is(ClientFlags::MULTI)
+        {
+            return;
+        }
+        self.modes.remove(Modes::CACHING);
+        if let Some(options) = &mut self.tracking {
+            options.is_caching_given = false;
+        }
+    }
+
+    /// Whether the current command is answered. Advances CLIENT REPLY SKIP.
+    pub(crate) fn wants_reply(&mut self) -> bool {
+        let has_pushed = std::mem::take(&mut self.has_pushed);
+        match self.replies {
+            Replies::On => return true,
+            Replies::Off => {}
+            Replies::SkipThis => self.set_replies(Replies::On),
+            Replies::SkipNext => self.set_replies(Replies::SkipThis),
+        }
+        has_pushed
+    }
+}

@@ -1,0 +1,210 @@
+//! All parameters, one row each. Flags, environment, files, CONFIG and the manual are derived from
+//! this table.
+
+use ferrokit_redis::{EncodingLimit, EvictionPolicy};
+
+use super::change::{Change, Subsystem};
+use super::choices::{Access, Io, LogFormat, LogLevel, Supervised};
+use super::list::{Bind, KeyEvents, List, Percentiles, SavePoints};
+use super::output_limits::OutputLimits;
+use super::shutdown_flags::ShutdownFlags;
+use super::value::{Choice, Constant, Memory, MemoryOrPercent, Number, Switch, Text};
+use super::{Row, Settings, paths};
+use crate::configuration::config::AppendFsync;
+
+/// The largest limit of an argument or a request: offsets within a request have 32 bits.
+const REQUEST_BYTES_MAX: u64 = (4 << 30) - 1;
+const INT: i64 = i32::MAX as i64;
+const EVER: i64 = i64::MAX;
+
+/// Declares the fields of [`Values`] and, from the same lines, the table.
+macro_rules! settings {
+    ($(
+        #[doc = $doc:literal]
+        $name:literal $(/ $alias:literal)* $change:expr, $field:ident: $kind:ty = $value:expr;
+    )+) => {
+        /// The value of each parameter.
+        pub struct Values {
+            $(#[doc = $doc] pub(crate) $field: $kind,)+
+        }
+
+        impl Default for Values {
+            fn default() -> Self {
+                Self { $($field: $value,)+ }
+            }
+        }
+
+        /// All parameters, in the order of the manual.
+        pub(crate) static ROWS: &[Row] = &[$(Row {
+            name: $name,
+            aliases: &[$($alias,)*],
+            doc: $doc.trim_ascii(),
+            change: $change,
+            value: |settings: &Settings| &settings.values.$field,
+        },)+];
+    };
+}
+
+settings! {
+    /// The TCP port; 0 takes a free one.
+    "port" Change::Applied(Subsystem::Port), port: Number = Number::new(6379, 0, 65535);
+    /// Addresses to listen on; * and ::* are all, a minus in front allows that there is no such one.
+    "bind" Change::Applied(Subsystem::Bind), bind: List<Bind> = List::new(Bind::local());
+    /// Refuse connections from other machines while no password is set.
+    "protected-mode" Change::AtOnce, protected_mode: Switch = Switch::new(true);
+    /// The password of the default user; empty: none is asked for.
+    "requirepass" Change::AtOnce, requirepass: Text = Text::new("", "PASSWORD");
+    /// Connections that wait to be accepted, per worker.
+    "tcp-backlog" Change::AtStart, tcp_backlog: Number = Number::new(511, 0, INT);
+    /// Seconds after which the system probes a silent connection; 0: never.
+    "tcp-keepalive" Change::AtOnce, tcp_keepalive: Number = Number::new(300, 0, INT);
+    /// Seconds after which a silent client is disconnected; 0: never.
+    "timeout" Change::AtOnce, timeout: Number = Number::new(0, 0, INT);
+    /// Connections at a time; one more is told so and closed.
+    "maxclients" Change::Applied(Subsystem::MaxClients), maxclients: Number =
+        Number::new(10_000, 1, u32::MAX as i64);
+    /// The longest argument.
+    "proto-max-bulk-len" Change::Applied(Subsystem::StringLimit), proto_max_bulk_len: Memory =
+        Memory::new(512 << 20, 1 << 20, REQUEST_BYTES_MAX);
+    /// The longest request, and the most input behind a command that waits.
+    "client-query-buffer-limit" Change::AtOnce, client_query_buffer_limit: Memory =
+        Memory::new(1 << 30, 1 << 20, REQUEST_BYTES_MAX);
+
+    /// How much output may wait: class, hard limit, soft limit, seconds above the soft one; 0: none.
+    "client-output-buffer-limit" Change::AtOnce, client_output_buffer_limit: OutputLimits =
+        OutputLimits::default();
+
+    /// The engine, as a URL; --engines lists them.
+    "engine" Change::AtStart, engine: Text = Text::utf8("hybridlog:./ferrokit-data", "URL");
+    /// How files are reached.
+    "io" Change::AtStart, io: Choice<Io> = Choice::new(0);
+    /// Worker threads; 0: one per core.
+    "io-threads" / "workers" Change::AtStart, io_threads: Number = Number::new(0, 0, 1024);
+    /// Databases.
+    "databases" Change::AtStart, databases: Number = Number::new(16, 1, 16);
+    /// Replies wait for the log: yes: as appendfsync says; no: writes since the last save may be lost.
+    "appendonly" Change::Applied(Subsystem::Durability), appendonly: Switch = Switch::new(true);
+    /// When a logged write is on the device: before its reply, within a second, or when the system likes.
+    "appendfsync" Change::Applied(Subsystem::Durability), appendfsync: Choice<AppendFsync> =
+        Choice::new(0);
+    /// When a checkpoint is taken: after so many seconds, if so many keys changed; several pairs.
+    "save" Change::Applied(Subsystem::Durability), save: List<SavePoints> = List::new(SavePoints::default());
+    /// The working directory: where relative paths begin, and checkpoints go.
+    "dir" Change::Applied(Subsystem::Directory), dir: Text = Text::utf8(".", "DIRECTORY");
+    /// The name of the checkpoint, a directory in dir.
+    "dbfilename" Change::AtOnce, dbfilename: Text =
+        Text::checked("checkpoint", "NAME", paths::check_file_name);
+    /// Refuse writes after a checkpoint that failed, if there is a time for them, until one succeeds.
+    "stop-writes-on-bgsave-error" Change::AtOnce, stop_writes_on_bgsave_error: Switch =
+        Switch::new(true);
+    /// What is done at SIGTERM: by default, a checkpoint if there is a time for them.
+    "shutdown-on-sigterm" Change::AtOnce, shutdown_on_sigterm: List<ShutdownFlags> =
+        List::new(ShutdownFlags::default());
+    /// What is done at SIGINT.
+    "shutdown-on-sigint" Change::AtOnce, shutdown_on_sigint: List<ShutdownFlags> =
+        List::new(ShutdownFlags::default());
+    /// Seconds connections get to end when the server stops.
+    "shutdown-timeout" Change::AtOnce, shutdown_timeout: Number = Number::new(10, 0, INT);
+
+    /// The most that data may take, in memory and on disk; 0: no limit.
+    "maxmemory" Change::Applied(Subsystem::DataLimit), maxmemory: Memory = Memory::new(0, 0, u64::MAX);
+    /// What is evicted at maxmemory.
+    "maxmemory-policy" Change::Applied(Subsystem::DataLimit), maxmemory_policy: Choice<EvictionPolicy> = Choice::new(7);
+    /// The most that all clients together may have the server hold, or a percentage of maxmemory; 0: no limit.
+    "maxmemory-clients" Change::Applied(Subsystem::ClientLimit), maxmemory_clients: MemoryOrPercent =
+        MemoryOrPercent::default();
+    /// Keys looked at to find one to evict.
+    "maxmemory-samples" Change::AtOnce, maxmemory_samples: Number = Number::new(5, 1, INT);
+    /// How long a command may evict: 0 hardly, 100 until the data is within maxmemory.
+    "maxmemory-eviction-tenacity" Change::AtOnce, maxmemory_eviction_tenacity: Number =
+        Number::new(10, 0, 100);
+    /// How slowly the access counters of the LFU policies grow.
+    "lfu-log-factor" Change::Applied(Subsystem::DataLimit), lfu_log_factor: Number = Number::new(10, 0, INT);
+    /// Minutes after which the access counters of the LFU policies fall by one.
+    "lfu-decay-time" Change::Applied(Subsystem::DataLimit), lfu_decay_time: Number = Number::new(1, 0, INT);
+    /// The largest sparse HyperLogLog.
+    "hll-sparse-max-bytes" Change::Applied(Subsystem::EncodingLimits), hll_sparse_max_bytes: Memory =
+        Memory::new(3000, 0, EVER as u64);
+    /// The most fields of a hash that keeps their order.
+    "hash-max-listpack-entries" / "hash-max-ziplist-entries" Change::Applied(Subsystem::EncodingLimits), hash_max_listpack_entries: Number =
+        Number::new(EncodingLimit::HashEntries.default_value(), 0, EVER);
+    /// The longest field or value of such a hash.
+    "hash-max-listpack-value" / "hash-max-ziplist-value" Change::Applied(Subsystem::EncodingLimits), hash_max_listpack_value: Memory =
+        Memory::new(EncodingLimit::HashValue.default_value() as u64, 0, EVER as u64);
+    /// The largest list that is called a listpack: in elements, or -1 to -5 for 4 KiB to 64 KiB.
+    "list-max-listpack-size" / "list-max-ziplist-size" Change::Applied(Subsystem::EncodingLimits), list_max_listpack_size: Number =
+        Number::new(EncodingLimit::ListSize.default_value(), -INT - 1, INT);
+    /// The most members of a set of integers that is kept sorted.
+    "set-max-intset-entries" Change::Applied(Subsystem::EncodingLimits), set_max_intset_entries: Number =
+        Number::new(EncodingLimit::IntsetEntries.default_value(), 0, EVER);
+    /// The most members of another set that keeps their order.
+    "set-max-listpack-entries" Change::Applied(Subsystem::EncodingLimits), set_max_listpack_entries: Number =
+        Number::new(EncodingLimit::SetEntries.default_value(), 0, EVER);
+    /// The longest member of such a set.
+    "set-max-listpack-value" Change::Applied(Subsystem::EncodingLimits), set_max_listpack_value: Number =
+        Number::new(EncodingLimit::SetValue.default_value(), 0, EVER);
+    /// The most members of a sorted set without an index by member.
+    "zset-max-listpack-entries" / "zset-max-ziplist-entries" Change::Applied(Subsystem::EncodingLimits), zset_max_listpack_entries: Number =
+        Number::new(EncodingLimit::SortedSetEntries.default_value(), 0, EVER);
+    /// The longest member of such a sorted set.
+    "zset-max-listpack-value" / "zset-max-ziplist-value" Change::Applied(Subsystem::EncodingLimits), zset_max_listpack_value: Memory =
+        Memory::new(EncodingLimit::SortedSetValue.default_value() as u64, 0, EVER as u64);
+    /// The most bytes that approximate trimming removes from a stream as one unit; 0: no limit.
+    "stream-node-max-bytes" Change::Applied(Subsystem::EncodingLimits), stream_node_max_bytes: Memory =
+        Memory::new(EncodingLimit::StreamNodeBytes.default_value() as u64, 0, EVER as u64);
+    /// The most entries of such a unit; 0: no limit.
+    "stream-node-max-entries" Change::Applied(Subsystem::EncodingLimits), stream_node_max_entries: Number =
+        Number::new(EncodingLimit::StreamNodeEntries.default_value(), 0, EVER);
+
+    /// The events of keys that are published.
+    "notify-keyspace-events" Change::Applied(Subsystem::KeyEvents), notify_keyspace_events: List<KeyEvents> =
+        List::new(KeyEvents(0));
+    /// Keys remembered for clients that track them; 0: no limit.
+    "tracking-table-max-keys" Change::Applied(Subsystem::TrackingLimit), tracking_table_max_keys: Number =
+        Number::new(1_000_000, 0, EVER);
+    /// Microseconds from which on a command is kept in the slow log; 0: all, -1: none.
+    "slowlog-log-slower-than" Change::AtOnce, slowlog_log_slower_than: Number =
+        Number::new(10_000, -1, EVER);
+    /// Milliseconds that a script may run before other clients get BUSY; 0: no limit.
+    "busy-reply-threshold" / "lua-time-limit" Change::AtOnce, busy_reply_threshold: Number =
+        Number::new(5000, 0, EVER);
+    /// Commands the slow log keeps.
+    "slowlog-max-len" Change::AtOnce, slowlog_max_len: Number = Number::new(128, 0, EVER);
+    /// Milliseconds from which on an event is kept by the latency monitor; 0: none.
+    "latency-monitor-threshold" Change::AtOnce, latency_monitor_threshold: Number =
+        Number::new(0, 0, EVER);
+    /// Keep a histogram of the latencies of each command.
+    "latency-tracking" Change::AtOnce, latency_tracking: Switch = Switch::new(true);
+    /// The percentiles INFO shows of them.
+    "latency-tracking-info-percentiles" Change::AtOnce, latency_percentiles: List<Percentiles> =
+        List::new(Percentiles(vec![50.0, 99.0, 99.9]));
+
+    /// Where /metrics and /health are served over HTTP, as address:port; empty: nowhere.
+    "metrics-addr" Change::AtStart, metrics_addr: Text =
+        Text::checked("", "ADDR:PORT", paths::check_socket_address);
+    /// Whether systemd is told of readiness: where it asks for it, always, or never.
+    "supervised" Change::AtStart, supervised: Choice<Supervised> = Choice::new(0);
+    /// The file that holds the number of the process while it serves; empty: none.
+    "pidfile" Change::AtStart, pidfile: Text = Text::utf8("", "FILE");
+
+    /// What is logged.
+    "loglevel" Change::Applied(Subsystem::LogLevel), loglevel: Choice<LogLevel> = Choice::new(2);
+    /// The file of the log, opened again at SIGHUP; empty: standard error.
+    "logfile" Change::AtStart, logfile: Text = Text::utf8("", "FILE");
+    /// Whether the log is for people or for programs.
+    "log-format" Change::AtStart, log_format: Choice<LogFormat> = Choice::new(0);
+    /// Whether DEBUG may be used: never, always, or from this machine.
+    "enable-debug-command" Change::AtStart, enable_debug_command: Choice<Access> = Choice::new(0);
+    /// Whether CONFIG SET may change parameters that name files: never, always, or from this machine.
+    "enable-protected-configs" Change::AtStart, enable_protected_configs: Choice<Access> =
+        Choice::new(0);
+
+    /// Go on in the background, and let the command return.
+    "daemonize" Change::AtStart, daemonize: Switch = Switch::new(false);
+    /// There is no cluster.
+    "cluster-enabled" Change::AtStart, cluster_enabled: Constant = Constant("no");
+    /// The server is no replica.
+    "replicaof" / "slaveof" Change::AtStart, replicaof: Constant = Constant("");
+    /// The log goes to a file or to standard error.
+    "syslog-enabled" Change::AtStart, syslog_enabled: Constant = Constant("no");
+}

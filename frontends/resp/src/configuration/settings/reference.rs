@@ -1,0 +1,55 @@
+//! The reference of parameters, which is made from their table.
+
+use super::change::Change;
+use super::unsupported::UNSUPPORTED;
+use super::value::Hint;
+use super::{ROWS, Row, Settings};
+use crate::system::generated_page::{self, code};
+
+const HEAD: &str = "# Parameters of the server
+
+<!-- Generated from their table: FERROKIT_WRITE_DOCS=1 cargo test -p ferrokit-server --lib reference -->
+
+Each parameter can be set by a flag, a variable or a [configuration file](../server.md). `CONFIG SET` changes those marked *live*.
+
+| parameter | value | default | live | meaning |
+|---|---|---|---|---|
+";
+
+const HEAD_OF_UNSUPPORTED: &str = "
+## Parameters of Redis that have no meaning here
+
+`CONFIG SET` accepts only the value that `CONFIG GET` shows. At the start, those marked *warning* are ignored with a warning. The others stop the start, unless they
+are turned off.
+
+| parameters | at the start | why |
+|---|---|---|
+";
+
+fn listed(names: impl Iterator<Item = &'static str>) -> String {
+    names.map(code).collect::<Vec<_>>().join(", ")
+}
+
+fn row(defaults: &Settings, row: &Row) -> String {
+    let value = match (row.value)(defaults).hint() {
+        Hint::Name(name) => code(name),
+        Hint::OneOf(names) => listed(names.iter().copied()),
+    };
+    let default = code(&String::from_utf8_lossy(&defaults.show(row)));
+    let live = if row.change == Change::AtStart { "" } else { "live" };
+    let meaning = row.doc.replace('*', "\\*");
+    format!("| {} | {value} | {default} | {live} | {meaning} |\n", listed(row.names()))
+}
+
+#[test]
+fn the_page_is_current() {
+    let defaults = Settings::default();
+    let mut page = HEAD.to_owned();
+    page.extend(ROWS.iter().map(|it| row(&defaults, it)));
+    page += HEAD_OF_UNSUPPORTED;
+    for unsupported in UNSUPPORTED {
+        let start = if unsupported.is_harmless { "warning" } else { "error" };
+        page += &format!("| {} | {start} | {} |\n", listed(unsupported.names()), unsupported.why);
+    }
+    generated_page::check("parameters.md", &page);
+}

@@ -1,0 +1,21 @@
+//! Bytes to and from clients. This room knows no commands.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`listening`] | the listening sockets |
+//! | [`transport`], `tcp` | what a connection reads from and writes to; TCP as such a transport |
+//! | [`input`] | bytes that have arrived and are not parsed yet |
+//! | [`incoming`], [`outgoing`], [`socket`], [`socket_ring`] | reads and writes of many connections together |
+//! | [`polled_ring`] | the io_uring of files in a worker's runtime |
+
+pub(crate) mod incoming;
+pub(crate) mod input;
+pub(crate) mod listening;
+pub(crate) mod outgoing;
+#[expect(unsafe_code, reason = "the descriptor of a ring is polled by the runtime")]
+pub(crate) mod polled_ring;
+pub(crate) mod socket;
+#[expect(unsafe_code, reason = "the kernel reads and writes buffers through a ring")]
+pub(crate) mod socket_ring;
+pub(crate) mod tcp;
+pub(crate) mod transport;

@@ -1,0 +1,208 @@
+//! [`CheckpointPaths`]: where checkpoints are written, and which directories may be replaced.
+//!
+//! A checkpoint contains a marker file. Only a directory that has it, or is empty, is replaced or
+//! removed. The directory of a running engine never is, be it of this process or of another.
+
+use std::path::{Path, PathBuf};
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::{DirLock, Fs, OpenMode};
+
+use crate::configuration::settings::Settings;
+
+/// The file that marks a directory as a checkpoint.
+pub(crate) const MARK_NAME: &str = "FERROKIT_CHECKPOINT";
+
+const MARK_TEXT: &[u8] =
+    b"A checkpoint of ferrokit-server: the next one replaces this directory.\n";
+
+/// The name of an unfinished checkpoint within `name.new`. Engines need an empty directory, so the
+/// marker file is beside it and protects `name.new` from the start.
+const UNFINISHED_NAME: &str = "data";
+
+/// The first bytes of an RDB file.
+const REDIS_DUMP_START: &[u8] = b"REDIS";
+
+/// The paths of checkpoints.
+pub(crate) struct CheckpointPaths {
+    directory: String,
+    /// The complete checkpoint.
+    path: String,
+    /// The checkpoint that is being written.
+    new: String,
+    /// The previous checkpoint, while a new one takes its name.
+    old: String,
+}
+
+impl CheckpointPaths {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let directory = settings.dir.to_text();
+        let name = settings.dbfilename.to_text();
+        let at = |suffix| join(&directory, &format!("{name}{suffix}"));
+        Self { path: at(""), new: at(".new"), old: at(".old"), directory }
+    }
+
+    /// Refuses paths that are not apart from the engine's directory `engine`.
+    pub(crate) fn check_apart_from(&self, engine: Option<&Path>) -> Result<()> {
+        [&self.path, &self.old].into_iter().try_for_each(|it| check_disjoint(it, engine))?;
+        self.check_new_apart_from(engine)
+    }
+
+    /// The same for a checkpoint that is not kept.
+    pub(crate) fn check_new_apart_from(&self, engine: Option<&Path>) -> Result<()> {
+        check_disjoint(&self.new, engine)
+    }
+
+    /// Refuses to replace a directory that is not a checkpoint, or that another process has open.
+    pub(crate) fn check_replaceable(&self, fs: &dyn Fs) -> Result<()> {
+        lock_if_replaceable(fs, &self.path)?;
+        lock_if_replaceable(fs, &self.old).map(drop)
+    }
+
+    /// Renames the last checkpoint back, if the server ended while a new one was taking its name.
+    /// Does nothing if the engine in `engine` is about to open that directory.
+    pub(crate) fn restore_name(&self, fs: &dyn Fs, engine: Option<&Path>) -> Result<()> {
+        if fs.exists(&self.path)?
+            || !fs.exists(&self.old)?
+            || check_disjoint(&self.old, engine).is_err()
+        {
+            return Ok(());
+        }
+        if !fs.exists(&join(&self.old, MARK_NAME))? {
+            return Ok(());
+        }
+        let _lock = fs.lock_dir(&self.old)?;
+        fs.rename(&self.old, &self.path)?;
+        tracing::warn!(path = self.path, "the last checkpoint has its name again");
+        fs.sync_dir(&self.directory)
+    }
+
+    /// Whether an RDB file is at the path of the checkpoint.
+    pub(crate) async fn holds_redis_dump(&self, fs: &dyn Fs) -> bool {
+        let Ok(file) = fs.open(&self.path, OpenMode::Read) else { return false };
+        file.read_at(0, REDIS_DUMP_START.len()).await.is_ok_and(|start| start == REDIS_DUMP_START)
+    }
+
+    /// Begins a checkpoint. Returns the directory to write it to, and a lock that keeps other
+    /// servers from discarding it.
+    pub(crate) async fn begin(&self, fs: &dyn Fs) -> Result<(String, Box<dyn DirLock>)> {
+        remove(fs, &self.new)?;
+        fs.create_dir_all(&self.new)?;
+        mark(fs, &self.new).await?;
+        Ok((join(&self.new, UNFINISHED_NAME), fs.lock_dir(&self.new)?))
+    }
+
+    /// Gives the complete checkpoint its name. A crash in between leaves the last checkpoint as
+    /// `name.old`.
+    pub(crate) async fn publish(&self, fs: &dyn Fs) -> Result<()> {
+        let complete = join(&self.new, UNFINISHED_NAME);
+        mark(fs, &complete).await?;
+        remove(fs, &self.old)?;
+        {
+            let _lock = lock_if_replaceable(fs, &self.path)?;
+            if fs.exists(&self.path)? {
+                fs.rename(&self.path, &self.old)?;
+            }
+            fs.rename(&complete, &self.path)?;
+            fs.sync_dir(&self.directory)?;
+        }
+        self.discard(fs)?;
+        remove(fs, &self.old)
+    }
+
+    /// Removes the files of a save that failed or was killed: they may be what fills the device.
+    /// Does nothing if they are the directory `engine`.
+    pub(crate) fn discard_unfinished(&self, fs: &dyn Fs, engine: Option<&Path>) {
+        if self.check_new_apart_from(engine).is_ok()
+            && let Err(error) = self.discard(fs)
+        {
+            tracing::warn!(%error, "an unfinished checkpoint could not be removed");
+        }
+    }
+
+    /// Removes the checkpoint that was begun.
+    pub(crate) fn discard(&self, fs: &dyn Fs) -> Result<()> {
+        remove(fs, &self.new)
+    }
+}
+
+/// The path without links and dots. Parts that do not exist stay as they are.
+pub(crate) fn canonical(path: &str) -> PathBuf {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.into());
+    for ancestor in absolute.ancestors() {
+        if let (Ok(there), Ok(rest)) = (ancestor.canonicalize(), absolute.strip_prefix(ancestor)) {
+            return if rest.as_os_str().is_empty() { there } else { there.join(rest) };
+        }
+    }
+    absolute
+}
+
+/// Removes the marker file, so that the directory is no checkpoint any more.
+pub(crate) fn unmark(fs: &dyn Fs, directory: &str) -> Result<()> {
+    let path = join(directory, MARK_NAME);
+    if fs.exists(&path)? {
+        fs.remove_file(&path)?;
+        fs.sync_dir(directory)?;
+    }
+    Ok(())
+}
+
+async fn mark(fs: &dyn Fs, directory: &str) -> Result<()> {
+    let file = fs.open(&join(directory, MARK_NAME), OpenMode::CreateNew)?;
+    file.write_at(0, MARK_TEXT.to_vec()).await?;
+    file.sync_all().await?;
+    fs.sync_dir(directory)
+}
+
+/// Refuses a path that is the engine's directory, contains it or is within it.
+fn check_disjoint(path: &str, engine: Option<&Path>) -> Result<()> {
+    let at = canonical(path);
+    match engine {
+        Some(engine) if at.starts_with(engine) || engine.starts_with(&at) => Err(Error::invalid(
+            "save",
+            "a checkpoint there would take the place of files of the running engine; set dir or \
+             dbfilename to another",
+        )
+        .with_file(path)),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a path that is neither absent, empty nor a checkpoint, or that another process has open.
+/// The lock that is returned keeps other processes from opening it.
+fn lock_if_replaceable(fs: &dyn Fs, path: &str) -> Result<Option<Box<dyn DirLock>>> {
+    if !fs.exists(path)? {
+        return Ok(None);
+    }
+    let entries = fs.list(path)?;
+    if entries.is_empty() {
+        return Ok(None);
+    }
+    if !entries.iter().any(|entry| entry.name == MARK_NAME && !entry.is_dir) {
+        let why = format!(
+            "what is there is no checkpoint (it has no file {MARK_NAME}), and is not replaced; \
+             move it away, or set dir or dbfilename to another"
+        );
+        return Err(Error::invalid("save", why).with_file(path));
+    }
+    fs.lock_dir(path).map(Some)
+}
+
+/// Removes a checkpoint. The marker file goes last, so that what a crash leaves is still
+/// recognized.
+fn remove(fs: &dyn Fs, path: &str) -> Result<()> {
+    if !fs.exists(path)? {
+        return Ok(());
+    }
+    let _lock = lock_if_replaceable(fs, path)?;
+    for entry in fs.list(path)? {
+        let at = join(path, &entry.name);
+        if entry.is_dir {
+            fs.remove_dir_all(&at)?;
+        } else if entry.name != MARK_NAME {
+            fs.remove_file(&at)?;
+        }
+    }
+    fs.remove_dir_all(path)
+}

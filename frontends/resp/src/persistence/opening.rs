@@ -1,0 +1,177 @@
+//! Opens and closes the engine.
+//!
+//! A thread opens the engine while the workers already listen. Until it is open, an empty engine in
+//! memory is its placeholder, and commands that need data are answered with `-LOADING`, as Redis
+//! does while it loads. Then the [`OpenEngine`] takes over in one step, the settings are applied to
+//! it, and loading ends.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use ferrokit_engine::{Durability, EngineUrl, Error, KvEngine, Result};
+use ferrokit_module::StoreSetup;
+use ferrokit_redis::{Refusal, Store};
+use ferrokit_storage::Host;
+
+use super::Persistence;
+use super::checkpoints::{CheckpointPaths, canonical};
+use super::saves::Saves;
+use crate::configuration::settings::Settings;
+use crate::system::allocator::allocated_bytes;
+
+/// The URL of the placeholder.
+pub(crate) const PLACEHOLDER_URL: &str = "memory:";
+
+/// Turns the opened engine into the one that is served.
+pub(crate) type Wrap = Box<dyn FnOnce(Arc<dyn KvEngine>) -> Arc<dyn KvEngine> + Send>;
+
+/// What a program adds to the engine that its server opens.
+#[derive(Default)]
+pub(crate) struct Opening {
+    pub(crate) wrap: Option<Wrap>,
+    /// The setups of the modules, each with its module's name.
+    pub(crate) setups: Vec<(&'static str, StoreSetup)>,
+}
+
+/// What exists only once the engine is open.
+pub(super) struct OpenEngine {
+    pub(super) store: Store,
+    pub(super) saves: Arc<Saves>,
+    /// Bytes that the process had allocated when the engine was open.
+    pub(super) startup_bytes: u64,
+}
+
+impl OpenEngine {
+    /// An empty engine in memory, for the time until the configured one is open.
+    pub(super) fn placeholder(host: &Host, settings: &Settings) -> Result<Self> {
+        let engine = ferrokit_engines::open(host, PLACEHOLDER_URL)?;
+        let saves = Saves::new(Arc::clone(&engine), None, host);
+        Ok(Self::new(engine, saves, host, settings))
+    }
+
+    fn new(engine: Arc<dyn KvEngine>, saves: Saves, host: &Host, settings: &Settings) -> Self {
+        let databases = u32::try_from(settings.databases.get()).unwrap_or(1);
+        let store = Store::new(engine, &host.env).limited_to(databases).with_paged_strings();
+        Self { store, saves: Arc::new(saves), startup_bytes: allocated_bytes() }
+    }
+}
+
+impl Persistence {
+    /// Opens the engine, and serves it from then on. `prepare` runs last before loading ends.
+    pub(crate) fn open(
+        &self,
+        opening: Opening,
+        prepare: impl FnOnce(&Store) -> Result<()>,
+    ) -> Result<()> {
+        let fs = self.host.fs.as_ref();
+        let url = self.settings.engine.to_text();
+        // The last checkpoint may be the very directory to open.
+        let directory = directory_of(&url);
+        let paths = CheckpointPaths::new(&self.settings);
+        paths.discard_unfinished(fs, directory.as_deref());
+        if let Err(error) = paths.restore_name(fs, directory.as_deref()) {
+            tracing::warn!(%error, "the last checkpoint does not get its name back");
+        }
+        let mut engine = ferrokit_engines::open(&self.host, &url)?;
+        if let Some(wrap) = opening.wrap {
+            engine = wrap(engine);
+        }
+        let installed = self.settings.while_unchanged(|| {
+            self.install(&engine, opening.setups)?;
+            prepare(self.store())?;
+            self.is_loading.store(false, Ordering::SeqCst);
+            Ok(())
+        });
+        if installed.is_err() {
+            // The first error is the one to report.
+            let _ = self.host.wait(engine.close());
+        } else if self.is_stopped.load(Ordering::SeqCst) {
+            return self.close_engine();
+        }
+        installed
+    }
+
+    /// Makes the server use this engine.
+    fn install(&self, engine: &Arc<dyn KvEngine>, setups: Vec<(&str, StoreSetup)>) -> Result<()> {
+        self.resolve_durability(engine)?;
+        let saves = self.saves_of(engine);
+        let mut opened = OpenEngine::new(Arc::clone(engine), saves, &self.host, &self.settings);
+        self.host.wait(opened.store.finish_interrupted_commit())?;
+        for (module, setup) in setups {
+            self.host.wait(setup(&mut opened.store)).map_err(|refusal| match refusal {
+                Refusal::Engine(error) => error,
+                Refusal::Text(why) => {
+                    Error::invalid("modules", format!("the module '{module}': {why}"))
+                }
+            })?;
+        }
+        let is_first = self.opened.set(opened).is_ok();
+        debug_assert!(is_first, "a server opens one engine");
+        self.apply_durability()?;
+        self.apply_string_limit();
+        self.apply_encoding_limits();
+        self.apply_data_limit().map_err(|why| Error::invalid("--maxmemory", why))
+    }
+
+    /// The saves of an engine.
+    fn saves_of(&self, engine: &Arc<dyn KvEngine>) -> Saves {
+        // An engine in memory may have read its directory, but writes nothing to it.
+        let has_files = engine.capabilities().strongest_durability > Durability::Memory;
+        let directory = directory_of(&self.settings.engine.to_text()).filter(|_| has_files);
+        let saves = Saves::new(Arc::clone(engine), directory, &self.host);
+        let paths = CheckpointPaths::new(&self.settings);
+        if self.host.wait(paths.holds_redis_dump(self.host.fs.as_ref())) {
+            let file = self.settings.dbfilename.to_text();
+            tracing::warn!(file, "dbfilename is a dump of Redis, which is not read");
+        }
+        if engine.as_checkpoint().is_some()
+            && let Err(error) = saves.check_paths(&self.settings)
+        {
+            tracing::warn!(%error, "no checkpoint can be saved");
+        }
+        saves
+    }
+
+    /// Checks `appendfsync` against the engine. For an engine in memory `appendonly` becomes `no`,
+    /// unless `yes` was asked for explicitly.
+    fn resolve_durability(&self, engine: &Arc<dyn KvEngine>) -> Result<()> {
+        let capabilities = engine.capabilities();
+        self.settings.appendfsync.get().durability_on(capabilities)?;
+        if capabilities.strongest_durability == Durability::Memory && !self.demands_durability {
+            self.settings.resolve("appendonly", "no")?;
+        }
+        let engine = capabilities.engine;
+        if capabilities.strongest_durability == Durability::Memory {
+            tracing::warn!(engine, "data is not durable: writes are kept in memory only");
+        } else if !self.settings.appendonly.get() {
+            tracing::info!(
+                engine,
+                "appendonly no: what is written after the last save may be lost"
+            );
+        }
+        Ok(())
+    }
+
+    /// Closes the engine after the workers have stopped. If it is still being opened, the thread
+    /// that opens it closes it.
+    pub(crate) fn close_engine(&self) -> Result<()> {
+        self.note_stopped();
+        if self.is_loading() || self.is_closed.swap(true, Ordering::SeqCst) {
+            return Ok(());
+        }
+        self.saves().unmark_if_changed(self.statistics.changes());
+        self.host.wait(self.engine().close())
+    }
+
+    /// Notes that the workers have ended. An engine that is still being opened is closed then.
+    pub(crate) fn note_stopped(&self) {
+        self.is_stopped.store(true, Ordering::SeqCst);
+    }
+}
+
+/// The directory that an engine's URL names.
+fn directory_of(url: &str) -> Option<PathBuf> {
+    let url = EngineUrl::parse(url).ok()?;
+    (!url.path().is_empty()).then(|| canonical(url.path()))
+}

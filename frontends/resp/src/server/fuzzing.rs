@@ -1,0 +1,93 @@
+//! Commands without a connection, for fuzz targets.
+
+use std::sync::Arc;
+
+use ferrokit_engine::Result;
+use ferrokit_protocol::{Arguments, Parsed, Reply, parse};
+use ferrokit_redis::Tally;
+use ferrokit_storage::sim::SimMachine;
+
+use crate::clients::client::{Client, Endpoints};
+use crate::commands::{self, Caller, Scratch, Services, Session, metering};
+use crate::configuration::config::Config;
+use crate::network::listening::Listening;
+use crate::persistence::opening;
+
+/// The longest string.
+const STRING_BYTES_MAX: &str = "1mb";
+/// The longest reply.
+const REPLY_BYTES_MAX: usize = 64 << 20;
+
+/// A server with one client on the memory engine, which listens nowhere.
+pub struct Commands {
+    services: Arc<Services>,
+    session: Session,
+    arguments: Arguments,
+    reply: Reply,
+    scratch: Scratch,
+}
+
+impl Commands {
+    /// An empty server.
+    ///
+    /// # Errors
+    /// Those of the engine's opening.
+    pub fn new() -> Result<Self> {
+        let host = SimMachine::new(1).host();
+        let config = Config::default();
+        config.settings.set("engine", opening::PLACEHOLDER_URL)?;
+        config.settings.set("proto-max-bulk-len", STRING_BYTES_MAX)?;
+        let services = Arc::new(Services::new(&host, &config, Listening::nowhere(1), Vec::new())?);
+        services.open(opening::Opening::default())?;
+        let nobody = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
+        let ends = Endpoints { peer: nobody, local: nobody, descriptor: -1 };
+        let client = Client::new(1, ends, 0, Arc::clone(&services.settings), REPLY_BYTES_MAX);
+        let mut session = Session::new(Arc::new(client), 0);
+        session.is_authenticated = true;
+        Ok(Self {
+            services,
+            session,
+            arguments: Arguments::new(),
+            reply: Reply::default(),
+            scratch: Scratch::default(),
+        })
+    }
+
+    /// The names of all commands; those of subcommands with `|` in between.
+    pub fn names() -> Vec<&'static str> {
+        commands::names()
+    }
+
+    /// Runs a request and returns its reply. The reply is empty if `request` is no whole request,
+    /// or is delayed.
+    pub fn run(&mut self, request: &[u8]) -> &[u8] {
+        self.arguments.reset();
+        self.reply.prepare(self.reply.protocol(), REPLY_BYTES_MAX);
+        let Ok(Parsed::Request { .. }) = parse(request, &mut self.arguments) else { return &[] };
+        let args = self.arguments.command(request);
+        let lookup = self.services.registry.find(args);
+        if args.is_empty() || commands::is_paused(&self.services, &self.session, lookup, args) {
+            return &[];
+        }
+        let mut tally = Tally::default();
+        metering::begin_batch(&self.services, &mut self.session);
+        let caller = Caller {
+            services: &self.services,
+            session: &mut self.session,
+            tally: &mut tally,
+            reply: &mut self.reply,
+            scratch: &mut self.scratch,
+        };
+        self.services.host.wait(caller.execute(lookup, args));
+        if !self.session.wants_reply() {
+            self.reply.rewind(0);
+        }
+        metering::end_batch(&self.services, &mut self.session);
+        self.services.clients.tracking.flush();
+        if self.session.client.has_pushes() {
+            self.session.client.take_pushes(&mut self.reply);
+        }
+        self.session.is_closing = false;
+        self.reply.unsent()
+    }
+}

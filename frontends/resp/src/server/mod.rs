@@ -1,0 +1,266 @@
+//! [`Server`] puts the rooms together, starts the workers, stops them and closes the engine.
+
+pub mod background;
+pub mod fuzzing;
+mod metrics;
+mod program;
+pub mod supervisor;
+
+pub use program::run;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+
+use ferrokit_engine::{Error, KvEngine, Result};
+use ferrokit_module::{Module, StoreSetup};
+use ferrokit_redis::Store;
+use ferrokit_storage::Host;
+use tokio::sync::{Notify, oneshot};
+
+use self::metrics::{MetricsServer, MetricsSocket};
+use crate::commands::Services;
+use crate::configuration::config::{AppendFsync, Config};
+use crate::configuration::settings::paths::absolute;
+use crate::network::listening::{Listening, listen};
+use crate::persistence::opening::{Opening, Wrap};
+use crate::system::allocator;
+use crate::system::descriptors::clients_within_descriptors;
+use crate::workers;
+use crate::workers::placement::Placement;
+
+/// A signal that ends the server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StopSignal {
+    /// SIGTERM
+    Terminate,
+    /// SIGINT
+    Interrupt,
+}
+
+impl StopSignal {
+    /// Its name.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Terminate => "SIGTERM",
+            Self::Interrupt => "SIGINT",
+        }
+    }
+}
+
+/// A running server.
+pub struct Server {
+    services: Arc<Services>,
+    /// Each worker, with what stops it.
+    workers: Vec<(JoinHandle<()>, Arc<Notify>)>,
+    metrics: Option<MetricsServer>,
+    /// Receives the outcome of opening the engine.
+    opened: Mutex<Option<oneshot::Receiver<Result<()>>>>,
+}
+
+impl Server {
+    /// Opens the engine of the configuration and serves it.
+    ///
+    /// # Errors
+    /// Those of [`begin`](Self::begin) and [`opened`](Self::opened).
+    pub fn start(host: &Host, config: &Config) -> Result<Self> {
+        Self::start_with_modules(host, config, Vec::new())
+    }
+
+    /// Like [`start`](Self::start), with the commands and value types of these modules.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start); `InvalidArgument` for a module's faulty declaration, or for
+    /// a name that is taken.
+    pub fn start_with_modules(host: &Host, config: &Config, modules: Vec<Module>) -> Result<Self> {
+        let server = Self::begin_with(host, config, modules, None)?;
+        host.wait(server.opened())?;
+        Ok(server)
+    }
+
+    /// Like [`start`](Self::start), but serves what `wrap` makes of the opened engine. A wrapper
+    /// can count or trace the operations of commands.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    pub fn start_wrapped(
+        host: &Host,
+        config: &Config,
+        wrap: impl FnOnce(Arc<dyn KvEngine>) -> Arc<dyn KvEngine> + Send + 'static,
+    ) -> Result<Self> {
+        let server = Self::begin_with(host, config, Vec::new(), Some(Box::new(wrap)))?;
+        host.wait(server.opened())?;
+        Ok(server)
+    }
+
+    /// Listens, and begins to open the engine: until it is open, clients are told `-LOADING`.
+    ///
+    /// # Errors
+    /// `Io` and `InvalidArgument` for an address that cannot be listened on, saying what to do.
+    pub fn begin(host: &Host, config: &Config) -> Result<Self> {
+        Self::begin_with(host, config, Vec::new(), None)
+    }
+
+    fn begin_with(
+        host: &Host,
+        config: &Config,
+        mut modules: Vec<Module>,
+        wrap: Option<Wrap>,
+    ) -> Result<Self> {
+        allocator::configure();
+        let settings = &config.settings;
+        let listeners = listen(settings)?;
+        let metrics = MetricsSocket::bind(&settings.metrics_addr.to_text())?;
+        let workers = listeners.per_worker.len();
+        // Values that were left to the server are known now. CONFIG GET shows them.
+        settings.resolve("dir", &absolute(&settings.dir.to_text()))?;
+        resolve_max_clients(config)?;
+        settings.resolve("port", &listeners.port.to_string())?;
+        settings.resolve("io-threads", &workers.to_string())?;
+        let opening = Opening { wrap, setups: modules.iter_mut().flat_map(take_setups).collect() };
+        let services = Arc::new(Services::new(host, config, Listening::new(listeners), modules)?);
+        let mut server =
+            Self { services, workers: Vec::new(), metrics: None, opened: Mutex::default() };
+        let (placement, arrivals) = Placement::new(workers);
+        let placement = Arc::new(placement);
+        // If this fails the server is dropped, which stops the workers it has.
+        for (index, arrivals) in arrivals.into_iter().enumerate() {
+            let services = Arc::clone(&server.services);
+            let placement = Arc::clone(&placement);
+            let stop = Arc::new(Notify::new());
+            let stopped = Arc::clone(&stop);
+            let body =
+                Box::new(move || workers::run(services, placement, index, arrivals, stopped));
+            let spawned = host.env.spawner.spawn(&format!("ferrokit-worker-{index}"), body);
+            server.workers.push((spawned.map_err(|error| Error::io("server.start", error))?, stop));
+        }
+        server.metrics =
+            metrics.map(|socket| metrics::serve(socket, &server.services)).transpose()?;
+        server.opened = Mutex::new(Some(begin_opening(&server.services, opening)?));
+        Ok(server)
+    }
+
+    /// Completes when the engine is open. Later calls complete at once.
+    ///
+    /// # Errors
+    /// Those of the engine's opening; `Unsupported` for a durability it cannot give.
+    pub async fn opened(&self) -> Result<()> {
+        let opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Some(opened) = opened else { return Ok(()) };
+        opened.await.unwrap_or_else(|_| {
+            let why = std::io::Error::other("the thread that opens the engine panicked");
+            Err(Error::io("server.start", why))
+        })
+    }
+
+    /// The address of `/metrics`, if metrics are served.
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics.as_ref().map(MetricsServer::address)
+    }
+
+    /// The port it listens on.
+    pub fn port(&self) -> u16 {
+        u16::try_from(self.services.settings.port.get()).unwrap_or(0)
+    }
+
+    /// The engine; a placeholder while the server is loading.
+    pub fn engine(&self) -> &Arc<dyn KvEngine> {
+        self.services.persistence.engine()
+    }
+
+    /// Redis' data model on the [engine](Self::engine).
+    pub fn store(&self) -> &Store {
+        self.services.store()
+    }
+
+    /// When writes are durable.
+    pub fn appendfsync(&self) -> AppendFsync {
+        self.services.settings.appendfsync.get()
+    }
+
+    /// The number of worker threads.
+    pub fn workers(&self) -> usize {
+        self.workers.len()
+    }
+
+    /// Completes when a client has sent SHUTDOWN, or a worker cannot continue.
+    pub async fn shutdown_requested(&self) {
+        self.services.instance.shutdown_requested.notified().await;
+    }
+
+    /// Takes the checkpoint that a stop signal asks for. Returns whether the server may end.
+    pub fn prepare_shutdown(&self, signal: StopSignal) -> bool {
+        let settings = &self.services.settings;
+        let flags = match signal {
+            StopSignal::Terminate => settings.shutdown_on_sigterm.get(),
+            StopSignal::Interrupt => settings.shutdown_on_sigint.get(),
+        };
+        self.services.host.wait(self.services.persistence.prepare_shutdown(*flags))
+    }
+
+    /// Stops accepting, finishes the running commands and closes the engine. If the engine is still
+    /// being opened, the thread that opens it closes it afterwards.
+    ///
+    /// # Errors
+    /// Those of [`KvEngine::close`].
+    pub fn shutdown(mut self) -> Result<()> {
+        self.stop_workers();
+        self.services.persistence.close_engine()
+    }
+
+    fn stop_workers(&mut self) {
+        self.workers.iter().for_each(|(_, stop)| stop.notify_one());
+        for (thread, _) in self.workers.drain(..) {
+            if thread.join().is_err() {
+                tracing::error!("a worker panicked");
+            }
+        }
+        if let Some(metrics) = self.metrics.take() {
+            metrics.stop();
+        }
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.stop_workers();
+        // Dropping a server does not close an open engine. An engine that is still being opened
+        // must not stay open, though.
+        self.services.persistence.note_stopped();
+    }
+}
+
+/// Limits `maxclients` to the number of descriptors there are.
+fn resolve_max_clients(config: &Config) -> Result<()> {
+    let clients = usize::try_from(config.settings.maxclients.get()).unwrap_or(usize::MAX);
+    let allowed = clients_within_descriptors(clients);
+    if allowed < clients {
+        tracing::warn!(
+            clients = allowed,
+            "fewer clients than asked: raise the limit of open files"
+        );
+    }
+    config.settings.resolve("maxclients", &allowed.to_string())
+}
+
+/// Takes the setups out of a module, each with the module's name.
+fn take_setups(module: &mut Module) -> impl Iterator<Item = (&'static str, StoreSetup)> {
+    let name = module.name;
+    module.setups.drain(..).map(move |setup| (name, setup))
+}
+
+/// Begins to open the engine on a thread of its own. The receiver gets the outcome.
+fn begin_opening(
+    services: &Arc<Services>,
+    opening: Opening,
+) -> Result<oneshot::Receiver<Result<()>>> {
+    let (sender, receiver) = oneshot::channel();
+    let spawner = &services.host.env.spawner;
+    let services = Arc::clone(services);
+    let body = Box::new(move || {
+        // The server may have been dropped.
+        let _ = sender.send(services.open(opening));
+    });
+    spawner.spawn("ferrokit-open", body).map_err(|error| Error::io("server.start", error))?;
+    Ok(receiver)
+}

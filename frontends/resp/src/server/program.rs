@@ -1,0 +1,153 @@
+//! The program `ferrokit-server`, with or without further modules.
+
+use std::io::{ErrorKind, Read, Write};
+use std::os::unix::ffi::OsStringExt;
+use std::pin::pin;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use ferrokit_engine::{Error, Result};
+use ferrokit_engines::EngineInfo;
+use ferrokit_module::Module;
+use ferrokit_service::signals::{Signals, Stop};
+use ferrokit_storage::Host;
+
+use super::supervisor::Supervisor;
+use super::{Server, StopSignal, background};
+use crate::configuration::cli::{self, Invocation};
+use crate::configuration::logs::Logs;
+use crate::configuration::start_up;
+
+/// The log says that the engine is being opened if that takes longer than this.
+const LOG_OPENING_AFTER: Duration = Duration::from_secs(1);
+
+/// Reads the command line, and runs a server with these modules until it is asked to stop. A
+/// program calls it through [`main!`](crate::main).
+pub fn run(modules: Vec<Module>) -> ExitCode {
+    let arguments: Vec<Vec<u8>> = std::env::args_os().skip(1).map(OsStringExt::into_vec).collect();
+    let outcome = cli::parse(&arguments).and_then(|invocation| match invocation {
+        Invocation::Help => show(&cli::command().render_long_help().to_string()),
+        Invocation::Version => show(&format!("ferrokit-server {}\n", env!("CARGO_PKG_VERSION"))),
+        Invocation::Engines => show(&list_engines()),
+        Invocation::Serve(line) => serve(&line, modules),
+    });
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            // If standard error is closed, the exit code still tells.
+            let _ = writeln!(std::io::stderr(), "ferrokit-server: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Writes to standard output. The reader may close it early, as `--help | head` does.
+fn show(text: &str) -> Result<()> {
+    let mut output = std::io::stdout().lock();
+    match output.write_all(text.as_bytes()).and_then(|()| output.flush()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            Err(Error::io("standard output", error))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn list_engines() -> String {
+    let line = |engine: &EngineInfo| {
+        format!("{:<10} {} ({})\n", engine.name, engine.description, engine.example)
+    };
+    ferrokit_engines::engines().map(line).collect()
+}
+
+fn serve(line: &cli::CommandLine, modules: Vec<Module>) -> Result<()> {
+    let mut input = Vec::new();
+    if line.reads_input {
+        std::io::stdin()
+            .read_to_end(&mut input)
+            .map_err(|error| Error::io("standard input", error))?;
+    }
+    // A variable that is not UTF-8 is no parameter.
+    let variables = std::env::vars_os()
+        .filter_map(|(name, it)| Some((name.into_string().ok()?, it.into_string().ok()?)));
+    let directory = std::env::current_dir().ok();
+    let config = start_up::configure_with(line, &input, variables)?;
+    if background::enter(&config, directory, &input)? {
+        return Ok(());
+    }
+    let host = Host::system(config.settings.io_backend())?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Error::io("server.start", error))?;
+    // Signals are handled before the server starts, so that from its first reply on a signal ends
+    // it in order.
+    let mut signals = {
+        let _inside = runtime.enter();
+        Signals::new().map_err(|error| Error::io("server.signals", error))?
+    };
+    let mut supervisor = Supervisor::new(&config.settings, &host)?;
+    let server = Server::begin_with(&host, &config, modules, None)?;
+    let opening = opened(&server, &supervisor, &mut signals, &config.logs);
+    if let Some(reason) = runtime.block_on(opening)? {
+        tracing::info!(reason, "stopping before the engine is open");
+        supervisor.stopping();
+        return server.shutdown();
+    }
+    // Scripts wait for this line and take the port from it: the manual promises its beginning.
+    tracing::info!(
+        port = server.port(),
+        engine = config.settings.engine_url(),
+        appendfsync = server.appendfsync().name(),
+        io = host.fs.backend(),
+        workers = server.workers(),
+        "ready to accept connections"
+    );
+    supervisor.ready()?;
+    let reason = runtime.block_on(async {
+        loop {
+            let signal = tokio::select! {
+                signal = received(&mut signals, &config.logs) => signal,
+                () = server.shutdown_requested() => return "SHUTDOWN",
+            };
+            if server.prepare_shutdown(signal) {
+                return signal.name();
+            }
+        }
+    });
+    tracing::info!(reason, "stopping");
+    supervisor.stopping();
+    server.shutdown()?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Waits until the engine is open. Returns the reason if the wait ended early. Until then a signal
+/// ends the server at once, which leaves the engine's files as a crash would.
+async fn opened(
+    server: &Server,
+    supervisor: &Supervisor,
+    signals: &mut Signals,
+    logs: &Logs,
+) -> Result<Option<&'static str>> {
+    let mut opened = pin!(server.opened());
+    let mut is_told = pin!(tokio::time::sleep(LOG_OPENING_AFTER));
+    loop {
+        tokio::select! {
+            opened = &mut opened => return opened.map(|()| None),
+            signal = received(signals, logs) => return Ok(Some(signal.name())),
+            () = server.shutdown_requested() => return Ok(Some("SHUTDOWN")),
+            () = &mut is_told, if !is_told.is_elapsed() => {
+                supervisor.loading();
+                tracing::info!(port = server.port(), "the engine is being opened; clients wait");
+            }
+        }
+    }
+}
+
+/// Waits for a signal to stop. SIGHUP reopens the log file meanwhile.
+async fn received(signals: &mut Signals, logs: &Logs) -> StopSignal {
+    match signals.received(|| logs.reopen()).await {
+        Stop::Terminate => StopSignal::Terminate,
+        Stop::Interrupt => StopSignal::Interrupt,
+    }
+}

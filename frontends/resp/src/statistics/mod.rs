@@ -1,0 +1,53 @@
+//! [`Statistics`]: how often commands run, and how long they take.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`counters`] | the counters of a worker |
+//! | [`meter`] | times the commands of a session |
+//! | [`histogram`] | the distribution of times |
+//! | [`slow_log`] | the last slow commands |
+//! | [`latency`] | events that took longer than a threshold |
+
+pub(crate) mod counters;
+mod histogram;
+mod latency;
+mod meter;
+pub(crate) mod slow_log;
+
+use self::counters::WorkerStats;
+
+pub(crate) use histogram::{Distribution, Histogram};
+pub(crate) use latency::{LatencyMonitor, Sample, Series};
+pub(crate) use meter::{Meter, TimedCalls};
+pub(crate) use slow_log::{SlowCommand, SlowLog};
+
+/// The statistics of a server.
+pub(crate) struct Statistics {
+    pub(crate) workers: Box<[WorkerStats]>,
+    pub(crate) slow_log: SlowLog,
+    pub(crate) latency: LatencyMonitor,
+}
+
+impl Statistics {
+    /// Counters at zero, for this many workers and commands.
+    pub(crate) fn new(workers: usize, commands: usize) -> Self {
+        Self {
+            workers: (0..workers).map(|_| WorkerStats::new(commands)).collect(),
+            slow_log: SlowLog::default(),
+            latency: LatencyMonitor::default(),
+        }
+    }
+
+    /// Keys changed since the server started.
+    pub(crate) fn changes(&self) -> u64 {
+        self.workers.iter().map(|stats| stats.changes.get()).sum()
+    }
+
+    /// The distribution of the times of the command with this number.
+    pub(crate) fn distribution(&self, number: u16) -> Distribution {
+        let mut distribution = Distribution::default();
+        let latencies = self.workers.iter().filter_map(|it| it.of(number).latencies.get());
+        latencies.for_each(|latencies| distribution.add(latencies));
+        distribution
+    }
+}

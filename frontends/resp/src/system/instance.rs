@@ -1,0 +1,72 @@
+//! [`Instance`]: one run of a server, from its start to the request that it stop.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use ferrokit_engine::Env;
+use tokio::sync::Notify;
+
+use super::lock;
+use super::micros_clock::MicrosClock;
+
+/// The identity, the age and the switches of a running server.
+pub(crate) struct Instance {
+    env: Env,
+    /// 40 hexadecimal digits, new at each start.
+    pub(crate) run_id: String,
+    replication_id: Mutex<String>,
+    /// Seconds since the start, as of the last tick.
+    pub(crate) uptime_secs: AtomicU64,
+    micros: MicrosClock,
+    /// Whether the expiry cycle runs. DEBUG SET-ACTIVE-EXPIRE stops it.
+    pub(crate) expires_actively: AtomicBool,
+    /// Set by DEBUG PAUSE-CRON: of all periodic work, only the sync of `appendfsync everysec` is
+    /// done.
+    pub(crate) pauses_jobs: AtomicBool,
+    /// Notified when the server is asked to stop.
+    pub(crate) shutdown_requested: Notify,
+}
+
+impl Instance {
+    pub(crate) fn new(env: &Env) -> Self {
+        Self {
+            env: env.clone(),
+            run_id: random_id(env),
+            replication_id: Mutex::new(random_id(env)),
+            uptime_secs: AtomicU64::new(0),
+            micros: MicrosClock::default(),
+            expires_actively: AtomicBool::new(true),
+            pauses_jobs: AtomicBool::new(false),
+            shutdown_requested: Notify::new(),
+        }
+    }
+
+    pub(crate) fn replication_id(&self) -> String {
+        lock(&self.replication_id).clone()
+    }
+
+    pub(crate) fn change_replication_id(&self) {
+        *lock(&self.replication_id) = random_id(&self.env);
+    }
+
+    /// The Unix time in microseconds.
+    pub(crate) fn unix_micros(&self) -> u64 {
+        self.micros.now(self.env.clock.now(), self.env.clock.monotonic())
+    }
+
+    /// Seconds since the start, to the second.
+    pub(crate) fn uptime(&self) -> u64 {
+        self.uptime_secs.load(Ordering::Relaxed)
+    }
+
+    /// Asks for the server to be stopped.
+    pub(crate) fn request_shutdown(&self) {
+        self.shutdown_requested.notify_one();
+    }
+}
+
+/// 40 hexadecimal digits.
+fn random_id(env: &Env) -> String {
+    let random = || env.random.next_u64();
+    format!("{:016x}{:016x}{:08x}", random(), random(), random() as u32)
+}

@@ -1,0 +1,344 @@
+//! [`Batch`] runs the whole requests of an input in order.
+//!
+//! Before a request runs, the engine is told its key and those of the requests after it, so that it
+//! can prefetch them.
+//!
+//! Consecutive GETs are collected in a [run](crate::commands::Run). A run writes no more reply
+//! bytes than are sent at once. If the values are larger, it is given up before any of it is
+//! answered, and shorter runs follow.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+
+use ferrokit_protocol::{Command, ParseLimits, Parsed, parse_within};
+use ferrokit_redis::{ClientId, Tally};
+
+use super::Worker;
+use super::connection::ConnectionState;
+use super::fair_share::Turn;
+use super::workspace::Workspace;
+use crate::commands::{self, Caller, Lookup, NotFound, Session, metering};
+use crate::statistics::TimedCalls;
+
+/// A batch pauses to send after this many bytes of replies.
+const SEND_AT_BYTES: usize = 256 << 10;
+/// Limits of a request before the client is authenticated.
+const ARGUMENTS_BEFORE_AUTH: u32 = 10;
+const BYTES_BEFORE_AUTH: u32 = 16 << 10;
+
+/// How a batch ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BatchEnd {
+    /// All whole requests have run. The next one needs `needed` unread bytes or more.
+    All { needed: usize },
+    /// There may be more whole requests, but replies must be sent first or other connections are
+    /// due.
+    Paused,
+    /// CLIENT PAUSE delays the next request.
+    Held,
+    /// The last request is answered later; see [`Session::blocked`].
+    Blocked,
+    /// The connection ends once its replies are sent.
+    Over,
+}
+
+/// The requests of one input.
+pub(crate) struct Batch<'b> {
+    worker: &'b Rc<Worker>,
+    session: &'b mut Session,
+    run_len_max: &'b mut usize,
+    workspace: &'b mut Workspace,
+    turn: &'b mut Turn,
+    /// Where this batch's replies begin.
+    mark: usize,
+    /// How many bytes of the unread input have run.
+    pub(crate) offset: usize,
+    /// Where the last request that was run begins.
+    last: usize,
+    pub(crate) commands: u64,
+    /// Requests that were answered.
+    pub(crate) replies: usize,
+    /// Pushes are among the replies.
+    pub(crate) has_pushes: bool,
+    /// Bytes after `offset` that belong to the run.
+    deferred: usize,
+    /// Requests before this offset were parsed ahead.
+    prefetched: usize,
+    /// Hits, misses and changes of the requests, and the ticket of their writes.
+    pub(crate) tally: Tally,
+}
+
+impl<'b> Batch<'b> {
+    pub(crate) fn new(
+        worker: &'b Rc<Worker>,
+        state: &'b mut ConnectionState,
+        workspace: &'b mut Workspace,
+        turn: &'b mut Turn,
+    ) -> Self {
+        workspace.run.clear();
+        workspace.lookahead.clear();
+        let mark = workspace.reply.mark();
+        Self {
+            worker,
+            session: &mut state.session,
+            run_len_max: &mut state.run_len_max,
+            workspace,
+            turn,
+            mark,
+            offset: 0,
+            last: 0,
+            commands: 0,
+            replies: 0,
+            has_pushes: false,
+            deferred: 0,
+            prefetched: 0,
+            tally: Tally::default(),
+        }
+    }
+
+    pub(crate) async fn run(&mut self) -> BatchEnd {
+        let now = metering::begin_batch(&self.worker.services, self.session);
+        self.turn.begin_batch(&self.worker.fair_share, now);
+        let has_waited = Cell::new(false);
+        let ran = {
+            let mut run_all = pin!(self.run_all(&has_waited));
+            poll_fn(|cx| {
+                let polled = run_all.as_mut().poll(cx);
+                if polled.is_pending() {
+                    has_waited.set(true);
+                }
+                polled
+            })
+            .await
+        };
+        self.exclude_wait(&has_waited);
+        if let Some(taken) = metering::end_batch(&self.worker.services, self.session) {
+            self.note_slow(taken);
+        }
+        self.turn.end_batch(self.session.meter.seen());
+        ran
+    }
+
+    /// Records the last command, which was slow. Its request is parsed once more for that.
+    #[cold]
+    fn note_slow(&mut self, taken: TimedCalls) {
+        let Workspace { input, arguments, .. } = &mut *self.workspace;
+        let request = input.unread().get(self.last..).unwrap_or_default();
+        arguments.reset();
+        let limits = self.worker.services.settings.parse_limits();
+        if let Ok(Parsed::Request { .. }) = parse_within(&limits, request, arguments) {
+            let args = arguments.command(request);
+            metering::note_slow(&self.worker.services, self.session, taken, args);
+        }
+        arguments.reset();
+    }
+
+    /// A wait for the engine is not charged to the turn, since other connections ran meanwhile.
+    #[inline]
+    fn exclude_wait(&mut self, has_waited: &Cell<bool>) {
+        if has_waited.take() {
+            self.turn.resume(self.worker.services.monotonic());
+        }
+    }
+
+    async fn run_all(&mut self, has_waited: &Cell<bool>) -> BatchEnd {
+        let services = &*self.worker.services;
+        let mut limits = self.limits();
+        loop {
+            self.exclude_wait(has_waited);
+            // Only the output of this batch counts. Replies that the client has not read yet are no
+            // reason to stop before the soft bound.
+            let written = self.workspace.reply.mark() - self.mark;
+            if self.turn.is_over_at(self.session.meter.seen()) || written > SEND_AT_BYTES {
+                self.finish_run().await;
+                return BatchEnd::Paused;
+            }
+            let Workspace { input, arguments, lookahead, run, .. } = &mut *self.workspace;
+            let next = self.offset + self.deferred;
+            let unread = input.unread().get(next..).unwrap_or_default();
+            let parsed = lookahead.parse(&limits, unread, arguments);
+            let lookup = match parsed {
+                Ok(Parsed::Request { .. }) => services.registry.find(arguments.command(unread)),
+                _ => Err(NotFound::Command),
+            };
+            if let (Ok(Parsed::Request { len }), Ok(entry)) = (parsed, lookup)
+                && run.try_add(services, self.session, entry, arguments, input.unread(), next)
+            {
+                self.deferred += len;
+                if run.len() >= *self.run_len_max {
+                    self.finish_run().await;
+                }
+                continue;
+            }
+            if self.deferred > 0 && !self.finish_run().await {
+                continue;
+            }
+            match parsed {
+                Ok(Parsed::Request { len }) => {
+                    if commands::is_paused(services, self.session, lookup, self.request()) {
+                        return BatchEnd::Held;
+                    }
+                    if self.offset >= self.prefetched {
+                        self.prefetch(len, &limits);
+                    }
+                    let was_authenticated = self.session.is_authenticated;
+                    self.run_one(len, lookup).await;
+                    if !was_authenticated {
+                        limits = self.limits();
+                        self.workspace.lookahead.clear();
+                    }
+                }
+                Ok(Parsed::Incomplete { needed }) => return BatchEnd::All { needed },
+                Err(error) => {
+                    let text = match error {
+                        _ if self.session.is_authenticated => error.text(),
+                        error => error.text_unauthenticated(),
+                    };
+                    let text = format!("ERR {text}");
+                    self.worker.stats().count_errors(&text, 1);
+                    self.workspace.reply.error(&text);
+                    return BatchEnd::Over;
+                }
+            }
+            if self.session.is_closing {
+                return BatchEnd::Over;
+            }
+            if self.session.blocked.is_some() {
+                return BatchEnd::Blocked;
+            }
+        }
+    }
+
+    /// Tells the engine the keys of the request of `len` bytes at the offset and of the requests
+    /// after it. The first argument is taken for the key, which is right for most commands.
+    fn prefetch(&mut self, len: usize, limits: &ParseLimits) {
+        let keyspace = self.session.keyspace;
+        let engine = self.worker.services.store().engine();
+        let Workspace { input, lookahead, arguments, scratch, .. } = &mut *self.workspace;
+        let unread = input.unread();
+        let at = self.offset + len;
+        let is_last = at >= unread.len();
+        if is_last || !self.session.is_authenticated || !engine.prefetch(keyspace, &[]) {
+            return;
+        }
+        let mut keys = scratch.take_keys();
+        let first = unread.get(self.offset..).unwrap_or_default();
+        keys.extend(arguments.place(1).and_then(|(start, len)| first.get(start..start + len)));
+        let rest = unread.get(at..).unwrap_or_default();
+        self.prefetched = at + lookahead.fill(limits, rest, |key| keys.push(key));
+        keys.dedup();
+        if keys.len() > 1 {
+            engine.prefetch(keyspace, &keys);
+            self.worker.services.store().prefetch(keyspace, &keys);
+        }
+        scratch.give_back_keys(keys);
+    }
+
+    /// The parsed request at the offset.
+    #[inline]
+    fn request(&self) -> Command<'_> {
+        let Workspace { input, arguments, .. } = &*self.workspace;
+        arguments.command(input.unread().get(self.offset..).unwrap_or_default())
+    }
+
+    /// The limits of a request. Before authentication there is room for little more than AUTH.
+    fn limits(&self) -> ParseLimits {
+        let limits = self.worker.services.settings.parse_limits();
+        if self.session.is_authenticated {
+            return limits;
+        }
+        ParseLimits { arguments: ARGUMENTS_BEFORE_AUTH, bulk_bytes: BYTES_BEFORE_AUTH, ..limits }
+    }
+
+    /// Runs the parsed request of `len` bytes at the offset.
+    async fn run_one(&mut self, len: usize, lookup: Lookup<'b>) {
+        let Workspace { input, arguments, reply, scratch, .. } = &mut *self.workspace;
+        let request = arguments.command(input.unread().get(self.offset..).unwrap_or_default());
+        self.last = self.offset;
+        self.offset += len;
+        if request.is_empty() {
+            return;
+        }
+        self.commands += 1;
+        let mark = reply.mark();
+        let misses = self.tally.misses;
+        let services = &self.worker.services;
+        let caller =
+            Caller { services, session: self.session, tally: &mut self.tally, reply, scratch };
+        caller.execute(lookup, request).await;
+        self.has_pushes |= self.session.has_pushed;
+        let wants_reply = self.session.wants_reply();
+        if !wants_reply {
+            reply.rewind(mark);
+        }
+        if let Some(blocked) = &mut self.session.blocked {
+            blocked.is_answered = wants_reply;
+        }
+        self.replies += usize::from(reply.mark() > mark);
+
+        if self.tally.misses > misses && self.worker.services.store().has_due_expiries() {
+            self.publish_expired().await;
+        }
+        let store = &self.worker.services.store();
+        if store.is_serving_waiters() && self.session.blocked.is_none() {
+            store.waiters_served(ClientId(self.session.client.id)).await;
+        }
+        self.worker.services.clients.tracking.flush();
+        let reply = &mut self.workspace.reply;
+        if self.session.client.has_pushes() {
+            // After the reply to the command that may have caused them.
+            self.session.client.take_pushes(reply);
+            self.has_pushes = true;
+        }
+    }
+
+    /// A key that was not found may have expired just now. Its event is published right after the
+    /// reply, not at the next expiry cycle.
+    #[cold]
+    async fn publish_expired(&self) {
+        // Boxed, since it would make every connection larger.
+        if let Err(refusal) = Box::pin(self.worker.services.store().tell_expired()).await {
+            tracing::debug!(%refusal, "expired keys are told of later");
+        }
+    }
+
+    /// Answers the requests of the run. Returns false if their values are too large for one run:
+    /// then nothing was answered, and the requests are to be parsed again.
+    async fn finish_run(&mut self) -> bool {
+        if self.deferred == 0 {
+            return true;
+        }
+        let Workspace { input, arguments, lookahead, reply, run, scratch } = &mut *self.workspace;
+        let services = &self.worker.services;
+        let len = run.len();
+        let limit_bytes = reply.limit();
+        let mark = reply.mark();
+        if len > 1 {
+            let unsent = reply.unsent().len();
+            reply.set_limit(limit_bytes.min(unsent + SEND_AT_BYTES));
+        }
+        let misses = self.tally.misses;
+        let caller =
+            Caller { services, session: self.session, tally: &mut self.tally, reply, scratch };
+        caller.execute_run(run, input.unread()).await;
+        reply.set_limit(limit_bytes);
+        let deferred = std::mem::take(&mut self.deferred);
+        if len > 1 && reply.has_overflowed() {
+            reply.recover(mark);
+            arguments.reset();
+            lookahead.clear();
+            *self.run_len_max = (len / 8).max(1);
+            return false;
+        }
+        self.last = self.offset;
+        self.commands += len as u64;
+        self.replies += len;
+        self.offset += deferred;
+        if self.tally.misses > misses && services.store().has_due_expiries() {
+            self.publish_expired().await;
+        }
+        true
+    }
+}

@@ -1,0 +1,104 @@
+//! The periodic jobs of a worker.
+
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ferrokit_redis::Tally;
+
+use super::Worker;
+use crate::clients::client::{ClientFlags, Ending};
+
+/// Entries of each database that one step of the expiry cycle examines.
+const EXPIRY_BUDGET: usize = 500;
+
+/// Runs once a second: it updates the uptime and the rates, and ends connections that are silent or
+/// do not read their replies. On one worker it also does the sync of `appendfsync everysec` and the
+/// saves.
+pub(super) async fn run_housekeeping(worker: Rc<Worker>) {
+    let services = &worker.services;
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let stats = worker.stats();
+    let rates = [
+        (&stats.commands, &stats.commands_per_second),
+        (&stats.input_bytes, &stats.input_bytes_per_second),
+        (&stats.output_bytes, &stats.output_bytes_per_second),
+    ];
+    let mut before = rates.map(|(count, _)| count.get());
+    let start = services.monotonic();
+    loop {
+        ticks.tick().await;
+        for ((count, rate), before) in rates.iter().zip(&mut before) {
+            let now = count.get();
+            rate.set(now.saturating_sub(*before));
+            *before = now;
+        }
+        crate::system::allocator::release_idle_pages();
+        let now = (services.monotonic() - start).as_secs();
+        services.instance.uptime_secs.fetch_max(now, Ordering::Relaxed);
+        let is_paused = services.instance.pauses_jobs.load(Ordering::Relaxed);
+        if !is_paused {
+            end_stalled_clients(&worker, services.instance.uptime());
+        }
+        if worker.index == 0 {
+            services.persistence.sync_if_due().await;
+            services.persistence.probe_device_space().await;
+            if !is_paused && !services.persistence.is_loading() {
+                services
+                    .persistence
+                    .saves()
+                    .tick(&services.settings, services.statistics.changes());
+            }
+        }
+    }
+}
+
+/// Runs ten times a second on one worker: the expiry cycle, measuring the data, and eviction of
+/// what exceeds `maxmemory`.
+pub(super) async fn run_expiry(worker: Rc<Worker>) {
+    if worker.index != 0 {
+        return;
+    }
+    let services = &worker.services;
+    let mut ticks = tokio::time::interval(Duration::from_millis(100));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let is_active = services.instance.expires_actively.load(Ordering::Relaxed)
+            && !services.instance.pauses_jobs.load(Ordering::Relaxed)
+            && !services.persistence.is_loading();
+        if is_active && let Err(refusal) = services.store().run_expiry_cycle(EXPIRY_BUDGET).await {
+            tracing::debug!(%refusal, "a step of the expiry cycle failed");
+        }
+        if !services.persistence.is_loading() {
+            services.store().tick();
+            let mut tally = Tally::default();
+            services.persistence.evict_surplus(&mut tally).await;
+            worker.stats().add(&tally);
+        }
+    }
+}
+
+fn end_stalled_clients(worker: &Worker, now: u64) {
+    let limits = &worker.services.limits;
+    let idle_secs_max = worker.services.settings.timeout.get_unsigned();
+    worker.services.clients.table.for_each_of(worker.index, |client| {
+        let stalled_since = client.stalled_since.load(Ordering::Relaxed);
+        let stalled = if stalled_since == 0 { 0 } else { now.saturating_sub(stalled_since) };
+        if stalled > limits.output_stall.as_secs() {
+            tracing::warn!(client = %client.peer, "disconnected: it does not take its replies");
+            worker.stats().output_disconnections.add(1);
+            client.end(Ending::Cut);
+        }
+        if client.is_over_soft_limit(now) {
+            client.end_over_limit();
+        }
+        let is_exempt =
+            client.is(ClientFlags::PUBSUB | ClientFlags::MONITOR | ClientFlags::BLOCKED);
+        let idle = now.saturating_sub(client.last_active_at.load(Ordering::Relaxed));
+        if !is_exempt && idle_secs_max > 0 && idle > idle_secs_max {
+            client.end(Ending::Finish);
+        }
+    });
+}
