@@ -12,34 +12,11 @@ use ferrokit_redis::{ClientId, Db, Refusal, Store, Tally};
 use ferrokit_storage::Background;
 use ferrokit_transact::RetryPolicy;
 
+use crate::call::run;
 use crate::error::{Error, ErrorKind, Result};
 use crate::take::{PutBacks, Unread};
 use crate::upkeep::Upkeep;
 use crate::watch::Watches;
-
-/// Runs one operation of a view `$db` of the handle `$kv`, and waits until what it saw and wrote is
-/// durable. Without `$keys`, the operation may use any key.
-macro_rules! run {
-    (@keys $keys:expr, $kv:expr, $db:ident => $operation:expr) => {{
-        let kv: &$crate::Ferrokit = $kv;
-        kv.shared.store.pause().await;
-        kv.wait_for_put_backs($keys).await;
-        let mut tally = ferrokit_redis::Tally::default();
-        let outcome = {
-            #[allow(unused_mut, reason = "as the operation needs it")]
-            let mut $db = kv.view(&mut tally);
-            $operation.await
-        };
-        kv.settle(tally, outcome).await
-    }};
-    ($kv:expr, $db:ident => $operation:expr) => {
-        run!(@keys None, $kv, $db => $operation)
-    };
-    ($kv:expr, $keys:expr, $db:ident => $operation:expr) => {
-        run!(@keys Some($keys), $kv, $db => $operation)
-    };
-}
-pub(crate) use run;
 
 /// The state that all handles of a store share.
 pub(crate) struct Shared {

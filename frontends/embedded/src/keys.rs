@@ -6,12 +6,13 @@ use ferrokit_engine::UnixMillis;
 use ferrokit_redis::Type;
 use ferrokit_redis::keys::ExpireConditions;
 
+use crate::call::{in_every_scope, run};
 use crate::error::Result;
-use crate::handle::{Ferrokit, run};
+use crate::handle::Ferrokit;
 use crate::operations;
-use crate::options::{Ttl, after};
+use crate::options::Ttl;
 
-impl Ferrokit {
+in_every_scope! {
     /// Removes a key, and returns whether it existed.
     ///
     /// # Errors
@@ -19,19 +20,6 @@ impl Ferrokit {
     pub async fn del(&self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
         let deleted = run!(self, &[key.as_ref()], db => db.delete(&[key.as_ref()]))?;
         Ok(deleted > 0)
-    }
-
-    /// Removes several keys atomically, and returns how many existed.
-    ///
-    /// # Errors
-    /// Those of the engine; `InvalidArgument` beyond its largest batch.
-    pub async fn del_many(
-        &self,
-        keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
-    ) -> Result<usize> {
-        let keys: Vec<_> = keys.into_iter().collect();
-        let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
-        run!(self, &keys, db => db.delete(&keys))
     }
 
     /// Whether a key exists.
@@ -43,7 +31,7 @@ impl Ferrokit {
         Ok(found > 0)
     }
 
-    /// The type of a key's value. `None` if the key is absent.
+    /// The type of a key's value. `None` if the key is absent, or has the type of a server's module.
     ///
     /// # Errors
     /// Those of the engine.
@@ -71,8 +59,7 @@ impl Ferrokit {
     /// # Errors
     /// Those of the engine.
     pub async fn expire(&self, key: impl AsRef<[u8]> + Send, ttl: Duration) -> Result<bool> {
-        let at = after(self.now(), ttl);
-        self.expire_at(key, at).await
+        run!(self, &[key.as_ref()], db => operations::expire(&mut db, key.as_ref(), ttl))
     }
 
     /// Makes a key expire at a time, or removes it if that time has passed. Returns whether the key
@@ -98,6 +85,21 @@ impl Ferrokit {
     /// Those of the engine.
     pub async fn persist(&self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
         run!(self, &[key.as_ref()], db => db.persist(key.as_ref()))
+    }
+}
+
+impl Ferrokit {
+    /// Removes several keys atomically, and returns how many existed.
+    ///
+    /// # Errors
+    /// Those of the engine; `InvalidArgument` beyond its largest batch.
+    pub async fn del_many(
+        &self,
+        keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
+    ) -> Result<usize> {
+        let keys: Vec<_> = keys.into_iter().collect();
+        let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
+        run!(self, &keys, db => db.delete(&keys))
     }
 
     /// Renames a key, together with its expiry. An existing key with the new name is replaced.

@@ -23,6 +23,7 @@
 //! | [`builder`] | [`Builder`], [`open`]: the options of a store, and how it is opened |
 //! | [`handle`] | [`Ferrokit`]: the handle of a database |
 //! | `strings`, `keys` | its operations on strings, and on keys of any type |
+//! | `call` | defines each of those once, for the handle and for both kinds of transaction |
 //! | [`collections`] | handles of lists, hashes, sets, sorted sets and streams |
 //! | `take` | pops, moves and group reads that put their elements back if they are dropped |
 //! | `paged_strings` | reads of the long strings of a server's store |
@@ -59,6 +60,7 @@ mod backup;
 pub mod batch;
 pub mod blocking;
 pub mod builder;
+mod call;
 mod chunks;
 pub mod collections;
 pub mod error;

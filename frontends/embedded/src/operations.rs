@@ -1,11 +1,14 @@
 //! Operations of a view with owned results, which handles and transactions share.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ferrokit_engine::Entry;
 use ferrokit_redis::decimal::Number;
+use ferrokit_redis::keys::ExpireConditions;
 use ferrokit_redis::{Db, Expiry, ManyVisitor, Refusal, Result, Rewrite, Type, Value, pace};
 
-use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update};
+use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update, after};
 
 pub(crate) fn owned(bytes: &[u8]) -> Bytes {
     pace::note_bytes(bytes.len());
@@ -16,6 +19,16 @@ pub(crate) async fn get(db: &mut Db<'_>, key: &[u8]) -> Result<Option<Bytes>> {
     let mut value = None;
     db.get(key, |bytes| value = Some(owned(bytes))).await?;
     Ok(value)
+}
+
+pub(crate) async fn set_ex(db: &mut Db<'_>, key: &[u8], value: &[u8], ttl: Duration) -> Result<()> {
+    let at = after(db.store().now(), ttl);
+    db.set(key, value, Some(at)).await
+}
+
+pub(crate) async fn expire(db: &mut Db<'_>, key: &[u8], ttl: Duration) -> Result<bool> {
+    let at = after(db.store().now(), ttl);
+    db.expire(key, at, ExpireConditions::default()).await
 }
 
 pub(crate) async fn set_with(
@@ -57,7 +70,7 @@ pub(crate) async fn ttl(db: &mut Db<'_>, key: &[u8]) -> Result<Ttl> {
     Ok(match expire_time {
         None => Ttl::Absent,
         Some(None) => Ttl::Forever,
-        Some(Some(at)) => Ttl::Left(std::time::Duration::from_millis(at.0.saturating_sub(now.0))),
+        Some(Some(at)) => Ttl::Left(Duration::from_millis(at.0.saturating_sub(now.0))),
     })
 }
 
@@ -87,27 +100,27 @@ pub(crate) async fn update(
     key: &[u8],
     mut change: impl FnMut(Option<&[u8]>) -> Update + Send,
 ) -> Result<Option<Bytes>> {
-    let mut after = None;
+    let mut new = None;
     db.rewrite_string(key, |current, out| {
         let current = current.map(|current| current.bytes);
         let (value, expiry) = match change(current) {
             Update::Keep => {
-                after = current.map(owned);
+                new = current.map(owned);
                 return Ok(Rewrite::Keep);
             }
             Update::Delete => {
-                after = None;
+                new = None;
                 return Ok(Rewrite::Delete);
             }
             Update::Set(value) => (value, Expiry::Keep),
             Update::SetUntil(value, at) => (value, Expiry::At(at)),
         };
         out.extend(&value);
-        after = Some(value);
+        new = Some(value);
         Ok(Rewrite::Put(expiry))
     })
     .await?;
-    Ok(after)
+    Ok(new)
 }
 
 pub(crate) async fn compare_and_swap(

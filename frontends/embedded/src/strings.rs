@@ -3,15 +3,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_redis::Tally;
+use ferrokit_redis::{Condition, Tally};
+use smallvec::SmallVec;
 
+use crate::call::{Call, in_every_scope, in_scopes, run};
+use crate::collections::{self, slices};
 use crate::error::Result;
-use crate::handle::{Ferrokit, run};
-use crate::operations;
-use crate::options::{SetOptions, SetOutcome, Swap, Update, after};
+use crate::options::{SetOptions, SetOutcome, Swap, Update};
 use crate::take::{Kind, Take};
+use crate::{Ferrokit, OptimisticTransaction, Transaction, operations};
 
-impl Ferrokit {
+// An optimistic transaction passes these two straight to the engine's transaction.
+in_scopes! { [store locking] {
     /// The value of a key.
     ///
     /// ```
@@ -41,7 +44,9 @@ impl Ferrokit {
     ) -> Result<()> {
         run!(self, &[key.as_ref()], db => db.set(key.as_ref(), value.as_ref(), None))
     }
+}}
 
+in_every_scope! {
     /// Sets a value that expires after `ttl`.
     ///
     /// # Errors
@@ -52,8 +57,8 @@ impl Ferrokit {
         value: impl AsRef<[u8]> + Send,
         ttl: Duration,
     ) -> Result<()> {
-        let at = after(self.now(), ttl);
-        run!(self, &[key.as_ref()], db => db.set(key.as_ref(), value.as_ref(), Some(at)))
+        let key = key.as_ref();
+        run!(self, &[key], db => operations::set_ex(&mut db, key, value.as_ref(), ttl))
     }
 
     /// Sets a value with options; see [`SetOptions`].
@@ -66,21 +71,8 @@ impl Ferrokit {
         value: impl AsRef<[u8]> + Send,
         options: SetOptions,
     ) -> Result<SetOutcome> {
-        run!(self, &[key.as_ref()], db => operations::set_with(&mut db, key.as_ref(), value.as_ref(), options))
-    }
-
-    /// Removes a key, and returns its value. If the future is
-    /// [dropped](crate::collections#cancellation), the key keeps its value.
-    ///
-    /// # Errors
-    /// `WrongType`; those of the engine.
-    pub async fn get_del(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
-        self.shared.store.pause().await;
-        let take = Take::new(operations::owned(key.as_ref()), Kind::String, 1);
-        let mut tally = Tally::default();
-        let outcome = self.attempt(&take, false, &mut tally).await;
-        let taken = self.hand_over(&take, tally, outcome).await?;
-        Ok(taken.and_then(|mut taken| taken.values.pop()))
+        let key = key.as_ref();
+        run!(self, &[key], db => operations::set_with(&mut db, key, value.as_ref(), options))
     }
 
     /// The values of several keys at one moment. `None` for those that are absent or do not hold a
@@ -92,8 +84,8 @@ impl Ferrokit {
         &self,
         keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys: Vec<_> = keys.into_iter().collect();
-        let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
+        let keys = Vec::from_iter(keys);
+        let keys = slices(&keys);
         run!(self, &keys, db => operations::mget(&mut db, &keys))
     }
 
@@ -115,7 +107,9 @@ impl Ferrokit {
         &self,
         pairs: impl IntoIterator<Item = (K, V)> + Send,
     ) -> Result<()> {
-        self.set_many(pairs.into_iter().collect(), false).await.map(|_| ())
+        let pairs = Vec::from_iter(pairs);
+        let pairs = collections::pairs(&pairs);
+        set_many(self.call(&keys_of(&pairs)).await?, &pairs, Condition::Always).await.map(drop)
     }
 
     /// Sets the values of several keys atomically if none of them exists. Returns whether it did.
@@ -126,18 +120,9 @@ impl Ferrokit {
         &self,
         pairs: impl IntoIterator<Item = (K, V)> + Send,
     ) -> Result<bool> {
-        self.set_many(pairs.into_iter().collect(), true).await
-    }
-
-    async fn set_many<K: AsRef<[u8]> + Send, V: AsRef<[u8]> + Send>(
-        &self,
-        pairs: Vec<(K, V)>,
-        only_if_absent: bool,
-    ) -> Result<bool> {
-        let pairs: Vec<(&[u8], &[u8])> =
-            pairs.iter().map(|(key, value)| (key.as_ref(), value.as_ref())).collect();
-        let keys: smallvec::SmallVec<[&[u8]; 8]> = pairs.iter().map(|(key, _)| *key).collect();
-        run!(self, &keys, db => db.set_many(&pairs, only_if_absent))
+        let pairs = Vec::from_iter(pairs);
+        let pairs = collections::pairs(&pairs);
+        set_many(self.call(&keys_of(&pairs)).await?, &pairs, Condition::IfAbsent).await
     }
 
     /// Adds one to a counter, and returns the sum. An absent counter is 0.
@@ -145,7 +130,7 @@ impl Ferrokit {
     /// # Errors
     /// As [`incr_by`](Self::incr_by).
     pub async fn incr(&self, key: impl AsRef<[u8]> + Send) -> Result<i64> {
-        self.incr_by(key, 1).await
+        run!(self, &[key.as_ref()], db => db.incr_by(key.as_ref(), 1))
     }
 
     /// Subtracts one from a counter, and returns the result.
@@ -153,7 +138,7 @@ impl Ferrokit {
     /// # Errors
     /// As [`incr_by`](Self::incr_by).
     pub async fn decr(&self, key: impl AsRef<[u8]> + Send) -> Result<i64> {
-        self.incr_by(key, -1).await
+        run!(self, &[key.as_ref()], db => db.incr_by(key.as_ref(), -1))
     }
 
     /// Adds to a counter, and returns the sum. A counter is a string of decimal digits.
@@ -205,7 +190,8 @@ impl Ferrokit {
         start: i64,
         end: i64,
     ) -> Result<Bytes> {
-        run!(self, &[key.as_ref()], db => operations::get_range(&mut db, key.as_ref(), start, end))
+        let key = key.as_ref();
+        run!(self, &[key], db => operations::get_range(&mut db, key, start, end))
     }
 
     /// Overwrites the bytes of a string from `offset` on, and returns its new length. A shorter
@@ -219,7 +205,8 @@ impl Ferrokit {
         offset: usize,
         bytes: impl AsRef<[u8]> + Send,
     ) -> Result<usize> {
-        run!(self, &[key.as_ref()], db => db.set_range(key.as_ref(), offset, bytes.as_ref()))
+        let key = key.as_ref();
+        run!(self, &[key], db => db.set_range(key, offset, bytes.as_ref()))
     }
 
     /// Sets a key to `new` if its value is `expected`, in one atomic step. `None` means that the
@@ -246,7 +233,8 @@ impl Ferrokit {
         expected: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<Swap> {
-        run!(self, &[key.as_ref()], db => operations::compare_and_swap(&mut db, key.as_ref(), expected, new))
+        let key = key.as_ref();
+        run!(self, &[key], db => operations::compare_and_swap(&mut db, key, expected, new))
     }
 
     /// Changes a value by a function of the current one, in one atomic step. Returns the new value.
@@ -279,4 +267,56 @@ impl Ferrokit {
     ) -> Result<Option<Bytes>> {
         run!(self, &[key.as_ref()], db => operations::update(&mut db, key.as_ref(), change))
     }
+}
+
+// Each scope has its own way to keep a dropped `get_del` from losing the value.
+impl Ferrokit {
+    /// Removes a key, and returns its value. If the future is
+    /// [dropped](crate::collections#cancellation), the key keeps its value.
+    ///
+    /// # Errors
+    /// `WrongType`; those of the engine.
+    pub async fn get_del(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
+        self.shared.store.pause().await;
+        let take = Take::new(operations::owned(key.as_ref()), Kind::String, 1);
+        let mut tally = Tally::default();
+        let outcome = self.attempt(&take, false, &mut tally).await;
+        let taken = self.hand_over(&take, tally, outcome).await?;
+        Ok(taken.and_then(|mut taken| taken.values.pop()))
+    }
+}
+
+impl Transaction<'_> {
+    /// See [`Ferrokit::get_del`].
+    ///
+    /// # Errors
+    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
+    pub async fn get_del(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
+        // The read waits for durability, so that nothing is left to wait for after the removal.
+        let value = self.get(key.as_ref()).await?;
+        self.del(key).await?;
+        Ok(value)
+    }
+}
+
+impl OptimisticTransaction {
+    /// See [`Ferrokit::get_del`].
+    pub async fn get_del(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
+        let key = key.as_ref();
+        run!(self, &[key], db => collections::boxed(operations::get_del(&mut db, key)))
+    }
+}
+
+fn keys_of<'k>(pairs: &[(&'k [u8], &[u8])]) -> SmallVec<[&'k [u8]; 8]> {
+    pairs.iter().map(|(key, _)| *key).collect()
+}
+
+async fn set_many(
+    mut call: impl Call,
+    pairs: &[(&[u8], &[u8])],
+    condition: Condition,
+) -> Result<bool> {
+    // It pauses between two of many keys.
+    call.expect_several_writes();
+    run!(@call call, db => db.set_many(pairs, condition == Condition::IfAbsent))
 }

@@ -1,19 +1,14 @@
 //! [`Transaction`]: reads and changes several keys atomically.
 
 use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_engine::UnixMillis;
-use ferrokit_redis::keys::ExpireConditions;
-use ferrokit_redis::{ClientId, Db, KeySet, Tally, Type};
+use ferrokit_redis::{ClientId, Db, KeySet, Tally};
 use smallvec::SmallVec;
 
-use crate::collections::{self, slices};
+use crate::call::Call;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handle::Ferrokit;
-use crate::operations;
-use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update, after};
 use crate::take::OpenLock;
 
 /// Several locked keys. No other writer changes them until the transaction commits or is dropped.
@@ -39,24 +34,12 @@ pub struct Transaction<'a> {
     _open: OpenLock<'a>,
 }
 
-/// Runs one operation inside a transaction: on keys that the caller has checked, or on one key.
-macro_rules! inside {
-    ($transaction:expr, |$db:ident| $operation:expr) => {{
-        let transaction: &mut Transaction<'_> = $transaction;
-        transaction.kv.shared.store.pause().await;
-        let mut tally = Tally::default();
-        let outcome = {
-            let mut $db: Db<'_> =
-                transaction.kv.view(&mut tally).inside(transaction.inner.overlay());
-            $operation.await
-        };
-        transaction.kv.settle(tally, outcome).await
-    }};
-    ($transaction:expr, $key:expr, |$db:ident, $name:ident| $operation:expr) => {{
-        let $name: &[u8] = $key.as_ref();
-        check_locked(&$transaction.keys, $name)?;
-        inside!($transaction, |$db| $operation)
-    }};
+/// An operation inside a locking transaction.
+pub(crate) struct LockingCall<'c, 'a> {
+    transaction: &'c mut Transaction<'a>,
+    tally: Tally,
+    /// Whether the transaction counts the operation as unfinished.
+    is_counted: bool,
 }
 
 impl Ferrokit {
@@ -109,7 +92,7 @@ pub(crate) fn check_locked(keys: &[Bytes], key: &[u8]) -> Result<()> {
     Err(Error::new(ErrorKind::NotInTransaction, message))
 }
 
-impl Transaction<'_> {
+impl<'a> Transaction<'a> {
     /// Makes all writes visible at once, and completes when they are durable.
     ///
     /// # Errors
@@ -132,272 +115,26 @@ impl Transaction<'_> {
     /// Discards all writes, like dropping the transaction.
     pub fn rollback(self) {}
 
-    /// See [`Ferrokit::get`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn get(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
-        inside!(self, key, |db, key| operations::get(&mut db, key))
-    }
-
-    /// See [`Ferrokit::set`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn set(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        value: impl AsRef<[u8]> + Send,
-    ) -> Result<()> {
-        inside!(self, key, |db, key| db.set(key, value.as_ref(), None))
-    }
-
-    /// See [`Ferrokit::set_ex`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn set_ex(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        value: impl AsRef<[u8]> + Send,
-        ttl: Duration,
-    ) -> Result<()> {
-        let at = after(self.kv.now(), ttl);
-        inside!(self, key, |db, key| db.set(key, value.as_ref(), Some(at)))
-    }
-
-    /// See [`Ferrokit::set_with`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn set_with(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        value: impl AsRef<[u8]> + Send,
-        options: SetOptions,
-    ) -> Result<SetOutcome> {
-        inside!(self, key, |db, key| operations::set_with(&mut db, key, value.as_ref(), options))
-    }
-
-    /// See [`Ferrokit::del`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn del(&mut self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
-        inside!(self, key, |db, key| db.delete(&[key])).map(|deleted| deleted > 0)
-    }
-
-    /// See [`Ferrokit::exists`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn exists(&mut self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
-        inside!(self, key, |db, key| db.exist(&[key], false)).map(|found| found > 0)
-    }
-
-    /// See [`Ferrokit::incr_by`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn incr_by(&mut self, key: impl AsRef<[u8]> + Send, delta: i64) -> Result<i64> {
-        inside!(self, key, |db, key| db.incr_by(key, delta))
-    }
-
-    /// See [`Ferrokit::append`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn append(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        suffix: impl AsRef<[u8]> + Send,
-    ) -> Result<usize> {
-        inside!(self, key, |db, key| db.append(key, suffix.as_ref()))
-    }
-
-    /// See [`Ferrokit::update`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn update(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        change: impl FnMut(Option<&[u8]>) -> Update + Send,
-    ) -> Result<Option<Bytes>> {
-        inside!(self, key, |db, key| operations::update(&mut db, key, change))
-    }
-
-    /// See [`Ferrokit::expire`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn expire(&mut self, key: impl AsRef<[u8]> + Send, ttl: Duration) -> Result<bool> {
-        let at = after(self.kv.now(), ttl);
-        inside!(self, key, |db, key| db.expire(key, at, ExpireConditions::default()))
-    }
-
-    /// See [`Ferrokit::ttl`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn ttl(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Ttl> {
-        inside!(self, key, |db, key| operations::ttl(&mut db, key))
-    }
-
-    /// See [`Ferrokit::persist`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn persist(&mut self, key: impl AsRef<[u8]> + Send) -> Result<bool> {
-        inside!(self, key, |db, key| db.persist(key))
-    }
-
-    /// See [`Ferrokit::incr`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn incr(&mut self, key: impl AsRef<[u8]> + Send) -> Result<i64> {
-        inside!(self, key, |db, key| db.incr_by(key, 1))
-    }
-
-    /// See [`Ferrokit::decr`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn decr(&mut self, key: impl AsRef<[u8]> + Send) -> Result<i64> {
-        inside!(self, key, |db, key| db.incr_by(key, -1))
-    }
-
-    /// See [`Ferrokit::incr_by_float`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn incr_by_float(&mut self, key: impl AsRef<[u8]> + Send, delta: f64) -> Result<f64> {
-        inside!(self, key, |db, key| operations::incr_by_float(&mut db, key, delta))
-    }
-
-    /// See [`Ferrokit::strlen`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn strlen(&mut self, key: impl AsRef<[u8]> + Send) -> Result<usize> {
-        inside!(self, key, |db, key| db.strlen(key))
-    }
-
-    /// See [`Ferrokit::get_range`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn get_range(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        start: i64,
-        end: i64,
-    ) -> Result<Bytes> {
-        inside!(self, key, |db, key| operations::get_range(&mut db, key, start, end))
-    }
-
-    /// See [`Ferrokit::set_range`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn set_range(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        offset: usize,
-        bytes: impl AsRef<[u8]> + Send,
-    ) -> Result<usize> {
-        inside!(self, key, |db, key| db.set_range(key, offset, bytes.as_ref()))
-    }
-
-    /// See [`Ferrokit::compare_and_swap`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn compare_and_swap(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        expected: Option<&[u8]>,
-        new: Option<&[u8]>,
-    ) -> Result<Swap> {
-        inside!(self, key, |db, key| operations::compare_and_swap(&mut db, key, expected, new))
-    }
-
-    /// See [`Ferrokit::key_type`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn key_type(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Option<Type>> {
-        inside!(self, key, |db, key| operations::key_type(&mut db, key))
-    }
-
-    /// See [`Ferrokit::expire_at`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn expire_at(
-        &mut self,
-        key: impl AsRef<[u8]> + Send,
-        at: UnixMillis,
-    ) -> Result<bool> {
-        inside!(self, key, |db, key| db.expire(key, at, ExpireConditions::default()))
-    }
-
-    /// See [`Ferrokit::get_del`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn get_del(&mut self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
-        // The read waits for durability, so that nothing is left to wait for after the removal.
-        let value = self.get(key.as_ref()).await?;
-        self.del(key).await?;
-        Ok(value)
-    }
-
-    /// See [`Ferrokit::mget`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn mget(
-        &mut self,
-        keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
-    ) -> Result<Vec<Option<Bytes>>> {
-        let keys = Vec::from_iter(keys);
-        let keys = slices(&keys);
+    pub(crate) async fn call(&mut self, keys: &[&[u8]]) -> Result<LockingCall<'_, 'a>> {
         keys.iter().try_for_each(|key| check_locked(&self.keys, key))?;
-        inside!(self, |db| operations::mget(&mut db, &keys))
+        self.kv.shared.store.pause().await;
+        Ok(LockingCall { transaction: self, tally: Tally::default(), is_counted: false })
+    }
+}
+
+impl Call for LockingCall<'_, '_> {
+    fn view(&mut self) -> Db<'_> {
+        self.transaction.kv.view(&mut self.tally).inside(self.transaction.inner.overlay())
     }
 
-    /// See [`Ferrokit::mset`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn mset(
-        &mut self,
-        pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send,
-    ) -> Result<()> {
-        let pairs = Vec::from_iter(pairs);
-        self.set_many(&collections::pairs(&pairs), false).await.map(drop)
+    fn expect_several_writes(&mut self) {
+        *self.transaction.unfinished.get_mut() += 1;
+        self.is_counted = true;
     }
 
-    /// See [`Ferrokit::mset_nx`].
-    ///
-    /// # Errors
-    /// `NotInTransaction` for a key that is not locked, and the errors of the linked method.
-    pub async fn mset_nx(
-        &mut self,
-        pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send,
-    ) -> Result<bool> {
-        let pairs = Vec::from_iter(pairs);
-        self.set_many(&collections::pairs(&pairs), true).await
-    }
-
-    async fn set_many(&mut self, pairs: &[(&[u8], &[u8])], only_if_absent: bool) -> Result<bool> {
-        pairs.iter().try_for_each(|(key, _)| check_locked(&self.keys, key))?;
-        // It pauses between two of many keys, and may be dropped there.
-        *self.unfinished.get_mut() += 1;
-        let outcome = inside!(self, |db| db.set_many(pairs, only_if_absent));
-        *self.unfinished.get_mut() -= 1;
-        outcome
+    async fn settle<T>(self, outcome: ferrokit_redis::Result<T>) -> Result<T> {
+        let settled = self.transaction.kv.settle(self.tally, outcome).await;
+        *self.transaction.unfinished.get_mut() -= usize::from(self.is_counted);
+        settled
     }
 }

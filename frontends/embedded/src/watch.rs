@@ -20,8 +20,9 @@ use ferrokit_redis::{
     ClientId, Event, Interest, KeySet, Observer, Refusal, Store, Transaction, Type, Value,
 };
 
+use crate::call::run;
 use crate::error::{Error, ErrorKind, Result};
-use crate::handle::{Ferrokit, Shared, run};
+use crate::handle::{Ferrokit, Shared};
 use crate::operations::owned;
 
 /// The most watches of one store.

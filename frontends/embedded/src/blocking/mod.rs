@@ -16,16 +16,14 @@ mod collections;
 mod optimistic;
 
 use std::path::Path;
-use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_engine::{CheckpointInfo, Durability, KeyspaceLen, UnixMillis, block_on};
+use ferrokit_engine::{CheckpointInfo, Durability, KeyspaceLen, block_on};
 use ferrokit_redis::Type;
 
 pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream};
 pub use self::optimistic::OptimisticTransaction;
 use crate::error::Result;
-use crate::options::{SetOptions, SetOutcome, Swap, Ttl, Update};
 use crate::{Batch, Builder, IntoKeyRange};
 
 /// Opens a store over the engine that a URL names; see [`open`](crate::open()).
@@ -96,51 +94,8 @@ impl Ferrokit {
     }
 
     blocking! { crate::Ferrokit:
-        get(key: impl AsRef<[u8]> + Send) -> Option<Bytes>;
-        set(key: impl AsRef<[u8]> + Send, value: impl AsRef<[u8]> + Send) -> ();
-        set_ex(key: impl AsRef<[u8]> + Send, value: impl AsRef<[u8]> + Send, ttl: Duration) -> ();
-        set_with(
-            key: impl AsRef<[u8]> + Send,
-            value: impl AsRef<[u8]> + Send,
-            options: SetOptions
-        ) -> SetOutcome;
         get_del(key: impl AsRef<[u8]> + Send) -> Option<Bytes>;
-        mget(keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send) -> Vec<Option<Bytes>>;
-        mset(
-            pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send
-        ) -> ();
-        mset_nx(
-            pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send
-        ) -> bool;
-        incr(key: impl AsRef<[u8]> + Send) -> i64;
-        decr(key: impl AsRef<[u8]> + Send) -> i64;
-        incr_by(key: impl AsRef<[u8]> + Send, delta: i64) -> i64;
-        incr_by_float(key: impl AsRef<[u8]> + Send, delta: f64) -> f64;
-        append(key: impl AsRef<[u8]> + Send, suffix: impl AsRef<[u8]> + Send) -> usize;
-        strlen(key: impl AsRef<[u8]> + Send) -> usize;
-        get_range(key: impl AsRef<[u8]> + Send, start: i64, end: i64) -> Bytes;
-        set_range(
-            key: impl AsRef<[u8]> + Send,
-            offset: usize,
-            bytes: impl AsRef<[u8]> + Send
-        ) -> usize;
-        compare_and_swap(
-            key: impl AsRef<[u8]> + Send,
-            expected: Option<&[u8]>,
-            new: Option<&[u8]>
-        ) -> Swap;
-        update(
-            key: impl AsRef<[u8]> + Send,
-            change: impl FnMut(Option<&[u8]>) -> Update + Send
-        ) -> Option<Bytes>;
-        del(key: impl AsRef<[u8]> + Send) -> bool;
         del_many(keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send) -> usize;
-        exists(key: impl AsRef<[u8]> + Send) -> bool;
-        key_type(key: impl AsRef<[u8]> + Send) -> Option<Type>;
-        expire(key: impl AsRef<[u8]> + Send, ttl: Duration) -> bool;
-        expire_at(key: impl AsRef<[u8]> + Send, at: UnixMillis) -> bool;
-        ttl(key: impl AsRef<[u8]> + Send) -> Ttl;
-        persist(key: impl AsRef<[u8]> + Send) -> bool;
         rename(from: impl AsRef<[u8]> + Send, to: impl AsRef<[u8]> + Send) -> ();
         rename_nx(from: impl AsRef<[u8]> + Send, to: impl AsRef<[u8]> + Send) -> bool;
         copy(from: impl AsRef<[u8]> + Send, to: impl AsRef<[u8]> + Send) -> bool;

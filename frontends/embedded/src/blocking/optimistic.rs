@@ -1,13 +1,12 @@
 //! [Optimistic transactions](crate::optimistic), blocking.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
 use super::{Ferrokit, Iter, blocking};
 use crate::optimistic::{Attempts, caller};
 use crate::{
     Bytes, Changed, Entries, Error, IntoKeyRange, Mutation, RangeOptions, Result, Savepoint,
-    SetOptions, SetOutcome, StampAt, Swap, Ttl, Type, UnixMillis, Update, Versionstamp, block_on,
+    StampAt, Versionstamp, block_on,
 };
 
 /// [`crate::OptimisticTransaction`], blocking. Wait for one of its watches with [`block_on`].
@@ -106,12 +105,6 @@ impl OptimisticTransaction {
     blocking! { crate::OptimisticTransaction:
         get(key: impl AsRef<[u8]> + Send) -> Option<Bytes>;
         set(key: impl AsRef<[u8]> + Send, value: impl AsRef<[u8]> + Send) -> ();
-        set_ex(key: impl AsRef<[u8]> + Send, value: impl AsRef<[u8]> + Send, ttl: Duration) -> ();
-        set_with(
-            key: impl AsRef<[u8]> + Send,
-            value: impl AsRef<[u8]> + Send,
-            options: SetOptions
-        ) -> SetOutcome;
         set_versionstamped(
             key: impl AsRef<[u8]> + Send,
             value: impl AsRef<[u8]> + Send,
@@ -123,46 +116,11 @@ impl OptimisticTransaction {
             operand: impl AsRef<[u8]> + Send
         ) -> ();
         add(key: impl AsRef<[u8]> + Send, delta: i64) -> ();
-        incr_by(key: impl AsRef<[u8]> + Send, delta: i64) -> i64;
-        append(key: impl AsRef<[u8]> + Send, suffix: impl AsRef<[u8]> + Send) -> usize;
-        update(
-            key: impl AsRef<[u8]> + Send,
-            change: impl FnMut(Option<&[u8]>) -> Update + Send
-        ) -> Option<Bytes>;
-        incr(key: impl AsRef<[u8]> + Send) -> i64;
-        decr(key: impl AsRef<[u8]> + Send) -> i64;
-        incr_by_float(key: impl AsRef<[u8]> + Send, delta: f64) -> f64;
-        strlen(key: impl AsRef<[u8]> + Send) -> usize;
-        get_range(key: impl AsRef<[u8]> + Send, start: i64, end: i64) -> Bytes;
-        set_range(
-            key: impl AsRef<[u8]> + Send,
-            offset: usize,
-            bytes: impl AsRef<[u8]> + Send
-        ) -> usize;
-        compare_and_swap(
-            key: impl AsRef<[u8]> + Send,
-            expected: Option<&[u8]>,
-            new: Option<&[u8]>
-        ) -> Swap;
-        key_type(key: impl AsRef<[u8]> + Send) -> Option<Type>;
-        expire_at(key: impl AsRef<[u8]> + Send, at: UnixMillis) -> bool;
         get_del(key: impl AsRef<[u8]> + Send) -> Option<Bytes>;
         incr_at_commit(key: impl AsRef<[u8]> + Send, delta: i64) -> ();
-        mget(keys: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send) -> Vec<Option<Bytes>>;
-        mset(
-            pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send
-        ) -> ();
-        mset_nx(
-            pairs: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send
-        ) -> bool;
-        del(key: impl AsRef<[u8]> + Send) -> bool;
         clear(key: impl AsRef<[u8]> + Send) -> ();
         clear_range(range: impl IntoKeyRange + Send) -> ();
-        exists(key: impl AsRef<[u8]> + Send) -> bool;
         has_keys(range: impl IntoKeyRange + Send) -> bool;
-        expire(key: impl AsRef<[u8]> + Send, ttl: Duration) -> bool;
-        ttl(key: impl AsRef<[u8]> + Send) -> Ttl;
-        persist(key: impl AsRef<[u8]> + Send) -> bool;
         add_read_conflict(range: impl IntoKeyRange + Send) -> ();
         add_write_conflict(range: impl IntoKeyRange + Send) -> ();
         watch(key: impl AsRef<[u8]> + Send) -> Changed<Error>;
