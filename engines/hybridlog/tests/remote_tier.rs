@@ -1,7 +1,5 @@
 //! The object tier through the client of cloud stores, on a local directory.
 
-#![cfg(feature = "object-store")]
-
 mod support;
 
 use ferrokit_engine::{ErrorKind, KvEngine, KvEngineExt, block_on};

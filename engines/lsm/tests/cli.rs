@@ -1,6 +1,5 @@
 //! The program `ferrokit-lsm` on a tree of real files.
 
-#![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::Command;

@@ -11,6 +11,7 @@ mod damage;
 mod edits;
 mod expired;
 mod failures;
+mod formats;
 mod full_disk;
 mod full_index;
 mod garbage;

@@ -7,6 +7,7 @@ mod checkpoints;
 mod edits;
 mod expiry;
 mod failures;
+mod formats;
 mod full_disk;
 mod ingest;
 mod inventory;

@@ -1,7 +1,7 @@
 //! Tests that directories in earlier file formats can be opened.
 //!
-//! `FERROKIT_FIXTURE=DIR cargo test -p ferrokit-lsm --test formats` writes the fixtures of the
-//! current version into `DIR/tables` and `DIR/log`.
+//! `FERROKIT_FIXTURE=DIR cargo test -p ferrokit-lsm --test suite formats::` writes the
+//! fixtures of the current version into `DIR/tables` and `DIR/log`.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -22,7 +22,7 @@ const OS: WriteOptions = WriteOptions::with_durability(Durability::Os);
 /// The files of a directory under `fixtures`.
 macro_rules! fixture {
     ($version:literal: $($name:literal),* $(,)?) => {
-        [$(($name, &include_bytes!(concat!("fixtures/", $version, "/", $name))[..])),*]
+        [$(($name, &include_bytes!(concat!("../fixtures/", $version, "/", $name))[..])),*]
     };
 }
 

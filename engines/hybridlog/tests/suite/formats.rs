@@ -1,7 +1,7 @@
 //! Directories that earlier versions wrote are opened and read.
 //!
-//! `FERROKIT_FIXTURE=DIR cargo test -p ferrokit-hybridlog --test formats` writes one of the present
-//! format into a directory.
+//! `FERROKIT_FIXTURE=DIR cargo test -p ferrokit-hybridlog --test suite formats::` writes one of
+//! the present format into a directory.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -119,7 +119,7 @@ fn check(host: &Host) {
 /// The files of a directory under `fixtures`.
 macro_rules! fixture {
     ($version:literal: $($name:literal),* $(,)?) => {
-        [$(($name, &include_bytes!(concat!("fixtures/", $version, "/", $name))[..])),*]
+        [$(($name, &include_bytes!(concat!("../fixtures/", $version, "/", $name))[..])),*]
     };
 }
 
