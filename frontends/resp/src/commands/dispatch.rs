@@ -37,8 +37,11 @@ impl<'c> Caller<'c> {
             Err(why) => return self.refuse_unknown(why, args),
         };
         self.session.client.set_last_command(entry.number);
-        let cx = &mut self.into_context(Request { entry, args, origin: Origin::Client });
-        let mut admitted = admission::admit(cx.services, cx.session, cx.request());
+        let request = Request { entry, args, origin: Origin::Client };
+        // The store is taken after the admission. Loading may end at any moment, and a write that
+        // went to the placeholder would be lost.
+        let mut admitted = admission::admit(self.services, self.session, request);
+        let cx = &mut self.into_context(request);
         if admitted.is_ok() && !cx.services.persistence.is_within_data_limit() {
             admitted = admission::make_room(cx).await.and(admitted);
         }
