@@ -25,7 +25,10 @@ pub(super) fn locate(host: &Host, store: &str) -> Result<Located> {
     let directory = given.as_ref().map_or(store, EngineUrl::path);
     refuse_unfinished(host, directory)?;
     let found = identity_of(host, directory)?;
-    let is_guessed = given.is_none() && found.is_none();
+    // LevelDB and its relatives name their files as lsm does.
+    let is_proven = Identity::read(&*host.fs, directory)?.is_some()
+        || found.as_ref().is_some_and(|found| found.engine() != "lsm");
+    let is_guessed = given.is_none() && !is_proven;
     let url = match (given, found) {
         (Some(url), Some(found)) if url.engine() != found.engine() => {
             return Err(other(&found, url.path()));
@@ -46,7 +49,7 @@ pub(super) fn locate(host: &Host, store: &str) -> Result<Located> {
     Ok(Located { url, is_read_only, is_guessed })
 }
 
-/// Returns what the directory records of itself, or else what the names of its files prove.
+/// Returns what the directory records of itself, or else what the names of its files suggest.
 fn identity_of(host: &Host, directory: &str) -> Result<Option<Identity>> {
     let entries = match host.fs.list(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),

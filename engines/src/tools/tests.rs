@@ -117,7 +117,7 @@ fn no_repair_runs_on_a_guess_or_on_a_read_only_store() {
 }
 
 #[test]
-fn a_tree_without_manifest_and_identity_is_known_by_its_tables() {
+fn a_tree_without_identity_is_repaired_only_under_its_url() {
     let host = SimMachine::new(1).host();
     let engine = open(&host, "lsm:data?memtable=1KiB&log_segment=16KiB").unwrap();
     for number in 0..100_u32 {
@@ -127,6 +127,8 @@ fn a_tree_without_manifest_and_identity_is_known_by_its_tables() {
     for path in [files(&host, "MANIFEST"), files(&host, IDENTITY_FILE_NAME)].concat() {
         host.fs.remove_file(&path).unwrap();
     }
-    repair(&host, "data").unwrap();
+    // These could be the files of LevelDB.
+    assert!(repair(&host, "data").unwrap_err().to_string().contains("name it in a URL"));
+    repair(&host, "lsm:data").unwrap();
     assert_eq!(dumped(&host, "data", Dump::Entries).unwrap().len(), 100);
 }
