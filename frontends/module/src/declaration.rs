@@ -109,6 +109,9 @@ impl Declaration {
         if !matches!(keys.place, KeyPlace::Range { .. }) {
             self.flags |= Flags::MOVABLEKEYS;
         }
+        if matches!(keys.place, KeyPlace::Unknown) {
+            self.flags |= Flags::UNDECLARED_KEYS;
+        }
         self.keys.push(keys);
         self
     }
@@ -256,6 +259,10 @@ impl Declaration {
             Some("the index of a key must count the name")
         } else if self.flags.contains(Flags::WRITE | Flags::READONLY) {
             Some("it cannot have both Flags::WRITE and Flags::READONLY")
+        } else if self.flags.contains(Flags::LOADING)
+            && self.flags.intersects(Flags::WRITE | Flags::READONLY)
+        {
+            Some("it uses data, so it cannot have Flags::LOADING")
         } else if writes_keys && !may_write && !self.flags.contains(Flags::READONLY) {
             Some("it changes a key, so it needs Flags::WRITE")
         } else if self.summary.is_empty() {
@@ -279,6 +286,13 @@ mod tests {
     }
 
     #[test]
+    fn keys_that_no_rule_finds_may_be_any_key() {
+        let mut declaration = Declaration::new("a", Arity::AtLeast(2));
+        assert!(!declaration.keys(Keys::at(1, Access::READ)).may_use_any_key());
+        assert!(declaration.keys(Keys::unknown(Access::WRITTEN)).may_use_any_key());
+    }
+
+    #[test]
     fn mistakes_of_a_declaration_are_named() {
         assert_eq!(fault_of("a.b|c", |_| {}), "none");
         for name in ["", "A.B", "a b", "a|", "a|b|c"] {
@@ -288,6 +302,8 @@ mod tests {
         assert!(fault_of("a", |it| _ = it.keys(Keys::at(0, Access::READ))).contains("index"));
         assert!(fault_of("a", |it| _ = it.keys(Keys::at(1, Access::TAKEN))).contains("changes"));
         assert!(fault_of("a", |it| _ = it.flags(Flags::WRITE | Flags::READONLY)).contains("both"));
+        let early = Flags::WRITE | Flags::LOADING;
+        assert!(fault_of("a", |it| _ = it.flags(early)).contains("LOADING"));
         assert!(fault_of("a", |it| it.summary = "").contains("summary"));
         assert!(fault_of("a", |it| it.arguments = "[key").contains("notation"));
     }

@@ -20,7 +20,7 @@ bitflags! {
         const NOSCRIPT = 1 << 5;
         /// It may make its client wait.
         const BLOCKING = 1 << 6;
-        /// It may run before the engine is open.
+        /// It may run before the engine is open, so it cannot use data.
         const LOADING = 1 << 7;
         /// A replica may run it while its data is stale.
         const STALE = 1 << 8;
@@ -48,6 +48,9 @@ bitflags! {
         /// It may use keys that it does not declare, or other databases. EXEC and scripts lock all
         /// keys for it.
         const UNDECLARED_KEYS = 1 << 19;
+        /// Its handler is atomic by itself, usually because it makes one call of the database. So
+        /// the server need not run it in a transaction, which saves time.
+        const LOCKS_ITSELF = 1 << 20;
     }
 
     /// The ACL categories, in the order of COMMAND INFO.
@@ -126,7 +129,7 @@ bitflags! {
 impl Flags {
     /// The names that COMMAND INFO shows.
     pub fn names(self) -> impl Iterator<Item = String> {
-        let shown = self - Self::MAY_REPLICATE - Self::UNDECLARED_KEYS;
+        let shown = self - Self::MAY_REPLICATE - Self::UNDECLARED_KEYS - Self::LOCKS_ITSELF;
         shown.iter_names().map(|(name, _)| name.to_ascii_lowercase())
     }
 }

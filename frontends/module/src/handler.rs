@@ -17,7 +17,7 @@ pub type Running<'a> = Pin<Box<dyn Future<Output = Outcome> + 'a>>;
 pub struct Call<'c> {
     /// The request. Argument 0 is the command's name, and the arity is checked.
     pub args: Command<'c>,
-    /// The client's database. In EXEC and in a script it is seen from within their transaction.
+    /// The client's database, seen from within the transaction that the command runs in.
     pub db: Db<'c>,
     /// Takes exactly one reply, which may be an array. It is sent when the writes are durable.
     pub reply: &'c mut Reply,

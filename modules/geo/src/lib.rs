@@ -20,7 +20,7 @@ pub fn module() -> Module {
     let mut module = Module::new("geo", 1);
     declare(&mut module);
     for (declaration, _) in &mut module.commands {
-        declaration.group("geo").categories(Categories::GEO);
+        declaration.group("geo").categories(Categories::GEO).flags(Flags::LOCKS_ITSELF);
     }
     module
 }

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::atomic::Ordering;
 
-use ferrokit_module::{Call, Flags};
+use ferrokit_module::Flags;
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
 
@@ -12,7 +12,7 @@ use super::context::{Context, Origin};
 use super::effects::Effect;
 use super::entry::{CommandEntry, Handler};
 use super::session::Modes;
-use super::{metering, tracked_reads};
+use super::{metering, module_call, tracked_reads};
 use crate::clients::monitor;
 
 /// Runs the handler, and writes its reply or its refusal.
@@ -30,10 +30,7 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
     let mut outcome = match entry.handler(admitted) {
         Handler::Immediate(handler) => handler(cx),
         Handler::Async(handler) => handler.start(cx).await,
-        Handler::Module(handler) => {
-            let db = cx.db.at(cx.session.keyspace);
-            handler.start(&mut Call::new(cx.args, db, cx.reply)).await
-        }
+        Handler::Module(handler) => Box::pin(module_call::run(cx, &**handler)).await,
         Handler::Container => Err(Refusal::wrong_arity(entry.name)),
     };
     if cx.reply.has_overflowed() {

@@ -21,7 +21,7 @@ use crate::scripts::{self, Scripts};
 use crate::statistics::Statistics;
 use crate::system::Instance;
 
-/// The state of each room below the commands. No room can reach another one through it.
+/// The state of each room that comes before the commands. No room can reach another one through it.
 pub(crate) struct Services {
     pub(crate) host: Host,
     pub(crate) instance: Instance,

@@ -9,7 +9,8 @@ use ferrokit_engine::KeyspaceId;
 use ferrokit_server::module::Arity::Exactly;
 use ferrokit_server::module::commit::{Commit, CommitHook, HookWrites};
 use ferrokit_server::module::types::{TypeName, ValueType};
-use ferrokit_server::module::{Access, Call, Keys, Module, Outcome, Result};
+use ferrokit_server::module::{Access, Call, Flags, Keys, Module, Outcome, Refusal, Result};
+use ferrokit_server::resp::parse_integer;
 use ferrokit_server::{Config, Server};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
@@ -127,6 +128,39 @@ fn its_declaration_is_all_that_transactions_scripts_and_limits_need() {
 async fn nothing(call: &mut Call<'_>) -> Outcome {
     call.reply.ok();
     Ok(())
+}
+
+/// `TRANSFER from to outcome` moves one unit, in four steps between which other tasks run.
+async fn transfer(call: &mut Call<'_>) -> Outcome {
+    for (index, change) in [(1, -1), (2, 1)] {
+        let key = call.args.at(index);
+        let mut units = 0;
+        call.db.get(key, |text| units = parse_integer(text).unwrap()).await?;
+        tokio::task::yield_now().await;
+        call.db.set(key, (units + change).to_string().as_bytes(), None).await?;
+    }
+    if call.args.is(3, "ok") {
+        call.reply.ok();
+    }
+    if call.args.is(3, "error") { Err(Refusal::SYNTAX) } else { Ok(()) }
+}
+
+#[test]
+fn a_handler_is_atomic_over_its_declared_keys() {
+    let mut module = Module::new("bank", 1);
+    module
+        .command("transfer", Exactly(4), transfer)
+        .flags(Flags::WRITE)
+        .keys(Keys::range(1..=2, Access::CHANGED))
+        .summary("Moves a unit.");
+    let server = try_start(&SimMachine::new(6), vec![module]).unwrap();
+    let mut clients = [(); 4].map(|()| Client::connect(server.port()));
+    clients.iter_mut().for_each(|it| it.send(&b"TRANSFER a b ok\r\n".repeat(50)));
+    clients.iter_mut().for_each(|it| it.expect(&b"+OK\r\n".repeat(50)));
+    let [client, ..] = &mut clients;
+    client.check("TRANSFER a b error", "-ERR syntax error\r\n");
+    client.check("TRANSFER a b silence", "-ERR the handler of 'transfer' wrote no reply\r\n");
+    client.check("MGET a b", "*2\r\n$4\r\n-200\r\n$3\r\n200\r\n");
 }
 
 struct Twin;

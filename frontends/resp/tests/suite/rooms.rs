@@ -1,11 +1,11 @@
-//! The server's source lies in rooms, and each room uses only those below it.
+//! The server's source lies in rooms, and each room uses only earlier ones.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 #![expect(clippy::disallowed_methods, reason = "the test reads source files")]
 
 use std::path::{Path, PathBuf};
 
-/// From the bottom to the top.
+/// In their order.
 const ROOMS: &[&str] = &[
     "system",
     "configuration",
@@ -49,7 +49,7 @@ fn all_source_lies_in_rooms() {
 }
 
 #[test]
-fn a_room_uses_only_those_below_it() {
+fn a_room_uses_only_earlier_ones() {
     let mut uses = 0;
     for (level, room) in ROOMS.iter().enumerate() {
         for file in files_in(&source().join(room)) {

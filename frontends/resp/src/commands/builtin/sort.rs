@@ -16,7 +16,7 @@ pub(super) fn declare(commands: &mut Commands) {
     );
     group
         .command("sort", AtLeast(2), async |cx| sort(cx, Store::Allowed).await)
-        .flags(Flags::WRITE | Flags::DENYOOM | Flags::UNDECLARED_KEYS)
+        .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::READ))
         .keys(
             Keys::unknown(Access::READ)
@@ -38,7 +38,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("1.0.0");
     group
         .command("sort_ro", AtLeast(2), async |cx| sort(cx, Store::Refused).await)
-        .flags(Flags::READONLY | Flags::UNDECLARED_KEYS)
+        .flags(Flags::READONLY)
         .keys(Keys::at(1, Access::READ))
         .keys(
             Keys::unknown(Access::READ)
