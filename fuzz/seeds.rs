@@ -21,7 +21,8 @@ const RECORD_HEADER_BYTES: usize = 32;
 const FOOTER_BYTES: usize = 60;
 
 fn main() -> Result<()> {
-    let (bloom, ribbon) = (FilterKind::Bloom, FilterKind::Ribbon);
+    let bloom = FilterKind::Bloom;
+    let ribbon = FilterKind::Ribbon;
     let variants = [
         ("plain", Compression::None, bloom, 10, 64 << 10),
         ("lz4", Compression::Lz4, bloom, 10, 64 << 10),
@@ -111,7 +112,9 @@ fn keep_files(host: &Host, name: &str) -> Result<()> {
         }
     }
     paths.sort();
-    let (mut tables, mut segments, mut manifests) = (0, 0, 0);
+    let mut tables = 0;
+    let mut segments = 0;
+    let mut manifests = 0;
     for path in paths {
         let file = host.fs.open(&path, OpenMode::Read)?;
         let len = usize::try_from(file.len()?)
@@ -143,7 +146,8 @@ fn keep_files(host: &Host, name: &str) -> Result<()> {
 
 /// Keeps the first record of a segment and those of other lengths.
 fn keep_records(name: &str, segment: &[u8]) {
-    let (mut at, mut known) = (SEGMENT_HEADER_BYTES, Vec::new());
+    let mut at = SEGMENT_HEADER_BYTES;
+    let mut known = Vec::new();
     while let Some(length) = segment.get(at + 4..at + 8) {
         let length = u32::from_le_bytes(length.try_into().unwrap()) as usize;
         let start = at + RECORD_HEADER_BYTES;
@@ -183,7 +187,8 @@ fn keep_collection_payloads() {
     let vectors = include_str!("../frontends/redis/src/dump/tests/vectors.txt");
     for line in vectors.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.split(' ');
-        let (name, hex) = (words.next().expect("a name"), words.next().expect("a payload"));
+        let name = words.next().expect("a name");
+        let hex = words.next().expect("a payload");
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
         let payload: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
         if let Ok(contents) = dump::read(&payload, usize::MAX) {

@@ -134,7 +134,8 @@ impl Advice {
         let own = ferrokit_engines::engines().map(|engine| engine.name);
         let own = own.filter(|name| !NOT_ADVISED.contains(name)).chain(wrapped.iter().copied());
         let names = own.chain(adapters.iter().map(|adapter| adapter.name));
-        let (mut fitting, mut left_out) = (Vec::new(), Vec::new());
+        let mut fitting = Vec::new();
+        let mut left_out = Vec::new();
         for name in names {
             let asked = self.comparison.plan.durability.durability();
             let capabilities = match self.look_at(&host, adapters, name, asked) {
@@ -205,7 +206,8 @@ impl Advice {
         });
         let needed = needed.max().unwrap_or(0);
         if Need::LargerThanMemory.lack(capabilities).is_some() && needed > plan.memory_bytes {
-            let (needed, has) = (needed as f64 / MIB, plan.memory_bytes as f64 / MIB);
+            let needed = needed as f64 / MIB;
+            let has = plan.memory_bytes as f64 / MIB;
             return Some(format!(
                 "keeps all data in memory: about {needed:.0} MiB of them, with a budget of {has:.0}"
             ));

@@ -99,7 +99,8 @@ impl Hierarchy {
         let own = |matches: &dyn Fn(&str) -> bool| {
             text.lines().find_map(|line| {
                 let mut parts = line.splitn(3, ':').skip(1);
-                let (controllers, path) = (parts.next()?, parts.next()?);
+                let controllers = parts.next()?;
+                let path = parts.next()?;
                 matches(controllers).then(|| path.trim_start_matches('/').to_owned())
             })
         };

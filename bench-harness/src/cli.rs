@@ -386,7 +386,8 @@ fn compare(
     match ran? {
         failures if failures.is_empty() => Ok(()),
         failures => {
-            let (number, failures) = (failures.len(), failures.join("\n  "));
+            let number = failures.len();
+            let failures = failures.join("\n  ");
             let what = format!("{number} runs failed:\n  {failures}");
             Err(Error::new(ErrorKind::Io, "bench.compare", what))
         }

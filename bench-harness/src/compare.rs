@@ -143,7 +143,8 @@ impl Comparison {
         if let Workload::Replay(file) = workload
             && let Some(trace) = self.traces.get(file)
         {
-            (plan.records, plan.operations) = (trace.records, trace.operations);
+            plan.records = trace.records;
+            plan.operations = trace.operations;
         }
         plan.fixed()
     }
@@ -167,7 +168,8 @@ impl Comparison {
         let machine = Machine::here(&host.env, &self.plan.directory, is_confined);
         write_record(json, &Record::Machine(machine))?;
         for (file, trace) in self.traces.iter().filter(|(_, trace)| trace.skipped > 0) {
-            let (skipped, operations) = (trace.skipped, trace.operations);
+            let skipped = trace.skipped;
+            let operations = trace.operations;
             watch.note(&format!("{file}: {operations} operations; {skipped} others are left out"));
         }
         let mut failures = Vec::new();
@@ -273,7 +275,8 @@ impl Comparison {
         for (index, (engine, series)) in self.engines.iter().zip(series).enumerate() {
             let is_whole = series.unsupported.is_none() && index != self.baseline;
             if let (Some(ops_per_s), true) = (series.ratio(baseline_series), is_whole) {
-                let (engine, baseline) = (engine.clone(), baseline.clone());
+                let engine = engine.clone();
+                let baseline = baseline.clone();
                 let workload = workload.clone();
                 let ratio = RatioRecord { workload, engine, baseline, ops_per_s };
                 write_record(json, &Record::Ratio(ratio))?;

@@ -123,7 +123,8 @@ impl Dataset {
             return None;
         }
         // Without a branch for each digit, which the processor could not predict.
-        let (mut number, mut highest) = (0, 0);
+        let mut number = 0;
+        let mut highest = 0;
         for digit in key {
             let nibble = NIBBLES[usize::from(*digit)];
             number = number << 4 | u64::from(nibble & 0xf);

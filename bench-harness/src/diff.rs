@@ -147,7 +147,8 @@ pub fn compare(old: &Results, new: &Results, threshold: f64) -> Vec<Difference> 
 /// # Errors
 /// `Io`; `InvalidArgument` for an invalid line, or if the files have no row in common.
 pub fn run(options: &DiffOptions) -> Result<bool> {
-    let (old, new) = (Results::read(&options.old)?, Results::read(&options.new)?);
+    let old = Results::read(&options.old)?;
+    let new = Results::read(&options.new)?;
     let differences = compare(&old, &new, options.threshold);
     if differences.is_empty() {
         let message = "nothing was measured with the same parameters in both files";
@@ -226,7 +227,8 @@ mod tests {
     use super::*;
 
     fn rounds(ops_per_s: &[f64], cpu_ns: &[f64]) -> Rounds {
-        let (ops_per_s, cpu_ns) = (ops_per_s.to_vec(), cpu_ns.to_vec());
+        let ops_per_s = ops_per_s.to_vec();
+        let cpu_ns = cpu_ns.to_vec();
         Rounds { ops_per_s, cpu_ns, ..Rounds::default() }
     }
 

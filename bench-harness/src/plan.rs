@@ -179,7 +179,8 @@ impl Plan {
                 self.operations = self.operations.min(OPENINGS_MAX);
                 // Something must be left to be opened.
                 self.durability = self.durability.max(Promise::Os);
-                (self.caller, self.rate_per_s) = (Caller::Sync, None);
+                self.caller = Caller::Sync;
+                self.rate_per_s = None;
             }
         }
         self

@@ -269,7 +269,8 @@ fn file_system(directory: &str, mounts: &str) -> String {
     let directory = std::path::absolute(directory).unwrap_or_default();
     let mount = |line: &str| {
         let mut words = line.split(' ').skip(1);
-        let (place, kind) = (words.next()?.to_owned(), words.next()?.to_owned());
+        let place = words.next()?.to_owned();
+        let kind = words.next()?.to_owned();
         directory.starts_with(&place).then_some((place.len(), kind))
     };
     mounts.lines().filter_map(mount).max().map(|(_, kind)| kind).unwrap_or_default()

@@ -97,7 +97,8 @@ impl Sampler {
         let (sender, samples) = std::sync::mpsc::channel();
         let stop = Arc::new(AtomicBool::new(false));
         let last = Box::new(sample.clone());
-        let (clock, timer) = (Arc::clone(&env.clock), Arc::clone(&env.timer));
+        let clock = Arc::clone(&env.clock);
+        let timer = Arc::clone(&env.timer);
         let stopped = Arc::clone(&stop);
         let body = move || {
             let begin = clock.monotonic();

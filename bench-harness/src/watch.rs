@@ -35,7 +35,8 @@ impl Watch {
     pub fn begin(&self, what: &str) {
         self.bar.set_message(what.to_owned());
         if !self.is_terminal {
-            let (run, runs) = (self.bar.position() + 1, self.bar.length().unwrap_or(0));
+            let run = self.bar.position() + 1;
+            let runs = self.bar.length().unwrap_or(0);
             eprint!("[{run}/{runs}] {what} ... ");
         }
     }
@@ -44,7 +45,8 @@ impl Watch {
     pub fn end(&self, how: &str) {
         self.bar.inc(1);
         if !self.is_terminal {
-            let (done, all) = (self.bar.position(), self.bar.length().unwrap_or(0));
+            let done = self.bar.position();
+            let all = self.bar.length().unwrap_or(0);
             let gone = self.bar.elapsed();
             match done < all {
                 // The estimate assumes that all runs take equally long.

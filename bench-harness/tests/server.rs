@@ -259,7 +259,8 @@ fn ferrokit_is_measured_from_start_to_end() {
     let runs = of(&lines, "server");
     assert_eq!(runs.len(), 4 * 2 * 2 * 2);
     let names: Vec<&str> = runs.iter().take(4).map(|run| run["server"].as_str().unwrap()).collect();
-    let (memory, lsm) = ("ferrokit:memory", "ferrokit:lsm:?memtable=8MiB");
+    let memory = "ferrokit:memory";
+    let lsm = "ferrokit:lsm:?memtable=8MiB";
     assert_eq!(names, [memory, lsm, memory, lsm], "rounds are interleaved");
     for run in &runs {
         assert_eq!(run["operations"], 300);

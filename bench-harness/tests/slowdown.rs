@@ -238,7 +238,8 @@ fn diff(old: &str, new: &str, threshold: f64) -> (String, Option<i32>) {
 }
 
 fn difference(old: &str, new: &str, threshold: f64) -> Difference {
-    let (old, new) = (Results::read(old).unwrap(), Results::read(new).unwrap());
+    let old = Results::read(old).unwrap();
+    let new = Results::read(new).unwrap();
     let [difference] = <[Difference; 1]>::try_from(diff::compare(&old, &new, threshold)).unwrap();
     difference
 }

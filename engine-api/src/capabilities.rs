@@ -192,7 +192,8 @@ impl Capabilities {
         splices: Splices<'_>,
         value_len: usize,
     ) -> Result<EditEffect> {
-        let (effect, limit) = (splices.effect(value_len), self.max_value_bytes);
+        let effect = splices.effect(value_len);
+        let limit = self.max_value_bytes;
         if effect.len_max > limit.max(value_len) {
             return Err(too_large(operation, "value bytes", effect.len_max, limit).with_key(key));
         }

@@ -31,8 +31,10 @@ impl Splice<'_> {
     }
 
     fn apply(&self, value: &mut Vec<u8>) {
-        let (len, new_len) = (value.len(), self.len_after(value.len()));
-        let (tail, end) = (len - self.tail_len(len)..len, self.offset + self.inserted.len());
+        let len = value.len();
+        let new_len = self.len_after(value.len());
+        let tail = len - self.tail_len(len)..len;
+        let end = self.offset + self.inserted.len();
         value.resize(len.max(new_len), 0);
         if tail.start != end {
             value.copy_within(tail, end);
@@ -146,7 +148,8 @@ impl<'a> Splices<'a> {
             let len = splice.len_after(effect.len);
             let written_end = splice.offset.saturating_add(splice.inserted.len());
             effect.only_writes &= len == effect.len.max(written_end);
-            (effect.len, effect.len_max) = (len, effect.len_max.max(len));
+            effect.len = len;
+            effect.len_max = effect.len_max.max(len);
         }
         effect
     }
@@ -177,7 +180,9 @@ pub struct EditEffect {
 
 #[inline]
 fn take_splice<'a>(bytes: &mut &'a [u8]) -> Option<Splice<'a>> {
-    let (offset, removed, len) = (take_number(bytes)?, take_number(bytes)?, take_number(bytes)?);
+    let offset = take_number(bytes)?;
+    let removed = take_number(bytes)?;
+    let len = take_number(bytes)?;
     Some(Splice { offset, removed, inserted: bytes.split_off(..len)? })
 }
 
@@ -223,14 +228,17 @@ mod tests {
             mut value in vec(1..9_u8, 0..12),
             steps in vec((0..16_usize, 0..4_usize, vec(10..99_u8, 0..4)), 0..4),
         ) {
-            let (mut edit, mut writes, mut expected) = (Edit::new(), Edit::new(), value.clone());
+            let mut edit = Edit::new();
+            let mut writes = Edit::new();
+            let mut expected = value.clone();
             for (offset, removed, inserted) in steps {
                 edit.splice(offset, removed, &inserted);
                 writes.write(offset, &inserted);
                 expected.resize(expected.len().max(offset), 0);
                 expected.splice(offset..expected.len().min(offset + removed), inserted);
             }
-            let (effect, mut written) = (edit.splices().effect(value.len()), value.clone());
+            let effect = edit.splices().effect(value.len());
+            let mut written = value.clone();
             prop_assert!(writes.splices().effect(value.len()).only_writes);
             edit.splices().apply(&mut value);
             writes.splices().apply(&mut written);

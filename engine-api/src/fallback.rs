@@ -35,9 +35,11 @@ pub fn edit<'a>(
     options: &WriteOptions,
     change: &'a mut EditValue<'a>,
 ) -> Op<'a, Written> {
-    let (options, capabilities) = (*options, engine.capabilities());
+    let options = *options;
+    let capabilities = engine.capabilities();
     Op::start(async move {
-        let (mut edit, mut refusal) = (Edit::new(), None);
+        let mut edit = Edit::new();
+        let mut refusal = None;
         let mut copy = |current: Option<Entry<'_>>, new: &mut Vec<u8>| {
             edit.clear();
             refusal = None;

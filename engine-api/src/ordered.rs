@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn every_range_is_half_open_in_the_end() {
-        let (b, d) = (b"b".to_vec(), b"d".to_vec());
+        let b = b"b".to_vec();
+        let d = b"d".to_vec();
         let keys: [&[u8]; 7] = [b"", b"a", b"b", b"b\0", b"c", b"d", b"d\0"];
         for start in [Bound::Included(b.clone()), Bound::Excluded(b), Bound::Unbounded] {
             for end in [Bound::Included(d.clone()), Bound::Excluded(d.clone()), Bound::Unbounded] {

@@ -113,7 +113,8 @@ impl<'a> Parts<'a> {
     #[inline]
     pub fn get(&self, range: Range<usize>) -> Option<&'a [u8]> {
         let stored = |offset: usize| offset.saturating_add(self.header_len).min(self.stored_len);
-        let (start, end) = (stored(range.start), stored(range.end));
+        let start = stored(range.start);
+        let end = stored(range.end);
         if start >= end {
             return Some(&[]);
         }

@@ -10,7 +10,8 @@ type Requests = Vec<Vec<Vec<u8>>>;
 fn parse_pieces(input: &[u8], piece_bytes: usize) -> (Requests, Option<ProtocolError>) {
     let mut requests = Vec::new();
     let mut arguments = Arguments::new();
-    let (mut start, mut end) = (0, 0);
+    let mut start = 0;
+    let mut end = 0;
     while end < input.len() {
         end = (end + piece_bytes).min(input.len());
         loop {

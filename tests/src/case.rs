@@ -118,7 +118,8 @@ impl Need {
 
 /// Why a case does not run: a missing need, or an exclusion by the factory.
 pub(crate) fn obstacle(lab: &Lab, group: &Group, case: &Case, facts: &Offers) -> Option<String> {
-    let (factory, machine) = (lab.factory(), lab.machine());
+    let factory = lab.factory();
+    let machine = lab.machine();
     let missing = case.needs.iter().find_map(|need| need.missing(factory, machine, facts));
     missing.or_else(|| {
         let is_excluded = |name: &str| name.split_once("::") == Some((group.name, case.name));

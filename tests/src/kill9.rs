@@ -282,7 +282,8 @@ fn kill_at_work(directory: &str, round: u64, work: Duration) -> BTreeMap<Stream,
 
 /// The whole content of the engine.
 fn contents(engine: &dyn KvEngine) -> State {
-    let (mut state, mut cursor) = (State::new(), SweepCursor::start());
+    let mut state = State::new();
+    let mut cursor = SweepCursor::start();
     loop {
         let mut visit = |key: &[u8], entry: Entry<'_>| {
             state.insert(key.to_vec(), entry.value.to_vec());

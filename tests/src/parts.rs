@@ -20,7 +20,8 @@ pub(crate) struct SeenParts {
 impl SeenParts {
     pub(crate) fn of(parts: Parts<'_>, spans: &[Span]) -> Self {
         let copy = |span: &Span| parts.span(*span).expect("a requested span is lent").to_vec();
-        let (value_len, expire_at) = (parts.value_len(), parts.expire_at);
+        let value_len = parts.value_len();
+        let expire_at = parts.expire_at;
         Self { value_len, parts: spans.iter().map(copy).collect(), expire_at }
     }
 
@@ -46,7 +47,8 @@ pub(crate) fn random_spans(rng: &mut Rng, value_len: usize) -> Vec<Span> {
 pub(crate) fn random_edit(rng: &mut Rng, value_len: usize, growth: usize) -> Edit {
     let mut edit = Edit::new();
     for _ in 0..*rng.pick(&[0, 1, 1, 1, 1, 2, 3]) {
-        let (at, bytes) = (rng.below(value_len + 1), rng.bytes(20));
+        let at = rng.below(value_len + 1);
+        let bytes = rng.bytes(20);
         match rng.below(12) {
             0..=3 => edit.write(at, &bytes),
             4 | 5 => edit.splice(value_len, 0, &bytes),

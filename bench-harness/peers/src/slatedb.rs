@@ -147,7 +147,8 @@ impl Peer for SlateDb {
 
     fn put(&self, key: &[u8], value: &[u8], durability: Durability) -> Result<()> {
         refuse_empty("slatedb.put", key)?;
-        let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        let key = Bytes::copy_from_slice(key);
+        let value = Bytes::copy_from_slice(value);
         self.complete("slatedb.put", durability, self.db.put_bytes(key, value))
     }
 

@@ -32,7 +32,8 @@ impl Shift {
             let usable = figures.iter().filter(|figure| **figure > 0.0 && figure.is_finite());
             usable.take(ROUNDS_MAX).map(|figure| figure.ln()).collect()
         };
-        let (old, new) = (logs(old), logs(new));
+        let old = logs(old);
+        let new = logs(new);
         let mut differences: Vec<f64> =
             new.iter().flat_map(|new| old.iter().map(move |old| new - old)).collect();
         differences.sort_by(f64::total_cmp);

@@ -71,7 +71,8 @@ impl Run<'_> {
 
     pub(super) fn load_with(&self, threads: usize, options: &WriteOptions) -> Result<()> {
         self.on_threads(threads, |thread, stop| {
-            let (mut value, mut room) = (Vec::new(), [0; KEY_BYTES]);
+            let mut value = Vec::new();
+            let mut room = [0; KEY_BYTES];
             for item in (thread as u64..self.stream.loaded).step_by(threads) {
                 if stop.load(Ordering::Relaxed) {
                     break;
@@ -223,7 +224,8 @@ impl Run<'_> {
         let timed = RefCell::new(Timed::new(self.clock.monotonic())?);
         let done = Cell::new(0);
         let task = |share: Vec<usize>| {
-            let (timed, done) = (&timed, &done);
+            let timed = &timed;
+            let done = &done;
             async move {
                 let mut room = Room::default();
                 for at in share {
@@ -260,7 +262,8 @@ impl Run<'_> {
         body: impl Fn(usize, &AtomicBool) -> Result<T> + Sync,
     ) -> Result<Vec<T>> {
         let stop = AtomicBool::new(false);
-        let (body, stop) = (&body, &stop);
+        let body = &body;
+        let stop = &stop;
         std::thread::scope(|scope| {
             let handles: Vec<_> = (0..threads)
                 .map(|thread| {

@@ -144,7 +144,8 @@ pub fn run(
     }
     let live_bytes = verify::verify(&subject, first.caller, &done, &groups)?;
     for measurement in results.iter_mut().flatten() {
-        (measurement.disk_bytes, measurement.live_bytes) = (disk_bytes, live_bytes);
+        measurement.disk_bytes = disk_bytes;
+        measurement.live_bytes = live_bytes;
     }
     subject.engine.close().wait()?;
     Ok(results)
@@ -253,7 +254,8 @@ impl Run<'_> {
         settle(self.timer)?;
         let settled = Usage::now()?;
 
-        let (reads, writes) = (Latency::of(&timed.reads), Latency::of(&timed.writes));
+        let reads = Latency::of(&timed.reads);
+        let writes = Latency::of(&timed.writes);
         timed.reads.add(&timed.writes).map_err(histogram_error)?;
         let elapsed_s = timed.elapsed().as_secs_f64();
         let operations = self.stream.operations();
@@ -310,7 +312,8 @@ pub(crate) fn settle(timer: &dyn Timer) -> Result<()> {
         if quiet == SETTLED_LOOKS {
             break;
         }
-        (before, cpu_before) = (now, cpu);
+        before = now;
+        cpu_before = cpu;
     }
     Ok(())
 }

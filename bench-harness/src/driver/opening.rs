@@ -96,7 +96,8 @@ struct Openings {
 impl Openings {
     fn new() -> Result<Self> {
         let timed = Timed::new(Duration::ZERO)?;
-        let (at_first, cost) = (Usage::now()?, Usage::default());
+        let at_first = Usage::now()?;
+        let cost = Usage::default();
         Ok(Self { timed, elapsed: Duration::ZERO, at_first, cost })
     }
 
@@ -108,7 +109,8 @@ impl Openings {
         number: u64,
         open: &impl Fn() -> Result<Subject>,
     ) -> Result<Subject> {
-        let (mut value, mut room) = (Vec::new(), [0; KEY_BYTES]);
+        let mut value = Vec::new();
+        let mut room = [0; KEY_BYTES];
         let item = crate::dataset::mix(number) % stream.loaded.max(1);
         let key = stream.item_key(item, &mut room);
         let before = Usage::now()?;
@@ -123,7 +125,8 @@ impl Openings {
         stream.dataset.check_value(item, &value).map_err(|what| operation::wrong(key, what))?;
         self.timed.record(false, 1, took);
         self.elapsed += took;
-        let (cost, at_first) = (&mut self.cost, self.at_first);
+        let cost = &mut self.cost;
+        let at_first = self.at_first;
         cost.cpu_s += after.cpu_s - before.cpu_s;
         cost.written_bytes += after.written_bytes.saturating_sub(before.written_bytes);
         cost.read_bytes += after.read_bytes.saturating_sub(before.read_bytes);

@@ -154,7 +154,8 @@ impl Run<'_> {
         let count = group_of(operations);
         room.batch.clear();
         for (place, operation) in operations.iter().take(count).enumerate() {
-            let (item, bytes) = (u64::from(operation.item), operation.value_bytes as usize);
+            let item = u64::from(operation.item);
+            let bytes = operation.value_bytes as usize;
             let stamp = stamp.later(place);
             self.stream.dataset.write_value(item, stamp, bytes, &mut room.value);
             room.batch.put(KEYSPACE, self.stream.key(operation), &room.value, None);

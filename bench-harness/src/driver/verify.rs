@@ -97,7 +97,8 @@ fn verify_items(
     expected: &HashMap<u64, Expected>,
 ) -> Result<u64> {
     let nothing = Expected::default();
-    let (mut value, mut room) = (Vec::new(), [0; KEY_BYTES]);
+    let mut value = Vec::new();
+    let mut room = [0; KEY_BYTES];
     let mut live_bytes = 0;
     for item in items.iter().map(|item| u64::from(*item)) {
         let written = expected.get(&item);
@@ -153,7 +154,9 @@ fn expected(
                 if item.stream != number {
                     // This write replaces the earlier ones.
                     item.last.clear();
-                    (item.stream, item.changes, item.changes_after) = (number, 0, 0);
+                    item.stream = number;
+                    item.changes = 0;
+                    item.changes_after = 0;
                 }
                 let stamp = stream.stamp(thread, index);
                 // Batches of several tasks can overlap.

@@ -61,7 +61,8 @@ impl Axis {
         let every = inside.len().div_ceil(MARKS + 1);
         let marks = inside.iter().step_by(every).map(|mark| (*mark, show(*mark))).collect();
         let ends = (inside.first().copied(), inside.last().copied());
-        let (low, high) = (ends.0.unwrap_or(low).min(low), ends.1.unwrap_or(high).max(high));
+        let low = ends.0.unwrap_or(low).min(low);
+        let high = ends.1.unwrap_or(high).max(high);
         Self { title, scale: Scale::Log, low, high, marks }
     }
 

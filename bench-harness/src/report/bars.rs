@@ -53,7 +53,8 @@ impl Bars {
         let axis = Axis::linear("", ends, self.show);
         let height = TOP + self.bars.len() as f64 * ROW + FOOT;
         figure(out, self.title, self.note, (WIDTH, height), |out| {
-            let (x, bottom) = (at(LABEL_WIDTH), at(height - FOOT));
+            let x = at(LABEL_WIDTH);
+            let bottom = at(height - FOOT);
             let zero: &[Attribute<'_>] =
                 &[("class", &"grid"), ("x1", &x), ("x2", &x), ("y1", &at(TOP)), ("y2", &bottom)];
             out.shape("line", zero);
@@ -71,7 +72,8 @@ impl Bars {
             words(out, "label end", LABEL_WIDTH - 10.0, middle, &short(&bar.name));
             let mut sum = 0.0;
             for (number, part) in bar.parts.iter().enumerate() {
-                let (left, right) = (x(axis, sum), x(axis, sum + part));
+                let left = x(axis, sum);
+                let right = x(axis, sum + part);
                 let class = if number == 0 { "bar" } else { "bar pale" };
                 let across = (left, (right - left).max(1.0));
                 rectangle(out, class, across, (middle - BAR / 2.0, BAR));
@@ -79,7 +81,8 @@ impl Bars {
             }
             let mut end = x(axis, sum);
             if let Some((low, high)) = bar.spread.filter(|(low, high)| low < high) {
-                let (left, right) = (x(axis, low), x(axis, high));
+                let left = x(axis, low);
+                let right = x(axis, high);
                 out.shape("path", &[("class", &"spread"), ("d", &whisker(left, right, middle))]);
                 end = end.max(right);
             }
@@ -112,7 +115,8 @@ fn words(out: &mut Markup, class: &'static str, x: f64, middle: f64, text: &str)
 
 /// A line from left to right with an end at both sides.
 fn whisker(left: f64, right: f64, y: f64) -> String {
-    let (top, bottom) = (y - 4.0, y + 4.0);
+    let top = y - 4.0;
+    let bottom = y + 4.0;
     format!(
         "M{left:.1} {y:.1}H{right:.1}M{left:.1} {top:.1}V{bottom:.1}M{right:.1} {top:.1}V{bottom:.1}"
     )

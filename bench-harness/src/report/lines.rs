@@ -80,7 +80,10 @@ impl Lines {
         let right = self.width() - NAME_WIDTH;
         for (mark, words) in &self.up.marks {
             let Some(y) = self.y(*mark, bottom) else { continue };
-            let (from, to, y, below) = (at(LEFT), at(right), at(y), at(y + 4.0));
+            let from = at(LEFT);
+            let to = at(right);
+            let below = at(y + 4.0);
+            let y = at(y);
             out.shape(
                 "line",
                 &[("class", &"grid"), ("x1", &from), ("x2", &to), ("y1", &y), ("y2", &y)],
@@ -91,7 +94,9 @@ impl Lines {
         }
         for (mark, words) in &self.across.marks {
             let Some(x) = self.x(*mark) else { continue };
-            let (x, top, end) = (at(x), at(TOP), at(bottom));
+            let x = at(x);
+            let top = at(TOP);
+            let end = at(bottom);
             out.shape(
                 "line",
                 &[("class", &"grid faint"), ("x1", &x), ("x2", &x), ("y1", &top), ("y2", &end)],
@@ -141,7 +146,8 @@ impl Lines {
             let place: &[Attribute<'_>] =
                 &[("class", &"point"), ("cx", &at(x)), ("cy", &at(y)), ("r", &3.2)];
             out.element("circle", place, |out| {
-                let (up, across) = ((self.show)(*up), (self.show_across)(*across));
+                let up = (self.show)(*up);
+                let across = (self.show_across)(*across);
                 out.leaf("title", &[], format!("{}: {up} at {across}", line.name));
             });
         }
@@ -181,7 +187,8 @@ fn spread_out(places: &[f64], top: f64, bottom: f64) -> Vec<f64> {
     for index in order {
         let mut block = (vec![index], place(index));
         while let Some(above) = blocks.pop_if(|above| reach(above) > reach_up(&block)) {
-            let (count, added) = (above.0.len() as f64, block.0.len() as f64);
+            let count = above.0.len() as f64;
+            let added = block.0.len() as f64;
             let centre = (above.1 * count + block.1 * added) / (count + added);
             block = ([above.0, block.0].concat(), centre);
         }

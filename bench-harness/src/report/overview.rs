@@ -72,7 +72,8 @@ impl<'a> Overview<'a> {
             }
         });
         let rows = rows.collect();
-        let (engines, baseline) = (&report.engines, report.baseline);
+        let engines = &report.engines;
+        let baseline = report.baseline;
         Self { engines, baseline, head: "workload", unit: "ops/s", rows }
     }
 

@@ -132,7 +132,8 @@ impl Plots<'_> {
             (1.0, rarest),
             marks,
         );
-        let (title, note) = ("Latency", "by percentile, both axes logarithmic");
+        let title = "Latency";
+        let note = "by percentile, both axes logarithmic";
         let show_across = |rarity: f64| match rarity > 1.0 {
             true => format!("{} %", (1.0 - 1.0 / rarity) * 100.0),
             false => "the shortest".to_owned(),
@@ -175,7 +176,8 @@ pub(super) fn bar(
     spread: Spread,
     show: fn(f64) -> String,
 ) -> Bar {
-    let (min, max) = (show(spread.min), show(spread.max));
+    let min = show(spread.min);
+    let max = show(spread.max);
     let mut hover = format!("{name}: {}", show(spread.median));
     if min != max {
         hover.push_str(&format!(", from {min} to {max} over the rounds"));
@@ -212,7 +214,8 @@ const STEPS_MAX: usize = 300;
 fn steps(run: &Measurement) -> Vec<(f64, f64)> {
     let together = run.samples.len().div_ceil(STEPS_MAX).max(1);
     let mut points = Vec::new();
-    let (mut since_s, mut before) = (0.0, 0);
+    let mut since_s = 0.0;
+    let mut before = 0;
     for sample in run.samples.chunks(together).filter_map(<[_]>::last) {
         let elapsed = sample.t_s - since_s;
         // The last part of a second is too short for a reliable figure.
@@ -221,7 +224,8 @@ fn steps(run: &Measurement) -> Vec<(f64, f64)> {
         }
         let speed = sample.operations.saturating_sub(before) as f64 / elapsed;
         points.extend([(since_s, speed), (sample.t_s, speed)]);
-        (since_s, before) = (sample.t_s, sample.operations);
+        since_s = sample.t_s;
+        before = sample.operations;
     }
     if points.len() < 4 { Vec::new() } else { points }
 }

@@ -35,14 +35,16 @@ impl ServerSeries {
 impl ServerLoad {
     /// All servers, and all ways in which they were driven.
     pub(super) fn all_of(records: &[(usize, ServerRecord)]) -> (Vec<Engine>, Vec<Self>) {
-        let (mut servers, mut drives) = (Vec::new(), Vec::<Self>::new());
+        let mut servers = Vec::new();
+        let mut drives = Vec::<Self>::new();
         for (process, record) in records {
             let server = note_engine(&mut servers, &record.server, Some(&record.settings), "");
             let found = drives.iter().position(|drive| {
                 drive.workload == record.workload && drive.parameters == record.parameters
             });
             let place = found.unwrap_or_else(|| {
-                let (workload, parameters) = (record.workload.clone(), record.parameters.clone());
+                let workload = record.workload.clone();
+                let parameters = record.parameters.clone();
                 drives.push(Self { workload, parameters, series: Vec::new() });
                 drives.len() - 1
             });
@@ -148,7 +150,8 @@ impl ServerLoad {
                 self.bars(report, words, count, |run| vec![run.ops_per_cpu_s]).draw(out);
                 let words = ("Latency", "the median, and pale up to the 99th percentile");
                 let parts = |run: &ServerRecord| {
-                    let (p50, p99) = (run.latency_ns.p50, run.latency_ns.p99);
+                    let p50 = run.latency_ns.p50;
+                    let p99 = run.latency_ns.p99;
                     vec![p50 as f64, p99.saturating_sub(p50) as f64]
                 };
                 self.bars(report, words, time_ns, parts).draw(out);
@@ -180,7 +183,8 @@ pub(super) fn overviews(report: &Report) -> [(&'static str, Overview<'_>); 2] {
             }
         });
         let rows = rows.collect();
-        let (engines, baseline) = (&report.servers, report.server_baseline);
+        let engines = &report.servers;
+        let baseline = report.server_baseline;
         Overview { engines, baseline, head: "command", unit, rows }
     };
     [

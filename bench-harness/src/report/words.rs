@@ -69,7 +69,8 @@ pub(super) fn phrases(parameters: &Parameters) -> Vec<String> {
     let caller = match parameters.caller {
         Caller::Sync => plural(parameters.threads, "thread"),
         Caller::Async => {
-            let (tasks, threads) = (parameters.tasks, plural(parameters.threads, "thread"));
+            let tasks = parameters.tasks;
+            let threads = plural(parameters.threads, "thread");
             format!("{} on each of {threads}", plural(tasks, "task"))
         }
     };
@@ -103,16 +104,19 @@ pub(super) fn short(name: &str) -> String {
     if characters.len() <= LONGEST {
         return name.to_owned();
     }
-    let (begin, end) = (characters.iter().take(7), characters.iter().skip(characters.len() - 7));
+    let begin = characters.iter().take(7);
+    let end = characters.iter().skip(characters.len() - 7);
     begin.chain([&'…']).chain(end).collect()
 }
 
 /// A moment in milliseconds since 1970, as a date and a time in UTC (Hinnant, "chrono-compatible
 /// low-level date algorithms").
 pub(super) fn moment(unix_ms: u64) -> String {
-    let (days, seconds) = (unix_ms / 86_400_000, unix_ms / 1000 % 86_400);
+    let days = unix_ms / 86_400_000;
+    let seconds = unix_ms / 1000 % 86_400;
     let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
+    let era = shifted / 146_097;
+    let day_of_era = shifted % 146_097;
     let year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);

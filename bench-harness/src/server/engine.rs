@@ -36,7 +36,8 @@ impl EngineTemplate {
         let places = if durability == Durability::Memory { [false, true] } else { [true, false] };
         let mut refusal = None;
         for has_directory in places {
-            let (scheme, query) = (scheme.to_owned(), query.to_owned());
+            let scheme = scheme.to_owned();
+            let query = query.to_owned();
             let template = Self { scheme, query, has_directory };
             match strongest_durability(host, &template.url(scratch), scratch) {
                 Ok(strongest) if strongest >= durability => return Ok(template),

@@ -188,7 +188,8 @@ impl<'a> Run<'a> {
         let chunk = (REQUESTS_BYTES_MAX / (self.plan.value_bytes + 128)).max(1);
         let mut counted = 0_u64;
         for items in items.chunks(chunk) {
-            let (protocol, dataset) = (self.target.protocol, self.dataset);
+            let protocol = self.target.protocol;
+            let dataset = self.dataset;
             let requests = Requests::on_items(protocol, dataset, purpose, 0, items.to_vec())?;
             let mut client = self.client(&requests, size)?;
             client.run(Pace::Closed, items.len() as u64)?;
@@ -231,7 +232,8 @@ impl<'a> Run<'a> {
                 .iter_mut()
                 .enumerate()
                 .map(|(thread, client)| {
-                    let (pace, share) = (pace(thread), self.share(operations, thread));
+                    let pace = pace(thread);
+                    let share = self.share(operations, thread);
                     let stop = self.stop;
                     scope.spawn(move || {
                         let result = client.run(pace, share);

@@ -97,7 +97,8 @@ impl Interleaved<'_> {
         json: &mut dyn Write,
         run_one: &dyn Fn(usize) -> Result<ServerMeasurement>,
     ) -> Result<String> {
-        let (workload, plan) = (self.workload, self.plan);
+        let workload = self.workload;
+        let plan = self.plan;
         for round in 0..self.rounds {
             for (index, series) in all.iter_mut().enumerate() {
                 if series.unsupported.is_some() {

@@ -76,7 +76,8 @@ impl<'a> Client<'a> {
 
     /// Increments an item's counter without a transaction.
     pub(super) fn update(&mut self, store: Own<'_>, item: u64) -> Result<()> {
-        let (dataset, key) = (self.dataset, self.dataset.key(item));
+        let dataset = self.dataset;
+        let key = self.dataset.key(item);
         let mut checked = Err("an update that read nothing");
         let mut change = |entry: Option<Entry<'_>>, out: &mut Vec<u8>| {
             let old = entry.map(|entry| entry.value).unwrap_or_default();

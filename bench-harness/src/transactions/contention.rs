@@ -24,7 +24,8 @@ pub(super) fn synced(
     stores: &Stores,
     adapters: &[TransactionAdapter],
 ) -> Result<()> {
-    let (records, clients) = (rig.args.records, rig.args.clients);
+    let records = rig.args.records;
+    let clients = rig.args.clients;
     let mut peers = Vec::new();
     for adapter in adapters {
         println!("\nloading {}: {}", adapter.name, adapter.description);
@@ -89,12 +90,14 @@ pub(super) fn conflicts(
 
 /// The number of hot keys whose share of conflicts came nearest to the wanted one.
 fn calibrate(mut hot: u64, records: u64, share_at: &dyn Fn(u64) -> Result<f64>) -> Result<u64> {
-    let (mut best, mut best_miss) = (hot, f64::INFINITY);
+    let mut best = hot;
+    let mut best_miss = f64::INFINITY;
     for _ in 0..CALIBRATION_RUNS {
         let excess = share_at(hot)? / CONFLICT_SHARE;
         let miss = (excess - 1.0).abs();
         if miss < best_miss {
-            (best, best_miss) = (hot, miss);
+            best = hot;
+            best_miss = miss;
         }
         // The share is about inversely proportional to the number of keys.
         hot = ((hot as f64 * excess.max(0.25)).round() as u64).clamp(1, records);
@@ -135,7 +138,8 @@ fn load(rig: &Rig<'_>, peer: &dyn Transactional) -> Result<()> {
 }
 
 fn sum_counters(rig: &Rig<'_>, peer: &dyn Transactional) -> Result<u64> {
-    let (mut sum, mut value) = (0, Vec::<u8>::new());
+    let mut sum = 0;
+    let mut value = Vec::<u8>::new();
     for items in batches(rig, PEER_BATCH_BYTES) {
         // No thread writes, so the reads hold however the attempt ends.
         peer.attempt(&mut |access| {

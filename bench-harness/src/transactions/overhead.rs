@@ -11,7 +11,8 @@ use super::store::Stores;
 const WARMUP_PUTS: u64 = 5000;
 
 pub(super) fn single(rig: &Rig<'_>, stores: &Stores) -> Result<()> {
-    let (records, bare) = (rig.args.records, stores.bare.own());
+    let records = rig.args.records;
+    let bare = stores.bare.own();
     let mut all = vec![Contender::new("bare update", &stores.bare.increments, move |client| {
         let item = client.own_item(records);
         client.update(bare, item)
@@ -27,7 +28,8 @@ pub(super) fn single(rig: &Rig<'_>, stores: &Stores) -> Result<()> {
 
 pub(super) fn plain(rig: &Rig<'_>, stores: &Stores) -> Result<()> {
     let records = rig.args.records;
-    let (mut gets, mut puts) = (Vec::new(), Vec::new());
+    let mut gets = Vec::new();
+    let mut puts = Vec::new();
     for (_, store, _) in stores.wrappers() {
         let mut client = Client::new(rig, 0, 0, 1);
         (0..WARMUP_PUTS).try_for_each(|number| client.put(store, number % records))?;

@@ -82,7 +82,8 @@ impl<'a> Rig<'a> {
     pub(super) fn timed(&self, threads: u64, time: Duration, step: &Step<'_>) -> Result<Timed> {
         // Each run draws new keys. On a shared store, the same ones would be in the cache.
         let run = self.serial.fetch_add(1, Ordering::Relaxed);
-        let (end, env) = (self.stop.nested(), &self.host.env);
+        let end = self.stop.nested();
+        let env = &self.host.env;
         let work = &|index: u64| -> Result<Tally> {
             let mut client = Client::new(self, run, index, threads);
             loop {

@@ -52,7 +52,8 @@ pub(super) fn compare(
 }
 
 pub(super) fn interleave(rig: &Rig<'_>, threads: u64, all: &mut [Contender<'_>]) -> Result<()> {
-    let (time, count) = (rig.args.round_seconds, all.len());
+    let time = rig.args.round_seconds;
+    let count = all.len();
     for round in 0..rig.args.rounds as usize {
         for place in 0..count {
             // Each round begins with another contender.

@@ -43,7 +43,8 @@ impl Store {
 
     /// Writes every key once.
     pub(super) fn fill(&self, rig: &Rig<'_>, stamp: Stamp) -> Result<()> {
-        let (mut batch, mut value) = (WriteBatch::new(), Vec::new());
+        let mut batch = WriteBatch::new();
+        let mut value = Vec::new();
         for items in batches(rig, BATCH_BYTES) {
             rig.stop.check()?;
             batch.clear();
@@ -105,7 +106,8 @@ impl Stores {
 
     pub(super) fn check_counters(&self, rig: &Rig<'_>) -> Result<()> {
         for (name, store, increments) in self.wrappers() {
-            let (mut client, mut sum) = (Client::new(rig, 0, 0, 1), 0);
+            let mut client = Client::new(rig, 0, 0, 1);
+            let mut sum = 0;
             for item in 0..rig.args.records {
                 sum += u64::from(client.get(store.engine, item)?.count);
             }
@@ -132,7 +134,8 @@ pub(super) fn check_sum(name: &str, found: u64, committed: u64) -> Result<()> {
 
 /// All items, in ranges with about `bytes` of values.
 pub(super) fn batches(rig: &Rig<'_>, bytes: u64) -> impl Iterator<Item = Range<u64>> + use<> {
-    let (records, size) = (rig.args.records, bytes.div_ceil(rig.args.value_size.into()));
+    let records = rig.args.records;
+    let size = bytes.div_ceil(rig.args.value_size.into());
     (0..records).step_by(size as usize).map(move |first| first..records.min(first + size))
 }
 

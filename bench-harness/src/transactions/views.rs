@@ -24,7 +24,8 @@ pub(super) fn long_view(rig: &Rig<'_>, url: &str, durability: Durability) -> Res
     let store = Store::load(rig, url, durability)?;
     let wrapper = store.transparent()?;
     let own = Own { engine: &*wrapper, options: WriteOptions::with_durability(durability) };
-    let (records, threads) = (rig.args.records, rig.args.threads);
+    let records = rig.args.records;
+    let threads = rig.args.threads;
     // All items before this position have been overwritten. It wraps around the records.
     let mut position = 0_u64;
     let mut overwrite = || -> Result<u64> {
@@ -92,7 +93,8 @@ pub(super) fn versions(rig: &Rig<'_>) -> Result<()> {
 
 fn with_old_views(rig: &Rig<'_>, stores: &[(&str, Store)]) -> Result<()> {
     let records = rig.args.records;
-    let (mut puts, mut gets) = (Vec::new(), Vec::new());
+    let mut puts = Vec::new();
+    let mut gets = Vec::new();
     for (name, store) in stores {
         let own = store.own();
         let view = snapshot(own.engine)?;
@@ -115,7 +117,8 @@ fn with_old_views(rig: &Rig<'_>, stores: &[(&str, Store)]) -> Result<()> {
 
 /// The first thread opens a view for each read. The others write.
 fn with_short_views(rig: &Rig<'_>, stores: &[(&str, Store)]) -> Result<()> {
-    let (records, writers) = (rig.args.records, rig.args.clients);
+    let records = rig.args.records;
+    let writers = rig.args.clients;
     let mut all = Vec::new();
     for (name, store) in stores {
         let own = Own { options: WriteOptions::with_durability(Durability::Synced), ..store.own() };

@@ -263,7 +263,8 @@ mod tests {
 
     #[test]
     fn idle_time_is_since_the_last_use() {
-        let (table, secs) = (AccessTable::default(), Duration::from_secs);
+        let table = AccessTable::default();
+        let secs = Duration::from_secs;
         table.tick(secs(100));
         table.note(mixed(1));
         table.set(mixed(2), secs(1000), None);
@@ -273,7 +274,8 @@ mod tests {
 
     #[test]
     fn frequencies_grow_ever_more_slowly_and_decay() {
-        let (table, options) = (AccessTable::default(), FrequencyOptions::default());
+        let table = AccessTable::default();
+        let options = FrequencyOptions::default();
         let hash = mixed(1);
         (1..=1000).for_each(|seed| table.count(hash, options, || mixed(seed)));
         let counter = table.frequency(hash, options);
@@ -284,7 +286,8 @@ mod tests {
 
     #[test]
     fn an_evicted_key_continues_its_count_and_a_deleted_one_does_not() {
-        let (table, options) = (AccessTable::default(), FrequencyOptions::default());
+        let table = AccessTable::default();
+        let options = FrequencyOptions::default();
         let count_both = || [1, 2].map(|key| table.count(mixed(key), options, || mixed(1)));
         count_both();
         table.make_ghost(mixed(1));

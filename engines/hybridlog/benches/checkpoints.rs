@@ -32,8 +32,8 @@ fn setting(name: &str, default: u64) -> u64 {
 
 fn main() {
     let Ok(directory) = std::env::var("CHECKPOINTS_DIRECTORY") else { return };
-    let (keys, seconds) =
-        (setting("CHECKPOINTS_KEYS", 5_000_000), setting("CHECKPOINTS_SECONDS", 30));
+    let keys = setting("CHECKPOINTS_KEYS", 5_000_000);
+    let seconds = setting("CHECKPOINTS_SECONDS", 30);
     let host = Host::system(IoBackend::Auto).unwrap();
     let config = HybridLogConfig {
         directory,
@@ -51,7 +51,8 @@ fn main() {
     };
     (0..keys).for_each(put);
     let stat = |name| engine.stats().get(name).unwrap();
-    let (done, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let done = AtomicU64::new(0);
+    let is_over = AtomicBool::new(false);
     let before = (stat("checkpoints"), stat("checkpoints_incremental"));
     let samples = std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -62,9 +63,11 @@ fn main() {
             }
         });
         let start = Instant::now();
-        let (mut samples, mut counted) = (Vec::new(), 0);
+        let mut samples = Vec::new();
+        let mut counted = 0;
         while start.elapsed() < Duration::from_secs(seconds) {
-            let (mut is_checkpointing, slot) = (false, Instant::now());
+            let mut is_checkpointing = false;
+            let slot = Instant::now();
             while slot.elapsed() < SLOT {
                 is_checkpointing |= stat("checkpoint_running") != 0;
                 std::thread::sleep(SLOT / 10);

@@ -227,7 +227,8 @@ impl HybridLogEngine {
         batch: Result<BatchWrite<'a>>,
         options: &WriteOptions,
     ) -> Op<'a, Written> {
-        let (durability, reports_existed) = (options.durability, options.report_existed);
+        let durability = options.durability;
+        let reports_existed = options.report_existed;
         match self.check_write("write", KeyspaceId::DEFAULT, b"", options).and(batch) {
             Ok(batch) => {
                 let write =
@@ -271,7 +272,8 @@ impl HybridLogEngine {
         };
         let completion = options.completion;
         let answer = move |swept: SweptBuckets| {
-            let (next, visited) = (swept.next.map(encode_cursor), swept.visited);
+            let next = swept.next.map(encode_cursor);
+            let visited = swept.visited;
             self.completed(completion, swept.ticket, |ticket| Swept { next, visited, ticket })
         };
         match self.store.sweep(long_values, keyspace, cursor, budget, visit) {
@@ -636,7 +638,8 @@ fn intent<'a>(
     key: &'a [u8],
     options: &WriteOptions,
 ) -> Intent<'a> {
-    let (durability, reports_existed) = (options.durability, options.report_existed);
+    let durability = options.durability;
+    let reports_existed = options.report_existed;
     Intent { operation, keyspace, key, durability, reports_existed }
 }
 

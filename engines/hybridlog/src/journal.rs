@@ -395,16 +395,19 @@ impl<'a> Input<'a> {
         let tag = self.take(1)?[0];
         if tag == SHORT_EDIT {
             let [keyspace, key_len, low, high] = self.u32()?.to_le_bytes();
-            let (keyspace, key) = (KeyspaceId(keyspace.into()), self.take(key_len.into())?);
+            let keyspace = KeyspaceId(keyspace.into());
+            let key = self.take(key_len.into())?;
             let splices = Splices::from_bytes(self.take(u16::from_le_bytes([low, high]).into())?)?;
             return Some(Change::Edit(KeyEdit { keyspace, key, splices, expire_at: None }));
         }
         let keyspace = KeyspaceId(self.u32()?);
         Some(match tag {
             PUT | EDIT => {
-                let (key_len, value_len) = (self.u32()? as usize, self.u32()? as usize);
+                let key_len = self.u32()? as usize;
+                let value_len = self.u32()? as usize;
                 let expire_at = Some(self.u64()?).filter(|at| *at != 0).map(UnixMillis);
-                let (key, value) = (self.take(key_len)?, self.take(value_len)?);
+                let key = self.take(key_len)?;
+                let value = self.take(value_len)?;
                 if tag == PUT {
                     return Some(Change::Put { keyspace, key, value, expire_at });
                 }

@@ -364,7 +364,8 @@ impl Keyspaces {
         append: impl FnOnce() -> Result<CommitTicket>,
     ) -> Result<CommitTicket> {
         let change = |by_keyspace: &mut Vec<Arc<PhysicalKeyspace>>, _: &mut u64| {
-            let (a, b) = (a.0 as usize, b.0 as usize);
+            let a = a.0 as usize;
+            let b = b.0 as usize;
             if a.max(b) >= by_keyspace.len() {
                 return Err(no_such_keyspace());
             }

@@ -101,7 +101,8 @@ fn keys_that_share_an_entry_stay_where_they_are_looked_for() {
             }
         };
         let other = {
-            let (table, links) = (Arc::clone(&table), Arc::clone(&links));
+            let table = Arc::clone(&table);
+            let links = Arc::clone(&links);
             thread::spawn(move || put(&table, &links, 200, 2))
         };
         put(&table, &links, 300, 3);
@@ -277,7 +278,8 @@ fn a_replaced_value_is_not_freed_under_its_reader() {
         let value = Protected::new(Freed(Arc::clone(&freed)), std::sync::Arc::clone(&epochs));
         let shared = Arc::new((epochs, value));
         let reader = {
-            let (shared, freed) = (Arc::clone(&shared), Arc::clone(&freed));
+            let shared = Arc::clone(&shared);
+            let freed = Arc::clone(&freed);
             thread::spawn(move || {
                 let guard = shared.0.enter();
                 let value = shared.1.load(&guard);

@@ -286,7 +286,8 @@ mod tests {
         let hits = AtomicU64::new(0);
         std::thread::scope(|scope| {
             for thread in 0..4_u64 {
-                let (cache, hits) = (&cache, &hits);
+                let cache = &cache;
+                let hits = &hits;
                 scope.spawn(move || {
                     for turn in 0..50_000_u64 {
                         // Hot records are requested all the time, and hit. The others evict each

@@ -27,7 +27,8 @@ impl Store {
         change: &mut EditValue<'_>,
     ) -> Result<(bool, CommitTicket)> {
         let state = &mut *self.lock();
-        let (mut edit, mut whole) = (Edit::new(), Vec::new());
+        let mut edit = Edit::new();
+        let mut whole = Vec::new();
         let present = self.find(state, keyspace, key);
         let existed = present.is_some();
         let update = change(present.map(|stored| Parts::of(stored.entry(), spans)), &mut edit);
@@ -51,9 +52,11 @@ impl Store {
         durability: Durability,
     ) -> Result<CommitTicket> {
         let state = &mut *self.lock();
-        let (now, mut wholes) = (self.clock.now(), vec![Vec::new(); batch.edits().len()]);
+        let now = self.clock.now();
+        let mut wholes = vec![Vec::new(); batch.edits().len()];
         let mut deltas: Vec<_> = batch.writes.iter().map(|op| delta_of(op, now)).collect();
-        let (mut bytes, mut saw) = (batch.writes.bytes(), CommitTicket::NONE);
+        let mut bytes = batch.writes.bytes();
+        let mut saw = CommitTicket::NONE;
         for (edit, whole) in batch.edits().zip(&mut wholes) {
             self.find(state, edit.keyspace, edit.key).ok_or_else(|| edit.absent())?;
             saw = saw.join(self.ticket_of(state, edit.key));

@@ -170,7 +170,8 @@ impl KvRead for LogMapEngine {
         };
         let limits = ScanLimits { entries: budget.max(1), bytes: usize::MAX };
         let scanned = self.store.scan(keyspace, &range, Direction::Forward, limits, visit);
-        let (next, visited) = (scanned.rest.as_ref().and_then(encode_cursor), scanned.visited);
+        let next = scanned.rest.as_ref().and_then(encode_cursor);
+        let visited = scanned.visited;
         let answer = |ticket| Swept { next, visited, ticket };
         self.store.core.answer(options.completion, scanned.ticket, answer)
     }

@@ -91,14 +91,16 @@ mod tests {
     fn an_edit_has_the_bytes_that_logs_have() {
         let bytes = b"\x05\x07\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x01\0\0\0\x04\0\0\0k\x02\x01\x01x";
         let splices = Splices::from_bytes(b"\x02\x01\x01x").unwrap();
-        let (keyspace, expire_at) = (KeyspaceId(7), Some(UnixMillis(9)));
+        let keyspace = KeyspaceId(7);
+        let expire_at = Some(UnixMillis(9));
         let edit = Delta::Edit(KeyEdit { keyspace, key: b"k", splices, expire_at });
         assert_eq!(decode(bytes), Some(vec![edit]));
     }
 
     #[test]
     fn a_record_is_read_as_it_was_written_and_never_half() {
-        let (keyspace, key) = (KeyspaceId(7), &b"key"[..]);
+        let keyspace = KeyspaceId(7);
+        let key = &b"key"[..];
         let changes = [
             Change::Put { keyspace, key, value: b"value", expire_at: Some(UnixMillis(9)) },
             Change::Put { keyspace, key: b"", value: b"", expire_at: None },

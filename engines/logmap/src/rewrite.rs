@@ -156,7 +156,8 @@ impl Rewriter {
                 let state = &mut *store.lock();
                 if *swaps != state.tables.swaps {
                     // A swap may have moved uncopied entries into a visited keyspace. Start over.
-                    (*swaps, *passed) = (state.tables.swaps, None);
+                    *swaps = state.tables.swaps;
+                    *passed = None;
                     *keyspaces = state.tables.keyspaces();
                 }
                 let Some(keyspace) = keyspaces.last().copied() else {
@@ -204,10 +205,12 @@ fn write_again(
 ) -> Result<Option<Box<[u8]>>> {
     let Some(table) = state.tables.table_mut(keyspace) else { return Ok(None) };
     let behind = passed.map_or(Bound::Unbounded, Bound::Excluded);
-    let (mut record, mut last) = (Vec::new(), None);
+    let mut record = Vec::new();
+    let mut last = None;
     for (key, stored) in table.range((behind.clone(), Bound::Unbounded)).take(STEP_ENTRIES) {
         if stored.at < begin {
-            let (value, expire_at) = (&stored.value, stored.expire_at);
+            let value = &stored.value;
+            let expire_at = stored.expire_at;
             let put = Change::Put { keyspace, key, value, expire_at };
             record::encode(&Delta::Change(put), &mut record);
         }

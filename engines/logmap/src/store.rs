@@ -215,7 +215,9 @@ impl Store {
         let state = &mut *self.lock();
         let ticket = self.core.pending().ticket_all().join(state.keyspaces_changed);
         let mut scanned = Scanned { rest: None, visited: 0, ticket };
-        let (mut expired, now, mut bytes) = (Vec::new(), self.clock.now(), 0);
+        let mut expired = Vec::new();
+        let now = self.clock.now();
+        let mut bytes = 0;
         if let Some(table) = state.tables.table(keyspace).filter(|_| !range.is_empty()) {
             let bounds: (Bound<&[u8]>, Bound<&[u8]>) =
                 (range.start.as_ref().map(Vec::as_slice), range.end.as_ref().map(Vec::as_slice));

@@ -138,7 +138,8 @@ impl Tables {
 }
 
 fn swap<T>(of: &mut HashMap<KeyspaceId, T>, a: KeyspaceId, b: KeyspaceId) {
-    let (of_a, of_b) = (of.remove(&a), of.remove(&b));
+    let of_a = of.remove(&a);
+    let of_b = of.remove(&b);
     of.extend(of_a.map(|it| (b, it)));
     of.extend(of_b.map(|it| (a, it)));
 }

@@ -101,7 +101,8 @@ fn reads(c: &mut Criterion) {
 
 fn writes(c: &mut Criterion) {
     let filled = Filled::new(true, 256 << 20);
-    let (host, engine) = (&filled.host, &filled.engine);
+    let host = &filled.host;
+    let engine = &filled.engine;
     let mut state = 1;
     c.bench_function("put", |b| {
         b.iter(|| {

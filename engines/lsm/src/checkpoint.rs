@@ -250,7 +250,8 @@ impl Added {
         is_same: impl Fn(&str, &str) -> bool,
     ) -> Result<()> {
         let fs = &*tree.host.fs;
-        let (own, new) = (join(&tree.config.directory, name), join(directory, name));
+        let own = join(&tree.config.directory, name);
+        let new = join(directory, name);
         let bytes = fs.open(&own, OpenMode::Read)?.len()?;
         let is_linked = is_linked(fs, &own, &new)?
             || match base.map(|base| join(base, name)) {

@@ -80,7 +80,8 @@ impl Tree {
         let placed = self.place(writer, ChangedKey::MANY, &changes, durability)?;
         let publishing = Publishing::new(self, &placed);
         let mut keyspaces = Arc::clone(&placed.view.keyspaces);
-        let (mut swaps, mut range_deletes) = (placed.view.swaps, 0);
+        let mut swaps = placed.view.swaps;
+        let mut range_deletes = 0;
         for (sequence, change) in (placed.first..).zip(changes) {
             match change {
                 LogChange::Clear { keyspace, fresh } => {

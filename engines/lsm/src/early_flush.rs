@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn an_edited_value_is_not_flushed_in_a_pause() {
-        let (host, compression) = (SimMachine::new(1).host(), vec![Compression::None]);
+        let host = SimMachine::new(1).host();
+        let compression = vec![Compression::None];
         let config = LsmConfig { memtable_bytes: 64 << 10, compression, ..LsmConfig::new("data") };
         let engine = LsmEngine::open(&host, config).unwrap();
         host.wait(engine.set(KeyspaceId(0), b"k", &[7; 100_000])).unwrap();

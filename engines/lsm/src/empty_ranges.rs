@@ -45,7 +45,8 @@ impl EmptyRange {
         range: &StoredRange,
         direction: Direction,
     ) -> (StoredRange, StoredRange) {
-        let (start, end) = (range.start.clone(), range.end.clone());
+        let start = range.start.clone();
+        let end = range.end.clone();
         let below = StoredRange { start, end: Bound::Excluded(self.from.clone()) };
         let above = StoredRange { start: Bound::Included(self.to.clone()), end };
         match direction {
@@ -183,7 +184,9 @@ impl EmptyRanges {
             if overlaps && !range.is_known && range.since <= sequence {
                 range.from = range.from.clone().max(from.clone());
                 range.to = range.to.clone().min(to.clone());
-                (range.since, range.is_known, is_found) = (sequence, true, true);
+                range.since = sequence;
+                range.is_known = true;
+                is_found = true;
             }
         }
         if is_found {
@@ -271,7 +274,8 @@ mod tests {
         let mut visit = |key: &[u8], _: ferrokit_engine::Entry<'_>| {
             first = Some(u32::from_be_bytes(key.try_into().unwrap()));
         };
-        let (limits, options) = (ScanLimits::entries(1), ReadOptions::default());
+        let limits = ScanLimits::entries(1);
+        let options = ReadOptions::default();
         let all = KeyRange::ALL;
         engine.scan_with(KS, &all, direction, limits, &options, &mut visit).wait().unwrap();
         first
@@ -279,7 +283,8 @@ mod tests {
 
     /// The number of versions that the next scan for the first entry examines.
     fn examined(engine: &LsmEngine, direction: Direction) -> usize {
-        let (tree, time) = (engine.tree(), ferrokit_engine::UnixMillis(0));
+        let tree = engine.tree();
+        let time = ferrokit_engine::UnixMillis(0);
         let range = StoredRange::new(tree.view.load().keyspaces.physical(KS), &KeyRange::ALL);
         let (view, sequence) = tree.read_point();
         let scan = Scan::new(range, direction, sequence, time, 1, usize::MAX);
@@ -322,7 +327,8 @@ mod tests {
         let is_over = AtomicBool::new(false);
         std::thread::scope(|scope| {
             for direction in [Direction::Forward, Direction::Backward] {
-                let (engine, is_over) = (&engine, &is_over);
+                let engine = &engine;
+                let is_over = &is_over;
                 scope.spawn(move || {
                     while !is_over.load(Ordering::Relaxed) {
                         first(engine, direction);

@@ -165,7 +165,8 @@ fn try_remove<'e>(
     // The version that the reader found in the tables is still the newest there unless versions
     // were added since. Ingested tables are in the view before their sequence is visible.
     let knows_tables = now.table_epoch == view.table_epoch && sequence >= now.ingested_sequence;
-    let (mut removed, mut left) = (Vec::with_capacity(expired.len()), Vec::new());
+    let mut removed = Vec::with_capacity(expired.len());
+    let mut left = Vec::new();
     for version in expired {
         match is_newest_in_memtables(&now, &version.0.clone().into(), version.1) {
             Some(false) => {}
@@ -212,14 +213,16 @@ fn put_tombstones(
     view: &View,
     expired: &[(&ExpiredVersion, Replaced)],
 ) -> Result<()> {
-    let (mut changes, mut counted) = (Vec::with_capacity(expired.len()), Vec::new());
+    let mut changes = Vec::with_capacity(expired.len());
+    let mut counted = Vec::new();
     for ((key, sequence), replaced) in expired {
         let Some((physical, user_key)) = split_stored_key(key) else { continue };
         // The keyspace may have been cleared since.
         let Some(keyspace) = view.keyspaces.logical(physical) else { continue };
         if !view.is_range_deleted(key, *sequence, u64::MAX) {
             changes.push(LogChange::Expired { keyspace, key: user_key });
-            let (key_len, old) = (user_key.len(), Some(*replaced));
+            let key_len = user_key.len();
+            let old = Some(*replaced);
             counted.push(CountedWrite { keyspace: physical, key_len, old, new_len: None });
         }
     }
@@ -292,7 +295,8 @@ fn next_expired(tree: &Arc<Tree>) -> std::result::Result<ExpiredVersion, JobProg
 /// Removes an expired version if it is still the newest of its key. May read the tables, which
 /// blocks.
 fn collect(tree: &Tree, expired: &ExpiredVersion) -> Result<()> {
-    let (key, sequence) = (HashedKey::from(expired.0.clone()), expired.1);
+    let key = HashedKey::from(expired.0.clone());
+    let sequence = expired.1;
     let is_it = |found: Found<'_>| found.sequence == sequence && found.kind == Kind::Put;
     let mut fetched = HeldBlocks::default();
     loop {

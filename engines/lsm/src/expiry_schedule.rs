@@ -129,7 +129,8 @@ impl ExpirySchedule {
 
     /// Does the next step of reading entries beyond the horizon.
     pub(crate) fn read(&self, tree: &Tree) -> Result<()> {
-        let (most, all) = (tree.config.expiry_queue, StoredRange::all());
+        let most = tree.config.expiry_queue;
+        let all = StoredRange::all();
         let mut state = self.lock();
         let known = state.horizon.clone();
         let Some((tables, until)) = &mut state.reading else {

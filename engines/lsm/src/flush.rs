@@ -126,7 +126,8 @@ fn flush(tree: &Tree, batch: &Batch) -> Result<()> {
     let table = tree.core.log().reserve().with_room(|| build(tree, batch, &range_deletes))?;
     let mut edit = Edit::default();
     if let Some((table, built)) = &table {
-        let (id, bytes) = (table.id(), built.bytes);
+        let id = table.id();
+        let bytes = built.bytes;
         edit.added.push(TableRecord { level: 0, id, bytes, sequence: None });
         let written = bytes + built.value_bytes;
         tree.counters.flushed_bytes.fetch_add(written, Ordering::Relaxed);

@@ -26,7 +26,8 @@ pub fn read_table(image: &[u8]) -> Result<usize> {
     let table = Table::open(file, 1, &Arc::new(TableContext::default()))?;
     let mut versions = 0;
     for direction in [Direction::Forward, Direction::Backward] {
-        let (range, mut blocks) = (StoredRange::all(), LoadedBlocks::default());
+        let range = StoredRange::all();
+        let mut blocks = LoadedBlocks::default();
         let mut iter = TableIter::new(&table, &range, direction);
         expect_loaded(iter.start(&mut blocks))?;
         // A damaged index may contain a loop. A table cannot have more records than bytes.

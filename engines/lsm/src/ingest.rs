@@ -177,7 +177,8 @@ pub(crate) fn begin(tree: &Arc<Tree>, keyspace: KeyspaceId) -> Result<Box<dyn In
     };
     let job = tree.host.background.register("lsm-ingest", Box::new(move || job.run()))?;
     jobs.push((Arc::clone(&shared), job));
-    let (tree, chunk) = (Arc::clone(tree), Chunk::default());
+    let tree = Arc::clone(tree);
+    let chunk = Chunk::default();
     Ok(Box::new(LsmIngest { tree, shared, keyspace, physical, chunk, last: None }))
 }
 
@@ -375,7 +376,8 @@ impl IngestJob {
         if installed.is_some() {
             self.hold = None;
             let mut state = self.ingest.lock();
-            (state.installed, state.is_over) = (installed, true);
+            state.installed = installed;
+            state.is_over = true;
             return Ok(JobProgress::Finished);
         }
         self.attempts += 1;

@@ -147,7 +147,8 @@ pub(crate) fn count(
 ) -> Result<HashMap<PhysicalKeyspace, i64>> {
     let mut counts: HashMap<PhysicalKeyspace, i64> = HashMap::new();
     // At time 0 nothing has expired.
-    let (time, entries) = (UnixMillis(0), ENTRIES_AT_A_TIME);
+    let time = UnixMillis(0);
+    let entries = ENTRIES_AT_A_TIME;
     let mut scan =
         Scan::new(range, Direction::Forward, sequence, time, entries, usize::MAX).of_keys();
     loop {

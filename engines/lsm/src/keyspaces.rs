@@ -58,7 +58,8 @@ impl KeyspaceMap {
     /// This map after two keyspaces were swapped.
     pub(crate) fn swapped(&self, a: KeyspaceId, b: KeyspaceId, ticket: CommitTicket) -> Self {
         let mut map = self.clone();
-        let (a, b) = (a.0 as usize, b.0 as usize);
+        let a = a.0 as usize;
+        let b = b.0 as usize;
         if a < map.physical.len() && b < map.physical.len() {
             map.physical.swap(a, b);
         }

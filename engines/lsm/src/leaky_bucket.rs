@@ -31,7 +31,8 @@ mod tests {
 
     #[test]
     fn unused_rate_is_not_saved_up() {
-        let (bucket, second) = (LeakyBucket::default(), Duration::from_secs(1));
+        let bucket = LeakyBucket::default();
+        let second = Duration::from_secs(1);
         assert_eq!(bucket.add(second, 500, 1000.0), second / 2);
         assert_eq!(bucket.add(second, 1000, 1000.0), second * 3 / 2);
         assert_eq!(bucket.add(second * 2, 0, 1000.0), second / 2);

@@ -106,7 +106,8 @@ impl RangeDeletes {
         for Fragment { from, to: until, deletes } in covered {
             push(&from, &at, deletes.clone());
             push(&at, &from, SmallVec::from_elem(delete, 1));
-            let (begin, end) = (at.max(from), until.clone().min(to.clone()));
+            let begin = at.max(from);
+            let end = until.clone().min(to.clone());
             let mut more = deletes.clone();
             let place = more.partition_point(|other| other.sequence > delete.sequence);
             more.insert(place, delete);
@@ -309,7 +310,8 @@ mod tests {
     /// Compares the list with a model that has the deletes of each key.
     #[test]
     fn overlapping_range_deletes_are_found_by_key_and_sequence() {
-        let (mut ranges, mut model) = (RangeDeletes::default(), vec![Vec::new(); 64]);
+        let mut ranges = RangeDeletes::default();
+        let mut model = vec![Vec::new(); 64];
         let mut draw = 1_u64;
         let mut below = |limit: u64| {
             draw = draw.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
@@ -342,7 +344,8 @@ mod tests {
         for end in 0..bytes.len() {
             assert!(RangeDeletes::decode(&mut Reader::new(&bytes[..end])).is_err());
         }
-        let (mut first, mut second) = (RangeDeletes::default(), RangeDeletes::default());
+        let mut first = RangeDeletes::default();
+        let mut second = RangeDeletes::default();
         first.add(key(1), key(9), delete(1));
         second.add(key(5), key(20), delete(2));
         second.add(key(20), key(21), delete(2));

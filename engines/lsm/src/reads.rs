@@ -281,7 +281,8 @@ impl ManyKeys<'_> {
         held: &HeldBlocks,
         visit: &mut VisitMany<'_>,
     ) -> Result<Vec<ColdKey>> {
-        let (point, mut cold) = (&self.point, Vec::new());
+        let point = &self.point;
+        let mut cold = Vec::new();
         let mut group: SmallVec<[(usize, HashedKey); GROUP_MAX]> = SmallVec::new();
         let mut indexes = indexes.peekable();
         while indexes.peek().is_some() {
@@ -353,7 +354,8 @@ pub(crate) fn get_many<'a>(
         return Op::err(error);
     }
     let point = ReadPoint::of(tree, at);
-    let (expired, ticket) = (Vec::new(), CommitTicket::NONE);
+    let expired = Vec::new();
+    let ticket = CommitTicket::NONE;
     let mut many = ManyKeys { point, keyspace, keys, found: 0, expired, ticket };
     let completion = options.completion;
     let cold = match many.read(tree, 0..keys.len(), &HeldBlocks::default(), visit) {

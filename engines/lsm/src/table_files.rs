@@ -93,7 +93,8 @@ impl UnfinishedTable {
     /// A writer for the table's long values; `None` if values stay in tables. `level` selects the
     /// compression.
     pub(crate) fn values(&mut self, tree: &Tree, level: usize) -> Result<Option<ValueWriter>> {
-        let (config, bytes_min) = (&tree.config, tree.config.value_log_bytes);
+        let config = &tree.config;
+        let bytes_min = tree.config.value_log_bytes;
         if bytes_min == 0 {
             return Ok(None);
         }

@@ -410,7 +410,8 @@ mod tests {
     fn a_read_during_a_swap_does_not_see_the_other_keyspace() {
         let host = SimMachine::new(8).host();
         let engine = LsmEngine::open(&host, LsmConfig::new("data")).unwrap();
-        let (tree, [a, b]) = (engine.tree(), [0, 1].map(KeyspaceId));
+        let tree = engine.tree();
+        let [a, b] = [0, 1].map(KeyspaceId);
         let view = tree.view.load_full();
         host.wait(engine.set(a, b"k", b"of a")).unwrap();
         assert_eq!(tree.visible_in(&view), Some(1));

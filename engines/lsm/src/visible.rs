@@ -168,7 +168,8 @@ mod tests {
     #[test]
     fn writes_become_visible_in_order() {
         const WRITES: u64 = if cfg!(miri) { 60 } else { 20_000 };
-        let (visible, next) = (VisibleSequence::new(0), Mutex::new(0));
+        let visible = VisibleSequence::new(0);
+        let next = Mutex::new(0);
         let done: Vec<AtomicU64> = (0..=WRITES).map(|_| AtomicU64::new(0)).collect();
         let is_done = |at: &AtomicU64| at.load(Ordering::Relaxed) == 1;
         std::thread::scope(|scope| {

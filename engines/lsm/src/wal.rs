@@ -287,7 +287,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
                 LogChange::Put { keyspace, key, value: reader.bytes()?, expire_at }
             }
             EDIT => {
-                let (key, expire_at, base) = (reader.bytes()?, reader.expiry()?, reader.varint()?);
+                let key = reader.bytes()?;
+                let expire_at = reader.expiry()?;
+                let base = reader.varint()?;
                 let splices = Splices::from_bytes(reader.bytes()?)
                     .ok_or(Malformed("an edit is cut short"))?;
                 LogChange::Edit { edit: KeyEdit { keyspace, key, splices, expire_at }, base }

@@ -128,7 +128,8 @@ impl WriteThrottle {
         }
         // Two things do not count as written: writes from before the throttle acted, and the unused
         // rest of a memtable that was sealed early.
-        let (was, is) = (before.written(config), after.written(config));
+        let was = before.written(config);
+        let is = after.written(config);
         let mut written = self.lock_written();
         *written =
             if before.is_high(config) { written.wrapping_add(is).wrapping_sub(was) } else { is };
@@ -196,8 +197,11 @@ mod tests {
         let config = LsmConfig { memtable_bytes: MEMTABLE as usize, ..LsmConfig::new("d") };
         let throttle = WriteThrottle::default();
         let mut load = Load { active_bytes: 0, sealed: 0, level0: 0, flushes: 0 };
-        let (mut flushed_at, mut compacted_at, mut compacting) = (None, None, 0);
-        let (mut now, mut next_write) = (Duration::ZERO, Duration::ZERO);
+        let mut flushed_at = None;
+        let mut compacted_at = None;
+        let mut compacting = 0;
+        let mut now = Duration::ZERO;
+        let mut next_write = Duration::ZERO;
         let mut written = vec![0; seconds as usize];
         while now.as_secs() < seconds {
             let before = load;
@@ -224,7 +228,8 @@ mod tests {
                 flushed_at = Some(now + MILLI * flush_ms as u32);
             }
             if load.level0 >= config.level0_compact_files && compacted_at.is_none() {
-                (compacted_at, compacting) = (Some(now + MILLI * compact_ms as u32), load.level0);
+                compacted_at = Some(now + MILLI * compact_ms as u32);
+                compacting = load.level0;
             }
             assert!(!load.is_full(&config), "writers stop after {now:?}: {load:?}");
             if next_write <= now {
@@ -254,7 +259,8 @@ mod tests {
             assert!(written.iter().all(|bytes| *bytes > 0), "{written:?}");
             // By then the throttle knows how long the jobs take.
             let later = &written[40..];
-            let (least, most) = (later.iter().min().unwrap(), later.iter().max().unwrap());
+            let least = later.iter().min().unwrap();
+            let most = later.iter().max().unwrap();
             assert!(most / least <= 3, "{written:?}");
         }
     }
@@ -262,7 +268,8 @@ mod tests {
     #[test]
     fn the_unused_rest_of_a_memtable_does_not_count_as_written() {
         let config = LsmConfig { memtable_bytes: MEMTABLE as usize, ..LsmConfig::new("d") };
-        let (throttle, second) = (WriteThrottle::default(), Duration::from_secs(1));
+        let throttle = WriteThrottle::default();
+        let second = Duration::from_secs(1);
         let level0 = config.level0_slow_files;
         let busy = Load { active_bytes: 1000, sealed: 0, level0, flushes: 9 };
         // Level 0 gets room once a second, and needs it.

@@ -32,7 +32,8 @@ fn the_process_keeps_within_the_budget() {
     let before = resident_bytes();
     let engine =
         LsmEngine::open(&host, LsmConfig::new(directory.as_str()).with_memory(BUDGET)).unwrap();
-    let (most, is_done) = (AtomicU64::new(0), AtomicBool::new(false));
+    let most = AtomicU64::new(0);
+    let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !is_done.load(Ordering::Relaxed) {

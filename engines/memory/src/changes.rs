@@ -66,7 +66,9 @@ impl OwnedChange {
             Self::Clear { keyspace } => Change::Clear { keyspace: *keyspace },
             Self::Swap { a, b } => Change::Swap { a: *a, b: *b },
             Self::Edit { keyspace, key, edit, expire_at } => {
-                let (keyspace, splices, expire_at) = (*keyspace, edit.splices(), *expire_at);
+                let keyspace = *keyspace;
+                let splices = edit.splices();
+                let expire_at = *expire_at;
                 return Delta::Edit(KeyEdit { keyspace, key, splices, expire_at });
             }
         })

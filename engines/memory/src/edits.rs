@@ -19,7 +19,8 @@ impl State {
         now: UnixMillis,
     ) -> Result<(Option<bool>, Committed)> {
         let current = self.entry(keyspace, key, now);
-        let (existed, mut edit) = (current.is_some(), Edit::new());
+        let existed = current.is_some();
+        let mut edit = Edit::new();
         let whole;
         let delta = match change(current.map(|entry| Parts::of(entry, spans)), &mut edit) {
             Update::Keep => None,
@@ -38,7 +39,8 @@ impl State {
 
     /// Commits a batch with edits, or nothing of it.
     pub(crate) fn write_edits(&mut self, batch: &EditBatch, now: UnixMillis) -> Result<Committed> {
-        let (mut bytes, mut wholes) = (batch.writes.bytes(), Vec::new());
+        let mut bytes = batch.writes.bytes();
+        let mut wholes = Vec::new();
         for edit in batch.edits() {
             let old = self.entry(edit.keyspace, edit.key, now).ok_or_else(|| edit.absent())?.value;
             let len =

@@ -134,7 +134,8 @@ pub(crate) fn decode_records(
     while !reader.rest.is_empty() {
         let keyspace = KeyspaceId(reader.u32()?);
         let [flags] = reader.array::<1>()?;
-        let (key_bytes, value_bytes) = (reader.u32()? as usize, reader.u32()? as usize);
+        let key_bytes = reader.u32()? as usize;
+        let value_bytes = reader.u32()? as usize;
         let sequence = Sequence(reader.u64()?);
         let expire_at = UnixMillis(reader.u64()?);
         let key = Arc::from(reader.bytes(key_bytes)?);

@@ -322,7 +322,8 @@ impl State {
                 self.tables.remove(&keyspace);
             }
             Change::Swap { a, b } => {
-                let (table_a, table_b) = (self.tables.remove(&a), self.tables.remove(&b));
+                let table_a = self.tables.remove(&a);
+                let table_b = self.tables.remove(&b);
                 self.tables.extend(table_b.map(|table| (a, table)));
                 self.tables.extend(table_a.map(|table| (b, table)));
             }

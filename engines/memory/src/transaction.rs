@@ -229,7 +229,8 @@ fn read_set_full() -> Error {
 }
 
 fn change_of(write: &PendingWrite) -> Change<'_> {
-    let (keyspace, key) = (write.keyspace, write.key.as_slice());
+    let keyspace = write.keyspace;
+    let key = write.key.as_slice();
     match &write.value {
         Some((value, expire_at)) => Change::Put { keyspace, key, value, expire_at: *expire_at },
         None => Change::Delete { keyspace, key },
@@ -406,7 +407,8 @@ impl Transaction for MemoryTransaction {
         self.overlay.clear();
         for index in 0..self.writes.len() {
             let PendingWrite { keyspace, key, .. } = &self.writes[index];
-            let (keyspace, key) = (*keyspace, key.clone());
+            let keyspace = *keyspace;
+            let key = key.clone();
             self.index(index, keyspace, key);
         }
         Ok(())

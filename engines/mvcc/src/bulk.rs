@@ -137,7 +137,8 @@ impl Core {
     ) -> Result<Written> {
         {
             let events = &mut self.resolver().events;
-            (events.is_swapping, events.generation) = (true, events.generation + 1);
+            events.is_swapping = true;
+            events.generation = events.generation + 1;
         }
         let mut swap = RunningSwap { core: self, timestamp, keyspaces, outcome: Some(Move::Lost) };
         let written = self.inner.swap_keyspaces(keyspaces[0], keyspaces[1], options).await;
@@ -151,7 +152,9 @@ impl Core {
 
     /// Keeps all entries of a keyspace as older versions, or none if they are too many.
     async fn copy_keyspace(&self, timestamp: Timestamp, keyspace: KeyspaceId) -> Result<()> {
-        let (mut copies, mut bytes, mut next) = (Vec::new(), 0, Some(SweepCursor::start()));
+        let mut copies = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some(SweepCursor::start());
         while let Some(cursor) = next {
             let mut found = Vec::new();
             let mut copy = |key: &[u8], stored: Entry<'_>| {

@@ -207,7 +207,9 @@ impl Core {
         timestamp: Timestamp,
         options: &WriteOptions,
     ) -> Result<Written> {
-        let (mut batch, mut buffer, mut edit) = (EditBatch::new(), Vec::new(), Edit::new());
+        let mut batch = EditBatch::new();
+        let mut buffer = Vec::new();
+        let mut edit = Edit::new();
         for &KeyWrite { keyspace, key, value, .. } in writes {
             match value {
                 NewValue::Whole(value, expire_at) => {

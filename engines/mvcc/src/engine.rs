@@ -160,7 +160,8 @@ impl KvRead for Mvcc {
         options: &ReadOptions,
         visit: &'a mut Visit<'a>,
     ) -> Op<'a, Seen> {
-        let (core, options) = (&*self.core, *options);
+        let core = &*self.core;
+        let options = *options;
         core.after_decided(Some(&[key]), move || core.reader().get(keyspace, key, options, visit))
     }
 
@@ -171,7 +172,8 @@ impl KvRead for Mvcc {
         options: &ReadOptions,
         visit: &'a mut VisitIndexed<'a>,
     ) -> Op<'a, Seen> {
-        let (core, options) = (&*self.core, *options);
+        let core = &*self.core;
+        let options = *options;
         core.after_decided(Some(keys), move || {
             core.reader().get_many(keyspace, keys, options, visit)
         })
@@ -189,7 +191,8 @@ impl KvRead for Mvcc {
         options: &ReadOptions,
         visit: &'a mut VisitKeyed<'a>,
     ) -> Op<'a, Swept> {
-        let (core, options) = (&*self.core, *options);
+        let core = &*self.core;
+        let options = *options;
         core.after_decided(None, move || {
             core.reader().sweep(keyspace, cursor, budget, options, visit)
         })
@@ -210,7 +213,8 @@ impl Ordered for Mvcc {
         options: &ReadOptions,
         visit: &'a mut VisitKeyed<'a>,
     ) -> Op<'a, Scanned> {
-        let (core, options) = (&*self.core, *options);
+        let core = &*self.core;
+        let options = *options;
         core.after_decided(None, move || {
             core.reader().scan(keyspace, range, direction, limits, options, visit)
         })
@@ -227,7 +231,8 @@ impl KvEngine for Mvcc {
         options: &ReadOptions,
         visit: &'a mut (dyn FnMut(Parts<'_>) + Send + 'a),
     ) -> Op<'a, Seen> {
-        let (core, options) = (&self.core, *options);
+        let core = &self.core;
+        let options = *options;
         core.after_decided(Some(&[key]), move || match core.layout {
             Layout::Transparent => core.inner.get_parts_with(keyspace, key, spans, &options, visit),
             Layout::Headers(_) => Op::start(async move {
@@ -247,7 +252,8 @@ impl KvEngine for Mvcc {
     ) -> Op<'a, Swept> {
         match self.core.layout {
             Layout::Transparent => {
-                let (core, options) = (&*self.core, *options);
+                let core = &*self.core;
+                let options = *options;
                 core.after_decided(None, move || {
                     core.inner.sweep_keys(keyspace, cursor, budget, &options, visit)
                 })
@@ -335,7 +341,8 @@ impl KvEngine for Mvcc {
     /// The wrapper's figures, whose names begin with `mvcc_`, then the inner engine's. The label
     /// `mvcc_oldest_view` has the name of the oldest view.
     fn stats(&self) -> Stats {
-        let (core, mut stats) = (&self.core, Stats::new());
+        let core = &self.core;
+        let mut stats = Stats::new();
         let inner = core.inner.stats();
         // The inner engine may be a wrapper too, which keeps the versions of snapshots.
         let total = |name, own: u64| own + inner.get(name).unwrap_or(0);

@@ -127,7 +127,8 @@ fn translate<'a>(
         let message = "this part of the log is of a release without feeds: read the state again";
         return Err(Error::new(ErrorKind::NotFound, "feed", message));
     }
-    let (mut deltas, mut sequence) = (Vec::new(), None);
+    let mut deltas = Vec::new();
+    let mut sequence = None;
     for (delta, edit) in stored.iter().zip(edits) {
         match *delta {
             Delta::Edit(KeyEdit { keyspace, key, splices, .. }) => {

@@ -45,7 +45,8 @@ impl Inventory for Mvcc {
     ) -> Op<'a, Option<SweepCursor>> {
         let core = &self.core;
         Op::start(async move {
-            let (inventory, mut stored) = (core.inner_inventory()?, Vec::new());
+            let inventory = core.inner_inventory()?;
+            let mut stored = Vec::new();
             let mut collect = |it: Candidate<'_>| stored.push((it.keyspace, it.key.to_vec()));
             let Usage { entries, bytes } = inventory.usage();
             let fitting = STEP_BYTES / (bytes / entries.max(1)).clamp(1, STEP_BYTES);

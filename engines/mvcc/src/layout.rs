@@ -67,7 +67,8 @@ impl Layout {
         let header = Header::decode(stored.span(HEADER_SPAN).unwrap_or_default());
         let (header, _) = header.map_err(|error| error.with_key(key))?;
         let mut parts = stored.behind(HEADER_BYTES);
-        (parts.expire_at, parts.sequence) = (header.expire_at, Some(Sequence(header.timestamp)));
+        parts.expire_at = header.expire_at;
+        parts.sequence = Some(Sequence(header.timestamp));
         Ok(parts)
     }
 

@@ -97,7 +97,8 @@ impl NameSet {
         for name in self.keys.iter().chain(self.ranges.iter().map(|range| &range.start)) {
             *counts.entry(name.keyspace).or_default() += 1;
         }
-        let (mut counts, mut len) = (Vec::from_iter(counts), self.len());
+        let mut counts = Vec::from_iter(counts);
+        let mut len = self.len();
         counts.sort_unstable_by_key(|(_, count)| *count);
         while len > max
             && let Some((keyspace, count)) = counts.pop()

@@ -37,8 +37,8 @@ impl<'a> Reader<'a> {
             return self.source.get_with(keyspace, key, &options, visit);
         }
         Op::start(async move {
-            let (keyspace, mut filter) =
-                (self.core.check("get", keyspace, &[key])?, Filter::default());
+            let keyspace = self.core.check("get", keyspace, &[key])?;
+            let mut filter = Filter::default();
             let mut decode = |stored: Entry<'_>| filter.show(&self, key, stored, &mut *visit);
             let seen = self.source.get_with(keyspace, key, &options, &mut decode).await?;
             Ok(Seen { found: filter.finish(self.core, keyspace).await?, ..seen })
@@ -56,8 +56,8 @@ impl<'a> Reader<'a> {
             return self.source.get_many_with(keyspace, keys, &options, visit);
         }
         Op::start(async move {
-            let (keyspace, mut filter) =
-                (self.core.check("get_many", keyspace, keys)?, Filter::default());
+            let keyspace = self.core.check("get_many", keyspace, keys)?;
+            let mut filter = Filter::default();
             let mut decode = |index: usize, stored: Entry<'_>| {
                 filter.show(&self, keys[index], stored, |entry| visit(index, entry));
             };
@@ -78,8 +78,8 @@ impl<'a> Reader<'a> {
             return self.source.sweep(keyspace, cursor, budget, &options, visit);
         }
         Op::start(async move {
-            let (keyspace, mut filter) =
-                (self.core.check("sweep", keyspace, &[])?, Filter::default());
+            let keyspace = self.core.check("sweep", keyspace, &[])?;
+            let mut filter = Filter::default();
             let mut decode = |key: &[u8], stored: Entry<'_>| {
                 filter.show(&self, key, stored, |entry| visit(key, entry))
             };
@@ -107,7 +107,9 @@ impl<'a> Reader<'a> {
             let mut stored_limits =
                 ScanLimits { bytes: limits.bytes.saturating_add(headers), ..limits };
             loop {
-                let (mut filter, mut bytes, mut rest) = (Filter::default(), 0, None);
+                let mut filter = Filter::default();
+                let mut bytes = 0;
+                let mut rest = None;
                 let mut decode = |key: &[u8], stored: Entry<'_>| {
                     if rest.is_none() {
                         filter.show(&self, key, stored, |entry| {
@@ -248,7 +250,8 @@ impl Core {
         options: &ReadOptions,
         visit: &mut (dyn FnMut(Parts<'_>) + Send + '_),
     ) -> Result<Peeked> {
-        let (spans, mut has_expired) = (self.layout.stored_spans(spans), Ok(false));
+        let spans = self.layout.stored_spans(spans);
+        let mut has_expired = Ok(false);
         let mut decode = |stored: Parts<'_>| match self.layout.decode_parts(key, stored) {
             Ok(parts) if self.layout.has_headers() && self.has_expired(parts.expire_at) => {
                 has_expired = Ok(true)

@@ -104,7 +104,8 @@ pub(crate) fn recover(inner: &dyn KvEngine) -> Result<Recovered> {
     }
     let mut geometry = None;
     let mut last = 0;
-    let (mut mappings, mut retired) = (Vec::new(), Vec::new());
+    let mut mappings = Vec::new();
+    let mut retired = Vec::new();
     for (key, number) in read_meta(inner)? {
         match key {
             MetaKey::Geometry => geometry = Some(Geometry::decode(number)),

@@ -164,7 +164,8 @@ impl Stripes {
     #[cold]
     fn hand_over(&self, index: u32) {
         let mut queue = self.queue(index);
-        let (next, readers) = (queue.waiters.pop_front(), std::mem::take(&mut queue.readers));
+        let next = queue.waiters.pop_front();
+        let readers = std::mem::take(&mut queue.readers);
         match next {
             None => self.stripes[index as usize].state.store(FREE, Release),
             Some((waiter, _)) => queue.granted = Some(waiter),
@@ -216,7 +217,8 @@ impl Wait<'_> {
             return Poll::Pending;
         };
         if queue.granted == Some(waiter) {
-            (queue.granted, self.waiter) = (None, None);
+            queue.granted = None;
+            self.waiter = None;
             return Poll::Ready(Ok(()));
         }
         if let Ok(place) = queue.waiters.binary_search_by_key(&waiter, |(queued, _)| *queued) {
@@ -316,7 +318,8 @@ mod tests {
     fn a_stripe_goes_to_the_longest_waiter() {
         let stripes = Stripes::new(4, 8);
         let first = taken(poll(&mut lock(&stripes, vec![1, 1])));
-        let (mut second, mut third) = (lock(&stripes, vec![1]), lock(&stripes, vec![0, 1]));
+        let mut second = lock(&stripes, vec![1]);
+        let mut third = lock(&stripes, vec![0, 1]);
         assert!(poll(&mut second).is_pending() && poll(&mut third).is_pending());
         drop(first);
         assert!(poll(&mut third).is_pending(), "the second was there before");
@@ -333,7 +336,8 @@ mod tests {
     fn a_waiter_that_gives_up_passes_the_stripe_on() {
         let stripes = Stripes::new(4, 8);
         let first = taken(poll(&mut lock(&stripes, vec![2])));
-        let (mut second, mut third) = (lock(&stripes, vec![2]), lock(&stripes, vec![2]));
+        let mut second = lock(&stripes, vec![2]);
+        let mut third = lock(&stripes, vec![2]);
         assert!(poll(&mut second).is_pending() && poll(&mut third).is_pending());
         drop(first);
         // The stripe was handed to this waiter, which is dropped before it is polled again.
@@ -356,9 +360,11 @@ mod tests {
                 self.0.fetch_add(1, Relaxed);
             }
         }
-        let (stripes, woken) = (Stripes::new(1, 1), Arc::new(Woken(AtomicU8::new(0))));
+        let stripes = Stripes::new(1, 1);
+        let woken = Arc::new(Woken(AtomicU8::new(0)));
         let waker = Waker::from(Arc::clone(&woken));
-        let (mut idle, mut cx) = (Context::from_waker(Waker::noop()), Context::from_waker(&waker));
+        let mut idle = Context::from_waker(Waker::noop());
+        let mut cx = Context::from_waker(&waker);
         let held = taken(poll(&mut lock(&stripes, vec![0])));
         held.announce(5);
         let [mut dropped, mut refused, mut kept] =

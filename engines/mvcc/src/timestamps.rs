@@ -137,8 +137,8 @@ impl Core {
     }
 
     async fn extend_reservation(&self, wanted: Timestamp) -> Result<()> {
-        let (timestamps, _meta) =
-            (&self.timestamps, self.stripes.lock_one(self.stripes.meta()).await?);
+        let timestamps = &self.timestamps;
+        let _meta = self.stripes.lock_one(self.stripes.meta()).await?;
         let highest = || wanted.max(timestamps.last());
         let Some(counter) = timestamps.counter.as_ref().filter(|_| highest() < TIMESTAMP_MAX)
         else {

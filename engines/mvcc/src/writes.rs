@@ -141,7 +141,8 @@ impl Core {
         let locks = (self.gate.enter()?, self.stripes.try_lock(self.stripes.of(key))?);
         let timestamp = self.timestamps.has_reservation().then(|| self.timestamps.next())?;
         let put = async move {
-            let (keyspace, mut buffer) = (self.layout.inner(keyspace), Vec::new());
+            let keyspace = self.layout.inner(keyspace);
+            let mut buffer = Vec::new();
             let (stored, _) =
                 self.layout.encode(Header { timestamp, expire_at }, value, &mut buffer);
             let ticket =
@@ -194,7 +195,9 @@ impl Core {
         request: &mut KeyRequest<'_>,
         options: &WriteOptions,
     ) -> Result<Option<Applied>> {
-        let (mut whole, mut edit, mut decided) = (Vec::new(), Edit::new(), None);
+        let mut whole = Vec::new();
+        let mut edit = Edit::new();
+        let mut decided = None;
         let (spans, reports) = match request {
             KeyRequest::Update(_) => (&[Span::ALL][..], true),
             KeyRequest::Edit(spans, _) => (*spans, true),
@@ -285,7 +288,8 @@ impl Core {
         writes: &mut [KeyWrite<'_>],
         options: &WriteOptions,
     ) -> Result<Applied> {
-        let (mut bytes, mut ticket) = (0, CommitTicket::NONE);
+        let mut bytes = 0;
+        let mut ticket = CommitTicket::NONE;
         for &KeyWrite { keyspace, key, value, .. } in &*writes {
             let mut len = None;
             if matches!(value, NewValue::Edited(..)) || self.has_feeds() {

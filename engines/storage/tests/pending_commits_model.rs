@@ -27,7 +27,8 @@ fn a_reader_of_the_value_sees_its_ticket() {
         let writers: Vec<_> = [8, 16]
             .into_iter()
             .map(|end| {
-                let (pending, value) = (Arc::clone(&pending), Arc::clone(&value));
+                let pending = Arc::clone(&pending);
+                let value = Arc::clone(&value);
                 thread::spawn(move || {
                     pending.note(7, CommitTicket { os: end, synced: end });
                     value.store(end, Ordering::Release);
@@ -35,7 +36,8 @@ fn a_reader_of_the_value_sees_its_ticket() {
             })
             .collect();
         let seen = value.load(Ordering::Acquire);
-        let (ticket, all) = (pending.ticket(7), pending.ticket_all());
+        let ticket = pending.ticket(7);
+        let all = pending.ticket_all();
         assert!(ticket.os >= seen && ticket.synced >= seen);
         assert!(all.os >= seen && all.synced >= seen);
         for writer in writers {

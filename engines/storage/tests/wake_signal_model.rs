@@ -49,7 +49,8 @@ fn both_are_answered(first: Wake, second: Wake) {
         let sleeper = sleeper(&mailbox, 2);
         let thread = sleeper.thread().clone();
         let other = {
-            let (mailbox, thread) = (Arc::clone(&mailbox), thread.clone());
+            let mailbox = Arc::clone(&mailbox);
+            let thread = thread.clone();
             thread::spawn(move || {
                 mailbox.posted.fetch_add(1, Ordering::Relaxed);
                 first(&mailbox.signal, &thread);

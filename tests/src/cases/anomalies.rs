@@ -62,7 +62,8 @@ impl Client<'_> {
     }
 
     fn rows(&self) -> Vec<Row> {
-        let (world, reader) = (self.world, &*self.transaction);
+        let world = self.world;
+        let reader = &*self.transaction;
         let entries = if world.capabilities().ordered {
             scan_all(world, reader, KS, &KeyRange::ALL, Direction::Forward, 16)
         } else {
@@ -108,7 +109,8 @@ impl Client<'_> {
 
 fn g0_write_cycle(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     first.update(X, 3);
     second.update(X, 5);
     first.update(Y, 4);
@@ -120,7 +122,8 @@ fn g0_write_cycle(lab: &Lab) {
 
 fn g1a_aborted_read(lab: &Lab) {
     let world = open(lab);
-    let (mut writer, reader) = (begin(&world), begin(&world));
+    let mut writer = begin(&world);
+    let reader = begin(&world);
     writer.update(X, 3);
     assert_eq!(reader.rows(), INITIAL);
     drop(writer);
@@ -131,7 +134,8 @@ fn g1a_aborted_read(lab: &Lab) {
 
 fn g1b_intermediate_read(lab: &Lab) {
     let world = open(lab);
-    let (mut writer, reader) = (begin(&world), begin(&world));
+    let mut writer = begin(&world);
+    let reader = begin(&world);
     writer.update(X, 3);
     assert_eq!(reader.rows(), INITIAL);
     writer.update(X, 4);
@@ -144,7 +148,8 @@ fn g1b_intermediate_read(lab: &Lab) {
 /// Neither transaction sees the other's write, so no serial order has both.
 fn g1c_circular_information_flow(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     first.update(X, 3);
     second.update(Y, 4);
     assert_eq!(first.rows(), [(X, 3), (Y, 2)]);
@@ -155,7 +160,8 @@ fn g1c_circular_information_flow(lab: &Lab) {
 
 fn otv_observed_transaction_vanishes(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     first.update(X, 3);
     first.update(Y, 4);
     second.update(X, 5);
@@ -171,7 +177,8 @@ fn otv_observed_transaction_vanishes(lab: &Lab) {
 
 fn pmp_predicate_many_preceders(lab: &Lab) {
     let world = open(lab);
-    let (reader, mut writer) = (begin(&world), begin(&world));
+    let reader = begin(&world);
+    let mut writer = begin(&world);
     assert!(reader.keys_with(3).is_empty());
     writer.put(Z, 3);
     writer.commits();
@@ -181,7 +188,8 @@ fn pmp_predicate_many_preceders(lab: &Lab) {
 
 fn pmp_with_a_write_predicate(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     for (key, value) in first.rows() {
         first.put(key, value + 1);
     }
@@ -195,7 +203,8 @@ fn pmp_with_a_write_predicate(lab: &Lab) {
 /// Two increments write the same value. They conflict all the same.
 fn p4_lost_update(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     first.update(X, 2);
     second.update(X, 2);
     first.commits();
@@ -204,7 +213,8 @@ fn p4_lost_update(lab: &Lab) {
 
 fn g_single_read_skew(lab: &Lab) {
     let world = open(lab);
-    let (reader, mut writer) = (begin(&world), begin(&world));
+    let reader = begin(&world);
+    let mut writer = begin(&world);
     assert_eq!(reader.get(X), Some(1));
     writer.update(X, 3);
     writer.update(Y, 4);
@@ -215,7 +225,8 @@ fn g_single_read_skew(lab: &Lab) {
 
 fn g_single_with_a_read_predicate(lab: &Lab) {
     let world = open(lab);
-    let (reader, mut writer) = (begin(&world), begin(&world));
+    let reader = begin(&world);
+    let mut writer = begin(&world);
     assert_eq!(reader.keys_with(1), [X]);
     assert_eq!(writer.keys_with(1), [X]);
     writer.put(X, 3);
@@ -226,7 +237,8 @@ fn g_single_with_a_read_predicate(lab: &Lab) {
 
 fn g_single_with_a_write_predicate(lab: &Lab) {
     let world = open(lab);
-    let (mut slow, mut fast) = (begin(&world), begin(&world));
+    let mut slow = begin(&world);
+    let mut fast = begin(&world);
     assert_eq!(slow.get(X), Some(1));
     assert_eq!(fast.rows(), INITIAL);
     fast.put(X, 3);
@@ -240,7 +252,8 @@ fn g_single_with_a_write_predicate(lab: &Lab) {
 
 fn g_single_with_a_rollback(lab: &Lab) {
     let world = open(lab);
-    let (mut dropped, mut kept) = (begin(&world), begin(&world));
+    let mut dropped = begin(&world);
+    let mut kept = begin(&world);
     assert_eq!(dropped.get(X), Some(1));
     assert_eq!(kept.rows(), INITIAL);
     kept.put(X, 3);
@@ -253,7 +266,8 @@ fn g_single_with_a_rollback(lab: &Lab) {
 
 fn g2_item_write_skew(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     assert_eq!(first.get(Y), Some(2));
     assert_eq!(second.get(X), Some(1));
     first.update(X, 3);
@@ -264,7 +278,8 @@ fn g2_item_write_skew(lab: &Lab) {
 
 fn g2_write_skew_over_a_predicate(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     assert!(first.keys_with(3).is_empty());
     assert!(second.keys_with(3).is_empty());
     first.put(Z, 3);
@@ -276,7 +291,8 @@ fn g2_write_skew_over_a_predicate(lab: &Lab) {
 /// Two anti-dependencies: `slow` precedes `fast`, and the reader sees `fast` without `slow`.
 fn g2_read_only_anomaly(lab: &Lab) {
     let world = open(lab);
-    let (mut slow, mut fast) = (begin(&world), begin(&world));
+    let mut slow = begin(&world);
+    let mut fast = begin(&world);
     assert_eq!(slow.rows(), INITIAL);
     fast.update(Y, 3);
     fast.commits();
@@ -290,7 +306,8 @@ fn g2_read_only_anomaly(lab: &Lab) {
 /// One reader sees only the first write, so no reader may see only the second.
 fn long_fork(lab: &Lab) {
     let world = open(lab);
-    let (mut first, mut second) = (begin(&world), begin(&world));
+    let mut first = begin(&world);
+    let mut second = begin(&world);
     first.put(X, 3);
     second.put(Y, 4);
     let early = begin(&world);
@@ -310,7 +327,8 @@ fn long_fork(lab: &Lab) {
 /// Grittner, VLDB 2012).
 fn receipt(lab: &Lab) {
     let world = open(lab);
-    let (mut cashier, mut closer) = (begin(&world), begin(&world));
+    let mut cashier = begin(&world);
+    let mut closer = begin(&world);
     let batch = cashier.get(X).unwrap();
     cashier.put(Z, batch);
     closer.update(X, batch + 1);

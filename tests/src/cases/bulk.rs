@@ -201,7 +201,8 @@ fn ranges_over_ranges(lab: &Lab) {
     let mut rng = lab.rng();
     let mut expected = Contents::new();
     for round in 0..300 {
-        let (a, b) = (rng.below(120), rng.below(120));
+        let a = rng.below(120);
+        let b = rng.below(120);
         if rng.one_in(3) {
             let range = KeyRange::half_open(&key(a.min(b)), &key(a.max(b).min(a.min(b) + 30)));
             world.delete_range(KS, &range);
@@ -324,7 +325,8 @@ fn a_range_goes_at_once(lab: &Lab) {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for reader in 0..2 {
-            let (world, stop) = (&world, &stop);
+            let world = &world;
+            let stop = &stop;
             scope.spawn(move || {
                 let direction = [Direction::Forward, Direction::Backward][reader];
                 while !stop.load(Ordering::SeqCst) {
@@ -476,7 +478,8 @@ fn a_dropped_ingest_leaves_nothing(lab: &Lab) {
 fn ingested_entries_expire(lab: &Lab) {
     let world = lab.open();
     fill(&world, 10);
-    let (now, soon) = (world.now(), world.now().plus(100));
+    let now = world.now();
+    let soon = world.now().plus(100);
     let mut ingest = begin(&world);
     for n in 0..60 {
         let expire_at = [None, Some(soon), Some(now)][n % 3];
@@ -619,7 +622,8 @@ fn an_ingest_among_writers(lab: &Lab) {
     world.ingest(KS, &entries(0..KEYS, 0));
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let (world, stop) = (&world, &stop);
+        let world = &world;
+        let stop = &stop;
         scope.spawn(move || {
             let mut n = 0;
             while !stop.load(Ordering::SeqCst) {

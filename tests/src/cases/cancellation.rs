@@ -253,7 +253,8 @@ fn dropped_under_threads(lab: &Lab) {
                 }
             });
         }
-        let (engine, world) = (&engine, &world);
+        let engine = &engine;
+        let world = &world;
         scope.spawn(move || {
             for round in 0..200 {
                 let op_key = key(100 + round);

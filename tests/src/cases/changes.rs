@@ -189,7 +189,8 @@ fn a_batch_is_one_batch(lab: &Lab) {
 fn clear_and_swap_are_changes(lab: &Lab) {
     let world = lab.open();
     let mut feed = subscribe(&world, None);
-    let (a, b) = (KeyspaceId(1), KeyspaceId(2));
+    let a = KeyspaceId(1);
+    let b = KeyspaceId(2);
     world.put_in(a, b"k", b"v");
     world.swap(a, b);
     world.clear(b);
@@ -297,9 +298,11 @@ fn a_dropped_wait_loses_nothing(lab: &Lab) {
 
 fn a_small_budget_gives_all_in_the_end(lab: &Lab) {
     let world = lab.open();
-    let (mut small, mut large) = (subscribe(&world, None), subscribe(&world, None));
+    let mut small = subscribe(&world, None);
+    let mut large = subscribe(&world, None);
     mixed_writes(&world, lab.seed(), 200);
-    let (mut by_small, mut by_large) = (Replica::default(), Replica::default());
+    let mut by_small = Replica::default();
+    let mut by_large = Replica::default();
     drain(&world, &mut *small, &mut by_small, 1);
     drain(&world, &mut *large, &mut by_large, usize::MAX);
     assert_eq!(by_small, by_large);
@@ -312,7 +315,8 @@ fn two_feeds_see_the_same(lab: &Lab) {
     mixed_writes(&world, 1, 50);
     let mut late = subscribe(&world, Some(early.position()));
     mixed_writes(&world, 2, 50);
-    let (mut by_early, mut by_late) = (Replica::default(), Replica::default());
+    let mut by_early = Replica::default();
+    let mut by_late = Replica::default();
     drain(&world, &mut *early, &mut by_early, 300);
     drain(&world, &mut *late, &mut by_late, 700);
     assert_eq!(by_early, by_late);

@@ -258,8 +258,10 @@ fn one_upon_another_is_complete_by_itself(lab: &Lab) {
         if round % 2 == 0 {
             world.churn(KS);
         }
-        let (base, new) = (format!("backup-{}", round - 1), format!("backup-{round}"));
-        let (base, new) = (world.path(&base), world.path(&new));
+        let base = format!("backup-{}", round - 1);
+        let new = format!("backup-{round}");
+        let base = world.path(&base);
+        let new = world.path(&new);
         let info = world.wait(checkpoint.checkpoint_upon(&base, &new)).unwrap();
         assert!(info.written_bytes <= info.bytes);
         states.push(expected.clone());
@@ -267,7 +269,8 @@ fn one_upon_another_is_complete_by_itself(lab: &Lab) {
     // Removing one checkpoint does not damage the others. One that is based on a removed checkpoint
     // is a full one.
     world.host().fs.remove_dir_all(&world.path("backup-2")).unwrap();
-    let (none, last) = (world.path("none"), world.path("last"));
+    let none = world.path("none");
+    let last = world.path("last");
     world.wait(checkpoint.checkpoint_upon(&none, &last)).unwrap();
     assert_eq!(restored_contents(&world, "last"), expected);
     for (round, expected) in states.iter().enumerate().filter(|(round, _)| *round != 2) {

@@ -318,7 +318,8 @@ fn an_expiry_is_told_once_while_the_clock_jumps(lab: &Lab) {
         world.settle();
     }
     world.put(b"last", b"v");
-    let (mut told, mut is_over) = (0, false);
+    let mut told = 0;
+    let mut is_over = false;
     while !is_over {
         let mut visit = |batch: &ferrokit_engine::ChangeBatch<'_>| {
             for change in batch.changes {

@@ -321,7 +321,8 @@ fn only_one_creates_a_key(lab: &Lab) {
     let created: Vec<AtomicUsize> = (0..100).map(|_| AtomicUsize::new(0)).collect();
     std::thread::scope(|scope| {
         for thread in 0..4 {
-            let (world, created) = (&world, &created);
+            let world = &world;
+            let created = &created;
             scope.spawn(move || {
                 for (n, created) in created.iter().enumerate() {
                     let written = world.update(&key(n), |current, out| {
@@ -349,14 +350,16 @@ fn existence_is_told_to_one_alone(lab: &Lab) {
     let balance: Vec<AtomicUsize> = (0..5).map(|_| AtomicUsize::new(1000)).collect();
     std::thread::scope(|scope| {
         for thread in 0..4 {
-            let (world, balance) = (&world, &balance);
+            let world = &world;
+            let balance = &balance;
             scope.spawn(move || {
                 let mut rng = crate::random::Rng::new(thread);
                 let options = world.write_options().reporting_existed();
                 for round in 0..400 {
                     let n = rng.below(5);
                     if rng.one_in(2) {
-                        let (op_key, new) = (key(n), value(round, 20));
+                        let op_key = key(n);
+                        let new = value(round, 20);
                         let op = world.engine().put(KS, &op_key, &new, None, &options);
                         if world.wait(op).unwrap().existed == Some(false) {
                             balance[n].fetch_add(1, Ordering::SeqCst);
@@ -414,7 +417,8 @@ fn what_stays_is_swept_under_writers(lab: &Lab) {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for thread in 0..2 {
-            let (world, done) = (&world, &done);
+            let world = &world;
+            let done = &done;
             scope.spawn(move || {
                 let mut rng = crate::random::Rng::new(thread);
                 let mut added = 0u64;
@@ -510,7 +514,9 @@ fn closing_under_load_ends_cleanly(lab: &Lab) {
     let options = world.write_options();
     let acknowledged = AtomicUsize::new(0);
     std::thread::scope(|scope| {
-        let (engine, world, acknowledged) = (&engine, &world, &acknowledged);
+        let engine = &engine;
+        let world = &world;
+        let acknowledged = &acknowledged;
         scope.spawn(move || {
             for n in 0.. {
                 let op_key = key(n);

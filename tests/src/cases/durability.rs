@@ -216,7 +216,8 @@ fn by_scan(world: &World) -> Option<Vec<u8>> {
             found = Some(entry.value.to_vec());
         }
     };
-    let (limits, options) = (ScanLimits::entries(10), ReadOptions::default());
+    let limits = ScanLimits::entries(10);
+    let options = ReadOptions::default();
     let all = KeyRange::ALL;
     let op = ordered.scan_with(KS, &all, Direction::Forward, limits, &options, &mut visit);
     world.wait(op).unwrap();

@@ -122,7 +122,8 @@ fn an_edit_beyond_the_limits_changes_nothing(lab: &Lab) {
 }
 
 fn long_and_short_values_follow_the_model(lab: &Lab) {
-    let (mut world, mut rng) = (lab.open(), lab.rng());
+    let mut world = lab.open();
+    let mut rng = lab.rng();
     let mut values = some_values(&world, &mut rng);
     for round in 0..30 {
         edit_all(&world, &mut values, &mut rng);
@@ -150,10 +151,12 @@ fn a_value_grows_by_appends(lab: &Lab) {
 
 fn a_sweep_of_keys_has_every_key_with_its_expiry(lab: &Lab) {
     let world = lab.open();
-    let (values, later) = (some_values(&world, &mut lab.rng()), Some(world.now().plus(1_000_000)));
+    let values = some_values(&world, &mut lab.rng());
+    let later = Some(world.now().plus(1_000_000));
     values.keys().for_each(|key| world.edit(key, &Edit::new(), later));
     world.churn(KS);
-    let (mut found, mut next) = (BTreeSet::new(), Some(SweepCursor::start()));
+    let mut found = BTreeSet::new();
+    let mut next = Some(SweepCursor::start());
     let mut visit = |key: &[u8], entry: Entry<'_>| {
         assert!(entry.expire_at == later && (entry.value.is_empty() || entry.value == values[key]));
         found.insert(key.to_vec());
@@ -221,7 +224,8 @@ fn a_batch_of_edits_is_seen_whole(lab: &Lab) {
 }
 
 fn a_snapshot_keeps_the_value_before_an_edit(lab: &Lab) {
-    let (world, mut rng) = (lab.open(), lab.rng());
+    let world = lab.open();
+    let mut rng = lab.rng();
     let mut values = some_values(&world, &mut rng);
     let mut views = Vec::new();
     for _ in 0..4 {
@@ -235,7 +239,8 @@ fn a_snapshot_keeps_the_value_before_an_edit(lab: &Lab) {
 }
 
 fn each_edit_is_replayed_once(lab: &Lab) {
-    let (mut world, mut rng) = (lab.open(), lab.rng());
+    let mut world = lab.open();
+    let mut rng = lab.rng();
     let mut values = some_values(&world, &mut rng);
     for round in 0..12 {
         edit_all(&world, &mut values, &mut rng);
@@ -280,7 +285,8 @@ fn an_edit_outlives_the_expiry_that_it_has_removed(lab: &Lab) {
 
 fn a_checkpoint_has_each_edit_once(lab: &Lab) {
     let world = lab.open_threaded();
-    let (path, first) = (world.path("copy"), value(0, 300));
+    let path = world.path("copy");
+    let first = value(0, 300);
     world.put(b"k", &first);
     std::thread::scope(|scope| {
         let checkpoint = world.engine().as_checkpoint().unwrap();
@@ -321,7 +327,8 @@ fn follow(world: &World, from: ChangePosition, replica: &mut Contents) -> usize 
 }
 
 fn a_delta_feed_continues_from_any_position(lab: &Lab) {
-    let (world, mut rng) = (lab.open(), lab.rng());
+    let world = lab.open();
+    let mut rng = lab.rng();
     let changes = world.engine().as_changes().unwrap();
     let _keeps_the_log = world.wait(changes.subscribe_deltas(None)).unwrap();
     let mut starts = vec![(changes.position(), Contents::new())];
@@ -344,7 +351,8 @@ fn a_delta_feed_carries_the_edit_and_not_the_value(lab: &Lab) {
     for key in some_values(&world, &mut lab.rng()).keys() {
         world.edit(key, Edit::new().write(0, b"w"), None);
     }
-    let (mut values, from) = (world.contents(KS), changes.position());
+    let mut values = world.contents(KS);
+    let from = changes.position();
     let mut batch = EditBatch::new();
     for key in values.keys() {
         world.edit(key, Edit::new().write(100, b"x"), None);
@@ -357,10 +365,12 @@ fn a_delta_feed_carries_the_edit_and_not_the_value(lab: &Lab) {
 }
 
 fn a_change_feed_gets_whole_values(lab: &Lab) {
-    let (world, mut rng) = (lab.open(), lab.rng());
+    let world = lab.open();
+    let mut rng = lab.rng();
     let changes = world.engine().as_changes().unwrap();
     let mut feed = world.wait(changes.subscribe(None)).unwrap();
-    let (mut values, mut replica) = (some_values(&world, &mut rng), Contents::new());
+    let mut values = some_values(&world, &mut rng);
+    let mut replica = Contents::new();
     (0..5).for_each(|_| edit_all(&world, &mut values, &mut rng));
     let mut visit = |batch: &ChangeBatch<'_>| {
         for change in batch.changes {

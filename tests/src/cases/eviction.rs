@@ -40,7 +40,8 @@ fn counted(world: &World) -> Usage {
 /// Checks the usage against the entries. A wrapper may keep a few entries of its own.
 #[track_caller]
 fn assert_usage(world: &World, empty: Usage, contents: &Contents) {
-    let (usage, entries) = (counted(world), contents.len() as u64);
+    let usage = counted(world);
+    let entries = contents.len() as u64;
     let payload: u64 = contents.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
     let bytes_max = empty.bytes + 2 * payload + 256 * entries + 4096;
     assert!(
@@ -65,8 +66,10 @@ fn full(
 }
 
 fn try_put(world: &World, n: usize, ttl: Option<u64>) -> ferrokit_engine::Result<()> {
-    let (expire_at, options) = (ttl.map(|ttl| world.now().plus(ttl)), world.write_options());
-    let (key, value) = (key(n), value(n, VALUE_BYTES));
+    let expire_at = ttl.map(|ttl| world.now().plus(ttl));
+    let options = world.write_options();
+    let key = key(n);
+    let value = value(n, VALUE_BYTES);
     world.wait(world.engine().put(KS, &key, &value, expire_at, &options)).map(drop)
 }
 
@@ -91,7 +94,8 @@ fn the_usage_follows_the_entries(lab: &Lab) {
         assert_usage(&world, empty, &world.contents(KS));
     }
     for n in 0..40 {
-        let (before, key) = (inventory(&world).usage(), key(n));
+        let before = inventory(&world).usage();
+        let key = key(n);
         world.wait(world.engine().delete(KS, &key, &world.write_options())).unwrap();
         assert!(inventory(&world).usage().bytes < before.bytes, "a delete counts at once");
     }
@@ -113,7 +117,8 @@ fn a_cleared_keyspace_counts_no_more(lab: &Lab) {
 fn a_count_beside_writes_is_right(lab: &Lab) {
     const KEYS: usize = 1500;
     let empty = counted(&lab.open());
-    let (world, mut rng) = (lab.open(), lab.rng());
+    let world = lab.open();
+    let mut rng = lab.rng();
     let write = |numbers: &mut dyn Iterator<Item = usize>, len: Option<usize>| {
         let mut batch = WriteBatch::new();
         for n in numbers.take(50) {
@@ -160,7 +165,8 @@ fn a_walk_meets_every_entry(lab: &Lab) {
 fn without_eviction_writes_are_refused(lab: &Lab) {
     let (world, _) = full(lab, EvictionPolicy::NoEviction, |_| Some(HOUR_MILLIS));
     put_until_refused(&world);
-    let (before, options) = (world.contents(KS), world.write_options());
+    let before = world.contents(KS);
+    let options = world.write_options();
     assert!((0..ROOM).all(|n| before.contains_key(&key(n))));
     let put = Update::Put { expire_at: None };
     let edited = world.try_edit((KS, &key(0)), &[], Edit::new().resize(999), put, &options);
@@ -187,7 +193,9 @@ fn a_transaction_is_refused_at_the_limit(lab: &Lab) {
 
 fn each_policy_holds_the_limit_and_spares_its_keys(lab: &Lab) {
     // They are the oldest keys and the first in key order, so an engine offers them first.
-    let (lasting, used, late) = (0..10, 10..20, 20..30);
+    let lasting = 0..10;
+    let used = 10..20;
+    let late = 20..30;
     let ttl = |n| (!lasting.contains(&n)).then(|| HOUR_MILLIS << usize::from(late.contains(&n)));
     for &(name, policy) in EvictionPolicy::NAMES.iter().filter(|(name, _)| *name != "noeviction") {
         let (world, limit) = full(lab, policy, ttl);

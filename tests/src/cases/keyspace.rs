@@ -187,7 +187,8 @@ fn swaps_survive_maintenance(lab: &Lab) {
     let mut expected = [fill(&world, A, 1, 60), fill(&world, B, 2, 40), fill(&world, C, 3, 20)];
     let mut rng = lab.rng();
     for round in 0..30 {
-        let (a, b) = (rng.below(3), rng.below(3));
+        let a = rng.below(3);
+        let b = rng.below(3);
         world.swap(KeyspaceId(a as u32), KeyspaceId(b as u32));
         expected.swap(a, b);
         world.put_in(KeyspaceId(a as u32), b"extra", &value(round, 5));
@@ -267,7 +268,8 @@ fn len_is_said_to_be_an_estimate(lab: &Lab) {
 
 fn ids_beyond_the_limit_are_refused(lab: &Lab) {
     let world = lab.open();
-    let (engine, options) = (world.engine(), world.write_options());
+    let engine = world.engine();
+    let options = world.write_options();
     let beyond = KeyspaceId(world.capabilities().max_keyspaces);
     let refused = ErrorKind::InvalidArgument;
     expect_error(world.wait(engine.put(beyond, b"k", b"v", None, &options)), refused);

@@ -163,7 +163,8 @@ fn two_directories_are_two_engines(lab: &Lab) {
 
 fn capabilities_and_extensions_agree(lab: &Lab) {
     let world = lab.open();
-    let (engine, facts) = (world.engine(), world.capabilities());
+    let engine = world.engine();
+    let facts = world.capabilities();
     assert_eq!(engine.as_ordered().is_some(), facts.ordered, "ordered");
     assert_eq!(engine.as_bulk().is_some(), facts.bulk, "bulk");
     assert_eq!(engine.as_snapshots().is_some(), facts.snapshots, "snapshots");

@@ -47,7 +47,8 @@ fn a_longer_key_is_refused_everywhere(lab: &Lab) {
     }
     world.put(b"k", b"v");
     let long = vec![b'k'; max + 1];
-    let (engine, options) = (world.engine(), world.write_options());
+    let engine = world.engine();
+    let options = world.write_options();
     let refused = ErrorKind::InvalidArgument;
     expect_error(world.wait(engine.put(KS, &long, b"v", None, &options)), refused);
     expect_error(world.wait(engine.delete(KS, &long, &options)), refused);

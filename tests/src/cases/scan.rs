@@ -109,7 +109,8 @@ fn empty_ranges_are_empty(lab: &Lab) {
     };
     nothing(&KeyRange::ALL);
     fill(&world, 40);
-    let (a, z) = (key(5), key(20));
+    let a = key(5);
+    let z = key(20);
     nothing(&KeyRange::half_open(&z, &a));
     nothing(&KeyRange::half_open(&a, &a));
     nothing(&KeyRange::half_open(b"", b""));
@@ -199,7 +200,8 @@ fn entries_come_with_value_expiry_and_sequence(lab: &Lab) {
             found.push((key.to_vec(), entry.value.to_vec(), entry.expire_at, entry.sequence));
         };
         let ordered = world.engine().as_ordered().unwrap();
-        let (limits, options) = (ScanLimits::entries(10), ReadOptions::default());
+        let limits = ScanLimits::entries(10);
+        let options = ReadOptions::default();
         let op =
             ordered.scan_with(KS, &KeyRange::ALL, Direction::Forward, limits, &options, &mut visit);
         world.wait(op).unwrap();
@@ -278,7 +280,8 @@ fn writes_between_chunks_are_no_harm(lab: &Lab) {
                 last = Some(key.to_vec());
             };
             let ordered = world.engine().as_ordered().unwrap();
-            let (limits, options) = (ScanLimits::entries(9), ReadOptions::default());
+            let limits = ScanLimits::entries(9);
+            let options = ReadOptions::default();
             let op = ordered.scan_with(KS, &range, direction, limits, &options, &mut visit);
             rest = world.wait(op).unwrap().rest;
             // Odd keys are added and removed, even ones are overwritten.
@@ -325,7 +328,8 @@ fn a_limit_of_one(lab: &Lab) {
     let mut first = Vec::new();
     let mut visit = |key: &[u8], _: Entry<'_>| first.push(key.to_vec());
     let ordered = world.engine().as_ordered().unwrap();
-    let (limits, options) = (ScanLimits::entries(1), ReadOptions::default());
+    let limits = ScanLimits::entries(1);
+    let options = ReadOptions::default();
     let op =
         ordered.scan_with(KS, &KeyRange::ALL, Direction::Backward, limits, &options, &mut visit);
     let scanned = world.wait(op).unwrap();

@@ -187,7 +187,8 @@ fn a_reader_never_conflicts(lab: &Lab) {
 fn skew(world: &World, isolation: Isolation) -> usize {
     world.put(b"a", b"1");
     world.put(b"b", b"1");
-    let (mut first, mut second) = (begin(world, isolation), begin(world, isolation));
+    let mut first = begin(world, isolation);
+    let mut second = begin(world, isolation);
     assert!(get(world, &*first, b"b").is_some());
     assert!(get(world, &*second, b"a").is_some());
     first.delete(KS, b"a").unwrap();
@@ -240,7 +241,8 @@ fn a_chunk_observes_only_what_it_read(lab: &Lab) {
         for (touched, is_observed) in [(far, false), (if far == 0 { 18 } else { 1 }, true)] {
             let mut transaction = begin(&world, Isolation::Serializable);
             let mut visit = |_: &[u8], _: Entry<'_>| {};
-            let (limits, options) = (ScanLimits::entries(3), ReadOptions::default());
+            let limits = ScanLimits::entries(3);
+            let options = ReadOptions::default();
             let ordered = transaction.as_ordered().unwrap();
             let all = KeyRange::ALL;
             let op = ordered.scan_with(KS, &all, direction, limits, &options, &mut visit);
@@ -380,7 +382,8 @@ fn transfers_keep_the_sum(lab: &Lab) {
             scope.spawn(move || {
                 let mut rng = crate::random::Rng::new(thread);
                 for _ in 0..80 {
-                    let (from, to) = (key(rng.below(ACCOUNTS)), key(rng.below(ACCOUNTS)));
+                    let from = key(rng.below(ACCOUNTS));
+                    let to = key(rng.below(ACCOUNTS));
                     if from == to {
                         continue;
                     }

@@ -374,7 +374,8 @@ fn an_expiry_at_the_end_of_time(lab: &Lab) {
 
 fn keyspaces_expire_alike(lab: &Lab) {
     let world = lab.open();
-    let (a, b) = (KeyspaceId(1), KeyspaceId(2));
+    let a = KeyspaceId(1);
+    let b = KeyspaceId(2);
     let soon = world.now().plus(100);
     let mut batch = WriteBatch::new();
     batch.put(a, b"k", b"v", Some(soon)).put(b, b"k", b"v", None);

@@ -177,8 +177,10 @@ fn a_power_cut_under_concurrent_writers(lab: &Lab) {
         let stop = AtomicBool::new(false);
         std::thread::scope(|scope| {
             for writer in 0..WRITERS {
-                let (world, stop) = (&world, &stop);
-                let (acknowledged, attempted) = (&acknowledged[writer], &attempted[writer]);
+                let world = &world;
+                let stop = &stop;
+                let acknowledged = &acknowledged[writer];
+                let attempted = &attempted[writer];
                 scope.spawn(move || {
                     let options = WriteOptions::with_durability(Durability::Synced);
                     for n in 1.. {

@@ -37,7 +37,8 @@ pub(super) fn check_cuts(lab: &Lab, modes: fn(u64) -> Vec<CrashMode>, level: Dur
     for place in cuts(lab, first, last + 1, CUTS) {
         let place = if lab.is_soak() { place } else { place + rng.below(3) as u64 };
         let what = format!("seed {}, cut at I/O {place} of {first}..{last}", lab.seed());
-        let (mut world, mut progress) = (lab.open(), Progress::default());
+        let mut world = lab.open();
+        let mut progress = Progress::default();
         world.sim().crash_at(place);
         if let Err(error) = run(lab, &world, &options, &mut progress) {
             assert!(world.sim().is_frozen(), "{what}: before the crash: {error}");
@@ -62,10 +63,13 @@ fn begin(world: &World) -> Result<Box<dyn Transaction>> {
 
 /// Commits transactions until one fails. Each wins against another one.
 fn run(lab: &Lab, world: &World, options: &WriteOptions, progress: &mut Progress) -> Result<()> {
-    let (mut rng, seed) = (lab.rng(), lab.seed());
+    let mut rng = lab.rng();
+    let seed = lab.seed();
     for number in 0..TRANSACTIONS {
-        let (mut winner, mut loser) = (begin(world)?, begin(world)?);
-        let (mut state, first) = (progress.acknowledged.clone(), rng.below(KEYS));
+        let mut winner = begin(world)?;
+        let mut loser = begin(world)?;
+        let mut state = progress.acknowledged.clone();
+        let first = rng.below(KEYS);
         try_read_entry(world, &*loser, KS, &key(first))?;
         loser.put(KS, &key(rng.below(KEYS)), b"refused", None)?;
         loser.put(KS, &key(first), b"refused", None)?;
@@ -84,7 +88,8 @@ fn run(lab: &Lab, world: &World, options: &WriteOptions, progress: &mut Progress
         let sequence = world.wait(winner.commit(options))?.sequence;
         let rises = !world.capabilities().sequence_numbers || sequence > progress.sequence;
         assert!(rises, "seed {seed}: {sequence:?} follows {:?}", progress.sequence);
-        (progress.acknowledged, progress.sequence) = (state, sequence);
+        progress.acknowledged = state;
+        progress.sequence = sequence;
         match world.wait(loser.commit(options)) {
             Ok(_) => panic!("seed {seed}: two conflicting transactions committed"),
             Err(error) if error.kind() == ErrorKind::Conflict => {}
@@ -96,7 +101,8 @@ fn run(lab: &Lab, world: &World, options: &WriteOptions, progress: &mut Progress
 
 fn check(world: &World, progress: &Progress, options: &WriteOptions, what: &str) {
     let mut transaction = begin(world).expect(what);
-    let (mut found, mut newest) = (Contents::new(), progress.sequence);
+    let mut found = Contents::new();
+    let mut newest = progress.sequence;
     for name in (0..KEYS).map(key) {
         if let Some(entry) = read_entry(world, &*transaction, KS, &name) {
             newest = newest.max(entry.sequence);

@@ -70,7 +70,8 @@ impl Workload {
         let mut rng = Rng::new(seed);
         let keyspaces = facts.max_keyspaces.min(2);
         let has_memory_keyspace = facts.max_keyspaces > MEMORY.0;
-        let (mut items, mut states) = (Vec::<Item>::new(), vec![State::default()]);
+        let mut items = Vec::<Item>::new();
+        let mut states = vec![State::default()];
         for index in 0..ITEMS {
             let mut state = states[index].clone();
             let keyspace = rng.below(keyspaces as usize) as u32;
@@ -266,7 +267,8 @@ fn difference(found: &State, expected: &State) -> String {
         let keys: BTreeMap<_, ()> =
             found[id].keys().chain(expected[id].keys()).map(|key| (key.clone(), ())).collect();
         for (key, ()) in keys {
-            let (found, expected) = (found[id].get(&key), expected[id].get(&key));
+            let found = found[id].get(&key);
+            let expected = expected[id].get(&key);
             if found != expected {
                 let show = |value: Option<&Vec<u8>>| {
                     value.map(|v| v[..v.len().min(12)].escape_ascii().to_string())

@@ -112,7 +112,8 @@ fn workload(world: &mut World, possible: &mut Possible, seed: u64, what: &str) {
 }
 
 fn put(world: &World, possible: &mut Possible, n: usize, round: usize, len: usize, what: &str) {
-    let (op_key, new) = (key(n), value(round, len));
+    let op_key = key(n);
+    let new = value(round, len);
     let result = world.wait(world.engine().put(KS, &op_key, &new, None, &SYNCED));
     possible.wrote(&op_key, Some(new), result.is_ok());
     if let Err(error) = result {
@@ -122,7 +123,8 @@ fn put(world: &World, possible: &mut Possible, n: usize, round: usize, len: usiz
 }
 
 fn edit(world: &World, possible: &mut Possible, rng: &mut Rng, n: usize, what: &str) {
-    let (op_key, edit) = (key(n), random_edit(rng, 300, 300));
+    let op_key = key(n);
+    let edit = random_edit(rng, 300, 300);
     let put = Update::Put { expire_at: None };
     let result = world.try_edit((KS, &op_key), &[Span::ALL], &edit, put, &SYNCED);
     // A failed edit may have taken effect on any of the possible values.
@@ -330,7 +332,8 @@ fn a_disk_that_stays_full(lab: &Lab) {
         }
     }
     assert!(possible.errors > 0, "a full disk takes any number of writes");
-    let (op_key, new) = (key(0), value(9999, 200));
+    let op_key = key(0);
+    let new = value(9999, 200);
     let result = world.wait(world.engine().put(KS, &op_key, &new, None, &SYNCED));
     possible.wrote(&op_key, Some(new), result.is_ok());
     if let Err(error) = result {

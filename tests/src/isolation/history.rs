@@ -69,7 +69,8 @@ impl History {
         if anomalies.is_empty() {
             return Ok(());
         }
-        let (counts, error) = (self.counts(), self.errors().next().unwrap_or("none"));
+        let counts = self.counts();
+        let error = self.errors().next().unwrap_or("none");
         let run = format!("{:?}, seed {}, {counts:?}, error: {error}", self.workload, self.seed);
         Err(Violation { anomalies, run })
     }
@@ -97,7 +98,8 @@ impl History {
             Workload::ListAppend => adya::Workload::ListAppend,
             _ => adya::Workload::RwRegister,
         };
-        let (mut ops, mut interner) = (Vec::new(), Interner::default());
+        let mut ops = Vec::new();
+        let mut interner = Interner::default();
         for record in &self.records {
             ops.extend(record.to_ops(model, &mut interner));
         }
@@ -142,7 +144,8 @@ impl History {
         if self.workload != Workload::Monotonic {
             return None;
         }
-        let (mut acknowledged, mut possible) = (Vec::new(), Vec::new());
+        let mut acknowledged = Vec::new();
+        let mut possible = Vec::new();
         for record in self.records.iter().filter(|record| record.writes().next().is_some()) {
             acknowledged.extend(record.is_committed().then_some(record.ended));
             possible.extend((record.outcome != Outcome::Aborted).then_some(record.began));
@@ -214,7 +217,8 @@ impl Record {
         [(self.began, OpType::Invoke), (self.ended, completion)].map(|(tick, kind)| {
             let to_mop = |access: &Access| match access {
                 Access::Write(key, version) => {
-                    let (key, value) = (id(*key as i64), id(version.id));
+                    let key = id(*key as i64);
+                    let value = id(version.id);
                     Some(if is_list {
                         Mop::Append { key, value }
                     } else {

@@ -56,7 +56,8 @@ impl Workload {
         match self {
             Self::Bank | Self::Monotonic if rng.one_in(3) => (0..KEYS).map(Step::Read).collect(),
             Self::Bank => {
-                let (other, amount) = (key + 1 + rng.below(KEYS - 1), 1 + rng.below(100) as i64);
+                let other = key + 1 + rng.below(KEYS - 1);
+                let amount = 1 + rng.below(100) as i64;
                 vec![Step::Add(key, -amount), Step::Add(other % KEYS, amount)]
             }
             Self::Monotonic => vec![Step::Add(key, 1)],

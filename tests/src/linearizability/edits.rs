@@ -23,8 +23,11 @@ fn number_of(seen: SeenParts) -> u64 {
 
 /// Runs and records one operation.
 pub(super) fn step(world: &World, recorder: &mut Recorder<'_>, rng: &mut Rng) {
-    let (n, number) = (rng.below(3), recorder.next_number());
-    let (key, bytes, mut edit) = (key(n), number.to_le_bytes(), Edit::new());
+    let n = rng.below(3);
+    let number = recorder.next_number();
+    let key = key(n);
+    let bytes = number.to_le_bytes();
+    let mut edit = Edit::new();
     if rng.one_in(16) {
         // These splices move bytes, so the value may have to be copied.
         edit.splice(8, 0, b"x").splice(0, 1, b"");

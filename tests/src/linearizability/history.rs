@@ -114,7 +114,8 @@ fn show(operations: &[Operation<Register>]) -> String {
     operations.sort_by_key(|op| op.return_time);
     // A prefix by return time is itself a history, so a binary search finds the first one that
     // fails.
-    let (mut good, mut bad) = (0, operations.len());
+    let mut good = 0;
+    let mut bad = operations.len();
     while bad - good > 1 {
         let middle = good.midpoint(bad);
         match check_operations_timeout(&operations[..middle], TIME_LIMIT) {

@@ -147,7 +147,9 @@ fn check_steps(
     let history = History::new();
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let (world, history, done) = (&world, &history, &done);
+        let world = &world;
+        let history = &history;
+        let done = &done;
         let workers: Vec<_> = (0..THREADS)
             .map(|thread| {
                 scope.spawn(move || {

@@ -32,7 +32,8 @@ fn drawn(lab: &Lab, features: Features) -> Vec<Vec<Step>> {
 fn answers(lab: &Lab, options: &Options, steps: &[Step]) -> Vec<String> {
     let mut run = Run::new(lab.open_with(options, lab.seed()), lab.seed());
     if let Err(why) = run.all(steps) {
-        let (title, seed) = (lab.title(), lab.seed());
+        let title = lab.title();
+        let seed = lab.seed();
         panic!("{title} with {options:?}: {why}\nFERROKIT_SEED={seed}, the sequence: {steps:#?}");
     }
     run.world().close();

@@ -258,7 +258,8 @@ impl Store {
             if !self.has(Fault::PoisonForgotten) {
                 state.poison.get_or_insert(error.into_poison());
             } else {
-                (state.written, state.synced) = (state.appended, state.appended);
+                state.written = state.appended;
+                state.synced = state.appended;
             }
         }
         for waker in state.wakers.drain(..) {
@@ -311,12 +312,14 @@ impl Store {
             rest.extend_from_slice(&end.encode());
             state.file.write_at(state.offset, rest).wait()?;
             state.file.sync_all().wait()?;
-            (state.written, state.synced) = (state.appended, state.appended);
+            state.written = state.appended;
+            state.synced = state.appended;
             let number = state.segment;
             state.sealed.push(number);
             state.segment += 1;
             state.file = segments::create(&self.host, &self.directory, state.segment)?;
-            (state.offset, state.synced_offset) = (0, 0);
+            state.offset = 0;
+            state.synced_offset = 0;
             state.sealed.clone()
         };
         // The two oldest segments are never merged, so that every merge has an older segment below
@@ -325,7 +328,8 @@ impl Store {
         if sealed.len() < 4 {
             return Ok(());
         }
-        let (pair, now) = ([first, second], self.clock.now());
+        let pair = [first, second];
+        let now = self.clock.now();
         if compact::merge(&self.host, &self.directory, pair, now, self.fault)? {
             self.state().sealed.retain(|sealed| *sealed != second);
         }

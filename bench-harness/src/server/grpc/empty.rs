@@ -35,7 +35,8 @@ impl EmptyArgs {
     /// Serves until the process is killed.
     pub(crate) fn run(&self) -> Result<()> {
         let threads = if self.threads == 0 { cores() } else { usize::from(self.threads) };
-        let (env, mut workers) = (Env::system(), Vec::new());
+        let env = Env::system();
+        let mut workers = Vec::new();
         for _ in 0..threads {
             let runtime = runtime()?;
             workers.push(runtime.handle().clone());

@@ -115,7 +115,8 @@ fn connect(
 ) -> Result<Vec<Worker<'_>>> {
     let mut workers = Vec::new();
     for thread in 0..threads.min(connections) {
-        let (runtime, mut callers) = (runtime()?, Vec::new());
+        let runtime = runtime()?;
+        let mut callers = Vec::new();
         for number in (thread..connections).step_by(threads) {
             let caller = match callers.first() {
                 // As in a program, the callers share a client, which has its own connections.
@@ -224,7 +225,8 @@ impl Run<'_> {
                 tokio::time::sleep(due - now).await;
             }
             self.operate(caller, phase.action, number).await?;
-            let (end, mut timed) = (clock.monotonic(), timed.borrow_mut());
+            let end = clock.monotonic();
+            let mut timed = timed.borrow_mut();
             timed.latency_ns.saturating_record(end.saturating_sub(due).as_nanos() as u64);
             timed.end = end;
         }

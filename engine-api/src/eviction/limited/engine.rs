@@ -25,7 +25,8 @@ macro_rules! reads_that_note_uses {
                 options: &ReadOptions,
                 visit: &'a mut (dyn FnMut(usize, Entry<'_>) + Send + 'a),
             ) -> Op<'a, Seen> {
-                let ($this, options) = (self, *options);
+                let $this = self;
+                let options = *options;
                 Op::start(async move {
                     let mut visit = |index: usize, entry: Entry<'_>| {
                         $limiter.note_use(keyspace, keys[index]);
@@ -166,8 +167,8 @@ impl KvEngine for Limited {
     ) -> Op<'a, Written> {
         let options = *options;
         Op::start(async move {
-            let (has_room, mut wanted) =
-                (self.0.make_room(options.durability).await?, Update::Keep);
+            let has_room = self.0.make_room(options.durability).await?;
+            let mut wanted = Update::Keep;
             let mut change = |current: Option<Entry<'_>>, new: &mut Vec<u8>| {
                 wanted = change(current, new);
                 allowed(wanted, has_room)
@@ -187,8 +188,8 @@ impl KvEngine for Limited {
     ) -> Op<'a, Written> {
         let options = *options;
         Op::start(async move {
-            let (has_room, mut wanted) =
-                (self.0.make_room(options.durability).await?, Update::Keep);
+            let has_room = self.0.make_room(options.durability).await?;
+            let mut wanted = Update::Keep;
             let mut fits = has_room;
             let mut change = |current: Option<Parts<'_>>, edit: &mut Edit| {
                 wanted = change(current, edit);

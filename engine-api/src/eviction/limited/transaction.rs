@@ -87,7 +87,8 @@ impl Transaction for LimitedTransaction {
     }
 
     fn commit(self: Box<Self>, options: &WriteOptions) -> Op<'static, Written> {
-        let (Self { inner, limiter, stored }, options) = (*self, *options);
+        let Self { inner, limiter, stored } = *self;
+        let options = *options;
         Op::start(async move {
             if !stored.is_empty() && !limiter.make_room(options.durability).await? {
                 return Err(limiter.refusal());

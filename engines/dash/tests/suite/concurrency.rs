@@ -28,7 +28,9 @@ fn get(engine: &DashEngine, keyspace: KeyspaceId, key: &[u8]) -> Option<Vec<u8>>
 }
 
 fn sweep(engine: &DashEngine, mut between: impl FnMut(usize)) -> HashSet<Vec<u8>> {
-    let (mut keys, mut cursor, mut steps) = (HashSet::new(), SweepCursor::start(), 0);
+    let mut keys = HashSet::new();
+    let mut cursor = SweepCursor::start();
+    let mut steps = 0;
     loop {
         let mut visit = |key: &[u8], _: Entry<'_>| {
             keys.insert(key.to_vec());
@@ -166,7 +168,8 @@ fn a_sweep_sees_what_is_there_throughout_though_segments_split() {
 #[test]
 fn a_swap_never_mixes_two_keyspaces() {
     let engine = open(64 << 20);
-    let (a, b) = (KeyspaceId(1), KeyspaceId(2));
+    let a = KeyspaceId(1);
+    let b = KeyspaceId(2);
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {

@@ -253,7 +253,8 @@ impl Facts {
         ] = numbers;
         let mut keyspaces = Vec::new();
         for _ in 0..reader.number()? {
-            let (id, entries) = (reader.number()?, reader.number()?);
+            let id = reader.number()?;
+            let entries = reader.number()?;
             let first_page = match reader.format() {
                 ..FORMAT_WITH_FIRST_PAGES => begin_page,
                 _ => reader.number()?,
@@ -275,11 +276,13 @@ impl Facts {
         let count = reader.number()?;
         let mut pages = BTreeMap::new();
         for _ in 0..count {
-            let (page, facts) = (reader.number()?, reader.number()?);
+            let page = reader.number()?;
+            let facts = reader.number()?;
             let facts = PageFacts { used_bytes: (facts >> 32) as u32, checksum: facts as u32 };
             pages.insert(page, facts);
         }
-        let (replay_from, log_end) = (LogPosition(replay_from), LogPosition(log_end));
+        let replay_from = LogPosition(replay_from);
+        let log_end = LogPosition(log_end);
         let facts = Self {
             engine,
             hash_seed,

@@ -167,7 +167,8 @@ impl Reader {
             }
             _ => return Err(corrupt("a file of an unknown format")),
         }
-        let (path, offset) = (path.to_owned(), HEADER_BYTES as u64);
+        let path = path.to_owned();
+        let offset = HEADER_BYTES as u64;
         Ok(Self { file, path, format, offset, chunk: Vec::new(), at: 0 })
     }
 
@@ -195,7 +196,8 @@ impl Reader {
             return Err(self.corruption("the file ends too early"));
         }
         let header = self.file.read_at(self.offset, CHUNK_HEADER_BYTES).wait()?;
-        let (mut len, mut checksum) = ([0; 4], [0; 8]);
+        let mut len = [0; 4];
+        let mut checksum = [0; 8];
         len.copy_from_slice(&header[..4]);
         checksum.copy_from_slice(&header[4..]);
         let len = u32::from_le_bytes(len) as usize;
@@ -282,7 +284,8 @@ mod tests {
         writer.number(7).unwrap();
         writer.finish().unwrap();
         let read = || -> Result<()> {
-            let (mut reader, mut blob) = (Reader::open(&*fs, "f", MAGIC)?, Vec::new());
+            let mut reader = Reader::open(&*fs, "f", MAGIC)?;
+            let mut blob = Vec::new();
             assert!(reader.blob(12, &mut blob)?);
             assert_eq!(blob, b"twelve chars");
             for word in 0..words {

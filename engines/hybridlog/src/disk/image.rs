@@ -165,7 +165,8 @@ pub(crate) fn parts(bytes: &[u8], page_start: LogicalAddress) -> Vec<Part<'_>> {
     };
     let used =
         bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| (last + 1).next_multiple_of(8));
-    let (mut parts, mut at) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut at = 0;
     while at < used {
         if let Some(record) = record_at(at) {
             at += record.size_bytes;
@@ -217,7 +218,8 @@ mod tests {
 
     fn page() -> (Vec<AtomicU64>, Vec<usize>) {
         let words: Vec<AtomicU64> = (0..128).map(|_| AtomicU64::new(u64::MAX)).collect();
-        let (mut at, mut starts) = (0, Vec::new());
+        let mut at = 0;
+        let mut starts = Vec::new();
         for (key, value, expire_at) in [
             (&b"a"[..], &b"one"[..], 0),
             (b"longer key", b"", 5),

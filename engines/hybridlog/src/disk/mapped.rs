@@ -68,7 +68,8 @@ impl Segments {
     ) -> Vec<u8> {
         let base = self.offset_of(page) - HEADER_BYTES;
         // Both offsets lie in the mapping, whose length fits a usize.
-        let (begin, end) = ((base + there.start) as usize, (base + there.end) as usize);
+        let begin = (base + there.start) as usize;
+        let end = (base + there.end) as usize;
         let end = end.min(begin.saturating_add(len));
         let mut bytes = Vec::with_capacity(len);
         bytes.extend_from_slice(mapping.get(begin..end).unwrap_or_default());

@@ -227,7 +227,8 @@ impl Objects {
             }
             _ => error,
         })?;
-        let (packing, decoded) = (Arc::clone(&self.packing), Arc::clone(&self.decoded));
+        let packing = Arc::clone(&self.packing);
+        let decoded = Arc::clone(&self.decoded);
         Ok(PackedSegment::new(object, self.layout, segment, facts, packing, decoded))
     }
 
@@ -256,7 +257,8 @@ impl Segments {
     /// Returns the pages that a segment has, and the page after its last.
     pub(crate) fn pages_of(&self, segment: u64) -> (Vec<u64>, u64) {
         let pages = self.layout.pages_per_segment;
-        let (begin, end) = (segment * pages, (segment + 1) * pages);
+        let begin = segment * pages;
+        let end = (segment + 1) * pages;
         (self.facts_between(begin, end).into_iter().map(|(page, _)| page).collect(), end)
     }
 

@@ -108,7 +108,8 @@ pub(crate) fn layout_of(file: &dyn File, number: u64) -> Result<Layout> {
         bytes.copy_from_slice(&header[at..at + 8]);
         u64::from_le_bytes(bytes)
     };
-    let (sizes, engine) = (word(12), word(32));
+    let sizes = word(12);
+    let engine = word(32);
     let layout = Layout { page_bytes: sizes & 0xffff_ffff, pages_per_segment: sizes >> 32, engine };
     let is_sound = header.get(..8) == Some(MAGIC)
         && word(24) == number
@@ -193,7 +194,8 @@ impl Segments {
         lost: &mut dyn FnMut(Error) -> Result<()>,
     ) -> Result<()> {
         let wanted: BTreeSet<u64> = pages.keys().map(|page| self.segment_of(*page)).collect();
-        let (mut files, mut packed) = (BTreeMap::new(), BTreeMap::new());
+        let mut files = BTreeMap::new();
+        let mut packed = BTreeMap::new();
         for number in wanted {
             let moved = places.as_ref().and_then(|places| places.segments.get(&number));
             match (moved, &self.objects) {
@@ -214,13 +216,16 @@ impl Segments {
         }
         let mut state = self.write_state();
         state.used_bytes = sum_of_used_bytes(&pages);
-        (state.files, state.packed, state.pages) = (files, packed, pages);
+        state.files = files;
+        state.packed = packed;
+        state.pages = pages;
         Ok(())
     }
 
     /// Returns whether the segment of a page is there.
     pub(crate) fn has(&self, page: u64) -> bool {
-        let (state, segment) = (self.read_state(), self.segment_of(page));
+        let state = self.read_state();
+        let segment = self.segment_of(page);
         state.files.contains_key(&segment) || state.packed.contains_key(&segment)
     }
 

@@ -129,7 +129,8 @@ impl HashIndex {
     ) -> Self {
         let tables = Protected::new(Tables { current: Arc::new(table), old: None }, epochs);
         let paused = Arc::new(AtomicU64::new(0));
-        let (growth, shares) = (Mutex::new(()), AtomicU64::new(0));
+        let growth = Mutex::new(());
+        let shares = AtomicU64::new(0);
         Self { tables, primaries_min, primaries_max, tag_bits, growth, shares, paused }
     }
 

@@ -335,7 +335,8 @@ impl RecordLog {
             }
             if offset_of(tail) <= self.page_words() {
                 let tail = self.tail.0.fetch_add(words as u64, Ordering::AcqRel);
-                let (page, offset) = (tail >> OFFSET_BITS, offset_of(tail));
+                let page = tail >> OFFSET_BITS;
+                let offset = offset_of(tail);
                 if offset + words <= self.page_words() {
                     return Ok(LogicalAddress::new(page, offset as u64, self.page_words_log2));
                 }
@@ -465,7 +466,8 @@ impl RecordLog {
     /// Returns about how many words of records lie in page `first`, which is in memory, and after
     /// it.
     pub(crate) fn words_from(&self, first: u64) -> u64 {
-        let (tail, log2) = (self.tail(), self.page_words_log2);
+        let tail = self.tail();
+        let log2 = self.page_words_log2;
         let used = |page| (1 << log2) - self.page(page).unused_words.load(Ordering::Relaxed);
         (first..tail.page(log2)).map(used).sum::<u64>() + tail.offset(log2) as u64
     }

@@ -386,7 +386,9 @@ impl<'a> Record<'a> {
         previous: LogicalAddress,
         born: Born,
     ) {
-        let (key, value, with_expiry) = (blueprint.key, blueprint.value, blueprint.with_expiry());
+        let key = blueprint.key;
+        let value = blueprint.value;
+        let with_expiry = blueprint.with_expiry();
         let flag = |is_set: bool, flag: u64| if is_set { flag } else { 0 };
         let mut flags = flag(with_expiry, Header::WITH_EXPIRY)
             | flag(blueprint.is_tombstone, Header::TOMBSTONE)
@@ -511,7 +513,8 @@ impl<'a> Record<'a> {
     ) -> Result<Copied, Unreadable> {
         let mut backoff = Backoff::default();
         loop {
-            let (header, start) = (self.header(), out.len());
+            let header = self.header();
+            let start = out.len();
             if header.is_dead() {
                 return Err(Unreadable::Dead);
             }
@@ -541,7 +544,8 @@ impl<'a> Record<'a> {
 
     #[inline]
     fn copy_spans(&self, header: Header, state: u64, spans: &[Span], out: &mut Vec<u8>) -> Copied {
-        let (value_len, value_at) = (header.value_len(state), self.layout(header).value_at);
+        let value_len = header.value_len(state);
+        let value_at = self.layout(header).value_at;
         for range in copied_spans(spans, value_len).iter().map(|span| span.within(value_len)) {
             let at = value_at + range.start;
             append_bytes(&self.words[at / 8..], at % 8, range.len(), out);
@@ -708,7 +712,8 @@ impl<'a> Latched<'a> {
     /// Overwrites bytes of the value, after [`lengthen`](Self::lengthen).
     pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
         debug_assert!(offset + bytes.len() <= self.capacity());
-        let (words, at) = (self.record.words, self.record.layout(self.header).value_at + offset);
+        let words = self.record.words;
+        let at = self.record.layout(self.header).value_at + offset;
         let end = at + bytes.len();
         // `store_bytes` clears the rest of its last word.
         let last = self.record.word(end / 8).to_ne_bytes();
@@ -720,7 +725,8 @@ impl<'a> Latched<'a> {
 
     /// Edits the value in place. It must fit after each splice.
     pub(crate) fn splice(&mut self, splices: Splices<'_>, expire_at: u64, moved: &mut Vec<u8>) {
-        let (words, value_at) = (self.record.words, self.record.layout(self.header).value_at);
+        let words = self.record.words;
+        let value_at = self.record.layout(self.header).value_at;
         let mut len = self.value_len();
         for splice in splices.iter() {
             if splice.len_after(len) == len {
@@ -812,14 +818,17 @@ fn are_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
 /// becomes zero.
 #[inline]
 fn store_bytes(words: &[AtomicU64], at: usize, bytes: &[u8]) {
-    let (mut words, mut bytes, before) = (&words[at / 8..], bytes, at % 8);
+    let mut words = &words[at / 8..];
+    let mut bytes = bytes;
+    let before = at % 8;
     if before > 0 {
         let (front, rest) = bytes.split_at(bytes.len().min(8 - before));
         let mut whole = words[0].load(Ordering::Relaxed).to_ne_bytes();
         whole[before..].fill(0);
         whole[before..before + front.len()].copy_from_slice(front);
         words[0].store(u64::from_ne_bytes(whole), Ordering::Relaxed);
-        (words, bytes) = (&words[1..], rest);
+        words = &words[1..];
+        bytes = rest;
     }
     let (chunks, tail) = bytes.as_chunks::<8>();
     let words = &words[..words_of(bytes.len())];

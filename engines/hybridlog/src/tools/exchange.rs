@@ -75,7 +75,8 @@ pub(super) fn resume(fs: &dyn Fs, directory: &str) -> Result<bool> {
 
 /// Moves the files of a store, and those of its log, durably.
 fn move_files(fs: &dyn Fs, from: &str, to: &str) -> Result<()> {
-    let (log, new_log) = (join(from, LOG_DIRECTORY), join(to, LOG_DIRECTORY));
+    let log = join(from, LOG_DIRECTORY);
+    let new_log = join(to, LOG_DIRECTORY);
     for (from, to) in [(from, to), (&log, &new_log)] {
         if !fs.exists(from)? {
             continue;

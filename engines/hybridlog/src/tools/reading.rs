@@ -96,7 +96,8 @@ impl Pages {
             config.object.clear();
         }
         let tier = as_damage(open_objects(host, &config, layout), damage)?.unwrap_or_default();
-        let (fs, facts_by_page) = (Arc::clone(&host.fs), facts.pages.clone());
+        let fs = Arc::clone(&host.fs);
+        let facts_by_page = facts.pages.clone();
         let mut lost = |error| as_damage::<()>(Err(error), damage).map(drop);
         let segments =
             Segments::open_to_read(fs, &directory, layout, facts_by_page.clone(), tier, &mut lost)?;

@@ -70,7 +70,8 @@ impl fmt::Display for Repaired {
 pub fn repair(host: &Host, config: &HybridLogConfig) -> Result<Repaired> {
     config.check()?;
     let config = &config.clone().with_absolute_paths(&*host.fs)?;
-    let (fs, directory) = (&*host.fs, config.directory.as_str());
+    let fs = &*host.fs;
+    let directory = config.directory.as_str();
     let _lock = fs.lock_dir(directory)?;
     let mut repaired = Repaired::default();
     if exchange::resume(fs, directory)? {

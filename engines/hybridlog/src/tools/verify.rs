@@ -103,7 +103,8 @@ impl Verified {
             let log2 = (facts.page_bytes / 8).trailing_zeros();
             let end = LogicalAddress::new(facts.end_page, 0, log2);
             let damaged = |what| Error::corruption("hybridlog.verify", what, &path, 0);
-            let (primaries, overflow) = (shape.primaries, shape.overflow_used);
+            let primaries = shape.primaries;
+            let overflow = shape.overflow_used;
             Table::of_image(primaries, overflow, 0, end, || words.word(), damaged).map(drop)
         };
         as_damage(read(), &mut self.damage).map(drop)

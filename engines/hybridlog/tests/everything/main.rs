@@ -72,7 +72,8 @@ impl World {
         let host = machine.host();
         let mut config = first_config(&mut random);
         vary(&mut config, &mut random);
-        let (keys, expires) = (random.of(&[30, 300, 900]), random.below(2) == 0);
+        let keys = random.of(&[30, 300, 900]);
+        let expires = random.below(2) == 0;
         let history = History {
             synced: Model::default(),
             since_synced: Vec::new(),
@@ -245,12 +246,14 @@ impl World {
     }
 
     fn put(&mut self, levels: &[Durability]) -> Result<()> {
-        let ((space, name), stored) = (self.name(), self.stored());
+        let (space, name) = self.name();
+        let stored = self.stored();
         let mut options = self.options(levels);
         if self.random.below(2) == 0 {
             options = options.reporting_existed();
         }
-        let (old, began) = (self.model.get(space, &name, UnixMillis(0)), self.now());
+        let old = self.model.get(space, &name, UnixMillis(0));
+        let began = self.now();
         let deed = Mutation::Keys(vec![(space, name.clone(), Some(stored.clone()))]);
         let written = self.write(deed, &options, |host, engine| {
             let keyspace = KeyspaceId(space as u32);
@@ -264,7 +267,8 @@ impl World {
     fn delete(&mut self, levels: &[Durability]) -> Result<()> {
         let (space, name) = self.name();
         let options = self.options(levels).reporting_existed();
-        let (old, began) = (self.model.get(space, &name, UnixMillis(0)), self.now());
+        let old = self.model.get(space, &name, UnixMillis(0));
+        let began = self.now();
         let deed = Mutation::Keys(vec![(space, name.clone(), None)]);
         let written = self.write(deed, &options, |host, engine| {
             host.wait(engine.delete(KeyspaceId(space as u32), &name, &options))
@@ -282,7 +286,8 @@ impl World {
     }
 
     fn update(&mut self, levels: &[Durability]) -> Result<()> {
-        let ((space, name), stored) = (self.name(), self.stored());
+        let (space, name) = self.name();
+        let stored = self.stored();
         let options = self.options(levels);
         let clock = self.host.env.clock.clone();
         let there = self.model.get(space, &name, UnixMillis(0));
@@ -306,11 +311,13 @@ impl World {
 
     fn batch(&mut self, levels: &[Durability]) -> Result<()> {
         let options = self.options(levels);
-        let (mut batch, mut changes) = (WriteBatch::new(), Vec::new());
+        let mut batch = WriteBatch::new();
+        let mut changes = Vec::new();
         let most = self.config.memory_bytes / 16 / 64;
         let has_long = self.random.below(10) == 0;
         for n in 0..1 + self.random.below(most.min(30)) {
-            let ((space, name), mut stored) = (self.name(), self.stored());
+            let (space, name) = self.name();
+            let mut stored = self.stored();
             if n == 0 && has_long {
                 stored.0.resize(1000 + self.random.below(20_000) as usize, 1);
             } else {
@@ -332,14 +339,16 @@ impl World {
 
     fn exchange(&mut self, levels: &[Durability]) -> Result<()> {
         let options = self.options(levels);
-        let (a, b) = (self.random.below(SPACES) as usize, self.random.below(SPACES) as usize);
+        let a = self.random.below(SPACES) as usize;
+        let b = self.random.below(SPACES) as usize;
         if self.random.below(3) == 0 {
             self.write(Mutation::Clear(a), &options, |host, engine| {
                 host.wait(engine.clear_keyspace(KeyspaceId(a as u32), &options))
             })?;
         } else {
             self.write(Mutation::Swap(a, b), &options, |host, engine| {
-                let (a, b) = (KeyspaceId(a as u32), KeyspaceId(b as u32));
+                let a = KeyspaceId(a as u32);
+                let b = KeyspaceId(b as u32);
                 host.wait(engine.swap_keyspaces(a, b, &options))
             })?;
         }
@@ -350,7 +359,8 @@ impl World {
         let (space, name) = self.name();
         let mut got = None;
         let mut visit = |entry: Entry<'_>| got = Some((entry.value.to_vec(), entry.expire_at));
-        let (engine, options) = (self.engine(), ReadOptions::default());
+        let engine = self.engine();
+        let options = ReadOptions::default();
         let get = engine.get_with(KeyspaceId(space as u32), &name, &options, &mut visit);
         // This get reads on the calling thread if it can.
         self.host.wait(get)?;
@@ -366,7 +376,8 @@ impl World {
         let mut visit = |n: usize, entry: Entry<'_>| {
             assert!(got[n].replace((entry.value.to_vec(), entry.expire_at)).is_none());
         };
-        let (engine, options) = (self.engine(), ReadOptions::default());
+        let engine = self.engine();
+        let options = ReadOptions::default();
         let many = engine.get_many_with(KeyspaceId(space as u32), &keys, &options, &mut visit);
         self.host.wait(many)?;
         for (name, got) in names.iter().zip(got) {
@@ -384,7 +395,8 @@ impl World {
                 let mut visit = |key: &[u8], entry: Entry<'_>| {
                     space.insert(key.to_vec(), (entry.value.to_vec(), entry.expire_at));
                 };
-                let (keyspace, options) = (KeyspaceId(n as u32), ReadOptions::default());
+                let keyspace = KeyspaceId(n as u32);
+                let options = ReadOptions::default();
                 let swept = engine.sweep(keyspace, &cursor, budget, &options, &mut visit);
                 match host.wait(swept)?.next {
                     Some(next) => cursor = next,
@@ -477,7 +489,8 @@ impl World {
             self.follower = Some(Follower { feed, replica: self.model.clone() });
             return Ok(());
         };
-        let (now, is_vague) = (self.now(), self.is_vague);
+        let now = self.now();
+        let is_vague = self.is_vague;
         while feed.position() < engine.position() {
             let mut visit = |batch: &ChangeBatch<'_>| replay(&mut replica, batch, now, is_vague);
             let budget = 1 + self.random.below(4000) as usize;
@@ -515,7 +528,8 @@ impl World {
             self.is_vague = true;
         } else {
             let mut state = self.history.synced.clone();
-            let (mut fits, mut fitting) = (None, 0);
+            let mut fits = None;
+            let mut fitting = 0;
             for count in 0..=deeds.len() {
                 if count >= certain && state.live(now) == found {
                     fits = Some(state.clone());
@@ -588,7 +602,8 @@ impl World {
             return closed;
         }
         if let Some(Follower { mut feed, mut replica }) = self.follower.take() {
-            let (now, is_vague) = (self.now(), self.is_vague);
+            let now = self.now();
+            let is_vague = self.is_vague;
             let end = loop {
                 let mut visit =
                     |batch: &ChangeBatch<'_>| replay(&mut replica, batch, now, is_vague);

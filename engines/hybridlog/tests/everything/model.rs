@@ -147,7 +147,8 @@ pub(super) fn check_same(found: &Model, expected: &Model, what: &str) {
     for (n, (found, expected)) in found.0.iter().zip(&expected.0).enumerate() {
         let names: BTreeSet<_> = found.keys().chain(expected.keys()).collect();
         for name in names {
-            let (got, wanted) = (found.get(name), expected.get(name));
+            let got = found.get(name);
+            let wanted = expected.get(name);
             assert_eq!(got, wanted, "{what}: keyspace {n}, {}", name.escape_ascii());
         }
     }

@@ -134,7 +134,8 @@ fn a_backup_holds_a_prefix_of_concurrent_writes() {
             }
             for _ in 0..=seed % 3 {
                 let options = if written % 2 == 0 { &MEMORY } else { &OS };
-                let (key, value) = (key(written % 500), value(written, 1));
+                let key = key(written % 500);
+                let value = value(written, 1);
                 host.wait(origin.put(KS, &key, &value, None, options)).unwrap();
                 written += 1;
             }

@@ -249,11 +249,13 @@ fn a_sweep_meets_every_lasting_key_while_the_index_grows_and_records_move() {
 fn a_swap_is_seen_whole() {
     let (_machine, engine) = open(tiny(64));
     let engine = &*engine;
-    let (a, b) = (KeyspaceId(0), KeyspaceId(1));
+    let a = KeyspaceId(0);
+    let b = KeyspaceId(1);
     engine.put(a, b"k", b"left", None, &WRITE).wait().unwrap();
     engine.put(b, b"k", b"right", None, &WRITE).wait().unwrap();
     let swaps = AtomicU64::new(0);
-    let (swaps, mutex) = (&swaps, &std::sync::Mutex::new(()));
+    let swaps = &swaps;
+    let mutex = &std::sync::Mutex::new(());
     let swapper = Box::new(move || {
         for _ in 0..3_000 {
             let _one_look = mutex.lock().unwrap();

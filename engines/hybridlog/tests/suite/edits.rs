@@ -42,12 +42,13 @@ fn a_long_value_on_disk_is_read_and_edited_by_the_piece() {
     for _ in 0..10 {
         edit(&host, &engine, b"k", Edit::new().write(30_000, b"x"), &OS);
     }
-    let (spans, mut found) =
-        ([29_999, 30_000, 50_000, 50_001, 50_002].map(|at| Span::at(at, 1)), Vec::new());
+    let spans = [29_999, 30_000, 50_000, 50_001, 50_002].map(|at| Span::at(at, 1));
+    let mut found = Vec::new();
     let mut visit = |parts: Parts<'_>| found = spans.map(|it| parts.span(it).unwrap()).concat();
     host.wait(engine.get_parts_with(KS, b"k", &spans, &Default::default(), &mut visit)).unwrap();
     assert_eq!(found, [7, b'x', 7, 7, 7]);
-    let (reads, logged) = (costs()[0] - before[0], costs()[1] - before[1]);
+    let reads = costs()[0] - before[0];
+    let logged = costs()[1] - before[1];
     assert!((2..=4).contains(&reads) && logged < 1000, "{reads} reads, {logged} bytes logged");
 }
 
@@ -83,7 +84,8 @@ fn appends_move_a_value_ever_more_rarely() {
 fn a_checkpoint_is_the_exact_state_at_its_position() {
     for (seed, buckets) in (0..6).zip([2, 2, 1024].into_iter().cycle()) {
         let config = HybridLogConfig { index_bytes: 64, index_bytes_max: buckets * 64, ..config() };
-        let (machine, mut rng) = (SimMachine::new(seed), Rng::new(seed));
+        let machine = SimMachine::new(seed);
+        let mut rng = Rng::new(seed);
         let host = machine.host();
         let engine = HybridLogEngine::open(&host, config.clone()).unwrap();
         let mut values: Vec<_> = (0..60).map(|n| vec![0; if n < 3 { 3000 } else { 100 }]).collect();
@@ -95,7 +97,8 @@ fn a_checkpoint_is_the_exact_state_at_its_position() {
             while ferrokit_conformance::world::poll_once(&mut backup).is_pending() {
                 host.background.step();
                 for _ in 0..8 {
-                    let (key, mut change) = (rng.below(values.len()), Edit::new());
+                    let key = rng.below(values.len());
+                    let mut change = Edit::new();
                     change.splice(rng.below(100), 9 * rng.below(2), &[rng.next_u64() as u8; 9]);
                     change.splices().apply(&mut values[key]);
                     edit(&host, &engine, &[key as u8], &change, &OS.applied());
@@ -147,7 +150,8 @@ fn constant_edits_do_not_starve_an_update_of_a_long_value() {
 fn a_batch_edits_more_values_than_the_memory_holds() {
     let host = SimMachine::new(1).host();
     let engine = HybridLogEngine::open(&host, config()).unwrap();
-    let (mut puts, mut edits) = (WriteBatch::new(), EditBatch::new());
+    let mut puts = WriteBatch::new();
+    let mut edits = EditBatch::new();
     for key in (0..700_u16).map(u16::to_le_bytes) {
         puts.put(KS, &key, &[0; 100], None);
         edits.edit(KS, &key, Edit::new().write(99, b"x").splices(), None);

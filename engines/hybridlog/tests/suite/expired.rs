@@ -40,8 +40,8 @@ fn expired_keys_go_by_themselves() {
         host.wait(engine.put(KS, &n.to_be_bytes(), &[7; 200], expire_at, &OS)).unwrap();
     }
     host.settle();
-    let (entries, disk) =
-        (host.wait(engine.keyspace_len(KS)).unwrap().entries, stat(&engine, "disk_bytes"));
+    let entries = host.wait(engine.keyspace_len(KS)).unwrap().entries;
+    let disk = stat(&engine, "disk_bytes");
     assert!(entries == KEYS && disk > 300 << 10, "{entries} entries, {disk} bytes");
     for _ in 0..10 {
         machine.clock().advance(Duration::from_secs(6));

@@ -351,7 +351,8 @@ fn pages_are_as_they_were_whatever_the_memory() {
         HybridLogEngine::open(&host, config)
     };
     let engine = open(64 << 20).unwrap();
-    let (long_key, long) = (vec![b'k'; 20 << 10], vec![7; 200 << 10]);
+    let long_key = vec![b'k'; 20 << 10];
+    let long = vec![7; 200 << 10];
     host.wait(engine.put(KS, b"long", &long, None, &OS)).unwrap();
     host.wait(engine.put(KS, &long_key, b"v", None, &OS)).unwrap();
     drop(engine);

@@ -85,7 +85,8 @@ fn check(host: &Host) {
         for keyspace in [KeyspaceId(0), KeyspaceId(1)] {
             let mut keys = 0;
             let mut visit = |_: &[u8], _: Entry<'_>| keys += 1;
-            let (start, options) = (SweepCursor::start(), ReadOptions::default());
+            let start = SweepCursor::start();
+            let options = ReadOptions::default();
             host.wait(engine.sweep(keyspace, &start, 1000, &options, &mut visit)).unwrap();
             let counted = host.wait(engine.keyspace_len(keyspace)).unwrap().entries;
             assert_eq!((keys, counted), (60, 60), "turn {turn}");

@@ -52,7 +52,8 @@ fn key(n: u64) -> Vec<u8> {
 }
 
 fn sweep(host: &Host, engine: &HybridLogEngine) -> Model {
-    let (mut found, mut cursor) = (Model::new(), SweepCursor::start());
+    let mut found = Model::new();
+    let mut cursor = SweepCursor::start();
     loop {
         let mut visit = |key: &[u8], entry: Entry<'_>| {
             let before = found.insert(key.to_vec(), entry.value.to_vec());
@@ -84,7 +85,8 @@ fn write(
     count: u64,
 ) {
     for _ in 0..count {
-        let (n, round) = (random.below(KEYS), random.below(1000));
+        let n = random.below(KEYS);
+        let round = random.below(1000);
         let value = format!("{n}/{round}").repeat(1 + round as usize % 9).into_bytes();
         match random.below(10) {
             0..6 => {
@@ -122,7 +124,8 @@ fn all_keys_are_found_in_memory() {
     for seed in 0..10 {
         let host = SimMachine::new(seed).host();
         let engine = HybridLogEngine::open(&host, config("")).unwrap();
-        let (mut random, mut model) = (Random(seed), Model::new());
+        let mut random = Random(seed);
+        let mut model = Model::new();
         for round in 0..10 {
             write(&host, &engine, &mut random, &mut model, &MEMORY, 1000);
             check(&host, &engine, &model, &format!("seed {seed}, round {round}"));
@@ -136,7 +139,8 @@ fn all_keys_are_found_in_memory() {
 fn all_keys_are_found_on_disk_after_crashes_too() {
     for seed in 0..10 {
         let mut machine = SimMachine::new(seed);
-        let (mut random, mut model) = (Random(seed), Model::new());
+        let mut random = Random(seed);
+        let mut model = Model::new();
         for round in 0..8 {
             let host = machine.host();
             let engine = HybridLogEngine::open(&host, config("data")).unwrap();
@@ -161,7 +165,8 @@ fn all_keys_are_found_on_disk_after_crashes_too() {
 fn a_larger_index_takes_over_from_a_full_one() {
     let machine = SimMachine::new(5);
     let host = machine.host();
-    let (mut random, mut model) = (Random(5), Model::new());
+    let mut random = Random(5);
+    let mut model = Model::new();
     let engine = HybridLogEngine::open(&host, config("data")).unwrap();
     write(&host, &engine, &mut random, &mut model, &OS, 2000);
     assert!(shared_buckets(&engine) > 0, "the index was never full");
@@ -188,10 +193,12 @@ fn threads_lose_no_key_of_a_full_index() {
         let engine = HybridLogEngine::open(&host, config(directory)).unwrap();
         std::thread::scope(|scope| {
             for thread in 0..THREADS {
-                let (host, engine) = (&host, &engine);
+                let host = &host;
+                let engine = &engine;
                 scope.spawn(move || {
                     // Each thread has its own keys, in buckets that all threads share.
-                    let (mut random, mut model) = (Random(thread), Model::new());
+                    let mut random = Random(thread);
+                    let mut model = Model::new();
                     for _ in 0..6000 {
                         let n = random.below(KEYS / THREADS) * THREADS + thread;
                         let value = random.below(1000).to_le_bytes().to_vec();

@@ -40,7 +40,8 @@ fn contents(
     engine: &HybridLogEngine,
     keyspace: KeyspaceId,
 ) -> BTreeMap<Vec<u8>, Vec<u8>> {
-    let (mut found, mut cursor) = (BTreeMap::new(), SweepCursor::start());
+    let mut found = BTreeMap::new();
+    let mut cursor = SweepCursor::start();
     loop {
         let mut visit = |key: &[u8], entry: ferrokit_engine::Entry<'_>| {
             found.insert(key.to_vec(), entry.value.to_vec());
@@ -122,7 +123,8 @@ fn random_writes_survive_by_pages_alone() {
     for seed in 0..60 {
         let mut machine = SimMachine::new(seed);
         let config = quiet();
-        let (mut random, mut model) = (Random(seed), Model::default());
+        let mut random = Random(seed);
+        let mut model = Model::default();
         let mut incremental = 0;
         for _ in 0..4 {
             let host = machine.host();

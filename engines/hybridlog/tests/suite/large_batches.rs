@@ -44,7 +44,8 @@ fn a_batch_of_as_many_writes_as_are_allowed_works_whatever_the_memory() {
     let engine = HybridLogEngine::open(&host, config()).unwrap();
     let most = engine.capabilities().max_batch_ops;
     assert!(most * 40 > 512 << 10, "their records take more than the pages have");
-    let (mut puts, mut deletes) = (WriteBatch::new(), WriteBatch::new());
+    let mut puts = WriteBatch::new();
+    let mut deletes = WriteBatch::new();
     for n in 0..most {
         puts.put(KS, &key(n), b"v", None);
         deletes.delete(KS, &key(n));

@@ -46,13 +46,15 @@ fn overwrite(directory: &str, pages: u64, options: &WriteOptions) {
     const ROUNDS: u64 = 400;
     let (_machine, engine) = opened(directory, pages);
     let longest = (engine.capabilities().max_value_bytes / 4).max(3000);
-    let (next, is_over) = (AtomicU64::new(1), AtomicBool::new(false));
+    let next = AtomicU64::new(1);
+    let is_over = AtomicBool::new(false);
     let keys: [&[u8]; 3] = [b"a", b"b", b"c"];
     let whole = |entry: Entry<'_>| check(entry.value, longest);
     std::thread::scope(|scope| {
         let writers: Vec<_> = (0..2_u64)
             .map(|thread| {
-                let (engine, next) = (&engine, &next);
+                let engine = &engine;
+                let next = &next;
                 scope.spawn(move || {
                     for round in 0..ROUNDS {
                         let key = keys[(round % 3) as usize];
@@ -144,7 +146,8 @@ fn cold_long_values_are_read_updated_swept_and_recovered() {
     }
     let expected = |n: u64| value(if n.is_multiple_of(2) { n + KEYS } else { n }, longest);
     let check = |host: &ferrokit_storage::Host, engine: &HybridLogEngine| {
-        let (mut found, mut cursor) = (0, SweepCursor::start());
+        let mut found = 0;
+        let mut cursor = SweepCursor::start();
         loop {
             let mut visit = |key: &[u8], entry: Entry<'_>| {
                 let n = u64::from_be_bytes(key.try_into().unwrap());

@@ -83,7 +83,8 @@ fn run(steps: &[Step]) {
         }
         match step {
             Step::Put { keyspace, key, len, ttl } => {
-                let (key, value) = (key_bytes(*key), value_bytes(number, *len));
+                let key = key_bytes(*key);
+                let value = value_bytes(number, *len);
                 let expire_at = ttl.map(|ttl| now.plus(ttl));
                 let written = engine
                     .put(KeyspaceId(*keyspace), &key, &value, expire_at, &reported)
@@ -104,7 +105,8 @@ fn run(steps: &[Step]) {
                 assert_eq!(written.existed, Some(removed.is_some()));
             }
             Step::Append { keyspace, key, len } => {
-                let (key, more) = (key_bytes(*key), value_bytes(number, *len));
+                let key = key_bytes(*key);
+                let more = value_bytes(number, *len);
                 let mut change = |present: Option<Entry<'_>>, out: &mut Vec<u8>| {
                     if present.is_some_and(|entry| entry.value.len() > LONGEST) {
                         return Update::Delete;
@@ -126,7 +128,8 @@ fn run(steps: &[Step]) {
             Step::Batch(writes) => {
                 let mut batch = WriteBatch::new();
                 for (keyspace, key, len) in writes {
-                    let (key, space) = (key_bytes(*key), &mut model[*keyspace as usize]);
+                    let key = key_bytes(*key);
+                    let space = &mut model[*keyspace as usize];
                     match len {
                         Some(len) => {
                             let value = value_bytes(number, *len);

@@ -197,8 +197,8 @@ fn a_crash_at_any_moment_of_moving_loses_nothing() {
             host.settle();
             check_some(&host, &engine);
             // Nothing is left over: neither objects nor files.
-            let (in_objects, on_disk) =
-                (stat(&engine, "segments_object"), stat(&engine, "segments_disk"));
+            let in_objects = stat(&engine, "segments_object");
+            let on_disk = stat(&engine, "segments_disk");
             assert_eq!(objects(&after).len() as u64, in_objects, "cut {cut}, {mode:?}");
             assert_eq!(segment_files(&after) as u64, on_disk, "cut {cut}, {mode:?}");
             assert!(on_disk <= 3, "cut {cut}: {on_disk} segments on disk");
@@ -303,8 +303,10 @@ fn damage_in_an_object_is_reported_with_its_name_and_offset() {
         }
         moved(&machine, &config);
         let paths = objects(&machine);
-        let (path, other) = (&paths[1], &paths[2]);
-        let (bytes, other_bytes) = (bytes_of(&machine, path), bytes_of(&machine, other));
+        let path = &paths[1];
+        let other = &paths[2];
+        let bytes = bytes_of(&machine, path);
+        let other_bytes = bytes_of(&machine, other);
         let step = bytes.len() / 23;
         for at in (3..bytes.len()).step_by(step) {
             let mut damaged = bytes.clone();

@@ -73,7 +73,8 @@ fn entries_are_counted_once_whatever_happens_during_a_checkpoint() {
         }
         machine.clock().advance(std::time::Duration::from_secs(2));
         let taken = || engine.stats().get("checkpoints").unwrap();
-        let (before, mut n) = (taken(), 0_u64);
+        let before = taken();
+        let mut n = 0_u64;
         while taken() == before && n < KEYS {
             match meanwhile {
                 Meanwhile::Added | Meanwhile::PutAgain => put(n, None),
@@ -159,7 +160,8 @@ fn recovered_data_survive_a_later_power_cut() {
 
 /// All keys, in the order of a sweep.
 fn list(machine: &SimMachine, engine: &Arc<HybridLogEngine>) -> Vec<Vec<u8>> {
-    let (mut cursor, mut keys) = (SweepCursor::start(), Vec::new());
+    let mut cursor = SweepCursor::start();
+    let mut keys = Vec::new();
     loop {
         let mut visit = |key: &[u8], _: Entry<'_>| keys.push(key.to_vec());
         let options = ReadOptions::default();

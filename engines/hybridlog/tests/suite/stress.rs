@@ -79,11 +79,13 @@ impl Client<'_> {
     }
 
     fn step(&mut self, version: u64) {
-        let (n, choice) = (self.random() % self.keys, self.random());
+        let n = self.random() % self.keys;
+        let choice = self.random();
         let options = if choice & 1 == 0 { OS } else { OS.reporting_existed() };
         match (choice >> 1) % 10 {
             0..=2 => {
-                let (key, new) = (self.key(n), value(version));
+                let key = self.key(n);
+                let new = value(version);
                 let written = block_on(self.engine.put(KS, &key, &new, None, &options)).unwrap();
                 self.check_existed(written.existed, n);
                 self.model.insert(n, version);
@@ -147,7 +149,8 @@ impl Client<'_> {
     }
 
     fn sweep(&self) {
-        let (mut seen, mut cursor) = (HashSet::new(), SweepCursor::start());
+        let mut seen = HashSet::new();
+        let mut cursor = SweepCursor::start();
         loop {
             let mut visit = |key: &[u8], entry: Entry<'_>| {
                 let (owner, n) = std::str::from_utf8(key).unwrap().split_once(':').unwrap();
@@ -180,7 +183,8 @@ impl Drop for Stop<'_> {
 
 /// Exchanges keyspaces that no client looks into.
 fn exchange(engine: &HybridLogEngine, is_over: &AtomicBool) {
-    let (one, other) = (KeyspaceId(1), KeyspaceId(2));
+    let one = KeyspaceId(1);
+    let other = KeyspaceId(2);
     while !is_over.load(Ordering::SeqCst) {
         block_on(engine.put(one, b"x", b"y", None, &OS)).unwrap();
         block_on(engine.swap_keyspaces(one, other, &OS)).unwrap();
@@ -202,7 +206,8 @@ fn run(seed: u64) {
         scope.spawn(|| exchange(&engine, &is_over));
         let clients: Vec<_> = (0..THREADS)
             .map(|thread| {
-                let (model, random) = (HashMap::new(), seed * 977 + thread + 1);
+                let model = HashMap::new();
+                let random = seed * 977 + thread + 1;
                 let mut client = Client { engine: &engine, thread, keys, model, random };
                 scope.spawn(move || {
                     (1..OPERATIONS).for_each(|version| client.step(version));

@@ -79,7 +79,8 @@ fn what_left_memory_is_read_written_and_swept() {
     let found = host.wait(engine.get_many(KS, &keys)).unwrap();
     assert_eq!(found.iter().filter(|value| value.is_some()).count(), keys.len() - 2);
     // Without concurrent writes, a sweep visits every key exactly once.
-    let (mut cursor, mut swept) = (SweepCursor::start(), Vec::new());
+    let mut cursor = SweepCursor::start();
+    let mut swept = Vec::new();
     loop {
         let mut visit = |key: &[u8], _: ferrokit_engine::Entry<'_>| swept.push(key.to_vec());
         let options = ReadOptions::default();
@@ -103,7 +104,8 @@ fn disk_space_follows_the_live_data() {
     }
     host.settle();
     assert!(stat(&engine, "pages_compacted") > 0 && stat(&engine, "checkpoints") > 0);
-    let (live, used) = (KEYS * 160, stat(&engine, "disk_bytes"));
+    let live = KEYS * 160;
+    let used = stat(&engine, "disk_bytes");
     assert!(used < live * 3, "{used} bytes on disk for {live} live ones");
     check(&host, &engine, KEYS, 11);
     // All of it goes when the keyspace is cleared.

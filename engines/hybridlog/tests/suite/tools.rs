@@ -110,7 +110,8 @@ fn damaged_records_are_named_and_the_others_saved() {
     flip(&host, path, at);
     let verified = verify(&host, &config()).unwrap();
     let [error] = &verified.damage[..] else { panic!("{verified}") };
-    let (file, offset) = (error.file().unwrap(), error.offset().unwrap());
+    let file = error.file().unwrap();
+    let offset = error.offset().unwrap();
     assert_eq!(file, path);
     assert!((at - 400..=at).contains(&offset), "{offset}");
     let repaired = repair(&host, &config()).unwrap();

@@ -168,7 +168,8 @@ impl BlockCache {
             }
             region.evicted_at = regions.evicted;
             for block in region.evicted_blocks().filter(|block| block.uses >= bar) {
-                let (slots, position) = (block.slots, block.position);
+                let slots = block.slots;
+                let position = block.position;
                 self.put(regions, QueueKind::Kept, slots, position, block.block, block.uses - 1);
             }
             bar = (bar + 1).min(USES_MAX + 1);
@@ -182,7 +183,8 @@ impl BlockCache {
     /// Marks the blocks of a removed table, so that their memory is reused first.
     pub(crate) fn forget(&self, slots: &Arc<Slots>) {
         let regions = &mut *self.lock();
-        let (probation, kept) = (&mut regions.probation, &mut regions.kept);
+        let probation = &mut regions.probation;
+        let kept = &mut regions.kept;
         for region in probation.full.iter_mut().chain(&mut probation.filling) {
             region.forget(slots);
         }
@@ -224,7 +226,8 @@ impl Regions {
             self.have_forgotten = false;
         }
         let bytes = |queue: &Queue| queue.iter().map(|it| it.used_bytes() as u64).sum::<u64>();
-        let (probation, kept) = (bytes(&self.probation), bytes(&self.kept));
+        let probation = bytes(&self.probation);
+        let kept = bytes(&self.kept);
         if kept == 0 || probation * PROBATION_SHARE > probation + kept {
             self.probation.pop().or_else(|| self.kept.pop())
         } else {

@@ -163,7 +163,8 @@ impl Region {
         let Some((slot, pages)) = slots.slot(position).zip(self.pages.as_ref()) else {
             return true;
         };
-        let (at, bytes) = (self.used_bytes, Self::bytes_of(block.len()));
+        let at = self.used_bytes;
+        let bytes = Self::bytes_of(block.len());
         if bytes > pages.len() - at {
             return false;
         }

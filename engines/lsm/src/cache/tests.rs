@@ -41,7 +41,8 @@ fn hot_blocks_survive_a_scan_within_the_budget() {
     let (budget, cache) = cache();
     // Miri takes a second for each hundred.
     let scanned = if cfg!(miri) { 400 } else { 4000 };
-    let (hot, cold) = (slots(50), slots(scanned));
+    let hot = slots(50);
+    let cold = slots(scanned);
     let mut misses = 0;
     for index in 0..scanned {
         insert(&cache, &cold, 1, index);
@@ -78,7 +79,9 @@ fn evicted_blocks_can_be_cached_again() {
 #[test]
 fn blocks_of_removed_tables_are_evicted_first() {
     let (_, cache) = cache();
-    let (old, new, next) = (slots(120), slots(120), slots(90));
+    let old = slots(120);
+    let new = slots(120);
+    let next = slots(90);
     for index in 0..120 {
         insert(&cache, &new, 2, index);
         // Inserted last, so that they are not evicted for their age.

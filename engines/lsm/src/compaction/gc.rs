@@ -53,7 +53,8 @@ impl OpenReaders {
             // The write lock ensures that the map and the snapshots belong together.
             let mut writer = tree.lock_writer();
             let current = Arc::clone(&tree.view.load().keyspaces);
-            let (now, collects_expired) = (tree.clock.now(), tree.logs_expiries());
+            let now = tree.clock.now();
+            let collects_expired = tree.logs_expiries();
             if !collects_expired {
                 writer.tally.note_dropping(now);
             }

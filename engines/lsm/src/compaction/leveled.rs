@@ -57,7 +57,8 @@ impl LevelTargets {
             0 => config.memtable_bytes as f64 * config.level0_compact_files as f64,
             bytes => bytes as f64,
         };
-        let (mut first, mut growth) = (LAST, 1.0);
+        let mut first = LAST;
+        let mut growth = 1.0;
         if above_last >= least {
             let steps = (above_last / least).log(multiplier).ceil().clamp(1.0, (LAST - 1) as f64);
             growth = (above_last / least).powf(1.0 / steps);
@@ -250,7 +251,8 @@ impl<'a> MergeCandidate<'a> {
         let below = (level + 1..LEVELS)
             .flat_map(|below| context.table_set.overlapping(below, smallest, largest))
             .collect();
-        let (tables, below): (Vec<_>, Vec<_>) = (tables.iter().collect(), below);
+        let tables: Vec<_> = tables.iter().collect();
+        let below: Vec<_> = below;
         let versions = |tables: &[&Arc<Table>]| -> u64 {
             tables.iter().map(|table| table.properties().versions).sum()
         };

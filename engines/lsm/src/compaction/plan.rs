@@ -85,7 +85,8 @@ pub(super) fn range_of<'a>(
 
 /// Whether the key ranges of two tables overlap.
 pub(super) fn overlap(a: &Table, b: &Table) -> bool {
-    let (a, b) = (a.properties(), b.properties());
+    let a = a.properties();
+    let b = b.properties();
     a.smallest <= b.largest && b.smallest <= a.largest
 }
 

@@ -274,10 +274,12 @@ impl Schedule {
     }
 
     fn are_writers_idle(&self, tree: &Tree) -> bool {
-        let (sequence, now) = (tree.visible.now(), tree.host.env.clock.monotonic());
+        let sequence = tree.visible.now();
+        let now = tree.host.env.clock.monotonic();
         let mut last = lock(&self.last_write);
         if last.sequence != sequence {
-            (last.sequence, last.at) = (sequence, now);
+            last.sequence = sequence;
+            last.at = now;
         }
         now.saturating_sub(last.at) >= IDLE_AFTER
     }

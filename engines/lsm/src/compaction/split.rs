@@ -28,7 +28,9 @@ pub(super) fn split(compaction: &Compaction, parts: usize) -> Vec<StoredRange> {
     }
     marks.sort_unstable();
     let all: u64 = marks.iter().map(|(_, bytes)| bytes).sum();
-    let (mut ranges, mut start, mut passed) = (Vec::new(), Bound::Unbounded, 0);
+    let mut ranges = Vec::new();
+    let mut start = Bound::Unbounded;
+    let mut passed = 0;
     for (key, bytes) in marks {
         passed += bytes;
         let is_reached = passed * parts as u64 >= all * (ranges.len() as u64 + 1);

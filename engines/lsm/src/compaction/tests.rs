@@ -70,7 +70,8 @@ impl Lab {
 
     fn put(&mut self, key: u64, expire_at: Option<UnixMillis>) {
         self.draws += 1;
-        let (stored, value) = (key.to_be_bytes(), value(self.draws));
+        let stored = key.to_be_bytes();
+        let value = value(self.draws);
         self.host.wait(self.engine.put(KS, &stored, &value, expire_at, &MEMORY)).unwrap();
         if expire_at.is_none() {
             self.model.insert(key, self.draws);
@@ -306,7 +307,8 @@ fn tiered_compaction_writes_less_than_leveled() {
         runs_space_percent: 200,
         ..config()
     };
-    let (mut runs, mut levels) = (Lab::new(tiered.clone()), Lab::new(config()));
+    let mut runs = Lab::new(tiered.clone());
+    let mut levels = Lab::new(config());
     for lab in [&mut runs, &mut levels] {
         for _ in 0..3 {
             lab.put_shuffled(0..15_000);
@@ -318,7 +320,8 @@ fn tiered_compaction_writes_less_than_leveled() {
     };
     assert!(count(&runs) < 6, "{}", count(&runs));
     assert!(runs.space() < 3.3, "{}", runs.space());
-    let (less, more) = (runs.write_amplification(), levels.write_amplification());
+    let less = runs.write_amplification();
+    let more = levels.write_amplification();
     assert!(less < more * 0.85, "{less} against {more}");
     runs.check();
     // Each policy can work with the tables that the other one left.
@@ -453,7 +456,8 @@ fn a_random_fill_has_low_write_amplification() {
         lab.put_shuffled(0..entries);
         lab.flush();
         lab.pass(IDLE_AFTER);
-        let (written, files) = (lab.write_amplification(), lab.stat("level0_files"));
+        let written = lab.write_amplification();
+        let files = lab.stat("level0_files");
         println!("{entries} entries: {written:.2} times, {files} tables on level 0");
         assert!(written < 7.0, "{written} times");
     }
@@ -496,7 +500,8 @@ fn a_flush_without_space_is_retried_after_a_compaction() {
         lab.host.settle();
         assert!(lab.draws < 100_000);
     }
-    let (merges, flushes) = (lab.stat("compactions"), lab.stat("flushes"));
+    let merges = lab.stat("compactions");
+    let flushes = lab.stat("flushes");
     lab.machine.set_faults(FaultPlan::new().on(OpKind::Write, ".sst", FaultKind::NoSpace, 1));
     lab.pass(IDLE_AFTER);
     // The flush had failed, and a compaction ran before it succeeded.
@@ -512,7 +517,8 @@ fn the_cache_stays_warm_after_flushes_and_compactions() {
     lab.put_shuffled(0..3000);
     lab.host.settle();
     lab.check();
-    let (misses, compactions) = (lab.stat("cache_misses"), lab.stat("compactions"));
+    let misses = lab.stat("cache_misses");
+    let compactions = lab.stat("compactions");
     for _ in 0..3 {
         lab.put_shuffled(0..3000);
         lab.host.settle();

@@ -37,7 +37,8 @@ async fn count_step(tree: &Tree) -> Result<bool> {
         Scan::new(range, Direction::Forward, step.sequence, step.time, STEP_ENTRIES, usize::MAX);
     let mut scan = scan.with_bounded_work().of_keys();
     scan.value_lens = Some(Vec::new());
-    let (mut keys, mut held) = (Vec::new(), HeldBlocks::for_scan(Direction::Forward));
+    let mut keys = Vec::new();
+    let mut held = HeldBlocks::for_scan(Direction::Forward);
     let mut visit = |key: &[u8], _: Entry<'_>| {
         keys.extend(split_stored_key(key).map(|(keyspace, key)| (keyspace, key.len())));
     };

@@ -144,11 +144,13 @@ impl Tally {
     /// The next step, unless all entries are counted. Begins the count if necessary.
     pub(super) fn next_step(tree: &Tree) -> Result<Option<Step>> {
         let mut writer = tree.lock_writer();
-        let (sequence, tally) = (writer.last_sequence, &mut writer.tally);
+        let sequence = writer.last_sequence;
+        let tally = &mut writer.tally;
         if tally.counted_at.is_none() {
             let keyspaces = Arc::clone(&tree.view.load().keyspaces);
             let point = SnapshotPoint { sequence, opened_at: tree.clock.now(), keyspaces };
-            let (snapshot, time) = (tree.snapshots.add(point)?, tally.dropped_until);
+            let snapshot = tree.snapshots.add(point)?;
+            let time = tally.dropped_until;
             tally.next_step = Some(Step { snapshot, sequence, time, from: Bound::Unbounded });
             tally.counted_at = Some(sequence);
             if !tree.logs_expiries() {

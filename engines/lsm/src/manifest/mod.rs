@@ -181,7 +181,8 @@ pub(crate) fn salvage_manifest(fs: &dyn Fs, directory: &str) -> Result<Option<Sa
         };
         let mut state = TreeState::empty();
         let mut replaced = BTreeSet::new();
-        let (mut at, mut has_state) = (0, false);
+        let mut at = 0;
+        let mut has_state = false;
         while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
             let edit =
                 read_record(rest).and_then(|(edit, len)| Some((Edit::decode(edit).ok()?, len)));
@@ -261,7 +262,9 @@ impl Manifest {
             let again = read_whole(&**fs, &path, READ_BYTES_MAX)?;
             let (state_again, end_again) = replay_to_end(&path, &again)?;
             if end_again > end {
-                (bytes, state, end) = (again, state_again, end_again);
+                bytes = again;
+                state = state_again;
+                end = end_again;
             }
         }
         // A process that was killed may have replaced `CURRENT` without syncing the directory.
@@ -505,7 +508,8 @@ mod tests {
 
     #[test]
     fn the_old_manifest_stays_in_use_without_space_for_a_new_one() {
-        let (mut full, mut poisoned) = (0, 0);
+        let mut full = 0;
+        let mut poisoned = 0;
         for number in 0.. {
             let machine = SimMachine::new(1);
             let mut manifest = with_edits(&machine);

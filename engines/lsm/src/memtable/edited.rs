@@ -89,7 +89,8 @@ impl EditedValues {
     pub(super) fn edit(&self, base: &[u8], sequence: u64, splices: Splices<'_>) -> Handle {
         let value = self.get(base);
         let value = &mut *value.write().unwrap_or_else(PoisonError::into_inner);
-        let (len_max, undo_bytes) = (value.len_max, value.undo_bytes);
+        let len_max = value.len_max;
+        let undo_bytes = value.undo_bytes;
         splices.iter().for_each(|splice| value.apply(sequence, splice));
         value.charge.set((value.len_max + value.undo_bytes) as u64);
         self.value_bytes.fetch_add(value.len_max - len_max, Ordering::Relaxed);
@@ -101,7 +102,8 @@ impl EditedValues {
     /// Whether the undos of these splices are no larger than a copy of the version `base`. An edit
     /// that grows and cuts a value in turn can remove any number of bytes.
     pub(super) fn is_cheap_to_undo(base: &[u8], splices: Splices<'_>) -> bool {
-        let (mut len, mut removed) = (Self::len_of(base), 0);
+        let mut len = Self::len_of(base);
+        let mut removed = 0;
         splices.iter().all(|splice| {
             removed += splice.removed.min(len.saturating_sub(splice.offset));
             len = splice.len_after(len);
@@ -129,7 +131,8 @@ impl EditedValues {
             return visit(&value.newest);
         }
         // Each undo may move the whole value, so writers must not wait for them.
-        let (mut older, undos) = (value.newest.clone(), undos.to_vec());
+        let mut older = value.newest.clone();
+        let undos = undos.to_vec();
         drop(value);
         for undo in undos.iter().rev() {
             older.splice(undo.written.clone(), undo.removed.iter().copied());
@@ -182,7 +185,8 @@ impl EditedValue {
                 out[to..][..range.len()].copy_from_slice(&self.newest[range]);
                 continue;
             };
-            let (start, end) = (undo.written.start, undo.written.start + undo.removed.len());
+            let start = undo.written.start;
+            let end = undo.written.start + undo.removed.len();
             let [inside, behind] = [start, end].map(|at| at.clamp(range.start, range.end));
             if range.start < inside {
                 pieces.push((to, range.start..inside, later));

@@ -194,8 +194,8 @@ mod tests {
             (["users by their names: ", "users by their towns: "], 1500),
         ] {
             let count = if cfg!(miri) { count.min(60) } else { count };
-            let (one_by_one, mut loading) =
-                (Memtable::new(4096, &budget), MemtableLoader::new(4096, &budget));
+            let one_by_one = Memtable::new(4096, &budget);
+            let mut loading = MemtableLoader::new(4096, &budget);
             for sequence in 1..=count {
                 // Some keys are prefixes of others, with and without zeros; some have many
                 // versions.
@@ -215,7 +215,8 @@ mod tests {
             }
             for direction in [Direction::Forward, Direction::Backward] {
                 let versions = |table: &Memtable| {
-                    let (all, mut versions) = (StoredRange::all(), Vec::new());
+                    let all = StoredRange::all();
+                    let mut versions = Vec::new();
                     let mut iter = table.iter(&all, direction);
                     while let Some(node) = iter.next() {
                         versions.push((node.key().to_vec(), node.sequence(), node.kind()));
@@ -240,7 +241,8 @@ mod tests {
             key.hash = 0;
             key
         };
-        let (count, mut edit) = (BASE_DEPTH_MAX as u64 + 1, ferrokit_engine::Edit::new());
+        let count = BASE_DEPTH_MAX as u64 + 1;
+        let mut edit = ferrokit_engine::Edit::new();
         let append = Source::Splices(edit.write(1, b"b").splices());
         (1..=count).for_each(|n| loader.insert(&key(n), n, Kind::Put, None, b"a"));
         (1..=count).for_each(|n| loader.insert_from(&key(n), count + n, Kind::Put, None, append));

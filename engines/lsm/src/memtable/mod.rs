@@ -114,7 +114,8 @@ impl Memtable {
         source: Source<'_>,
         base: impl FnOnce() -> Option<Node<'m>>,
     ) -> Node<'m> {
-        let (key, links) = (&key.key[..], LEVEL_0 + levels_of(sequence));
+        let key = &key.key[..];
+        let links = LEVEL_0 + levels_of(sequence);
         if let Some((keyspace, _)) = split_stored_key(key)
             && !matches!(source, Source::Splices(_))
         {
@@ -173,7 +174,8 @@ impl Memtable {
     }
 
     fn link_levels(&self, node: Node<'_>) {
-        let (key, sequence) = (node.key(), node.sequence());
+        let key = node.key();
+        let sequence = node.sequence();
         let mut before = [self.arena.anchor(HEAD); LEVELS];
         self.descend(
             |next| is_before(next, key, sequence),
@@ -186,7 +188,8 @@ impl Memtable {
         // Linked from the lowest level up: a reader that finds the node on a level finds it on all
         // levels below.
         for (level, last) in before.iter().enumerate().take(levels_of(sequence)) {
-            let (link, mut last) = (LEVEL_0 + level, *last);
+            let link = LEVEL_0 + level;
+            let mut last = *last;
             loop {
                 let mut next = last.next(link);
                 while let Some(passed) = next.filter(|next| is_before(*next, key, sequence)) {
@@ -204,7 +207,8 @@ impl Memtable {
     /// Inserts a node into its hash chain. Chains are sorted from newest to oldest, so that the
     /// first match of a lookup is the newest version.
     fn link_chain(&self, node: Node<'_>, hash: u64) {
-        let (mut last, mut link) = (self.arena.anchor(CHAINS), self.chain_of(hash));
+        let mut last = self.arena.anchor(CHAINS);
+        let mut link = self.chain_of(hash);
         loop {
             let next = last.next(link);
             match next {
@@ -355,7 +359,8 @@ impl<'m> MemIter<'m> {
     /// The next version in the direction. Must not be called again after `None`.
     #[inline]
     pub(crate) fn next(&mut self) -> Option<Node<'m>> {
-        let (memtable, range) = (self.memtable, self.range);
+        let memtable = self.memtable;
+        let range = self.range;
         let next = match (self.direction, self.at) {
             (Direction::Forward, Some(at)) => at.next(LEVEL_0),
             (Direction::Forward, None) => memtable.seek(|node| range.is_before(node.key())),
@@ -383,7 +388,8 @@ impl<'m> MemIter<'m> {
     /// that are newer, backward those that an even newer visible one hides. Returns the last
     /// version skipped.
     pub(crate) fn skip_versions(&mut self, sequence: u64) -> Option<Node<'m>> {
-        let (memtable, at) = (self.memtable, self.at?);
+        let memtable = self.memtable;
+        let at = self.at?;
         let key = at.key();
         self.at = Some(match self.direction {
             Direction::Forward => memtable.descend(|it| is_before(it, key, sequence), |_, _| {}),

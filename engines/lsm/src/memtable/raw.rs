@@ -159,13 +159,15 @@ impl Arena {
             // A large node gets a chunk of its own, so that little space is wasted in the others.
             let mut chunks = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
             let chunk = self.add_chunk(&mut chunks, bytes);
-            let (position, memory) = (self.position(chunk, 0), self.memory(chunk, 0));
+            let position = self.position(chunk, 0);
+            let memory = self.memory(chunk, 0);
             return (position, memory, self.pages(chunk).are_zeroed());
         }
         loop {
             // Acquire: makes the chunk visible.
             let next = self.next.fetch_add(bytes as u64, Ordering::Acquire);
-            let (chunk, offset) = ((next >> 32) as u32, next as u32 as usize);
+            let chunk = (next >> 32) as u32;
+            let offset = next as u32 as usize;
             if offset + bytes <= self.chunk_bytes {
                 return (self.position(chunk, offset), self.memory(chunk, offset), false);
             }
@@ -363,7 +365,8 @@ impl<'a> Node<'a> {
     /// Makes a link point to `new` if it still points to `next`. From then on other threads see
     /// `new`.
     pub(super) fn insert_next(&self, link: usize, next: Option<Node<'a>>, new: Node<'a>) -> bool {
-        let (next, new) = (self.position_of(next), self.position_of(Some(new)));
+        let next = self.position_of(next);
+        let new = self.position_of(Some(new));
         self.link(link).compare_exchange(next, new, Ordering::Release, Ordering::Relaxed).is_ok()
     }
 

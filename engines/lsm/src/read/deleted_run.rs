@@ -63,7 +63,9 @@ impl DeletedRun {
 
     /// The scan begins at the edge of its range.
     pub(super) fn begin(&mut self) {
-        (self.keys, self.is_at_edge, self.edge) = (0, true, None);
+        self.keys = 0;
+        self.is_at_edge = true;
+        self.edge = None;
     }
 
     /// The scan of `range` has met a deleted key.

@@ -276,8 +276,10 @@ impl<'v, B: Deref<Target = [u8]>> MergeIter<'v, B> {
 
     /// Makes `best` the current source, and finds the runner-up.
     fn choose(&mut self, best: Option<usize>) {
-        (self.current, self.runner_up) = (best, self.first_but(best));
-        (self.run, self.row) = (0, 0);
+        self.current = best;
+        self.runner_up = self.first_but(best);
+        self.run = 0;
+        self.row = 0;
         let both = self.current.zip(self.runner_up);
         self.ties = both.is_some_and(|(best, second)| self.order(best, second).same_key);
     }

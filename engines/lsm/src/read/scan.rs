@@ -182,7 +182,8 @@ impl Scan {
     /// Collects the expired entries it meets. Versions in `queued_expiries` count as expired.
     #[must_use]
     pub(crate) fn noting_expired(mut self, queued_expiries: QueuedExpiries) -> Self {
-        (self.notes_expired, self.queued_expiries) = (true, queued_expiries);
+        self.notes_expired = true;
+        self.queued_expiries = queued_expiries;
         self
     }
 
@@ -303,7 +304,8 @@ impl Scan {
 
     /// Goes on after an empty range. Returns whether anything is left there.
     fn skip_to(&mut self, behind: StoredRange) -> bool {
-        (self.range, self.has_moved) = (behind, true);
+        self.range = behind;
+        self.has_moved = true;
         self.deleted.begin();
         !self.range.is_nothing()
     }
@@ -389,7 +391,8 @@ impl Scan {
         held: &HeldBlocks,
         visit: &mut impl FnMut(&[u8], Entry<'_>),
     ) -> Result<Option<ScanEnd>, Fault> {
-        (self.is_decided, self.passed) = (false, 0);
+        self.is_decided = false;
+        self.passed = 0;
         let mut row = 0;
         while let Some((key, found)) = merge.current() {
             let goes_on = self.pass(key, found, merge.repeats(), held, visit)
@@ -455,7 +458,9 @@ impl Scan {
         visit: &mut impl FnMut(&[u8], Entry<'_>),
     ) -> Result<Option<ScanEnd>, Fault> {
         let mut passing = StoredKey::new();
-        let (mut newest, mut passed, mut row): (Option<Found<'b>>, usize, usize) = (None, 0, 0);
+        let mut newest: Option<Found<'b>> = None;
+        let mut passed: usize = 0;
+        let mut row: usize = 0;
         loop {
             let current = merge.current();
             if passed > 0 && (current.is_none() || !merge.repeats()) {
@@ -560,7 +565,8 @@ impl Scan {
                     Direction::Backward => &self.range.end,
                 };
                 let is_same = matches!(edge, Bound::Included(edge) if *edge == from);
-                let (has_moved, examined_left) = (self.has_moved || !is_same, self.examined_left);
+                let has_moved = self.has_moved || !is_same;
+                let examined_left = self.examined_left;
                 let missing_values =
                     MissingValues { from, has_moved, examined_left, entries: 1, bytes, fault };
                 self.missing_values = Some(Box::new(missing_values));
@@ -579,8 +585,8 @@ impl Scan {
     /// Goes back to the first entry whose value is missing.
     fn go_back(&mut self, missing_values: MissingValues) -> Fault {
         self.go_on_from(Bound::Included(&missing_values.from));
-        (self.has_moved, self.examined_left) =
-            (missing_values.has_moved, missing_values.examined_left);
+        self.has_moved = missing_values.has_moved;
+        self.examined_left = missing_values.examined_left;
         self.last = None;
         missing_values.fault
     }
@@ -624,7 +630,8 @@ mod tests {
 
     /// The keys and sequences that a reader sees, and the number of versions it examined.
     fn seen(engine: &LsmEngine, direction: Direction, sequence: u64) -> (Vec<(u8, u64)>, usize) {
-        let (view, held) = (engine.tree().view.load_full(), HeldBlocks::default());
+        let view = engine.tree().view.load_full();
+        let held = HeldBlocks::default();
         let mut scan =
             Scan::new(StoredRange::all(), direction, sequence, UnixMillis(0), 100, usize::MAX);
         let mut seen = Vec::new();

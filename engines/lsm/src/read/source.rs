@@ -118,7 +118,8 @@ impl MissingBlocks {
     fn of(block_ref: &BlockRef<'_>, ahead: usize, direction: Direction) -> Result<Self> {
         let (position, handle) = block_ref.stored(0)?;
         let mut blocks = smallvec![(position, handle)];
-        let (mut start, mut end) = (handle.offset, handle.end());
+        let mut start = handle.offset;
+        let mut end = handle.end();
         let forward = direction == Direction::Forward;
         for distance in 1..=ahead as isize {
             // A block with long values can be large.
@@ -421,7 +422,8 @@ impl BlockSource for LoadedBlocks {
     type Bytes = Vec<u8>;
 
     fn block(&mut self, block_ref: &BlockRef<'_>) -> Result<Block<Vec<u8>>, Fault> {
-        let (table, (_, handle)) = (block_ref.table, block_ref.stored(0)?);
+        let table = block_ref.table;
+        let (_, handle) = block_ref.stored(0)?;
         let known = self.chunks.iter().position(|chunk| chunk.table == table.id());
         let chunk = known
             .and_then(|at| self.chunks.get(at))

@@ -132,7 +132,8 @@ impl BlockBuilder {
         self.last_key_at = self.bytes.len();
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
-        let (key_len, value_len) = (key.len(), value.len());
+        let key_len = key.len();
+        let value_len = value.len();
         self.overhead_bytes += self.overhead_of(key_len, sequence, expire_at, value_len);
         self.records.push(Pending {
             kind,
@@ -240,7 +241,8 @@ impl BlockBuilder {
     pub(crate) fn finish(&mut self) -> Vec<u8> {
         let count = self.records.len();
         let mut records = Vec::with_capacity(self.bytes.len() + count * RECORD_HEADER_BYTES_MAX);
-        let (mut offsets, mut heads) = (Vec::with_capacity(count), Vec::new());
+        let mut offsets = Vec::with_capacity(count);
+        let mut heads = Vec::new();
         let mut rest = self.bytes.as_slice();
         for record in &self.records {
             let (key, behind) = rest.split_at(record.key_len);
@@ -430,7 +432,8 @@ impl<'b> Block<&'b [u8]> {
             None
         };
         let kind = if flags.contains(RecordFlags::DELETE) { Kind::Delete } else { Kind::Put };
-        let (suffix_len, value_len) = (reader.length()?, reader.length()?);
+        let suffix_len = reader.length()?;
+        let value_len = reader.length()?;
         let sequence = reader.varint()?;
         let prefix_len = self.layout.records_at - self.layout.prefix_at;
         if suffix_len > STORED_KEY_BYTES_MAX - prefix_len {
@@ -478,7 +481,8 @@ impl<'b> Block<&'b [u8]> {
         let Some(suffix) = key.strip_prefix(self.prefix()) else {
             return Ok(if key < self.prefix() { 0 } else { self.len() });
         };
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         if !self.layout.has_fingerprints {
             let (heads, _) = self.tags().as_chunks::<HEAD_BYTES>();
             let head = head_of(suffix);

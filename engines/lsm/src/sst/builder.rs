@@ -357,13 +357,16 @@ impl<'a> TableBuilder<'a> {
         );
         self.write_pending()?;
         self.file.sync_all().wait()?;
-        let (bytes, properties, hot) = (self.written, self.properties, self.hot);
+        let bytes = self.written;
+        let properties = self.properties;
+        let hot = self.hot;
         Ok(BuiltTable { bytes, value_bytes, properties, hot })
     }
 
     fn finish_data_block(&mut self) -> Result<()> {
         let (last_key, last_sequence) = self.data.last();
-        let (last_key, last_sequence) = (last_key.to_vec(), last_sequence);
+        let last_key = last_key.to_vec();
+        let last_sequence = last_sequence;
         self.properties.largest.clone_from(&last_key);
         let records = self.data.len();
         let is_hot = std::mem::take(&mut self.hot_versions) * 2 > records;
@@ -380,7 +383,8 @@ impl<'a> TableBuilder<'a> {
         let has_pages = (self.config.block_bytes as u64).is_multiple_of(PAGE_BYTES);
         self.fills_pages = has_pages && handle.len as usize >= plain.len();
         self.fill_page(handle);
-        let (handle, limit) = (handle.to_index_value(), self.config.index_split_bytes);
+        let handle = handle.to_index_value();
+        let limit = self.config.index_split_bytes;
         if !self.index.has_room(limit, &last_key, last_sequence, None, handle.len()) {
             self.finish_index_partition()?;
         }
@@ -397,7 +401,8 @@ impl<'a> TableBuilder<'a> {
             return Ok(());
         }
         let (last_key, last_sequence) = self.index.last();
-        let (last_key, last_sequence) = (last_key.to_vec(), last_sequence);
+        let last_key = last_key.to_vec();
+        let last_sequence = last_sequence;
         let plain = self.index.finish();
         let handle = self.write_meta(&plain)?;
         self.fill_page(handle);

@@ -188,7 +188,8 @@ impl KeySample {
             let known = |sample: &&Self| sample.0.partition_point(|hash| *hash <= limit);
             samples.iter().flat_map(|it| it.0.iter().take(known(it))).copied().collect()
         };
-        let (upper, below) = (known(upper), known(below));
+        let upper = known(upper);
+        let below = known(below);
         let all = upper.len() + below.len();
         let distinct = |mut hashes: Vec<u32>| {
             hashes.sort_unstable();
@@ -269,7 +270,8 @@ mod tests {
             assert!((found - wanted).abs() < 0.05, "{ranges:?}: {found}, not {wanted}");
         }
         assert_eq!(KeySample::share_dropped_by_merge(&[], &[]), 0.0);
-        let (upper, below) = (sample(0..10_000), sample(0..90_000));
+        let upper = sample(0..10_000);
+        let below = sample(0..90_000);
         let found = KeySample::share_dropped_by_merge(&[&upper], &[&below, &below]);
         assert!((found - 10.0 / 190.0).abs() < 0.01, "{found}");
     }

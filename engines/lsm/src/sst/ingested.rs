@@ -13,7 +13,8 @@ pub(crate) const UNKNOWN_SEQUENCE: u64 = 1;
 pub(super) fn with_sequence(block: Block<&[u8]>, sequence: u64) -> Result<Vec<u8>, Malformed> {
     let mut builder = BlockBuilder::data();
     for at in 0..block.len() {
-        let (record, key) = (block.record(at)?, block.key(at)?);
+        let record = block.record(at)?;
+        let key = block.key(at)?;
         let add = if record.is_in_value_log {
             BlockBuilder::add_value_pointer
         } else {

@@ -130,7 +130,9 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
             };
             self.key.truncate(prefix_len);
             self.key.extend_from_slice(data.suffix(&record));
-            (self.at, self.record, self.repeats) = (at, Some(record), record.repeats);
+            self.at = at;
+            self.record = Some(record);
+            self.repeats = record.repeats;
             if !visit(
                 &self.key,
                 Found::in_block(data, &record, self.table.values()),
@@ -145,7 +147,8 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
     /// The current version and its key; `None` at the end.
     #[inline]
     pub(crate) fn current(&self) -> Option<(&[u8], Found<'_>)> {
-        let (record, data) = (self.record.as_ref()?, self.data.as_ref()?);
+        let record = self.record.as_ref()?;
+        let data = self.data.as_ref()?;
         Some((&self.key, Found::in_block(data.lend(), record, self.table.values())))
     }
 
@@ -276,25 +279,30 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
         data: Block<B>,
         at: usize,
     ) -> Result<(), Fault> {
-        (self.top, self.partition) = (top, partition);
+        self.top = top;
+        self.partition = partition;
         self.enter_data(data, at)
     }
 
     fn enter_data(&mut self, data: Block<B>, at: usize) -> Result<(), Fault> {
-        let (mut ahead, end) = (at, ahead_of(at, self.direction));
+        let mut ahead = at;
+        let end = ahead_of(at, self.direction);
         while ahead != end {
             data.lend().prefetch_record(ahead);
             ahead = if ahead < end { ahead + 1 } else { ahead - 1 };
         }
         let record = data.lend().record(at).map_err(|malformed| self.bad(malformed))?;
-        let (prefix, suffix) = (data.lend().prefix(), data.lend().suffix(&record));
+        let prefix = data.lend().prefix();
+        let suffix = data.lend().suffix(&record);
         // The flags of a block do not tell whether its first key is also the last one of the
         // previous block.
         self.repeats = self.key.strip_prefix(prefix) == Some(suffix);
         self.key.clear();
         self.key.extend_from_slice(prefix);
         self.key.extend_from_slice(suffix);
-        (self.at, self.record, self.data) = (at, Some(record), Some(data));
+        self.at = at;
+        self.record = Some(record);
+        self.data = Some(data);
         if let Some(block_ref) = self.next_block() {
             block_ref.slot.prefetch();
         }
@@ -334,7 +342,8 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
         };
         self.key.truncate(data.prefix().len());
         self.key.extend_from_slice(data.suffix(&record));
-        (self.at, self.record) = (at, Some(record));
+        self.at = at;
+        self.record = Some(record);
         Ok(true)
     }
 

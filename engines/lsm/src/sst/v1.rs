@@ -23,7 +23,9 @@ pub(crate) fn convert(bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut converter = BlockConverter::new(BlockBuilder::data(), &[], bytes.len());
     while !reader.is_empty() {
         let head = BlockConverter::head(&mut reader)?;
-        let (shared, suffix, value) = (reader.length()?, reader.length()?, reader.length()?);
+        let shared = reader.length()?;
+        let suffix = reader.length()?;
+        let value = reader.length()?;
         let sequence = reader.varint()?;
         converter.add(shared, reader.take(suffix)?, sequence, head, reader.take(value)?)?;
     }

@@ -19,7 +19,8 @@ const COUNT_HAS_FINGERPRINTS: u32 = 1 << 30;
 pub(crate) fn convert(bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
     let (body, trailer) = bytes.split_last_chunk::<8>().ok_or(Malformed("no trailer"))?;
     let mut trailer = Reader::new(trailer);
-    let (flagged, prefix_len) = (trailer.u32()?, trailer.u32()? as usize);
+    let flagged = trailer.u32()?;
+    let prefix_len = trailer.u32()? as usize;
     let count = (flagged & !(COUNT_IS_WIDE | COUNT_HAS_FINGERPRINTS)) as usize;
     let slot_bytes = if flagged & COUNT_IS_WIDE != 0 { 4 } else { 2 };
     let is_data = flagged & COUNT_HAS_FINGERPRINTS != 0;
@@ -37,7 +38,8 @@ pub(crate) fn convert(bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
             records.get(offset..).ok_or(Malformed("a slot points outside of the records"))?,
         );
         let head = BlockConverter::head(&mut reader)?;
-        let (suffix, value) = (reader.length()?, reader.length()?);
+        let suffix = reader.length()?;
+        let value = reader.length()?;
         let sequence = reader.varint()?;
         converter.add(prefix_len, reader.take(suffix)?, sequence, head, reader.take(value)?)?;
     }

@@ -122,7 +122,8 @@ fn change_text(change: Change<'_>) -> String {
     match change {
         Change::Put { keyspace, key, value, expire_at } => {
             let until = expire_at.map(|at| format!(" until {at}")).unwrap_or_default();
-            let (key, value) = (key.escape_ascii(), value.escape_ascii());
+            let key = key.escape_ascii();
+            let value = value.escape_ascii();
             format!("put {} {key} = {value}{until}", keyspace.0)
         }
         Change::Delete { keyspace, key } => {

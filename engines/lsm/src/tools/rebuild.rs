@@ -117,7 +117,8 @@ fn read_tables(
                 table_reader::read(work.host, work.directory(), record, visit)
             };
         let mut reading = read(work, &record, &mut |_, found| {
-            (least, greatest) = (least.min(found.sequence), greatest.max(found.sequence));
+            least = least.min(found.sequence);
+            greatest = greatest.max(found.sequence);
             Ok(())
         })?;
         if sequence.is_none() && greatest == UNKNOWN_SEQUENCE && reading.versions > 1 {

@@ -252,7 +252,8 @@ impl<'a> RepairWork<'a> {
         if reading.versions == 0 {
             return Ok(None);
         }
-        let (host, directory) = (self.host, self.config.directory.as_str());
+        let host = self.host;
+        let directory = self.config.directory.as_str();
         let salvaged = self.write_table(record.level, |builder| {
             let mut add = |key: &[u8], found: crate::read::Found<'_>| {
                 builder.add_found(key, &found, |_| false)
@@ -328,7 +329,8 @@ impl<'a> RepairWork<'a> {
 
     /// Makes the new state current, and moves the damaged files away.
     fn finish(&mut self, mut state: TreeState) -> Result<()> {
-        let (fs, directory) = (&self.host.fs, self.config.directory.as_str());
+        let fs = &self.host.fs;
+        let directory = self.config.directory.as_str();
         state.progress.next_table_id = self.next_table_id;
         let lost = join(directory, LOST_DIRECTORY);
         let mut kept = Vec::new();
@@ -380,7 +382,8 @@ impl<'a> RepairWork<'a> {
 
 /// Writes the versions of a memtable, and returns their number.
 fn write_memtable(sealed: &SealedMemtable, builder: &mut TableBuilder<'_>) -> Result<u64> {
-    let (no_tables, all) = (TableSet::empty(), StoredRange::all());
+    let no_tables = TableSet::empty();
+    let all = StoredRange::all();
     let memtables = std::iter::once(&sealed.memtable);
     let mut merge = MergeIter::new(memtables, &no_tables, &all, Direction::Forward);
     let mut versions = 0;

@@ -61,7 +61,8 @@ impl Sample {
                 sample.contents.remove(&(KS, key.to_vec()));
             }
         }
-        let (from, to) = (100_u32.to_be_bytes(), 140_u32.to_be_bytes());
+        let from = 100_u32.to_be_bytes();
+        let to = 140_u32.to_be_bytes();
         host.wait(engine.delete_range(KS, &KeyRange::half_open(&from, &to), &SYNCED)).unwrap();
         sample
             .contents
@@ -85,7 +86,8 @@ impl Sample {
     }
 
     fn note(&mut self, keyspace: KeyspaceId, key: u32, version: u32) {
-        let (key, value) = (key.to_be_bytes().to_vec(), value(version));
+        let key = key.to_be_bytes().to_vec();
+        let value = value(version);
         self.ever.insert((keyspace, key.clone(), value.clone()));
         self.contents.insert((keyspace, key), value);
     }

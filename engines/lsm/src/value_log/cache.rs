@@ -90,8 +90,8 @@ mod tests {
     #[test]
     fn an_unused_value_gives_way_to_blocks_without_a_flush() {
         let budget = Arc::new(Budget::new(16 << 10));
-        let (cache, slots) =
-            (BlockCache::new(Arc::clone(&budget)), Arc::new(Slots::new(200, false)));
+        let cache = BlockCache::new(Arc::clone(&budget));
+        let slots = Arc::new(Slots::new(200, false));
         for file in [1, 2] {
             cache.values.insert((file, 0), [0; 1000].into(), &budget);
         }

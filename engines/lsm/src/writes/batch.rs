@@ -25,7 +25,8 @@ pub(super) async fn write_reading_first(
 ) -> Result<Written> {
     room(tree, if edits.is_empty() { effect_of(writes) } else { SpaceEffect::Takes }).await?;
     let batch = Batch { tree, writes, edits: &edits, durability: options.durability };
-    let (mut table_reads, mut unread) = (HashMap::new(), Vec::new());
+    let mut table_reads = HashMap::new();
+    let mut unread = Vec::new();
     loop {
         if let Some(result) = batch.try_write(&table_reads, &mut unread).transpose() {
             return written(tree, &options, result).await;
@@ -76,7 +77,8 @@ impl<'b> Batch<'b> {
         let mut changes: Vec<_> = self.writes.iter().map(|op| KeyChange::of(tree, op)).collect();
         for (edit, whole) in self.edits.iter().zip(&mut wholes) {
             let name = (edit.keyspace, edit.key);
-            let (base, run_start) = (stored.get(&name).copied(), writer.run_start(&view));
+            let base = stored.get(&name).copied();
+            let run_start = writer.run_start(&view);
             match change_of_edit(tree, *edit, base, run_start, self.durability, whole)? {
                 Some(change) => changes.push(change),
                 None => unread.push((name, Needs::Value)),
@@ -108,7 +110,8 @@ impl<'b> Batch<'b> {
 
     /// Checks the edits by their lengths, before any value is read.
     fn check_edits(&self, stored: &HashMap<Name<'b>, Newest<'_>>) -> Result<()> {
-        let (limits, mut bytes) = (&self.tree.capabilities, self.writes.bytes());
+        let limits = &self.tree.capabilities;
+        let mut bytes = self.writes.bytes();
         for edit in self.edits {
             let base = stored.get(&(edit.keyspace, edit.key)).ok_or_else(|| edit.absent())?;
             let effect = limits.check_edit("lsm.write_edits", edit.key, edit.splices, base.len)?;

@@ -29,7 +29,9 @@ pub(crate) fn edit<'a>(
     let options = options.reporting_existed();
     let needs = if spans.is_empty() { Needs::Length } else { Needs::Parts };
     read_modify_write(tree, keyspace, key, options, needs, move |locked| {
-        let (current, mut edit, mut whole) = (locked.current(), Edit::new(), Vec::new());
+        let current = locked.current();
+        let mut edit = Edit::new();
+        let mut whole = Vec::new();
         let mut change = |parts: Option<Parts<'_>>| change(parts, &mut edit);
         let update = match current {
             None => change(None),

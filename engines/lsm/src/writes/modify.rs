@@ -102,9 +102,11 @@ impl<'a> LockedKey<'a> {
 
     /// Changes nothing, but removes an expired entry. If that fails, the expiry job removes it.
     pub(super) fn keep(self) -> Written {
-        let (tree, unchanged) = (self.tree, self.unchanged());
+        let tree = self.tree;
+        let unchanged = self.unchanged();
         if let (Some(expiry), Some(newest)) = (self.expiry(), self.newest) {
-            let (key, counted) = (ChangedKey::one(self.key), self.counted(None));
+            let key = ChangedKey::one(self.key);
+            let counted = self.counted(None);
             let changes = std::iter::once(expiry);
             match tree.apply_update(self.writer, key, changes, Durability::Memory, &counted) {
                 Ok(_) => count(&tree.counters.expired_keys),
@@ -123,8 +125,10 @@ impl<'a> LockedKey<'a> {
         if changes.is_empty() {
             return Ok(unchanged);
         }
-        let (key, counted) = (ChangedKey::one(self.key), self.counted(len));
-        let (changes, durability) = (changes.iter().copied(), self.options.durability);
+        let key = ChangedKey::one(self.key);
+        let counted = self.counted(len);
+        let changes = changes.iter().copied();
+        let durability = self.options.durability;
         let (sequence, ticket) =
             self.tree.apply_update(self.writer, key, changes, durability, &counted)?;
         Ok(Written { sequence: Some(sequence), ticket: ticket.join(unchanged.ticket), ..unchanged })
@@ -155,7 +159,8 @@ impl<'a> LockedKey<'a> {
     }
 
     fn counted(&self, new_len: Option<usize>) -> CountedWrite {
-        let (keyspace, key_len) = (self.view.keyspaces.physical(self.keyspace), self.key.len());
+        let keyspace = self.view.keyspaces.physical(self.keyspace);
+        let key_len = self.key.len();
         CountedWrite { keyspace, key_len, old: self.newest.map(Newest::replaced), new_len }
     }
 }

@@ -58,7 +58,8 @@ fn an_update_does_not_use_table_reads_from_before_an_ingest() {
 fn an_update_does_not_use_table_reads_from_before_a_range_delete_was_dropped() {
     let host = SimMachine::new(9).host();
     let engine = LsmEngine::open(&host, LsmConfig::new("data")).unwrap();
-    let (tree, options) = (engine.tree(), WriteOptions::default());
+    let tree = engine.tree();
+    let options = WriteOptions::default();
     let range_deletes = || tree.view.load().table_set.range_deletes.len();
     host.wait(engine.set(KS, b"k", b"deleted")).unwrap();
     tree.seal(&tree.lock_writer(), tree.clock.now());
@@ -86,18 +87,21 @@ fn reads_take_no_lock_of_writers() {
     host.wait(engine.checkpoint("copy")).unwrap();
     host.wait(engine.set(KS, b"k", b"new")).unwrap();
     let tree = engine.tree();
-    let (manifest, writer) = (tree.lock_manifest(), tree.lock_writer());
+    let manifest = tree.lock_manifest();
+    let writer = tree.lock_writer();
     let threads = Env::system().spawner;
     let (answers, seen) = mpsc::channel();
     let reader = Arc::clone(&engine);
     let read = move || {
-        let (mut count, read) = (0, ReadOptions::default());
+        let mut count = 0;
+        let read = ReadOptions::default();
         for key in [&b"k"[..], b"flushed"] {
             reader.get_with(KS, key, &read, &mut |_| count += 1).wait().unwrap();
         }
         let keys: [&[u8]; 2] = [b"k", b"flushed"];
         reader.get_many_with(KS, &keys, &read, &mut |_, _| count += 1).wait().unwrap();
-        let (all, limits) = (KeyRange::ALL, ScanLimits::entries(9));
+        let all = KeyRange::ALL;
+        let limits = ScanLimits::entries(9);
         let mut visit = |_: &[u8], _: Entry<'_>| count += 1;
         reader.scan_with(KS, &all, Direction::Forward, limits, &read, &mut visit).wait().unwrap();
         answers.send(count).unwrap();

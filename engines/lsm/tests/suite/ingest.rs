@@ -239,9 +239,11 @@ fn a_dropped_ingest_does_not_take_effect_after_a_read_has_missed_it() {
     let machine = SimMachine::new(37);
     let (host, engine) = open(&machine);
     for round in 0..300_u32 {
-        let (key, mut ingest) = (round.to_be_bytes(), host.wait(engine.ingest(KS)).unwrap());
+        let key = round.to_be_bytes();
+        let mut ingest = host.wait(engine.ingest(KS)).unwrap();
         host.wait(ingest.put(&key, b"", None)).unwrap();
-        let (finish, before) = (ferrokit_engine::Op::start(ingest.finish()), machine.io_count());
+        let finish = ferrokit_engine::Op::start(ingest.finish());
+        let before = machine.io_count();
         let mut found = false;
         std::thread::scope(|scope| {
             let job = scope.spawn(|| host.settle());

@@ -40,11 +40,13 @@ fn check_usage(host: &Host, engine: &LsmEngine) {
 #[test]
 fn a_count_beside_writes_is_exact() {
     let machine = SimMachine::new(1);
-    let (host, engine) = (machine.host(), open(&machine.host()));
+    let host = machine.host();
+    let engine = open(&machine.host());
     let now = host.env.clock.now();
     for n in 0..900_u16 {
         let expire_at = (n % 5 < 2).then_some(now.plus(60_000 << (n % 5)));
-        let (keyspace, value) = (if n < 700 { KS } else { OTHER }, vec![1; n as usize % 150]);
+        let keyspace = if n < 700 { KS } else { OTHER };
+        let value = vec![1; n as usize % 150];
         host.wait(engine.put(keyspace, &n.to_be_bytes(), &value, expire_at, &MEMORY)).unwrap();
     }
     machine.clock().set_wall(now.plus(60_000));
@@ -52,7 +54,8 @@ fn a_count_beside_writes_is_exact() {
     assert!(!host.wait(engine.count()).unwrap());
     host.wait(engine.clear_keyspace(OTHER, &MEMORY)).unwrap();
     for n in (0..800_u16).step_by(7) {
-        let (mut batch, key) = (WriteBatch::new(), n.to_be_bytes());
+        let mut batch = WriteBatch::new();
+        let key = n.to_be_bytes();
         batch.put(KS, &key, b"first", None).put(KS, &key, &[2; 120], None);
         host.wait(engine.write(&batch, &MEMORY)).unwrap();
         host.wait(engine.delete(KS, &(n + 1).to_be_bytes(), &MEMORY)).unwrap();
@@ -80,7 +83,8 @@ fn a_write_that_waited_while_the_count_began_is_counted() {
 #[test]
 fn evicted_keys_give_their_space_back() {
     let machine = SimMachine::new(3);
-    let (host, engine) = (machine.host(), open(&machine.host()));
+    let host = machine.host();
+    let engine = open(&machine.host());
     host.wait(engine.count()).unwrap();
     let mut cursor = SweepCursor::start();
     for n in 0..3000_u32 {

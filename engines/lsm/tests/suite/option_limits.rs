@@ -49,7 +49,9 @@ fn every_option_works_at_its_limits() {
         config.runs_max = 2;
     };
     run("memory, least", |it| {
-        (it.memory_bytes, it.memtable_bytes, it.file_bytes) = (16 << 10, 1 << 10, 1 << 10);
+        it.memory_bytes = 16 << 10;
+        it.memtable_bytes = 1 << 10;
+        it.file_bytes = 1 << 10;
     });
     run("memory", |it| it.memory_bytes = u64::MAX);
     run("sealed_memtables", |it| it.sealed_memtables_max = usize::MAX);
@@ -58,10 +60,12 @@ fn every_option_works_at_its_limits() {
     run("block, least", |it| it.block_bytes = 64);
     run("filter_bits", |it| it.filter_bits_per_key = 64);
     run("filter_bits of ribbons", |it| {
-        (it.filter, it.filter_bits_per_key) = (FilterKind::Ribbon, 64);
+        it.filter = FilterKind::Ribbon;
+        it.filter_bits_per_key = 64;
     });
     run("filter_bits of ribbons, least", |it| {
-        (it.filter, it.filter_bits_per_key) = (FilterKind::Ribbon, 1);
+        it.filter = FilterKind::Ribbon;
+        it.filter_bits_per_key = 1;
     });
     run("filter_bits, least", |it| it.filter_bits_per_key = 0);
     run("index_split", |it| it.index_split_bytes = usize::MAX);
@@ -69,10 +73,13 @@ fn every_option_works_at_its_limits() {
     run("compaction_jobs", |it| it.compaction_jobs = 64);
     run("level0", |it| {
         it.level0_compact_files = usize::MAX - 1;
-        (it.level0_slow_files, it.level0_stop_files) = (usize::MAX, usize::MAX);
+        it.level0_slow_files = usize::MAX;
+        it.level0_stop_files = usize::MAX;
     });
     run("level0, least", |it| {
-        (it.level0_compact_files, it.level0_slow_files, it.level0_stop_files) = (1, 1, 2);
+        it.level0_compact_files = 1;
+        it.level0_slow_files = 1;
+        it.level0_stop_files = 2;
     });
     run("level_base", |it| it.level_base_bytes = u64::MAX);
     run("level_base, least", |it| it.level_base_bytes = 1024);

@@ -31,11 +31,13 @@ fn scan(
     direction: Direction,
     entries: usize,
 ) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let (mut found, mut rest) = (Vec::new(), Some(KeyRange::ALL));
+    let mut found = Vec::new();
+    let mut rest = Some(KeyRange::ALL);
     while let Some(range) = rest {
         let mut visit =
             |key: &[u8], entry: Entry<'_>| found.push((key.to_vec(), entry.value.to_vec()));
-        let (limits, options) = (ScanLimits::entries(entries), ReadOptions::default());
+        let limits = ScanLimits::entries(entries);
+        let options = ReadOptions::default();
         let chunk = at.scan_with(KS, &range, direction, limits, &options, &mut visit);
         rest = host.wait(chunk).unwrap().rest;
     }

@@ -79,7 +79,9 @@ fn a_sweep_has_bounded_steps_among_tombstones() {
         host.wait(engine.delete(KS, &n.to_be_bytes(), &MEMORY)).unwrap();
     }
     host.wait(engine.put(KS, b"zz", b"v", None, &MEMORY)).unwrap();
-    let (mut cursor, mut steps, mut visited) = (SweepCursor::start(), 0, 0);
+    let mut cursor = SweepCursor::start();
+    let mut steps = 0;
+    let mut visited = 0;
     loop {
         let mut visit = |_: &[u8], _: Entry<'_>| {};
         let swept =
@@ -138,7 +140,8 @@ fn a_scan_limits_its_read_ahead_by_bytes() {
     for direction in [Direction::Forward, Direction::Backward] {
         // Opened again, so that the cache is empty.
         let engine = LsmEngine::open(&host, LsmConfig::new("copy")).unwrap();
-        let (before, mut visited) = (machine.read_count(), 0);
+        let before = machine.read_count();
+        let mut visited = 0;
         let mut visit = |_: &[u8], _: Entry<'_>| visited += 1;
         let limits = ScanLimits { entries: usize::MAX, bytes: usize::MAX };
         let options = ReadOptions::default();
@@ -177,7 +180,9 @@ fn a_cold_scan_reads_all_runs_in_parallel() {
     machine.set_faults(FaultPlan::new().on(OpKind::Read, ".sst", slow, u64::MAX));
     let mut seen = Vec::new();
     let mut visit = |key: &[u8], _: Entry<'_>| seen.push(key.to_vec());
-    let (range, limits, options) = (KeyRange::ALL, ScanLimits::entries(10), ReadOptions::default());
+    let range = KeyRange::ALL;
+    let limits = ScanLimits::entries(10);
+    let options = ReadOptions::default();
     let mut polls = 1;
     {
         let mut scan =
@@ -238,7 +243,8 @@ fn scans_of_old_snapshots_are_correct_for_hot_keys() {
                 let mut visit = |key: &[u8], entry: Entry<'_>| {
                     seen.push((key.to_vec(), entry.value.to_vec()));
                 };
-                let (limits, options) = (ScanLimits::entries(100), ReadOptions::default());
+                let limits = ScanLimits::entries(100);
+                let options = ReadOptions::default();
                 let all = KeyRange::ALL;
                 let scan = ordered.scan_with(KS, &all, direction, limits, &options, &mut visit);
                 host.wait(scan).unwrap();

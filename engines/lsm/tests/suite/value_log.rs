@@ -99,7 +99,8 @@ fn compactions_do_not_rewrite_long_values() {
         host.wait(engine.close()).unwrap();
         compacted
     };
-    let (apart, within) = (compacted(1024), compacted(0));
+    let apart = compacted(1024);
+    let within = compacted(0);
     assert!(apart * 10 < within, "{apart} bytes were written by compactions, {within} without");
 }
 
@@ -120,7 +121,8 @@ fn overwritten_values_free_their_space() {
     rest(&machine, &host);
     check(&host, &engine, &model);
     for (key, value) in &was {
-        let (key, mut found) = (key.to_be_bytes(), None);
+        let key = key.to_be_bytes();
+        let mut found = None;
         let mut visit = |entry: Entry<'_>| found = Some(entry.value.to_vec());
         host.wait(snapshot.get_with(KS, &key, &ReadOptions::default(), &mut visit)).unwrap();
         assert_eq!(found.as_ref(), Some(value), "{key:?}, as it was");
@@ -165,7 +167,8 @@ fn a_scan_fetches_each_value_once_and_in_parallel() {
         let limits = [1, 7, usize::MAX].map(ScanLimits::entries);
         let by_bytes = [1, 3 * VALUE_BYTES].map(|bytes| ScanLimits { entries: usize::MAX, bytes });
         for limits in limits.into_iter().chain(by_bytes) {
-            let (before, mut visited) = (machine.read_count(), 0);
+            let before = machine.read_count();
+            let mut visited = 0;
             let mut rest = Some(KeyRange::ALL);
             while let Some(range) = rest {
                 let mut visit = |_: &[u8], _: Entry<'_>| visited += 1;
@@ -181,9 +184,12 @@ fn a_scan_fetches_each_value_once_and_in_parallel() {
     let slow = FaultKind::Slow { polls: 10 };
     machine.set_faults(FaultPlan::new().on(OpKind::Read, ".val", slow, u64::MAX));
     let mut visit = |_: &[u8], _: Entry<'_>| {};
-    let (all, limits, options) = (KeyRange::ALL, ScanLimits::entries(300), ReadOptions::default());
+    let all = KeyRange::ALL;
+    let limits = ScanLimits::entries(300);
+    let options = ReadOptions::default();
     let scan = engine.scan_with(KS, &all, Direction::Forward, limits, &options, &mut visit);
-    let (mut scan, mut polls) = (pin!(scan), 1);
+    let mut scan = pin!(scan);
+    let mut polls = 1;
     while scan.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
         polls += 1;
     }
@@ -293,7 +299,8 @@ fn damage_beyond_the_end_of_a_scan_is_ignored() {
     host.wait(engine.scan(KS, &KeyRange::ALL, Direction::Forward)).unwrap();
     let limits = ScanLimits { entries: usize::MAX, bytes: 3 * VALUE_BYTES };
     let scan = |range: &KeyRange| {
-        let (options, mut visit) = (ReadOptions::default(), |_: &[u8], _: Entry<'_>| {});
+        let options = ReadOptions::default();
+        let mut visit = |_: &[u8], _: Entry<'_>| {};
         let forward = Direction::Forward;
         host.wait(engine.scan_with(KS, range, forward, limits, &options, &mut visit))
     };
@@ -468,24 +475,28 @@ fn one_compaction_moves_a_limited_number_of_values() {
     let host = machine.host();
     let engine = LsmEngine::open(&host, config("data", 1024)).unwrap();
     let mut model = Model::new();
-    let (mut before, mut most) = (0, 0);
+    let mut before = 0;
+    let mut most = 0;
     // First in the order of the keys, then every hundredth key.
     let orders: [fn(u32) -> u32; 2] = [|n| n, |n| n % 50 * 100 + n / 50 * 37 % 100];
     for (round, key_of) in (0..).zip(orders) {
         for n in 0..5000 {
-            let (key, value) = (key_of(n), value(round << 32 | u64::from(n), VALUE_BYTES));
+            let key = key_of(n);
+            let value = value(round << 32 | u64::from(n), VALUE_BYTES);
             host.wait(engine.put(KS, &key.to_be_bytes(), &value, None, &MEMORY)).unwrap();
             model.insert(key, value);
             while host.background.step() {
                 let compacted = stat(&engine, "compacted_bytes");
-                (before, most) = (compacted, most.max(compacted - before));
+                most = most.max(compacted - before);
+                before = compacted;
             }
         }
     }
     assert!(most < 1 << 20, "{most} bytes by one compaction, of {before}");
     rest(&machine, &host);
     check(&host, &engine, &model);
-    let (bytes, live) = (stat(&engine, "value_file_bytes"), 5000 * VALUE_BYTES as u64);
+    let bytes = stat(&engine, "value_file_bytes");
+    let live = 5000 * VALUE_BYTES as u64;
     assert!(bytes < live * 13 / 10, "{bytes} bytes of value files for {live} of values");
     host.wait(engine.close()).unwrap();
 }

@@ -210,7 +210,8 @@ impl Resolver {
         if expire_at.is_some_and(|at| at <= self.clock.now()) {
             return Err(read_expired());
         }
-        let (versions, since) = (&self.versions, view.timestamp);
+        let versions = &self.versions;
+        let since = view.timestamp;
         if is_held
             || unchanged.keys.iter().any(|it| versions.is_written(it.keyspace, &it.key, since))
             || self.events.overlap(since, unchanged)
@@ -260,7 +261,8 @@ impl Resolver {
         let has_views = self.views.oldest().is_some();
         for write in writes.iter_mut().filter(|write| !write.changes_nothing()) {
             if has_views {
-                let (name, replaced) = ((write.keyspace, write.key), write.replaced.take());
+                let name = (write.keyspace, write.key);
+                let replaced = write.replaced.take();
                 let is_conflict = !matches!(write.value, NewValue::Expired);
                 self.versions.record(&mut self.views, name, timestamp, replaced, is_conflict);
             }
@@ -294,7 +296,8 @@ impl Resolver {
             self.versions.collect(&mut self.views, ORPHANS_PER_CLOSE);
         }
         if is_full(self) {
-            let (count, bytes) = (self.max_versions, self.max_version_bytes);
+            let count = self.max_versions;
+            let bytes = self.max_version_bytes;
             return Err(self.busy(
                 &format!("views need {count} older versions or {bytes} bytes"),
                 Among::KeptHere,

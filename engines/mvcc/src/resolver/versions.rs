@@ -88,7 +88,8 @@ impl Versions {
     }
 
     pub(super) fn is_any_written(&self, range: &Range<Name>, since: Timestamp) -> bool {
-        let (first, home) = (range.start.keyspace, self.home(range.start.keyspace));
+        let first = range.start.keyspace;
+        let home = self.home(range.start.keyspace);
         let moved =
             |name: &Name| Name::new(KeyspaceId(name.keyspace.0 - first.0 + home.0), &name.key);
         let names = moved(&range.start)..moved(&range.end);
@@ -204,7 +205,8 @@ impl Versions {
             if let Some(owner) = views.needing(since..until, None) {
                 views.give(owner, (chain.key().clone(), until));
             } else if let Some((_, version)) = versions.remove(place) {
-                (self.len, self.collected) = (self.len - 1, self.collected + 1);
+                self.len = self.len - 1;
+                self.collected = self.collected + 1;
                 self.bytes -= memory_of(&chain.key().key, &version);
                 if chain.get().versions.is_empty() {
                     chain.remove();

@@ -51,7 +51,8 @@ impl Watches {
 
     pub(super) fn add(&mut self, name: Name, owner: ViewId) -> (WatchId, Arc<Signal>) {
         self.added += 1;
-        let (id, signal) = ((name, self.added), Arc::default());
+        let id = (name, self.added);
+        let signal = Arc::default();
         self.waiting.insert(id.clone(), (owner, Arc::clone(&signal)));
         (id, signal)
     }

@@ -65,7 +65,8 @@ impl MvccTransaction {
             ));
         }
         let mut request = self.commit_request(None)?;
-        let (core, buffer) = (&*self.view.core, &mut self.buffer);
+        let core = &*self.view.core;
+        let buffer = &mut self.buffer;
         let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
         let access = core.lock(buffer.stripes(core)).await?;
         core.reserve(0, Need::Required).await?;
@@ -141,8 +142,8 @@ impl MvccTransaction {
 
     fn commit_request(&mut self, timestamp: Option<Timestamp>) -> Result<CommitRequest> {
         self.view.check_age()?;
-        let (core, observed) =
-            (&self.view.core, self.observed.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let core = &self.view.core;
+        let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
         // An atomic operation would miss an expired entry. So would a read, if the view has lost
         // it.
         let expire_at = observed.first_expiry.filter(|_| {
@@ -179,7 +180,8 @@ impl MvccTransaction {
         request: &mut CommitRequest,
         options: &WriteOptions,
     ) -> Result<Applied> {
-        let (core, buffer) = (&*self.view.core, &mut self.buffer);
+        let core = &*self.view.core;
+        let buffer = &mut self.buffer;
         let observed = self.observed.get_mut().unwrap_or_else(PoisonError::into_inner);
         let access = core.lock(buffer.stripes(core)).await?;
         if core.has_feeds() || buffer.keys.values().any(Pending::needs_stored) {

@@ -102,7 +102,8 @@ impl MvccTransaction {
         bytes: usize,
         update: DeferredUpdate,
     ) -> Result<()> {
-        let (name, limits) = (self.check_write(keyspace, key, &[])?, &self.view.core.capabilities);
+        let name = self.check_write(keyspace, key, &[])?;
+        let limits = &self.view.core.capabilities;
         let Some(own) = self.buffer.keys.get(&name).filter(|own| !own.needs_stored()) else {
             return self.buffer.defer(limits, name, bytes, update);
         };
@@ -131,9 +132,11 @@ impl MvccTransaction {
         for name in own.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.delete(keyspace, &name.key)?;
         }
-        let (mut rest, mut bytes) = (Some(range.clone()), 0);
+        let mut rest = Some(range.clone());
+        let mut bytes = 0;
         while let Some(range) = rest {
-            let (mut keys, limits) = (Vec::new(), ScanLimits::entries(KEYS_PER_STEP));
+            let mut keys = Vec::new();
+            let limits = ScanLimits::entries(KEYS_PER_STEP);
             let mut visit = |key: &[u8], _: Entry<'_>| keys.push(key.to_vec());
             let scan = self.reads().scan(
                 keyspace,
@@ -163,7 +166,8 @@ impl MvccTransaction {
     }
 
     fn observe(&self, note: impl FnOnce(&mut Observed)) {
-        let (mut observed, max) = (self.observed(), self.view.core.options.max_reads);
+        let mut observed = self.observed();
+        let max = self.view.core.options.max_reads;
         note(&mut observed);
         // Twice the limit, so that repeated reads are seldom sorted out.
         if observed.names.len() > 2 * max {
@@ -212,7 +216,8 @@ impl Transaction for MvccTransaction {
         operand: &[u8],
     ) -> Result<()> {
         self.check_write(keyspace, key, operand)?;
-        let (bytes, operand) = (operand.len(), operand.to_vec());
+        let bytes = operand.len();
+        let operand = operand.to_vec();
         let update = move |entry: Option<Entry<'_>>, out: &mut Vec<u8>| {
             let Some(value) = mutation.apply(entry.map(|it| it.value), &operand) else {
                 return Ok(Update::Delete);
@@ -232,8 +237,8 @@ impl Transaction for MvccTransaction {
         place: StampAt,
     ) -> Result<()> {
         place.check(key, value)?;
-        let (name, limits) =
-            (self.check_write(keyspace, key, value)?, &self.view.core.capabilities);
+        let name = self.check_write(keyspace, key, value)?;
+        let limits = &self.view.core.capabilities;
         let image = Image::new(value, expire_at);
         match place {
             StampAt::Key(offset) => self.buffer.add_stamped_key(limits, name, offset, image),

@@ -66,7 +66,8 @@ impl<'a> Reads<'a> {
             observed.names.keys.push(name.clone());
             wants_copy = observed.copies.len() < COPIES_MAX;
         });
-        let (mut found, mut image) = (0, None);
+        let mut found = 0;
+        let mut image = None;
         let mut show = |entry: Entry<'_>| {
             if wants_copy && entry.expire_at.is_none() && entry.value.len() <= COPY_BYTES_MAX {
                 image = Some(Image::of(entry));
@@ -82,7 +83,8 @@ impl<'a> Reads<'a> {
     }
 
     async fn get_own(self, name: &Name, own: &Pending, visit: &mut Visit<'_>) -> Result<Seen> {
-        let (mut stored, mut ticket) = (None, CommitTicket::NONE);
+        let mut stored = None;
+        let mut ticket = CommitTicket::NONE;
         if own.needs_stored() {
             ticket =
                 self.get_stored(name, &mut |entry| stored = Some(Image::of(entry))).await?.ticket;
@@ -104,13 +106,16 @@ impl<'a> Reads<'a> {
         }
         Op::start(async move {
             let keyspace = self.check(keyspace, keys)?;
-            let (mut found, mut ticket) = (0, CommitTicket::NONE);
-            let (mut indexes, mut stored) = (Vec::new(), Vec::new());
+            let mut found = 0;
+            let mut ticket = CommitTicket::NONE;
+            let mut indexes = Vec::new();
+            let mut stored = Vec::new();
             for (index, key) in keys.iter().enumerate() {
                 let name = Name::new(keyspace, key);
                 if let Some(own) = self.transaction.buffer.keys.get(&name) {
                     let seen = self.get_own(&name, own, &mut |entry| visit(index, entry)).await?;
-                    (found, ticket) = (found + seen.found, ticket.join(seen.ticket));
+                    found = found + seen.found;
+                    ticket = ticket.join(seen.ticket);
                 } else {
                     self.observe(|observed| observed.names.keys.push(name));
                     indexes.push(index);
@@ -151,8 +156,8 @@ impl<'a> Reads<'a> {
                 for (name, own) in buffer.keys.range(all) {
                     let seen =
                         self.get_own(name, own, &mut |entry| visit(&name.key, entry)).await?;
-                    (visited, chunk.ticket) =
-                        (visited + seen.found, chunk.ticket.join(seen.ticket));
+                    visited = visited + seen.found;
+                    chunk.ticket = chunk.ticket.join(seen.ticket);
                 }
             }
             Ok(Swept { next, visited, ticket: self.complete(options, chunk.ticket).await? })

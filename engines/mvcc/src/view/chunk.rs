@@ -58,9 +58,11 @@ impl Chunk {
 
     /// Ends the chunk at the entry that reaches a limit.
     pub(crate) fn limit(&mut self, limits: ScanLimits) {
-        let (mut entries, mut bytes) = (0, 0);
+        let mut entries = 0;
+        let mut bytes = 0;
         let last = self.in_order(self.entries.iter()).find(|(key, image)| {
-            (entries, bytes) = (entries + 1, bytes + key.len() + image.value.len());
+            entries = entries + 1;
+            bytes = bytes + key.len() + image.value.len();
             entries >= limits.entries || bytes >= limits.bytes
         });
         if let Some((key, _)) = last.filter(|_| entries < self.entries.len() || self.rest.is_some())

@@ -117,7 +117,8 @@ impl View {
             core.timestamps.next();
         }
         drop(resolver);
-        let (opened_at, deadline) = (core.options.clock.now(), info.deadline);
+        let opened_at = core.options.clock.now();
+        let deadline = info.deadline;
         let view = Self {
             core: Arc::clone(core),
             id,
@@ -231,7 +232,8 @@ impl View {
         let stripe = self.core.stripes.of(key);
         self.core.stripes.settle(stripe..stripe + 1, self.id.timestamp).await?;
         let version = loop {
-            let (location, mut image) = (self.locate(keyspace).await?, None);
+            let location = self.locate(keyspace).await?;
+            let mut image = None;
             let mut copy = |stored: Entry<'_>| {
                 image = Some(self.core.layout.decode(key, stored).map(Image::of))
             };
@@ -257,7 +259,8 @@ impl View {
 
     async fn locate(&self, keyspace: KeyspaceId) -> Result<Location> {
         if self.frozen.is_some() {
-            let (frozen, until) = (self.frozen.clone(), self.id.timestamp);
+            let frozen = self.frozen.clone();
+            let until = self.id.timestamp;
             return Ok(Location { keyspace, frozen, until, generation: 0 });
         }
         loop {

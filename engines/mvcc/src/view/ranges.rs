@@ -29,7 +29,8 @@ impl View {
     ) -> Result<Chunk> {
         self.settle().await?;
         loop {
-            let (location, mut found) = (self.locate(keyspace).await?, Vec::new());
+            let location = self.locate(keyspace).await?;
+            let mut found = Vec::new();
             let source = self.source(&location).as_ordered().ok_or_else(unordered)?;
             let mut copy = |key: &[u8], stored: Entry<'_>| found.push(self.copy(key, stored));
             let scanned = source
@@ -43,8 +44,8 @@ impl View {
                 )
                 .await?;
             let mut chunk = Chunk::new(range, direction);
-            (chunk.entries, chunk.ticket) =
-                (found.into_iter().collect::<Result<_>>()?, scanned.ticket);
+            chunk.entries = found.into_iter().collect::<Result<_>>()?;
+            chunk.ticket = scanned.ticket;
             scanned.rest.into_iter().for_each(|rest| chunk.leave(rest));
             if self
                 .confirm(&location, |resolver| self.undo(resolver, &location, &mut chunk, limits))?
@@ -92,15 +93,16 @@ impl View {
     ) -> Result<(Chunk, Option<SweepCursor>)> {
         self.settle().await?;
         loop {
-            let (location, mut found) = (self.locate(keyspace).await?, Vec::new());
+            let location = self.locate(keyspace).await?;
+            let mut found = Vec::new();
             let mut copy = |key: &[u8], stored: Entry<'_>| found.push(self.copy(key, stored));
             let swept = self
                 .source(&location)
                 .sweep(location.keyspace, cursor, budget, &ReadOptions::APPLIED, &mut copy)
                 .await?;
             let mut chunk = Chunk::new(&KeyRange::ALL, Direction::Forward);
-            (chunk.entries, chunk.ticket) =
-                (found.into_iter().collect::<Result<_>>()?, swept.ticket);
+            chunk.entries = found.into_iter().collect::<Result<_>>()?;
+            chunk.ticket = swept.ticket;
             let filter = |it: &Resolver| {
                 chunk.entries.retain(|key, _| self.older(it, &location, key).is_none())
             };
@@ -120,8 +122,8 @@ impl View {
         limits: ScanLimits,
     ) -> Result<Chunk> {
         loop {
-            let (location, mut chunk) =
-                (self.locate(keyspace).await?, Chunk::new(range, Direction::Forward));
+            let location = self.locate(keyspace).await?;
+            let mut chunk = Chunk::new(range, Direction::Forward);
             if self
                 .confirm(&location, |resolver| self.undo(resolver, &location, &mut chunk, limits))?
                 .is_some()
@@ -139,7 +141,8 @@ impl View {
         chunk: &mut Chunk,
         limits: ScanLimits,
     ) {
-        let (covered, mut restored) = (chunk.covered.clone(), 0);
+        let covered = chunk.covered.clone();
+        let mut restored = 0;
         let chains = resolver.versions.chains(
             location.keyspace,
             &covered,

@@ -223,7 +223,8 @@ fn only_a_later_read_of_its_key_waits_for_a_tracked_write() {
                 (get(&*earlier, b"k").unwrap(), get(&*later, b"other")),
                 (b"old".to_vec(), None)
             );
-            let (options, start) = (ReadOptions::default(), SweepCursor::start());
+            let options = ReadOptions::default();
+            let start = SweepCursor::start();
             assert!(poll(&mut later.get_with(KS, b"k", &options, &mut |_| {})).is_pending());
             assert!(poll(&mut engine.get_with(KS, b"k", &options, &mut |_| {})).is_pending());
             assert!(poll(&mut engine.sweep(KS, &start, 9, &options, &mut |_, _| {})).is_pending());
@@ -251,7 +252,8 @@ fn reads_and_watches_that_are_not_polled_hold_up_no_writer() {
         let earlier = begin(&engine, Isolation::Serializable);
         let write = engine.put(KS, b"k", b"new", None, &WRITE);
         let later = begin(&engine, Isolation::Serializable);
-        let (options, start) = (ReadOptions::default(), SweepCursor::start());
+        let options = ReadOptions::default();
+        let start = SweepCursor::start();
         let mut visit = |entry: Entry<'_>| assert_eq!(entry.value, b"new");
         let mut ignore = |_: &[u8], _: Entry<'_>| {};
         let mut watch = earlier.watch(KS, b"k");
@@ -291,7 +293,8 @@ fn a_read_entry_that_expires_while_the_commit_waits_is_a_conflict() {
 fn a_view_waits_for_a_swap_and_refuses_its_keyspaces_if_it_is_dropped() {
     for is_dropped in [false, true] {
         for (slow, engine) in open() {
-            let (view, options) = (engine.snapshot().wait().unwrap(), ReadOptions::default());
+            let view = engine.snapshot().wait().unwrap();
+            let options = ReadOptions::default();
             let swap = engine.swap_keyspaces(KS, KeyspaceId(1), &WRITE);
             let mut visit = |entry: Entry<'_>| assert_eq!(entry.value, b"old");
             let read = view.get_with(KS, b"k", &options, &mut visit);
@@ -315,8 +318,8 @@ fn writes_and_commits_return_the_ticket_of_what_they_saw() {
     for (slow, engine) in open() {
         let seen = CommitTicket::at(77, Durability::Synced);
         *slow.state.lock().unwrap() = State { is_slow: false, seen };
-        let (transaction, options) =
-            (begin(&engine, Isolation::Serializable), WRITE.applied().reporting_existed());
+        let transaction = begin(&engine, Isolation::Serializable);
+        let options = WRITE.applied().reporting_existed();
         let written = engine.put(KS, b"k", b"", None, &options).wait().unwrap();
         assert_eq!((written.existed, written.ticket), (Some(true), seen));
         let written = engine.delete(KS, b"absent", &options).wait().unwrap();

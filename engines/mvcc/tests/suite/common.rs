@@ -128,11 +128,13 @@ pub(crate) fn scan(
     direction: Direction,
     step: usize,
 ) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let (mut found, mut rest) = (Vec::new(), Some(range.clone()));
+    let mut found = Vec::new();
+    let mut rest = Some(range.clone());
     while let Some(range) = rest {
         let mut visit =
             |key: &[u8], entry: Entry<'_>| found.push((key.to_vec(), entry.value.to_vec()));
-        let (limits, options) = (ScanLimits::entries(step), ReadOptions::default());
+        let limits = ScanLimits::entries(step);
+        let options = ReadOptions::default();
         let scanned = from
             .scan_with(keyspace, &range, direction, limits, &options, &mut visit)
             .wait()

@@ -27,7 +27,8 @@ fn deletes_and_clears_work_on_a_full_device() {
     for is_restarted in [false, true] {
         let mut machine = SimMachine::new(1);
         machine.set_capacity_bytes(4 << 20);
-        let (mut host, options) = (machine.host(), WriteOptions::default());
+        let mut host = machine.host();
+        let options = WriteOptions::default();
         let mut engine = open(&host);
         let set = |n: u32| host.wait(engine.set(KS, &n.to_le_bytes(), &[7; 2000])).err();
         assert_eq!((0..10_000).find_map(set).unwrap().kind(), ErrorKind::OutOfSpace);

@@ -76,12 +76,14 @@ impl Model<'_> {
 
     fn draw(&mut self) -> (Name, Vec<u8>, KeyRange) {
         let mut key = || self.rng.below(KEYS.into()) as u8;
-        let (key, range) = (key(), KeyRange::half_open(&[key() / 2], &[key() + 1]));
-        ((KeyspaceId(self.rng.below(2) as u32), key), vec![self.rng.below(256) as u8], range)
+        let chosen = key();
+        let range = KeyRange::half_open(&[key() / 2], &[key() + 1]);
+        ((KeyspaceId(self.rng.below(2) as u32), chosen), vec![self.rng.below(256) as u8], range)
     }
 
     fn begin(&mut self) {
-        let (is_read_only, mut began) = (self.rng.one_in(3), self.states.len() - 1);
+        let is_read_only = self.rng.one_in(3);
+        let mut began = self.states.len() - 1;
         let mut options = BeginOptions::default().blind_writes();
         if let Some((_, first)) = self.history {
             began -= self.rng.below(began - first + 1);
@@ -102,7 +104,8 @@ impl Model<'_> {
     }
 
     fn plain_write(&mut self) {
-        let (engine, (name @ (keyspace, key), value, range)) = (self.engine, self.draw());
+        let engine = self.engine;
+        let (name @ (keyspace, key), value, range) = self.draw();
         let cleared = |range| names(keyspace, range).map(|name| (name, Write::Set(None))).collect();
         let (written, writes): (_, Vec<_>) = match (self.rng.below(16), engine.as_bulk()) {
             (0, _) => {
@@ -238,7 +241,8 @@ fn views_read_their_state_and_commits_conflict_with_what_they_read() {
     let seeds = if std::env::var_os("FERROKIT_SOAK").is_some() { 6000 } else { 60 };
     for seed in 0..seeds {
         println!("seed {seed}");
-        let (host, has_headers) = (SimMachine::new(seed).host(), seed % 2 == 0);
+        let host = SimMachine::new(seed).host();
+        let has_headers = seed % 2 == 0;
         let name = ["memory", "hybridlog in memory", "memory"][seed as usize % 3];
         let inner = crate::engines::open(&host, name, "").unwrap();
         let options = MvccOptions { stripes: 7, ..MvccOptions::default() };

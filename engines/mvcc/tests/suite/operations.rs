@@ -153,7 +153,8 @@ fn a_view_reads_through_more_changed_keys_than_a_step_takes() {
     for Bench { engine, .. } in both() {
         let keys = (0..5000_u16).map(u16::to_be_bytes);
         keys.clone().step_by(2400).for_each(|key| put(&engine, &key, b"old"));
-        let (before, view) = (sweep(&*engine, KS), begin(&engine, Isolation::Snapshot));
+        let before = sweep(&*engine, KS);
+        let view = begin(&engine, Isolation::Snapshot);
         for key in keys {
             put(&engine, &key, b"new");
             engine.delete(KS, &key, &WRITE).wait().unwrap();
@@ -181,7 +182,8 @@ fn the_expiry_of_a_read_entry_is_a_conflict_where_the_transaction_could_notice_i
 
 #[test]
 fn one_batch_cannot_exceed_the_memory_for_versions() {
-    let (mut views, mut batch) = (ViewOptions::default(), WriteBatch::new());
+    let mut views = ViewOptions::default();
+    let mut batch = WriteBatch::new();
     views.version_bytes = 2 << 20;
     let inner = over_memory(MvccOptions::default()).inner;
     let engine = Mvcc::with_views(inner, MvccOptions::default(), views).unwrap();
@@ -197,7 +199,8 @@ fn one_batch_cannot_exceed_the_memory_for_versions() {
 fn a_savepoint_of_another_transaction_is_refused() {
     let engine = over_hybridlog().engine;
     let [mut one, mut other] = [Isolation::Serializable; 2].map(|it| begin(&engine, it));
-    let (own, foreign) = (one.savepoint(), other.savepoint());
+    let own = one.savepoint();
+    let foreign = other.savepoint();
     assert_eq!(one.rollback_to(foreign).unwrap_err().kind(), ErrorKind::InvalidArgument);
     one.rollback_to(own).unwrap();
 }
@@ -228,7 +231,8 @@ fn a_data_limit_passes_on_every_operation_of_a_transaction() {
     let [mut writer, mut reader] = [(); 2].map(|()| {
         limited.as_transactions().unwrap().begin(&TransactionOptions::default()).wait().unwrap()
     });
-    let (range, mut watch) = (KeyRange::prefix(b"r"), reader.watch(KS, b"n"));
+    let range = KeyRange::prefix(b"r");
+    let mut watch = reader.watch(KS, b"n");
     reader.add_read_conflict(KS, &range).unwrap();
     reader.put(KS, b"other", b"", None).unwrap();
     writer.add_write_conflict(KS, &range).unwrap();

@@ -22,11 +22,13 @@ impl Drop for Stop<'_> {
 }
 
 fn race(engine: &Mvcc) {
-    let (is_over, added) = (AtomicBool::new(false), AtomicU64::new(0));
+    let is_over = AtomicBool::new(false);
+    let added = AtomicU64::new(0);
     let write = || {
         while !is_over.load(SeqCst) {
             block_on(engine.incr(KS, b"n", 1, &WRITE)).unwrap();
-            let (count, mut batch) = (added.fetch_add(1, SeqCst), WriteBatch::new());
+            let count = added.fetch_add(1, SeqCst);
+            let mut batch = WriteBatch::new();
             let text = count.to_string();
             batch.put(KeyspaceId(1), b"a", text.as_bytes(), None).put(
                 KeyspaceId(1),
@@ -41,14 +43,15 @@ fn race(engine: &Mvcc) {
         }
     };
     std::thread::scope(|scope| {
-        let (_stop, writers) = (Stop(&is_over), [scope.spawn(write), scope.spawn(write)]);
+        let _stop = Stop(&is_over);
+        let writers = [scope.spawn(write), scope.spawn(write)];
         for round in 0..600 {
             let pause_until = added.load(SeqCst) + if round % 100 == 0 { 1100 } else { 0 };
             while added.load(SeqCst) < pause_until && !writers[0].is_finished() {
                 std::thread::yield_now();
             }
-            let (at_least, mut transaction) =
-                (added.load(SeqCst), begin(engine, Isolation::Serializable));
+            let at_least = added.load(SeqCst);
+            let mut transaction = begin(engine, Isolation::Serializable);
             let count = number(&*transaction, 0, b"n");
             if round % 2 == 1 {
                 let first = number(&*transaction, 1, b"a").to_string();

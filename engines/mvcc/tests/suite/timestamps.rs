@@ -43,7 +43,8 @@ fn a_prepared_transaction_stays_valid_and_later_views_wait_for_it() {
     for (Bench { engine, .. }, commits) in
         [true, false].into_iter().flat_map(|it| both().map(|bench| (bench, it)))
     {
-        let (transaction, reader) = (writing(&engine, b"written"), writing(&engine, b"x"));
+        let transaction = writing(&engine, b"written");
+        let reader = writing(&engine, b"x");
         assert_eq!((get(&transaction, b"read"), get(&reader, b"written")), (None, None));
         let prepared = block_on(transaction.prepare()).unwrap();
         let first = prepared.timestamp().0;

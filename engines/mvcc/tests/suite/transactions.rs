@@ -15,7 +15,8 @@ fn a_lost_update_is_refused() {
     for isolation in [Isolation::Snapshot, Isolation::Serializable] {
         for Bench { engine, .. } in both() {
             put(&engine, b"n", b"1");
-            let (mut first, mut second) = (begin(&engine, isolation), begin(&engine, isolation));
+            let mut first = begin(&engine, isolation);
+            let mut second = begin(&engine, isolation);
             assert_eq!(get(&*first, b"n"), get(&*second, b"n"));
             first.put(KS, b"n", b"first", None).unwrap();
             second.put(KS, b"n", b"second", None).unwrap();
@@ -32,7 +33,8 @@ fn write_skew_is_refused_where_transactions_are_serializable() {
         for Bench { engine, .. } in both() {
             put(&engine, b"a", b"on call");
             put(&engine, b"b", b"on call");
-            let (mut first, mut second) = (begin(&engine, isolation), begin(&engine, isolation));
+            let mut first = begin(&engine, isolation);
+            let mut second = begin(&engine, isolation);
             assert!(get(&*first, b"b").is_some() && get(&*second, b"a").is_some());
             first.delete(KS, b"a").unwrap();
             second.delete(KS, b"b").unwrap();
@@ -105,14 +107,16 @@ fn many_reads_of_one_keyspace_leave_those_of_another_exact() {
 #[test]
 fn clear_and_swap_conflict_with_what_was_touched() {
     let Bench { engine, .. } = over_hybridlog();
-    let (b, c) = (KeyspaceId(1), KeyspaceId(2));
+    let b = KeyspaceId(1);
+    let c = KeyspaceId(2);
     for isolation in [Isolation::Snapshot, Isolation::Serializable] {
         let changes: [&dyn Fn() -> Result<Written>; 2] =
             [&|| engine.clear_keyspace(KS, &WRITE).wait(), &|| {
                 engine.swap_keyspaces(KS, b, &WRITE).wait()
             }];
         for change in changes {
-            let (mut touching, mut other) = (begin(&engine, isolation), begin(&engine, isolation));
+            let mut touching = begin(&engine, isolation);
+            let mut other = begin(&engine, isolation);
             touching.put(KS, b"k", b"v", None).unwrap();
             other.put(c, b"k", b"v", None).unwrap();
             change().unwrap();
@@ -330,7 +334,8 @@ fn transfers_keep_the_sum() {
                             random ^= random << 13;
                             random ^= random >> 7;
                             random ^= random << 17;
-                            let (from, to) = ((random % 8) as u8, (random >> 8 & 7) as u8);
+                            let from = (random % 8) as u8;
+                            let to = (random >> 8 & 7) as u8;
                             let mut transaction = begin(engine, isolation);
                             let read = |transaction: &dyn Transaction, key| {
                                 let value = get(transaction, &[key]).unwrap();
@@ -459,8 +464,8 @@ fn a_feed_reports_a_clear_beside_a_view_and_reaches_the_end_of_the_log() {
     );
     host.wait(engine.set(KS, b"k", b"v")).unwrap();
     let changes = engine.as_changes().unwrap();
-    let (mut feed, view) =
-        (host.wait(changes.subscribe(None)).unwrap(), host.wait(engine.snapshot()).unwrap());
+    let mut feed = host.wait(changes.subscribe(None)).unwrap();
+    let view = host.wait(engine.snapshot()).unwrap();
     host.wait(engine.clear_keyspace(KS, &WRITE)).unwrap();
     drop(view);
     host.wait(engine.collect(1)).unwrap();
@@ -479,7 +484,8 @@ fn a_step_of_a_walk_meets_few_long_values() {
     let Bench { engine, .. } = over_memory(MvccOptions::default());
     (0..20).for_each(|n| put(&engine, &[n], &[n; 300_000]));
     counted(&engine);
-    let (mut next, mut steps) = (Some(SweepCursor::start()), Vec::new());
+    let mut next = Some(SweepCursor::start());
+    let mut steps = Vec::new();
     while let Some(cursor) = next {
         let mut met = 0;
         next = engine.walk(&cursor, 256, &mut |_| met += 1).wait().unwrap();

@@ -178,7 +178,8 @@ impl ThreadControl {
         self.job_state.signal.wake_first();
         // A failing spawner drops the closure, so the job is kept outside it.
         let job = Arc::new(Mutex::new(Some(job)));
-        let (job_state, of_thread) = (Arc::clone(&self.job_state), Arc::clone(&job));
+        let job_state = Arc::clone(&self.job_state);
+        let of_thread = Arc::clone(&job);
         let name = self.name.clone();
         let run = move || {
             let job = of_thread.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -357,7 +358,8 @@ mod tests {
     }
 
     fn few_threads(names: &[&'static str]) -> (ThreadBackground, Arc<FewThreads>) {
-        let (is_full, refused) = (AtomicBool::new(true), AtomicUsize::new(0));
+        let is_full = AtomicBool::new(true);
+        let refused = AtomicUsize::new(0);
         let spawner = Arc::new(FewThreads { names: names.to_vec(), is_full, refused });
         let env = Env { spawner: Arc::clone(&spawner) as Arc<dyn Spawner>, ..Env::system() };
         (ThreadBackground::new(&env), spawner)
@@ -391,7 +393,8 @@ mod tests {
         let (background, spawner) = few_threads(&[SpareThread::NAME]);
         let (steps, seen) = mpsc::channel();
         let handles = [0, 1].map(|job| {
-            let (steps, mut left) = (steps.clone(), 0);
+            let steps = steps.clone();
+            let mut left = 0;
             let run = move || {
                 left = if left == 0 { 2 } else { left - 1 };
                 steps.send((job, left, std::thread::current().name().map(str::to_owned))).unwrap();
@@ -424,7 +427,8 @@ mod tests {
     fn a_job_on_the_spare_thread_wakes_and_stops_itself() {
         let (background, _) = few_threads(&[SpareThread::NAME]);
         let own: Arc<OnceLock<JobHandle>> = Arc::new(OnceLock::new());
-        let (handle, (steps, seen)) = (Arc::clone(&own), mpsc::channel());
+        let handle = Arc::clone(&own);
+        let (steps, seen) = mpsc::channel();
         let mut count = 0;
         let job = move || {
             count += 1;

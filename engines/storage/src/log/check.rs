@@ -72,7 +72,8 @@ pub(super) fn check(
     };
     if let Some(start) = successors.into_iter().rfind(joins_on) {
         if count == 0 {
-            (check.first, check.end) = (LogPosition(start), LogPosition(start));
+            check.first = LogPosition(start);
+            check.end = LogPosition(start);
         }
         let file = store.fs.open(&store.successor_path(start), OpenMode::Read)?;
         check.segments += 1;

@@ -500,7 +500,8 @@ mod tests {
         let (machine, log) = went_on();
         machine.host().settle();
         assert!(is_handed_over(&machine));
-        let (synced, end) = (log.durable(Durability::Synced), log.end());
+        let synced = log.durable(Durability::Synced);
+        let end = log.end();
         assert!(LogPosition(0) < synced && synced < end, "{synced:?}: up to the new segment");
         let (machine, log) = went_on();
         let killed = machine.crash(CrashMode::ProcessKill);
@@ -553,7 +554,8 @@ mod tests {
         let log = open(&machine);
         let mut reader = log.retain(None).unwrap();
         let other = Arc::new(AppendsWhenWoken(Arc::clone(&log), Mutex::new(None)));
-        let (waker, mut visit) = (Waker::from(Arc::clone(&other)), |_, _: &[u8]| Ok(()));
+        let waker = Waker::from(Arc::clone(&other));
+        let mut visit = |_, _: &[u8]| Ok(());
         {
             let mut next = pin!(reader.next(1, &mut visit));
             assert!(next.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
@@ -585,7 +587,8 @@ mod tests {
     #[test]
     fn many_threads_write_for_each_other() {
         let machine = SimMachine::new(1);
-        let (host, config) = (machine.threaded_host(), LogConfig::default());
+        let host = machine.threaded_host();
+        let config = LogConfig::default();
         let log = Log::open(&host, "log", config, LogPosition(0), &mut |_, _| Ok(())).unwrap();
         std::thread::scope(|scope| {
             for _ in 0..4 {
@@ -604,7 +607,8 @@ mod tests {
     #[test]
     fn a_record_without_waiters_is_committed_soon() {
         let machine = SimMachine::new(1);
-        let (host, config) = (machine.threaded_host(), LogConfig::default());
+        let host = machine.threaded_host();
+        let config = LogConfig::default();
         let log = Log::open(&host, "log", config, LogPosition(0), &mut |_, _| Ok(())).unwrap();
         let ticket = append(&log, 100, Durability::Os);
         while !log.is_committed(ticket).unwrap() {

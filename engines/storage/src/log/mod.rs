@@ -327,7 +327,8 @@ impl Log {
         }
         self.shared.ask_for_sync(ticket.synced);
         self.commits.wake_soon();
-        let (committer, commits) = (self.committer.clone(), Arc::clone(&self.commits));
+        let committer = self.committer.clone();
+        let commits = Arc::clone(&self.commits);
         let committed = self.shared.wait_for_commit(ticket);
         Op::pending(async move {
             if !may_block() || committer.sync_here() {

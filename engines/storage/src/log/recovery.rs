@@ -70,7 +70,9 @@ pub(super) fn recover(
         && end.position >= from
     {
         let current = reopen_last(&store, &mut segments, &end)?;
-        let (end, is_closed, epoch) = (end.position, end.is_closed, current.epoch);
+        let is_closed = end.is_closed;
+        let end = end.position;
+        let epoch = current.epoch;
         let store = Arc::new(store);
         return Ok(Recovered { store, segments, current, spares, end, epoch, is_closed, reserve });
     }
@@ -90,7 +92,8 @@ pub(super) fn recover(
     }
     let segments = VecDeque::from([current.clone()]);
     let store = Arc::new(store);
-    let (end, is_closed) = (from, false);
+    let end = from;
+    let is_closed = false;
     Ok(Recovered { store, segments, current, spares, end, epoch, is_closed, reserve })
 }
 
@@ -101,7 +104,8 @@ fn reopen_last(store: &Store, segments: &mut VecDeque<Segment>, end: &End) -> Re
     if end.has_lost_records {
         // Truncate the lost records: they would reappear if a new record ended exactly where one of
         // them starts. Then allocate the file's space again, if possible.
-        let (offset, file_bytes) = (last.offset_of(end.position), last.file_bytes);
+        let offset = last.offset_of(end.position);
+        let file_bytes = last.file_bytes;
         last.file.set_len(offset).wait()?;
         let allocated = last.file.allocate(offset, file_bytes - offset).wait();
         if let Err(error) = &allocated {
@@ -194,7 +198,8 @@ fn replay_from(
             if place.start.0 < from { Ok(()) } else { replay(place, payload) }
         })?;
         if successor.is_none() {
-            let (proven, end) = (scan.synced_through, end.position);
+            let proven = scan.synced_through;
+            let end = end.position;
             write_again(segment, proven.min(end), end)?;
             let joined = successors.take().map(|all| join_successor(store, all, segment, end));
             if let Some(next) = joined.transpose()?.flatten() {
@@ -363,7 +368,8 @@ impl Proof {
             records += 1;
             position = position.saturating_add(total);
         }
-        let (behind, further) = (Cell::new(0), Cell::new(scan.synced_through));
+        let behind = Cell::new(0);
+        let further = Cell::new(scan.synced_through);
         scan.next_behind(position, |proven| {
             behind.set(behind.get() + 1);
             further.set(further.get().max(proven));

@@ -289,7 +289,8 @@ impl LogState {
     /// run.
     pub(super) fn attend(&self) -> (Segment, u64) {
         let buffer = self.buffer();
-        let (segment, written) = (buffer.current.clone(), self.durable(Durability::Os));
+        let segment = buffer.current.clone();
+        let written = self.durable(Durability::Os);
         let half = segment.half();
         let next = written + MAPPER_INTERVAL_BYTES;
         let next = if written < half { next.min(half) } else { next };

@@ -121,7 +121,8 @@ fn cut_everywhere(build: impl Fn() -> (SimMachine, Arc<Log>), act: impl Fn(&SimM
             let (machine, log) = build();
             machine.crash_at(cut);
             act(&machine, &log);
-            let (from, least) = (log.first(), log.durable(Durability::Synced));
+            let from = log.first();
+            let least = log.durable(Durability::Synced);
             let image = machine.crash(CrashMode::Random(seed));
             let (log, _) = open_from(&image, from)
                 .unwrap_or_else(|error| panic!("cut {cut}, seed {seed}: {error}"));

@@ -184,7 +184,8 @@ impl ObjectTier for RemoteTier {
 
     fn upload(&self, name: &str) -> Result<Box<dyn Upload>> {
         check_name(name)?;
-        let (store, at) = (Arc::clone(&self.requests.store), self.requests.at(name));
+        let store = Arc::clone(&self.requests.store);
+        let at = self.requests.at(name);
         let writer = BufWriter::with_capacity(store, at, PART_BYTES);
         Ok(Box::new(RemoteUpload {
             requests: self.requests.clone(),
@@ -206,7 +207,8 @@ impl ObjectTier for RemoteTier {
         if let Err(error) = check_name(name) {
             return Op::err(error);
         }
-        let (store, at) = (Arc::clone(&self.requests.store), self.requests.at(name));
+        let store = Arc::clone(&self.requests.store);
+        let at = self.requests.at(name);
         self.requests.run("object.delete", self.path(name), async move {
             match store.delete(&at).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(()),
@@ -226,7 +228,8 @@ impl ObjectTier for RemoteTier {
                 if let (Some(name), None) = (rest.next(), rest.next())
                     && name.as_ref().starts_with(&prefix)
                 {
-                    let (name, bytes) = (name.as_ref().to_owned(), meta.size);
+                    let name = name.as_ref().to_owned();
+                    let bytes = meta.size;
                     entries.push(ObjectEntry { name, bytes });
                 }
             }
@@ -257,7 +260,8 @@ impl Object for RemoteObject {
         if len == 0 {
             return Op::ok(Vec::new());
         }
-        let (store, at) = (Arc::clone(&self.requests.store), self.at.clone());
+        let store = Arc::clone(&self.requests.store);
+        let at = self.at.clone();
         let end = offset.saturating_add(len as u64);
         let request = async move { store.get_range(&at, offset..end).await };
         let bytes = self.requests.run(OPERATION, self.path.clone(), request);

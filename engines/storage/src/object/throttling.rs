@@ -56,7 +56,8 @@ impl std::fmt::Debug for Patient {
 
 impl Patient {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (mut wait, mut waited) = (FIRST_WAIT, Duration::ZERO);
+        let mut wait = FIRST_WAIT;
+        let mut waited = Duration::ZERO;
         loop {
             let response = self.client.execute(request.clone()).await?;
             let status = response.status().as_u16();

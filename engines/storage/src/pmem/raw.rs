@@ -25,7 +25,8 @@ unsafe impl Sync for RawWords {}
 impl RawWords {
     pub(super) fn new(owner: Arc<dyn Pmem>) -> Self {
         let words = owner.words();
-        let (base, len) = (NonNull::from(words).cast(), words.len());
+        let base = NonNull::from(words).cast();
+        let len = words.len();
         Self { base, len, owner }
     }
 

@@ -127,7 +127,8 @@ impl WriteMapping for Window {
 pub(crate) fn begin_writeback(file: &File, offset: u64, len: u64) -> io::Result<()> {
     use std::os::fd::AsRawFd;
     let too_far = |_| io::Error::from(io::ErrorKind::InvalidInput);
-    let (offset, len) = (offset.try_into().map_err(too_far)?, len.try_into().map_err(too_far)?);
+    let offset = offset.try_into().map_err(too_far)?;
+    let len = len.try_into().map_err(too_far)?;
     // SAFETY: the descriptor is open as long as `file` is borrowed, and the call touches no memory
     // of this process. If the file were closed, the number could belong to another file, which
     // would only be written sooner.

@@ -148,7 +148,8 @@ impl Fs for SimFs {
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
-        let (from_place, to_place) = (place("fs.rename", from)?, place("fs.rename", to)?);
+        let from_place = place("fs.rename", from)?;
+        let to_place = place("fs.rename", to)?;
         let mut disk = self.disk.lock();
         disk.start(OpKind::Rename, from)?;
         let inode = disk.written.get(&from_place).ok_or_else(|| not_found("fs.rename", from))?;
@@ -162,7 +163,8 @@ impl Fs for SimFs {
     }
 
     fn hard_link(&self, from: &str, to: &str) -> Result<()> {
-        let (from_place, to_place) = (place("fs.hard_link", from)?, place("fs.hard_link", to)?);
+        let from_place = place("fs.hard_link", from)?;
+        let to_place = place("fs.hard_link", to)?;
         let mut disk = self.disk.lock();
         disk.start(OpKind::Link, from)?;
         let inode = disk.written.get(&from_place).ok_or_else(|| not_found("fs.hard_link", from))?;

@@ -30,7 +30,8 @@ impl SparseBytes {
         if len == 0 {
             return 0;
         }
-        let (first, last) = (offset / PAGE_BYTES, (offset + len - 1) / PAGE_BYTES);
+        let first = offset / PAGE_BYTES;
+        let last = (offset + len - 1) / PAGE_BYTES;
         let present = self.pages.range(first..=last).count() as u64;
         (last - first + 1 - present) * PAGE_BYTES
     }

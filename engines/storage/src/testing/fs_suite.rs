@@ -224,7 +224,8 @@ pub fn mappings(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
 
 /// Listing, renaming over an existing file, removing.
 pub fn names(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
-    let (a, b) = (join(directory, "a"), join(directory, "b"));
+    let a = join(directory, "a");
+    let b = join(directory, "b");
     write(waiter, &*open(fs, &b, OpenMode::CreateNew), 0, b"old");
     write(waiter, &*open(fs, &a, OpenMode::CreateNew), 0, b"newer");
     fs.create_dir_all(&join(directory, "c/d")).expect("directories");
@@ -249,7 +250,8 @@ pub fn names(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
 
 /// Two names of one file, or a clean `Unsupported`.
 pub fn links(fs: &dyn Fs, waiter: &impl Waiter, directory: &str) {
-    let (a, b) = (join(directory, "a"), join(directory, "b"));
+    let a = join(directory, "a");
+    let b = join(directory, "b");
     write(waiter, &*open(fs, &a, OpenMode::CreateNew), 0, b"shared");
     match fs.hard_link(&a, &b) {
         Ok(()) => {}

@@ -87,7 +87,8 @@ impl SharedRing {
             finished: Vec::new(),
         };
         let thread = Mutex::new(RingThread::Unstarted(Box::new(worker)));
-        let (spawner, is_started) = (Arc::clone(&env.spawner), AtomicBool::new(false));
+        let spawner = Arc::clone(&env.spawner);
+        let is_started = AtomicBool::new(false);
         Ok(Arc::new(Self { queue, bell, pool, options, watched, spawner, is_started, thread }))
     }
 

@@ -24,14 +24,16 @@ impl Run {
     }
 
     pub(super) fn edit(&mut self, keyspace: usize, n: usize, seed: u64) -> Outcome {
-        let (mut rng, index) = (Rng::new(seed), self.index(keyspace));
+        let mut rng = Rng::new(seed);
+        let index = self.index(keyspace);
         let before = self.reference.get(index, &key(n), self.now).cloned();
         let (old, kept) = before.clone().unwrap_or_default();
-        let (spans, edit) =
-            (random_spans(&mut rng, old.len()), random_edit(&mut rng, old.len(), self.growth()));
+        let spans = random_spans(&mut rng, old.len());
+        let edit = random_edit(&mut rng, old.len(), self.growth());
         let later = self.now.plus(1 + rng.below(60) as u64);
         let expire_at = *rng.pick(&[kept, kept, None, Some(later)]);
-        let (name, options) = ((self.id(keyspace), &key(n)[..]), self.options(rng.one_in(2)));
+        let name = (self.id(keyspace), &key(n)[..]);
+        let options = self.options(rng.one_in(2));
         let offered = self.world.try_edit(name, &spans, &edit, Update::Put { expire_at }, &options);
         let offered = offered.map_err(|error| error.to_string())?;
         self.reference.put(index, key(n), (edited(&old, &edit), expire_at));
@@ -47,8 +49,9 @@ impl Run {
     /// Edits some of the keys that are present, and deletes key `deleted` of the first keyspace.
     pub(super) fn edit_batch(&mut self, deleted: usize, seed: u64) -> Outcome {
         let Some(batches) = self.world.engine().as_edit_batches() else { return Ok(()) };
-        let (mut rng, mut batch, mut after) =
-            (Rng::new(seed), EditBatch::new(), self.reference.clone());
+        let mut rng = Rng::new(seed);
+        let mut batch = EditBatch::new();
+        let mut after = self.reference.clone();
         batch.writes.delete(self.id(0), &key(deleted));
         after.delete(0, &key(deleted));
         for index in 0..self.keyspaces {

@@ -134,7 +134,8 @@ impl PackedSegment {
             return Op::ok(cut(&chunk, place, wanted));
         }
         let stored = self.object.read_at(place.offset, place.stored_bytes as usize);
-        let (this, index) = (Arc::clone(self), Arc::clone(index));
+        let this = Arc::clone(self);
+        let index = Arc::clone(index);
         let finish = move |stored| {
             let chunk = Arc::new(this.decode_chunk(&index, place, stored)?);
             let answer = cut(&chunk, place, wanted);

@@ -57,7 +57,8 @@ impl Packer {
     ) -> Result<Vec<u8>> {
         let log2 = (self.layout.page_bytes / 8).trailing_zeros();
         let mut out = Vec::with_capacity(bytes.len() / 2);
-        let (mut begin, mut at) = (0, 0);
+        let mut begin = 0;
+        let mut at = 0;
         while at < bytes.len() {
             let address = LogicalAddress::new(page, at as u64 / 8, log2);
             let record = read_record(&bytes[at..], address).ok_or_else(|| damaged(at as u64))?;

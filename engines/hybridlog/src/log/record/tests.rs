@@ -36,7 +36,8 @@ fn check(plan: &Blueprint<'_>, is_short: bool) {
     );
     let longer = [plan.key, &[0]].concat();
     assert!(!record.is_of(plan.physical, &longer), "padding is no part of a key: {what}");
-    let (mut key_out, mut out) = (Vec::new(), b"x".to_vec());
+    let mut key_out = Vec::new();
+    let mut out = b"x".to_vec();
     record.copy_key(&mut key_out);
     assert_eq!(key_out, plan.key);
     let value_len = plan.value.len();
@@ -62,7 +63,8 @@ fn a_record_gives_back_what_was_written() {
     for key_len in (0..20).step_by(step) {
         for value_len in (0..20).step_by(step) {
             for expire_at in [0, 5] {
-                let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
+                let key = vec![b'k'; key_len];
+                let value = vec![b'v'; value_len];
                 let plan = blueprint(&key, &value, expire_at);
                 check(&plan, true);
                 check(&Blueprint { physical: WIDE_PHYSICAL_ID, ..plan }, false);
@@ -86,7 +88,8 @@ fn oversized_fields_make_a_record_wide() {
             // Under Miri this case takes minutes and adds no coverage.
             continue;
         }
-        let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
+        let key = vec![b'k'; key_len];
+        let value = vec![b'v'; value_len];
         check(&blueprint(&key, &value, 0), is_short);
     }
 }

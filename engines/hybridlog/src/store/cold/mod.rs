@@ -126,8 +126,8 @@ impl Tiers {
     }
 
     pub(super) fn damaged(&self, address: LogicalAddress) -> ferrokit_engine::Error {
-        let (page, offset) =
-            (address.page(self.page_words_log2), address.offset(self.page_words_log2));
+        let page = address.page(self.page_words_log2);
+        let offset = address.offset(self.page_words_log2);
         self.segments.corruption(page, offset as u64 * 8, "a record does not match its checksum")
     }
 
@@ -244,7 +244,8 @@ impl Store {
                 if !is_named || header.is_removed() {
                     return Err(header.previous());
                 }
-                let (value_len, expire_at) = (record.value.len(), record.expire_at);
+                let value_len = record.value.len();
+                let expire_at = record.expire_at;
                 if header.is_tombstone() {
                     return Ok(Some(None));
                 }
@@ -277,7 +278,8 @@ impl Store {
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         let Chain { start, begin, first, how, caches_pieces } = chain;
-        let (mut address, mut started) = (start, first);
+        let mut address = start;
+        let mut started = first;
         while address >= begin {
             let Fetched::Record { bytes, is_cached } =
                 tiers.finish_read(address, started, how).await?
@@ -321,7 +323,8 @@ impl Store {
         answers: &mut ColdAnswers,
     ) -> Result<()> {
         let Chain { start, begin, first, how, .. } = chain;
-        let (mut address, mut started) = (start, first);
+        let mut address = start;
+        let mut started = first;
         let mut records = Vec::new();
         while address >= begin {
             let Fetched::Record { bytes, .. } = tiers.finish_read(address, started, how).await?

@@ -191,7 +191,8 @@ impl Backups {
 impl RunningBackup {
     /// Does a bounded part. Returns `Finished` when it has answered the request.
     fn step(&mut self, disk: DiskStore<'_>, checkpointer: &mut Checkpointer) -> Result<Progress> {
-        let (tiers, directory) = (disk.tiers, self.request.directory.as_str());
+        let tiers = disk.tiers;
+        let directory = self.request.directory.as_str();
         match &mut self.stage {
             Stage::New => {
                 create_directory(tiers, directory)?;
@@ -255,7 +256,8 @@ impl Copying {
     fn link_index(&mut self, tiers: &Tiers, directory: &str) -> Result<()> {
         let fs = &tiers.host.fs;
         let name = index_name(self.checkpoint.facts.index);
-        let (path, copy) = (join(&tiers.config.directory, &name), join(directory, &name));
+        let path = join(&tiers.config.directory, &name);
+        let copy = join(directory, &name);
         let from = fs.open(&path, OpenMode::Read)?;
         let len = from.len()?;
         self.info.bytes += len;
@@ -319,7 +321,8 @@ impl Copying {
 
     fn begin_segment(&mut self, tiers: &Tiers, directory: &str, segment: u64) -> Result<()> {
         self.info.files += 1;
-        let (begin, end) = (self.checkpoint.facts.begin_page, self.checkpoint.facts.end_page);
+        let begin = self.checkpoint.facts.begin_page;
+        let end = self.checkpoint.facts.end_page;
         // Pages from the end on are yet to be written, or were written since.
         let is_full = tiers.segments.segment_of(end) != segment;
         if is_full && let Some(bytes) = tiers.segments.link(segment, directory)? {

@@ -201,18 +201,21 @@ impl RunningCheckpoint {
 
     /// Step 3.
     fn close_tail(&mut self, disk: DiskStore<'_>) -> Result<Phase> {
-        let (store, facts) = (disk.store, &mut self.checkpoint.facts);
+        let store = disk.store;
+        let facts = &mut self.checkpoint.facts;
         let close = |keyspaces: Vec<KeyspaceFacts>, next_physical| -> Attempt<()> {
             // A scan of the pages waits for this epoch, and so for the page's end marker.
             let guard = store.epochs.enter();
             facts.end_page = store.log.close_tail()?;
             store.log.set_read_only(facts.end_page);
             disk.tiers.unlogged.begin_checkpoint();
-            (facts.replay_from, facts.time) = (disk.journal.log().end(), store.clock.now());
+            facts.replay_from = disk.journal.log().end();
+            facts.time = store.clock.now();
             facts.log_end = facts.replay_from;
             facts.key_lists = store.keyspaces.load_paused(&guard).key_lists();
             facts.long_keys = store.long_values.keys(&keyspaces);
-            (facts.keyspaces, facts.next_physical) = (keyspaces, next_physical);
+            facts.keyspaces = keyspaces;
+            facts.next_physical = next_physical;
             Ok(())
         };
         if store.keyspaces.while_paused("checkpoint", close)?.is_err() {
@@ -228,7 +231,8 @@ impl RunningCheckpoint {
     /// A part of step 4. After the last part, step 5 begins.
     fn flush(&mut self, disk: DiskStore<'_>) -> Result<Phase> {
         let DiskStore { store, tiers, journal } = disk;
-        let (flushed, end_page) = (tiers.paging.flushed_page(), self.checkpoint.facts.end_page);
+        let flushed = tiers.paging.flushed_page();
+        let end_page = self.checkpoint.facts.end_page;
         if flushed < end_page {
             let pages = (FLUSHED_PER_STEP / tiers.config.page_bytes).max(1);
             store.flush_before(tiers, end_page.min(flushed + pages))?;
@@ -251,14 +255,16 @@ impl RunningCheckpoint {
     fn complete_facts(&mut self, disk: DiskStore<'_>) {
         let DiskStore { store, tiers, .. } = disk;
         let Checkpoint { facts, index, .. } = &mut self.checkpoint;
-        let (begin, end) = (facts.begin_page, facts.end_page);
+        let begin = facts.begin_page;
+        let end = facts.end_page;
         facts.pages = BTreeMap::from_iter(tiers.segments.facts_between(begin, end));
         facts.expiring = tiers.expiring.counts();
         facts.has_expiries = tiers.expired.has_expiries();
         facts.dead_words =
             tiers.garbage.dead_words.0.load(Ordering::Relaxed) + store.log.dead_words();
         facts.collect_before_page = store.collect_before_page.load(Ordering::Acquire).min(end);
-        (facts.index, facts.scan_from) = (index.number, index.scan_from);
+        facts.index = index.number;
+        facts.scan_from = index.scan_from;
     }
 
     /// Step 5. Returns whether everything is on the device.
@@ -279,7 +285,8 @@ impl RunningCheckpoint {
 
     /// Step 6.
     fn publish(&self, tiers: &Tiers) -> Result<()> {
-        let (fs, directory) = (&*tiers.host.fs, tiers.config.directory.as_str());
+        let fs = &*tiers.host.fs;
+        let directory = tiers.config.directory.as_str();
         fs.sync_dir(directory).map_err(|error| tiers.set_poison(error))?;
         let current = Current { number: self.checkpoint.number }.encode();
         block_on(replace_file(fs, directory, CURRENT, current)).map_err(|error| {

@@ -155,7 +155,8 @@ impl Checkpointer {
         let checkpoint = Arc::new(checkpoint);
         let older = self.current.replace(Arc::clone(&checkpoint));
         self.ended += 1;
-        (self.failed_at, self.loan) = (None, None);
+        self.failed_at = None;
+        self.loan = None;
         tiers.unlogged.finish_checkpoint();
         tiers.job.checkpoints.serve(self.begun_request);
         tiers.counters.checkpoints.fetch_add(1, Ordering::Relaxed);

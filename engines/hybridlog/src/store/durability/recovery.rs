@@ -173,7 +173,8 @@ impl Store {
         if threads == 1 {
             return pages.into_iter().try_for_each(work);
         }
-        let (next, failure) = (std::sync::atomic::AtomicU64::new(pages.start), OnceLock::new());
+        let next = std::sync::atomic::AtomicU64::new(pages.start);
+        let failure = OnceLock::new();
         let take_part = || {
             while failure.get().is_none() {
                 let page = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -340,7 +341,8 @@ impl Store {
     /// Removes the files that do not belong to the current checkpoint.
     fn remove_orphaned_files(&self, kept: Option<(u64, u64)>) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
-        let (fs, directory) = (&tiers.host.fs, tiers.config.directory.as_str());
+        let fs = &tiers.host.fs;
+        let directory = tiers.config.directory.as_str();
         let segments = tiers.segments.numbers();
         for entry in fs.list(directory)? {
             let name = &entry.name;
@@ -373,7 +375,8 @@ fn has_data(fs: &Arc<dyn Fs>, directory: &str) -> Result<bool> {
 }
 
 fn begin_from(host: &Host, config: &HybridLogConfig, current: Current) -> Result<InitialState> {
-    let (fs, directory) = (&host.fs, config.directory.as_str());
+    let fs = &host.fs;
+    let directory = config.directory.as_str();
     let (facts, records) = Facts::open(&**fs, directory, current.number)?;
     let config = config.clone().with_pages(Some(facts.page_bytes));
     config.check()?;
@@ -421,7 +424,8 @@ pub(crate) fn open_objects(
     config: &HybridLogConfig,
     layout: Layout,
 ) -> Result<(Option<Objects>, Option<Places>)> {
-    let (fs, directory) = (&*host.fs, config.directory.as_str());
+    let fs = &*host.fs;
+    let directory = config.directory.as_str();
     let mut places = Places::read(fs, directory)?;
     if config.object.is_empty() {
         return Ok((None, places));
@@ -441,7 +445,8 @@ pub(crate) fn open_objects(
 
 fn begin_anew(host: &Host, config: &HybridLogConfig) -> Result<InitialState> {
     let config = config.clone().with_pages(None);
-    let (fs, directory) = (&host.fs, config.directory.as_str());
+    let fs = &host.fs;
+    let directory = config.directory.as_str();
     let engine = host.env.random.next_u64();
     let (primaries, primaries_max) = config.buckets();
     let pages_per_segment = (config.segment_bytes / config.page_bytes).max(1);

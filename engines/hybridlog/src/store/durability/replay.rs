@@ -15,7 +15,8 @@ const LIMITS: Capabilities = Capabilities {
 };
 
 fn intent(keyspace: KeyspaceId, key: &[u8]) -> Intent<'_> {
-    let (operation, durability) = ("hybridlog.replay", Durability::Memory);
+    let operation = "hybridlog.replay";
+    let durability = Durability::Memory;
     Intent { operation, keyspace, key, durability, reports_existed: false }
 }
 

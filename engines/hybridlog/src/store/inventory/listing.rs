@@ -78,8 +78,10 @@ impl Store {
             if listing.next >= end || listing.records.len() == budget {
                 break;
             }
-            let (address, record) = (listing.next, self.log.record(listing.next));
-            let (header, words) = (record.header(), record.size_words());
+            let address = listing.next;
+            let record = self.log.record(listing.next);
+            let header = record.header();
+            let words = record.size_words();
             if words == 0 {
                 listing.next = self.next_page(address);
                 continue;
@@ -110,8 +112,8 @@ impl Store {
         budget: usize,
     ) -> Result<()> {
         let first = listing.next;
-        let (page, offset) =
-            (first.page(tiers.page_words_log2), first.offset(tiers.page_words_log2) * 8);
+        let page = first.page(tiers.page_words_log2);
+        let offset = first.offset(tiers.page_words_log2) * 8;
         let damaged = || tiers.damaged(first);
         let read = |len| tiers.segments.read(page, offset as u64, len).ok_or_else(damaged);
         let left = (tiers.segments.facts(page).ok_or_else(damaged)?.used_bytes as usize)
@@ -132,7 +134,8 @@ impl Store {
             && listing.records.len() < budget
             && let Some(record) = read_record(rest, listing.next)
         {
-            let (header, start) = (record.header, listing.keys.len());
+            let header = record.header;
+            let start = listing.keys.len();
             if !header.is_removed() && !header.is_tombstone() && owner_of(record.physical).is_none()
             {
                 listing.keys.extend_from_slice(record.key);

@@ -91,7 +91,8 @@ impl Store {
         listing: &Listing,
     ) -> Attempt<()> {
         let keyspaces = self.keyspaces.load_paused(guard);
-        let (mut live, mut gathered) = (Vec::new(), Gathered::default());
+        let mut live = Vec::new();
+        let mut gathered = Gathered::default();
         for (listed, key) in listing.iter() {
             if let Some(physical) = keyspaces.by_id(listed.physical) {
                 let bytes =
@@ -139,7 +140,8 @@ impl Store {
         let listing = self.list(round.clone(), budget).await?;
         let candidates = self.run("walk", |guard, answers| {
             let keyspaces = self.keyspaces.load(guard)?;
-            let (mut candidates, mut gathered) = (Vec::with_capacity(budget), Gathered::default());
+            let mut candidates = Vec::with_capacity(budget);
+            let mut gathered = Gathered::default();
             let mut named = (None, None);
             for (listed, key) in listing.iter().filter(|(listed, _)| !listed.is_tombstone) {
                 if named.0 != Some(listed.physical) {

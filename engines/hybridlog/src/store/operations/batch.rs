@@ -154,21 +154,24 @@ impl Store {
         let Some((_, limits)) = batch.edits else {
             return self.commit_batch(guard, answers, batch, &plan, &[]);
         };
-        let (operation, durability) = ("write_edits", batch.durability);
+        let operation = "write_edits";
+        let durability = batch.durability;
         let target = |KeyEdit { keyspace, key, .. }| {
             let intent = Intent { operation, keyspace, key, durability, reports_existed: true };
             self.target(guard, keyspaces, answers, intent)
         };
         let targets: Vec<_> = batch.edits().map(target).collect::<Attempt<_>>()?;
         // The limits are checked before any value is moved or copied.
-        let (mut bytes, mut gathered) = (batch.writes.bytes(), Gathered::default());
+        let mut bytes = batch.writes.bytes();
+        let mut gathered = Gathered::default();
         for (target, edit) in targets.iter().zip(batch.edits()) {
             bytes +=
                 edit.key.len() + gathered.add(self.edited_len(target, limits, edit))?.unwrap_or(0);
             limits.check_batch_bytes(operation, bytes)?;
         }
         gathered.finish()?;
-        let (mut edits, mut gathered) = (Vec::with_capacity(targets.len()), Gathered::default());
+        let mut edits = Vec::with_capacity(targets.len());
+        let mut gathered = Gathered::default();
         // While the batch waits for frames, the prepared records may become read-only again.
         let mut again_words = 0;
         for (target, edit) in targets.iter().zip(batch.edits()) {
@@ -355,7 +358,8 @@ impl Store {
         answers: &'g ColdAnswers,
         reports_existed: bool,
     ) -> Attempt<Vec<Old<'g>>> {
-        let (mut requests, mut expired) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut expired = Vec::new();
         let mut olds = Vec::with_capacity(plan.len());
         let reports_expiries = self.reports_expiries();
         // A key that an answer treats as expired must never return.
@@ -394,7 +398,8 @@ impl Store {
                         let is_live = |answer: &ColdKey| {
                             answer.value.as_ref().is_some_and(|it| !self.is_expired(it.expire_at))
                         };
-                        let (existed, is_shared) = (answer.is_none_or(is_live), cold.is_shared());
+                        let existed = answer.is_none_or(is_live);
+                        let is_shared = cold.is_shared();
                         break Old::Cold { existed, answer, is_shared };
                     }
                 }

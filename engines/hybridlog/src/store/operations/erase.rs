@@ -79,7 +79,8 @@ impl Store {
             self.bury(found.address, latched, physical);
             return Ok(Some(ticket));
         }
-        let (plan, counted) = (tombstone(name), self.census.of_latched(found.address, &latched));
+        let plan = tombstone(name);
+        let counted = self.census.of_latched(found.address, &latched);
         let ticket = with_listing(physical, name, Some(false), append, |append| {
             self.replace(found, latched, &plan, Purpose::Removal, append)
         })?;
@@ -148,7 +149,8 @@ impl Store {
         append: Option<&Append<'_>>,
     ) -> Attempt<Option<CommitTicket>> {
         let Before { cold, link, old } = *before;
-        let (previous, plan) = (behind(cold, link), tombstone(name));
+        let previous = behind(cold, link);
+        let plan = tombstone(name);
         let was_counted = is_counted(physical, name, old, true);
         let ticket = with_listing(physical, name, Some(false), append, |append| {
             self.insert_at(&cold.place(), previous, &plan, Purpose::Removal, append)

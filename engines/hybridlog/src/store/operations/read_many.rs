@@ -68,7 +68,8 @@ impl Store {
         answers: &ColdAnswers,
         visit: &mut VisitMany<'_>,
     ) -> Attempt<Reading> {
-        let (mut hits, mut scratch) = (Vec::with_capacity(keys.len()), Scratch::take());
+        let mut hits = Vec::with_capacity(keys.len());
+        let mut scratch = Scratch::take();
         for _ in 0..OPTIMISTIC_TRIES {
             let read = self.attempt("get_many", |guard| {
                 scratch.clear();
@@ -104,7 +105,9 @@ impl Store {
         let tables = self.index.tables(guard);
         let mut names = Vec::with_capacity(keys.len());
         let mut looks = Vec::with_capacity(keys.len());
-        let (mut requests, mut expired, mut is_much) = (Vec::new(), Vec::new(), false);
+        let mut requests = Vec::new();
+        let mut expired = Vec::new();
+        let mut is_much = false;
         let len = keys.len();
         for round in 0..len.div_ceil(GROUP) + 2 {
             for key in &keys[places(Some(round), len)] {
@@ -198,7 +201,8 @@ impl Store {
         let latches = Latches::take(table, names.iter().map(|name| name.hash))?;
         // An evicted page or a long value may still interrupt the attempt. So the visitor is called
         // only after all keys are read.
-        let (mut hits, mut scratch) = (Vec::with_capacity(names.len()), Scratch::take());
+        let mut hits = Vec::with_capacity(names.len());
+        let mut scratch = Scratch::take();
         for (index, name) in names.iter().enumerate() {
             let start = scratch.len();
             let read = self.read_in(table, name, Access::Holder, guard, answers, &mut scratch)?;

@@ -98,13 +98,15 @@ mod tests {
     #[test]
     fn two_small_buffers_are_used_again_and_large_ones_are_not() {
         let places = |buffers: [&Scratch; 2]| buffers.map(|buffer| buffer.as_ptr() as usize);
-        let (mut outer, mut inner) = (Scratch::take(), Scratch::take());
+        let mut outer = Scratch::take();
+        let mut inner = Scratch::take();
         outer.extend_from_slice(b"outer");
         inner.extend_from_slice(b"inner");
         let before = places([&outer, &inner]);
         drop(inner);
         drop(outer);
-        let (outer, mut inner) = (Scratch::take(), Scratch::take());
+        let outer = Scratch::take();
+        let mut inner = Scratch::take();
         assert!(outer.is_empty() && inner.is_empty());
         assert_eq!(places([&outer, &inner]), before);
         inner.reserve(MAX_KEPT_BYTES + 1);

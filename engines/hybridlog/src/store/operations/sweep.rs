@@ -148,8 +148,11 @@ impl Store {
     ) -> Op<'a, SweptBuckets> {
         let records = budget.saturating_mul(RECORDS_PER_ENTRY).max(RECORDS_MIN);
         let buckets = records.saturating_mul(BUCKETS_PER_RECORD);
-        let (budget, ticket) = (budget.max(1), CommitTicket::NONE);
-        let (visited, expired, is_over) = (0, Vec::new(), false);
+        let budget = budget.max(1);
+        let ticket = CommitTicket::NONE;
+        let visited = 0;
+        let expired = Vec::new();
+        let is_over = false;
         let mut sweep = Sweep {
             long_values,
             keyspace,
@@ -274,7 +277,8 @@ impl Store {
         if control.is_latched() || control.is_migrated() {
             return Err(Interrupt::Again);
         }
-        let (mut requests, mut key) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut key = Vec::new();
         let listed = listed.map(|hashes| slots_of(table, &hashes)).transpose()?;
         let is_wanted =
             |slot: &Slot<'_>| listed.as_ref().is_none_or(|it| it.iter().any(|it| it.is(*slot)));

@@ -131,7 +131,8 @@ impl Store {
             return self.expire_cold_first(target, cold, answer.link);
         }
         let existed = self.is_live(answer);
-        let (mut old, live) = (Scratch::take(), answer.value.as_ref().filter(|_| existed));
+        let mut old = Scratch::take();
+        let live = answer.value.as_ref().filter(|_| existed);
         let copied =
             live.map(|it| self.copy_cold(target.answers, target.name.physical, it, &mut old));
         match change(copied.transpose()?.map(|copied| lent(&old, copied)), new) {

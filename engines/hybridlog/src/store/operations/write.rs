@@ -135,7 +135,8 @@ impl<'g> WriteTarget<'g> {
             }
             _ => {
                 self.answers.subscriptions().for_each(Subscription::claim);
-                let (key, value) = (key.into(), std::mem::take(value));
+                let key = key.into();
+                let value = std::mem::take(value);
                 Err(Interrupt::Cold(vec![ColdRequest::Pieces { keyspace, key, value }]))
             }
         }
@@ -185,7 +186,8 @@ impl Store {
         Op::pending(async move {
             loop {
                 let unlinked = self.write_pieces(operation, keyspace, key, whole).await?;
-                let (physical, stored) = (unlinked.physical(), unlinked.stored());
+                let physical = unlinked.physical();
+                let stored = unlinked.stored();
                 let value = NewValue { whole, stored, expire_at };
                 let put = self.run(operation, |guard, answers| {
                     if self.keyspaces.load(guard)?.of(keyspace)?.id() != physical {
@@ -389,7 +391,8 @@ impl Store {
         mut latched: Latched<'_>,
         value: NewValue<'_>,
     ) -> Attempt<Outcome> {
-        let (new_len, expire_at) = (value.stored.bytes.len(), value.expire_at);
+        let new_len = value.stored.bytes.len();
+        let expire_at = value.expire_at;
         let was_counted = !latched.is_tombstone();
         let existed = was_counted && !self.is_expired(latched.expire_at());
         let outcome = self.with_append_of_put(target, value, !was_counted, |append| {
@@ -459,7 +462,8 @@ impl Store {
         let NewValue { whole: value, expire_at, .. } = value;
         self.note_expiry(expire_at);
         let Some(journal) = target.journal else { return write(None) };
-        let (keyspace, key) = (target.intent.keyspace, target.name.key);
+        let keyspace = target.intent.keyspace;
+        let key = target.name.key;
         let change = Change::Put { keyspace, key, value, expire_at: shown_expiry(expire_at) };
         self.with_append(target, journal, change, write)
     }
@@ -483,7 +487,8 @@ impl Store {
         change: Change<'_>,
         write: impl FnOnce(Option<&Append<'_>>) -> T,
     ) -> T {
-        let (hash, durability) = (target.name.hash.0, target.intent.durability);
+        let hash = target.name.hash.0;
+        let durability = target.intent.durability;
         let append = || journal.append(hash, change.time(self.clock.now()), change, durability);
         write(Some(&append))
     }

@@ -49,7 +49,8 @@ impl Store {
     /// Returns the first page that may hold a record of a live keyspace; `None` if it is the oldest
     /// page.
     fn first_page_in_use(&self) -> Result<Option<u64>> {
-        let (begin, tail) = (self.log.begin_page(), self.log.tail_page());
+        let begin = self.log.begin_page();
+        let tail = self.log.tail_page();
         if self.keyspaces.first_page().min(tail) <= begin {
             return Ok(None);
         }

@@ -100,8 +100,10 @@ impl DeviceSpace {
 
     /// Gives the reserve the size that the store needs now. Blocks.
     pub(super) fn resize_reserve(&mut self, disk: DiskStore<'_>) {
-        let (log, needs) = (disk.journal.log(), Needs::of(disk));
-        let (reserve, total) = (log.reserve(), needs.total());
+        let log = disk.journal.log();
+        let needs = Needs::of(disk);
+        let reserve = log.reserve();
+        let total = needs.total();
         let free_bytes = || reserve.free_bytes().unwrap_or(u64::MAX);
         if !reserve.is_whole() || self.is_short() {
             reserve.set_goal(total);

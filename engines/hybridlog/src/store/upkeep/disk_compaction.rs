@@ -126,7 +126,9 @@ impl DiskCompaction {
         let Some(bytes) = migration.page_to_compact(tiers, page)? else {
             return Ok(Progress::Idle);
         };
-        let (mut at, mut moved_words, mut expired_words) = (0, 0, 0);
+        let mut at = 0;
+        let mut moved_words = 0;
+        let mut expired_words = 0;
         while at < bytes.len() {
             let address = LogicalAddress::new(page, at as u64 / 8, tiers.page_words_log2);
             let record = read_record(&bytes[at..], address).ok_or_else(|| {
@@ -167,7 +169,8 @@ impl DiskCompaction {
 
     fn is_due(&self, disk: DiskStore<'_>, is_short: bool) -> bool {
         let DiskStore { store, tiers, .. } = disk;
-        let (begin, tail) = (store.log.begin_page(), store.log.tail_page());
+        let begin = store.log.begin_page();
+        let tail = store.log.tail_page();
         let mut garbage_percent = store.garbage_percent.load(Ordering::Relaxed);
         if is_short {
             garbage_percent = garbage_percent.min(GARBAGE_PERCENT_WHEN_SHORT);

@@ -50,7 +50,8 @@ impl Expiring {
 
     /// Returns the counter for an expiry; `None` if its moment was taken or is too far ahead.
     fn place(&self, expire_at: u64) -> Option<&AtomicU64> {
-        let (moment, next) = (expire_at >> MOMENT_BITS, self.next.load(Ordering::Acquire));
+        let moment = expire_at >> MOMENT_BITS;
+        let next = self.next.load(Ordering::Acquire);
         (expire_at != 0 && (next..next + MOMENTS).contains(&moment)).then(|| self.count_of(moment))
     }
 
@@ -90,7 +91,8 @@ impl Expiring {
     /// Resets the moments that have passed, and returns their words. One thread at a time may call
     /// it.
     pub(crate) fn take_past(&self, now: u64) -> u64 {
-        let (first, now) = (self.next.load(Ordering::Acquire), now >> MOMENT_BITS);
+        let first = self.next.load(Ordering::Acquire);
+        let now = now >> MOMENT_BITS;
         if now <= first {
             // The clock may have been set back. Count expiries from the new time on.
             self.next.store(now, Ordering::Release);
@@ -109,8 +111,8 @@ impl Expiring {
         }
         let next = self.next.load(Ordering::Acquire);
         for moment in next..next + MOMENTS {
-            let (words, number) =
-                (self.count_of(moment).load(Ordering::Relaxed), moment / MOMENTS_KEPT);
+            let words = self.count_of(moment).load(Ordering::Relaxed);
+            let number = moment / MOMENTS_KEPT;
             match kept.last_mut() {
                 _ if words == 0 => {}
                 Some((last, sum)) if *last == number => *sum += words,

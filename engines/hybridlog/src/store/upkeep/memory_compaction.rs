@@ -137,7 +137,8 @@ impl Store {
         // Wait until all threads that allocated in the page have written their records.
         self.epochs.wait_safe(closed).map_err(stalled)?;
         let log2 = self.log.page_words_log2();
-        let (mut key, mut value) = (Vec::new(), Vec::new());
+        let mut key = Vec::new();
+        let mut value = Vec::new();
         let mut offset = 0;
         while offset < self.log.page_words() as u64 {
             let address = LogicalAddress::new(page, offset, log2);

@@ -206,7 +206,8 @@ impl Migration {
         let packer = tiers.segments.packer(objects, segment, identity)?;
         match objects.tier.upload(&name) {
             Ok(upload) => {
-                let (pages, append) = (pages.into(), Op::ok(()));
+                let pages = pages.into();
+                let append = Op::ok(());
                 let packed = Packed { segment, name, packer, upload, pages, append };
                 self.moving = Moving::Packing(Box::new(packed));
                 Ok(Progress::More)

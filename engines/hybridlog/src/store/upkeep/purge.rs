@@ -57,7 +57,8 @@ impl Purge {
             // All records before `end` are written once the current epoch is safe.
             let end = store.log.tail();
             store.epochs.wait_safe(store.epochs.bump()).map_err(|_| stalled())?;
-            (self.new_words, self.last) = (0, now);
+            self.new_words = 0;
+            self.last = now;
             self.left = Some((store.log.head(), end));
         }
         if let Some((from, end)) = self.left {
@@ -105,8 +106,10 @@ impl Store {
         end: LogicalAddress,
     ) -> Result<Option<LogicalAddress>> {
         let log2 = self.log.page_words_log2();
-        let (mut at, mut expired_words) = (from, 0);
-        let (mut key, mut expired) = (Vec::new(), Vec::new());
+        let mut at = from;
+        let mut expired_words = 0;
+        let mut key = Vec::new();
+        let mut expired = Vec::new();
         {
             // The epoch keeps the scanned pages in their frames.
             let _guard = self.epochs.enter();

@@ -36,7 +36,8 @@ fn tables_in_a_deleted_range_are_dropped_without_being_read() {
     let mut lab = Lab::new(config());
     (0..12_000).for_each(|key| lab.put(key, None));
     lab.flush();
-    let (tables, before) = (lab.stat("level6_files"), lab.stat("compacted_bytes"));
+    let tables = lab.stat("level6_files");
+    let before = lab.stat("compacted_bytes");
     assert!(tables > 20 && before == 0);
     lab.delete_range(1000..11_000);
     lab.check_all();

@@ -77,7 +77,8 @@ fn a_block_of_a_page_lies_on_one_page() {
     assert!(blocks.file_bytes < blocks.bytes + blocks.bytes / 20, "pages are nearly full");
 
     let before = machine.read_count();
-    let (range, host) = (KeyRange::ALL, machine.host());
+    let range = KeyRange::ALL;
+    let host = machine.host();
     let all = host.wait(engine.scan(KeyspaceId::DEFAULT, &range, Direction::Forward)).unwrap();
     assert_eq!(all.len() as u64, RECORDS);
     let reads = machine.read_count() - before;

@@ -27,7 +27,8 @@ fn with_files(files: &[(&str, &[u8])]) -> Host {
 fn entries(host: &Host) -> usize {
     let engine = LsmEngine::open(host, config()).unwrap();
     let found = (0..400_u64).filter(|n| {
-        let (keyspace, key) = (KeyspaceId((n % 2) as u32), format!("key{:04}", n * 3));
+        let keyspace = KeyspaceId((n % 2) as u32);
+        let key = format!("key{:04}", n * 3);
         let value = format!("value {n} ").repeat(*n as usize % 8).into_bytes();
         let found = host.wait(engine.get(keyspace, key.as_bytes())).unwrap();
         n % 5 != 0 && found == Some(value)

@@ -88,7 +88,8 @@ impl Store {
         present: Present<'_>,
         change: &mut EditValue<'_>,
     ) -> Attempt<Outcome> {
-        let (mut bytes, mut edit) = (Scratch::take(), ScratchEdit::take());
+        let mut bytes = Scratch::take();
+        let mut edit = ScratchEdit::take();
         let copied = match &present {
             Present::InMemory(found, latched) => {
                 self.latched_parts(read, found, latched, &mut bytes)?

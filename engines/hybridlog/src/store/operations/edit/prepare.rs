@@ -202,7 +202,8 @@ impl Store {
         room: usize,
         expire_at: u64,
     ) -> Attempt<()> {
-        let (name, mut value) = (&target.name, Scratch::take());
+        let name = &target.name;
+        let mut value = Scratch::take();
         let (old, counted) = match &present {
             Present::InMemory(found, latched) => {
                 (latched.copy_value(&mut value), self.census.of_latched(found.address, latched))
@@ -305,10 +306,11 @@ impl Store {
         new_len: usize,
         number: u32,
     ) -> Attempt<LogicalAddress> {
-        let (key, owner) = (manifest.key(number), target.name.key);
+        let key = manifest.key(number);
+        let owner = target.name.key;
         let name = self.name(pieces_of(target.name.physical), &key);
-        let (is_added, edited) =
-            (number >= manifest.pieces(), Manifest { len: new_len, ..manifest });
+        let is_added = number >= manifest.pieces();
+        let edited = Manifest { len: new_len, ..manifest };
         loop {
             let mut piece = Vec::new();
             let old = match self.find(self.table_for(&name, guard)?, &name, Access::Shared)? {

@@ -74,7 +74,8 @@ impl Manifest {
     ) -> impl Iterator<Item = (u32, Range<usize>)> {
         std::iter::from_fn(move || {
             let rest = Some(range.len()).filter(|len| *len > 0)?;
-            let (number, start) = (range.start / self.piece_bytes, range.start % self.piece_bytes);
+            let number = range.start / self.piece_bytes;
+            let start = range.start % self.piece_bytes;
             let len = rest.min(self.piece_bytes - start);
             range.start += len;
             Some((number as u32, start..start + len))

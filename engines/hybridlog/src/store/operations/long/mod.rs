@@ -289,7 +289,8 @@ impl Store {
         self.check_device_space()?;
         // No record may be written while operations are paused.
         self.keyspaces.load(guard)?;
-        let (key, mut piece) = (value.manifest.key(value.written), Scratch::take());
+        let key = value.manifest.key(value.written);
+        let mut piece = Scratch::take();
         piece.extend_from_slice(bytes);
         push_owner(&mut piece, owner);
         self.put_piece(guard, &self.name(pieces_of(value.physical), &key), &piece)?;

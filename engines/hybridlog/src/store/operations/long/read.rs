@@ -103,12 +103,14 @@ impl Store {
         ranges: impl Iterator<Item = Range<usize>>,
         out: &mut Vec<u8>,
     ) -> Attempt<bool> {
-        let (mut gathered, mut requested) = (Gathered::default(), BTreeSet::new());
+        let mut gathered = Gathered::default();
+        let mut requested = BTreeSet::new();
         for (number, within) in ranges.flat_map(|range| manifest.pieces_in(range)) {
             if requested.contains(&number) {
                 continue;
             }
-            let (key, end) = (manifest.key(number), out.len() + within.len());
+            let key = manifest.key(number);
+            let end = out.len() + within.len();
             let name = self.name(pieces_of(physical), &key);
             let read = gathered.add(self.read_piece(guard, answers, &name, within, out))?;
             if read.is_none() {
