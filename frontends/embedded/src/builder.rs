@@ -54,12 +54,18 @@ pub struct Builder {
     string_bytes_max: Option<usize>,
     directory: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
-    is_read_only: bool,
+    access: Access,
     retry_policy: RetryPolicy,
     mvcc: MvccOptions,
     views: ViewOptions,
     /// Not in `views`, which also hold for the transactions of [`Ferrokit::engine`].
     age_max: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Access {
+    ReadWrite,
+    ReadOnly,
 }
 
 impl Builder {
@@ -106,7 +112,7 @@ impl Builder {
             string_bytes_max: None,
             directory: None,
             checkpoint: None,
-            is_read_only: false,
+            access: Access::ReadWrite,
             retry_policy: RetryPolicy::default(),
             mvcc: MvccOptions { max_views: VIEWS_MAX, ..MvccOptions::default() },
             views: ViewOptions::default(),
@@ -184,7 +190,7 @@ impl Builder {
     /// Writes fail with `Unsupported`. Any number of readers may have a store open, but none while
     /// a writer has: the later one gets `Locked`.
     pub fn read_only(mut self) -> Self {
-        self.is_read_only = true;
+        self.access = Access::ReadOnly;
         self
     }
 
@@ -259,7 +265,11 @@ impl Builder {
         let (engine, env, host, may_evict) = match self.engine {
             Engine::Opened(engine) => {
                 let has_files = self.directory.is_some() || self.checkpoint.is_some();
-                if self.io.is_some() || self.host.is_some() || has_files || self.is_read_only {
+                if self.io.is_some()
+                    || self.host.is_some()
+                    || has_files
+                    || self.access == Access::ReadOnly
+                {
                     let message = "the engine is open already: I/O backend, host, directory, \
                                    checkpoint and read_only are for URLs";
                     return Err(EngineError::invalid("open", message).into());
@@ -280,7 +290,7 @@ impl Builder {
                     (None, io) => Host::system(io.unwrap_or_default())?,
                 };
                 host.env = self.env.unwrap_or(host.env);
-                let parsed = full_url(&host, &url, self.directory.as_deref(), self.is_read_only)?;
+                let parsed = full_url(&host, &url, self.directory.as_deref(), self.access)?;
                 let engine = match self.checkpoint.as_deref().map(backup::text).transpose()? {
                     Some(from) => {
                         let new = ferrokit_engines::restore(&host, from, &parsed)?;
@@ -314,14 +324,9 @@ impl Builder {
 }
 
 /// Returns the URL with the builder's directory and read-only option.
-fn full_url(
-    host: &Host,
-    url: &str,
-    directory: Option<&Path>,
-    is_read_only: bool,
-) -> Result<EngineUrl> {
+fn full_url(host: &Host, url: &str, directory: Option<&Path>, access: Access) -> Result<EngineUrl> {
     let mut parsed = ferrokit_engines::parse_url(host, url)?;
-    if is_read_only && parsed.clone().take_bool("read_only")? != Some(true) {
+    if access == Access::ReadOnly && parsed.clone().take_bool("read_only")? != Some(true) {
         // Parsing refuses a URL that says `read_only=false`, because it has the option twice then.
         let separator = if url.contains('?') { '&' } else { '?' };
         parsed = EngineUrl::parse(&format!("{url}{separator}read_only=true"))?;
@@ -347,8 +352,8 @@ struct Unchecked {
 
 impl Unchecked {
     /// Refuses a store that eviction would damage, and finishes the last commit of a server.
-    async fn prepare(&self, is_read_only: bool) -> ferrokit_engine::Result<()> {
-        if self.may_evict && !is_read_only {
+    async fn prepare(&self) -> ferrokit_engine::Result<()> {
+        if self.may_evict && !ferrokit_engines::is_read_only(&**self.store.engine()) {
             pages::check_evictable(&**self.store.engine()).await?;
         }
         match self.store.finish_interrupted_commit().await {
@@ -361,7 +366,7 @@ impl Unchecked {
     async fn check(self) -> Result<Ferrokit> {
         let engine = &**self.store.engine();
         let is_read_only = ferrokit_engines::is_read_only(engine);
-        if let Err(error) = self.prepare(is_read_only).await {
+        if let Err(error) = self.prepare().await {
             if self.host.is_some() {
                 // The refusal tells the caller more than a failure to close would.
                 _ = engine.close().await;

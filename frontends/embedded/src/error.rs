@@ -1,7 +1,6 @@
 //! [`Error`]: the error of every operation.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use ferrokit_redis::streams::GroupRefusal;
 use ferrokit_redis::{Refusal, RefusalKind};
@@ -43,17 +42,25 @@ pub enum ErrorKind {
 
 /// The error of an operation. Its text includes that of the cause. So it has no
 /// [source](std::error::Error::source), which would repeat it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{cause}{}", gave_up(*attempts))]
 pub struct Error {
     kind: ErrorKind,
-    message: Cow<'static, str>,
-    source: Option<ferrokit_engine::Error>,
+    cause: Cause,
     attempts: Option<u32>,
+}
+
+#[derive(Debug, Clone, thiserror::Error)]
+enum Cause {
+    #[error("{0}")]
+    Message(Cow<'static, str>),
+    #[error("{0}")]
+    Engine(ferrokit_engine::Error),
 }
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, message: impl Into<Cow<'static, str>>) -> Self {
-        Self { kind, message: message.into(), source: None, attempts: None }
+        Self { kind, cause: Cause::Message(message.into()), attempts: None }
     }
 
     /// The kind of the error.
@@ -64,13 +71,16 @@ impl Error {
     /// The engine's error with its sources, such as an I/O error. `None` if it is not from the
     /// engine.
     pub fn engine_error(&self) -> Option<&ferrokit_engine::Error> {
-        self.source.as_ref()
+        match &self.cause {
+            Cause::Engine(error) => Some(error),
+            Cause::Message(_) => None,
+        }
     }
 
     /// The first 32 bytes of the key that the engine's error is about. For a conflict that is a key
     /// which another writer has changed.
     pub fn key(&self) -> Option<&[u8]> {
-        self.source.as_ref()?.key()
+        self.engine_error()?.key()
     }
 
     /// How often [`transact`](crate::Ferrokit::transact) ran its body, if it has given up.
@@ -97,21 +107,14 @@ impl Error {
     }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.source {
-            Some(engine_error) => engine_error.fmt(f)?,
-            None => f.write_str(&self.message)?,
-        }
-        match self.attempts {
-            Some(1) => f.write_str("; gave up after 1 attempt"),
-            Some(attempts) => write!(f, "; gave up after {attempts} attempts"),
-            None => Ok(()),
-        }
+/// The end of an error's text.
+fn gave_up(attempts: Option<u32>) -> String {
+    match attempts {
+        Some(1) => "; gave up after 1 attempt".to_owned(),
+        Some(attempts) => format!("; gave up after {attempts} attempts"),
+        None => String::new(),
     }
 }
-
-impl std::error::Error for Error {}
 
 impl ferrokit_transact::TxnError for Error {
     fn is_retryable(&self) -> bool {
@@ -153,7 +156,7 @@ impl From<ferrokit_engine::Error> for Error {
             _ => {}
         }
         let kind = ErrorKind::Engine(source.kind());
-        Self { kind, message: Cow::Borrowed(""), source: Some(source), attempts: None }
+        Self { kind, cause: Cause::Engine(source), attempts: None }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::upkeep::Upkeep;
 use crate::watch::Watches;
 
 /// The state that all handles of a store share.
-pub(crate) struct Shared {
+pub(crate) struct OpenStore {
     pub(crate) store: Arc<Store>,
     /// The engine of `store`.
     pub(crate) mvcc: Arc<Mvcc>,
@@ -48,7 +48,7 @@ pub(crate) struct Shared {
 /// [cancel-safe](crate::collections#cancellation): it puts that back.
 #[derive(Clone)]
 pub struct Ferrokit {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<OpenStore>,
     pub(crate) keyspace: KeyspaceId,
     /// `None` uses the store's durability.
     pub(crate) durability: Option<Durability>,
@@ -77,7 +77,7 @@ impl Ferrokit {
         let watches = Arc::new(Watches::new(store.databases()));
         // The store is new, so it has no other observer.
         let _only_one = store.set_observer(Arc::clone(&watches) as _);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(OpenStore {
             store,
             mvcc,
             retry_policy,

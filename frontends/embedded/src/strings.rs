@@ -10,7 +10,7 @@ use crate::call::{Call, in_every_scope, in_scopes, run};
 use crate::collections::{self, slices};
 use crate::error::Result;
 use crate::options::{SetOptions, SetOutcome, Swap, Update};
-use crate::take::{Kind, Take};
+use crate::take::{Kind, Round, Take};
 use crate::{Ferrokit, OptimisticTransaction, Transaction, operations};
 
 // An optimistic transaction passes these two straight to the engine's transaction.
@@ -280,7 +280,7 @@ impl Ferrokit {
         self.shared.store.pause().await;
         let take = Take::new(operations::owned(key.as_ref()), Kind::String, 1);
         let mut tally = Tally::default();
-        let outcome = self.attempt(&take, false, &mut tally).await;
+        let outcome = self.attempt(&take, Round::First, &mut tally).await;
         let taken = self.hand_over(&take, tally, outcome).await?;
         Ok(taken.and_then(|mut taken| taken.values.pop()))
     }

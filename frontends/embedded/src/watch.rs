@@ -22,7 +22,7 @@ use ferrokit_redis::{
 
 use crate::call::run;
 use crate::error::{Error, ErrorKind, Result};
-use crate::handle::{Ferrokit, Shared};
+use crate::handle::{Ferrokit, OpenStore};
 use crate::operations::owned;
 
 /// The most watches of one store.
@@ -269,7 +269,7 @@ impl std::fmt::Debug for Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let Shared { store, watches, .. } = &*self.kv.shared;
+        let OpenStore { store, watches, .. } = &*self.kv.shared;
         watches.remove(store, self.kv.keyspace, &self.key, &self.flag);
     }
 }

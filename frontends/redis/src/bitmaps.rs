@@ -153,7 +153,7 @@ impl Db<'_> {
     /// Stores a computed string, whatever the key held before.
     pub(crate) async fn put_built_string(&mut self, key: &[u8], bytes: &[u8]) -> Result<()> {
         let mut stored = Vec::with_capacity(bytes.len() + 1);
-        let mut writer = StringWriter::new(&mut stored, true);
+        let mut writer = StringWriter::edited(&mut stored);
         writer.extend(bytes);
         writer.finish();
         self.put_stored(key, &stored, None).await?;

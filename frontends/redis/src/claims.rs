@@ -13,7 +13,7 @@
 use std::future::poll_fn;
 
 use crate::key_name::KeyName;
-use crate::named_locks::{ClaimId, Obstacle, Part};
+use crate::named_locks::{ClaimId, Obstacle, Part, Patience};
 use crate::pace::give_way;
 use crate::stripes::{STRIPES, Stripe, Stripes};
 
@@ -81,7 +81,8 @@ impl Stripes {
         let mut claim = Claim { all: self, id, keys, is_held: false, is_wanting: false };
         let (mut turns_left, mut waits) = (TURNS_GIVEN, 0);
         let is_quiet = loop {
-            match claim.try_take(turns_left > 0) {
+            let patience = if turns_left > 0 { Patience::GivesWay } else { Patience::GoesAhead };
+            match claim.try_take(patience) {
                 Ok(is_quiet) => break is_quiet,
                 Err((_, Obstacle::Wanted)) => {
                     turns_left -= 1;
@@ -107,7 +108,7 @@ impl Stripes {
     pub(crate) async fn try_claim(&self, keys: Claimed) -> Option<Claim<'_>> {
         let id = self.next_claim();
         let mut claim = Claim { all: self, id, keys, is_held: false, is_wanting: false };
-        if !claim.try_take(false).ok()? {
+        if !claim.try_take(Patience::GoesAhead).ok()? {
             claim.quiet().await;
         }
         Some(claim)
@@ -122,16 +123,16 @@ impl Claim<'_> {
 
     /// Takes all keys or none. Returns whether the writes to these keys have ended. The error says
     /// which stripe had an obstacle.
-    fn try_take(&mut self, is_patient: bool) -> Result<bool, (usize, Obstacle)> {
+    fn try_take(&mut self, patience: Patience) -> Result<bool, (usize, Obstacle)> {
         if let Claimed::One(name) = &self.keys {
             let stripe = self.all.stripe(name.hash.stripe());
-            let taken = stripe.take(Part::Keys(std::slice::from_ref(name)), self.id, is_patient);
+            let taken = stripe.take(Part::Keys(std::slice::from_ref(name)), self.id, patience);
             self.is_held = taken.is_ok();
             return taken.map_err(|obstacle| (0, obstacle));
         }
         let mut are_quiet = true;
         for (index, (stripe, part)) in self.keys.parts(self.all).enumerate() {
-            match stripe.take(part, self.id, is_patient) {
+            match stripe.take(part, self.id, patience) {
                 Ok(is_quiet) => are_quiet &= is_quiet,
                 Err(obstacle) => {
                     let taken = self.keys.parts(self.all).take(index);

@@ -10,7 +10,7 @@ use crate::commit::Write;
 use crate::db::Db;
 use crate::glob;
 use crate::keyspaces::is_database;
-use crate::overlay::{Chunk, MARKER, SweepStep};
+use crate::overlay::{Chunk, Committed, MARKER, SweepStep};
 use crate::pace::give_way;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
@@ -170,7 +170,7 @@ impl Db<'_> {
     /// Commits the first part of a transaction, before a swap or a flush that takes effect at once.
     async fn split(&mut self) -> Result<()> {
         self.spill().await?;
-        self.overlay.iter_mut().for_each(|overlay| overlay.is_split = true);
+        self.overlay.iter_mut().for_each(|overlay| overlay.committed = Committed::FirstPart);
         Ok(())
     }
 

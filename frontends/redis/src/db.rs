@@ -417,11 +417,11 @@ impl<'s> Db<'s> {
     /// # Errors
     /// The engine's errors.
     pub async fn remove(&mut self, key: &[u8]) -> Result<bool> {
-        let mut id = 0;
+        let mut id = None;
         let mut is_string = false;
         if self.store.paging.reclaimer.has_pages() {
             let mut look = |parts: Parts<'_>| {
-                id = Header::id_in(parts);
+                id = Header::pages_in(parts);
                 is_string = StringHead::in_parts(parts).is_some();
             };
             self.peek_entry_parts(key, &[Header::SPAN], &mut look).await?;

@@ -94,7 +94,7 @@ impl Db<'_> {
             self.store.types.for_payload(reader)?;
         }
         if options.expire_at.is_some_and(|at| at <= self.now()) {
-            return self.restore_expired(key, options.replaces).await;
+            return self.restore_expired(key, options).await;
         }
         let is_put = if let Payload::Builtin(Contents::String(value)) = &payload {
             let mut scratch = Vec::new();
@@ -137,8 +137,8 @@ impl Db<'_> {
         Ok(true)
     }
 
-    async fn restore_expired(&mut self, key: &[u8], replaces: bool) -> Result<bool> {
-        if !replaces {
+    async fn restore_expired(&mut self, key: &[u8], options: &RestoreOptions) -> Result<bool> {
+        if !options.replaces {
             return Ok(!self.has(key).await?);
         }
         if self.remove(key).await? {

@@ -2,42 +2,45 @@
 //!
 //! An observer registers its [`Interest`]. Without any interest, a change costs one relaxed load.
 
+use bitflags::bitflags;
 use ferrokit_engine::KeyspaceId;
 
 /// The client that did something. 0 is the server itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ClientId(pub u64);
 
-/// The class of an event: a bit of `notify-keyspace-events`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EventClass(u32);
+bitflags! {
+    /// The class of an event: a bit of `notify-keyspace-events`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct EventClass: u32 {
+        /// `g`: commands for keys of any type.
+        const GENERIC = 1 << 0;
+        /// `$`: strings.
+        const STRING = 1 << 1;
+        /// `l`: lists.
+        const LIST = 1 << 2;
+        /// `s`: sets.
+        const SET = 1 << 3;
+        /// `h`: hashes.
+        const HASH = 1 << 4;
+        /// `z`: sorted sets.
+        const SORTED_SET = 1 << 5;
+        /// `x`: a key expired.
+        const EXPIRED = 1 << 6;
+        /// `e`: a key was evicted.
+        const EVICTED = 1 << 7;
+        /// `t`: streams.
+        const STREAM = 1 << 8;
+        /// `m`: an absent key was read.
+        const KEY_MISS = 1 << 9;
+        /// `n`: a key was created.
+        const NEW = 1 << 10;
+        /// `d`: the types of modules.
+        const MODULE = 1 << 11;
+    }
+}
 
 impl EventClass {
-    /// `g`: commands for keys of any type.
-    pub const GENERIC: Self = Self(1 << 0);
-    /// `$`: strings.
-    pub const STRING: Self = Self(1 << 1);
-    /// `l`: lists.
-    pub const LIST: Self = Self(1 << 2);
-    /// `s`: sets.
-    pub const SET: Self = Self(1 << 3);
-    /// `h`: hashes.
-    pub const HASH: Self = Self(1 << 4);
-    /// `z`: sorted sets.
-    pub const SORTED_SET: Self = Self(1 << 5);
-    /// `x`: a key expired.
-    pub const EXPIRED: Self = Self(1 << 6);
-    /// `e`: a key was evicted.
-    pub const EVICTED: Self = Self(1 << 7);
-    /// `t`: streams.
-    pub const STREAM: Self = Self(1 << 8);
-    /// `m`: an absent key was read.
-    pub const KEY_MISS: Self = Self(1 << 9);
-    /// `n`: a key was created.
-    pub const NEW: Self = Self(1 << 10);
-    /// `d`: the types of modules.
-    pub const MODULE: Self = Self(1 << 11);
-
     /// The letters of `notify-keyspace-events` and their classes.
     pub const LETTERS: &[(u8, Self)] = &[
         (b'g', Self::GENERIC),
@@ -55,46 +58,43 @@ impl EventClass {
     ];
 }
 
-/// The notifications that an observer wants.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Interest(u32);
+bitflags! {
+    /// The notifications that an observer wants.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+    pub struct Interest: u32 {
+        /// The events of all classes.
+        const EVENTS = EventClass::all().bits();
+        /// Every modification of a key.
+        const MODIFICATIONS = 1 << 31;
+    }
+}
 
 impl Interest {
     /// Nothing.
-    pub const NONE: Self = Self(0);
-    /// Every modification of a key.
-    pub const MODIFICATIONS: Self = Self(1 << 31);
+    pub const NONE: Self = Self::empty();
 
     /// The interest in events of a class.
     #[must_use]
     pub const fn in_events(class: EventClass) -> Self {
-        Self(class.0)
+        Self::from_bits_retain(class.bits())
     }
 
     /// Both interests.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
-        Self(self.0 | other.0)
+        self.union(other)
     }
 
     /// Whether this includes all of `other`.
     #[inline]
     pub const fn includes(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
+        self.contains(other)
     }
 
     /// Whether this includes no notification.
     #[inline]
     pub const fn is_none(self) -> bool {
-        self.0 == 0
-    }
-
-    pub(crate) const fn bits(self) -> u32 {
-        self.0
-    }
-
-    pub(crate) const fn from_bits(bits: u32) -> Self {
-        Self(bits)
+        self.is_empty()
     }
 }
 

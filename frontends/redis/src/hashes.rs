@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::collection::{Collection, Element, Encoding, Table};
+use crate::collection::{Collection, Element, Encoding, LongValues, Table};
 use crate::db::{Db, VisitBytes};
 use crate::decimal::{self, Number};
 use crate::encoding_limits::EncodingLimit;
@@ -155,7 +155,9 @@ impl Db<'_> {
         visit: &mut VisitBytes<'_, ControlFlow<()>>,
     ) -> Result<()> {
         let mut hash = self.read_collection(key, Type::Hash).await?;
-        FIELDS.sample_with(&mut hash, count, false, &mut |field| visit(field.key)).await
+        FIELDS
+            .sample_with(&mut hash, count, LongValues::Skipped, &mut |field| visit(field.key))
+            .await
     }
 
     /// HRANDFIELD: visits up to `count` different fields. If it is negative, visits exactly that

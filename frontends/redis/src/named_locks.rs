@@ -2,14 +2,30 @@
 
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
+use std::num::NonZeroU64;
 
 use crate::key_name::{KeyName, NameHasher};
 
 /// When the last lock is released, the table keeps at most this capacity.
 const PLACES_KEPT: usize = 64;
 
-/// The number of a claim. 0 is none.
-pub(crate) type ClaimId = u64;
+/// The number of a claim.
+pub(crate) type ClaimId = NonZeroU64;
+
+/// What a claim does about older claims that wait for its keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Patience {
+    GivesWay,
+    GoesAhead,
+}
+
+/// The writes that were running without a name when a key was taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum UnnamedWrites {
+    #[default]
+    Running,
+    Ended,
+}
 
 /// The part of a stripe that a claim locks.
 #[derive(Debug, Clone, Copy)]
@@ -31,30 +47,35 @@ pub(crate) enum Obstacle {
 
 #[derive(Debug, Default)]
 struct Lock {
-    holder: ClaimId,
+    holder: Option<ClaimId>,
     /// The first claim that waits for the key.
-    wanted_by: ClaimId,
-    /// Whether all writes have ended that were running without a name when the key was taken.
-    is_settled: bool,
+    wanted_by: Option<ClaimId>,
+    unnamed_writes: UnnamedWrites,
     /// Writes of the key that wait for the engine.
     writes: u32,
 }
 
 impl Lock {
     fn is_idle(&self) -> bool {
-        self.holder == 0 && self.wanted_by == 0 && self.writes == 0
+        self.holder.is_none() && self.wanted_by.is_none() && self.writes == 0
     }
 
-    fn obstacle(&self, claim: ClaimId, is_patient: bool) -> Option<Obstacle> {
-        if self.holder != 0 {
+    fn obstacle(&self, claim: ClaimId, patience: Patience) -> Option<Obstacle> {
+        if self.holder.is_some() {
             return Some(Obstacle::Held);
         }
-        let gives_way = is_patient && self.wanted_by != 0 && self.wanted_by != claim;
+        let gives_way =
+            patience == Patience::GivesWay && self.wanted_by.is_some_and(|it| it != claim);
         gives_way.then_some(Obstacle::Wanted)
     }
 
-    fn take(&mut self, claim: ClaimId, is_settled: bool) {
-        (self.holder, self.is_settled) = (claim, is_settled);
+    fn take(&mut self, claim: ClaimId, unnamed_writes: UnnamedWrites) {
+        self.holder = Some(claim);
+        self.unnamed_writes = unnamed_writes;
+    }
+
+    fn is_settled(&self) -> bool {
+        self.unnamed_writes == UnnamedWrites::Ended
     }
 }
 
@@ -75,7 +96,7 @@ impl NamedLocks {
 
     /// Whether a claim holds the key.
     pub(crate) fn is_held(&self, name: &KeyName) -> bool {
-        self.whole.holder != 0 || self.keys.get(name).is_some_and(|lock| lock.holder != 0)
+        self.whole.holder.is_some() || self.keys.get(name).is_some_and(|lock| lock.holder.is_some())
     }
 
     /// Registers a write of the key that has to wait for the engine.
@@ -87,40 +108,44 @@ impl NamedLocks {
     pub(crate) fn end_write(&mut self, name: &KeyName) -> bool {
         let Some(lock) = self.keys.get_mut(name) else { return false };
         lock.writes -= 1;
-        let is_awaited = lock.writes == 0 && (lock.holder != 0 || self.whole.holder != 0);
+        let is_awaited = lock.writes == 0 && (lock.holder.is_some() || self.whole.holder.is_some());
         self.forget_if_idle(name);
         is_awaited
     }
 
-    /// Why `claim` cannot take these keys. If it is patient, it also gives way to older claims that
-    /// wait.
+    /// Why `claim` cannot take these keys.
     pub(crate) fn obstacle(
         &self,
         part: Part<'_>,
         claim: ClaimId,
-        is_patient: bool,
+        patience: Patience,
     ) -> Option<Obstacle> {
-        let of_whole = self.whole.obstacle(claim, is_patient);
+        let of_whole = self.whole.obstacle(claim, patience);
         of_whole.or_else(|| match part {
             Part::Keys(names) => {
-                names.iter().find_map(|name| self.keys.get(name)?.obstacle(claim, is_patient))
+                names.iter().find_map(|name| self.keys.get(name)?.obstacle(claim, patience))
             }
-            Part::Whole => self.keys.values().find_map(|lock| lock.obstacle(claim, is_patient)),
+            Part::Whole => self.keys.values().find_map(|lock| lock.obstacle(claim, patience)),
         })
     }
 
     /// Gives the keys to `claim`, and returns whether they [are quiet](Self::are_quiet). The caller
     /// has checked that there is no obstacle.
-    pub(crate) fn take(&mut self, part: Part<'_>, claim: ClaimId, is_settled: bool) -> bool {
+    pub(crate) fn take(
+        &mut self,
+        part: Part<'_>,
+        claim: ClaimId,
+        unnamed_writes: UnnamedWrites,
+    ) -> bool {
         let Part::Keys(names) = part else {
-            self.whole.take(claim, is_settled);
+            self.whole.take(claim, unnamed_writes);
             self.held += 1;
             return self.are_quiet(part);
         };
         self.held += names.len();
-        names.iter().fold(is_settled, |are_quiet, name| {
+        names.iter().fold(unnamed_writes == UnnamedWrites::Ended, |are_quiet, name| {
             let lock = self.keys.entry(name.clone()).or_default();
-            lock.take(claim, is_settled);
+            lock.take(claim, unnamed_writes);
             are_quiet && lock.writes == 0
         })
     }
@@ -128,7 +153,7 @@ impl NamedLocks {
     /// Releases keys.
     pub(crate) fn release(&mut self, part: Part<'_>) {
         let Part::Keys(names) = part else {
-            self.whole.holder = 0;
+            self.whole.holder = None;
             self.held -= 1;
             return;
         };
@@ -136,7 +161,7 @@ impl NamedLocks {
         for name in names {
             // Most locks end here, and need only this one search.
             let Some((name, mut lock)) = self.keys.remove_entry(name) else { continue };
-            lock.holder = 0;
+            lock.holder = None;
             if !lock.is_idle() {
                 self.keys.insert(name, lock);
             }
@@ -147,9 +172,7 @@ impl NamedLocks {
     /// Registers `claim` as waiting for keys, unless another claim came first.
     pub(crate) fn want(&mut self, part: Part<'_>, claim: ClaimId) {
         let want = |lock: &mut Lock| {
-            if lock.wanted_by == 0 {
-                lock.wanted_by = claim;
-            }
+            lock.wanted_by.get_or_insert(claim);
         };
         match part {
             Part::Whole => want(&mut self.whole),
@@ -162,9 +185,7 @@ impl NamedLocks {
     /// Removes `claim` from the waiting ones.
     pub(crate) fn stop_wanting(&mut self, part: Part<'_>, claim: ClaimId) {
         let stop = |lock: &mut Lock| {
-            if lock.wanted_by == claim {
-                lock.wanted_by = 0;
-            }
+            lock.wanted_by.take_if(|it| *it == claim);
         };
         match part {
             Part::Whole => stop(&mut self.whole),
@@ -182,8 +203,8 @@ impl NamedLocks {
     pub(crate) fn settle(&mut self) -> bool {
         let mut is_awaited = false;
         for lock in self.keys.values_mut().chain([&mut self.whole]) {
-            is_awaited |= lock.holder != 0 && !lock.is_settled;
-            lock.is_settled = true;
+            is_awaited |= lock.holder.is_some() && !lock.is_settled();
+            lock.unnamed_writes = UnnamedWrites::Ended;
         }
         is_awaited
     }
@@ -191,9 +212,11 @@ impl NamedLocks {
     /// Whether the writes to keys that a claim took have ended.
     pub(crate) fn are_quiet(&self, part: Part<'_>) -> bool {
         match part {
-            Part::Whole => self.whole.is_settled && self.keys.values().all(|lock| lock.writes == 0),
+            Part::Whole => {
+                self.whole.is_settled() && self.keys.values().all(|lock| lock.writes == 0)
+            }
             Part::Keys(names) => names.iter().all(|name| {
-                self.keys.get(name).is_none_or(|lock| lock.is_settled && lock.writes == 0)
+                self.keys.get(name).is_none_or(|lock| lock.is_settled() && lock.writes == 0)
             }),
         }
     }

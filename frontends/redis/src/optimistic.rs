@@ -50,12 +50,13 @@ impl<'s> Db<'s> {
         self.inside(overlay)
     }
 
-    /// Names a collection whose head this command removes. 0 is ignored.
+    /// Names a collection whose head this command removes, if that has pages.
     #[inline]
-    pub(crate) fn suspect(&mut self, id: CollectionId) {
+    pub(crate) fn suspect(&mut self, id: Option<CollectionId>) {
+        let Some(id) = id else { return };
         match self.overlay.as_deref_mut() {
             // No claim keeps the reclaimer from looking before the commit.
-            Some(overlay) if id != 0 && self.base.is_some() => overlay.suspects.push(id),
+            Some(overlay) if self.base.is_some() => overlay.suspects.push(id),
             _ => self.store.paging.reclaimer.suspect(id),
         }
     }

@@ -1,7 +1,6 @@
 //! [`Refusal`]: why a command was refused.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use ferrokit_engine::{Error, ErrorKind};
 
@@ -9,11 +8,13 @@ use ferrokit_engine::{Error, ErrorKind};
 pub type Result<T, E = Refusal> = std::result::Result<T, E>;
 
 /// Why a command was refused, or failed.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum Refusal {
     /// An error of the Redis protocol: the code, then the message.
+    #[error("{0}")]
     Text(Cow<'static, str>),
     /// An error of the engine.
+    #[error("{}", engine_error_text(.0))]
     Engine(Error),
 }
 
@@ -117,18 +118,7 @@ impl RefusalKind {
     ];
 }
 
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text(text) => f.write_str(text),
-            Self::Engine(error) => f.write_str(&engine_error_text(error)),
-        }
-    }
-}
-
-// No source: the text already includes the engine's error.
-impl std::error::Error for Refusal {}
-
+// Not derived, because that would make the error a source, which the text already includes.
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         Self::Engine(error)

@@ -35,7 +35,7 @@ impl Db<'_> {
     ) -> Result<bool> {
         let mut outcome = Ok(Rewrite::Keep);
         let mut change = |current: Option<Entry<'_>>, out: &mut Vec<u8>| {
-            let mut writer = StringWriter::new(out, false);
+            let mut writer = StringWriter::new(out);
             outcome = current
                 .map(StringEntry::of)
                 .transpose()

@@ -305,7 +305,7 @@ impl Store {
     /// The kinds of notification that the observer receives.
     #[inline]
     pub fn interest(&self) -> Interest {
-        Interest::from_bits(self.interest.load(Ordering::Relaxed))
+        Interest::from_bits_retain(self.interest.load(Ordering::Relaxed))
     }
 
     /// Notifies the observer of an event, if it is interested.

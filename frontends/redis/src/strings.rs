@@ -195,7 +195,7 @@ impl Db<'_> {
             if !matches!(outcome, Ok(true)) {
                 return Update::Keep;
             }
-            let mut writer = StringWriter::new(out, false);
+            let mut writer = StringWriter::new(out);
             writer.extend(value);
             writer.finish();
             let kept = current.and_then(|entry| entry.expire_at);
@@ -347,7 +347,7 @@ impl Db<'_> {
         let mut outcome = None;
         let mut change = |current: Option<Parts<'_>>, splices: &mut ferrokit_engine::Edit| {
             let (current, mut out) = (current.map(whole), Vec::new());
-            let mut writer = StringWriter::new(&mut out, true);
+            let mut writer = StringWriter::edited(&mut out);
             let edited = current.map(StringEntry::of).transpose().and_then(|before| {
                 let bytes = before.map(|before| before.bytes);
                 Ok((edit(bytes, &mut writer)?, before.and_then(|before| before.expire_at)))

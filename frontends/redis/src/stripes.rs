@@ -38,7 +38,7 @@ use smallvec::SmallVec;
 pub(crate) use self::writes::{BatchWrite, KeyWrite};
 pub(crate) use crate::key_name::KeyHash;
 use crate::key_name::KeyName;
-use crate::named_locks::{ClaimId, NamedLocks, Obstacle, Part};
+use crate::named_locks::{ClaimId, NamedLocks, Obstacle, Part, Patience, UnnamedWrites};
 
 /// The number of stripes, which [`KeyHash::stripe`] selects from.
 pub(crate) const STRIPES: usize = 1024;
@@ -111,7 +111,7 @@ impl Stripes {
 
     /// The number for a new claim.
     pub(crate) fn next_claim(&self) -> ClaimId {
-        self.last_claim.fetch_add(1, Ordering::Relaxed) + 1
+        ClaimId::MIN.saturating_add(self.last_claim.fetch_add(1, Ordering::Relaxed))
     }
 
     pub(crate) fn stripe(&self, index: usize) -> &Stripe {
@@ -317,15 +317,19 @@ impl Stripe {
         &self,
         part: Part<'_>,
         claim: ClaimId,
-        is_patient: bool,
+        patience: Patience,
     ) -> Result<bool, Obstacle> {
         let mut state = self.state();
-        if let Some(obstacle) = state.locks.obstacle(part, claim, is_patient) {
+        if let Some(obstacle) = state.locks.obstacle(part, claim, patience) {
             return Err(obstacle);
         }
         // A write that begins after this finds the mark, and looks for its key among those held.
         let before = self.word.fetch_or(HELD, Ordering::AcqRel);
-        Ok(state.locks.take(part, claim, before & RUNNING_MASK == 0))
+        let unnamed_writes = match before & RUNNING_MASK {
+            0 => UnnamedWrites::Ended,
+            _ => UnnamedWrites::Running,
+        };
+        Ok(state.locks.take(part, claim, unnamed_writes))
     }
 
     /// Waits until the writes to the keys of a claim have ended.
@@ -356,7 +360,7 @@ impl Stripe {
         cx: &Context<'_>,
     ) -> Poll<()> {
         let mut state = self.state();
-        if state.locks.obstacle(part, claim, false).is_none() {
+        if state.locks.obstacle(part, claim, Patience::GoesAhead).is_none() {
             return Poll::Ready(());
         }
         state.wait(cx);
@@ -427,8 +431,8 @@ mod tests {
         let (first, second) = ([name(b"first")], [name(b"second")]);
         let (first, second) = (Part::Keys(&first), Part::Keys(&second));
         assert!(stripe.try_run());
-        assert_eq!(stripe.take(first, 1, false).ok(), Some(false));
-        assert_eq!(stripe.take(second, 2, false).ok(), Some(false));
+        assert_eq!(stripe.take(first, ClaimId::MIN, Patience::GoesAhead).ok(), Some(false));
+        assert_eq!(stripe.take(second, ClaimId::MAX, Patience::GoesAhead).ok(), Some(false));
         let wakes = Arc::new(Wakes::default());
         let waker = Waker::from(Arc::clone(&wakes));
         assert!(stripe.poll_quiet(first, &Context::from_waker(&waker)).is_pending());

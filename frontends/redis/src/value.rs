@@ -167,11 +167,14 @@ pub struct StringWriter<'a> {
 }
 
 impl<'a> StringWriter<'a> {
-    /// A writer into `out`, which is empty. An edited string gets its mark at once.
-    pub(crate) fn new(out: &'a mut Vec<u8>, is_edited: bool) -> Self {
-        if is_edited {
-            out.push(EDITED);
-        }
+    /// A writer into `out`, which is empty.
+    pub(crate) fn new(out: &'a mut Vec<u8>) -> Self {
+        Self { out, start: 0 }
+    }
+
+    /// Like [`new`](Self::new), for an edited string. That gets its mark at once.
+    pub(crate) fn edited(out: &'a mut Vec<u8>) -> Self {
+        out.push(EDITED);
         let start = out.len();
         Self { out, start }
     }
@@ -227,7 +230,7 @@ mod tests {
             let expected = Value::String { bytes: &bytes, is_edited: false };
             proptest::prop_assert_eq!(Value::decode(stored), expected);
             let mut out = Vec::new();
-            let mut writer = StringWriter::new(&mut out, is_edited);
+            let mut writer = if is_edited { StringWriter::edited(&mut out) } else { StringWriter::new(&mut out) };
             writer.extend(&bytes);
             proptest::prop_assert_eq!(&*writer.bytes(), &bytes);
             writer.finish();

@@ -12,7 +12,7 @@ use ferrokit_redis::{Db, Tally};
 
 use super::wait::Wait;
 use crate::optimistic::Command;
-use crate::take::{Kind, Take, Taken};
+use crate::take::{Kind, Round, Take, Taken};
 use crate::transaction::check_locked;
 use crate::{Ferrokit, OptimisticTransaction, Result, Transaction};
 
@@ -147,7 +147,7 @@ impl<'a> Target<'a> {
         let taken = match &self.scope {
             Scope::Store => self.take_from_store(take, timeout).await,
             Scope::Locking(borrowed) => boxed(self.take_locked(&take, borrowed)).await,
-            Scope::Optimistic(_) => on!(self, |db, _| take.run(&mut db, false)),
+            Scope::Optimistic(_) => on!(self, |db, _| take.run(&mut db, Round::First)),
         };
         Ok(taken?.unwrap_or_default())
     }
@@ -161,12 +161,12 @@ impl<'a> Target<'a> {
         let keys = take.keys();
         let mut wait = Wait::new(&keys, take.awaited(), timeout);
         let mut outcome = Ok(None);
-        let mut is_retry = false;
+        let mut round = Round::First;
         while matches!(outcome, Ok(None))
             && self.kv.turn_or_stranded(&take, wait.turn(&mut call)).await?
         {
-            outcome = self.kv.attempt(&take, is_retry, &mut call.tally).await;
-            is_retry = true;
+            outcome = self.kv.attempt(&take, round, &mut call.tally).await;
+            round = Round::Retry;
         }
         // The next waiter need not wait until this write is durable.
         drop(wait);
@@ -183,7 +183,7 @@ impl<'a> Target<'a> {
         let mut call = self.call().await?;
         let outcome = {
             let (mut db, _) = call.view();
-            let running = boxed(take.run(&mut db, false));
+            let running = boxed(take.run(&mut db, Round::First));
             match take.kind {
                 Kind::Move { .. } => self.moving(running).await,
                 _ => running.await,

@@ -11,7 +11,7 @@ use ferrokit_redis::optimistic::WriteSet;
 use ferrokit_transact::{Txn, TxnError};
 
 use super::priority::Priority;
-use super::{Mode, Open, OptimisticTransaction, Shared, State};
+use super::{Conflicts, Mode, Open, OptimisticTransaction, State, TransactionContext};
 use crate::{Error, Ferrokit, Result};
 
 impl Ferrokit {
@@ -152,8 +152,13 @@ impl Ferrokit {
             is_torn: false,
         };
         let state = Mutex::new(State { open: Some(open), seen: CommitTicket::NONE });
-        let shared = Arc::new(Shared { kv: self.clone(), mode, state, failure: OnceLock::new() });
-        Ok(OptimisticTransaction { shared, adds_conflicts: true })
+        let shared = Arc::new(TransactionContext {
+            kv: self.clone(),
+            mode,
+            state,
+            failure: OnceLock::new(),
+        });
+        Ok(OptimisticTransaction { shared, conflicts: Conflicts::Added })
     }
 }
 
@@ -204,33 +209,30 @@ impl<'k> Attempts<'k> {
             outcome = txn.check_expiry().await.and(outcome);
         }
         let may_retry = outcome.as_ref().is_err_and(Error::is_retryable);
-        if self.give_up_attempt(txn, may_retry).await? {
+        let seen = txn.end().await;
+        drop(txn);
+        if may_retry && self.pause_before_retry().await {
             return Ok(None);
         }
+        // The outcome of the body may tell of what it has read.
+        self.kv.shared.store.committed(seen).await?;
         match outcome {
             Err(error) if may_retry => Err(error.after_attempts(self.retries.saturating_add(1))),
             outcome => outcome.map(Some),
         }
     }
 
-    /// Rolls back, and returns whether another attempt follows.
-    async fn give_up_attempt(
-        &mut self,
-        txn: OptimisticTransaction,
-        may_retry: bool,
-    ) -> Result<bool> {
-        let (seen, shared) = (txn.end().await, &*self.kv.shared);
+    /// Waits as the policy says. Returns `false` if it allows no further attempt.
+    async fn pause_before_retry(&mut self) -> bool {
+        let shared = &*self.kv.shared;
         let env = shared.store.env();
-        let pause = shared.retry_policy.pause(self.retries, env.random.next_u64());
-        let Some(pause) = pause.filter(|_| may_retry) else {
-            // The outcome of the body may tell of what it has read.
-            shared.store.committed(seen).await?;
-            return Ok(false);
+        let Some(pause) = shared.retry_policy.pause(self.retries, env.random.next_u64()) else {
+            return false;
         };
         if !pause.is_zero() {
             env.timer.sleep(pause).await;
         }
         self.retries += 1;
-        Ok(true)
+        true
     }
 }

@@ -41,10 +41,10 @@ impl Command<'_> {
     }
 
     fn apply(&mut self) -> ferrokit_engine::Result<()> {
-        self.turn.set_torn(true);
+        self.turn.begin_writes();
         let open = &mut *self.turn;
         open.written.absorb(&self.overlay, &mut open.mvcc)?;
-        self.turn.set_torn(false);
+        self.turn.end_writes();
         Ok(())
     }
 }

@@ -109,11 +109,19 @@ use crate::{EngineError, Error, ErrorKind, Ferrokit, Result};
 #[derive(Clone)]
 #[must_use = "dropped without a commit, it changes nothing"]
 pub struct OptimisticTransaction {
-    shared: Arc<Shared>,
-    adds_conflicts: bool,
+    shared: Arc<TransactionContext>,
+    conflicts: Conflicts,
 }
 
-struct Shared {
+/// Whether the reads of a handle count for conflicts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Conflicts {
+    Added,
+    Ignored,
+}
+
+/// What all handles of a transaction refer to.
+struct TransactionContext {
     kv: Ferrokit,
     mode: Mode,
     state: Mutex<State>,
@@ -151,7 +159,7 @@ struct Open {
 
 /// The right of one operation to use an open transaction.
 struct Turn<'t> {
-    shared: &'t Shared,
+    shared: &'t TransactionContext,
     state: MutexGuard<'t, State>,
 }
 
@@ -215,7 +223,7 @@ impl OptimisticTransaction {
     /// [`has_keys`](Self::has_keys) cause no conflict. Its other operations still do: a collection
     /// must not be changed on a stale read.
     pub fn without_conflicts(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), adds_conflicts: false }
+        Self { shared: Arc::clone(&self.shared), conflicts: Conflicts::Ignored }
     }
 
     pub(crate) fn kv(&self) -> &Ferrokit {
@@ -290,7 +298,7 @@ impl OptimisticTransaction {
     }
 }
 
-impl Shared {
+impl TransactionContext {
     /// Remembers the error of an operation, if the transaction should run again.
     fn note_failure(&self, error: &Error) {
         if error.is_retryable() {
@@ -324,9 +332,13 @@ impl Turn<'_> {
         }
     }
 
-    /// Brackets several writes that belong together. A read-only transaction refuses the first.
-    fn set_torn(&mut self, is_torn: bool) {
-        self.is_torn = is_torn && self.shared.mode != Mode::ReadOnly;
+    /// Begins several writes that belong together. A read-only transaction refuses the first.
+    fn begin_writes(&mut self) {
+        self.is_torn = self.shared.mode != Mode::ReadOnly;
+    }
+
+    fn end_writes(&mut self) {
+        self.is_torn = false;
     }
 }
 

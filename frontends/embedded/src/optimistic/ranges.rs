@@ -8,7 +8,7 @@ use ferrokit_engine::{
 use ferrokit_redis::pace::note_work;
 use ferrokit_transact::{Entries, Page, RangeOptions};
 
-use super::OptimisticTransaction;
+use super::{Conflicts, OptimisticTransaction};
 use crate::operations::owned;
 use crate::paged_strings::{FoundString, PageReader};
 use crate::scan::{CHUNK_BYTES, CHUNK_ENTRIES, no_order};
@@ -116,7 +116,10 @@ impl OptimisticTransaction {
         let (turn, keyspace) = (self.turn().await?, self.kv().keyspace);
         let scanned = {
             let unnoted = turn.mvcc.without_conflicts();
-            let source: &dyn KvRead = if self.adds_conflicts { &turn.mvcc } else { &unnoted };
+            let source: &dyn KvRead = match self.conflicts {
+                Conflicts::Added => &turn.mvcc,
+                Conflicts::Ignored => &unnoted,
+            };
             let ordered = source.as_ordered().ok_or_else(|| self.no_order())?;
             if wanted == 0 {
                 return Ok(Scanned { visited: 0, rest: None, ticket: CommitTicket::NONE });
@@ -135,7 +138,7 @@ impl OptimisticTransaction {
     async fn clear_keys(&self, range: KeyRange) -> Result<()> {
         let (mut turn, keyspace) = (self.turn().await?, self.kv().keyspace);
         turn.mvcc.as_ordered().ok_or_else(|| self.no_order())?;
-        turn.set_torn(true);
+        turn.begin_writes();
         let mut keys = Vec::new();
         // The scan could fail on these values, so they go first.
         if turn.has_deferred_values {
@@ -166,7 +169,7 @@ impl OptimisticTransaction {
             note_work(scanned.visited);
             self.kv().shared.store.pause().await;
         }
-        turn.set_torn(false);
+        turn.end_writes();
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use ferrokit_redis::{Expiry, Refusal, Value};
 use ferrokit_transact::Changed;
 use smallvec::SmallVec;
 
-use super::OptimisticTransaction;
+use super::{Conflicts, OptimisticTransaction};
 use crate::error::{INCR_BEYOND, INCR_OTHER, MUTATE_COLLECTION, MUTATE_DECIMAL};
 use crate::operations::owned;
 use crate::paged_strings::{FoundString, PageReader};
@@ -28,7 +28,7 @@ impl OptimisticTransaction {
     /// # Errors
     /// `WrongType`; `InvalidArgument` for a value that waits for its versionstamp.
     pub async fn get(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Bytes>> {
-        self.read(key.as_ref(), self.adds_conflicts).await
+        self.read(key.as_ref(), self.conflicts).await
     }
 
     /// Sets the value of a key, whatever it held before. It does not expire.
@@ -148,7 +148,7 @@ impl OptimisticTransaction {
     pub async fn watch(&self, key: impl AsRef<[u8]> + Send) -> Result<Changed<Error>> {
         let key = key.as_ref();
         // A collection can change in its pages alone. A versionstamped value is an unreadable string.
-        if let Err(error) = self.read(key, false).await
+        if let Err(error) = self.read(key, Conflicts::Ignored).await
             && error.kind() != ErrorKind::Engine(EngineErrorKind::InvalidArgument)
         {
             return Err(error);
@@ -195,7 +195,7 @@ impl OptimisticTransaction {
         Ok(Some((head, read.inspect_err(|error| self.shared.note_failure(error))?)))
     }
 
-    async fn read(&self, key: &[u8], adds_conflict: bool) -> Result<Option<Bytes>> {
+    async fn read(&self, key: &[u8], conflicts: Conflicts) -> Result<Option<Bytes>> {
         let turn = self.turn().await?;
         if key.len() > self.kv().capabilities().max_key_bytes {
             return Ok(None);
@@ -205,7 +205,10 @@ impl OptimisticTransaction {
             let mut found = None;
             let mut visit = |entry: Entry<'_>| found = Some(FoundString::of(entry));
             let unnoted = turn.mvcc.without_conflicts();
-            let source: &dyn KvRead = if adds_conflict { &turn.mvcc } else { &unnoted };
+            let source: &dyn KvRead = match conflicts {
+                Conflicts::Added => &turn.mvcc,
+                Conflicts::Ignored => &unnoted,
+            };
             let options = ReadOptions::APPLIED;
             let seen = source.get_with(self.kv().keyspace, key, &options, &mut visit).await?;
             let mut pages = PageReader::new(&unnoted, options);

@@ -23,7 +23,7 @@ use ferrokit_redis::{Db, Tally};
 
 use self::put_back::Adoption;
 pub(crate) use self::put_back::{OpenLock, PutBacks};
-pub(crate) use self::request::{Kind, Take, Taken};
+pub(crate) use self::request::{Kind, Round, Take, Taken};
 pub(crate) use self::unread::{Reader, Unread};
 use crate::collections::{Boxed, boxed};
 use crate::{Error, Ferrokit, Result};
@@ -34,7 +34,7 @@ type Outcome = ferrokit_redis::Result<Option<Taken>>;
 impl Ferrokit {
     /// Tries to take something once. The caller must pass the outcome to
     /// [`hand_over`](Self::hand_over) without an await in between.
-    pub(crate) async fn attempt(&self, take: &Take, is_retry: bool, tally: &mut Tally) -> Outcome {
+    pub(crate) async fn attempt(&self, take: &Take, round: Round, tally: &mut Tally) -> Outcome {
         self.wait_for_put_backs_to_lock(&take.written_keys()).await;
         if self.shared.closed.get().is_some() {
             return Err(closed().into());
@@ -43,7 +43,7 @@ impl Ferrokit {
             tally.join(taken.ticket);
             return Ok(Some(taken));
         }
-        let running = Some(boxed(run_attempt(self.clone(), take.clone(), is_retry)));
+        let running = Some(boxed(run_attempt(self.clone(), take.clone(), round)));
         let mut attempt = Attempt { kv: self, take, running };
         let (done, outcome) = poll_fn(|cx| attempt.poll(cx)).await;
         tally.join(done.ticket);
@@ -102,16 +102,16 @@ impl Drop for Attempt<'_> {
     }
 }
 
-async fn run_attempt(kv: Ferrokit, take: Take, is_retry: bool) -> (Tally, Outcome) {
+async fn run_attempt(kv: Ferrokit, take: Take, round: Round) -> (Tally, Outcome) {
     let mut tally = Tally::default();
-    let mut outcome = take_with_expiry(&kv, &take, is_retry, &mut kv.view(&mut tally)).await;
+    let mut outcome = take_with_expiry(&kv, &take, round, &mut kv.view(&mut tally)).await;
     if let Ok(Some(taken)) = &mut outcome {
         taken.ticket = tally.ticket;
     }
     (tally, outcome)
 }
 
-async fn take_with_expiry(kv: &Ferrokit, take: &Take, is_retry: bool, db: &mut Db<'_>) -> Outcome {
+async fn take_with_expiry(kv: &Ferrokit, take: &Take, round: Round, db: &mut Db<'_>) -> Outcome {
     if let Some(taken) = kv.shared.unread.deliver(take, db).await? {
         return Ok(Some(taken));
     }
@@ -122,7 +122,7 @@ async fn take_with_expiry(kv: &Ferrokit, take: &Take, is_retry: bool, db: &mut D
             expiries.push(db.expire_time(key).await?.flatten());
         }
     }
-    let mut taken = take.run(db, is_retry).await?;
+    let mut taken = take.run(db, round).await?;
     if let Some(taken) = &mut taken {
         taken.expire_at = expiries.get(taken.key_index).copied().flatten();
     }

@@ -49,6 +49,13 @@ pub(crate) struct Taken {
     pub(super) ticket: CommitTicket,
 }
 
+/// Whether an earlier attempt of a take has found nothing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Round {
+    First,
+    Retry,
+}
+
 impl Take {
     pub(crate) fn new(key: Bytes, kind: Kind, count: usize) -> Self {
         Self { key, others: Vec::new(), kind, count }
@@ -88,8 +95,8 @@ impl Take {
         }
     }
 
-    /// `None` if there was nothing to take. `is_retry` says that an earlier attempt found nothing.
-    pub(crate) async fn run(&self, db: &mut Db<'_>, is_retry: bool) -> Result<Option<Taken>> {
+    /// `None` if there was nothing to take.
+    pub(crate) async fn run(&self, db: &mut Db<'_>, round: Round) -> Result<Option<Taken>> {
         let key = &self.key[..];
         let mut taken = Taken::default();
         match &self.kind {
@@ -119,7 +126,7 @@ impl Take {
                     name: reader.name(),
                     count: self.count,
                     skips_pending: false,
-                    is_retry,
+                    is_retry: round == Round::Retry,
                 };
                 let mut keep =
                     |item: ReadItem<'_>| taken.entries.extend(StreamEntry::of_item(item));

@@ -13,13 +13,12 @@ pub use field::{FieldProgram, Written};
 pub(crate) use range::count_in;
 pub use range::{BitRange, RangeUnit, count, position};
 
-use std::fmt;
-
 use crate::integer::parse_integer;
 use crate::refusal::Refusal;
 
 /// Why a command on bits is refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.text())]
 pub enum BitsError {
     /// An offset that is not a number, or beyond the limit.
     Offset,
@@ -60,14 +59,6 @@ impl BitsError {
         }
     }
 }
-
-impl fmt::Display for BitsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
-    }
-}
-
-impl std::error::Error for BitsError {}
 
 impl From<BitsError> for Refusal {
     fn from(error: BitsError) -> Self {

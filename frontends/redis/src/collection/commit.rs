@@ -67,7 +67,7 @@ impl Collection<'_> {
         if is_removed {
             store.forget_accesses(self.hash);
             self.db.notify(Event::generic("del"), key);
-            self.db.suspect(self.draft.header.id);
+            self.db.suspect(self.draft.header.pages());
         }
         self.db.suspect(self.replaced_id);
         self.claim = None;
@@ -105,7 +105,7 @@ impl Collection<'_> {
             && header.sections.iter().all(|it| it.shape == 0)
             && !self.has_new_id
         {
-            self.replaced_id = header.id;
+            self.replaced_id = header.pages();
             *header = Header {
                 encoding: header.encoding,
                 sections: header.sections,
@@ -127,7 +127,7 @@ impl Collection<'_> {
     /// Whether the head still names its pages after the commit. Otherwise they stay as they are,
     /// until the reclaimer deletes them.
     fn keeps_pages(&self) -> bool {
-        self.draft.head.change != Change::Removed && self.draft.header.id != 0
+        self.draft.head.change != Change::Removed && self.draft.header.pages().is_some()
     }
 
     fn head_write(&self) -> ValueWrite<'_> {

@@ -103,10 +103,10 @@ impl Backlog {
         queue.current
     }
 
-    fn end_step(&self, is_postponed: bool) {
+    fn end_step(&self, step: Step) {
         let mut queue = self.queue();
         let id = queue.current.take();
-        queue.postponed.extend(id.filter(|_| is_postponed));
+        queue.postponed.extend(id.filter(|_| step == Step::Postponed));
         self.has_work.store(!queue.ready.is_empty(), Ordering::Relaxed);
     }
 
@@ -142,18 +142,18 @@ impl Store {
         let _stepping = backlog.stepping.lock().await;
         let Some(id) = backlog.begin_step() else { return Ok(()) };
         let step = free_some(&mut self.db(OWNERS, ClientId::default(), tally), id, patience).await;
-        backlog.end_step(!matches!(step, Ok(Step::Done)));
+        backlog.end_step(*step.as_ref().unwrap_or(&Step::Postponed));
         step.map(drop)
     }
 }
 
 /// The outcome of a step.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     /// The collection is in the backlog again if it has more to free.
     Done,
-    /// The key has stayed in use.
-    InUse,
+    /// The key has stayed in use, or the step has failed.
+    Postponed,
 }
 
 async fn free_some(db: &mut Db<'_>, id: CollectionId, patience: Duration) -> Result<Step> {
@@ -161,7 +161,7 @@ async fn free_some(db: &mut Db<'_>, id: CollectionId, patience: Duration) -> Res
     let Some(key) = orphan::owner(db, id).await? else { return Ok(Step::Done) };
     let mut deadline = store.env().timer.sleep(patience);
     let Some(_locked) = before(deadline.as_mut(), orphan::lock_heads(store, &key)).await else {
-        return Ok(Step::InUse);
+        return Ok(Step::Postponed);
     };
     let Some((keyspace, kind)) = find_head(db, id, &key).await? else { return Ok(Step::Done) };
     let mut db = db.at(keyspace).without_touching();
@@ -203,7 +203,7 @@ async fn find_head(
     for keyspace in (0..DATABASES).map(KeyspaceId) {
         let mut found = None;
         let mut visit = |head: Parts<'_>| {
-            if Header::id_in(head) == id
+            if Header::pages_in(head) == Some(id)
                 && let Some((kind, _)) = head.span(Header::SPAN).and_then(Kind::split)
             {
                 found = Some((keyspace, kind));
@@ -262,7 +262,7 @@ impl Collection<'_> {
         let id = self.draft.header.id;
         match self.db.base {
             // An optimistic transaction has no claim. It has the head checked after its commit.
-            Some(_) => self.db.suspect(id),
+            Some(_) => self.db.suspect(Some(id)),
             None => self.db.store.paging.backlog.add(id),
         }
     }

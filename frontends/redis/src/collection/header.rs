@@ -49,7 +49,7 @@ impl Encoding {
     }
 }
 
-/// Names the pages of one collection. 0 is a collection without pages.
+/// Names the pages of one collection. A head without pages stores 0, which no pages have.
 pub(crate) type CollectionId = u64;
 
 /// One table, tree or note of a collection.
@@ -143,6 +143,12 @@ impl Header {
             }
         }
         out
+    }
+
+    /// The id of the pages, if there are any.
+    #[inline]
+    pub(super) fn pages(&self) -> Option<CollectionId> {
+        Some(self.id).filter(|id| *id != 0)
     }
 
     /// The bytes of the head behind the header.

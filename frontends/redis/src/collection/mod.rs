@@ -50,7 +50,7 @@ pub(crate) use self::kind::Kind;
 use self::pages::damaged;
 pub(crate) use self::pages::{first_page_key, id_of};
 pub(crate) use self::paging::Paging;
-pub(crate) use self::table::Table;
+pub(crate) use self::table::{LongValues, Table};
 pub(crate) use self::tree::Tree;
 pub(crate) use self::write_ahead::ADDED_AT_ONCE;
 use crate::claims::{Claim, Claimed};
@@ -74,7 +74,7 @@ pub(crate) struct Collection<'c> {
     draft: LentDraft,
     has_new_id: bool,
     /// The pages of the value that this collection replaces, or those that it has given up.
-    replaced_id: CollectionId,
+    replaced_id: Option<CollectionId>,
     /// The nodes that this command has allocated.
     allocations: usize,
     /// Whether the reclaimer has yet to learn of detached subtrees.
@@ -208,8 +208,8 @@ impl Db<'_> {
     ) -> Result<Collection<'c>> {
         let mut collection = Collection::new(self, key, kind.into());
         collection.lock().await;
-        let replaced = collection.db.peek_collection_id(key).await?;
-        (collection.exists, collection.replaced_id) = (replaced.is_some(), replaced.unwrap_or(0));
+        let mut look = |parts: Parts<'_>| collection.replaced_id = Header::pages_in(parts);
+        collection.exists = collection.db.peek_entry_parts(key, &[Header::SPAN], &mut look).await?;
         collection.clear_head();
         Ok(collection)
     }
@@ -228,7 +228,7 @@ impl<'c> Collection<'c> {
             expire_at: None,
             draft: LentDraft(Some(Draft::take())),
             has_new_id: false,
-            replaced_id: 0,
+            replaced_id: None,
             allocations: 0,
             has_detached_now: false,
             is_relocated: false,
@@ -255,8 +255,8 @@ impl<'c> Collection<'c> {
         loop {
             let version = store.stripes.version(self.hash);
             self.read_head().await?;
-            let id = self.draft.header.id;
-            if id == 0 || latched_id == Some(id) || self.db.overlay.is_some() {
+            let Some(id) = self.draft.header.pages() else { return Ok(()) };
+            if latched_id == Some(id) || self.db.overlay.is_some() {
                 return Ok(());
             }
             self.latch = None;

@@ -88,7 +88,7 @@ pub(super) async fn head_expiry(
     for keyspace in databases() {
         let mut expiry = None;
         let mut visit = |head: Parts<'_>| {
-            if Header::id_in(head) == id {
+            if Header::pages_in(head) == Some(id) {
                 expiry = Some(head.expire_at);
                 backlog.note_head(head);
             }

@@ -15,26 +15,22 @@ impl Header {
     /// The bytes of a head that have its header.
     pub(crate) const SPAN: Span = Span::at(0, HEADER_BYTES_MAX);
 
-    /// Returns the id of a value of any type, of which [`SPAN`](Self::SPAN) was read.
-    pub(crate) fn id_in(parts: Parts<'_>) -> CollectionId {
-        parts.span(Self::SPAN).map_or(0, Self::id_of)
+    /// Returns the id of the pages of any value that has some. [`SPAN`](Self::SPAN) was read.
+    pub(crate) fn pages_in(parts: Parts<'_>) -> Option<CollectionId> {
+        parts.span(Self::SPAN).and_then(Self::pages_of)
     }
 
-    /// Returns the id of a collection or of a paged string, and 0 for a value without pages.
-    fn id_of(stored: &[u8]) -> CollectionId {
-        Self::of(stored).map(|header| header.id).or_else(|| StringHead::id_in(stored)).unwrap_or(0)
+    /// Like [`pages_in`](Self::pages_in), but a value without pages has the id 0, as in its head.
+    pub(crate) fn id_in(parts: Parts<'_>) -> CollectionId {
+        Self::pages_in(parts).unwrap_or(0)
+    }
+
+    fn pages_of(stored: &[u8]) -> Option<CollectionId> {
+        Self::of(stored).map_or_else(|| StringHead::id_in(stored), |header| header.pages())
     }
 }
 
 impl Db<'_> {
-    /// Returns the id of a key's pages, which is 0 if it has none. `None` if the key is absent.
-    pub(crate) async fn peek_collection_id(&mut self, key: &[u8]) -> Result<Option<CollectionId>> {
-        let mut id = None;
-        self.peek_entry_parts(key, &[Header::SPAN], &mut |parts| id = Some(Header::id_in(parts)))
-            .await?;
-        Ok(id)
-    }
-
     /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
     pub(crate) async fn new_collection_id(&mut self) -> Result<CollectionId> {
         Box::pin(self.store.help_reclaimer(self.tally)).await;
@@ -52,7 +48,7 @@ impl Db<'_> {
 
     /// Records that this view's transaction moves a value to `key`.
     pub(crate) fn hand_pages_over(&mut self, stored: &[u8], key: &[u8]) {
-        if let id @ 1.. = Header::id_of(stored)
+        if let Some(id) = Header::pages_of(stored)
             && let Some(overlay) = self.overlay.as_deref_mut()
         {
             overlay.put(OWNERS, &id.to_be_bytes(), key, None);
@@ -64,7 +60,7 @@ impl Db<'_> {
         let Some((kind, mut contents)) = Kind::split(&stored) else {
             return Ok(stored);
         };
-        let Some(header) = Header::take(&mut contents).filter(|it| it.id != 0) else {
+        let Some(header) = Header::take(&mut contents).filter(|it| it.pages().is_some()) else {
             return Ok(stored);
         };
         let (old_id, id) = (header.id, self.new_collection_id().await?);

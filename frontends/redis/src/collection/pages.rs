@@ -165,7 +165,7 @@ impl Collection<'_> {
 
     /// Gives the collection an id, unless it has one.
     pub(super) async fn begin_paging(&mut self) -> Result<()> {
-        if self.draft.header.id == 0 {
+        if self.draft.header.pages().is_none() {
             self.draft.header.id = Box::pin(self.db.new_collection_id()).await?;
             self.draft.header.seed = self.random() >> 32;
             self.has_new_id = true;

@@ -173,7 +173,8 @@ impl Collection<'_> {
     }
 
     pub(super) fn adopt_copy(&mut self, id: CollectionId) {
-        self.replaced_id = std::mem::replace(&mut self.draft.header.id, id);
+        self.replaced_id = self.draft.header.pages();
+        self.draft.header.id = id;
         // The commit forgets `replaced_id` if the collection gives up its new pages too.
         self.db.suspect(self.replaced_id);
         if self.draft.head.change == Change::None {

@@ -6,7 +6,7 @@
 
 use ferrokit_engine::{Entry, ReadOptions};
 
-use super::{Input, finish, push_string, verify};
+use super::{Compression, Input, finish, push_string, verify};
 use crate::commit::Write;
 use crate::key_name::KeyName;
 use crate::keyspaces::METADATA;
@@ -24,7 +24,7 @@ pub fn write<'c>(libraries: impl Iterator<Item = &'c [u8]>) -> Vec<u8> {
     let mut payload = Vec::new();
     for code in libraries {
         payload.push(LIBRARY);
-        push_string(&mut payload, code, true);
+        push_string(&mut payload, code, Compression::Lzf);
     }
     finish(payload)
 }

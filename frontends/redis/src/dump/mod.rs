@@ -42,8 +42,6 @@ pub use module::{PayloadReader, PayloadWriter};
 pub(crate) use values::Payload;
 pub use values::{read, write};
 
-use std::fmt;
-
 use crate::integer::{parse_integer, push_integer};
 use crate::refusal::Refusal;
 
@@ -53,11 +51,13 @@ const STRING: u8 = 0;
 const ENCODED: u8 = 0b1100_0000;
 /// Strings longer than this are compressed.
 const UNCOMPRESSED_MAX: usize = 20;
+const COMPRESSED_ELEMENT_BYTES_MIN: usize = 128;
 /// The longest text of an integer that may be encoded as one.
 const INTEGER_TEXT_MAX: usize = 11;
 
 /// Why a payload is refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.text())]
 pub enum DumpError {
     /// The payload has a later version, or is damaged.
     VersionOrChecksum,
@@ -75,24 +75,31 @@ impl DumpError {
     }
 }
 
-impl fmt::Display for DumpError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
-    }
-}
-
-impl std::error::Error for DumpError {}
-
 impl From<DumpError> for Refusal {
     fn from(error: DumpError) -> Self {
         Self::text(error.text())
     }
 }
 
+/// How a string is written, if that makes it shorter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Compression {
+    None,
+    Lzf,
+}
+
+impl Compression {
+    /// Short elements rarely shrink enough to pay for the setup of the compressor.
+    fn of_element(element: &[u8]) -> Self {
+        if element.len() >= COMPRESSED_ELEMENT_BYTES_MIN { Self::Lzf } else { Self::None }
+    }
+}
+
 /// The payload of a string.
 pub fn write_string(value: &[u8], compresses: bool) -> Vec<u8> {
     let mut payload = vec![STRING];
-    push_string(&mut payload, value, compresses);
+    let compression = if compresses { Compression::Lzf } else { Compression::None };
+    push_string(&mut payload, value, compression);
     finish(payload)
 }
 
@@ -104,13 +111,13 @@ fn finish(mut payload: Vec<u8>) -> Vec<u8> {
     payload
 }
 
-fn push_string(out: &mut Vec<u8>, value: &[u8], compresses: bool) {
+fn push_string(out: &mut Vec<u8>, value: &[u8], compression: Compression) {
     if value.len() <= INTEGER_TEXT_MAX
         && let Some(number) = parse_integer(value).and_then(|number| i32::try_from(number).ok())
     {
         return push_encoded_integer(out, number);
     }
-    if compresses
+    if compression == Compression::Lzf
         && value.len() > UNCOMPRESSED_MAX
         && let Some(compressed) = lzf::compress(value, value.len() - 4)
     {

@@ -7,8 +7,7 @@
 //! ```
 
 use super::budget::Budget;
-use super::values::COMPRESSED_BYTES_MIN;
-use super::{DumpError, Input, finish, push_number, push_string, require, verify};
+use super::{Compression, DumpError, Input, finish, push_number, push_string, require, verify};
 use crate::types::TypeName;
 
 /// The first byte of such a payload.
@@ -67,7 +66,7 @@ impl PayloadWriter {
     /// Appends a string. A long one is compressed.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.begin(Opcode::String);
-        push_string(&mut self.body, bytes, bytes.len() >= COMPRESSED_BYTES_MIN);
+        push_string(&mut self.body, bytes, Compression::of_element(bytes));
     }
 
     pub(crate) fn finish(mut self) -> Vec<u8> {

@@ -10,7 +10,7 @@ use super::listpack::read_listpack;
 use super::module::{MODULE, PayloadReader};
 use super::packed::{self, Item, Visit, read_intset, read_ziplist, read_zipmap};
 use super::stream::{self, Revision};
-use super::{Contents, DumpError, Input, STRING, Strings};
+use super::{Compression, Contents, DumpError, Input, STRING, Strings};
 use super::{finish, push_len, push_string, require, verify, write_string};
 use crate::score::parse_score;
 
@@ -37,8 +37,6 @@ const STREAM_3: u8 = 21;
 const PLAIN_NODE: usize = 1;
 /// A node of a quicklist that is a listpack.
 const PACKED_NODE: usize = 2;
-/// Shorter elements rarely shrink enough to pay for the setup of the compressor.
-pub(super) const COMPRESSED_BYTES_MIN: usize = 128;
 
 /// A payload of any type.
 pub(crate) enum Payload<'a> {
@@ -105,7 +103,7 @@ fn plain_body(encoding: u8, count: usize, strings: &Strings, scores: &[f64]) -> 
     let mut body = vec![encoding];
     push_len(&mut body, count);
     for (index, string) in strings.iter().enumerate() {
-        push_string(&mut body, string, string.len() >= COMPRESSED_BYTES_MIN);
+        push_string(&mut body, string, Compression::of_element(string));
         if let Some(score) = scores.get(index) {
             body.extend_from_slice(&score.to_le_bytes());
         }

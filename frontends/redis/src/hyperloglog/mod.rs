@@ -23,8 +23,6 @@ mod union;
 pub use self_test::self_test;
 pub use union::Union;
 
-use std::fmt;
-
 use crate::refusal::Refusal;
 
 /// Registers of a HyperLogLog.
@@ -45,7 +43,8 @@ const OUT_OF_DATE: u8 = 1 << 7;
 type Histogram = [u32; 64];
 
 /// Why a string cannot be used as a HyperLogLog.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.text())]
 pub enum HyperLogLogError {
     /// The string is not a HyperLogLog.
     Foreign,
@@ -65,14 +64,6 @@ impl HyperLogLogError {
         }
     }
 }
-
-impl fmt::Display for HyperLogLogError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
-    }
-}
-
-impl std::error::Error for HyperLogLogError {}
 
 impl From<HyperLogLogError> for Refusal {
     fn from(error: HyperLogLogError) -> Self {

@@ -69,6 +69,15 @@ pub(crate) struct PendingEdit {
     pub(crate) len: usize,
 }
 
+/// What the engine has of a transaction before its commit.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Committed {
+    #[default]
+    Nothing,
+    /// The writes before a swap or a flush that took effect at once.
+    FirstPart,
+}
+
 /// Identifies one write among all writes of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct WriteStamp(u64);
@@ -105,8 +114,7 @@ pub struct Overlay {
     flushes: BTreeSet<Option<KeyspaceId>>,
     places: Places,
     defers_databases: bool,
-    /// Whether the engine has a first part of the transaction already.
-    pub(crate) is_split: bool,
+    pub(crate) committed: Committed,
     /// Whether the caller tells of the written keys, so that the commit sends only their events.
     pub(crate) is_told_by_caller: bool,
     /// An entry outside the databases, with its new value. Only the last batch has it.
@@ -143,7 +151,7 @@ impl Overlay {
     async fn do_maintenance(&mut self, store: &Store, options: &WriteOptions) -> Result<()> {
         self.copy_expiring(store).await?;
         self.count_last_change();
-        self.size.check(store, self.is_split)?;
+        self.size.check(store, self.committed)?;
         if self.size.has_many_new_pages() {
             self.release_new_pages(store, &store.logged(options)).await?;
         }
@@ -355,7 +363,7 @@ impl Overlay {
         let is_invalid =
             matches!(&refusal, Refusal::Engine(it) if it.kind() == ErrorKind::InvalidArgument);
         if is_invalid && self.size.exceeds_batch(store) {
-            size::too_large(store, self.is_split)
+            size::too_large(store, self.committed)
         } else {
             refusal
         }

@@ -2,7 +2,7 @@
 
 use ferrokit_engine::Error;
 
-use super::{Overlay, PendingWrite};
+use super::{Committed, Overlay, PendingWrite};
 use crate::events::Event;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
@@ -53,18 +53,18 @@ impl Size {
     }
 
     /// Refuses a transaction that must not grow any further.
-    pub(super) fn check(&self, store: &Store, is_split: bool) -> Result<()> {
+    pub(super) fn check(&self, store: &Store, committed: Committed) -> Result<()> {
         let limits = store.engine().capabilities();
         let spare_bytes = limits.max_batch_bytes.min(SPARE_BYTES_MAX);
         if self.writes > limits.max_batch_ops
             || self.bytes > limits.max_batch_bytes.saturating_add(spare_bytes)
         {
-            return Err(too_large(store, is_split));
+            return Err(too_large(store, committed));
         }
         if self.event_bytes > EVENT_BYTES_MAX {
             let why = format!(
                 "its keyspace notifications take more than {EVENT_BYTES_MAX} bytes. {}",
-                what_remains(is_split)
+                what_remains(committed)
             );
             return Err(Error::invalid("transaction", why).into());
         }
@@ -72,22 +72,24 @@ impl Size {
     }
 }
 
-pub(super) fn too_large(store: &Store, is_split: bool) -> Refusal {
+pub(super) fn too_large(store: &Store, committed: Committed) -> Refusal {
     let limits = store.engine().capabilities();
     let why = format!(
         "it writes more than the engine can commit at once, which is {} bytes in {} keys or pages. \
          {}",
         limits.max_batch_bytes,
         limits.max_batch_ops,
-        what_remains(is_split)
+        what_remains(committed)
     );
     Error::invalid("transaction", why).into()
 }
 
-fn what_remains(is_split: bool) -> &'static str {
-    match is_split {
-        true => "Nothing was written after its last swap or large flush; use smaller steps",
-        false => "Nothing was written; use smaller steps",
+fn what_remains(committed: Committed) -> &'static str {
+    match committed {
+        Committed::FirstPart => {
+            "Nothing was written after its last swap or large flush; use smaller steps"
+        }
+        Committed::Nothing => "Nothing was written; use smaller steps",
     }
 }
 

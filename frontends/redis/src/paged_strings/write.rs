@@ -336,7 +336,7 @@ impl Db<'_> {
             }
         };
         // The reclaimer also has to forget a page that is gone.
-        self.suspect(replaced.map_or(0, |head| head.id));
+        self.suspect(replaced.map(|head| head.id));
         self.tally.join(written?.ticket);
         if let Some((_, Some(at))) = new {
             store.note_expiry(keyspace, key, at);
@@ -349,7 +349,7 @@ impl Db<'_> {
             overlay.delete(PAGES, &first_page_key(id));
             overlay.delete(OWNERS, &id.to_be_bytes());
         }
-        self.suspect(id);
+        self.suspect(Some(id));
     }
 
     /// Writes the owner record of a new page. The key's claim holds the reclaimer off.

@@ -18,6 +18,13 @@ type Visit<'a> = dyn FnMut(Element<'_>) + Send + 'a;
 /// Receives random elements. It can end a request for more than it is able to hold.
 type VisitRandom<'a> = dyn FnMut(Element<'_>) -> ControlFlow<()> + Send + 'a;
 
+/// Whether a visitor needs the long values, which cost a read each. Skipped ones are empty.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LongValues {
+    Read,
+    Skipped,
+}
+
 impl Table {
     /// Visits each element once.
     pub(crate) async fn for_each(
@@ -75,13 +82,13 @@ impl Table {
         self,
         collection: &'a mut Collection<'_>,
     ) -> Result<Element<'a>> {
-        self.pick(collection, true).await
+        self.pick(collection, LongValues::Read).await
     }
 
     async fn pick<'a>(
         self,
         collection: &'a mut Collection<'_>,
-        wants_value: bool,
+        values: LongValues,
     ) -> Result<Element<'a>> {
         for _ in 0..RANDOM_TRIES_MAX {
             // By a random hash, since a bucket that is not split yet has twice the elements.
@@ -89,7 +96,8 @@ impl Table {
             let bytes = collection.draft.bytes(place);
             if !bytes.is_empty() {
                 let start = len_of_first(collection.random_below(elements(bytes).count()), bytes);
-                return Ok(resolve(collection, place, start, &|_| wants_value).await?.1);
+                let wants_value = |_: &[u8]| values == LongValues::Read;
+                return Ok(resolve(collection, place, start, &wants_value).await?.1);
             }
         }
         Err(collection.damaged())
@@ -103,15 +111,15 @@ impl Table {
         count: i64,
         visit: &mut VisitRandom<'_>,
     ) -> Result<()> {
-        self.sample_with(collection, count, true, visit).await
+        self.sample_with(collection, count, LongValues::Read, visit).await
     }
 
-    /// Like [`sample`](Self::sample), but a value may be empty unless the caller `wants_values`.
+    /// Like [`sample`](Self::sample), but it may skip the long values.
     pub(crate) async fn sample_with(
         self,
         collection: &mut Collection<'_>,
         count: i64,
-        wants_values: bool,
+        values: LongValues,
         visit: &mut VisitRandom<'_>,
     ) -> Result<()> {
         let (mut wanted, mut left) = (count.unsigned_abs() as usize, self.len(collection));
@@ -124,13 +132,13 @@ impl Table {
                 }
                 left = left.saturating_sub(1);
             };
-            let wants_value = |_: &[u8]| wants_values;
+            let wants_value = |_: &[u8]| values == LongValues::Read;
             let scan = self.scan_some_values(collection, 0, usize::MAX, &wants_value, &mut select);
             return scan.await.map(drop);
         }
         let mut seen = HashSet::new();
         while wanted > 0 {
-            let element = self.pick(collection, wants_values).await?;
+            let element = self.pick(collection, values).await?;
             if count <= 1 || seen.insert(element.key.to_vec()) {
                 wanted = if visit(element).is_break() { 0 } else { wanted - 1 };
             }

@@ -11,6 +11,7 @@ mod outside;
 
 use std::ops::Range;
 
+pub(crate) use self::listing::LongValues;
 use self::outside::{Reference, resolve};
 use super::Collection;
 use super::draft::Place;

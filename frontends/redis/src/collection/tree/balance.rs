@@ -25,6 +25,13 @@ pub(super) fn is_underfull(bytes: usize, elements: usize) -> bool {
     bytes < NODE_BYTES_MAX / 4 && elements < LEAF_ELEMENTS_MAX / 4
 }
 
+/// Where a node is in its tree.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Level {
+    Leaf,
+    Inner,
+}
+
 /// Elements that become a node.
 #[derive(Default)]
 struct Piece {
@@ -52,7 +59,6 @@ impl Tree {
         // Only a list gets a new first leaf: the link of the old one has no key to be found by.
         let end = end.filter(|end| range.is_empty() && (*end == End::Back || last_key.is_empty()));
         let least_key = separator(last_key, first_key);
-        let (mut place, mut is_leaf) = (leaf.place, true);
         if let Some(end) = end
             && let Some(mut link) = leaf.path.pop()
         {
@@ -64,11 +70,11 @@ impl Tree {
             link.set_count(collection, link.child.count - child.count);
             let at = if end == End::Front { link.range.start } else { link.range.end };
             collection.draft.splice(link.parent, at..at, &child.encode(least_key));
-            (place, is_leaf) = (link.parent, false);
-        } else {
-            collection.draft.splice(place, range, encoded);
+            return self.split_upwards(collection, leaf, link.parent, Level::Inner).await;
         }
-        self.split_upwards(collection, leaf, place, is_leaf).await
+        let place = leaf.place;
+        collection.draft.splice(place, range, encoded);
+        self.split_upwards(collection, leaf, place, Level::Leaf).await
     }
 
     /// Splits the node at the end of a path if it is too long, and then the nodes above it.
@@ -77,12 +83,13 @@ impl Tree {
         collection: &mut Collection<'_>,
         leaf: &mut Leaf,
         mut place: Place,
-        mut is_leaf: bool,
+        mut level: Level,
     ) -> Result<()> {
         loop {
             let bytes = collection.draft.bytes(place);
-            let pieces = cut(bytes, is_leaf);
-            let leaves_head = is_leaf && leaf.path.is_empty() && bytes.len() > ROOT_BYTES_MAX;
+            let pieces = cut(bytes, level);
+            let leaves_head =
+                level == Level::Leaf && leaf.path.is_empty() && bytes.len() > ROOT_BYTES_MAX;
             if pieces.len() < 2 && !leaves_head {
                 return Ok(());
             }
@@ -96,7 +103,7 @@ impl Tree {
                 collection.draft.append(place, &links);
                 collection.draft.header.sections[self.0].shape += 1;
             }
-            is_leaf = false;
+            level = Level::Inner;
         }
     }
 
@@ -105,7 +112,7 @@ impl Tree {
         self,
         collection: &mut Collection<'_>,
         leaf: &mut Leaf,
-        mut is_leaf: bool,
+        mut level: Level,
     ) -> Result<()> {
         let mut place = leaf.place;
         while let Some(link) = leaf.path.pop() {
@@ -114,9 +121,10 @@ impl Tree {
                 collection.free(link.child.node);
                 collection.draft.splice(link.parent, link.range, &[]);
             } else if is_underfull(len, 0) {
-                merge(collection, &link, is_leaf).await?;
+                merge(collection, &link, level).await?;
             }
-            (place, is_leaf) = (link.parent, false);
+            place = link.parent;
+            level = Level::Inner;
         }
         self.lower_root(collection).await
     }
@@ -150,7 +158,8 @@ pub(super) fn separator<'a>(before: &[u8], key: &'a [u8]) -> &'a [u8] {
 }
 
 /// Cuts a node into pieces of about equal length. A node within the limits gives none.
-fn cut(bytes: &[u8], is_leaf: bool) -> Vec<Piece> {
+fn cut(bytes: &[u8], level: Level) -> Vec<Piece> {
+    let is_leaf = level == Level::Leaf;
     let by_count = if is_leaf { elements(bytes).count().div_ceil(LEAF_ELEMENTS_MAX) } else { 1 };
     let wanted = bytes.len().div_ceil(NODE_BYTES_MAX).max(by_count);
     if wanted < 2 {
@@ -200,7 +209,8 @@ async fn move_out(
 }
 
 /// Merges a node with the one before it, or the first with the second, if that leaves room.
-async fn merge(collection: &mut Collection<'_>, link: &Link, is_leaf: bool) -> Result<()> {
+async fn merge(collection: &mut Collection<'_>, link: &Link, level: Level) -> Result<()> {
+    let is_leaf = level == Level::Leaf;
     let Some((mut left, right, right_key)) = neighbours(collection, link) else { return Ok(()) };
     let Some(to) = load_if_short(collection, left.child).await? else { return Ok(()) };
     let Some(from) = load_if_short(collection, right.child).await? else { return Ok(()) };

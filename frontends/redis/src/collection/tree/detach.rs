@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::balance::Level;
 use super::descent::{Child, Leaf, Seek};
 use super::{NODE_BYTES_MAX, Tree};
 use crate::collection::Collection;
@@ -85,7 +86,7 @@ impl Tree {
         section.count = section.count.saturating_sub(count);
         collection.push_detached(self, height, &nodes).await?;
         leaf.place = first.parent;
-        self.underflow(collection, leaf, false).await?;
+        self.underflow(collection, leaf, Level::Inner).await?;
         Ok(count)
     }
 }

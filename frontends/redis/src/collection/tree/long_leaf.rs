@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use super::balance::separator;
+use super::balance::{Level, separator};
 use super::descent::{Child, Leaf, Seek};
 use super::{NODE_BYTES_MAX, Tree};
 use crate::collection::draft::Change;
@@ -72,7 +72,7 @@ impl Tree {
         section.weight = section.weight.saturating_sub(long.0.page_len);
         leaf.count_in(collection, -1);
         leaf.place = collection.draft.set_page(page, &[], Change::Replaced);
-        self.underflow(collection, leaf, true).await
+        self.underflow(collection, leaf, Level::Leaf).await
     }
 
     /// Puts encoded elements into a new leaf at one side of a long one.
@@ -104,7 +104,7 @@ impl Tree {
             links.extend_from_slice(&link.child.encode(least_key));
             collection.draft.splice(link.parent, link.range, &links);
         }
-        self.split_upwards(collection, leaf, link.parent, false).await
+        self.split_upwards(collection, leaf, link.parent, Level::Inner).await
     }
 }
 

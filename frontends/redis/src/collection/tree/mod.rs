@@ -13,6 +13,7 @@ use std::ops::{ControlFlow, Range};
 
 use smallvec::SmallVec;
 
+use self::balance::Level;
 pub(super) use self::balance::{NODE_BYTES_MAX, is_overfull};
 use self::descent::{Leaf, Seek};
 pub(super) use self::descent::{children, replace_children};
@@ -252,7 +253,7 @@ impl Tree {
         // A leaf at an end is likely to be emptied soon, so merging it would be wasted.
         let is_underfull = len == 0 || end.is_none() && balance::is_underfull(len, leaf.count);
         if added < 0 && is_underfull && !leaf.path.is_empty() {
-            Box::pin(self.underflow(collection, leaf, true)).await?;
+            Box::pin(self.underflow(collection, leaf, Level::Leaf)).await?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{Revision, push_id, raw_id, take_id, take_raw_id};
 use crate::dump::budget::Budget;
-use crate::dump::{DumpError, Input, push_len, push_number, push_string, require};
+use crate::dump::{Compression, DumpError, Input, push_len, push_number, push_string, require};
 use crate::streams::{ConsumerContents, Delivery, GroupContents, StreamContents, StreamId};
 
 /// Stands for a counter that is unknown, or a time that is not set.
@@ -77,7 +77,7 @@ fn unless_absent(number: u64) -> Option<u64> {
 }
 
 pub(super) fn write(out: &mut Vec<u8>, group: &GroupContents) {
-    push_string(out, &group.name, true);
+    push_string(out, &group.name, Compression::Lzf);
     push_id(out, group.last_id);
     push_number(out, group.entries_read.unwrap_or(ABSENT));
     let mut pending: Vec<&Delivery> = group.consumers.iter().flat_map(|it| &it.pending).collect();
@@ -90,7 +90,7 @@ pub(super) fn write(out: &mut Vec<u8>, group: &GroupContents) {
     }
     push_len(out, group.consumers.len());
     for consumer in &group.consumers {
-        push_string(out, &consumer.name, true);
+        push_string(out, &consumer.name, Compression::Lzf);
         out.extend_from_slice(&consumer.seen_at.to_le_bytes());
         out.extend_from_slice(&consumer.active_at.unwrap_or(ABSENT).to_le_bytes());
         push_len(out, consumer.pending.len());

@@ -6,7 +6,7 @@ mod group;
 mod node;
 
 use super::budget::Budget;
-use super::{DumpError, Input, packed, push_len, push_number, push_string, require};
+use super::{Compression, DumpError, Input, packed, push_len, push_number, push_string, require};
 use crate::streams::{StreamContents, StreamId};
 
 const RAW_ID_BYTES: usize = 16;
@@ -59,9 +59,9 @@ pub(super) fn write(out: &mut Vec<u8>, stream: &StreamContents) -> Option<()> {
     let nodes = node::split(&stream.entries);
     push_len(out, nodes.len());
     for entries in nodes {
-        push_string(out, &raw_id(entries.first()?.id), false);
+        push_string(out, &raw_id(entries.first()?.id), Compression::None);
         // Compression on top of shared names could exceed the budget of the reader.
-        push_string(out, &node::write(entries)?, false);
+        push_string(out, &node::write(entries)?, Compression::None);
     }
     push_len(out, stream.entries.len());
     push_id(out, stream.last_id);

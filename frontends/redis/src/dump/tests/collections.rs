@@ -2,7 +2,7 @@
 
 use super::{BYTES_MAX, FOOTER_BYTES, bytes};
 use crate::dump::listpack::ListpackWriter;
-use crate::dump::{Contents, DumpError, finish, push_len, push_string, read, write};
+use crate::dump::{Compression, Contents, DumpError, finish, push_len, push_string, read, write};
 use crate::streams::{StreamContents, StreamEntry, StreamId};
 
 /// The name, the payload and the description of each line of `vectors.txt`.
@@ -144,8 +144,8 @@ fn stream_with_long_shared_name(entries: u8) -> Vec<u8> {
         [2, millis, 0, 7, 4].into_iter().for_each(|item| node.push_integer(item));
     }
     let mut body = vec![15, 1];
-    push_string(&mut body, &[0; 16], false);
-    push_string(&mut body, &node.finish().unwrap(), true);
+    push_string(&mut body, &[0; 16], Compression::None);
+    push_string(&mut body, &node.finish().unwrap(), Compression::Lzf);
     body.extend_from_slice(&[entries, entries, 0, 0]);
     finish(body)
 }
