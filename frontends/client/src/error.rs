@@ -35,7 +35,8 @@ pub enum ErrorKind {
 }
 
 /// The error of the client. Its source is the gRPC status, or the error of a layer.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct Error {
     kind: ErrorKind,
     message: String,
@@ -117,17 +118,5 @@ impl TxnError for Error {
 
     fn after_attempts(self, attempts: u32) -> Self {
         Self { message: format!("{}; gave up after attempt {attempts}", self.message), ..self }
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Error {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        self.source.as_deref().map(|source| source as _)
     }
 }

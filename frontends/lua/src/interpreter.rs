@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use crate::ffi::{Reference, Stack, State, Step, Value};
-use crate::from_resp::COUNTED;
 use crate::host::Suspension;
 use crate::run_state::RunState;
 use crate::sandbox::Sandbox;
+use crate::to_resp::Origin;
 use crate::{Answer, Function, Host, Protocol};
 
 /// Below this limit no table reaches the size at which Lua raises an error of its own.
@@ -141,7 +141,7 @@ impl Interpreter {
         };
         let function = match function {
             Ok(function) => function,
-            Err(text) => return Answer::failure(text.as_bytes(), true),
+            Err(text) => return Answer::failure(text.as_bytes(), Origin::Script),
         };
         self.reset();
         let mut stack = self.state.stack();
@@ -151,7 +151,7 @@ impl Interpreter {
         if !push_strings(&mut stack, call.arguments.by_ref().take(call.keys))
             || !push_strings(&mut stack, call.arguments)
         {
-            return Answer::failure(b"ERR not enough memory", true);
+            return Answer::failure(b"ERR not enough memory", Origin::Script);
         }
         let is_script = matches!(call.entry, Entry::Script(_));
         stack.push_kept(self.sandbox.running);
@@ -285,7 +285,6 @@ fn failure(stack: &mut Stack<'_>, name: &[u8]) -> Answer {
     if let Some(position) = &stack.run().failed_at {
         text.extend([b" script: ", name, b", on ", position.as_bytes(), b"."].concat());
     }
-    let is_counted =
-        stack.value(2) == Value::Table && stack.field(2, COUNTED) == Value::Boolean(true);
-    Answer::failure(&text, !is_counted)
+    let origin = if stack.value(2) == Value::Table { Origin::of(stack, 2) } else { Origin::Script };
+    Answer::failure(&text, origin)
 }

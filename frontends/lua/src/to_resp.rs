@@ -20,11 +20,26 @@ pub struct Answer {
     pub new_errors: Vec<String>,
 }
 
+/// Where an error was made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// In a command, so the host has counted it.
+    Host,
+    Script,
+}
+
+impl Origin {
+    /// The origin of an error that is a table.
+    pub(crate) fn of(stack: &mut Stack<'_>, table: i32) -> Self {
+        if stack.field(table, COUNTED) == Value::Boolean(true) { Self::Host } else { Self::Script }
+    }
+}
+
 impl Answer {
     /// An error whose text begins with its code.
-    pub(crate) fn failure(text: &[u8], is_new: bool) -> Self {
+    pub(crate) fn failure(text: &[u8], origin: Origin) -> Self {
         let mut answer = Self::default();
-        answer.error(text, is_new);
+        answer.error(text, origin);
         answer
     }
 
@@ -36,16 +51,18 @@ impl Answer {
             Encoder { answer, is_resp3, bytes_max, depth_left: DEPTH_MAX, is_cut: false };
         match encoder.value(stack, stack.top()) {
             Ok(()) => encoder.answer,
-            Err(TooLarge) => Self::failure(b"ERR the reply of the script is too large", true),
+            Err(TooLarge) => {
+                Self::failure(b"ERR the reply of the script is too large", Origin::Script)
+            }
         }
     }
 
-    fn error(&mut self, mut text: &[u8], is_new: bool) {
+    fn error(&mut self, mut text: &[u8], origin: Origin) {
         while let [rest @ .., b'\r' | b'\n'] = text {
             text = rest;
         }
         self.has_failed = true;
-        if is_new && self.new_errors.len() < NEW_ERRORS_MAX {
+        if origin == Origin::Script && self.new_errors.len() < NEW_ERRORS_MAX {
             self.new_errors.push(String::from_utf8_lossy(text).into_owned());
         }
         self.line(b'-', text);
@@ -86,7 +103,7 @@ impl Encoder {
             Value::Boolean(is_true) if has_booleans || is_true => self.header(b':', is_true.into()),
             Value::Table if self.is_cut || self.depth_left == 0 => {
                 self.is_cut = true;
-                self.answer.error(b"ERR reached lua stack limit", true);
+                self.answer.error(b"ERR reached lua stack limit", Origin::Script);
             }
             Value::Table => {
                 let top = stack.top();
@@ -109,7 +126,7 @@ impl Encoder {
     fn tagged_scalar(&mut self, stack: &mut Stack<'_>, table: i32) -> bool {
         if let Value::String(text) = stack.field(table, "err") {
             let text = text.to_vec();
-            self.answer.error(&text, stack.field(table, COUNTED) != Value::Boolean(true));
+            self.answer.error(&text, Origin::of(stack, table));
         } else if let Value::String(text) = stack.field(table, "ok") {
             self.answer.line(b'+', text);
         } else if let Value::Number(number) = stack.field(table, "double") {

@@ -24,12 +24,13 @@ use crate::{copy, lock};
 /// It sees the state at its first read. Until the commit, the node keeps nothing for it.
 #[derive(Clone)]
 pub struct Transaction {
-    shared: Arc<Shared>,
+    shared: Arc<TransactionState>,
     adds_conflicts: bool,
     may_commit: bool,
 }
 
-struct Shared {
+/// What all handles of a transaction refer to.
+struct TransactionState {
     client: Client,
     /// Concurrent reads wait for the first, which obtains it.
     read_timestamp: OnceCell<u64>,
@@ -41,7 +42,7 @@ struct Shared {
 impl Transaction {
     pub(crate) fn new(client: Client) -> Self {
         let buffer = Mutex::new(Buffer::new(client.pool.limits()));
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(TransactionState {
             client,
             read_timestamp: OnceCell::new(),
             buffer,
@@ -205,7 +206,7 @@ impl Txn for Transaction {
             return Err(Error::invalid("the transaction commits when its closure returns"));
         }
         let Some(mut request) = self.buffer()?.finish()? else { return Ok(None) };
-        let Shared { client, read_timestamp, .. } = &*self.shared;
+        let TransactionState { client, read_timestamp, .. } = &*self.shared;
         request.namespace = client.namespace;
         request.read_timestamp = read_timestamp.get().copied().unwrap_or(0);
         request.transaction_id = client.pool.transaction_id().into();

@@ -1,7 +1,6 @@
 //! [`Maps`]: a node's view of the replicated maps. It finds their leaders, and follows the metadata.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -29,11 +28,13 @@ const PAUSE: Duration = Duration::from_millis(20);
 const RECHECK_PERIOD: Duration = Duration::from_millis(100);
 
 /// Why a map's leader has not done something.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MapError {
     /// The leader will not do it.
+    #[error("{0}")]
     Refused(String),
     /// No leader with a majority was reached. The request may have had its effect.
+    #[error("the node cannot reach a majority of the cluster")]
     Unavailable,
 }
 
@@ -274,14 +275,3 @@ impl From<Deposed> for MapError {
         Self::Unavailable
     }
 }
-
-impl fmt::Display for MapError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(why) => f.write_str(why),
-            Self::Unavailable => f.write_str("the node cannot reach a majority of the cluster"),
-        }
-    }
-}
-
-impl std::error::Error for MapError {}

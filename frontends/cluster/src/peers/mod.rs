@@ -10,7 +10,6 @@ mod outbox;
 mod tests;
 
 use std::collections::{BTreeMap, HashMap};
-use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -49,13 +48,16 @@ pub enum Lane {
 }
 
 /// Why a call has no answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// It had no effect.
+    #[error("{0}")]
     NotTaken(String),
     /// It had no effect, and the peer will never talk to this node as it is set up.
+    #[error("{0}")]
     Rejected(String),
     /// It may have had an effect, or may still have one.
+    #[error("{0}")]
     Lost(String),
 }
 
@@ -156,12 +158,3 @@ impl Service {
         all.into_iter().find(|service| *service as u32 == number)
     }
 }
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::NotTaken(why) | Self::Rejected(why) | Self::Lost(why)) = self;
-        f.write_str(why)
-    }
-}
-
-impl std::error::Error for CallError {}

@@ -50,8 +50,9 @@ async fn cut_off(groups: &Groups, cut: LogPosition) -> Result<()> {
     let purgeable = |replica: &Arc<Replica>| {
         let applied = replica.machine.applied()?.point?.index;
         let is_affordable = |index: &u64| replica.log.bytes_after(*index) <= CATCH_UP_BYTES_MAX;
-        let needed = replica.followers.image_index().filter(is_affordable).unwrap_or(u64::MAX);
-        Some((Arc::clone(replica), replica.log.last_before(cut)?.min(applied).min(needed)))
+        let needed = replica.followers.image_index().filter(is_affordable);
+        let last = replica.log.last_before(cut)?.min(applied);
+        Some((Arc::clone(replica), needed.map_or(last, |needed| last.min(needed))))
     };
     let purges: Vec<_> = replicas.iter().filter_map(purgeable).collect();
     groups.store.sync().await?;

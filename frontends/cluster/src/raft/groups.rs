@@ -17,7 +17,7 @@ use super::compaction;
 use super::log::{Held, Recovered, SharedLog};
 use super::machine::Machine;
 use super::pulse::Pulse;
-use super::replica::{self, Replica};
+use super::replica::{self, Election, Replica};
 use super::staging::Stage;
 use crate::peers::Peers;
 use crate::store::{Store, numbered};
@@ -135,7 +135,7 @@ impl Groups {
             // The replica tries again, and reports its failure.
             _ = replica.stage.finish_installation(&*replica.machine).await;
         }
-        self.all().iter().for_each(|replica| replica.spawn(self, false));
+        self.all().iter().for_each(|replica| replica.spawn(self, Election::AfterTimeout));
         let start = LogPosition(self.store.get(LOG_START_KEY).await?.unwrap_or_default());
         tokio::spawn(compaction::run(Arc::clone(self), start, log_bytes));
         Ok(())
@@ -151,7 +151,8 @@ impl Groups {
     /// election at once.
     pub fn start(self: &Arc<Self>, group: GroupId, machine: Arc<dyn Machine>, is_eager: bool) {
         let id = ReplicaId::founder(self.peers.id());
-        self.register(group, id, machine, Held::default()).spawn(self, is_eager);
+        let election = if is_eager { Election::AtOnce } else { Election::AfterTimeout };
+        self.register(group, id, machine, Held::default()).spawn(self, election);
     }
 
     /// Stops a replica for good, and adds its tombstone to `batch`. The caller takes over its state.
@@ -227,7 +228,7 @@ impl Groups {
             .log
             .write(LogRecord { vote, entries: vec![entry], ..LogRecord::default() })
             .await;
-        replica.spawn(self, true);
+        replica.spawn(self, Election::AtOnce);
         written?;
         replica.log.flushed().await
     }
@@ -315,7 +316,7 @@ impl Groups {
             return refusal("the node has no room for the replica");
         };
         let replica = Arc::new(self.replica(group, id, machine, Held::default()));
-        replica.spawn(self, false);
+        replica.spawn(self, Election::AfterTimeout);
         state.replicas.insert(group, replica);
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! [`Leadership`]: what the leader of a group can do.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -37,7 +36,8 @@ struct Term {
 }
 
 /// A majority has not followed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the leader cannot reach a majority")]
 pub struct Deposed;
 
 /// How far a group is from the nodes that it should be on.
@@ -219,11 +219,3 @@ impl From<tokio::time::error::Elapsed> for Deposed {
         Self
     }
 }
-
-impl fmt::Display for Deposed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the leader cannot reach a majority")
-    }
-}
-
-impl std::error::Error for Deposed {}

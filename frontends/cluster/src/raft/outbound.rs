@@ -121,9 +121,10 @@ impl Outbound {
     async fn ask_for_vote(
         &self,
         request: VoteRequest<Types>,
-        is_pre_vote: bool,
+        ballot: Ballot,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let last = request.last_log_id.map(types::point);
+        let is_pre_vote = ballot == Ballot::PreVote;
         let candidacy = Candidacy { last, is_pre_vote, is_hand_over: request.leadership_transfer };
         let response = self.call(request.vote, Request::Candidacy(candidacy)).await;
         let response = response.map_err(unreachable)?;
@@ -150,6 +151,13 @@ impl Outbound {
         }
         step(None, None).await
     }
+}
+
+/// The round of an election.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ballot {
+    PreVote,
+    Vote,
 }
 
 fn vote_in(response: &RaftResponse) -> Vote {
@@ -217,7 +225,7 @@ impl RaftNetworkV2<Types> for Outbound {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_for_vote(request, false).await
+        self.ask_for_vote(request, Ballot::Vote).await
     }
 
     async fn pre_vote(
@@ -225,7 +233,7 @@ impl RaftNetworkV2<Types> for Outbound {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_for_vote(request, true).await
+        self.ask_for_vote(request, Ballot::PreVote).await
     }
 
     async fn full_snapshot(

@@ -75,6 +75,13 @@ pub(super) fn config() -> openraft::Config {
     }
 }
 
+/// When a replica that starts stands for election.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Election {
+    AtOnce,
+    AfterTimeout,
+}
+
 impl Replica {
     pub(super) fn new(
         id: ReplicaId,
@@ -122,11 +129,11 @@ impl Replica {
         }
     }
 
-    /// Starts the task. An `eager` replica stands for election at once.
-    pub(super) fn spawn(self: &Arc<Self>, groups: &Arc<Groups>, is_eager: bool) {
+    /// Starts the task.
+    pub(super) fn spawn(self: &Arc<Self>, groups: &Arc<Groups>, election: Election) {
         self.is_stopped.send_replace(false);
         let stopped = self.is_stopped.subscribe();
-        tokio::spawn(Arc::clone(self).run(Arc::clone(groups), stopped, is_eager));
+        tokio::spawn(Arc::clone(self).run(Arc::clone(groups), stopped, election));
     }
 
     /// Completes when nothing uses the machine any more.
@@ -140,7 +147,7 @@ impl Replica {
         self: Arc<Self>,
         groups: Arc<Groups>,
         mut stopped: watch::Receiver<bool>,
-        mut is_eager: bool,
+        mut election: Election,
     ) {
         while !*stopped.borrow() {
             let outcome = match self.open(&groups).await {
@@ -150,7 +157,7 @@ impl Replica {
                         biased;
                         _ = stopped.wait_for(|is_stopped| *is_stopped) => Ok(()),
                         () = self.restart.notified() => Ok(()),
-                        error = self.play_roles(&groups, &raft, is_eager) => Err(error),
+                        error = self.play_roles(&groups, &raft, election) => Err(error),
                     };
                     *lock(&self.raft) = None;
                     _ = raft.shutdown().await;
@@ -159,7 +166,7 @@ impl Replica {
                 Err(error) => Err(error),
             };
             drop(self.turn.lock().await);
-            is_eager = false;
+            election = Election::AfterTimeout;
             if let Err(error) = outcome {
                 tracing::warn!(group = self.group, %error, "a replica has failed, and starts again");
                 tokio::select! {
@@ -200,11 +207,11 @@ impl Replica {
         self: &Arc<Self>,
         groups: &Arc<Groups>,
         raft: &Raft,
-        is_eager: bool,
+        election: Election,
     ) -> Box<dyn Error + Send + Sync> {
         let mut metrics = raft.server_metrics();
         let is_alone = self.report().members.is_some_and(|it| it.voting().eq([self.id]));
-        if is_eager || is_alone {
+        if election == Election::AtOnce || is_alone {
             _ = raft.trigger().elect(false).await;
         }
         let mut pause = ELECTION_PAUSE;

@@ -9,7 +9,7 @@ use std::ptr;
 
 use mlua_sys::{self as sys, lua_State};
 
-use super::state::Shared;
+use super::state::GlobalState;
 use crate::run_state::RunState;
 
 /// A value on the stack.
@@ -34,7 +34,7 @@ pub(crate) struct Reference(i32);
 /// The stack of the running function, or of a state that runs nothing.
 pub(crate) struct Stack<'s> {
     pub(super) lua: *mut lua_State,
-    pub(super) shared: &'s Shared,
+    pub(super) shared: &'s GlobalState,
     /// Slots up to this index exist without a call of `lua_checkstack`.
     granted: i32,
 }
@@ -45,10 +45,10 @@ impl Stack<'_> {
     /// with `LUA_MINSTACK` slots above the index `top`.
     pub(super) unsafe fn new(lua: *mut lua_State, top: i32) -> Self {
         let mut shared = ptr::null_mut();
-        // SAFETY: The allocator's user data is the `Shared` of the state.
+        // SAFETY: The allocator's user data is the `GlobalState` of the state.
         let shared = unsafe {
             sys::lua_getallocf(lua, &mut shared);
-            &*shared.cast::<Shared>()
+            &*shared.cast::<GlobalState>()
         };
         Self { lua, shared, granted: top + sys::LUA_MINSTACK }
     }

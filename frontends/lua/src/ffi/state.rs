@@ -25,7 +25,7 @@ const ALIGNMENT: usize = 8;
 
 /// What all Lua threads of a state share. It is the user data of the allocator.
 #[derive(Default)]
-pub(super) struct Shared {
+pub(super) struct GlobalState {
     pub(super) bytes: Cell<usize>,
     pub(super) bytes_max: usize,
     /// Whether an allocation may fail, because Lua's own code is running.
@@ -39,7 +39,7 @@ pub(super) struct Shared {
 /// A Lua state with the base, table, string and math libraries.
 pub(crate) struct State {
     lua: *mut lua_State,
-    shared: NonNull<Shared>,
+    shared: NonNull<GlobalState>,
     machine_stack: Option<DefaultStack>,
 }
 
@@ -50,7 +50,8 @@ unsafe impl Send for State {}
 impl State {
     pub(crate) fn new(bytes_max: usize) -> std::io::Result<Self> {
         let machine_stack = Some(DefaultStack::new(MACHINE_STACK_BYTES)?);
-        let shared = NonNull::from(Box::leak(Box::new(Shared { bytes_max, ..Shared::default() })));
+        let shared =
+            NonNull::from(Box::leak(Box::new(GlobalState { bytes_max, ..GlobalState::default() })));
         // SAFETY: `shared` is freed after the state is closed. These calls fail only for lack of
         // memory, which the allocator does not report now.
         let lua = unsafe {
@@ -66,7 +67,7 @@ impl State {
         Ok(Self { lua, shared, machine_stack })
     }
 
-    fn shared(&self) -> &Shared {
+    fn shared(&self) -> &GlobalState {
         // SAFETY: It lives as long as the state, and is never borrowed mutably.
         unsafe { self.shared.as_ref() }
     }
@@ -181,7 +182,7 @@ unsafe extern "C" fn allocate(
     new_bytes: usize,
 ) -> *mut c_void {
     // SAFETY: This is the pointer that `State::new` gave to Lua.
-    let shared = unsafe { &*shared.cast::<Shared>() };
+    let shared = unsafe { &*shared.cast::<GlobalState>() };
     let bytes = (shared.bytes.get() - old_bytes).saturating_add(new_bytes);
     let may_fail = new_bytes > old_bytes && shared.may_fail.get();
     let layout = |bytes| Layout::from_size_align(bytes, ALIGNMENT);

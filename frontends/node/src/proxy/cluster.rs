@@ -9,7 +9,7 @@ use tonic::{Request, Response, Result, async_trait};
 use super::{Answer, open_keyspace};
 use crate::backend::Backend;
 use crate::drain::Drain;
-use crate::ranges::Ranges;
+use crate::ranges::{Boundary, Ranges};
 
 pub(crate) struct ClusterService {
     pub(crate) ranges: Option<Ranges>,
@@ -24,11 +24,11 @@ impl ClusterService {
             .ok_or_else(|| Reason::Unsupported.status("the node belongs to no cluster"))
     }
 
-    async fn pin(&self, at: Option<Position>, is_pinned: bool) -> Result<()> {
+    async fn pin(&self, at: Option<Position>, boundary: Boundary) -> Result<()> {
         let ranges = self.ranges()?;
         let at = at.ok_or_else(|| Reason::Invalid.status("the request has no position"))?;
         ranges.store().limits.check_key(&at.key)?;
-        ranges.pin(open_keyspace(at.namespace)?, &at.key, is_pinned).await
+        ranges.pin(open_keyspace(at.namespace)?, &at.key, boundary).await
     }
 }
 
@@ -43,12 +43,12 @@ impl Cluster for ClusterService {
     }
 
     async fn split(&self, request: Request<v1::SplitRequest>) -> Answer<v1::SplitResponse> {
-        self.pin(request.into_inner().at, true).await?;
+        self.pin(request.into_inner().at, Boundary::Pinned).await?;
         Ok(Response::new(v1::SplitResponse {}))
     }
 
     async fn merge(&self, request: Request<v1::MergeRequest>) -> Answer<v1::MergeResponse> {
-        self.pin(request.into_inner().at, false).await?;
+        self.pin(request.into_inner().at, Boundary::Free).await?;
         Ok(Response::new(v1::MergeResponse {}))
     }
 

@@ -16,6 +16,7 @@ use tonic::Result;
 use super::Ranges;
 use super::context::FIRST_RANGE;
 use super::controller::records;
+use super::reshape::Boundary;
 use super::span::key_in;
 use super::wire::request::Call;
 use super::wire::{Failure, RangeState, Request};
@@ -168,13 +169,10 @@ impl Ranges {
         &self,
         keyspace: KeyspaceId,
         key: &[u8],
-        is_pinned: bool,
+        boundary: Boundary,
     ) -> Result<()> {
-        Ok(self
-            .0
-            .send(&Request::new(&key_in(keyspace, key), Call::Pin(is_pinned)))
-            .await
-            .map(drop)?)
+        let call = Call::Pin(boundary == Boundary::Pinned);
+        Ok(self.0.send(&Request::new(&key_in(keyspace, key), call)).await.map(drop)?)
     }
 
     pub(crate) async fn decommission(&self, node: NodeId) -> Result<()> {

@@ -97,16 +97,24 @@ pub(super) fn whole(keyspace: KeyspaceId) -> Span {
     Span::of(keyspace, &KeyRange::ALL)
 }
 
+/// What a write does to the size of the data. A full device accepts one that shrinks them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Effect {
+    Shrinks,
+    MayGrow,
+}
+
 /// Writes the changes, which may need several batches, and `last` within the last of them.
 pub(super) async fn write(
     engine: &dyn KvEngine,
     changes: &[Change],
     last: WriteBatch,
-    is_shrinking: bool,
+    effect: Effect,
 ) -> Result<()> {
     let capabilities = engine.capabilities();
     let write = async |batch: &WriteBatch| {
-        shrinking(is_shrinking, async { engine.write(batch, &WRITE_OPTIONS).await }).await
+        shrinking(effect == Effect::Shrinks, async { engine.write(batch, &WRITE_OPTIONS).await })
+            .await
     };
     let mut batch = WriteBatch::new();
     for Change { key, value } in changes {
@@ -147,7 +155,7 @@ pub(super) async fn clear(engine: &Arc<dyn KvEngine>, span: &Span) -> Result<()>
         while let Some(entries) = pages.try_next().await? {
             let removals: Vec<_> =
                 entries.into_iter().map(|entry| Change::removal(entry.key)).collect();
-            write(&**engine, &removals, WriteBatch::new(), true).await?;
+            write(&**engine, &removals, WriteBatch::new(), Effect::Shrinks).await?;
         }
     }
     Ok(())
@@ -158,7 +166,7 @@ pub(super) async fn erase(engine: &Arc<dyn KvEngine>, span: &Span) -> Result<()>
     let pending = Pending::load(Arc::clone(engine) as _, span).await?;
     let removals: Vec<_> =
         pending.changes().into_iter().map(|change| Change::removal(change.key)).collect();
-    write(&**engine, &removals, WriteBatch::new(), true).await?;
+    write(&**engine, &removals, WriteBatch::new(), Effect::Shrinks).await?;
     clear(engine, span).await
 }
 

@@ -15,10 +15,11 @@ use tonic::async_trait;
 
 use super::context::Context;
 use super::controller::record_of;
-use super::data::{self, Pending, STATES};
+use super::data::{self, Effect, Pending, STATES};
 use super::leader::Leader;
 use super::loader::Loader;
 use super::replicas::Reserved;
+use super::span::Side;
 use super::wire::request::Call;
 use super::wire::{Command, RangeState, Request, Span, Split, StoredRange};
 use crate::lock;
@@ -123,8 +124,11 @@ impl Replica {
 
     /// Whether the replica before this one may still apply the merge, and then needs these keys.
     fn is_awaited(&self, own: &RangeState) -> bool {
-        let left =
-            self.context.replicas.find(&own.span().start, true).and_then(|left| left.state());
+        let left = self
+            .context
+            .replicas
+            .find(&own.span().start, Side::Before)
+            .and_then(|left| left.state());
         own.frozen_for.zip(left).is_some_and(|(partner, left)| {
             partner.id == left.id && left.generation <= partner.generation
         })
@@ -162,7 +166,7 @@ impl Replica {
             let missing =
                 || Error::new(ErrorKind::Corruption, "node", "the range to absorb is not here");
             let right = replicas
-                .find(&before.span().end, false)
+                .find(&before.span().end, Side::At)
                 .filter(|it| it.group == command.absorbed)
                 .ok_or_else(missing)?;
             cluster.groups().absorb(right.group, right.id, &mut batch).await;
@@ -170,7 +174,8 @@ impl Replica {
             starts.push(before.span().end.clone());
         }
         let child = command.split.as_ref().and_then(|split| self.found_child(split, &mut batch));
-        data::write(&*store.engine, &command.changes, batch, command.is_shrinking).await?;
+        let effect = if command.is_shrinking { Effect::Shrinks } else { Effect::MayGrow };
+        data::write(&*store.engine, &command.changes, batch, effect).await?;
         if command.absorbed != 0 {
             cluster.groups().forget(command.absorbed);
         }
@@ -233,7 +238,7 @@ impl Replica {
         store.records.note_written();
         let mut batch = WriteBatch::new();
         put_state(&mut batch, self.id, &state, &image.applied);
-        data::write(&*store.engine, &[], batch, true).await?;
+        data::write(&*store.engine, &[], batch, Effect::Shrinks).await?;
         self.adopt(state, image.applied, &[], None);
         *lock(&self.installing) = None;
         Ok(())
@@ -318,7 +323,7 @@ impl Machine for Replica {
         data::erase(engine, state.span()).await?;
         let mut batch = WriteBatch::new();
         batch.delete(STATES, &self.group.to_be_bytes());
-        data::write(&**engine, &[], batch, true).await?;
+        data::write(&**engine, &[], batch, Effect::Shrinks).await?;
         *lock(&self.stored) = None;
         self.context.replicas.replace(std::slice::from_ref(&state.span().start), &[]);
         Ok(())

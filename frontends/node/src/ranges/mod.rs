@@ -55,6 +55,7 @@ use futures_util::stream::try_unfold;
 use tonic::{Result, async_trait};
 
 use self::context::Context;
+pub(crate) use self::reshape::Boundary;
 use self::span::key_in;
 pub(crate) use self::start::{Bound, Opened};
 use self::wire::request::Call;

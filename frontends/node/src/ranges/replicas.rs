@@ -2,13 +2,14 @@
 //! never overlap.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use ferrokit_cluster::GroupId;
 
 use super::machine::Replica;
+use super::span::Side;
 use super::wire::{RangeState, Span};
 use crate::lock;
 
@@ -49,12 +50,11 @@ impl Table {
 }
 
 impl Replicas {
-    /// The replica with the key, or with the keys just before it.
-    pub(super) fn find(&self, key: &[u8], is_before: bool) -> Option<Arc<Replica>> {
-        let last = if is_before { Excluded(key) } else { Included(key) };
+    pub(super) fn find(&self, key: &[u8], side: Side) -> Option<Arc<Replica>> {
+        let last = side.last_start(key);
         let table = lock(&self.0);
         let (_, (end, replica)) = table.by_start.range::<[u8], _>((Unbounded, last)).next_back()?;
-        (*key < **end || is_before && key == end).then(|| Arc::clone(replica))
+        (*key < **end || side == Side::Before && key == end).then(|| Arc::clone(replica))
     }
 
     pub(super) fn overlapping(&self, span: &Span) -> Vec<Arc<Replica>> {

@@ -22,6 +22,7 @@ use super::controller::record_at;
 use super::data;
 use super::draft::Draft;
 use super::leader::{Job, Leader};
+use super::span::Side;
 use super::wire::request::Call;
 use super::wire::{
     Change, ControllerRequest, Failure, Merge, Outcome, Part, Partner, RangeState, Request,
@@ -52,13 +53,21 @@ impl RangeState {
     }
 }
 
+/// Whether a merge may remove the boundary between two ranges.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Boundary {
+    Free,
+    /// An operator has set it.
+    Pinned,
+}
+
 impl Leader {
     /// Returns whether it has split.
     pub(super) async fn measure_and_split(&self, bytes_max: u64) -> Outcome<bool> {
         let before = self.state();
         let measure = self.measure(before.span(), bytes_max).await?;
         if let Some(key) = measure.middle.filter(|_| measure.bytes >= bytes_max) {
-            return self.split(key, false).await;
+            return self.split(key, Boundary::Free).await;
         }
         self.change_state(|state| {
             state.bytes = measure.bytes;
@@ -70,7 +79,7 @@ impl Leader {
     }
 
     /// The members are settled, and the key is within the range. Returns whether it has split.
-    pub(super) async fn split(&self, key: Bytes, is_pinned: bool) -> Outcome<bool> {
+    pub(super) async fn split(&self, key: Bytes, boundary: Boundary) -> Outcome<bool> {
         let id = self.context.cluster.ask(METADATA, encode(&ControllerRequest::default())).await;
         let Some(id) = id.ok().and_then(|id| decode(id).ok()) else { return Ok(false) };
         let turn = self.take_turn().await;
@@ -78,6 +87,7 @@ impl Leader {
         let whole = lower.span().clone();
         lower.generation += 1;
         lower.churn = UNMEASURED;
+        let is_pinned = boundary == Boundary::Pinned;
         let upper =
             RangeState { id, span: Some(Span::new(&key, &whole.end)), is_pinned, ..lower.clone() };
         lower.span = Some(Span::new(&whole.start, &key));
@@ -181,7 +191,7 @@ impl Leader {
                 Ok(())
             }
             Some(Call::Pin(false)) if state.frozen_for.is_none() => Ok(()),
-            Some(Call::Pin(true)) if is_free && self.split(key, true).await? => Ok(()),
+            Some(Call::Pin(true)) if is_free && self.split(key, Boundary::Pinned).await? => Ok(()),
             _ => Err(Failure::refused(Reason::Busy, "the range is being moved or merged")),
         };
         order.answer(
@@ -229,16 +239,16 @@ impl Leader {
 impl Context {
     /// Completes when this node can apply the merge at `boundary`, also after a power loss.
     pub(super) async fn await_frozen(&self, boundary: &[u8], merge: &Merge) -> Outcome<()> {
-        let state = |is_before| {
+        let state = |side| {
             self.replicas
-                .find(boundary, is_before)
+                .find(boundary, side)
                 .and_then(|replica| replica.state())
                 .unwrap_or_default()
         };
         let deadline = Instant::now() + FREEZE_TIME;
         loop {
-            let right = state(false);
-            if state(true).partner() == merge.left
+            let right = state(Side::At);
+            if state(Side::Before).partner() == merge.left
                 && right.partner() == merge.right
                 && right.frozen_for == merge.left
             {

@@ -10,9 +10,11 @@ use tokio::time::{Instant, sleep};
 use super::context::{Context, PATIENCE};
 use super::controller::{changed_starts, record_at};
 use super::reads::WATCH_TIME;
+use super::routes::Route;
+use super::span::Side;
 use super::wire::failure::Kind;
 use super::wire::request::Call;
-use super::wire::{Failure, Outcome, Request, Response};
+use super::wire::{Failure, Outcome, Request, Response, known_node};
 use crate::lock;
 
 /// A link finds a silent node much sooner. This is for a node that hangs.
@@ -38,7 +40,7 @@ impl Context {
             let failure = match self.send_to(node, request).await {
                 Ok(response) if tries == 0 => return Ok(response),
                 Ok(response) => {
-                    self.note_leader(request, node);
+                    self.note_leader(request, Some(node));
                     return Ok(response);
                 }
                 Err(failure) => failure,
@@ -49,7 +51,7 @@ impl Context {
                 Kind::Unknown | Kind::Moved | Kind::Yielded if request.is_repeatable() => {}
                 _ => return Err(failure),
             }
-            self.note_leader(request, if failure.leader == node { 0 } else { failure.leader });
+            self.note_leader(request, known_node(failure.leader).filter(|it| *it != node));
             if Instant::now() >= deadline {
                 return Err(if failure.kind() == Kind::Unknown {
                     Failure::no_leader()
@@ -98,7 +100,7 @@ impl Context {
             _ => {}
         }
         let replica =
-            self.replicas.find(&request.key, request.is_before).ok_or_else(Failure::no_leader)?;
+            self.replicas.find(&request.key, request.side()).ok_or_else(Failure::no_leader)?;
         let leader = lock(&replica.leader).upgrade();
         match leader {
             Some(leader) => leader.answer(request).await,
@@ -120,7 +122,7 @@ impl Context {
                 if let Some(record) = record_at(&current, start) {
                     lock(&self.routes).learn_record(record);
                 }
-                let replica = self.replicas.find(start, false);
+                let replica = self.replicas.find(start, Side::At);
                 if let Some(leader) = replica.and_then(|replica| lock(&replica.leader).upgrade()) {
                     leader.has_new_record.notify_one();
                 }
@@ -133,8 +135,8 @@ impl Context {
     /// Without a known leader it asks the range's nodes in turn, and now and then any other.
     fn choose_node(&self, request: &Request, tries: usize) -> NodeId {
         let mut routes = lock(&self.routes);
-        let nodes = match routes.find(&request.key, request.is_before) {
-            Some(route) if route.leader != 0 => return route.leader,
+        let nodes = match routes.find(&request.key, request.side()) {
+            Some(&mut Route { leader: Some(leader), .. }) => return leader,
             Some(route) if !route.nodes.is_empty() && tries % 4 != 3 => route.nodes.clone(),
             _ => self.cluster.nodes(),
         };
@@ -148,9 +150,9 @@ impl Context {
         }
     }
 
-    fn note_leader(&self, request: &Request, node: NodeId) {
-        if let Some(route) = lock(&self.routes).find(&request.key, request.is_before) {
-            route.leader = node;
+    fn note_leader(&self, request: &Request, leader: Option<NodeId>) {
+        if let Some(route) = lock(&self.routes).find(&request.key, request.side()) {
+            route.leader = leader;
         }
     }
 }

@@ -7,16 +7,15 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use bytes::Bytes;
 use ferrokit_cluster::NodeId;
 
-use super::span::ALL;
-use super::wire::{RangeRecord, RangeState, Span};
+use super::span::{ALL, Side};
+use super::wire::{RangeRecord, RangeState, Span, known_node};
 
 /// By the first key. Each route lasts up to the next.
 pub(super) struct Routes(BTreeMap<Bytes, Route>);
 
 #[derive(Clone, Default)]
 pub(super) struct Route {
-    /// 0 if it is unknown.
-    pub(super) leader: NodeId,
+    pub(super) leader: Option<NodeId>,
     pub(super) nodes: Vec<NodeId>,
     generation: u64,
     term: u64,
@@ -29,8 +28,8 @@ impl Default for Routes {
 }
 
 impl Routes {
-    pub(super) fn find(&mut self, key: &[u8], is_before: bool) -> Option<&mut Route> {
-        let last = if is_before { Excluded(key) } else { Included(key) };
+    pub(super) fn find(&mut self, key: &[u8], side: Side) -> Option<&mut Route> {
+        let last = side.last_start(key);
         self.0.range_mut::<[u8], _>((Unbounded, last)).next_back().map(|(_, route)| route)
     }
 
@@ -53,7 +52,7 @@ impl Routes {
             Some(route) if (route.generation, route.term) > (generation, term) => {}
             _ => self.replace(
                 &record.span().clone(),
-                Route { leader, nodes: record.nodes, generation, term },
+                Route { leader: known_node(leader), nodes: record.nodes, generation, term },
             ),
         }
     }
@@ -61,7 +60,7 @@ impl Routes {
     /// What lies beyond the range keeps its route: a range begins on the nodes of its parent.
     pub(super) fn learn_range(&mut self, range: &RangeState) {
         if let Some(known) =
-            self.find(&range.span().start, false).filter(|it| it.generation < range.generation)
+            self.find(&range.span().start, Side::At).filter(|it| it.generation < range.generation)
         {
             let route = Route { generation: range.generation, term: 0, ..known.clone() };
             self.replace(range.span(), route);
@@ -78,7 +77,7 @@ impl Routes {
             return;
         }
         if span.end < ALL.end
-            && let Some(beyond) = self.find(&span.end, false).cloned()
+            && let Some(beyond) = self.find(&span.end, Side::At).cloned()
         {
             self.0.insert(span.end.clone(), beyond);
         }

@@ -27,6 +27,25 @@ pub(super) fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
+/// Which range a key selects. The two differ if the key is a boundary.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    /// The range with the key.
+    At,
+    /// The range with the keys just before it.
+    Before,
+}
+
+impl Side {
+    /// The bound on the first key of the selected range.
+    pub(super) fn last_start(self, key: &[u8]) -> Bound<&[u8]> {
+        match self {
+            Self::At => Bound::Included(key),
+            Self::Before => Bound::Excluded(key),
+        }
+    }
+}
+
 impl Span {
     pub(super) fn new(start: &Bytes, end: &Bytes) -> Self {
         Self { start: start.clone(), end: end.clone() }

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::controller::record_at;
 use super::leader::{Job, Leader};
+use super::reshape::Boundary;
 use super::wire::{ControllerRequest, Outcome, RangeRecord};
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -150,7 +151,7 @@ impl Leader {
             .middle_key()
             .filter(|key| state.span().contains(key) && *key != state.span().start)
         {
-            Some(key) => self.split(key, false).await,
+            Some(key) => self.split(key, Boundary::Free).await,
             None => Ok(false),
         }
     }

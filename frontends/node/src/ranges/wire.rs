@@ -1,11 +1,12 @@
 //! The messages of `ranges.proto`, and their failures.
 
-use ferrokit_cluster::{CallError, Deposed, MapError};
+use ferrokit_cluster::{CallError, Deposed, MapError, NodeId};
 use ferrokit_proto::v1::Reason;
 use tonic::Status;
 
 use self::failure::Kind;
 pub(super) use self::generated::*;
+use super::span::Side;
 
 #[allow(unreachable_pub, clippy::all, reason = "generated")]
 mod generated {
@@ -91,6 +92,15 @@ impl Request {
     pub(super) fn new(key: &bytes::Bytes, call: request::Call) -> Self {
         Self { key: key.clone(), is_before: false, call: Some(call) }
     }
+
+    pub(super) fn side(&self) -> Side {
+        if self.is_before { Side::Before } else { Side::At }
+    }
+}
+
+/// The node in a field of a message, where 0 stands for none.
+pub(super) fn known_node(field: NodeId) -> Option<NodeId> {
+    Some(field).filter(|node| *node != 0)
 }
 
 impl Response {

@@ -37,7 +37,7 @@ pub(crate) struct Standalone {
 }
 
 /// Makes other commits with the same id wait.
-struct Claim<'a> {
+struct IdLock<'a> {
     node: &'a Standalone,
     id: TransactionId,
     is_decided: bool,
@@ -57,11 +57,11 @@ impl Standalone {
         Ok(self.data.retain().await?.from)
     }
 
-    async fn claim(&self, id: TransactionId) -> Claim<'_> {
+    async fn lock_id(&self, id: TransactionId) -> IdLock<'_> {
         loop {
             let released = self.released.notified();
             if lock(&self.committing).insert(id) {
-                return Claim { node: self, id, is_decided: false };
+                return IdLock { node: self, id, is_decided: false };
             }
             released.await;
         }
@@ -154,10 +154,10 @@ impl Backend for Standalone {
             return Ok(None);
         }
         let Some(id) = commit.id else { return self.apply(commit).await };
-        let mut claim = self.claim(id).await;
+        let mut id_lock = self.lock_id(id).await;
         let outcome = self.apply_once(id, commit).await;
-        claim.is_decided = true;
-        drop(claim);
+        id_lock.is_decided = true;
+        drop(id_lock);
         outcome
     }
 
@@ -174,7 +174,7 @@ impl Backend for Standalone {
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for IdLock<'_> {
     fn drop(&mut self) {
         // A worker that stops drops its calls, but a long commit goes on beside it. The id then
         // stays claimed, because a copy on another worker would find no record yet.

@@ -25,6 +25,13 @@ pub struct Packer {
     stamp_offsets: Vec<usize>,
 }
 
+/// Zero is positive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sign {
+    Positive,
+    Negative,
+}
+
 impl Packer {
     pub(crate) fn of(prefix: &[u8], tuple: &dyn Pack) -> Result<Self> {
         let mut out = Self { bytes: prefix.to_vec(), depth: 0, stamp_offsets: Vec::new() };
@@ -64,17 +71,19 @@ impl Packer {
         self.bytes.push(0);
     }
 
-    fn integer(&mut self, negative: bool, magnitude: &[u8]) {
+    fn integer(&mut self, sign: Sign, magnitude: &[u8]) {
         let magnitude = significant(magnitude);
         // `Integer::new` has refused a longer one.
         let len = magnitude.len() as u8;
-        match (negative, len) {
-            (true, 0..=8) => self.bytes.push(code::ZERO - len),
-            (false, 0..=8) => self.bytes.push(code::ZERO + len),
-            (true, _) => self.fixed(code::LONG_NEGATIVE, &[!len]),
-            (false, _) => self.fixed(code::LONG_POSITIVE, &[len]),
+        match (sign, len) {
+            (Sign::Negative, 0..=8) => self.bytes.push(code::ZERO - len),
+            (Sign::Positive, 0..=8) => self.bytes.push(code::ZERO + len),
+            (Sign::Negative, _) => self.fixed(code::LONG_NEGATIVE, &[!len]),
+            (Sign::Positive, _) => self.fixed(code::LONG_POSITIVE, &[len]),
         }
-        self.bytes.extend(magnitude.iter().map(|&byte| if negative { !byte } else { byte }));
+        self.bytes.extend(
+            magnitude.iter().map(|&byte| if sign == Sign::Negative { !byte } else { byte }),
+        );
     }
 
     fn float<const N: usize>(&mut self, code: u8, mut bits: [u8; N]) {
@@ -124,10 +133,13 @@ macro_rules! scalars {
 
 scalars!([u8], Vec<u8>, Bytes => |it, out| out.escaped(code::BYTES, it));
 scalars!(str, String => |it, out| out.escaped(code::STRING, it.as_bytes()));
-scalars!(u8, u16, u32, u64, u128, usize => |it, out| out.integer(false, &it.to_be_bytes()));
+scalars!(u8, u16, u32, u64, u128, usize => |it, out| out.integer(Sign::Positive, &it.to_be_bytes()));
 scalars!(i8, i16, i32, i64, i128, isize =>
-    |it, out| out.integer(*it < 0, &it.unsigned_abs().to_be_bytes()));
-scalars!(Integer => |it, out| out.integer(it.is_negative(), it.magnitude()));
+    |it, out| out.integer(if *it < 0 { Sign::Negative } else { Sign::Positive }, &it.unsigned_abs().to_be_bytes()));
+scalars!(Integer => |it, out| {
+    let sign = if it.is_negative() { Sign::Negative } else { Sign::Positive };
+    out.integer(sign, it.magnitude());
+});
 scalars!(f32 => |it, out| out.float(code::FLOAT, it.to_be_bytes()));
 scalars!(f64 => |it, out| out.float(code::DOUBLE, it.to_be_bytes()));
 scalars!(bool => |it, out| out.bytes.push(if *it { code::TRUE } else { code::FALSE }));

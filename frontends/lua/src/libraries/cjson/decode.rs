@@ -117,7 +117,7 @@ impl Decoder<'_> {
                 self.rest = rest;
                 return self.string();
             }
-            [first, ..] => match number(self.rest, self.settings.decodes_invalid == Switch::On) {
+            [first, ..] => match number(self.rest, self.settings.decodes_invalid) {
                 Some((number, rest)) => (Token::Number(number), rest),
                 None if matches!(first, b'-' | b'0'..=b'9') => {
                     return Token::Invalid("invalid number");
@@ -189,7 +189,8 @@ fn code_unit(escape: &[u8]) -> Option<u16> {
 
 /// The number at the start of a text, and the rest. Beyond JSON, a lenient parser takes a plus
 /// sign, leading zeros, hexadecimal integers, infinity and NaN.
-fn number(text: &[u8], is_lenient: bool) -> Option<(f64, &[u8])> {
+fn number(text: &[u8], decodes_invalid: Switch) -> Option<(f64, &[u8])> {
+    let is_lenient = decodes_invalid == Switch::On;
     let run = |from: usize, is_in: fn(&u8) -> bool| {
         from + text.iter().skip(from).take_while(|it| is_in(it)).count()
     };

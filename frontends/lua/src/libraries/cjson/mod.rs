@@ -15,9 +15,13 @@ pub(super) const FUNCTIONS: Functions = &[
     ("encode_max_depth", |stack| integer(stack, 1, 1..=i32::MAX, |it| &mut it.encode_depth_max)),
     ("decode_max_depth", |stack| integer(stack, 1, 1..=i32::MAX, |it| &mut it.decode_depth_max)),
     ("encode_number_precision", |stack| integer(stack, 1, 1..=14, |it| &mut it.digits)),
-    ("encode_keep_buffer", |stack| switch(stack, false, |it| &mut it.keeps_buffer)),
-    ("encode_invalid_numbers", |stack| switch(stack, true, |it| &mut it.encodes_invalid)),
-    ("decode_invalid_numbers", |stack| switch(stack, false, |it| &mut it.decodes_invalid)),
+    ("encode_keep_buffer", |stack| switch(stack, Positions::OnOff, |it| &mut it.keeps_buffer)),
+    ("encode_invalid_numbers", |stack| {
+        switch(stack, Positions::OnOffNull, |it| &mut it.encodes_invalid)
+    }),
+    ("decode_invalid_numbers", |stack| {
+        switch(stack, Positions::OnOff, |it| &mut it.decodes_invalid)
+    }),
     ("encode_sparse_array", sparse_array),
 ];
 
@@ -89,10 +93,17 @@ fn integer(
     stack.return_number(*setting)
 }
 
+/// The values that a switch accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Positions {
+    OnOff,
+    OnOffNull,
+}
+
 /// Changes a setting if the first argument is given, and pushes its value.
 fn switch(
     stack: &Stack<'_>,
-    takes_null: bool,
+    positions: Positions,
     setting: fn(&mut Settings) -> &mut Switch,
 ) -> Returned {
     let mut run = stack.run();
@@ -101,7 +112,7 @@ fn switch(
         Value::Nil => *setting,
         Value::Boolean(false) | Value::String(b"off") => Switch::Off,
         Value::Boolean(true) | Value::String(b"on") => Switch::On,
-        Value::String(b"null") if takes_null => Switch::Null,
+        Value::String(b"null") if positions == Positions::OnOffNull => Switch::Null,
         _ => {
             let option = stack.text_argument(1)?;
             return Err(Raise::Argument(1, format!("invalid option '{}'", option.escape_ascii())));
@@ -117,7 +128,7 @@ fn switch(
 fn sparse_array(stack: &mut Stack<'_>) -> Returned {
     // The results must not take the places of missing arguments.
     (stack.top()..3).for_each(|_| stack.push_nil());
-    switch(stack, false, |it| &mut it.converts_sparse)?;
+    switch(stack, Positions::OnOff, |it| &mut it.converts_sparse)?;
     integer(stack, 2, 0..=i32::MAX, |it| &mut it.sparse_ratio)?;
     integer(stack, 3, 0..=i32::MAX, |it| &mut it.sparse_safe_len)?;
     Ok(3)

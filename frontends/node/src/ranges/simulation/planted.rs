@@ -39,6 +39,6 @@ pub(in crate::ranges) async fn at_split(engine: &Arc<dyn KvEngine>, upper: &Span
         let of_upper =
             records.unwrap_or_default().into_iter().filter(|it| data::is_record_of(upper, it));
         let removals: Vec<_> = of_upper.map(|record| Change::removal(record.key)).collect();
-        _ = data::write(&**engine, &removals, WriteBatch::new(), true).await;
+        _ = data::write(&**engine, &removals, WriteBatch::new(), data::Effect::Shrinks).await;
     }
 }

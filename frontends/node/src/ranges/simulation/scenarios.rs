@@ -20,10 +20,10 @@ use super::world::{Nodes, Running, World, name};
 use super::{await_health, await_layout, first_seed, small_ranges};
 use crate::ClusterConfig;
 use crate::backend::Backend;
-use crate::ranges::controller;
-use crate::ranges::span::key_in;
+use crate::ranges::span::{Side, key_in};
 use crate::ranges::wire::request::Call;
 use crate::ranges::wire::{self, Attempt, ControllerRequest, Part, Request, Span};
+use crate::ranges::{Boundary, controller};
 
 const USER: KeyspaceId = KeyspaceId(0);
 const SECOND: Duration = Duration::from_secs(1);
@@ -86,7 +86,10 @@ fn count(world: &mut World, node: usize, reverse: bool) -> usize {
 fn split(world: &mut World, key: String) {
     world.run(async move |nodes| {
         let pin = |key: String| {
-            nodes.on(0, |it| async move { it.ranges.pin(USER, key.as_bytes(), true).await })
+            nodes.on(
+                0,
+                |it| async move { it.ranges.pin(USER, key.as_bytes(), Boundary::Pinned).await },
+            )
         };
         while pin(key.clone()).await.is_err() {}
     });
@@ -367,7 +370,7 @@ fn a_leader_whose_range_was_absorbed_in_its_absence_gives_up_its_keys() {
         .for_each(|node| world.sim.partition(name(absent), name(node)));
     world.run(async move |nodes| {
         while nodes
-            .on(other, |it| async move { it.ranges.pin(USER, b"m", false).await })
+            .on(other, |it| async move { it.ranges.pin(USER, b"m", Boundary::Free).await })
             .await
             .is_err()
         {}
@@ -383,7 +386,7 @@ fn a_leader_whose_range_was_absorbed_in_its_absence_gives_up_its_keys() {
             .ranges
             .0
             .replicas
-            .find(b"\0m", false)
+            .find(b"\0m", Side::At)
             .is_none_or(|it| it.group == 2)
     });
 }
@@ -429,7 +432,7 @@ fn copies_of_a_commit_do_not_wait_for_each_other() {
 fn a_range_keeps_no_entry_in_memory() {
     let mut world = cluster(1, |_| ());
     let apply = |node: Running| async move {
-        let replica = node.ranges.0.replicas.find(&key_in(USER, b""), false).unwrap();
+        let replica = node.ranges.0.replicas.find(&key_in(USER, b""), Side::At).unwrap();
         let entry = encode(&wire::Command { state: replica.state(), ..wire::Command::default() });
         replica.apply(entry.clone(), replica.applied().unwrap()).await.unwrap();
         Ok(entry.is_unique())

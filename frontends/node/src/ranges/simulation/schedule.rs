@@ -13,6 +13,7 @@ use super::impatient::Impatient;
 use super::workload::{Api, Run, key};
 use super::world::{Nodes, World, name};
 use super::{await_health, small_ranges};
+use crate::ranges::Boundary;
 
 const FAULTS: usize = 8;
 const CAPACITY_BYTES: u64 = 8 << 30;
@@ -99,13 +100,14 @@ fn strike(world: &mut World, rng: &mut Rng, count: usize) -> Option<usize> {
             .clock()
             .set_wall(UnixMillis(machine.clock().now().0 + rng.below(1_200_000) as u64 - 600_000)),
         _ => {
+            let boundary = if kind < 13 { Boundary::Pinned } else { Boundary::Free };
             let key = key(["away", "bank", "count", "list", "seat"][rng.below(5)], rng.below(8));
             let nodes = world.nodes.clone();
             world.spawn(async move {
                 nodes
                     .on(
                         node,
-                        |it| async move { it.ranges.pin(KeyspaceId(0), &key, kind < 13).await },
+                        |it| async move { it.ranges.pin(KeyspaceId(0), &key, boundary).await },
                     )
                     .await
             });
