@@ -84,10 +84,10 @@ impl Store {
         tally: &mut Tally,
     ) -> Result<EvictionStep> {
         let mut db = self.db(victim.keyspace, ClientId::default(), tally).without_touching();
-        let mut pages = 0;
+        let mut pages = None;
         let mut remove = |current: Option<Parts<'_>>, _: &mut Edit| match current {
             Some(parts) if ranking.policy.admits(parts.expire_at) => {
-                pages = Header::id_in(parts);
+                pages = Header::pages_in(parts);
                 Update::Delete
             }
             _ => Update::Keep,
@@ -95,7 +95,7 @@ impl Store {
         if !db.edit_entry(&victim.key, &[Header::SPAN], &mut remove).await? {
             return Ok(EvictionStep::Searching);
         }
-        self.paging.reclaimer.suspect(pages);
+        db.suspect(pages);
         db.happened(EVICTED, &victim.key);
         self.victims.note_evicted(victim, ranking);
         self.note_evicted();

@@ -20,11 +20,6 @@ impl Header {
         parts.span(Self::SPAN).and_then(Self::pages_of)
     }
 
-    /// Like [`pages_in`](Self::pages_in), but a value without pages has the id 0, as in its head.
-    pub(crate) fn id_in(parts: Parts<'_>) -> CollectionId {
-        Self::pages_in(parts).unwrap_or(0)
-    }
-
     fn pages_of(stored: &[u8]) -> Option<CollectionId> {
         Self::of(stored).map_or_else(|| StringHead::id_in(stored), |header| header.pages())
     }

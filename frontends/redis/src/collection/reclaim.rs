@@ -171,12 +171,10 @@ impl Reclaimer {
         }
     }
 
-    /// Names a collection that has probably lost its head. 0 is ignored.
+    /// Names a collection that has probably lost its head.
     #[inline]
     pub(crate) fn suspect(&self, id: CollectionId) {
-        if id != 0 {
-            self.add_work(|tasks| _ = tasks.suspects.insert(id));
-        }
+        self.add_work(|tasks| _ = tasks.suspects.insert(id));
     }
 
     /// Has the patrol look at the next `count` collections.
