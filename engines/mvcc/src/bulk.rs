@@ -138,7 +138,7 @@ impl Core {
         {
             let events = &mut self.resolver().events;
             events.is_swapping = true;
-            events.generation = events.generation + 1;
+            events.generation += 1;
         }
         let mut swap = RunningSwap { core: self, timestamp, keyspaces, outcome: Some(Move::Lost) };
         let written = self.inner.swap_keyspaces(keyspaces[0], keyspaces[1], options).await;

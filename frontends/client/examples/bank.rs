@@ -40,7 +40,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let mut transfers = JoinSet::new();
     for number in 0..30 {
-        let (client, from, to) = (client.clone(), ACCOUNTS[number % 3], ACCOUNTS[(number + 1) % 3]);
+        let client = client.clone();
+        let from = ACCOUNTS[number % 3];
+        let to = ACCOUNTS[(number + 1) % 3];
         transfers.spawn(async move {
             client.run_transaction(|txn| transfer(txn, from, to, number as i64)).await
         });

@@ -130,7 +130,9 @@ impl Client {
     /// Reads at a timestamp, at a new one for 0, or without one.
     pub(crate) async fn read(&self, key: Bytes, at: Option<u64>) -> Result<v1::GetResponse> {
         self.pool.limits().check_key(&key)?;
-        let (namespace, read_timestamp, begin) = (self.namespace, at.unwrap_or(0), at == Some(0));
+        let namespace = self.namespace;
+        let read_timestamp = at.unwrap_or(0);
+        let begin = at == Some(0);
         let request = v1::GetRequest { shard_epoch: 0, namespace, key, read_timestamp, begin };
         self.pool.send(Effect::None, &request).await
     }
@@ -142,7 +144,8 @@ impl Client {
     }
 
     async fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<()> {
-        let (limits, namespace) = (self.pool.limits(), self.namespace);
+        let limits = self.pool.limits();
+        let namespace = self.namespace;
         limits.check_key(&key)?;
         let Some(value) = value else {
             let request = v1::ClearRequest { shard_epoch: 0, namespace, key };

@@ -52,10 +52,12 @@ fn explain(status: Status) -> Error {
 /// Opens a stream. Until its first message it is resent like any read.
 macro_rules! open {
     ($pool:expr, $method:ident, $message:expr) => {{
-        let (message, timeout) = (&$message, $pool.options.timeout);
+        let message = &$message;
+        let timeout = $pool.options.timeout;
         $pool
             .call(Effect::None, &|link| {
-                let (mut request, lease) = (link.request(Clone::clone(message)), link.lease());
+                let mut request = link.request(Clone::clone(message));
+                let lease = link.lease();
                 request.get_mut().shard_epoch = link.epoch;
                 Box::pin(async move {
                     let mut rest = Stub::clone(&lease).$method(request).await?.into_inner();
@@ -127,7 +129,8 @@ impl Watch {
 
     async fn reopen(&mut self) -> Result<()> {
         let reopening = self.reopening.get_or_insert_with(|| {
-            let (client, request) = (self.client.clone(), self.request.clone());
+            let client = self.client.clone();
+            let request = self.request.clone();
             Task::spawn(async move {
                 tokio::time::sleep(REOPEN_PAUSE).await;
                 open!(client.pool, watch, request)

@@ -12,7 +12,8 @@ const PATIENCE: Duration = Duration::from_millis(10);
 
 /// Handles events until none are left, and returns how many.
 async fn consume(group: &Group<'_>, name: &str) -> Result<usize> {
-    let (consumer, mut handled) = (group.consumer(name), 0);
+    let consumer = group.consumer(name);
+    let mut handled = 0;
     loop {
         let mut events = consumer.wait_read(4, Some(2 * PATIENCE)).await?;
         if events.is_empty() {
@@ -31,7 +32,8 @@ async fn consume(group: &Group<'_>, name: &str) -> Result<usize> {
 pub(crate) async fn run(url: &str) -> Result<()> {
     let kv = ferrokit::open(url).await?;
     let log = kv.stream("events");
-    let (billing, shipping) = (log.group("billing"), log.group("shipping"));
+    let billing = log.group("billing");
+    let shipping = log.group("shipping");
     billing.create(GroupStart::Oldest).await?;
     shipping.create(GroupStart::Oldest).await?;
     for order in 0..10 {

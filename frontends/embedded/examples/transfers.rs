@@ -28,7 +28,8 @@ async fn transfer(
 
 /// The sum of all accounts. No transfer waits for it, or makes it fail.
 async fn audit(kv: &Ferrokit) -> Result<i64> {
-    let (books, mut total) = (kv.read_only_named("audit").await?, 0);
+    let books = kv.read_only_named("audit").await?;
+    let mut total = 0;
     for account in ACCOUNTS {
         let balance = books.get(account).await?.unwrap_or_default();
         total += String::from_utf8_lossy(&balance).parse().unwrap_or(0);

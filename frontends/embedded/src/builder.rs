@@ -299,8 +299,8 @@ impl Builder {
                     None => ferrokit_engines::open_parsed(&host, &parsed)?,
                 };
                 // The limits of `mvcc+` also hold for the transactions of this store.
-                (self.mvcc, self.views) =
-                    (self.mvcc.with_url(&parsed)?, self.views.with_url(&parsed)?);
+                self.mvcc = self.mvcc.with_url(&parsed)?;
+                self.views = self.views.with_url(&parsed)?;
                 let limit = DataLimit::from_url(&parsed)?;
                 let may_evict = limit.is_some_and(|it| it.policy != EvictionPolicy::NoEviction);
                 (engine, host.env.clone(), Some(host), may_evict)

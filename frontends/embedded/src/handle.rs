@@ -207,7 +207,8 @@ impl Ferrokit {
     /// # Errors
     /// `NoSuchDatabase`; those of the engine.
     pub async fn swap_databases(&self, a: u32, b: u32) -> Result<()> {
-        let (a, b) = (self.db(a)?.keyspace, self.db(b)?.keyspace);
+        let a = self.db(a)?.keyspace;
+        let b = self.db(b)?.keyspace;
         run!(self, db => db.swap(a, b))
     }
 

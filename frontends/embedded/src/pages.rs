@@ -18,7 +18,8 @@ pub(crate) async fn may_exist(engine: &dyn KvEngine) -> Result<bool> {
 /// Fails if the store has pages, which an evicting engine would take out of their collections. It
 /// only reads, and only writes evict.
 pub(crate) async fn check_evictable(engine: &dyn KvEngine) -> Result<()> {
-    let (mut next, mut has_pages) = (may_exist(engine).await?.then(SweepCursor::start), false);
+    let mut next = may_exist(engine).await?.then(SweepCursor::start);
+    let mut has_pages = false;
     while let Some(cursor) = next {
         let mut visit = |key: &[u8], _: Entry<'_>| has_pages |= key.len() == size_of::<u64>();
         next = engine

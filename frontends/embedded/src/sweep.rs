@@ -42,7 +42,8 @@ impl Fetch for FetchKeys {
                 kv.settle(tally, swept).await?.next
             }
             Source::Snapshot(snapshot) => {
-                let (view, options) = (&snapshot.view, ReadOptions::default());
+                let view = &snapshot.view;
+                let options = ReadOptions::default();
                 view.sweep(snapshot.keyspace, &cursor, CHUNK_KEYS, &options, &mut visit).await?.next
             }
         };

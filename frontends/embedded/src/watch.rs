@@ -337,7 +337,9 @@ impl Watch {
             return Poll::Ready(None);
         }
         let waiting = self.waiting.get_or_insert_with(|| {
-            let (kv, key, flag) = (self.kv.clone(), self.key.clone(), Arc::clone(&self.flag));
+            let kv = self.kv.clone();
+            let key = self.key.clone();
+            let flag = Arc::clone(&self.flag);
             Box::pin(next_change(kv, key, flag, self.expire_at))
         });
         let change = ready!(waiting.as_mut().poll(cx));

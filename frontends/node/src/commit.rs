@@ -49,7 +49,8 @@ impl Commit {
         if id.is_none() && !request.transaction_id.is_empty() {
             return Err(Reason::Invalid.status("a transaction id has 16 bytes"));
         }
-        let (items, mut bytes) = (reads + writes.len() + write_conflicts.len(), 0);
+        let items = reads + writes.len() + write_conflicts.len();
+        let mut bytes = 0;
         for key in &read_keys {
             limits.check_key(key)?;
             bytes += key.len();

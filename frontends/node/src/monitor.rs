@@ -72,7 +72,8 @@ impl Monitor {
         workers: usize,
     ) -> Self {
         let workers = (0..workers).map(|_| WorkerFigures::default()).collect();
-        let (started, failures) = (clock.monotonic(), Mutex::default());
+        let started = clock.monotonic();
+        let failures = Mutex::default();
         Self(Arc::new(Figures { backend, drain, budget, clock, started, workers, failures }))
     }
 
@@ -117,18 +118,21 @@ impl Monitor {
         }
         self.write_durations(out)?;
         for stat in self.0.backend.stats().iter() {
-            let (name, value) = (stat.name, stat.value);
+            let name = stat.name;
+            let value = stat.value;
             writeln!(out, "# TYPE ferrokit_engine_{name} untyped\nferrokit_engine_{name} {value}")?;
         }
         Ok(())
     }
 
     fn write_durations(&self, out: &mut String) -> fmt::Result {
-        let (name, seconds) = ("ferrokit_node_call_seconds", |micros: u64| micros as f64 / 1e6);
+        let name = "ferrokit_node_call_seconds";
+        let seconds = |micros: u64| micros as f64 / 1e6;
         writeln!(out, "# TYPE {name} histogram")?;
         for method in Method::ALL {
             let parts = || self.0.workers.iter().map(|worker| &worker.0[*method as usize]);
-            let (label, mut count) = (format!("method=\"{method:?}\""), 0);
+            let label = format!("method=\"{method:?}\"");
+            let mut count = 0;
             for at in 0..=BUCKETS_US.len() {
                 count += parts().map(|part| part.buckets[at].load(Relaxed)).sum::<u64>();
                 let bound = BUCKETS_US.get(at).map_or("+Inf".into(), |it| seconds(*it).to_string());

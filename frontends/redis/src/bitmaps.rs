@@ -170,7 +170,8 @@ impl Db<'_> {
         program: &FieldProgram,
         answers: &mut Vec<Option<i64>>,
     ) -> Result<()> {
-        let (from, bytes_max) = (answers.len(), self.store().string_bytes_max());
+        let from = answers.len();
+        let bytes_max = self.store().string_bytes_max();
         let (ranges, compacted) = program.compacted();
         let spans: Vec<Span> = match &ranges[..] {
             [first, .., last] if ranges.len() > FIELD_SPANS_MAX => {
@@ -189,7 +190,8 @@ impl Db<'_> {
             if program.last_begin().is_some_and(|byte| byte >= bytes_max as u64) {
                 return Err(BitsError::Offset.into());
             }
-            let (len, mut bytes) = (program.len_after(string.len()), gathered(string, &ranges));
+            let len = program.len_after(string.len());
+            let mut bytes = gathered(string, &ranges);
             let written = compacted.run(&mut bytes, answers);
             let mut rest = &bytes[..];
             // Fields that are only read may lie beyond the new end.

@@ -79,7 +79,8 @@ impl Stripes {
     pub(crate) async fn claim(&self, keys: Claimed) -> Claim<'_> {
         let id = self.next_claim();
         let mut claim = Claim { all: self, id, keys, is_held: false, is_wanting: false };
-        let (mut turns_left, mut waits) = (TURNS_GIVEN, 0);
+        let mut turns_left = TURNS_GIVEN;
+        let mut waits = 0;
         let is_quiet = loop {
             let patience = if turns_left > 0 { Patience::GivesWay } else { Patience::GoesAhead };
             match claim.try_take(patience) {
@@ -204,7 +205,8 @@ mod tests {
         const WRITERS: i64 = 1;
         const CLAIM: i64 = 1 << 32;
         let keys = neighbours(8);
-        let (keys, locks) = (&keys, &Stripes::new());
+        let keys = &keys;
+        let locks = &Stripes::new();
         let users: &Vec<AtomicI64> = &keys.iter().map(|_| AtomicI64::new(0)).collect();
         let claims = &AtomicUsize::new(0);
         let write = async |random: u64| {

@@ -208,7 +208,8 @@ impl Db<'_> {
         is_wanted: &(dyn Fn(&[u8]) -> bool + Sync),
         bytes_max: usize,
     ) -> Result<Option<Keys>> {
-        let (mut keys, mut bytes): (Vec<Box<[u8]>>, usize) = (Vec::new(), 0);
+        let mut keys: Vec<Box<[u8]>> = Vec::new();
+        let mut bytes: usize = 0;
         let mut cursor = Some(SweepCursor::start());
         while let Some(from) = cursor {
             let mut visit = |key: &[u8], _: Entry<'_>| {
@@ -249,11 +250,13 @@ impl Db<'_> {
 
     /// Any key that the engine has, unless the transaction has deleted it.
     async fn random_stored_key(&mut self) -> Result<Option<Vec<u8>>> {
-        let (store, keyspace) = (self.store(), self.keyspace);
+        let store = self.store();
+        let keyspace = self.keyspace;
         let mut cursor = store.random_cursor(keyspace);
         let mut is_from_start = cursor.is_start();
         loop {
-            let (mut chosen, mut seen) = (None, 0);
+            let mut chosen = None;
+            let mut seen = 0;
             let mut visit = |key: &[u8], _: Entry<'_>| {
                 seen += 1;
                 if store.env().random.next_u64().is_multiple_of(seen) {

@@ -569,7 +569,8 @@ impl<'s> Db<'s> {
         });
         let mut out = Vec::new();
         let update = change(entry, &mut out);
-        let (keyspace, exists) = (self.keyspace, entry.is_some());
+        let keyspace = self.keyspace;
+        let exists = entry.is_some();
         let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(()) };
         match update {
             Update::Delete if exists => overlay.delete(keyspace, key),

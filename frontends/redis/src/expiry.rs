@@ -302,7 +302,8 @@ impl Store {
             self.expiry_schedule.keep_round(keyspace, Round::default());
             return Ok(());
         }
-        let (now, keeps) = (self.now(), self.keeps_deadlines());
+        let now = self.now();
+        let keeps = self.keeps_deadlines();
         let mut found: Vec<(Box<[u8]>, UnixMillis)> = Vec::new();
         let mut visit = |key: &[u8], entry: Entry<'_>| {
             if let Some(at) = entry.expire_at {
@@ -315,7 +316,8 @@ impl Store {
         };
         let mut tally = Tally::default();
         let mut db = self.db(keyspace, ClientId::default(), &mut tally);
-        let (mut next, mut left) = (Some(std::mem::take(&mut round.cursor)), budget);
+        let mut next = Some(std::mem::take(&mut round.cursor));
+        let mut left = budget;
         while let Some(cursor) = &next
             && left > 0
         {

@@ -7,7 +7,9 @@ const STARS_MAX: usize = 1000;
 ///
 /// The search goes back to the last `*` only, so the work is at most the product of the lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut p, mut t, mut stars) = (0, 0, 0);
+    let mut p = 0;
+    let mut t = 0;
+    let mut stars = 0;
     // After a star: the position in the pattern after it, and the position in the text up to which
     // it matches.
     let mut star: Option<(usize, usize)> = None;
@@ -35,7 +37,8 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
             (Some(after), _) => (p, t) = (after, t + 1),
             (None, Some((after_star, eaten))) => {
                 star = Some((after_star, eaten + 1));
-                (p, t) = (after_star, eaten + 1);
+                p = after_star;
+                t = eaten + 1;
             }
             (None, None) => return false,
         }

@@ -175,7 +175,8 @@ impl Db<'_> {
 
 /// Stores fields, and returns how many are new.
 pub(crate) async fn put_all(hash: &mut Collection<'_>, fields: &[(&[u8], &[u8])]) -> Result<usize> {
-    let (store, mut added) = (hash.store(), 0);
+    let store = hash.store();
+    let mut added = 0;
     for (done, (field, value)) in fields.iter().enumerate() {
         if store.exceeds(EncodingLimit::HashValue, field.len().max(value.len())) {
             hash.set_encoding(Encoding::Large);

@@ -76,7 +76,8 @@ fn fill(a: &[u8], b: &[u8], mut goes_up: impl FnMut(usize, usize)) -> usize {
     // `lengths[j]` is the result for the prefix of `a` so far and the first `j + 1` bytes of `b`.
     let mut lengths = vec![0_u32; b.len()];
     for (row, byte) in a.iter().enumerate() {
-        let (mut left, mut above_left) = (0, 0);
+        let mut left = 0;
+        let mut above_left = 0;
         for (column, (other, length)) in b.iter().zip(&mut lengths).enumerate() {
             let above = *length;
             if byte == other {
@@ -98,14 +99,18 @@ fn walk_back(a: &[u8], b: &[u8], len: usize, goes_up: &Bits) -> Common {
     let mut bytes = Vec::with_capacity(len);
     let mut matches = Vec::new();
     let mut current: Option<Match> = None;
-    let (mut i, mut j) = (a.len(), b.len());
+    let mut i = a.len();
+    let mut j = b.len();
     while i > 0 && j > 0 {
-        let (row, column) = (i - 1, j - 1);
+        let row = i - 1;
+        let column = j - 1;
         if a[row] == b[column] {
             bytes.push(a[row]);
             let found = current.get_or_insert(Match { a: (row, row), b: (column, column) });
-            (found.a.0, found.b.0) = (row, column);
-            (i, j) = (row, column);
+            found.a.0 = row;
+            found.b.0 = column;
+            i = row;
+            j = column;
         } else {
             matches.extend(current.take());
             if goes_up.get(row * b.len() + column) { i = row } else { j = column }
@@ -197,7 +202,8 @@ mod tests {
 
     #[test]
     fn the_limit_is_that_of_redis() {
-        let (a, b) = ([b'a'; 99], [b'b'; 9]);
+        let a = [b'a'; 99];
+        let b = [b'b'; 9];
         assert_eq!(common_length(&a, &b, 4000).unwrap(), 0);
         assert!(common_length(&a, &b, 3999).is_err());
         assert!(longest_common_subsequence(&a, &b, 4000).is_ok());
@@ -215,7 +221,8 @@ mod tests {
         fn the_subsequence_is_common_and_matches_its_length_and_positions(
             a in "[abc]{0,40}", b in "[abc]{0,40}"
         ) {
-            let (a, b) = (a.as_bytes(), b.as_bytes());
+            let a = a.as_bytes();
+            let b = b.as_bytes();
             let common = longest_common_subsequence(a, b, LIMIT).unwrap();
             prop_assert_eq!(common.bytes.len(), common_length(a, b, LIMIT).unwrap());
             prop_assert!(is_subsequence(&common.bytes, a) && is_subsequence(&common.bytes, b));

@@ -312,7 +312,8 @@ async fn find_within(
         return Ok(Vec::new());
     }
     let from = search.from;
-    let (mut left, mut found) = (ranks.clone(), Vec::new());
+    let mut left = ranks.clone();
+    let mut found = Vec::new();
     let mut compare = |element: Element<'_>| {
         let rank = if from == End::Front { left.next() } else { left.next_back() };
         if element.value == wanted {

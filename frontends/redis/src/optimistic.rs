@@ -259,7 +259,8 @@ impl WriteSet {
                 && !self.stamped.iter().any(|(name, _)| is_hooked(name)),
             "an optimistic transaction has written a key that a commit hook covers"
         );
-        let (mut options, mut latches) = (store.write_options(durability), Vec::new());
+        let mut options = store.write_options(durability);
+        let mut latches = Vec::new();
         let collections: Vec<_> = self.collections().collect();
         if !collections.is_empty() {
             options = store.logged(&options);

@@ -55,7 +55,8 @@ pub async fn pause(clock: &dyn Clock) {
 #[cold]
 fn is_turn_over(clock: &dyn Clock) -> bool {
     let (done, began) = TURN_SO_FAR.get();
-    let (done, now) = (done + WORK_PER_LOOK - WORK_LEFT.get(), clock.monotonic());
+    let done = done + WORK_PER_LOOK - WORK_LEFT.get();
+    let now = clock.monotonic();
     WORK_LEFT.set(WORK_PER_LOOK);
     // If the thread slept since the last reading, this pause is unnecessary but harmless.
     let is_over = done >= TURN_WORK || now.saturating_sub(began) >= TURN;

@@ -137,7 +137,8 @@ impl Db<'_> {
         if self.store.is_too_long(key) {
             return self.refuse_too_long(key, change(None, &mut Edit::new()));
         }
-        let (hash, mut decision) = (KeyHash::of(self.keyspace, key), Decision::NONE);
+        let hash = KeyHash::of(self.keyspace, key);
+        let mut decision = Decision::NONE;
         let Self { store, durability, .. } = *self;
         let mut is_paged = false;
         let mut head = None;
@@ -263,8 +264,10 @@ impl Db<'_> {
         spans: &[Span],
         visit: &mut VisitParts<'_>,
     ) -> Result<Option<bool>> {
-        let (store, keyspace) = (self.store, self.place());
-        let (mut expire_at, mut needs_copy) = (None, false);
+        let store = self.store;
+        let keyspace = self.place();
+        let mut expire_at = None;
+        let mut needs_copy = false;
         let has_room = self.overlay.as_deref().is_some_and(|it| it.has_room_for_copies());
         let mut unless_expiring = |parts: Parts<'_>| {
             let is_long = parts.value_len() > LONG_BYTES;
@@ -339,7 +342,9 @@ impl Db<'_> {
         spans: &[Span],
         change: &mut EditValue<'_>,
     ) -> Result<bool> {
-        let (mut edit, mut update, mut old) = (Edit::new(), Update::Keep, None);
+        let mut edit = Edit::new();
+        let mut update = Update::Keep;
+        let mut old = None;
         let mut decide = |parts: Parts<'_>| {
             old = Some((parts.value_len(), parts.expire_at));
             update = change(Some(parts), &mut edit);
@@ -366,7 +371,8 @@ impl Db<'_> {
         edit: &Edit,
         expire_at: Option<UnixMillis>,
     ) -> Result<bool> {
-        let (engine, (len, old_expiry)) = (self.store.engine(), old.unwrap_or_default());
+        let engine = self.store.engine();
+        let (len, old_expiry) = old.unwrap_or_default();
         let effect = engine.capabilities().check_edit("edit", key, edit.splices(), len)?;
         let pending = self.pending(key).filter(|_| old.is_some());
         let is_long = old.is_some() && len.max(effect.len) > COPIED_BYTES_MAX;

@@ -80,7 +80,8 @@ impl Db<'_> {
         if self.overlay.is_some() || keys.iter().any(|key| self.store.is_too_long(key)) {
             return self.read_one_by_one(keys, visitor).await;
         }
-        let (engine, options) = (self.store.engine(), ReadOptions::APPLIED);
+        let engine = self.store.engine();
+        let options = ReadOptions::APPLIED;
         let start = self.store.swap_seqlock.begin_read();
         let mut found = 0;
         for (part, keys) in keys.chunks(KEYS_PER_READ).enumerate() {

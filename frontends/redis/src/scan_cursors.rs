@@ -53,7 +53,8 @@ fn short_number(cursor: &[u8]) -> Option<u64> {
 
 /// The short cursor in a number. `None` if the number contains none.
 fn short_cursor(number: u64) -> Option<SweepCursor> {
-    let (zeros, len) = ((number >> 43) as usize, (number >> 40 & 7) as usize);
+    let zeros = (number >> 43) as usize;
+    let len = (number >> 40 & 7) as usize;
     let bytes = (number & ((1 << 40) - 1)).to_be_bytes();
     let rest = bytes.get(8_usize.checked_sub(len)?..)?;
     let cursor = [vec![0; zeros.min(16)], rest.to_vec()].concat();
@@ -213,7 +214,8 @@ impl Store {
         }
         let _is_kept = self.committed(ticket).await.is_ok();
         // A sweep makes the engine remove expired cursors.
-        let (cursor, options) = (SweepCursor::start(), ReadOptions::APPLIED);
+        let cursor = SweepCursor::start();
+        let options = ReadOptions::APPLIED;
         let budget = 2 * WRITTEN_PER_STEP;
         let _met =
             self.engine().sweep(SCAN_CURSORS, &cursor, budget, &options, &mut |_, _| {}).await;
@@ -247,7 +249,8 @@ impl Db<'_> {
         count: usize,
         visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send + '_),
     ) -> Result<u64> {
-        let (store, keyspace) = (self.store(), self.keyspace());
+        let store = self.store();
+        let keyspace = self.keyspace();
         let mut cursor = match from {
             0 => SweepCursor::start(),
             number => store.cursor_of(keyspace, number).await?,
@@ -304,7 +307,8 @@ mod tests {
     #[test]
     fn a_full_table_drops_closed_cursors_first() {
         let mut table = Table::default();
-        let (zero, ms) = (Duration::ZERO, Duration::from_millis);
+        let zero = Duration::ZERO;
+        let ms = Duration::from_millis;
         let saved = || SweepCursor::from_bytes(b"a long cursor");
         for number in 0..CURSORS_MAX as u64 {
             table.insert(number, KeyspaceId(0), saved(), ms(number));

@@ -70,7 +70,8 @@ fn push_fraction(out: &mut Vec<u8>, score: f64, precision: Precision) {
     let Some(e) = text.iter().position(|byte| *byte == b'e') else {
         return out.extend_from_slice(text);
     };
-    let (exponent, start) = (parse_integer(&text[e + 1..]).unwrap_or(0), out.len());
+    let exponent = parse_integer(&text[e + 1..]).unwrap_or(0);
+    let start = out.len();
     let last = text[..e].iter().rposition(|byte| matches!(byte, b'1'..=b'9')).unwrap_or(0);
     out.extend(text[..=last].iter().filter(|byte| **byte != b'.'));
     let decimals = (out.len() - start) as i64 - 1 - exponent;
@@ -138,7 +139,8 @@ fn parse_hexadecimal(text: &str) -> Option<(f64, bool)> {
             mantissa = mantissa * 16 + digit;
         } else {
             // Further digits only decide which way a tie is rounded.
-            (mantissa, exponent) = (mantissa | digit.min(1), exponent + 4);
+            mantissa |= digit.min(1);
+            exponent += 4;
         }
     }
     // Two factors, because the whole power may be out of range although the product is not.

@@ -238,7 +238,8 @@ async fn add_in_batches(set: &mut Collection<'_>, inputs: &mut SetInputs<'_>) ->
 
 /// Adds members, and returns how many are new. The encoding changes as in Redis.
 pub(crate) async fn add_all(set: &mut Collection<'_>, members: &[&[u8]]) -> Result<usize> {
-    let (store, before) = (set.store(), MEMBERS.len(set));
+    let store = set.store();
+    let before = MEMBERS.len(set);
     let are_too_many = |encoding, count| match encoding {
         Encoding::Intset => store.exceeds(EncodingLimit::IntsetEntries, count),
         _ => store.exceeds(EncodingLimit::SetEntries, count),

@@ -146,7 +146,8 @@ async fn visit_results(
 /// Returns the elements within the limits, in their final order.
 async fn select(db: &mut Db<'_>, key: &[u8], options: &SortOptions<'_>) -> Result<Vec<Vec<u8>>> {
     let kind = db.key_info(key).await?.and_then(|info| info.kind);
-    let (skipped, count) = (options.skipped, options.count_max.unwrap_or(usize::MAX));
+    let skipped = options.skipped;
+    let count = options.count_max.unwrap_or(usize::MAX);
     let mut elements = Vec::new();
     if kind == Some(Type::Set) {
         db.set_scan(key, 0, usize::MAX, &mut |member| elements.push(member.to_vec())).await?;
@@ -247,7 +248,8 @@ async fn look_up(db: &mut Db<'_>, pattern: &[u8], element: &[u8]) -> Result<Opti
 /// Returns the key and the field that a pattern names for an element.
 fn substitute<'p>(pattern: &'p [u8], element: &[u8]) -> Option<(Vec<u8>, Option<&'p [u8]>)> {
     let star = pattern.iter().position(|byte| *byte == b'*')?;
-    let (prefix, rest) = (&pattern[..star], &pattern[star + 1..]);
+    let prefix = &pattern[..star];
+    let rest = &pattern[star + 1..];
     // An arrow without a byte behind it is part of the key.
     let arrow = rest.windows(3).position(|bytes| bytes.starts_with(b"->"));
     let suffix = &rest[..arrow.unwrap_or(rest.len())];

@@ -229,7 +229,8 @@ impl Store {
     /// The refusal of a write to such a key.
     #[cold]
     pub(crate) fn too_long(&self, key: &[u8]) -> Refusal {
-        let (len, limit) = (key.len(), self.key_bytes_max);
+        let len = key.len();
+        let limit = self.key_bytes_max;
         let why = format!("the key has {len} bytes; this engine's keys have up to {limit}");
         Error::invalid("key", why).into()
     }

@@ -180,7 +180,8 @@ impl Db<'_> {
         let mut answer = Err(Refusal::NOT_LOOKED_AT);
         let mut change = |stored: Option<Parts<'_>>, edit: &mut Edit| {
             answer = StringParts::of(stored).and_then(|string| {
-                let (mark, marks) = (string.mark, string.len() <= MARKED_BYTES_MAX);
+                let mark = string.mark;
+                let marks = string.len() <= MARKED_BYTES_MAX;
                 write(string, &mut StringEdit { edit, mark, marks })
             });
             if answer.is_err() || edit.splices().as_bytes().is_empty() {

@@ -346,7 +346,8 @@ impl Db<'_> {
     ) -> Result<T> {
         let mut outcome = None;
         let mut change = |current: Option<Parts<'_>>, splices: &mut ferrokit_engine::Edit| {
-            let (current, mut out) = (current.map(whole), Vec::new());
+            let current = current.map(whole);
+            let mut out = Vec::new();
             let mut writer = StringWriter::edited(&mut out);
             let edited = current.map(StringEntry::of).transpose().and_then(|before| {
                 let bytes = before.map(|before| before.bytes);

@@ -428,8 +428,10 @@ mod tests {
     #[test]
     fn a_claim_that_sees_the_last_write_end_wakes_other_claims() {
         let stripe = Stripe::default();
-        let (first, second) = ([name(b"first")], [name(b"second")]);
-        let (first, second) = (Part::Keys(&first), Part::Keys(&second));
+        let first = [name(b"first")];
+        let second = [name(b"second")];
+        let first = Part::Keys(&first);
+        let second = Part::Keys(&second);
         assert!(stripe.try_run());
         assert_eq!(stripe.take(first, ClaimId::MIN, Patience::GoesAhead).ok(), Some(false));
         assert_eq!(stripe.take(second, ClaimId::MAX, Patience::GoesAhead).ok(), Some(false));

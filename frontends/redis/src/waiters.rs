@@ -259,7 +259,8 @@ impl Db<'_> {
         want: impl Fn(usize) -> Want,
     ) -> Waiter {
         let all = Arc::clone(&self.store.waiters);
-        let (mut queues, mut names) = (all.queues(), Vec::new());
+        let mut queues = all.queues();
+        let mut names = Vec::new();
         queues.last_arrival += 1;
         let arrival = queues.last_arrival;
         all.waiters.fetch_add(1, Ordering::Relaxed);
@@ -311,7 +312,8 @@ impl Waiter {
         }
         loop {
             let index = self.next_turn().await;
-            let (name, mut tally) = (&self.names[index], Tally::default());
+            let name = &self.names[index];
+            let mut tally = Tally::default();
             if let Awaited::Type(kind) = self.awaited {
                 let info =
                     store.db(name.keyspace, self.client, &mut tally).key_info(&name.key).await?;
@@ -401,7 +403,8 @@ mod tests {
 
     #[test]
     fn a_write_before_the_first_try_of_a_newcomer_goes_to_the_earlier_waiter() {
-        let (host, mut tally) = (SimMachine::new(1).host(), Tally::default());
+        let host = SimMachine::new(1).host();
+        let mut tally = Tally::default();
         let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
         let mut db = store.db(KeyspaceId(0), ClientId(1), &mut tally);
         let has_turn = |waiter: &mut Waiter| {

@@ -175,9 +175,10 @@ async fn accept(listener: TcpListener, observed: Arc<dyn Observed>) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 scrapers.make_room().await;
-                let (observed, is_answered) = (Arc::clone(&observed), Rc::new(Cell::new(false)));
-                let (disconnect, answered) =
-                    (Disconnect(Rc::clone(&scrapers), number), Rc::clone(&is_answered));
+                let observed = Arc::clone(&observed);
+                let is_answered = Rc::new(Cell::new(false));
+                let disconnect = Disconnect(Rc::clone(&scrapers), number);
+                let answered = Rc::clone(&is_answered);
                 let task = spawn_local(async move {
                     let _disconnect = disconnect;
                     let serving = serve(stream, observed, &answered);

@@ -107,11 +107,13 @@ impl<E> Stream for Entries<E> {
             }
             let Some(fetch) = &mut self.fetch else { return Poll::Ready(None) };
             let page = ready!(fetch.as_mut().poll(cx));
-            (self.fetch, self.start) = (None, None);
+            self.fetch = None;
+            self.start = None;
             let (mut entries, rest) = page?;
             if let Some(rest) = rest {
                 entries.extend(rest.ready);
-                (self.fetch, self.start) = (rest.fetch, rest.start);
+                self.fetch = rest.fetch;
+                self.start = rest.start;
             }
             self.ready = entries.into_iter();
         }

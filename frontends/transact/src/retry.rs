@@ -101,7 +101,8 @@ pub trait Transact: Clone + Send + Sync + 'static {
         F: Future<Output = Result<Result<T, E>, Self::Error>> + Send,
     {
         async move {
-            let ((policy, env), mut retry) = (self.retry_policy(), 0);
+            let (policy, env) = self.retry_policy();
+            let mut retry = 0;
             loop {
                 let attempt = async {
                     let txn = self.begin().await?;

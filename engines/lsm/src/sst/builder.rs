@@ -366,7 +366,6 @@ impl<'a> TableBuilder<'a> {
     fn finish_data_block(&mut self) -> Result<()> {
         let (last_key, last_sequence) = self.data.last();
         let last_key = last_key.to_vec();
-        let last_sequence = last_sequence;
         self.properties.largest.clone_from(&last_key);
         let records = self.data.len();
         let is_hot = std::mem::take(&mut self.hot_versions) * 2 > records;
@@ -402,7 +401,6 @@ impl<'a> TableBuilder<'a> {
         }
         let (last_key, last_sequence) = self.index.last();
         let last_key = last_key.to_vec();
-        let last_sequence = last_sequence;
         let plain = self.index.finish();
         let handle = self.write_meta(&plain)?;
         self.fill_page(handle);

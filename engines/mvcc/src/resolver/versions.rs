@@ -205,8 +205,8 @@ impl Versions {
             if let Some(owner) = views.needing(since..until, None) {
                 views.give(owner, (chain.key().clone(), until));
             } else if let Some((_, version)) = versions.remove(place) {
-                self.len = self.len - 1;
-                self.collected = self.collected + 1;
+                self.len -= 1;
+                self.collected += 1;
                 self.bytes -= memory_of(&chain.key().key, &version);
                 if chain.get().versions.is_empty() {
                     chain.remove();

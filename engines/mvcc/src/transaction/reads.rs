@@ -114,7 +114,7 @@ impl<'a> Reads<'a> {
                 let name = Name::new(keyspace, key);
                 if let Some(own) = self.transaction.buffer.keys.get(&name) {
                     let seen = self.get_own(&name, own, &mut |entry| visit(index, entry)).await?;
-                    found = found + seen.found;
+                    found += seen.found;
                     ticket = ticket.join(seen.ticket);
                 } else {
                     self.observe(|observed| observed.names.keys.push(name));
@@ -156,7 +156,7 @@ impl<'a> Reads<'a> {
                 for (name, own) in buffer.keys.range(all) {
                     let seen =
                         self.get_own(name, own, &mut |entry| visit(&name.key, entry)).await?;
-                    visited = visited + seen.found;
+                    visited += seen.found;
                     chunk.ticket = chunk.ticket.join(seen.ticket);
                 }
             }

@@ -61,7 +61,7 @@ impl Chunk {
         let mut entries = 0;
         let mut bytes = 0;
         let last = self.in_order(self.entries.iter()).find(|(key, image)| {
-            entries = entries + 1;
+            entries += 1;
             bytes = bytes + key.len() + image.value.len();
             entries >= limits.entries || bytes >= limits.bytes
         });

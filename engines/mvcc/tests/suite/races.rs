@@ -37,7 +37,7 @@ fn race(engine: &Mvcc) {
                 None,
             );
             engine.write(&batch, &WRITE).wait().unwrap();
-            if count % 32 == 0 {
+            if count.is_multiple_of(32) {
                 engine.swap_keyspaces(KeyspaceId(1), KeyspaceId(2), &WRITE).wait().unwrap();
             }
         }

@@ -235,6 +235,8 @@ impl Buffer {
 }
 
 fn write(operation: Operation, key: &Bytes, value: &Bytes, stamp_offset: usize) -> Write {
-    let (key, value, stamp_offset) = (key.clone(), value.clone(), stamp_offset as u32);
+    let key = key.clone();
+    let value = value.clone();
+    let stamp_offset = stamp_offset as u32;
     Write { operation: operation.into(), key, value, end: None, stamp_offset }
 }

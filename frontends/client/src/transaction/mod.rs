@@ -59,7 +59,8 @@ impl Transaction {
     /// The timestamp of the reads. Before the first read, this call fixes it.
     pub async fn read_timestamp(&self) -> Result<u64> {
         let obtain = || async {
-            let (pool, request) = (&self.shared.client.pool, GetReadVersionRequest::default());
+            let pool = &self.shared.client.pool;
+            let request = GetReadVersionRequest::default();
             pool.send(Effect::None, &request).await.map(|it| it.read_timestamp)
         };
         self.shared.read_timestamp.get_or_try_init(obtain).await.copied()
@@ -118,7 +119,8 @@ impl Transaction {
 
     async fn watch_key(&self, key: Bytes) -> Result<Changed<Error>> {
         drop(self.buffer()?);
-        let (stored, shared) = (self.stored(&key).await?, Arc::clone(&self.shared));
+        let stored = self.stored(&key).await?;
+        let shared = Arc::clone(&self.shared);
         Ok(Box::pin(async move {
             // The future runs after the commit, so the transaction's later writes count as seen.
             let Ok(seen) = lock(&shared.buffer).own(&key).apply(stored) else { return Ok(()) };

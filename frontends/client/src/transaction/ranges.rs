@@ -55,7 +55,8 @@ impl Cursor {
         let entries = self.merge(&buffer, &covered, batch.entries)?;
         self.wanted -= entries.len();
         if let Some((last, _)) = entries.last().filter(|_| self.wanted == 0) {
-            (covered, rest) = (self.split_after(last).0, None);
+            covered = self.split_after(last).0;
+            rest = None;
         }
         if self.txn.adds_conflicts {
             buffer.note_range(covered);
@@ -113,7 +114,8 @@ impl Cursor {
         let mut keys = buffer.keys_in(covered);
         let next_key = || if self.is_reverse { keys.next_back() } else { keys.next() };
         let mut written = std::iter::from_fn(next_key).peekable();
-        let (mut stored, mut entries) = (stored.into_iter().peekable(), Vec::new());
+        let mut stored = stored.into_iter().peekable();
+        let mut entries = Vec::new();
         while entries.len() < self.wanted {
             let heads = stored.peek().map(|it| &it.key).into_iter().chain(written.peek().copied());
             let first = if self.is_reverse { heads.max() } else { heads.min() };

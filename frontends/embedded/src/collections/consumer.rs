@@ -66,7 +66,9 @@ impl Consumer<'_> {
         ids: impl IntoIterator<Item = StreamId> + Send,
         idle_min: Duration,
     ) -> Result<Vec<StreamEntry>> {
-        let (ids, options, mut entries) = (Vec::from_iter(ids), idle_for(idle_min), Vec::new());
+        let ids = Vec::from_iter(ids);
+        let options = idle_for(idle_min);
+        let mut entries = Vec::new();
         let mut keep = |entry: EntryRef<'_>| entries.push(StreamEntry::of(entry));
         on!(self.stream, |db, key| db.stream_claim(key, self.name(), &ids, options, &mut keep))?;
         Ok(entries)
@@ -79,8 +81,10 @@ impl Consumer<'_> {
     /// If the future is dropped, the entries stay pending, perhaps for this consumer. A claim finds
     /// them again when they have been idle for `idle_min`.
     pub async fn claim_idle(&self, count: usize, idle_min: Duration) -> Result<Vec<StreamEntry>> {
-        let (name, options) = (self.name(), idle_for(idle_min));
-        let (mut next_id, mut entries) = ((count > 0).then_some(StreamId::MIN), Vec::new());
+        let name = self.name();
+        let options = idle_for(idle_min);
+        let mut next_id = (count > 0).then_some(StreamId::MIN);
+        let mut entries = Vec::new();
         while let Some(id) = next_id.filter(|_| entries.is_empty()) {
             let keep = &mut |entry: EntryRef<'_>| entries.push(StreamEntry::of(entry));
             let claimed = on!(self.stream, |db, key| db

@@ -33,7 +33,8 @@ trait AnyCursor<T>: Send {
 
 impl<C: Cursor> AnyCursor<C::Item> for C {
     fn fetch<'a>(&self, target: Target<'a>, count: usize) -> Boxed<'a, Result<Chunk<C::Item>>> {
-        let (mut cursor, mut chunk) = (self.clone(), Vec::new());
+        let mut cursor = self.clone();
+        let mut chunk = Vec::new();
         Box::pin(async move {
             let has_more = super::target::boxed(cursor.read(&target, count, &mut chunk)).await?;
             note_work(chunk.len());
@@ -110,9 +111,11 @@ impl<'a, T> Elements<'a, T> {
         {
             let fetch = || cursor.fetch(self.target.clone(), self.chunk_entries);
             let fetched = ready!(self.fetching.get_or_insert_with(fetch).as_mut().poll(cx));
-            (self.fetching, self.cursor) = (None, None);
+            self.fetching = None;
+            self.cursor = None;
             let (chunk, cursor) = fetched?;
-            (self.ready, self.cursor) = (chunk.into_iter(), cursor);
+            self.ready = chunk.into_iter();
+            self.cursor = cursor;
         }
         Poll::Ready(self.ready.next().map(Ok))
     }

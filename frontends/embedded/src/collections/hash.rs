@@ -32,7 +32,8 @@ impl<'a> Hash<'a> {
         &self,
         fields: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
     ) -> Result<Vec<Option<Bytes>>> {
-        let (fields, mut values) = (Vec::from_iter(fields), Vec::new());
+        let fields = Vec::from_iter(fields);
+        let mut values = Vec::new();
         let mut keep = |value: Option<&[u8]>| values.push(value.map(owned));
         on!(self.0, |db, key| db.hash_get(key, &slices(&fields), &mut keep))?;
         Ok(values)

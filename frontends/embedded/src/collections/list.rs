@@ -205,7 +205,8 @@ impl Cursor for Indexes {
         if count == 0 {
             return Ok(false);
         }
-        let (near, far) = (signed(indexes.start), signed(indexes.start + count - 1));
+        let near = signed(indexes.start);
+        let far = signed(indexes.start + count - 1);
         let (first, last) = if *from == End::Front { (near, far) } else { (-1 - far, -1 - near) };
         *chunk = between(target, first, last).await?;
         if *from == End::Back {

@@ -61,7 +61,8 @@ impl<'a> Set<'a> {
         &self,
         members: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
     ) -> Result<Vec<bool>> {
-        let (members, mut found) = (Vec::from_iter(members), Vec::new());
+        let members = Vec::from_iter(members);
+        let mut found = Vec::new();
         on!(self.0, |db, key| db.set_contains(key, &slices(&members), &mut |it| found.push(it)))?;
         Ok(found)
     }
@@ -132,7 +133,8 @@ impl<'a> Set<'a> {
         destination: impl AsRef<[u8]> + Send,
     ) -> Result<usize> {
         let others = Vec::from_iter(others);
-        let (keys, to) = (self.0.with(&others)?, self.0.admit(destination.as_ref())?);
+        let keys = self.0.with(&others)?;
+        let to = self.0.admit(destination.as_ref())?;
         self.0.wait_for_put_backs(&keys).await;
         self.0.wait_for_put_backs(&[to]).await;
         on!(self.0, |db, _| db.set_combine_into(operation, &keys, to))

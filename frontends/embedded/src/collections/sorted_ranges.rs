@@ -127,7 +127,9 @@ impl Cursor for Unread {
         count: usize,
         chunk: &mut Vec<Self::Item>,
     ) -> Result<bool> {
-        let (from, skipped, count_max) = (self.from, self.skipped, count + 1);
+        let from = self.from;
+        let skipped = self.skipped;
+        let count_max = count + 1;
         let selection = Selection { interval: self.span.interval(), from, skipped, count_max };
         let mut keep = |member: &[u8], score| chunk.push((owned(member), score));
         let len = on!(target, |db, key| db.sorted_set_range(key, selection, &mut keep))?;

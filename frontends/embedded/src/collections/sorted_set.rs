@@ -49,7 +49,8 @@ impl SortedSet<'_> {
 
     /// Adds to the score of a member, which counts as 0 if it is absent, and returns the sum.
     pub async fn incr_by(&self, member: impl AsRef<[u8]> + Send, delta: f64) -> Result<f64> {
-        let (member, always) = (member.as_ref(), AddConditions::default());
+        let member = member.as_ref();
+        let always = AddConditions::default();
         let sum = on!(self.0, |db, key| db.sorted_set_incr_by(key, member, delta, always))?;
         Ok(sum.ok_or(Refusal::NOT_FINITE)?)
     }
@@ -78,7 +79,8 @@ impl SortedSet<'_> {
         &self,
         members: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
     ) -> Result<Vec<Option<f64>>> {
-        let (members, mut scores) = (Vec::from_iter(members), Vec::new());
+        let members = Vec::from_iter(members);
+        let mut scores = Vec::new();
         let mut keep = |score| scores.push(score);
         on!(self.0, |db, key| db.sorted_set_scores(key, &slices(&members), &mut keep))?;
         Ok(scores)
@@ -139,7 +141,8 @@ impl SortedSet<'_> {
         combination: impl Into<Combination> + Send,
         others: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
     ) -> Result<Vec<(Bytes, f64)>> {
-        let (combination, others) = (combination.into(), Vec::from_iter(others));
+        let combination = combination.into();
+        let others = Vec::from_iter(others);
         let keys = self.0.with(&others)?;
         self.0.wait_for_put_backs(&keys).await;
         let members = on!(self.0, |db, _| db.sorted_set_combine(&combination, &keys))?;
@@ -153,8 +156,10 @@ impl SortedSet<'_> {
         others: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send,
         destination: impl AsRef<[u8]> + Send,
     ) -> Result<usize> {
-        let (combination, others) = (combination.into(), Vec::from_iter(others));
-        let (keys, to) = (self.0.with(&others)?, self.0.admit(destination.as_ref())?);
+        let combination = combination.into();
+        let others = Vec::from_iter(others);
+        let keys = self.0.with(&others)?;
+        let to = self.0.admit(destination.as_ref())?;
         self.0.wait_for_put_backs(&keys).await;
         self.0.wait_for_put_backs(&[to]).await;
         on!(self.0, |db, _| db.sorted_set_combine_into(&combination, &keys, to))

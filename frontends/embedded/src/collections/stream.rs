@@ -59,8 +59,8 @@ impl<'a> Stream<'a> {
         fields: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send,
         len_max: usize,
     ) -> Result<StreamId> {
-        let (fields, trim) =
-            (Vec::from_iter(fields), Some(Trim::Exact(Threshold::MaxLen(len_max))));
+        let fields = Vec::from_iter(fields);
+        let trim = Some(Trim::Exact(Threshold::MaxLen(len_max)));
         self.append(&pairs(&fields), AddOptions { trim, ..AddOptions::default() }).await
     }
 
@@ -146,7 +146,8 @@ impl<'a> Stream<'a> {
         count: usize,
         timeout: Option<Duration>,
     ) -> Result<Vec<StreamEntry>> {
-        let (keys, mut entries) = ([&self.key()[..]], Vec::new());
+        let keys = [&self.key()[..]];
+        let mut entries = Vec::new();
         let mut keep = |item: ReadItem<'_>| entries.extend(StreamEntry::of_item(item));
         let wait = Wait::new(&keys, Awaited::Type(Type::Stream), timeout);
         until_some!(self.0, wait, |db, _| async {

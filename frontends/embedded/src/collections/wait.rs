@@ -16,7 +16,8 @@ pub(super) const AT_ONCE: Option<Duration> = Some(Duration::ZERO);
 /// Like `on!`, but repeats the operation in each turn of `$wait` until it returns `Some`.
 macro_rules! until_some {
     ($target:expr, $wait:expr, |$db:ident, $key:pat_param| $operation:expr) => {{
-        let (mut call, mut wait) = ($target.call().await?, $wait);
+        let mut call = $target.call().await?;
+        let mut wait = $wait;
         let mut outcome = Ok(None);
         while matches!(outcome, Ok(None)) && wait.turn(&mut call).await? {
             let (mut $db, $key) = call.view();
@@ -59,8 +60,8 @@ impl<'k> Wait<'k> {
             self.timer = self.timeout.map(|timeout| shared.store.env().timer.sleep(timeout));
             call.view().0.wait_for(self.keys, self.awaited)
         });
-        let (mut turn, mut closed) =
-            (Box::pin(waiter.turn(&shared.store)), pin!(shared.closed.wait()));
+        let mut turn = Box::pin(waiter.turn(&shared.store));
+        let mut closed = pin!(shared.closed.wait());
         poll_fn(|cx| {
             if closed.as_mut().poll(cx).is_ready() {
                 let error = EngineError::new(ErrorKind::Closed, "wait", "the store was closed");

@@ -261,7 +261,8 @@ impl OptimisticTransaction {
     }
 
     async fn run_commit(&self, reservation: Option<Reservation>) -> Result<Option<Versionstamp>> {
-        let (kv, store) = (self.kv(), &*self.kv().shared.store);
+        let kv = self.kv();
+        let store = &*self.kv().shared.store;
         let Open { mvcc, mut written, .. } =
             self.turn().await?.state.open.take().ok_or_else(ended)?;
         // The engine checks this only if there are writes.

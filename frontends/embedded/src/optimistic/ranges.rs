@@ -26,7 +26,8 @@ impl OptimisticTransaction {
 
     /// Like [`range`](Self::range), with a direction and a limit.
     pub fn range_with(&self, range: impl IntoKeyRange, options: RangeOptions) -> Entries<Error> {
-        let (txn, range) = (self.clone(), range.into_key_range());
+        let txn = self.clone();
+        let range = range.into_key_range();
         Entries::repeatable(move || txn.clone().fetch(range.clone(), options))
     }
 
@@ -113,7 +114,8 @@ impl OptimisticTransaction {
         wanted: usize,
         visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send + '_),
     ) -> Result<Scanned> {
-        let (turn, keyspace) = (self.turn().await?, self.kv().keyspace);
+        let turn = self.turn().await?;
+        let keyspace = self.kv().keyspace;
         let scanned = {
             let unnoted = turn.mvcc.without_conflicts();
             let source: &dyn KvRead = match self.conflicts {
@@ -136,7 +138,8 @@ impl OptimisticTransaction {
     }
 
     async fn clear_keys(&self, range: KeyRange) -> Result<()> {
-        let (mut turn, keyspace) = (self.turn().await?, self.kv().keyspace);
+        let mut turn = self.turn().await?;
+        let keyspace = self.kv().keyspace;
         turn.mvcc.as_ordered().ok_or_else(|| self.no_order())?;
         turn.begin_writes();
         let mut keys = Vec::new();

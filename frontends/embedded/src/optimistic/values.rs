@@ -38,7 +38,9 @@ impl OptimisticTransaction {
         value: impl AsRef<[u8]> + Send,
     ) -> Result<()> {
         let mut turn = self.turn().await?;
-        let (keyspace, key, value) = (self.kv().keyspace, key.as_ref(), value.as_ref());
+        let keyspace = self.kv().keyspace;
+        let key = key.as_ref();
+        let value = value.as_ref();
         note_bytes(value.len());
         turn.mvcc.put(keyspace, key, encode_string(value, &mut Vec::new()), None)?;
         turn.written.note(keyspace, key, Expiry::Remove);
@@ -116,8 +118,11 @@ impl OptimisticTransaction {
         value: impl AsRef<[u8]> + Send,
         place: StampAt,
     ) -> Result<()> {
-        let (mut turn, mut scratch) = (self.turn().await?, Vec::new());
-        let (keyspace, key, value) = (self.kv().keyspace, key.as_ref(), value.as_ref());
+        let mut turn = self.turn().await?;
+        let mut scratch = Vec::new();
+        let keyspace = self.kv().keyspace;
+        let key = key.as_ref();
+        let value = value.as_ref();
         place.check(key, value)?;
         let stored = match place {
             // Timestamps are below 2^63, so a stamp never begins with a mark.

@@ -79,7 +79,8 @@ fn a_restore_that_was_cut_short_is_never_opened_as_a_store() {
         host.fs.sync_dir("backup").unwrap();
         machine
     };
-    let (mut refused, mut complete) = (0, 0);
+    let mut refused = 0;
+    let mut complete = 0;
     for cut in 0..200 {
         let machine = machine_with_backup(cut);
         let first = machine.io_count();

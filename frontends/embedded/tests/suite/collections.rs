@@ -132,9 +132,11 @@ fn streams(case: &Case) {
 }
 
 fn groups(case: &Case) {
-    let (stream, minute) = (case.kv.stream("k"), Duration::from_secs(60));
+    let stream = case.kv.stream("k");
+    let minute = Duration::from_secs(60);
     let group = stream.group("g");
-    let (ada, bob) = (group.consumer("ada"), group.consumer("bob"));
+    let ada = group.consumer("ada");
+    let bob = group.consumer("bob");
     case.run(async {
         assert_eq!(ada.read(1).await.unwrap_err().kind(), ErrorKind::NoSuchGroup);
         assert_eq!(stream.groups().await.unwrap_err().kind(), ErrorKind::NoSuchKey);
@@ -162,9 +164,11 @@ fn groups(case: &Case) {
 }
 
 fn ranges_cross_chunks_and_pages(case: &Case) {
-    let (kv, names) = (&case.kv, many_names());
+    let kv = &case.kv;
+    let names = many_names();
     let reversed: Vec<_> = names.iter().rev().cloned().collect();
-    let (fields, scored) = (names.iter().zip(&names), names.iter().zip([0.0; 300]));
+    let fields = names.iter().zip(&names);
+    let scored = names.iter().zip([0.0; 300]);
     case.run(async {
         kv.list("l").push_many(Back, &names).await?;
         assert_eq!(kv.list("l").range(5..290).to_vec().await?, names[5..290]);
@@ -185,7 +189,8 @@ fn ranges_cross_chunks_and_pages(case: &Case) {
 }
 
 fn a_range_of_scores_survives_writes(case: &Case) {
-    let (set, names) = (case.kv.sorted_set("k"), &many_names()[..30]);
+    let set = case.kv.sorted_set("k");
+    let names = &many_names()[..30];
     let scored: Vec<_> = names.iter().zip((0..).map(|rank| f64::from(rank / 13))).collect();
     case.run(async {
         set.add_many(scored).await?;
@@ -204,7 +209,8 @@ fn a_range_of_scores_survives_writes(case: &Case) {
 }
 
 fn transactions_are_all_or_nothing(case: &Case) {
-    let (kv, names) = (&case.kv, many_names());
+    let kv = &case.kv;
+    let names = many_names();
     case.run(async {
         for commits in [false, true] {
             let mut all = kv.transaction(["l", "m", "x"]).await;

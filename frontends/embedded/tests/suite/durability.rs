@@ -109,7 +109,8 @@ fn a_crash_at_any_write_loses_nothing_acknowledged_and_halves_no_transaction() {
             let number = |value: &Option<ferrokit::Bytes>| {
                 text(value.clone()).map_or(0, |value| value.parse::<i64>().unwrap())
             };
-            let (a, b) = (number(&values[0]), number(&values[1]));
+            let a = number(&values[0]);
+            let b = number(&values[1]);
             assert_eq!(a + b, 0, "cut at {cut}");
             let known = acknowledged.get("b").copied().unwrap_or(0);
             assert!((known..=known + 1).contains(&b), "cut at {cut}: {b}, acknowledged {known}");

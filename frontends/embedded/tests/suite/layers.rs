@@ -44,7 +44,8 @@ async fn directories_are_created_moved_and_removed() -> Outcome {
 #[tokio::test]
 async fn concurrent_allocations_are_unique_and_avoid_other_keys() -> Outcome {
     let (store, tree) = open("memory:").await;
-    let (txn, mut taken) = (store.begin().await?, std::collections::HashSet::new());
+    let txn = store.begin().await?;
+    let mut taken = std::collections::HashSet::new();
     for number in 0..64 {
         txn.set(Subspace::new(number)?.pack("own")?, "").await?;
         taken.insert(Subspace::new(number)?);
@@ -71,7 +72,8 @@ async fn concurrent_allocations_are_unique_and_avoid_other_keys() -> Outcome {
 #[tokio::test]
 async fn a_directory_does_not_adopt_a_collection() -> Outcome {
     let kv = ferrokit::open("memory:").await?;
-    let (tree, txn) = (Directories::new(&kv), kv.begin().await?);
+    let tree = Directories::new(&kv);
+    let txn = kv.begin().await?;
     for number in 0..64 {
         txn.list(Subspace::new(number)?.pack("jobs")?).push_back("job").await?;
     }
@@ -93,7 +95,8 @@ async fn directories_need_an_ordered_engine() -> Outcome {
 #[tokio::test]
 async fn the_commit_completes_a_stamp() -> Outcome {
     let (store, _) = open("memory:").await;
-    let (txn, log) = (store.begin().await?, Subspace::new("log")?);
+    let txn = store.begin().await?;
+    let log = Subspace::new("log")?;
     let (key, place) = log.pack_stamped_key(Stamp::incomplete(3))?;
     txn.set_versionstamped(key, "event", place).await?;
     let key = log.pack(Stamp { commit: txn.commit().await?.unwrap(), user_version: 3 })?;
@@ -104,7 +107,8 @@ async fn the_commit_completes_a_stamp() -> Outcome {
 #[tokio::test]
 async fn a_typed_map_reads_what_it_stored() -> Outcome {
     let (store, _) = open("memory:").await;
-    let (txn, map) = (store.begin().await?, TypedMap::<(u8, i32), f64>::new(Subspace::new("m")?));
+    let txn = store.begin().await?;
+    let map = TypedMap::<(u8, i32), f64>::new(Subspace::new("m")?);
     for key in [(1, -5), (1, 7), (2, 0)] {
         map.set(&txn, &key, &0.5).await?;
     }

@@ -184,7 +184,8 @@ async fn apply_value(kv: &Ferrokit, model: &mut Model, step: &Step) {
             assert_eq!(kv.set_range(key(*k), *at, bytes).await.unwrap(), value.len());
         }
         Step::Swap { key: k, expected, new } => {
-            let (expected, new) = (expected.as_deref(), new.as_deref());
+            let expected = expected.as_deref();
+            let new = new.as_deref();
             let swap = kv.compare_and_swap(key(*k), expected, new).await.unwrap();
             let present = model.value(*k);
             if present.as_deref() != expected {

@@ -76,7 +76,8 @@ fn an_open_engine_is_accepted_and_conflicting_options_are_refused() {
 /// The engine and the layers above it use the given clock for expiry.
 #[test]
 fn time_is_that_of_the_environment_given() {
-    let (machine, another) = (SimMachine::new(1), SimMachine::new(2));
+    let machine = SimMachine::new(1);
+    let another = SimMachine::new(2);
     let builder = Builder::new("memory:").host(machine.host()).env(another.host().env);
     let kv = block_on(builder.open()).unwrap();
     block_on(kv.set_ex("k", "v", Duration::from_secs(1))).unwrap();

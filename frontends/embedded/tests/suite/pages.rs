@@ -19,8 +19,9 @@ const SECOND: Duration = Duration::from_secs(1);
 const CACHE: &str = "lsm:data?data_limit=8KiB&eviction=allkeys-lru";
 
 pub(crate) fn has_pages(case: &Case) -> bool {
-    let (mut next, mut found, options) =
-        (Some(SweepCursor::start()), false, ReadOptions::default());
+    let mut next = Some(SweepCursor::start());
+    let mut found = false;
+    let options = ReadOptions::default();
     while let Some(cursor) = next {
         let swept = case.wait(case.kv.engine().sweep(
             KeyspaceId(16),
@@ -74,7 +75,8 @@ fn only_the_key_is_visible(case: &Case) {
 }
 
 fn a_watch_tells_of_a_changed_page(case: &Case) {
-    let (kv, names) = (&case.kv, many_names());
+    let kv = &case.kv;
+    let names = many_names();
     case.wait(kv.hash("k").set_many(names.iter().map(|name| (name, "0")))).unwrap();
     case.run(async {
         let mut watch = kv.watch("k").await?;

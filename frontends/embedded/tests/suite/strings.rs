@@ -95,7 +95,8 @@ fn a_swap_needs_the_expected_value(case: &Case) {
     let kv = &case.kv;
     case.wait(async {
         let swap = async |expected: Option<&str>, new: Option<&str>| {
-            let (expected, new) = (expected.map(str::as_bytes), new.map(str::as_bytes));
+            let expected = expected.map(str::as_bytes);
+            let new = new.map(str::as_bytes);
             kv.compare_and_swap("k", expected, new).await.unwrap()
         };
         assert_eq!(swap(Some("1"), Some("2")).await, Swap::Found(None));

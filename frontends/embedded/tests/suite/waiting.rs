@@ -39,7 +39,8 @@ fn waiters_are_served_in_order(case: &Case) {
 }
 
 fn a_waiter_that_gives_up_takes_nothing(case: &Case) {
-    let (set, second) = (case.kv.sorted_set("k"), Duration::from_secs(1));
+    let set = case.kv.sorted_set("k");
+    let second = Duration::from_secs(1);
     assert_eq!(case.wait(set.wait_pop_min(Some(Duration::ZERO))).unwrap(), None);
     let start = case.kv.now();
     assert_eq!(case.wait(set.wait_pop_min(Some(second))).unwrap(), None);
@@ -51,7 +52,8 @@ fn a_waiter_that_gives_up_takes_nothing(case: &Case) {
 }
 
 fn commits_and_moves_wake_waiters(case: &Case) {
-    let (source, empty) = (case.kv.list("source"), case.kv.list("empty"));
+    let source = case.kv.list("source");
+    let empty = case.kv.list("empty");
     let moved = waiting(case, source.wait_move_to("next", Front, Back, None));
     let popped = waiting(case, empty.wait_pop_any(["next"], Front, None));
     case.run(async {

@@ -285,7 +285,8 @@ impl Stack<'_> {
         table: i32,
         mut visit: impl FnMut(&mut Self, i32, i32) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (table, key) = (self.absolute(table), self.top() + 1);
+        let table = self.absolute(table);
+        let key = self.top() + 1;
         self.reserve(2);
         self.push_nil();
         // SAFETY: There is room, the table is checked, and the top is nil or the previous key.

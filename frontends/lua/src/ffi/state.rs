@@ -98,7 +98,8 @@ impl State {
         let arguments = self.stack().top() - 2;
         assert!(arguments >= 0, "a call needs a handler and a function");
         self.shared().stop.set(None);
-        let (lua, shared) = (self.lua, self.shared);
+        let lua = self.lua;
+        let shared = self.shared;
         let body = move |yielder: &Yielder<(), Suspension>, ()| {
             // SAFETY: Only the fiber runs this, while it borrows the state. The stack was checked
             // above, and `lua_pcall` catches every error.

@@ -106,7 +106,8 @@ fn unpack(stack: &mut Stack<'_>, limit: i64, offset: i64) -> Returned {
         return Err(format!("Start offset {offset} greater than input length {len}.").into());
     }
     let takes_all = limit == 0 && offset == 0;
-    let (mut offset, mut values) = (offset as usize, 0);
+    let mut offset = offset as usize;
+    let mut values = 0;
     stack.truncate(1);
     while offset < len && (takes_all || i64::from(values) < limit) {
         decode(stack, &mut offset)?;

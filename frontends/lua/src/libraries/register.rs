@@ -69,7 +69,10 @@ fn by_names(stack: &mut Stack<'_>) -> Declared {
                     Lua table (representing named arguments).",
         );
     }
-    let (mut name, mut description, mut callback, mut flags) = (None, None, None, Flags::default());
+    let mut name = None;
+    let mut description = None;
+    let mut callback = None;
+    let mut flags = Flags::default();
     stack.for_each(1, |stack, key, value| {
         let key = stack
             .text(key)
@@ -108,7 +111,8 @@ fn read_flags(stack: &mut Stack<'_>, table: i32) -> Result<Flags, &'static str> 
             "flags argument to redis.register_function must be a table representing function flags",
         );
     }
-    let (mut flags, mut position) = (Flags::default(), 1);
+    let mut flags = Flags::default();
+    let mut position = 1;
     while stack.element(table, position) != Value::Nil {
         let name = stack.text(-1).unwrap_or_default().to_ascii_lowercase();
         flags = flags.with(&name).ok_or("unknown flag given")?;

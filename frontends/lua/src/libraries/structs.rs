@@ -124,7 +124,9 @@ impl<'f> Format<'f> {
 
 fn pack(stack: &mut Stack<'_>) -> Returned {
     let format = stack.text_argument(1)?;
-    let (mut format, mut out, mut index) = (Format::new(&format), Vec::new(), 1);
+    let mut format = Format::new(&format);
+    let mut out = Vec::new();
+    let mut index = 1;
     while let Some((kind, len)) = format.next()? {
         stack.require_room(out.len())?;
         out.resize(format.align(out.len(), kind, len), 0);
@@ -189,7 +191,8 @@ fn unpack(stack: &mut Stack<'_>) -> Returned {
 
 fn size(stack: &mut Stack<'_>) -> Returned {
     let format = stack.text_argument(1)?;
-    let (mut format, mut size) = (Format::new(&format), 0);
+    let mut format = Format::new(&format);
+    let mut size = 0;
     let varies = |option| Raise::Argument(1, format!("option '{option}' has no fixed size"));
     while let Some(field) = format.next()? {
         match field {

@@ -70,7 +70,8 @@ fn add_conflicts(txn: &mut MvccTransaction, commit: &Commit) -> Result<()> {
 async fn add_writes(txn: &mut MvccTransaction, commit: &Commit, limits: Limits) -> Result<()> {
     let keyspace = commit.keyspace;
     let mut room = (limits.transaction_bytes as usize).saturating_sub(commit.bytes);
-    let (mut mutated, mut read_bytes) = (HashSet::new(), None);
+    let mut mutated = HashSet::new();
+    let mut read_bytes = None;
     for write in &commit.writes {
         match write {
             Write::Set(key, value) => txn.put(keyspace, key, value, None)?,

@@ -38,7 +38,8 @@ impl Dump {
         }
         let mut entries = self.fill_page().await?;
         if entries.is_empty() && self.namespace == Namespace::User {
-            (self.namespace, self.cursor) = (Namespace::System, Some(SweepCursor::start()));
+            self.namespace = Namespace::System;
+            self.cursor = Some(SweepCursor::start());
             entries = self.fill_page().await?;
         }
         let namespace = self.namespace.into();
@@ -46,8 +47,10 @@ impl Dump {
     }
 
     async fn fill_page(&mut self) -> Result<Vec<KeyValue>> {
-        let (keyspace, options) = (keyspace_of(self.namespace), ReadOptions::default());
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let keyspace = keyspace_of(self.namespace);
+        let options = ReadOptions::default();
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         while entries.len() < PAGE.entries && bytes < PAGE.bytes {
             if let Some(entry) = self.swept.pop_front() {
                 bytes += entry.key.len() + entry.value.len();

@@ -46,7 +46,8 @@ fn acceptor(tls: &Tls) -> Result<TlsAcceptor> {
     let verifier = match &tls.client_ca_pem {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(pem) => {
-            let (mut roots, what) = (RootCertStore::empty(), "the authority of clients");
+            let mut roots = RootCertStore::empty();
+            let what = "the authority of clients";
             for certificate in certificates(pem).map_err(invalid(what))? {
                 roots.add(certificate).map_err(invalid(what))?;
             }

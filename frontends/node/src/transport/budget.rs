@@ -83,8 +83,10 @@ impl Account {
 
 impl Charge {
     pub(super) fn add(&self, bytes: usize) -> Result<()> {
-        let (budget, mut used) = (&self.account.budget, lock(&self.account.bytes));
-        let (total, max) = (*used + bytes, budget.shared_bytes_max);
+        let budget = &self.account.budget;
+        let mut used = lock(&self.account.bytes);
+        let total = *used + bytes;
+        let max = budget.shared_bytes_max;
         let borrowed = beyond_allowance(total) - beyond_allowance(*used);
         if total > LARGEST_CALL_BYTES.max(max / 4)
             || borrowed > 0 && !add_within(&budget.shared_bytes, borrowed, max)
@@ -99,7 +101,8 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        let (bytes, mut used) = (*self.bytes.get_mut(), lock(&self.account.bytes));
+        let bytes = *self.bytes.get_mut();
+        let mut used = lock(&self.account.bytes);
         let borrowed = beyond_allowance(*used).min(bytes);
         *used -= bytes;
         if borrowed > 0 {

@@ -69,7 +69,8 @@ pub(super) fn start(
     request: Request<RecvStream>,
     mut respond: SendResponse<Outgoing>,
 ) {
-    let ((head, body), monitor) = (request.into_parts(), &connection.transport.monitor);
+    let (head, body) = request.into_parts();
+    let monitor = &connection.transport.monitor;
     if let Some(code) = request::refusal_of_plain_http(&head) {
         let status = Reason::Invalid.status("a call must be a POST of application/grpc");
         monitor.count_failure(&status);
@@ -85,7 +86,8 @@ pub(super) fn start(
                 "call", ?method, peer = %connection.peer,
                 traceparent = head.headers.get("traceparent").and_then(|it| it.to_str().ok())
             );
-            let (connection, started) = (Arc::clone(connection), monitor.uptime());
+            let connection = Arc::clone(connection);
+            let started = monitor.uptime();
             let deadline = timeout.map(|timeout| started + timeout);
             let call = Call {
                 connection,
@@ -141,8 +143,8 @@ impl Call {
         if self.method == Method::Pipeline {
             return Box::pin(self.run_pipeline(body)).await;
         }
-        let (charge, patience) =
-            (Arc::clone(&self.charge), self.connection.transport.stall_timeout);
+        let charge = Arc::clone(&self.charge);
+        let patience = self.connection.transport.stall_timeout;
         let body = tokio::select! {
             biased;
             body = request::receive(self.method, self.encoding, body, &charge) => body?,
@@ -180,7 +182,8 @@ impl Call {
 
     /// Asks for the next message only when the client has taken the earlier ones.
     async fn send_body(&mut self, mut body: Body) -> Result<()> {
-        let (mut queued, mut charged) = (0, SHORT_ANSWER_BYTES);
+        let mut queued = 0;
+        let mut charged = SHORT_ANSWER_BYTES;
         loop {
             let frame = tokio::select! {
                 biased;

@@ -32,7 +32,8 @@ fn only_this_machine_is_served_without_tls_or_a_token() {
         config.tokens = vec![token.into()];
         assert_eq!(config.check().is_ok(), is_valid);
     }
-    (config.tokens, config.tls) = (Vec::new(), tls(None));
+    config.tokens = Vec::new();
+    config.tls = tls(None);
     config.check().unwrap();
 }
 

@@ -27,7 +27,8 @@ async fn every_engine_serves_transactions_and_consistent_backups() {
         };
         try_join_all([(); 5].map(|()| increment())).await.unwrap();
 
-        let (mut backup, mut entries) = (client.backup().await.unwrap(), BTreeSet::new());
+        let mut backup = client.backup().await.unwrap();
+        let mut entries = BTreeSet::new();
         served.machine.clock().advance(Duration::from_secs(3600));
         fill(&client, 9, 2).await;
         system.clear([0]).await.unwrap();
@@ -50,7 +51,8 @@ async fn every_engine_serves_transactions_and_consistent_backups() {
 #[tokio::test]
 async fn the_node_names_what_is_wrong_with_a_commit_and_applies_none_of_it() {
     let served = Served::new("memory:");
-    let (client, mut stub) = (served.client().await, served.stub());
+    let client = served.client().await;
+    let mut stub = served.stub();
     fill(&client, 101, 1).await;
     stub.begin(v1::BeginRequest::default()).await.unwrap();
     let set = |key, value| write(Operation::Set, vec![7; key], vec![7; value]);
@@ -123,7 +125,8 @@ async fn the_internal_namespaces_are_closed() {
 #[tokio::test]
 async fn watches_and_backups_are_limited_in_number() {
     let served = Served::with("memory:", |it| (it.max_watches, it.max_backups) = (300, 1));
-    let (client, mut stub) = (served.client().await, served.stub());
+    let client = served.client().await;
+    let mut stub = served.stub();
     fill(&client, 8, 1).await;
     // More than one connection carries.
     let mut watches = try_join_all((0..300).map(|_| client.watch("a"))).await.unwrap();

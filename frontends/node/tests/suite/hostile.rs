@@ -188,7 +188,8 @@ async fn deadlines_end_calls() {
 #[tokio::test]
 async fn half_requests_cost_what_was_sent_up_to_the_budget() {
     let served = Served::with("memory:", |config| config.buffer_bytes = 64 << 20);
-    let (raw, client) = (Raw::to(&served).await, served.client().await);
+    let raw = Raw::to(&served).await;
+    let client = served.client().await;
     let empty: Vec<_> =
         (0..200).map(|_| raw.begin("Commit", LONG, announced(10_000_000, &[]))).collect();
     assert_eq!(status(raw.call("Get", LONG, framed(&[]))).await.code(), Code::Ok);
@@ -230,8 +231,8 @@ async fn stalled_calls_and_silent_connections_are_ended() {
     let served = Served::with("memory:", |config| config.stall_timeout = Duration::from_secs(1));
     let client = served.client().await;
     fill(&client, 8, 1).await;
-    let (mut backup, mut watch) =
-        (client.backup().await.unwrap(), client.watch("a").await.unwrap());
+    let mut backup = client.backup().await.unwrap();
+    let mut watch = client.watch("a").await.unwrap();
     let (half, _body) = Raw::to(&served).await.begin("Set", LONG, announced(9, &[]));
     let silent = [&b""[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"].map(async |greeting| {
         let mut stream = TcpStream::connect(served.address()).await?;
@@ -258,7 +259,8 @@ async fn stalled_calls_and_silent_connections_are_ended() {
 #[tokio::test]
 async fn connections_are_limited() {
     let served = Served::with("memory:", |config| config.max_connections = 2);
-    let (first, second) = (served.client().await, served.client().await);
+    let first = served.client().await;
+    let second = served.client().await;
     let error = connect(served.address(), &|_| ()).await.unwrap_err();
     assert!(error.to_string().contains("max-connections"), "{error}");
     assert_undisturbed(&first).await;

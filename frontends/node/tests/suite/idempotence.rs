@@ -15,7 +15,8 @@ pub(crate) async fn append(served: &Served, reads: bool) -> CommitRequest {
     let mut request = commit(vec![write(Operation::Append, "log", "x")]);
     request.transaction_id = begun.transaction_id;
     if reads {
-        (request.read_timestamp, request.read_keys) = (begun.read_timestamp, vec!["log".into()]);
+        request.read_timestamp = begun.read_timestamp;
+        request.read_keys = vec!["log".into()];
     }
     request
 }
@@ -77,7 +78,8 @@ async fn a_commit_that_was_too_old_stays_so_on_an_idle_store_and_after_a_restart
 async fn after_a_lost_answer_and_a_restart_the_closure_does_not_run_again() {
     let served = Served::new(LSM);
     let relay = &Relay::to(served.address()).await;
-    let (client, mut runs) = (connect(relay.address, &|_| ()).await.unwrap(), 0);
+    let client = connect(relay.address, &|_| ()).await.unwrap();
+    let mut runs = 0;
     let transaction = client.run_transaction(|txn| {
         runs += 1;
         assert_eq!(runs, 1);
@@ -132,11 +134,13 @@ async fn what_cannot_be_found_out_is_called_unknown() {
 #[tokio::test]
 async fn a_commit_whose_answer_was_lost_is_not_sent_to_a_restored_store() {
     for reads in [false, true] {
-        let (served, restored) = (Served::new("memory:"), Served::new("memory:"));
+        let served = Served::new("memory:");
+        let restored = Served::new("memory:");
         // A backup has the writes of a commit, but not the record of its id.
         restored.client().await.set("count", 1_i64.to_le_bytes()).await.unwrap();
         let relay = &Relay::to(served.address()).await;
-        let (client, mut runs) = (connect(relay.address, &|_| ()).await.unwrap(), 0);
+        let client = connect(relay.address, &|_| ()).await.unwrap();
+        let mut runs = 0;
         let transaction = client.run_transaction(|txn| {
             runs += 1;
             async move {

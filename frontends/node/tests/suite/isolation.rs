@@ -26,7 +26,8 @@ impl Drop for StopOnDrop<'_> {
 
 #[tokio::test]
 async fn histories_stay_strictly_serializable_and_no_commit_is_applied_twice() {
-    let (runtime, seed) = (Handle::current(), seed());
+    let runtime = Handle::current();
+    let seed = seed();
     tokio::task::spawn_blocking(move || run(&runtime, seed)).await.unwrap();
 }
 
@@ -37,7 +38,9 @@ fn start(directory: &Directory) -> (Node<'_>, SocketAddr) {
 }
 
 fn run(runtime: &Handle, seed: u64) {
-    let (directory, stop, mut rng) = (Directory::new(), &AtomicBool::new(false), Rng::new(seed));
+    let directory = Directory::new();
+    let stop = &AtomicBool::new(false);
+    let mut rng = Rng::new(seed);
     let (mut node, mut address) = start(&directory);
     let relay = runtime.block_on(Relay::to(address));
     let client = &runtime.block_on(connect(relay.address, &|it| it.connections = 3)).unwrap();

@@ -125,7 +125,8 @@ async fn the_health_of_an_unknown_service_can_be_watched() {
 #[tokio::test]
 async fn a_drain_ends_watches_and_lets_a_backup_finish() {
     let served = Served::new("memory:");
-    let (client, monitor) = (served.client().await, served.node.monitor());
+    let client = served.client().await;
+    let monitor = served.node.monitor();
     fill(&client, 20, 1).await;
     let mut backup = client.backup().await.unwrap();
     let mut watch = served.stub().watch(WatchRequest::default()).await.unwrap().into_inner();
@@ -150,8 +151,10 @@ async fn a_drain_ends_watches_and_lets_a_backup_finish() {
 
 #[tokio::test]
 async fn the_client_fails_over_to_the_same_store_only() {
-    let (served, other) = (Served::new("memory:"), Served::new("memory:"));
-    let (dead, first) = (Relay::to(served.address()).await, Relay::to(served.address()).await);
+    let served = Served::new("memory:");
+    let other = Served::new("memory:");
+    let dead = Relay::to(served.address()).await;
+    let first = Relay::to(served.address()).await;
     dead.cut(None);
     let url = format!(
         "cluster://{},{},{},{}",

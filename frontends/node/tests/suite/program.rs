@@ -230,9 +230,10 @@ fn every_format_is_restored_and_the_last_is_written() {
 
 #[test]
 fn a_backup_of_several_batches_moves_to_an_unordered_engine_with_small_transactions() {
-    let (here, there) = (Directory::new(), Directory::new());
-    let (source, target) =
-        (here.serve(MEMORY), there.serve("--engine hybridlog:./data?memory=1MiB"));
+    let here = Directory::new();
+    let there = Directory::new();
+    let source = here.serve(MEMORY);
+    let target = there.serve("--engine hybridlog:./data?memory=1MiB");
     let value = "v".repeat(100_000);
     for key in 0..13 {
         source.ask(&format!("set {key} {value}"));
@@ -249,7 +250,9 @@ fn a_backup_of_several_batches_moves_to_an_unordered_engine_with_small_transacti
 
 #[tokio::test]
 async fn versionstamps_after_a_restore_are_above_those_of_the_backup() {
-    let (directory, source, target) = (Directory::new(), Served::new(LSM), Served::new(LSM));
+    let directory = Directory::new();
+    let source = Served::new(LSM);
+    let target = Served::new(LSM);
     // A node's timestamps begin at the time of its start.
     source.machine.clock().advance(Duration::from_secs(3600));
     let source = source.after_power_loss();

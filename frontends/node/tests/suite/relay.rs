@@ -60,7 +60,8 @@ impl Relay {
     async fn connect(self, mut client: TcpStream, node: SocketAddr) -> io::Result<()> {
         let mut node = TcpStream::connect(node).await?;
         client.set_nodelay(true).and(node.set_nodelay(true))?;
-        let ((requests, to_client), (answers, to_node)) = (client.split(), node.split());
+        let (requests, to_client) = client.split();
+        let (answers, to_node) = node.split();
         tokio::select! {
             ended = self.copy(requests, to_node, false) => ended,
             ended = self.copy(answers, to_client, true) => ended,

@@ -25,14 +25,17 @@ pub(crate) struct Served {
 
 pub(crate) fn config(engine: &str) -> Config {
     let mut config = Config::default();
-    (config.engine, config.threads) = (engine.into(), 2);
+    config.engine = engine.into();
+    config.threads = 2;
     config.listen = vec![([127, 0, 0, 1], 0).into()];
     config
 }
 
 pub(crate) fn host(machine: &SimMachine) -> Host {
-    let (mut host, system) = (machine.threaded_host(), Env::system());
-    (host.env.timer, host.env.random) = (system.timer, system.random);
+    let mut host = machine.threaded_host();
+    let system = Env::system();
+    host.env.timer = system.timer;
+    host.env.random = system.random;
     host
 }
 
@@ -100,7 +103,8 @@ pub(crate) async fn connect(
 
 #[track_caller]
 pub(crate) fn until(holds: &dyn Fn() -> bool) -> impl Future<Output = ()> {
-    let (start, place) = (Instant::now(), std::panic::Location::caller());
+    let start = Instant::now();
+    let place = std::panic::Location::caller();
     async move {
         while !holds() {
             assert!(start.elapsed() < PATIENCE, "waited in vain at {place}");

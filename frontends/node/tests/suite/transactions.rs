@@ -31,7 +31,9 @@ fn some_range(rng: &mut Rng) -> KeyRange {
 
 async fn step(txn: &Transaction, model: &mut Model, rng: &mut Rng) {
     use Mutation::*;
-    let (key, value, range) = (Bytes::from(some_bytes(rng)), some_bytes(rng), some_range(rng));
+    let key = Bytes::from(some_bytes(rng));
+    let value = some_bytes(rng);
+    let range = some_range(rng);
     match rng.below(16) {
         0 => {
             model.retain(|key, _| !range.contains(key));
@@ -71,7 +73,9 @@ async fn step(txn: &Transaction, model: &mut Model, rng: &mut Rng) {
 #[tokio::test]
 async fn a_transaction_reads_and_commits_its_writes_as_a_map_does() {
     let served = Served::new(LSM);
-    let (client, mut rng, mut model) = (served.client().await, Rng::new(seed()), Model::new());
+    let client = served.client().await;
+    let mut rng = Rng::new(seed());
+    let mut model = Model::new();
     for _ in 0..rounds(50) {
         let txn = client.begin().await.unwrap();
         for _ in 0..rng.below(50) {
@@ -92,7 +96,8 @@ async fn a_transaction_reads_and_commits_its_writes_as_a_map_does() {
 #[tokio::test]
 async fn a_commit_conflicts_with_exactly_what_was_read() {
     let served = Served::new("memory:");
-    let (client, one) = (served.client().await, RangeOptions::default().limit(1));
+    let client = served.client().await;
+    let one = RangeOptions::default().limit(1);
     let cases = [
         ("get", "c"),
         ("first", "ab"),
@@ -106,7 +111,8 @@ async fn a_commit_conflicts_with_exactly_what_was_read() {
     {
         client.clear_range(KeyRange::ALL).await.unwrap();
         client.set("b", "").await.and(client.set("d", "").await).unwrap();
-        let (txn, range) = (client.begin().await.unwrap(), KeyRange::half_open(b"b", b"d"));
+        let txn = client.begin().await.unwrap();
+        let range = KeyRange::half_open(b"b", b"d");
         txn.without_conflicts().range(KeyRange::ALL).into_vec().await.unwrap();
         match case {
             "get" => txn.get("c").await.map(drop),
@@ -172,7 +178,8 @@ async fn a_watch_waits_for_another_writer() {
     let served = Served::new("memory:");
     let client = served.client().await;
     let txn = client.begin().await.unwrap();
-    let (mut own, early) = (txn.watch("own").await.unwrap(), txn.watch("early").await.unwrap());
+    let mut own = txn.watch("own").await.unwrap();
+    let early = txn.watch("early").await.unwrap();
     txn.set("own", "1").await.and(txn.commit().await).unwrap();
     client.set("early", "1").await.and(early.await).unwrap();
     timeout(Duration::from_millis(100), &mut own).await.unwrap_err();

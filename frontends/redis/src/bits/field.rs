@@ -227,7 +227,8 @@ impl FieldProgram {
         let mut steps = self.steps.clone();
         let mut by_offset: Vec<&mut Step> = steps.iter_mut().collect();
         by_offset.sort_unstable_by_key(|step| step.offset);
-        let (mut ranges, mut skipped) = (Vec::<Range<usize>>::new(), 0);
+        let mut ranges = Vec::<Range<usize>>::new();
+        let mut skipped = 0;
         for step in by_offset {
             let bytes = len_with(0, step.offset) - 1..len_with(0, step.last_bit());
             match ranges.last_mut() {
@@ -254,7 +255,8 @@ impl FieldProgram {
     pub fn run(&self, value: &mut [u8], answers: &mut Vec<Option<i64>>) -> Written {
         let mut written = Written::Nothing;
         for step in &self.steps {
-            let (field, offset) = (step.field, step.offset);
+            let field = step.field;
+            let offset = step.offset;
             let before = field.decode(load(value, offset, field.bits));
             let (after, answers_before) = match step.action {
                 Action::Get => {

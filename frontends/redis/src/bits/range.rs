@@ -241,7 +241,8 @@ mod tests {
         let total = value.len() as i64 * if range.unit == RangeUnit::Bit { 8 } else { 1 };
         let scale = 8 * value.len() as u64 / total.max(1) as u64;
         let absolute = |index: i64| if index < 0 { (total + index).max(0) } else { index };
-        let (start, end) = (absolute(range.start), absolute(range.end.unwrap_or(-1)));
+        let start = absolute(range.start);
+        let end = absolute(range.end.unwrap_or(-1));
         (0..total)
             .filter(|index| (start..=end).contains(index))
             .flat_map(|index| index as u64 * scale..(index as u64 + 1) * scale)

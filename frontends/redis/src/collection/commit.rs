@@ -47,7 +47,8 @@ impl Collection<'_> {
         if is_removed && !self.exists || !is_changed && self.draft.events.is_empty() {
             return Ok(());
         }
-        let (store, key) = (self.db.store, self.key);
+        let store = self.db.store;
+        let key = self.key;
         if store.is_too_long(key) {
             return Err(store.too_long(key));
         }
@@ -156,9 +157,11 @@ impl Collection<'_> {
     /// in any case, because that can write more pages than one batch holds. So does one that a hook
     /// covers.
     async fn write_by_overlay(&mut self) -> Result<()> {
-        let (store, id) = (self.db.store, self.draft.header.id);
+        let store = self.db.store;
+        let id = self.draft.header.id;
         let resize = self.resize();
-        let (mut callers, mut own) = (self.db.overlay.take(), Overlay::default());
+        let mut callers = self.db.overlay.take();
+        let mut own = Overlay::default();
         let overlay = callers.as_deref_mut().unwrap_or(&mut own);
         if self.has_new_id && self.keeps_pages() {
             overlay.new_collections.insert(id);
@@ -173,11 +176,14 @@ impl Collection<'_> {
     }
 
     async fn write_directly(&mut self, pages: usize) -> Result<()> {
-        let (store, keyspace, id) = (self.db.store, self.db.keyspace, self.draft.header.id);
-        let (mut options, mut _latch) = (self.db.write_options(), None);
+        let store = self.db.store;
+        let keyspace = self.db.keyspace;
+        let id = self.draft.header.id;
+        let mut options = self.db.write_options();
+        let mut _latch = None;
         if pages > 0 {
-            (options, _latch) =
-                (store.logged(&options), Some(store.paging.exclude_readers(id).await));
+            options = store.logged(&options);
+            _latch = Some(store.paging.exclude_readers(id).await);
         }
         let _under_way = store.stripes.write_claimed([(self.hash, keyspace, self.key)]);
         // The delete of a head needs no mark.

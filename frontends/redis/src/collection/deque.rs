@@ -146,7 +146,8 @@ impl Deque {
         end: End,
         element: Element<'_>,
     ) -> Result<()> {
-        let (encoded, buffer) = (element.encode(), *end.buffer().section(collection));
+        let encoded = element.encode();
+        let buffer = *end.buffer().section(collection);
         let is_buffered = encoded.len() <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0;
         if !is_buffered && buffer.count > 0 {
             Box::pin(spill(collection, end, buffer.count)).await?;
@@ -224,7 +225,8 @@ pub(super) fn size(header: &Header) -> (usize, usize) {
 
 /// Returns the section at whose end [`Deque::push`] puts an element, if no other changes for it.
 pub(super) fn section_for_push(header: &Header, end: End, encoded_len: usize) -> Option<usize> {
-    let (middle, buffer) = (&header.sections[MIDDLE.0], &header.sections[end.buffer().0]);
+    let middle = &header.sections[MIDDLE.0];
+    let buffer = &header.sections[end.buffer().0];
     if middle.shape > 0 {
         return (encoded_len <= SHORT_BYTES_MAX && !is_full(buffer)).then_some(end.buffer().0);
     }
@@ -234,7 +236,8 @@ pub(super) fn section_for_push(header: &Header, end: End, encoded_len: usize) ->
 
 /// Returns the section that has the element at an end, if no other changes without that element.
 pub(super) fn section_for_pop(header: &Header, end: End) -> Option<usize> {
-    let (middle, buffer) = (&header.sections[MIDDLE.0], &header.sections[end.buffer().0]);
+    let middle = &header.sections[MIDDLE.0];
+    let buffer = &header.sections[end.buffer().0];
     match size(header).0 {
         ..2 => None,
         _ if buffer.count > 0 => Some(end.buffer().0),
@@ -250,7 +253,8 @@ fn is_full(buffer: &Section) -> bool {
 fn parts(collection: &Collection<'_>, ranks: Range<usize>) -> [(Tree, Range<usize>); 3] {
     let mut next_rank = 0;
     [FRONT, MIDDLE, BACK].map(|part| {
-        let (first_rank, len) = (next_rank, part.len(collection));
+        let first_rank = next_rank;
+        let len = part.len(collection);
         next_rank += len;
         let within = |rank: usize| rank.saturating_sub(first_rank).min(len);
         (part, within(ranks.start)..within(ranks.end))
@@ -267,13 +271,14 @@ fn splice_buffer(
 ) {
     collection.draft.splice(Place::Section(end.buffer().0), range, encoded);
     let buffer = &mut collection.draft.header.sections[end.buffer().0];
-    (buffer.count, buffer.weight) = (buffer.count.saturating_add_signed(added), buffer.len);
+    buffer.count = buffer.count.saturating_add_signed(added);
+    buffer.weight = buffer.len;
 }
 
 /// Moves the innermost elements of a buffer to the tree.
 async fn spill(collection: &mut Collection<'_>, end: End, count: usize) -> Result<()> {
-    let (buffer, inner_end) =
-        (end.buffer(), if end == End::Front { End::Back } else { End::Front });
+    let buffer = end.buffer();
+    let inner_end = if end == End::Front { End::Back } else { End::Front };
     let ranks = inner_end.ranks(count, buffer.len(collection));
     let bytes = collection.draft.bytes(Place::Section(buffer.0));
     let moved = bytes[len_of_first(ranks.start, bytes)..len_of_first(ranks.end, bytes)].to_vec();
@@ -283,7 +288,9 @@ async fn spill(collection: &mut Collection<'_>, end: End, count: usize) -> Resul
 
 /// Moves short elements from an end of the tree to its empty buffer.
 async fn refill(collection: &mut Collection<'_>, end: End) -> Result<()> {
-    let (len, mut moved, mut count) = (MIDDLE.len(collection), Vec::new(), 0);
+    let len = MIDDLE.len(collection);
+    let mut moved = Vec::new();
+    let mut count = 0;
     let mut take = |element: Element<'_>| {
         if element.value.len() > SHORT_BYTES_MAX || moved.len() > BUFFER_BYTES * 3 / 4 {
             return ControlFlow::Break(());

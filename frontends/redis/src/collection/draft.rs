@@ -61,7 +61,8 @@ impl Buffer {
             return self.overwrite(range.start, inserted);
         }
         self.record(range.clone(), inserted);
-        let (len, end) = (self.bytes.len(), range.start + inserted.len());
+        let len = self.bytes.len();
+        let end = range.start + inserted.len();
         let new_len = len - range.len() + inserted.len();
         self.bytes.resize(len.max(new_len), 0);
         self.bytes.copy_within(range.end..len, end);

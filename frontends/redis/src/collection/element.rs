@@ -67,7 +67,8 @@ impl<'a> Iterator for Elements<'a> {
 #[inline(always)]
 pub(super) fn element_at(bytes: &[u8], start: usize) -> Option<(Range<usize>, Element<'_>)> {
     let mut rest = bytes.get(start..)?;
-    let (key_len, value_word) = (take_number(&mut rest)?, take_number(&mut rest)?);
+    let key_len = take_number(&mut rest)?;
+    let value_word = take_number(&mut rest)?;
     let key = rest.split_off(..key_len as usize)?;
     let value = rest.split_off(..(value_word / 2) as usize)?;
     Some((start..bytes.len() - rest.len(), Element { key, value, is_outside: value_word % 2 == 1 }))

@@ -97,15 +97,18 @@ impl Header {
         };
         let mut header = Self { encoding, id: take_number(bytes)?, ..Self::default() };
         if header.id != 0 {
-            (header.seed, header.nodes, header.first_free) =
-                (take(bytes)?, take(bytes)?, take(bytes)?);
+            header.seed = take(bytes)?;
+            header.nodes = take(bytes)?;
+            header.first_free = take(bytes)?;
             header.outside_bytes = take(bytes)?;
         }
         if format == FORMAT_WITH_DETACHED {
             header.detached = take(bytes)?;
         }
         for section in header.sections.get_mut(..take::<usize>(bytes)?)? {
-            let (len, count, shape) = (take::<u32>(bytes)? as usize, take(bytes)?, take(bytes)?);
+            let len = take::<u32>(bytes)? as usize;
+            let count = take(bytes)?;
+            let shape = take(bytes)?;
             let weight = if shape == 0 && format == FORMAT { len } else { take(bytes)? };
             *section = Section { len, count, shape, weight };
         }

@@ -39,7 +39,8 @@ impl Db<'_> {
         if value.len() > deque::HEAD_ELEMENT_BYTES_MAX {
             return Ok(None);
         }
-        let (store, encoded) = (self.store, Element::new(&[], value).encode());
+        let store = self.store;
+        let encoded = Element::new(&[], value).encode();
         let push = |head: Head<'_>, edit: &mut Edit| {
             let section = deque::section_for_push(&head.header, end, encoded.len())?;
             let at = end.ranks(0, head.header.sections[section].len);
@@ -139,7 +140,8 @@ impl<'a> Head<'a> {
 fn splice_difference(old: &[u8], new: &[u8], edit: &mut Edit) {
     let is_equal = |(old, new): &(&u8, &u8)| old == new;
     let start = old.iter().zip(new).take_while(is_equal).count();
-    let (old, new) = (&old[start..], &new[start..]);
+    let old = &old[start..];
+    let new = &new[start..];
     let kept = old.iter().rev().zip(new.iter().rev()).take_while(is_equal).count();
     edit.splice(start, old.len() - kept, &new[..new.len() - kept]);
 }

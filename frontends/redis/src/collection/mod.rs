@@ -270,7 +270,8 @@ impl<'c> Collection<'c> {
     }
 
     async fn read_head(&mut self) -> Result<()> {
-        let (head, mut is_of_kind) = (&mut self.draft.head, false);
+        let head = &mut self.draft.head;
+        let mut is_of_kind = false;
         self.expire_at = None;
         let mut visit = |entry: Entry<'_>| {
             is_of_kind = self.kind.strip_from(entry.value).is_some();
@@ -302,7 +303,8 @@ impl<'c> Collection<'c> {
     fn clear_head(&mut self) {
         self.draft.size_before = Size::default();
         self.draft.head.reset(&[], Change::Replaced);
-        (self.draft.header, self.draft.header_len) = (Header::default(), 0);
+        self.draft.header = Header::default();
+        self.draft.header_len = 0;
     }
 
     /// The work of a commit that comes before its write.

@@ -183,7 +183,8 @@ async fn write(db: &mut Db<'_>, batch: &WriteBatch, existence: Existence) -> Res
 
 /// Finds the first number without a page, by doubling and then halving.
 async fn count_pages(db: &mut Db<'_>, id: CollectionId, kind: PageKind) -> Result<u32> {
-    let (mut least, mut most) = (0_u32, u32::MAX);
+    let mut least = 0_u32;
+    let mut most = u32::MAX;
     while least < most {
         let probe = least.saturating_mul(2).min(least.midpoint(most));
         match db.at(PAGES).has(&PageNumber(kind, probe).key(id)).await? {

@@ -58,14 +58,16 @@ impl Db<'_> {
         let Some(header) = Header::take(&mut contents).filter(|it| it.pages().is_some()) else {
             return Ok(stored);
         };
-        let (old_id, id) = (header.id, self.new_collection_id().await?);
+        let old_id = header.id;
+        let id = self.new_collection_id().await?;
         let head = [&Header { id, ..header }.encode(kind), contents].concat();
         self.overlay.iter_mut().for_each(|overlay| _ = overlay.new_collections.insert(id));
         self.hand_pages_over(&head, key);
         for kind in [PageKind::Node, PageKind::Bucket] {
             for number in 0.. {
                 self.store.pause().await;
-                let (number, mut page) = (PageNumber(kind, number), None);
+                let number = PageNumber(kind, number);
+                let mut page = None;
                 let mut visit = |entry: Entry<'_>| page = Some(entry.value.to_vec());
                 self.at(PAGES).peek_entry(&number.key(old_id), &mut visit).await?;
                 let (Some(page), Some(overlay)) = (page, self.overlay.as_deref_mut()) else {

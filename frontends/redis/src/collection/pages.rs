@@ -71,7 +71,8 @@ impl Collection<'_> {
         if let Some(index) = self.draft.index_of(number) {
             return Ok(Place::Page(index));
         }
-        let (key, draft) = (number.key(self.draft.header.id), &mut *self.draft);
+        let key = number.key(self.draft.header.id);
+        let draft = &mut *self.draft;
         let mut place = None;
         let mut keep = |bytes: &[u8]| {
             note_bytes(bytes.len());

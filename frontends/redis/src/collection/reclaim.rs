@@ -213,7 +213,8 @@ impl Reclaimer {
         let task = task.or_else(|| tasks.checks.pop_first().zip(Some(Task::Check))).or_else(|| {
             let left = std::mem::take(&mut tasks.patrol_left).checked_sub(1)?;
             let id = self.registry.next_from(tasks.patrol_at)?;
-            (tasks.patrol_left, tasks.patrol_at) = (left, id.wrapping_add(1));
+            tasks.patrol_left = left;
+            tasks.patrol_at = id.wrapping_add(1);
             Some((id, Task::Patrol))
         });
         self.has_work.store(task.is_some() || !tasks.is_idle(), Ordering::Relaxed);
@@ -373,8 +374,9 @@ impl Store {
 
     /// The reclaimer's part of the expiry cycle.
     pub(crate) async fn reclaim_pages(&self) -> Result<()> {
-        let (reclaimer, clock, mut tally) =
-            (&self.paging.reclaimer, &self.env().clock, Tally::default());
+        let reclaimer = &self.paging.reclaimer;
+        let clock = &self.env().clock;
+        let mut tally = Tally::default();
         let Some(mut progress) = reclaimer.progress.try_lock() else { return Ok(()) };
         let start = clock.monotonic();
         while !progress.is_swept && clock.monotonic() < start + SWEEP_TIME_MAX {
@@ -462,7 +464,8 @@ impl Progress {
                 }
             };
             let next = db.sweep(&self.cursor, SWEPT_AT_ONCE, &mut note).await?.next;
-            (self.is_swept, self.cursor) = (next.is_none(), next.unwrap_or_default());
+            self.is_swept = next.is_none();
+            self.cursor = next.unwrap_or_default();
             self.first_lap_left = registry.len();
             note_work(SWEPT_AT_ONCE);
         }

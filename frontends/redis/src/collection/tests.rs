@@ -24,9 +24,11 @@ fn run<M: Default>(levels_min: u32, step: impl AsyncFn(&mut Collection<'_>, &mut
         .enumerate()
     {
         println!("seed {seed}");
-        let (host, mut tally) = (SimMachine::new(seed as u64).host(), Tally::default());
+        let host = SimMachine::new(seed as u64).host();
+        let mut tally = Tally::default();
         let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
-        let (mut db, mut model) = (store.db(KeyspaceId(0), ClientId(0), &mut tally), M::default());
+        let mut db = store.db(KeyspaceId(0), ClientId(0), &mut tally);
+        let mut model = M::default();
         let mut shape = 0;
         for commit in 0..=COMMITS {
             block_on(async {
@@ -100,7 +102,8 @@ impl Dice {
 fn a_tree_is_a_sorted_map_with_ranks() {
     run(3, async |collection, model: &mut Map, dice| {
         for step in 0..collection.random_below(30) {
-            let (adds, value) = (dice.adds(collection), dice.bytes(collection));
+            let adds = dice.adds(collection);
+            let value = dice.bytes(collection);
             let key = dice.key(collection, model, adds == (step == 0));
             let rank = model.keys().take_while(|other| **other < key).count();
             assert_eq!(
@@ -122,7 +125,8 @@ fn a_tree_is_a_sorted_map_with_ranks() {
                 ),
             }
         }
-        let (removed, mut ranks) = (dice.removed_ranks(collection, model.len()), 0..);
+        let removed = dice.removed_ranks(collection, model.len());
+        let mut ranks = 0..;
         model.retain(|_, _| !removed.contains(&ranks.next().unwrap()));
         TREE.remove_range(collection, removed).await.unwrap();
         assert_eq!(TREE.len(collection), model.len());
@@ -134,8 +138,8 @@ fn a_table_is_a_map_whose_scan_misses_no_lasting_key() {
     run(100, async |collection, state: &mut (Map, u64, HashSet<Vec<u8>>), dice| {
         let (model, cursor, unseen) = state;
         for step in 0..if dice.commit == COMMITS { model.len() + 1 } else { 20 } {
-            let (adds, value) =
-                (dice.adds(collection) && dice.commit < COMMITS, dice.bytes(collection));
+            let adds = dice.adds(collection) && dice.commit < COMMITS;
+            let value = dice.bytes(collection);
             let key = dice.key(collection, model, adds == (step == 0));
             assert_eq!(
                 TABLE.get(collection, &key).await.unwrap(),
@@ -170,8 +174,8 @@ fn a_table_is_a_map_whose_scan_misses_no_lasting_key() {
 #[test]
 fn a_deque_is_a_list() {
     run(2, async |collection, model: &mut VecDeque<Vec<u8>>, dice| {
-        let (end, adds) =
-            ([End::Front, End::Back][collection.random_below(2)], dice.adds(collection));
+        let end = [End::Front, End::Back][collection.random_below(2)];
+        let adds = dice.adds(collection);
         for _ in 0..collection.random_below(100) {
             let value = dice.bytes(collection);
             if !adds {
@@ -206,7 +210,8 @@ fn a_deque_is_a_list() {
 /// The twin gets the same commands by way of a draft.
 #[test]
 fn most_pushes_and_pops_edit_only_the_head_and_agree_with_a_draft() {
-    let (host, mut tally) = (SimMachine::new(7).host(), Tally::default());
+    let host = SimMachine::new(7).host();
+    let mut tally = Tally::default();
     let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
     let mut db = store.db(KeyspaceId(0), ClientId(0), &mut tally);
     let below = |bound: u64| host.env.random.next_u64() % bound;
@@ -230,7 +235,8 @@ fn most_pushes_and_pops_edit_only_the_head_and_agree_with_a_draft() {
                 };
                 assert_eq!(pushed, len, "step {step}");
             } else {
-                let (mut expected, mut popped) = (Vec::new(), Vec::new());
+                let mut expected = Vec::new();
+                let mut popped = Vec::new();
                 Deque::pop(&mut twin, end, 1, &mut |it| expected = it.to_vec()).await.unwrap();
                 twin.commit().await.unwrap();
                 drop(twin);

@@ -35,7 +35,8 @@ pub fn write<'c>(libraries: impl Iterator<Item = &'c [u8]>) -> Vec<u8> {
 /// If the payload is damaged, or holds something else.
 pub fn read(payload: &[u8], mut bytes_max: usize) -> Result<Vec<Vec<u8>>> {
     const MALFORMED: Refusal = Refusal::text("ERR Failed loading library payload");
-    let (mut input, mut libraries) = (Input(verify(payload)?), Vec::new());
+    let mut input = Input(verify(payload)?);
+    let mut libraries = Vec::new();
     while let Ok([kind]) = input.array() {
         let code = match kind {
             LIBRARY => input.string(bytes_max).map_err(|_| MALFORMED)?,

@@ -24,7 +24,8 @@ pub fn compress(input: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
     // Positions are stored plus one; zero is an empty slot.
     let mut seen = vec![0_u32; SLOTS];
     let mut out = Vec::with_capacity(bytes_max.min(input.len()));
-    let (mut at, mut literals) = (0, 0);
+    let mut at = 0;
+    let mut literals = 0;
     while let Some(next) = input.get(at..).and_then(|rest| rest.first_chunk::<REPEAT_MIN>()) {
         let slot = seen.get_mut(slot_of(*next))?;
         let place = (*slot as usize).checked_sub(1);

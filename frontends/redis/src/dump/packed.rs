@@ -46,7 +46,8 @@ pub(super) fn read_ziplist(bytes: &[u8], visit: &mut Visit<'_>) -> Result<(), Du
     require(take_size(&mut input)? == bytes.len())?;
     let last_offset = take_size(&mut input)?;
     let stated_count = u16::from_le_bytes(input.array()?);
-    let (mut count, mut previous_bytes) = (0, 0);
+    let mut count = 0;
+    let mut previous_bytes = 0;
     while input.0 != [END] {
         let left_bytes = input.0.len();
         require(take_short_size(&mut input)? == previous_bytes)?;
@@ -78,7 +79,8 @@ fn take_ziplist_item<'a>(input: &mut Input<'a>) -> Result<Item<'a>, DumpError> {
 
 /// Reads a zipmap: a count, fields and values in turn, and [`END`]. A value may have padding.
 pub(super) fn read_zipmap(bytes: &[u8], visit: &mut Visit<'_>) -> Result<(), DumpError> {
-    let (mut input, mut count) = (Input(bytes), 0);
+    let mut input = Input(bytes);
+    let mut count = 0;
     let [stated_count] = input.array()?;
     while input.0 != [END] {
         let field_bytes = take_short_size(&mut input)?;
@@ -95,7 +97,8 @@ pub(super) fn read_zipmap(bytes: &[u8], visit: &mut Visit<'_>) -> Result<(), Dum
 /// Reads an intset: the width of its integers, their count, and the integers in ascending order.
 pub(super) fn read_intset(bytes: &[u8], visit: &mut Visit<'_>) -> Result<(), DumpError> {
     let mut input = Input(bytes);
-    let (width, count) = (take_size(&mut input)?, take_size(&mut input)?);
+    let width = take_size(&mut input)?;
+    let count = take_size(&mut input)?;
     require(matches!(width, 2 | 4 | 8) && count.checked_mul(width) == Some(input.0.len()))?;
     let mut previous = None;
     for _ in 0..count {

@@ -73,7 +73,8 @@ pub fn read(payload: &[u8], string_bytes_max: usize) -> Result<Contents, DumpErr
         STREAM_2 => Revision::WithCounters,
         STREAM_3 => Revision::WithActiveTimes,
         _ => {
-            let (strings, scores) = (Strings::default(), Vec::new());
+            let strings = Strings::default();
+            let scores = Vec::new();
             return CollectionReader { input, budget, strings, scores }.read(encoding);
         }
     };
@@ -214,14 +215,16 @@ impl CollectionReader<'_> {
     }
 
     fn packed_strings(&mut self, unpack: Unpack) -> Result<(), DumpError> {
-        let (bytes, mut scratch) = (self.input.string(packed::BYTES_MAX)?, Vec::new());
+        let bytes = self.input.string(packed::BYTES_MAX)?;
+        let mut scratch = Vec::new();
         let mut visit = |item: Item<'_>| self.keep(item.text(&mut scratch));
         unpack(&bytes, &mut visit)
     }
 
     /// Reads members and scores in turn.
     fn packed_members(&mut self, unpack: Unpack) -> Result<(), DumpError> {
-        let (bytes, mut scratch) = (self.input.string(packed::BYTES_MAX)?, Vec::new());
+        let bytes = self.input.string(packed::BYTES_MAX)?;
+        let mut scratch = Vec::new();
         let mut visit = |item: Item<'_>| -> Result<(), DumpError> {
             let text = item.text(&mut scratch);
             if self.strings.len() == self.scores.len() {

@@ -25,7 +25,8 @@ impl Axis {
 
     /// Returns the degrees that a column or row covers.
     pub(super) fn span(self, index: u32, level: u32) -> Range<f64> {
-        let (index, count) = (f64::from(index), f64::from(1_u32 << level));
+        let index = f64::from(index);
+        let count = f64::from(1_u32 << level);
         let edge = |index: f64| index / count * (2.0 * self.degrees_max) - self.degrees_max;
         edge(index)..edge(index + 1.0)
     }

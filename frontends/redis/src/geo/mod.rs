@@ -108,7 +108,8 @@ impl Db<'_> {
         to: &[u8],
     ) -> Result<Option<f64>> {
         let mut index = self.read_collection(key, Type::SortedSet).await?;
-        let (from, to) = (position_of(&mut index, from).await?, position_of(&mut index, to).await?);
+        let from = position_of(&mut index, from).await?;
+        let to = position_of(&mut index, to).await?;
         Ok(from.zip(to).map(|(from, to)| from.meters_to(to)))
     }
 
@@ -134,7 +135,8 @@ impl Db<'_> {
     ) -> Result<usize> {
         let mut scope = self.begin(self.key_set([key, destination.key])).await;
         let mut db = self.within(&mut scope);
-        let (found, unit) = (db.geo_search(key, search).await?, destination.distance_unit_meters);
+        let found = db.geo_search(key, search).await?;
+        let unit = destination.distance_unit_meters;
         let members: Vec<Scored> = found
             .into_iter()
             .map(|it| (it.member, unit.map_or(it.score, |unit| it.distance_meters / unit)))
@@ -160,7 +162,8 @@ async fn find(index: &mut Collection<'_>, search: Search<'_>) -> Result<Vec<Foun
         Center::Position(position) => position,
     };
     let enough = search.count_max.filter(|_| search.takes_any).unwrap_or(usize::MAX);
-    let (mut found, shape) = (Vec::new(), search.shape);
+    let mut found = Vec::new();
+    let shape = search.shape;
     for scores in shape.cover(center) {
         let mut check = |member: &[u8], score: f64| {
             if score >= scores.end || found.len() >= enough {

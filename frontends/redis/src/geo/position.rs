@@ -56,7 +56,8 @@ impl Position {
 
     /// The distance along a great circle, by the haversine formula.
     pub fn meters_to(self, other: Self) -> f64 {
-        let (from, to) = (self.latitude.to_radians(), other.latitude.to_radians());
+        let from = self.latitude.to_radians();
+        let to = other.latitude.to_radians();
         let east = ((other.longitude.to_radians() - self.longitude.to_radians()) / 2.0).sin();
         if east == 0.0 {
             return EARTH_RADIUS_METERS * (to - from).abs();

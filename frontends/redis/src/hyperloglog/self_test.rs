@@ -18,7 +18,8 @@ pub fn self_test() -> Result<(), String> {
 }
 
 fn run() -> Result<Result<(), String>, HyperLogLogError> {
-    let (mut dense, mut sparse) = (HyperLogLog::new(), HyperLogLog::new());
+    let mut dense = HyperLogLog::new();
+    let mut sparse = HyperLogLog::new();
     dense.make_dense()?;
     let mut checkpoint = 1;
     for number in 1..=ELEMENTS {

@@ -182,7 +182,9 @@ struct Place {
 }
 
 fn find(value: &[u8], index: usize) -> Result<Place, HyperLogLogError> {
-    let (mut previous, mut at, mut first) = (None, HEADER_BYTES, 0);
+    let mut previous = None;
+    let mut at = HEADER_BYTES;
+    let mut first = 0;
     loop {
         let rest = value.get(at..).unwrap_or_default();
         let run = Run::decode(rest).ok_or(HyperLogLogError::Corrupted)?;

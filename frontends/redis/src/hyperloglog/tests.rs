@@ -129,7 +129,8 @@ proptest! {
     fn both_encodings_hold_the_same(
         elements in prop::collection::vec(any::<u32>(), 0..400), limit in 18_usize..4000
     ) {
-        let (mut sketch, mut dense) = (HyperLogLog::new(), HyperLogLog::new());
+        let mut sketch = HyperLogLog::new();
+        let mut dense = HyperLogLog::new();
         dense.make_dense().unwrap();
         for element in elements {
             let element = element.to_le_bytes();

@@ -182,7 +182,9 @@ impl Overlay {
         expire_at: Option<UnixMillis>,
     ) {
         let pending = self.write_to(keyspace, key);
-        (pending.value, pending.edit, pending.expire_at) = (Some(value.to_vec()), None, expire_at);
+        pending.value = Some(value.to_vec());
+        pending.edit = None;
+        pending.expire_at = expire_at;
     }
 
     /// Like [`put`](Self::put), for a value that `splices` have made of the one before.
@@ -209,13 +211,16 @@ impl Overlay {
     /// Keeps the copy of a stored value, which the commit does not write.
     pub(crate) fn keep_copy(&mut self, place: KeyspaceId, key: &[u8], entry: Entry<'_>) {
         let pending = self.write_at(place, key);
-        (pending.value, pending.expire_at, pending.stamp) =
-            (Some(entry.value.to_vec()), entry.expire_at, None);
+        pending.value = Some(entry.value.to_vec());
+        pending.expire_at = entry.expire_at;
+        pending.stamp = None;
     }
 
     pub(crate) fn delete(&mut self, keyspace: KeyspaceId, key: &[u8]) {
         let pending = self.write_to(keyspace, key);
-        (pending.value, pending.edit, pending.expire_at) = (None, None, None);
+        pending.value = None;
+        pending.edit = None;
+        pending.expire_at = None;
     }
 
     /// The write that gave a key its state. `None` if this transaction has not written the key, or
@@ -232,7 +237,8 @@ impl Overlay {
     fn write_at(&mut self, place: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
         self.count_last_change();
         let index = *self.indexes.entry(KeyName::new(place, key)).or_insert_with_key(|name| {
-            let (name, stamp) = (name.clone(), None);
+            let name = name.clone();
+            let stamp = None;
             self.entries.push(PendingWrite {
                 name,
                 value: None,
@@ -413,7 +419,9 @@ impl Overlay {
         options: &WriteOptions,
         tally: &mut Tally,
     ) -> Result<()> {
-        let (mut batch, mut options, mut _latches) = (EditBatch::new(), *options, Vec::new());
+        let mut batch = EditBatch::new();
+        let mut options = *options;
+        let mut _latches = Vec::new();
         let collections: Vec<CollectionId> =
             self.entries.iter().filter_map(PendingWrite::collection).collect();
         if !collections.is_empty() {
@@ -422,7 +430,8 @@ impl Overlay {
             _latches = store.paging.exclude_readers_of(collections).await;
         }
         for entry in self.written().filter(|entry| !self.is_unreachable(entry)) {
-            let (KeyName { keyspace, key, .. }, expire_at) = (&entry.name, entry.expire_at);
+            let KeyName { keyspace, key, .. } = &entry.name;
+            let expire_at = entry.expire_at;
             match (&entry.edit, &entry.value) {
                 // The engine cannot edit a value that has expired meanwhile.
                 (Some(_), _) if expire_at.is_some_and(|at| at <= store.now()) => {

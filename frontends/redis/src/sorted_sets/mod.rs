@@ -106,7 +106,8 @@ impl Db<'_> {
 
     /// ZREM: returns how many of the members existed.
     pub async fn sorted_set_remove(&mut self, key: &[u8], members: &[&[u8]]) -> Result<usize> {
-        let (mut set, mut removed) = (self.write_collection(key, Type::SortedSet).await?, 0);
+        let mut set = self.write_collection(key, Type::SortedSet).await?;
+        let mut removed = 0;
         for (done, member) in members.iter().enumerate() {
             removed += usize::from(layout::remove(&mut set, member).await?);
             set.pace(done).await;
@@ -204,7 +205,8 @@ impl Db<'_> {
         visit: &mut VisitScored<'_, ControlFlow<()>>,
     ) -> Result<()> {
         let mut set = self.read_collection(key, Type::SortedSet).await?;
-        let (wanted, len) = (count.unsigned_abs() as usize, layout::len(&set));
+        let wanted = count.unsigned_abs() as usize;
+        let len = layout::len(&set);
         if len == 0 || count > 0 && wanted >= len {
             return layout::visit_while(&mut set, 0..len, End::Back, visit).await.map(drop);
         }

@@ -216,7 +216,8 @@ async fn rank_of_member(
         return Ok(rank + usize::from(is_found && is_after));
     }
     // Members may still ascend with their scores. Only bisection finds the bound then.
-    let (mut low, mut high) = (0_usize, layout::len(set));
+    let mut low = 0_usize;
+    let mut high = layout::len(set);
     while low < high {
         let middle = low.midpoint(high);
         let found = layout::compare_at(set, middle, member).await?;

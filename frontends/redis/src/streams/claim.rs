@@ -171,7 +171,8 @@ impl Takeover {
             }
             return Ok(());
         };
-        let (options, now) = (self.options, self.consumer.seen_at);
+        let options = self.options;
+        let now = self.consumer.seen_at;
         if old.is_some_and(|old| old.delivery.idle_ms(now) < options.idle_ms_min) {
             return Ok(());
         }

@@ -69,7 +69,8 @@ pub(crate) async fn export(stream: &mut Collection<'_>) -> Result<StreamContents
 
 /// Fills an empty collection.
 pub(crate) async fn import(stream: &mut Collection<'_>, contents: &StreamContents) -> Result<()> {
-    let (mut state, mut fields) = (State::default(), Vec::<(&[u8], &[u8])>::new());
+    let mut state = State::default();
+    let mut fields = Vec::<(&[u8], &[u8])>::new();
     for (done, entry) in contents.entries.iter().enumerate() {
         fields.clear();
         fields.extend(entry.fields.iter().map(|(name, value)| (name.as_slice(), value.as_slice())));

@@ -83,14 +83,17 @@ pub(super) async fn append(
         return Err(Refusal::text("ERR Elements are too large to be stored"));
     }
     if !state.last_node.has_room(stream.store(), bytes) {
-        (state.last_node.entries, state.nodes) = (0, state.nodes.saturating_add(1));
+        state.last_node.entries = 0;
+        state.nodes = state.nodes.saturating_add(1);
     }
     state.last_node.add(id, fields);
     if Deque::len(stream) == 0 {
         state.first_id = id;
     }
-    (state.last_id, state.entries_added) = (id, state.entries_added.wrapping_add(1));
-    let (key, value) = (id.key(), encode(state.last_node.number, fields));
+    state.last_id = id;
+    state.entries_added = state.entries_added.wrapping_add(1);
+    let key = id.key();
+    let value = encode(state.last_node.number, fields);
     Deque::push(stream, End::Back, Element::new(&key, &value)).await
 }
 
@@ -108,8 +111,10 @@ pub(super) async fn remove(
     }
     // A node survives if one of the two neighbours belongs to it.
     let with_neighbours = ranks.start.saturating_sub(1)..ranks.end + 1;
-    let (mut rank, mut next_id) = (with_neighbours.start, None);
-    let (mut seen, mut kept) = (NodeCount::default(), NodeCount::default());
+    let mut rank = with_neighbours.start;
+    let mut next_id = None;
+    let mut seen = NodeCount::default();
+    let mut kept = NodeCount::default();
     let mut count = |entry: Label| {
         seen.add(entry.node);
         if !ranks.contains(&rank) {
@@ -265,7 +270,8 @@ pub(super) async fn copy(
     end: End,
     count: usize,
 ) -> Result<Vec<StreamEntry>> {
-    let (ranks, mut copies) = (end.ranks(count, Deque::len(stream)), Vec::new());
+    let ranks = end.ranks(count, Deque::len(stream));
+    let mut copies = Vec::new();
     visit_ranks(stream, ranks, end, &mut |entry| copies.push(StreamEntry::from(entry))).await?;
     Ok(copies)
 }
@@ -342,7 +348,8 @@ mod tests {
     #[test]
     fn an_entry_is_read_back_unless_it_is_cut_off() {
         let fields: [(&[u8], &[u8]); 2] = [(b"", b""), (b"name", &[7; 300])];
-        let (key, value) = (StreamId::MAX.key(), encode(200, &fields));
+        let key = StreamId::MAX.key();
+        let value = encode(200, &fields);
         let entry = EntryRef::decode(Element::new(&key, &value)).unwrap();
         assert_eq!(entry.id, StreamId::MAX);
         assert!(entry.fields().eq(fields));

@@ -51,7 +51,8 @@ impl GroupRefusal {
     /// Returns the refusal, whose code is `NOGROUP`.
     #[cold]
     pub fn about(self, key: &[u8], group: &[u8]) -> Refusal {
-        let (key, group) = (up_to_zero(key), up_to_zero(group));
+        let key = up_to_zero(key);
+        let group = up_to_zero(group);
         let missing = match self {
             Self::Managing => format!("consumer group '{group}' for key name '{key}'"),
             Self::Claiming | Self::Reading => format!("key '{key}' or consumer group '{group}'"),
@@ -159,7 +160,8 @@ impl Db<'_> {
         let Some(consumer) = Consumer::find(&mut stream, group, name.consumer).await? else {
             return Ok(0);
         };
-        let (mut cursor, mut removed) = (Cursor::new(group, consumer.owner, StreamId::MIN), 0);
+        let mut cursor = Cursor::new(group, consumer.owner, StreamId::MIN);
+        let mut removed = 0;
         while let Some(pending) = cursor.next(&mut stream).await? {
             pending.remove(&mut stream, group).await?;
             stream.bound_memory().await?;

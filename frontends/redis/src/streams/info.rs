@@ -183,7 +183,8 @@ impl Db<'_> {
 }
 
 async fn groups(stream: &mut Collection<'_>, full: Option<usize>) -> Result<Vec<GroupInfo>> {
-    let (state, mut all) = (State::of_present(stream)?, Vec::new());
+    let state = State::of_present(stream)?;
+    let mut all = Vec::new();
     for (name, Group { owner, last_id, entries_read }) in Group::all(stream).await? {
         let mut info = GroupInfo {
             name,

@@ -112,7 +112,8 @@ impl Db<'_> {
     /// XDEL: returns how many of the entries existed. Those that are pending stay pending.
     pub async fn stream_remove(&mut self, key: &[u8], ids: &[StreamId]) -> Result<usize> {
         let mut stream = self.write_collection(key, Type::Stream).await?;
-        let (mut state, mut removed) = (State::of(&stream)?, 0);
+        let mut state = State::of(&stream)?;
+        let mut removed = 0;
         for (done, id) in ids.iter().enumerate() {
             if let Some(ranks) = entries::find(&mut stream, *id).await? {
                 entries::remove(&mut stream, &mut state, ranks).await?;
@@ -151,7 +152,8 @@ impl Db<'_> {
     ) -> Result<()> {
         check_max_deleted_id(last_id, max_deleted_id.unwrap_or_default())?;
         let mut stream = self.write_collection(key, Type::Stream).await?;
-        let (mut state, len) = (State::of_present(&stream)?, Deque::len(&stream));
+        let mut state = State::of_present(&stream)?;
+        let len = Deque::len(&stream);
         if last_id < state.max_deleted_id {
             return Err(too_small("ID", "current max_deleted_entry_id"));
         }

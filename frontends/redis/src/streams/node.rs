@@ -46,7 +46,8 @@ impl LastNode {
         let names =
             || integer_bytes(count) + fields.iter().map(|it| string_bytes(it.0)).sum::<u64>();
         if self.entries == 0 {
-            let (number, bytes) = (self.number.wrapping_add(1), EMPTY_NODE_BYTES + names());
+            let number = self.number.wrapping_add(1);
+            let bytes = EMPTY_NODE_BYTES + names();
             *self = Self { number, entries: 0, bytes, first_id: id, names_hash };
         }
         // An entry has flags, its distance from the first id, its strings, and a count of these.

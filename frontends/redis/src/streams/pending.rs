@@ -92,7 +92,8 @@ impl Pending {
         old: Option<Self>,
     ) -> Result<()> {
         let Delivery { id, delivered_at, count } = self.delivery;
-        let (id, value) = (id.key(), encode(&[self.consumer.0, delivered_at, count], None));
+        let id = id.key();
+        let value = encode(&[self.consumer.0, delivered_at, count], None);
         PENDING.put(stream, &group.key(&id), &value).await?;
         if let Some(old) = old {
             if old.consumer == self.consumer {
@@ -179,8 +180,10 @@ pub(super) async fn list(
     owner: Owner,
     filter: PendingFilter,
 ) -> Result<Vec<PendingEntry>> {
-    let (mut cursor, now) = (Cursor::new(group, owner, *filter.ids.start()), stream.now().0);
-    let (mut found, mut names) = (Vec::new(), HashMap::<Owner, Arc<[u8]>>::new());
+    let mut cursor = Cursor::new(group, owner, *filter.ids.start());
+    let now = stream.now().0;
+    let mut found = Vec::new();
+    let mut names = HashMap::<Owner, Arc<[u8]>>::new();
     while found.len() < filter.count
         && let Some(Pending { consumer, delivery }) = cursor.next(stream).await?
         && filter.ids.contains(&delivery.id)

@@ -57,11 +57,13 @@ impl Db<'_> {
         count: usize,
         visit: &mut VisitRead<'_>,
     ) -> Result<usize> {
-        let (mut scope, mut answered) = (self.begin_if_several(keys).await, 0);
+        let mut scope = self.begin_if_several(keys).await;
+        let mut answered = 0;
         let mut db = self.within(&mut scope);
         for (&key, after) in keys.iter().zip(after) {
             let mut stream = db.read_collection(key, Type::Stream).await?;
-            let (exists, last_id) = (stream.exists(), State::of(&stream)?.last_id);
+            let exists = stream.exists();
+            let last_id = State::of(&stream)?.last_id;
             let after = *after.get_or_insert(last_id);
             let mut pass = |entry: EntryRef<'_>| visit(ReadItem::Entry(entry));
             let entries = entries::visit_after(&mut stream, after, count, &mut pass).await?;
@@ -86,7 +88,8 @@ impl Db<'_> {
         read: GroupRead<'_>,
         visit: &mut VisitRead<'_>,
     ) -> Result<usize> {
-        let (mut scope, mut answered) = (self.begin_if_several(keys).await, 0);
+        let mut scope = self.begin_if_several(keys).await;
+        let mut answered = 0;
         let mut db = self.within(&mut scope);
         if keys.len() > 1 {
             // A transaction of the caller would keep the deliveries that precede a refusal.
@@ -122,7 +125,9 @@ async fn deliver_new(
     read: GroupRead<'_>,
     visit: &mut VisitRead<'_>,
 ) -> Result<usize> {
-    let (state, len, after) = (State::of(stream)?, Deque::len(stream), group.last_id);
+    let state = State::of(stream)?;
+    let len = Deque::len(stream);
+    let after = group.last_id;
     let mut pending_ids = SmallVec::<[StreamId; 16]>::new();
     let mut deliver = |entry: EntryRef<'_>| {
         group.entries_read = state.count_read(len, group.last_id, entry.id, group.entries_read);
@@ -161,12 +166,14 @@ async fn deliver_again(
     let consumer = Consumer::seen_now(stream, group.owner, read.name.consumer).await?;
     consumer.save(stream, group.owner, read.name.consumer).await?;
     let Some(first_id) = after.successor() else { return Ok(0) };
-    let (mut cursor, mut delivered) = (Cursor::new(group.owner, consumer.owner, first_id), 0);
+    let mut cursor = Cursor::new(group.owner, consumer.owner, first_id);
+    let mut delivered = 0;
     while delivered < read.count
         && let Some(old) = cursor.next(stream).await?
     {
         delivered += 1;
-        let (id, count) = (old.delivery.id, old.delivery.count.wrapping_add(1));
+        let id = old.delivery.id;
+        let count = old.delivery.count.wrapping_add(1);
         let Some(ranks) = entries::find(stream, id).await? else {
             visit(ReadItem::Deleted(id));
             continue;

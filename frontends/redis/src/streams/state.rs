@@ -34,7 +34,8 @@ pub(super) struct State {
 impl State {
     /// Returns the state of a stream, which may be absent.
     pub(super) fn of(stream: &Collection<'_>) -> Result<Self> {
-        let (note, mut state) = (stream.note(STATE), Self::default());
+        let note = stream.note(STATE);
+        let mut state = Self::default();
         if !note.is_empty() && note.len() != WORDS * 8 {
             return Err(stream.damaged());
         }

@@ -56,7 +56,8 @@ fn rest(store: &Store, mut from: u64, count: usize, keys: &mut BTreeSet<String>)
 fn few_keys_come_in_one_step() {
     for engine in ENGINES {
         let store = store(&SimMachine::new(1), engine);
-        let (keys, mut found) = (fill(&store, 0..3), BTreeSet::new());
+        let keys = fill(&store, 0..3);
+        let mut found = BTreeSet::new();
         assert_eq!(rest(&store, 0, 10, &mut found), 1, "{engine}");
         assert!(found == keys, "{engine}: {} of {} keys came", found.len(), keys.len());
     }
@@ -67,7 +68,8 @@ fn a_step_visits_about_as_many_as_asked_for() {
     for engine in ENGINES {
         let store = store(&SimMachine::new(2), engine);
         let keys = fill(&store, 0..5000);
-        let (mut found, mut first) = (BTreeSet::new(), BTreeSet::new());
+        let mut found = BTreeSet::new();
+        let mut first = BTreeSet::new();
         step(&store, 0, 100, &mut first);
         assert!((100..400).contains(&first.len()), "{engine}: {}", first.len());
         let steps = rest(&store, 0, 100, &mut found);
@@ -82,7 +84,8 @@ fn a_step_visits_about_as_many_as_asked_for() {
 fn a_listing_goes_on_whatever_others_do() {
     for engine in ENGINES {
         let store = store(&SimMachine::new(3), engine);
-        let (keys, mut found) = (fill(&store, 0..2000), BTreeSet::new());
+        let keys = fill(&store, 0..2000);
+        let mut found = BTreeSet::new();
         let number = step(&store, 0, 100, &mut found);
         let begun = found.clone();
         for _ in 0..20 {
@@ -107,7 +110,8 @@ fn a_listing_goes_on_after_a_restart() {
     for (engine, is_closed) in [("lsm:/data", false), ("hybridlog:/data?memory=64MiB", true)] {
         let machine = SimMachine::new(4);
         let before = store(&machine, engine);
-        let (keys, mut found) = (fill(&before, 0..2000), BTreeSet::new());
+        let keys = fill(&before, 0..2000);
+        let mut found = BTreeSet::new();
         let number = (0..10).fold(0, |from, _| step(&before, from, 100, &mut found));
         machine.clock().advance(Duration::from_secs(2));
         block_on(before.run_expiry_cycle(10)).unwrap();

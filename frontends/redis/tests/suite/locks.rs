@@ -51,8 +51,10 @@ fn a_task_that_holds_a_transaction_writes_all_other_keys_at_once() {
         let mut tally = Tally::default();
         let mut db = store.db(DB0, ME, &mut tally);
         for number in 0..5000 {
-            let (key, other) = (format!("audit:{number}"), format!("audit:{}", number + 1));
-            let (key, other) = (key.as_bytes(), other.as_bytes());
+            let key = format!("audit:{number}");
+            let other = format!("audit:{}", number + 1);
+            let key = key.as_bytes();
+            let other = other.as_bytes();
             now(db.set(key, b"1", None)).expect("set").unwrap();
             assert_eq!(now(db.incr_by(key, 1)).expect("incr").unwrap(), 2);
             now(db.set_many(&[(key, b"a"), (other, b"b")], false)).expect("mset").unwrap();

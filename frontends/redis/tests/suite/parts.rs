@@ -22,7 +22,8 @@ fn open(seed: u64) -> (Host, Store) {
 }
 
 async fn run(store: &Store, is_transaction: bool, commands: impl AsyncFnOnce(&mut Db<'_>)) {
-    let (client, mut tally) = (ClientId::default(), Tally::default());
+    let client = ClientId::default();
+    let mut tally = Tally::default();
     if !is_transaction {
         return commands(&mut store.db(KeyspaceId(0), client, &mut tally)).await;
     }
@@ -33,14 +34,17 @@ async fn run(store: &Store, is_transaction: bool, commands: impl AsyncFnOnce(&mu
 
 /// Runs a random command on the key and on its model.
 async fn random_command(db: &mut Db<'_>, model: &mut Vec<u8>) {
-    let (random, len) = (&db.store().env().random, model.len());
+    let random = &db.store().env().random;
+    let len = model.len();
     let below = |limit: usize| random.next_u64() as usize % limit;
     let at = || [below(3), below(len + 20), (len + below(4)).saturating_sub(2)][below(3)];
     let bytes = |len| (0..len).map(|_| [0, 0x61, 0xF8, 0xFF][below(4)]).collect::<Vec<u8>>();
     let (unit, scale) = [(RangeUnit::Byte, 1), (RangeUnit::Bit, 8)][below(2)];
     let index = || (at() * scale + below(scale)) as i64 * [1, -1][below(2)];
     let range = BitRange { start: index(), end: (below(4) > 0).then(index), unit };
-    let (offset, bit, new) = ((at() * 8 + below(8)) as u64, below(2) == 1, bytes(1 + below(9)));
+    let offset = (at() * 8 + below(8)) as u64;
+    let bit = below(2) == 1;
+    let new = bytes(1 + below(9));
     match below(20) {
         0 => {
             *model = bytes([0, 30, 500, 3000, 3000][below(5)]);
@@ -65,7 +69,8 @@ async fn random_command(db: &mut Db<'_>, model: &mut Vec<u8>) {
             let text =
                 format!("INCRBY i13 {offset} -77 GET u30 {} SET u9 {} 511", at() * 8, at() * 8 + 3);
             let program = FieldProgram::parse(text.split(' ').map(str::as_bytes), 1 << 20).unwrap();
-            let (mut found, mut expected) = (Vec::new(), Vec::new());
+            let mut found = Vec::new();
+            let mut expected = Vec::new();
             db.bit_field(KEY, &program, &mut found).await.unwrap();
             model.resize(program.len_after(len), 0);
             program.run(model, &mut expected);
@@ -92,7 +97,8 @@ async fn random_command(db: &mut Db<'_>, model: &mut Vec<u8>) {
 fn random_commands_follow_the_model() {
     for seed in 0..4 {
         println!("seed {seed}");
-        let ((host, store), mut model) = (open(seed), Vec::new());
+        let (host, store) = open(seed);
+        let mut model = Vec::new();
         host.wait(run(&store, false, async |db| db.set(KEY, b"", None).await.unwrap()));
         for round in 0..100 {
             host.wait(run(&store, round % 2 == 0, async |db| {
@@ -126,7 +132,8 @@ fn small_changes_of_a_long_string_log_little() {
 #[test]
 fn a_long_value_does_not_silently_expire_inside_a_transaction() {
     for (millis_left, appended) in [(500, Some(LONG + 1)), (1500, None)] {
-        let (machine, mut tally) = (SimMachine::new(1), Tally::default());
+        let machine = SimMachine::new(1);
+        let mut tally = Tally::default();
         let host = machine.host();
         let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
         host.wait(async {

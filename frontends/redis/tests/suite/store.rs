@@ -227,7 +227,8 @@ fn transactions_keep_writers_of_single_keys_out() {
         })
         .collect();
     let reader = {
-        let (store, is_done) = (Arc::clone(&store), Arc::clone(&is_done));
+        let store = Arc::clone(&store);
+        let is_done = Arc::clone(&is_done);
         spawn(move || {
             let mut last = 0;
             while !is_done.load(Ordering::Acquire) {

@@ -181,8 +181,8 @@ fn a_payload_is_restored_unless_a_key_is_in_its_way_or_its_time_is_over() {
     assert_eq!(dump(b"a"), Ok(None));
     it.set(b"a", b"\xf8 looks like a list");
     let payload = dump(b"a").unwrap().unwrap();
-    let (plain, replacing) =
-        (RestoreOptions::default(), RestoreOptions { replaces: true, ..Default::default() });
+    let plain = RestoreOptions::default();
+    let replacing = RestoreOptions { replaces: true, ..Default::default() };
     assert_eq!(restore(&payload, &plain), Ok(true));
     assert_eq!(it.events(), ["new to", "restore to", "! to"]);
     assert_eq!(it.get(b"to"), it.get(b"a"));

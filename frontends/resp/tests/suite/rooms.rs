@@ -1,7 +1,6 @@
 //! The server's source lies in rooms, and each room uses only earlier ones.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
-#![expect(clippy::disallowed_methods, reason = "the test reads source files")]
 
 use std::path::{Path, PathBuf};
 

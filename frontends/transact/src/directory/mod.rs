@@ -105,7 +105,8 @@ impl Directories {
     pub async fn list<T: Txn>(&self, txn: &T, path: &[&str]) -> Result<Vec<String>, T::Error> {
         let directory = self.require(txn, path).await?;
         let links = self.nodes.links(&directory.subspace)?;
-        let (mut entries, mut names) = (txn.range(links.range()), Vec::new());
+        let mut entries = txn.range(links.range());
+        let mut names = Vec::new();
         while let Some((key, _)) = entries.next().await.transpose()? {
             names.push(links.unpack::<String>(&key).map_err(|_| damaged(&key))?);
         }
@@ -119,7 +120,8 @@ impl Directories {
         from: &[&str],
         to: &[&str],
     ) -> Result<Directory, T::Error> {
-        let (old_link, new_link) = (self.link(txn, from).await?, self.link(txn, to).await?);
+        let old_link = self.link(txn, from).await?;
+        let new_link = self.link(txn, to).await?;
         let directory = self.require(txn, from).await?;
         if to.starts_with(from) {
             return Err(invalid(from, "cannot move into itself").into());

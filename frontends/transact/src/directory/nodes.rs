@@ -86,7 +86,8 @@ impl Nodes {
         name: &str,
         layer: &[u8],
     ) -> Result<Directory, T::Error> {
-        let (subspace, layer) = (self.allocate(txn).await?, Bytes::copy_from_slice(layer));
+        let subspace = self.allocate(txn).await?;
+        let layer = Bytes::copy_from_slice(layer);
         txn.set(self.layer_key(&subspace)?, layer.clone()).await?;
         txn.set(self.links(&parent.subspace)?.pack(name)?, subspace.prefix().to_vec()).await?;
         Ok(Directory { subspace, layer })

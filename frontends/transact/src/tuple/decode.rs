@@ -18,7 +18,8 @@ pub trait Unpack: Sized {
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Element>> {
-    let (mut input, mut elements) = (Input(bytes), Vec::new());
+    let mut input = Input(bytes);
+    let mut elements = Vec::new();
     while !input.0.is_empty() {
         elements.push(input.element(0)?);
     }

@@ -22,10 +22,12 @@ async fn fill(case: &Case) -> ferrokit::Result<usize> {
 }
 
 fn all_types_commit_together_and_wake_waiters(case: &Case) {
-    let (kv, done) = (&case.kv, case.kv.list("done"));
+    let kv = &case.kv;
+    let done = case.kv.list("done");
     case.run(async {
         fill(case).await?;
-        let (txn, mut waiting) = (kv.begin().await?, Box::pin(done.wait_pop_front(None)));
+        let txn = kv.begin().await?;
+        let mut waiting = Box::pin(done.wait_pop_front(None));
         assert_eq!(txn.list("done").wait_pop_front(None).await?, None);
         txn.list("done").push_back(txn.list("k").pop_front().await?.unwrap()).await?;
         txn.hash("hash").set("a", "1").await?;
@@ -61,7 +63,8 @@ fn pages_are_freed_while_a_reader_keeps_them(case: &Case) {
     for is_blind in [false, true] {
         case.wait(fill(case)).unwrap();
         let_time_pass(case);
-        let (reader, txn) = (case.wait(kv.read_only()).unwrap(), case.wait(kv.begin()).unwrap());
+        let reader = case.wait(kv.read_only()).unwrap();
+        let txn = case.wait(kv.begin()).unwrap();
         case.run(async {
             if is_blind { txn.clear("k").await } else { txn.del("k").await.map(drop) }
         });
@@ -93,7 +96,8 @@ fn an_expired_head_does_not_come_back_without_its_pages(case: &Case) {
 fn a_flushed_head_does_not_come_back_without_its_pages(case: &Case) {
     let kv = &case.kv;
     case.wait(fill(case)).unwrap();
-    let (reader, txn) = (case.wait(kv.read_only()).unwrap(), case.wait(kv.begin()).unwrap());
+    let reader = case.wait(kv.read_only()).unwrap();
+    let txn = case.wait(kv.begin()).unwrap();
     case.wait(txn.list("k").push_back("late")).unwrap();
     case.run(kv.delete_all_keys_in_all_databases());
     let_time_pass(case);

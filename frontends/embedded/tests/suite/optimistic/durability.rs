@@ -45,7 +45,8 @@ fn a_crash_keeps_acknowledged_transactions_and_halves_none() {
 #[test]
 fn versionstamps_rise_across_a_restart_with_the_clock_set_back() {
     for url in DURABLE {
-        let (mut machine, mut last) = (SimMachine::new(7), None);
+        let mut machine = SimMachine::new(7);
+        let mut last = None;
         for wall in [3_000_000, 2_000_000, 1_000_000] {
             machine.clock().set_wall(UnixMillis(wall));
             let case = Case::open(url, machine);
@@ -67,7 +68,8 @@ fn versionstamps_rise_across_a_restart_with_the_clock_set_back() {
 fn what_leaves_a_transaction_is_durable_even_after_a_rollback() {
     for how in 0..5 {
         let case = Case::on("lsm");
-        let (kv, list) = (&case.kv, case.kv.list("k"));
+        let kv = &case.kv;
+        let list = case.kv.list("k");
         // The write takes effect; the log's job has not run.
         assert!(is_pending(&mut Box::pin(list.push_back("new"))));
         case.run(async {

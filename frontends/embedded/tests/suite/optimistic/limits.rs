@@ -28,7 +28,8 @@ fn pausing_waker() -> Waker {
 
 #[test]
 fn only_conflicts_are_retried_and_only_as_often_as_the_policy_says() {
-    let (mut policy, mut runs) = (RetryPolicy::default(), 0);
+    let mut policy = RetryPolicy::default();
+    let mut runs = 0;
     policy.retries = 2;
     let (kv, _) = open(|builder| builder.retry_policy(policy));
     assert!(kv.transact(|txn| txn.incr_by("n", 100).and(kv.incr("n"))).unwrap_err().is_retryable());
@@ -55,7 +56,8 @@ fn a_body_that_has_seen_a_key_vanish_runs_again_even_without_writes() {
     kv.set_ex("lease", "", SECOND).unwrap();
     assert_eq!(kv.try_transact(|txn| read_twice(txn).map(Err::<(), _>)).unwrap(), Err([false; 2]));
     kv.set_ex("lease", "", SECOND).unwrap();
-    let (txn, reader) = (kv.begin().unwrap(), kv.read_only().unwrap());
+    let txn = kv.begin().unwrap();
+    let reader = kv.read_only().unwrap();
     assert_eq!(read_twice(&txn).unwrap(), [true, false]);
     assert!(txn.commit().unwrap_err().is_retryable());
     assert_eq!((read_twice(&reader).unwrap(), reader.commit().unwrap()), ([true; 2], None));
@@ -107,7 +109,8 @@ fn versions_are_limited() {
 fn half_an_operation_is_never_committed() {
     let waker = pausing_waker();
     let case = Case::on("memory");
-    let (kv, names) = (&case.kv, (0..3000).map(|number| number.to_string()).collect::<Vec<_>>());
+    let kv = &case.kv;
+    let names = (0..3000).map(|number| number.to_string()).collect::<Vec<_>>();
     case.wait(kv.mset(names.iter().map(|name| (name, "")))).unwrap();
     case.wait(kv.list("k").push_many(End::Back, many_names())).unwrap();
     let cut_short = |mut future: std::pin::Pin<Box<dyn Future<Output = ()> + '_>>| {
@@ -128,10 +131,12 @@ fn half_an_operation_is_never_committed() {
 
 #[test]
 fn a_dropped_read_of_a_range_holds_nothing_and_loses_nothing() {
-    let (case, waker) = (Case::on("memory"), pausing_waker());
+    let case = Case::on("memory");
+    let waker = pausing_waker();
     case.wait(case.kv.set("k", "v")).unwrap();
     let txn = case.wait(case.kv.begin()).unwrap();
-    let (set, mut entries) = (txn.unordered_set("set"), txn.range(..));
+    let set = txn.unordered_set("set");
+    let mut entries = txn.range(..);
     let mut long = Box::pin(set.add_many((0..5000).map(|number| number.to_string())));
     for _ in 0..2 {
         assert!(long.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());

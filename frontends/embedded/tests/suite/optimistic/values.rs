@@ -34,7 +34,8 @@ fn only_reads_conflict(case: &Case) {
             assert_eq!(kv.get("k").await?.unwrap(), if how < 3 { "theirs" } else { "mine" });
             assert_eq!(txn.commit().await.unwrap_err().kind(), ErrorKind::Refused);
         }
-        let (reader, writer) = (kv.begin().await?, kv.begin().await?);
+        let reader = kv.begin().await?;
+        let writer = kv.begin().await?;
         reader.del("k").await?;
         writer.add_write_conflict(..).await?;
         writer.commit().await?;
@@ -47,7 +48,8 @@ fn commands_read_the_beginning_and_own_writes(case: &Case) {
     let kv = &case.kv.db(3).unwrap();
     case.run(async {
         kv.set("long", [0xFA; 5000]).await?;
-        let (txn, earlier) = (kv.begin().await?, kv.begin().await?);
+        let txn = kv.begin().await?;
+        let earlier = kv.begin().await?;
         txn.set("n", "41").await?;
         assert_eq!((txn.incr_by("n", 1).await?, txn.append("long", [0xFA]).await?), (42, 5001));
         assert_eq!(txn.incr_by("long", 1).await.unwrap_err().kind(), ErrorKind::NotAnInteger);
@@ -84,7 +86,8 @@ fn mutations_keep_the_stored_form(case: &Case) {
 fn stamps_land_where_they_are_asked_for(case: &Case) {
     let kv = &case.kv;
     case.run(async {
-        let (txn, marks) = (kv.begin().await?, [0xF8; 11]);
+        let txn = kv.begin().await?;
+        let marks = [0xF8; 11];
         txn.set_versionstamped("first", marks, StampAt::Value(0)).await?;
         txn.set_versionstamped("last", marks, StampAt::Value(1)).await?;
         txn.set_versionstamped(marks, marks, StampAt::Key(1)).await?;
@@ -100,10 +103,12 @@ fn stamps_land_where_they_are_asked_for(case: &Case) {
 }
 
 fn ranges_are_merged_validated_and_cleared(case: &Case) {
-    let (kv, names) = (&case.kv, many_names());
+    let kv = &case.kv;
+    let names = many_names();
     case.wait(kv.mset(names.iter().map(|name| (name, "")))).unwrap();
     case.run(async {
-        let (txn, loser) = (kv.begin().await?, kv.begin().await?);
+        let txn = kv.begin().await?;
+        let loser = kv.begin().await?;
         if !kv.capabilities().ordered {
             assert!(txn.range(..).into_vec().await.unwrap_err().is_unsupported());
             assert!(txn.clear_range(..).await.unwrap_err().is_unsupported());
@@ -131,8 +136,10 @@ fn ranges_are_merged_validated_and_cleared(case: &Case) {
 fn watches_tell_only_of_what_was_committed(case: &Case) {
     let kv = &case.kv;
     case.run(async {
-        let (mut kept, mut undone) = (kv.watch("kept").await?, kv.watch("undone").await?);
-        let (txn, loser) = (kv.begin().await?, kv.begin().await?);
+        let mut kept = kv.watch("kept").await?;
+        let mut undone = kv.watch("undone").await?;
+        let txn = kv.begin().await?;
+        let loser = kv.begin().await?;
         let mut changed = txn.watch("kept").await?;
         txn.set("kept", "1").await?;
         let first = txn.savepoint().await?;
@@ -155,7 +162,8 @@ fn watches_tell_only_of_what_was_committed(case: &Case) {
 fn a_commit_waits_for_a_locking_transaction(case: &Case) {
     let kv = &case.kv;
     case.run(async {
-        let (mut locking, txn) = (kv.transaction(["k"]).await, kv.begin().await?);
+        let mut locking = kv.transaction(["k"]).await;
+        let txn = kv.begin().await?;
         locking.append("k", "first").await?;
         txn.mutate("k", Mutation::Append, " second").await?;
         // So many writes are merged on the way.
@@ -175,7 +183,8 @@ fn readers_keep_an_expired_key_on_the_engines_that_are_documented(case: &Case) {
     let kv = &case.kv;
     case.run(async {
         kv.set_ex("k", "", SECOND).await?;
-        let (reader, snapshot) = (kv.read_only().await?, kv.snapshot().await?);
+        let reader = kv.read_only().await?;
+        let snapshot = kv.snapshot().await?;
         case.machine.clock().advance(SECOND);
         let is_kept = matches!(kv.capabilities().engine, "lsm" | "memory" | "mvcc");
         assert_eq!([reader.exists("k").await?, snapshot.exists("k").await?], [is_kept; 2]);

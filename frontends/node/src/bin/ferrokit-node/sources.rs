@@ -90,7 +90,8 @@ fn names(command: &Command) -> impl Iterator<Item = &str> {
 }
 
 fn flags_of_file(command: &Command, path: &Path) -> Outcome<Vec<OsString>> {
-    let (file, mut flags) = (path.display().to_string(), Vec::new());
+    let file = path.display().to_string();
+    let mut flags = Vec::new();
     let mut lines = HashMap::new();
     for (line, words) in toml::lines(&file, &read("config", path)?)? {
         let Some((name, values)) = words.split_first() else { continue };

@@ -85,7 +85,8 @@ impl Table {
     async fn split(self, collection: &mut Collection<'_>) -> Result<()> {
         let new = self.section(collection).shape;
         let from = collection.load(page(parent(new))).await?;
-        let (mut moved, mut start) = (Vec::new(), 0);
+        let mut moved = Vec::new();
+        let mut start = 0;
         while let Some((range, element)) = element_at(collection.draft.bytes(from), start) {
             if bucket_of(outside::hash_of(collection, element)?, new + 1) == new {
                 moved.extend_from_slice(&collection.draft.bytes(from)[range.clone()]);
@@ -101,8 +102,8 @@ impl Table {
 
     async fn merge(self, collection: &mut Collection<'_>) -> Result<()> {
         let last = self.section(collection).shape - 1;
-        let (from, to) =
-            (collection.load(page(last)).await?, collection.load(page(parent(last))).await?);
+        let from = collection.load(page(last)).await?;
+        let to = collection.load(page(parent(last))).await?;
         let moved = collection.draft.split_off(from, 0);
         collection.draft.append(to, &moved);
         collection.draft.set_page(page(last), &[], Change::Removed);

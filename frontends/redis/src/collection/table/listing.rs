@@ -59,13 +59,17 @@ impl Table {
         wants_value: &(dyn Fn(&[u8]) -> bool + Sync),
         visit: &mut Visit<'_>,
     ) -> Result<u64> {
-        let (buckets, mut cursor, mut visited) = (self.section(collection).shape, cursor as u32, 0);
+        let buckets = self.section(collection).shape;
+        let mut cursor = cursor as u32;
+        let mut visited = 0;
         for step in 0.. {
-            let (place, mut start) = (self.bucket(collection, cursor).await?, 0);
+            let place = self.bucket(collection, cursor).await?;
+            let mut start = 0;
             while start < collection.draft.bytes(place).len() {
                 let (next, element) = resolve(collection, place, start, wants_value).await?;
                 visit(element);
-                (start, visited) = (next, visited + 1);
+                start = next;
+                visited += 1;
             }
             cursor =
                 (cursor | !mask_of(cursor, buckets)).reverse_bits().wrapping_add(1).reverse_bits();
@@ -122,7 +126,8 @@ impl Table {
         values: LongValues,
         visit: &mut VisitRandom<'_>,
     ) -> Result<()> {
-        let (mut wanted, mut left) = (count.unsigned_abs() as usize, self.len(collection));
+        let mut wanted = count.unsigned_abs() as usize;
+        let mut left = self.len(collection);
         if left == 0 || count > 0 && wanted > left / 3 {
             // Selection sampling, since most random picks would be repeats.
             let random = &collection.store().env().random;

@@ -76,7 +76,8 @@ impl Table {
         value: &[u8],
     ) -> Result<bool> {
         let (place, found) = self.find(collection, key).await?;
-        let (is_new, end) = (found.is_none(), collection.draft.bytes(place).len());
+        let is_new = found.is_none();
+        let end = collection.draft.bytes(place).len();
         let range = found.unwrap_or(end..end);
         outside::free(collection, place, range.start)?;
         let encoded = if outside::is_long(key, value) && matches!(place, Place::Page(_)) {

@@ -167,7 +167,9 @@ fn cut(bytes: &[u8], level: Level) -> Vec<Piece> {
     }
     // With one child in each inner node, long keys would make the tree grow without an end.
     let elements_min = if is_leaf { 1 } else { 2 };
-    let (mut pieces, mut piece, mut before) = (Vec::new(), Piece::default(), &[][..]);
+    let mut pieces = Vec::new();
+    let mut piece = Piece::default();
+    let mut before = &[][..];
     let share = |offset: usize| offset * wanted / bytes.len();
     let mut last_share = 0;
     for (range, element) in elements(bytes) {
@@ -181,12 +183,15 @@ fn cut(bytes: &[u8], level: Level) -> Vec<Piece> {
         if piece.elements == 0 {
             last_share = this_share;
         }
-        (piece.range.end, piece.elements, before) = (range.end, piece.elements + 1, element.key);
+        piece.range.end = range.end;
+        piece.elements += 1;
+        before = element.key;
         piece.count += if is_leaf { 1 } else { Child::of(element).map_or(0, |child| child.count) };
     }
     match pieces.last_mut() {
         Some(last) if piece.elements < elements_min => {
-            (last.range.end, last.count) = (piece.range.end, last.count + piece.count);
+            last.range.end = piece.range.end;
+            last.count += piece.count;
         }
         _ => pieces.push(piece),
     }
@@ -200,7 +205,8 @@ async fn move_out(
     pieces: &[Piece],
 ) -> Result<Vec<u8>> {
     let start = pieces[0].range.start;
-    let (moved, mut links) = (collection.draft.split_off(place, start), Vec::new());
+    let moved = collection.draft.split_off(place, start);
+    let mut links = Vec::new();
     for Piece { range, least_key, count, .. } in pieces {
         let node = collection.allocate(&moved[range.start - start..range.end - start]).await?;
         links.extend_from_slice(&Child { node, count: *count }.encode(least_key));
@@ -219,7 +225,8 @@ async fn merge(collection: &mut Collection<'_>, link: &Link, level: Level) -> Re
     if bytes > MERGED_BYTES_MAX || is_leaf && count > LEAF_ELEMENTS_MAX * 3 / 4 {
         return Ok(());
     }
-    let (moved, mut start) = (collection.draft.split_off(from, 0), 0);
+    let moved = collection.draft.split_off(from, 0);
+    let mut start = 0;
     if !is_leaf && let Some((range, first)) = elements(&moved).next() {
         // This child is no longer a first one, so its key gets a meaning.
         collection.draft.append(to, &Element::new(&right_key, first.value).encode());
@@ -245,7 +252,8 @@ async fn load_if_short(collection: &mut Collection<'_>, child: Child) -> Result<
 fn neighbours(collection: &Collection<'_>, link: &Link) -> Option<(Link, Link, Vec<u8>)> {
     let mut links = elements(collection.draft.bytes(link.parent))
         .skip_while(|(range, _)| range.end < link.range.start);
-    let (left, right) = (links.next()?, links.next()?);
+    let left = links.next()?;
+    let right = links.next()?;
     let right_key = right.1.key.to_vec();
     let of =
         |(range, element)| Some(Link { parent: link.parent, range, child: Child::of(element)? });

@@ -120,7 +120,8 @@ impl Tree {
         seek: Seek<'_>,
     ) -> Result<Leaf> {
         collection.draft.trim();
-        let (place, count) = (Place::Section(self.0), self.len(collection));
+        let place = Place::Section(self.0);
+        let count = self.len(collection);
         let mut leaf = Leaf { place, first_rank: 0, count, path: SmallVec::new() };
         for levels_below in (0..self.section(collection).shape).rev() {
             let child = leaf.choose_child(collection, seek).ok_or_else(|| collection.damaged())?;
@@ -137,8 +138,9 @@ impl Leaf {
     fn choose_child(&mut self, collection: &Collection<'_>, seek: Seek<'_>) -> Option<Child> {
         let mut children = elements(collection.draft.bytes(self.place));
         let (mut range, first) = children.next()?;
-        let (mut child, mut rank, end) =
-            (Child::of(first)?, self.first_rank, self.first_rank + self.count);
+        let mut child = Child::of(first)?;
+        let mut rank = self.first_rank;
+        let end = self.first_rank + self.count;
         for (next_range, next) in children {
             let is_beyond = match seek {
                 Seek::Rank(sought) => rank + child.count > sought,
@@ -147,9 +149,12 @@ impl Leaf {
             if is_beyond {
                 break;
             }
-            (rank, range, child) = (rank + child.count, next_range, Child::of(next)?);
+            rank += child.count;
+            range = next_range;
+            child = Child::of(next)?;
         }
-        (self.first_rank, self.count) = (rank, child.count);
+        self.first_rank = rank;
+        self.count = child.count;
         self.path.push(Link { parent: self.place, range, child });
         // Counts that do not add up would keep a visit from advancing.
         let is_short =

@@ -195,7 +195,8 @@ impl Tree {
                 let range = leaf.bytes_of(collection, part.clone());
                 self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed()).await?;
             }
-            (ranks.end, leaves) = (ranks.end - part.len(), leaves + 1);
+            ranks.end -= part.len();
+            leaves += 1;
             collection.pace(leaves).await;
         }
         Ok(())

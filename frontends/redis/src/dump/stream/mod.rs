@@ -28,7 +28,8 @@ pub(super) fn read(
     mut budget: Budget,
     revision: Revision,
 ) -> Result<StreamContents, DumpError> {
-    let (mut stream, mut previous_base) = (StreamContents::default(), None);
+    let mut stream = StreamContents::default();
+    let mut previous_base = None;
     for _ in 0..input.len()? {
         let base = take_raw_id(&mut Input(&input.string(RAW_ID_BYTES)?))?;
         require(previous_base.replace(base) < Some(base))?;

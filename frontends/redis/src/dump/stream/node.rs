@@ -27,21 +27,26 @@ pub(super) fn read(
     entries: &mut Vec<StreamEntry>,
 ) -> Result<(), DumpError> {
     let mut node = ListpackReader::new(bytes)?;
-    let (live, deleted, shared_count) = (node.size()?, node.size()?, node.size()?);
+    let live = node.size()?;
+    let deleted = node.size()?;
+    let shared_count = node.size()?;
     let shared_names = node.clone();
     for _ in 0..shared_count {
         node.item()?;
     }
     require(node.integer()? == 0)?;
     for _ in 0..live.saturating_add(deleted) {
-        let (start, flags) = (node.position(), node.integer()?);
-        let (is_live, shares_names) = (flags & DELETED == 0, flags & SHARES_NAMES != 0);
+        let start = node.position();
+        let flags = node.integer()?;
+        let is_live = flags & DELETED == 0;
+        let shares_names = flags & SHARES_NAMES != 0;
         let id = StreamId {
             millis: base.millis.wrapping_add_signed(node.integer()?),
             sequence: base.sequence.wrapping_add_signed(node.integer()?),
         };
         let count = if shares_names { shared_count } else { node.size()? };
-        let (mut names, mut fields) = (shared_names.clone(), Vec::new());
+        let mut names = shared_names.clone();
+        let mut fields = Vec::new();
         for _ in 0..count {
             let name = if shares_names { names.item()? } else { node.item()? };
             let value = node.item()?;
@@ -88,14 +93,16 @@ pub(super) fn split(mut entries: &[StreamEntry]) -> Vec<&[StreamEntry]> {
 /// Returns a node whose first entry gives the base id and the shared names. `None` if it is too
 /// large.
 pub(super) fn write(entries: &[StreamEntry]) -> Option<Vec<u8>> {
-    let (first, mut node) = (entries.first()?, ListpackWriter::default());
+    let first = entries.first()?;
+    let mut node = ListpackWriter::default();
     for count in [entries.len(), 0, first.fields.len()] {
         node.push_integer(count as i64);
     }
     names_of(first).for_each(|name| node.push(name));
     node.push_integer(0);
     for entry in entries {
-        let (start, shares_names) = (node.position(), names_of(entry).eq(names_of(first)));
+        let start = node.position();
+        let shares_names = names_of(entry).eq(names_of(first));
         node.push_integer(if shares_names { SHARES_NAMES } else { 0 });
         node.push_integer(entry.id.millis.wrapping_sub(first.id.millis) as i64);
         node.push_integer(entry.id.sequence.wrapping_sub(first.id.sequence) as i64);

@@ -96,7 +96,8 @@ fn a_truncated_value_is_refused() {
 fn a_mutated_payload_is_refused_or_survives_a_round_trip() {
     const SEED: u64 = 1;
     const TAGS: [u8; 10] = [0, 1, 0x7F, 0x80, 0x81, 0xC3, 0xF0, 0xF4, 0xFE, 0xFF];
-    let (mut state, mut accepted) = (SEED, 0);
+    let mut state = SEED;
+    let mut accepted = 0;
     let mut below = |bound: usize| {
         state = state.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(1);
         (state >> 33) as usize % bound
@@ -152,7 +153,8 @@ fn stream_with_long_shared_name(entries: u8) -> Vec<u8> {
 
 #[test]
 fn shared_names_count_once_for_each_entry() {
-    let (few, many) = (stream_with_long_shared_name(3), stream_with_long_shared_name(60));
+    let few = stream_with_long_shared_name(3);
+    let many = stream_with_long_shared_name(60);
     assert!(read(&few, BYTES_MAX).is_ok());
     assert_eq!(read(&few, 1000).err(), Some(DumpError::Format));
     assert_eq!(read(&many, BYTES_MAX).err(), Some(DumpError::Format));

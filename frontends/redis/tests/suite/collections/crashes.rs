@@ -62,7 +62,8 @@ fn a_failed_write_leaves_whole_commands_and_loses_no_page() {
 
 #[test]
 fn a_failed_read_of_a_page_changes_nothing() {
-    let (mut case, mut failed) = (Case::open(LSM, SimMachine::new(1)), 0);
+    let mut case = Case::open(LSM, SimMachine::new(1));
+    let mut failed = 0;
     for step in 0..STEPS {
         // This pushes the pages out of the memtable, and a new engine has nothing in its cache.
         (0..100_u8)

@@ -16,10 +16,8 @@ use super::{Case, OWNERS, PAGES, elements, slices};
 const LONG_KEY: [u8; 9000] = [b'k'; 9000];
 
 pub(super) fn load(mut fixture: &[u8]) -> Case {
-    let (case, options) = (
-        Case::open("memory:", SimMachine::new(5)),
-        WriteOptions::with_durability(Durability::Memory),
-    );
+    let case = Case::open("memory:", SimMachine::new(5));
+    let options = WriteOptions::with_durability(Durability::Memory);
     while let Some(&[keyspace, key_len, low, high]) = fixture.split_off(..4) {
         let key = fixture.split_off(..key_len.into()).unwrap();
         let value = fixture.split_off(..u16::from_le_bytes([low, high]).into()).unwrap();

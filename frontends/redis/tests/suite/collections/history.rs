@@ -47,7 +47,8 @@ impl Case {
             }
             Contents::Stream(mut stream) => {
                 for consumer in stream.groups.iter_mut().flat_map(|group| &mut group.consumers) {
-                    (consumer.seen_at, consumer.active_at) = (0, None);
+                    consumer.seen_at = 0;
+                    consumer.active_at = None;
                     consumer.pending.iter_mut().for_each(|delivery| delivery.delivered_at = 0);
                 }
                 Contents::Stream(stream)

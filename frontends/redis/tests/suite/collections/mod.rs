@@ -54,7 +54,8 @@ impl Case {
     }
 
     pub(crate) fn entries(&self, keyspace: KeyspaceId) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let (mut entries, mut next) = (Vec::new(), Some(SweepCursor::start()));
+        let mut entries = Vec::new();
+        let mut next = Some(SweepCursor::start());
         while let Some(cursor) = next {
             let sweep = async |db: &mut Db<'_>| {
                 db.at(keyspace)

@@ -18,7 +18,8 @@ fn pages_follow_their_head_and_go_when_it_goes() {
         println!("{url}");
         let case = Case::open(url, SimMachine::new(1));
         (0..FILLING_STEPS).for_each(|step| case.step(step).unwrap());
-        let (first, second) = (KeyspaceId(0), KeyspaceId(9));
+        let first = KeyspaceId(0);
+        let second = KeyspaceId(9);
         case.run(async |db| {
             db.rename(b"list", b"other", false).await?;
             db.move_to(b"hash", second).await?;
@@ -58,7 +59,8 @@ fn with_many_lists(url: &str) -> Case {
 #[test]
 fn the_next_cycle_finds_the_pages_of_a_replaced_or_expired_head_among_many() {
     let case = with_many_lists("memory:");
-    let (owners, soon) = (case.entries(OWNERS).len(), case.store.now().plus(500));
+    let owners = case.entries(OWNERS).len();
+    let soon = case.store.now().plus(500);
     case.run(async |db| {
         db.set(&[0, 1], b"a string", None).await?;
         db.set_many(&[(&[0, 2], b"a string"), (b"other", b"")], false).await?;
@@ -99,7 +101,8 @@ fn after_an_opening_the_patrol_learns_the_expiries_and_then_hardly_reads() {
 #[test]
 fn a_list_that_is_trimmed_into_its_head_gives_up_its_pages() {
     for url in [HYBRIDLOG, LSM] {
-        let (case, all) = (Case::open(url, SimMachine::new(1)), elements(0..2000));
+        let case = Case::open(url, SimMachine::new(1));
+        let all = elements(0..2000);
         for _ in 0..2 {
             case.run(async |db| db.list_push(b"k", End::Back, &slices(&all), false).await).unwrap();
             case.run(async |db| db.list_trim(b"k", -3, -1).await).unwrap();
@@ -130,7 +133,8 @@ fn a_reader_that_pauses_keeps_its_pages() {
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
     }
-    let (case, waker) = (Case::open("memory:", SimMachine::new(1)), Waker::from(Arc::new(Task)));
+    let case = Case::open("memory:", SimMachine::new(1));
+    let waker = Waker::from(Arc::new(Task));
     case.run(async |db| db.list_push(b"k", End::Back, &[&[7; 2000][..]; 1200], false).await)
         .unwrap();
     let mut tallies = [Tally::default(); 2];
@@ -151,7 +155,9 @@ fn a_reader_that_pauses_keeps_its_pages() {
 fn a_command_of_one_element_logs_little() {
     async fn command(db: &mut Db<'_>, kind: u8, number: u32) -> Result<()> {
         let member = format!("member:{number}");
-        let (key, member, score) = (&[kind], member.as_bytes(), f64::from(number * 7919 % 5000));
+        let key = &[kind];
+        let member = member.as_bytes();
+        let score = f64::from(number * 7919 % 5000);
         match kind {
             0 => db.list_push(key, End::Front, &[member], false).await.map(drop),
             1 => db.list_pop(&[0], End::Back, 1, &mut |_| {}).await.map(drop),

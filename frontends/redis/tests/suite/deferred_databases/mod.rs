@@ -306,7 +306,8 @@ fn the_stored_form_of_an_unfinished_commit_is_read() {
         for line in entries.lines() {
             let words: Vec<_> = line.split(' ').chain([""]).collect();
             let keyspace = KeyspaceId(words[0].parse().unwrap());
-            let (key, value) = (bytes(words[1]), bytes(words[2]));
+            let key = bytes(words[1]);
+            let value = bytes(words[2]);
             case.host.wait(case.store.engine().set(keyspace, &key, &value)).unwrap();
         }
         case.host.wait(case.store.finish_interrupted_commit()).unwrap();

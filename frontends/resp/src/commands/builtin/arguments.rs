@@ -67,7 +67,7 @@ impl<'c> Context<'c> {
         let mut count = 1;
         if self.args.is(next, "count") && next + 1 < self.args.len() {
             count = self.args.at_least(next + 1, 1, "ERR count should be greater than 0")?;
-            next = next + 2;
+            next += 2;
         }
         if next != self.args.len() {
             return Err(Refusal::SYNTAX);

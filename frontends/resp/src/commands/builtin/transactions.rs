@@ -115,7 +115,7 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
         return Err(Refusal::text("EXECABORT Transaction discarded because of previous errors."));
     }
     let keys = keys_of(cx, &queue, watched);
-    let mut transaction = Transaction::begin(&services.store(), keys).await;
+    let mut transaction = Transaction::begin(services.store(), keys).await;
     let is_touched = watched.is_touched(services.store().now())
         || transacting.has_watched_nothing && !services.persistence.is_loading();
     services.store().unwatch(watched);

@@ -37,7 +37,7 @@ impl Connection {
         loop {
             let turn = async {
                 match &mut blocked.retry {
-                    Some(retry) => retry.waiter.turn(&services.store()).await,
+                    Some(retry) => retry.waiter.turn(services.store()).await,
                     None => std::future::pending().await,
                 }
             };

@@ -112,7 +112,8 @@ impl<R: Read> Reader<R> {
             [END] => return self.end().map(|()| None),
             _ => return Err(self.damaged("a record is of no known kind")),
         };
-        let (key, value) = (self.field()?, self.field()?);
+        let key = self.field()?;
+        let value = self.field()?;
         self.check()?;
         self.entries += 1;
         Ok(Some(Entry { namespace, key, value }))

@@ -61,7 +61,8 @@ impl Restore {
 }
 
 fn verify(file: &File) -> io::Result<Summary> {
-    let (mut reader, mut summary) = (Reader::new(BufReader::new(file))?, Summary::default());
+    let mut reader = Reader::new(BufReader::new(file))?;
+    let mut summary = Summary::default();
     while let Some(entry) = reader.entry()? {
         summary.entries += 1;
         summary.key_bytes_max = summary.key_bytes_max.max(entry.key.len() as u64);
@@ -73,7 +74,8 @@ fn verify(file: &File) -> io::Result<Summary> {
 async fn write(client: &Client, file: &File, limits: &Limits) -> Outcome {
     let mut reader = Reader::new(BufReader::new(file))?;
     client.advance_timestamps(reader.timestamp).await?;
-    let (mut batch, mut bytes) = (Vec::<Entry>::new(), 0);
+    let mut batch = Vec::<Entry>::new();
+    let mut bytes = 0;
     while let Some(entry) = reader.entry()? {
         let entry_bytes = entry.key.len() + entry.value.len();
         let is_full = bytes >= BATCH_BYTES

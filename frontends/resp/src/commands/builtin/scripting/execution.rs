@@ -57,12 +57,12 @@ pub(super) async fn execute(cx: &mut Context<'_>, program: &Program<'_>) -> Outc
     loop {
         let mut transaction;
         let locks = if attempts_left == 0 {
-            transaction = Transaction::begin(&services.store(), KeySet::all()).await;
+            transaction = Transaction::begin(services.store(), KeySet::all()).await;
             Locks::All(&mut transaction)
         } else {
             let declared = cx.args.from(3).take(program.keys).map(|key| (keyspace, key));
             let keys = declared.chain(undeclared.iter().map(|(keyspace, key)| (*keyspace, &**key)));
-            transaction = Transaction::begin(&services.store(), KeySet::of(keys)).await;
+            transaction = Transaction::begin(services.store(), KeySet::of(keys)).await;
             Locks::Some { transaction: &mut transaction, undeclared: &mut undeclared }
         };
         match attempt(cx, program, locks).await? {

@@ -131,7 +131,7 @@ async fn add(cx: &mut Context<'_>, scores: Scores) -> Outcome {
     ];
     while let Some((_, is_set)) = options.iter_mut().find(|(word, _)| cx.args.is(first, word)) {
         **is_set = true;
-        first = first + 1;
+        first += 1;
     }
     check_add(conditions, increments, cx.args.len() - first)?;
     let mut members = SmallVec::<[(&[u8], f64); 4]>::new();

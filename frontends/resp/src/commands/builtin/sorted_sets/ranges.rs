@@ -211,7 +211,7 @@ fn selection<'c>(cx: &Context<'c>, form: Form) -> Result<(Selection<'c>, bool), 
         } else if cx.args.is(next, "limit") && next + 2 < cx.args.len() {
             offset = cx.args.integer(next + 1)?;
             count = cx.args.integer(next + 2)?;
-            next = next + 2;
+            next += 2;
         } else if cx.args.is(next, "rev") && from.is_none() {
             from = Some(End::Back);
         } else if cx.args.is(next, "byscore") && by.is_none() {

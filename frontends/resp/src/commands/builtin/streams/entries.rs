@@ -97,7 +97,7 @@ async fn add(cx: &mut Context<'_>) -> Outcome {
             break;
         }
         options.only_if_present = true;
-        next = next + 1;
+        next += 1;
     }
     if let Some(id) = args.get(next) {
         options.id = NewId::parse(id).ok_or(INVALID_ID)?;

@@ -149,14 +149,14 @@ fn options(cx: &Context<'_>, mk_stream: MkStream) -> Result<(Option<u64>, bool)>
     while next < cx.args.len() {
         if mk_stream == MkStream::Allowed && cx.args.is(next, "mkstream") {
             creates_stream = true;
-            next = next + 1;
+            next += 1;
         } else if is_option(cx, next, "entriesread") {
             let count = cx.args.integer(next + 1)?;
             if count < -1 {
                 return Err(Refusal::text("ERR value for ENTRIESREAD must be positive or -1"));
             }
             entries_read = u64::try_from(count).ok();
-            next = next + 2;
+            next += 2;
         } else {
             return Err(help::wrong_subcommand(cx, "XGROUP"));
         }

@@ -137,10 +137,10 @@ async fn auto_claim(cx: &mut Context<'_>) -> Outcome {
                 return Err(Refusal::text("ERR COUNT must be > 0"));
             };
             count = given;
-            next = next + 2;
+            next += 2;
         } else if cx.args.is(next, "justid") {
             options.is_uncounted = true;
-            next = next + 1;
+            next += 1;
         } else {
             return Err(Refusal::SYNTAX);
         }
@@ -189,11 +189,11 @@ fn claim_options(cx: &Context<'_>, mut next: usize) -> Result<ClaimOptions> {
         let value = next + 1;
         if cx.args.is(next, "force") {
             options.is_forced = true;
-            next = next + 1;
+            next += 1;
             continue;
         } else if cx.args.is(next, "justid") {
             options.is_uncounted = true;
-            next = next + 1;
+            next += 1;
             continue;
         } else if is_option(cx, next, "idle") {
             let idle_ms = number(cx, value, "IDLE option")?;
