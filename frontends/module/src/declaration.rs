@@ -249,14 +249,19 @@ impl Declaration {
         let writes = Access::RW | Access::OW | Access::RM;
         let writes_keys = self.keys.iter().any(|keys| keys.access.intersects(writes));
         let may_write = self.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE);
-        let is_on_name =
-            |keys: &Keys| matches!(keys.place, KeyPlace::Range { first, .. } if first < words);
+        let is_misplaced = |keys: &Keys| match (keys.place, self.arity) {
+            (KeyPlace::Range { first, .. }, Arity::Exactly(count)) => {
+                !(words..count).contains(&first)
+            }
+            (KeyPlace::Range { first, .. }, Arity::AtLeast(_)) => first < words,
+            _ => false,
+        };
         if words > 2 || !self.name.split('|').all(is_name) {
             Some("a name is printable ASCII in lower case, with at most one '|'")
         } else if self.arity.least() < words {
             Some("the arity must count the name")
-        } else if self.keys.iter().any(is_on_name) {
-            Some("the index of a key must count the name")
+        } else if self.keys.iter().any(is_misplaced) {
+            Some("the index of a key must count the name, and lie within the arity")
         } else if self.flags.contains(Flags::WRITE | Flags::READONLY) {
             Some("it cannot have both Flags::WRITE and Flags::READONLY")
         } else if self.flags.contains(Flags::LOADING)
@@ -299,7 +304,11 @@ mod tests {
             assert!(fault_of(name, |_| {}).contains("lower case"), "{name}");
         }
         assert!(fault_of("a|b", |it| it.arity = Arity::AtLeast(1)).contains("arity"));
-        assert!(fault_of("a", |it| _ = it.keys(Keys::at(0, Access::READ))).contains("index"));
+        for index in [0, 2] {
+            assert!(
+                fault_of("a", |it| _ = it.keys(Keys::at(index, Access::READ))).contains("index")
+            );
+        }
         assert!(fault_of("a", |it| _ = it.keys(Keys::at(1, Access::TAKEN))).contains("changes"));
         assert!(fault_of("a", |it| _ = it.flags(Flags::WRITE | Flags::READONLY)).contains("both"));
         let early = Flags::WRITE | Flags::LOADING;

@@ -17,6 +17,8 @@
 //!
 //! An optional argument is in brackets: `[argument]`.
 
+const KINDS: [&str; 6] = ["key", "string", "integer", "double", "pattern", "unix-time"];
+
 /// One argument.
 #[derive(Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -106,7 +108,7 @@ impl<'d> Reader<'d> {
         }
         let mut argument = Argument { name: self.word()?, kind: "pure-token", ..<_>::default() };
         if self.take(':') {
-            argument.kind = self.word()?;
+            argument.kind = self.word().filter(|kind| KINDS.contains(kind))?;
         }
         if self.take('=') {
             argument.token = Some(self.token());
@@ -203,7 +205,7 @@ mod tests {
             pair,
         ];
         assert_eq!(parsed, expected);
-        for wrong in ["a:", "[a", "a(b", "a b]", "a(b|)", "a{b c|d}", "a\"b", " a"] {
+        for wrong in ["a:", "a:int", "[a", "a(b", "a b]", "a(b|)", "a{b c|d}", "a\"b", " a"] {
             assert!(parse(wrong).is_none(), "{wrong}");
         }
     }

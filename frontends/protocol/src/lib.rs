@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod arguments;
+mod framing;
 mod lookahead;
 mod ordered_replies;
 mod parse;
@@ -15,6 +16,7 @@ mod words;
 
 pub use arguments::{Arguments, Command, OwnedCommand};
 pub use ferrokit_redis::integer::{parse_integer, push_integer};
+pub use framing::is_one_reply;
 pub use lookahead::Lookahead;
 pub use ordered_replies::{OrderedReplies, ReplySegment};
 pub use parse::{ParseLimits, Parsed, ProtocolError, parse, parse_within};

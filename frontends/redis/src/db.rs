@@ -24,7 +24,7 @@ use crate::events::{ClientId, Event, EventClass, Interest};
 use crate::pace::note_bytes;
 use crate::paged_strings::{INLINE_BYTES_MAX, StringHead, has_heads};
 pub use crate::read_many::ManyVisitor;
-use crate::refusal::Result;
+use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 use crate::stripes::{KeyHash, KeyWrite};
 use crate::transaction::{KeySet, Overlay, Transaction, WriteStamp};
@@ -678,7 +678,18 @@ impl<'s> Db<'s> {
     /// Passes on the outcome of a command's second write. If that has failed, the transaction must
     /// not commit the first.
     pub(crate) fn all_or_nothing<T>(&mut self, second: Result<T>) -> Result<T> {
-        second.inspect_err(|failure| self.overlay.iter_mut().for_each(|it| it.spoil(failure)))
+        second.inspect_err(|failure| self.spoil_transaction(failure))
+    }
+
+    /// Makes the commit of this view's transaction fail if it has written a key that it has not
+    /// locked. Call it before foreign code gets the view.
+    pub fn check_locks_at_commit(&mut self) {
+        self.overlay.iter_mut().for_each(|overlay| overlay.checks_locks = true);
+    }
+
+    /// Makes the commit of this view's transaction fail with `failure`.
+    pub fn spoil_transaction(&mut self, failure: &Refusal) {
+        self.overlay.iter_mut().for_each(|overlay| overlay.spoil(failure));
     }
 
     /// These keys of this database.

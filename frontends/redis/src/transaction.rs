@@ -18,9 +18,13 @@ use crate::claims::{Claim, Claimed};
 use crate::db::Tally;
 use crate::events::ClientId;
 use crate::key_name::KeyName;
+use crate::keyspaces::is_database;
 pub use crate::overlay::{Overlay, WriteStamp};
-use crate::refusal::Result;
+use crate::refusal::{Refusal, Result};
 use crate::store::Store;
+
+/// The most bytes of a key that an error shows.
+const SHOWN_KEY_BYTES: usize = 128;
 
 /// The keys that a transaction may read and write.
 #[derive(Debug, Clone)]
@@ -113,8 +117,25 @@ impl<'s> Transaction<'s> {
     /// # Errors
     /// Those of [`commit`](Self::commit).
     pub async fn publish(&mut self, client: ClientId, tally: &mut Tally) -> Result<()> {
+        if self.overlay.checks_locks {
+            self.check_locks()?;
+        }
         let options = self.store.write_options(self.durability);
         self.overlay.add_last_entry();
         self.overlay.write_out(self.store, &options, client, tally).await
+    }
+
+    /// A write of a key that is not locked could undo another one, or damage a collection.
+    #[cold]
+    fn check_locks(&self) -> Result<()> {
+        let written = self.overlay.written().map(|entry| &entry.name);
+        let mut of_databases = written.filter(|name| is_database(name.keyspace));
+        let Some(name) = of_databases.find(|name| !self.covers(name.keyspace, &name.key)) else {
+            return Ok(());
+        };
+        let key = name.key.get(..SHOWN_KEY_BYTES).unwrap_or(&name.key).escape_ascii();
+        Err(Refusal::Text(
+            format!("ERR a command wrote the key '{key}' without declaring it").into(),
+        ))
     }
 }

@@ -34,6 +34,10 @@ struct ValueWrite<'a> {
 }
 
 impl Collection<'_> {
+    pub(crate) fn is_changed(&self) -> bool {
+        self.draft.is_changed()
+    }
+
     /// Writes the changes and sends their events. A collection without elements is removed, unless
     /// it is a stream. The collection must not be used afterwards.
     ///

@@ -117,6 +117,8 @@ pub struct Overlay {
     pub(crate) committed: Committed,
     /// Whether the caller tells of the written keys, so that the commit sends only their events.
     pub(crate) is_told_by_caller: bool,
+    /// Whether the commit checks that the transaction has locked every key that it has written.
+    pub(crate) checks_locks: bool,
     /// An entry outside the databases, with its new value. Only the last batch has it.
     pub(crate) last_entry: Option<(KeyName, Option<Vec<u8>>)>,
 }

@@ -95,16 +95,20 @@ impl<'c> ValueWriter<'c> {
         self.end_change(())
     }
 
-    /// Stores the changes, and keeps the key's expiry. A value whose parts are all empty is removed.
+    /// Stores the changes, and keeps the key's expiry. A value whose parts are all empty is
+    /// removed.
     ///
-    /// The key counts as modified, for WATCH and client-side caches. `event` is the name of its
-    /// keyspace event, whose class is [`EventClass::MODULE`].
+    /// If anything has changed, the key counts as modified, for WATCH and client-side caches.
+    /// `event` is the name of its keyspace event, whose class is [`EventClass::MODULE`].
     ///
     /// # Errors
     /// An earlier change has failed or was cancelled; the engine's errors.
     pub async fn commit(self, event: &'static str) -> Result<()> {
         let mut collection = self.into_collection()?;
-        collection.notify(Event::new(EventClass::MODULE, event));
+        // An event would count as a change, and touch the key's watches.
+        if collection.is_changed() || collection.is_empty() {
+            collection.notify(Event::new(EventClass::MODULE, event));
+        }
         collection.commit().await
     }
 

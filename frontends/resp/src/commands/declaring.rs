@@ -15,7 +15,7 @@
 use ferrokit_module::{Arity, Categories, Declaration, Outcome};
 
 use super::context::Context;
-use super::entry::{CommandEntry, Handler, ScriptSource, Treatment};
+use super::entry::{CommandEntry, Handler, Immediate, ScriptSource, Treatment};
 
 /// The commands that are declared so far.
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl Group<'_> {
         &mut self,
         name: &'static str,
         arity: Arity,
-        handler: fn(&mut Context<'_>) -> Outcome,
+        handler: Immediate,
     ) -> &mut Declaration {
         self.add(name, arity, Handler::Immediate(handler))
     }

@@ -91,12 +91,14 @@ pub(super) enum ScriptSource {
 /// The code of a command.
 pub(super) enum Handler {
     /// It never waits, so it needs no future.
-    Immediate(fn(&mut Context<'_>) -> Outcome),
+    Immediate(Immediate),
     Async(Box<dyn AsyncHandler>),
     Module(Box<dyn ferrokit_module::Handler>),
     /// The command only has subcommands.
     Container,
 }
+
+pub(super) type Immediate = fn(&mut Context<'_>) -> Outcome;
 
 /// An async function of a [`Context`]. Its future is boxed, so that it does not make every
 /// connection larger.

@@ -1,21 +1,23 @@
 //! Runs the handler of a module's command. As in Redis, all that it does is atomic.
+//!
+//! A mistake in a handler must not damage data or confuse a client. So the command fails if its
+//! handler does what its declaration does not say.
 
 use ferrokit_module::{Call, Flags, Handler, Outcome};
+use ferrokit_protocol::is_one_reply;
 use ferrokit_redis::{KeySet, Refusal};
 
 use super::context::Context;
+use super::entry::CommandEntry;
 
 /// Runs the handler in a transaction over the declared keys, unless it needs none.
 pub(super) async fn run(cx: &mut Context<'_>, handler: &dyn Handler) -> Outcome {
-    let mark = cx.reply.mark();
     let Some(keys) = keys_to_lock(cx) else {
         let db = cx.db.at(cx.session.keyspace);
-        handler.start(&mut Call::new(cx.args, db, cx.reply)).await?;
-        return check_reply(cx, mark);
+        return run_checked(cx.entry, handler, Call::new(cx.args, db, cx.reply)).await;
     };
     let mut scope = cx.db.begin(keys).await;
-    handler.start(&mut Call::new(cx.args, cx.db.within(&mut scope), cx.reply)).await?;
-    check_reply(cx, mark)?;
+    run_checked(cx.entry, handler, Call::new(cx.args, cx.db.within(&mut scope), cx.reply)).await?;
     cx.db.commit(scope).await
 }
 
@@ -30,10 +32,24 @@ fn keys_to_lock(cx: &Context<'_>) -> Option<KeySet> {
     }
 }
 
-/// A handler that writes no reply would make its client wait for ever.
-fn check_reply(cx: &Context<'_>, mark: usize) -> Outcome {
-    if cx.reply.mark() > mark || cx.reply.has_overflowed() {
-        return Ok(());
+async fn run_checked(entry: &CommandEntry, handler: &dyn Handler, mut call: Call<'_>) -> Outcome {
+    let mark = call.reply.mark();
+    let changes = call.db.tally().changes;
+    call.db.check_locks_at_commit();
+    let outcome = handler.start(&mut call).await;
+    if call.db.tally().changes > changes && !entry.flags.contains(Flags::WRITE) {
+        let mistake = mistake(entry, "wrote without Flags::WRITE");
+        call.db.spoil_transaction(&mistake);
+        return Err(mistake);
     }
-    Err(Refusal::Text(format!("ERR the handler of '{}' wrote no reply", cx.entry.name).into()))
+    outcome?;
+    if !call.reply.has_overflowed() && !is_one_reply(call.reply.since(mark)) {
+        return Err(mistake(entry, "did not write exactly one reply"));
+    }
+    Ok(())
+}
+
+#[cold]
+fn mistake(entry: &CommandEntry, what: &str) -> Refusal {
+    Refusal::Text(format!("ERR the handler of '{}' {what}", entry.name).into())
 }

@@ -1,10 +1,10 @@
 //! [`Registry`]: all commands of a server. It is built at the start, and does not change.
 
-use ferrokit_module::Module;
+use ferrokit_module::{Arity, Declaration, Module};
 use ferrokit_protocol::Command;
 
 use super::declaring::Commands;
-use super::entry::{CommandEntry, Handler};
+use super::entry::{CommandEntry, Handler, Immediate};
 
 /// The commands by number and by name.
 pub(crate) struct Registry {
@@ -30,7 +30,7 @@ pub(crate) enum NotFound<'r> {
 
 impl Registry {
     /// The registry of the server's own commands, of the modules that are part of every server, and
-    /// of those that a program has `added`.
+    /// of those that a program has `added`. Their containers get `help` as a subcommand.
     ///
     /// # Errors
     /// The first faulty declaration, in words.
@@ -38,9 +38,10 @@ impl Registry {
         commands: Commands,
         bundled: Vec<Module>,
         added: Vec<Module>,
+        help: Immediate,
     ) -> Result<Self, String> {
         let mut entries = commands.entries;
-        entries.extend(bundled.into_iter().flat_map(entries_of));
+        entries.extend(bundled.into_iter().flat_map(|module| entries_of(module, help)));
         let mut modules = Vec::new();
         for module in added {
             let name = module.name;
@@ -51,7 +52,7 @@ impl Registry {
                 return Err(format!("the module '{name}' is added twice"));
             }
             modules.push((name, module.version));
-            for mut entry in entries_of(module) {
+            for mut entry in entries_of(module, help) {
                 entry.module = Some(name);
                 entries.push(entry);
             }
@@ -123,10 +124,22 @@ impl Registry {
     }
 }
 
-fn entries_of(module: Module) -> impl Iterator<Item = CommandEntry> {
-    module.commands.into_iter().map(|(declaration, handler)| {
-        CommandEntry::new(declaration, handler.map_or(Handler::Container, Handler::Module))
-    })
+fn entries_of(module: Module, help: Immediate) -> Vec<CommandEntry> {
+    let mut entries = Vec::new();
+    for (container, _) in module.commands.iter().filter(|(_, handler)| handler.is_none()) {
+        let name = format!("{}|help", container.name);
+        if module.commands.iter().all(|(declaration, _)| declaration.name != name) {
+            // Names last as long as the program, and a program starts few servers.
+            let mut declaration = Declaration::new(name.leak(), Arity::Exactly(2));
+            declaration.group(container.group).summary("Lists the subcommands.");
+            entries.push(CommandEntry::new(declaration, Handler::Immediate(help)));
+        }
+    }
+    for (declaration, handler) in module.commands {
+        let handler = handler.map_or(Handler::Container, Handler::Module);
+        entries.push(CommandEntry::new(declaration, handler));
+    }
+    entries
 }
 
 /// Checks sorted entries, numbers them, and counts the subcommands of each.

@@ -153,14 +153,59 @@ fn a_handler_is_atomic_over_its_declared_keys() {
         .flags(Flags::WRITE)
         .keys(Keys::range(1..=2, Access::CHANGED))
         .summary("Moves a unit.");
+    module
+        .command("careless", Exactly(4), transfer)
+        .flags(Flags::WRITE)
+        .keys(Keys::at(1, Access::CHANGED))
+        .summary("Forgets a key.");
+    module
+        .command("peek", Exactly(4), transfer)
+        .flags(Flags::READONLY)
+        .keys(Keys::range(1..=2, Access::READ))
+        .summary("Claims to read.");
     let server = try_start(&SimMachine::new(6), vec![module]).unwrap();
     let mut clients = [(); 4].map(|()| Client::connect(server.port()));
     clients.iter_mut().for_each(|it| it.send(&b"TRANSFER a b ok\r\n".repeat(50)));
     clients.iter_mut().for_each(|it| it.expect(&b"+OK\r\n".repeat(50)));
     let [client, ..] = &mut clients;
     client.check("TRANSFER a b error", "-ERR syntax error\r\n");
-    client.check("TRANSFER a b silence", "-ERR the handler of 'transfer' wrote no reply\r\n");
+    client.check(
+        "TRANSFER a b silence",
+        "-ERR the handler of 'transfer' did not write exactly one reply\r\n",
+    );
+    let undeclared = "-ERR a command wrote the key 'b' without declaring it\r\n";
+    client.check("CARELESS a b ok", undeclared);
+    client.send(b"MULTI\r\nINCR a\r\nCARELESS a b ok\r\nEXEC\r\n");
+    client.expect(format!("+OK\r\n+QUEUED\r\n+QUEUED\r\n{undeclared}").as_bytes());
+    let unflagged = "-ERR the handler of 'peek' wrote without Flags::WRITE\r\n";
+    client.check("PEEK a b ok", unflagged);
+    client.send(&request(&["EVAL_RO", "return redis.pcall('peek', 'a', 'b', 'ok')", "0"]));
+    client.expect(unflagged.as_bytes());
     client.check("MGET a b", "*2\r\n$4\r\n-200\r\n$3\r\n200\r\n");
+}
+
+#[test]
+fn a_commit_without_a_change_touches_no_watch() {
+    let mut module = Module::new("idle", 1);
+    module.value_type(Twin);
+    let set_state = async |call: &mut Call<'_>| {
+        let mut value = call.db.write_value::<Twin>(call.args.at(1)).await?;
+        value.set_state(call.args.at(2));
+        call.reply.ok();
+        value.commit("state").await
+    };
+    module
+        .command("state", Exactly(3), set_state)
+        .flags(Flags::WRITE)
+        .keys(Keys::at(1, Access::CHANGED))
+        .summary("Sets the state.");
+    let server = try_start(&SimMachine::new(7), vec![module]).unwrap();
+    let mut client = Client::connect(server.port());
+    client.check("STATE k a", "+OK\r\n");
+    for (state, executed) in [("a", "*0"), ("b", "*-1")] {
+        client.send(format!("WATCH k\r\nSTATE k {state}\r\nMULTI\r\nEXEC\r\n").as_bytes());
+        client.expect(format!("+OK\r\n+OK\r\n+OK\r\n{executed}\r\n").as_bytes());
+    }
 }
 
 struct Twin;
@@ -225,4 +270,5 @@ fn a_hook_sees_the_commits_of_clients_and_shares_state_with_a_subcommand() {
         assert!(!matches!(client.ask(command), Value::Error(_)), "{command}");
     }
     client.check("SEEN COUNT", ":4\r\n");
+    assert_eq!(client.ask("SEEN HELP").array()[1].text(), "COUNT");
 }

@@ -99,7 +99,7 @@ const GROUPS: &[fn(&mut Commands)] = &[
 pub(super) fn registry(modules: Vec<Module>) -> Result<Registry, String> {
     let mut commands = Commands::default();
     GROUPS.iter().for_each(|declare| declare(&mut commands));
-    Registry::new(commands, vec![ferrokit_geo::module()], modules)
+    Registry::new(commands, vec![ferrokit_geo::module()], modules, help::show)
 }
 
 /// The names of the commands and subcommands that every server has.
