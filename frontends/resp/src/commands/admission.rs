@@ -31,7 +31,7 @@ const OUT_OF_MEMORY: Refusal =
 pub(super) struct Admitted(());
 
 /// Refuses a request that may not run now.
-#[inline]
+#[inline(always)]
 pub(super) fn admit(
     services: &Services,
     session: &Session,

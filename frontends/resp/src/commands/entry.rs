@@ -108,6 +108,9 @@ pub(super) trait AsyncHandler: Send + Sync {
 
 impl<F: AsyncFn(&mut Context<'_>) -> Outcome + Send + Sync> AsyncHandler for F {
     fn start<'a>(&'a self, cx: &'a mut Context<'_>) -> Running<'a> {
-        Box::pin(self(cx))
+        // Allocated first, so that the future is built in place and not copied.
+        let memory = Box::new_uninit();
+        let future = Box::into_pin(Box::write(memory, self(cx)));
+        future as Running<'a>
     }
 }

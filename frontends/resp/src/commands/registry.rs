@@ -89,7 +89,7 @@ impl Registry {
     }
 
     /// The command of a request, even if the number of arguments is wrong.
-    #[inline]
+    #[inline(always)]
     pub(super) fn named_by(&self, args: Command<'_>) -> Lookup<'_> {
         let entry = args.get(0).and_then(|name| self.by_name(name)).ok_or(NotFound::Command)?;
         if entry.subcommands == 0 {
@@ -111,13 +111,17 @@ impl Registry {
 
     #[inline]
     fn by_name(&self, name: &[u8]) -> Option<&CommandEntry> {
-        let Some(word) = fold(name) else {
-            let mut entries = self.index.long_names.iter().map(|number| self.by_number(*number));
-            return entries.find(|entry| name.eq_ignore_ascii_case(entry.name.as_bytes()));
-        };
+        let Some(word) = fold(name) else { return self.by_long_name(name) };
         self.index.get(word).map(|number| self.by_number(number))
     }
 
+    #[cold]
+    fn by_long_name(&self, name: &[u8]) -> Option<&CommandEntry> {
+        let mut entries = self.index.long_names.iter().map(|number| self.by_number(*number));
+        entries.find(|entry| name.eq_ignore_ascii_case(entry.name.as_bytes()))
+    }
+
+    #[inline(never)]
     fn subcommand(&self, container: &CommandEntry, name: &[u8]) -> Option<&CommandEntry> {
         let mut subcommands = self.subcommands(container).iter();
         subcommands.find(|it| name.eq_ignore_ascii_case(it.short_name().as_bytes()))
@@ -223,16 +227,33 @@ fn fold(name: &[u8]) -> Option<u128> {
     if name.len() > NAME_BYTES_MAX {
         return None;
     }
-    let mut word = 1_u128;
-    for &byte in name {
-        word = word << 8 | u128::from(byte.to_ascii_lowercase());
-    }
-    Some(word)
+    let word = name.iter().fold(1, |word, &byte| word << 8 | u128::from(byte));
+    Some(to_lower_case(word))
+}
+
+/// Turns the capitals among the bytes of a word into small letters, all at once.
+#[inline]
+fn to_lower_case(word: u128) -> u128 {
+    let each = |byte: u8| u128::from_ne_bytes([byte; 16]);
+    // Adding to seven bits sets the eighth from a threshold on, and never carries beyond it.
+    let low_bits = word & each(0x7f);
+    let from_a = low_bits + each(0x80 - b'A');
+    let beyond_z = low_bits + each(0x7f - b'Z');
+    let capitals = from_a & !beyond_z & !word & each(0x80);
+    word | capitals >> 2
 }
 
 #[cfg(test)]
 mod tests {
     use crate::commands::builtin;
+
+    #[test]
+    fn only_capitals_are_lowered() {
+        for byte in 0..=u8::MAX {
+            let lowered = super::to_lower_case(u128::from_ne_bytes([byte; 16]));
+            assert_eq!(lowered.to_ne_bytes(), [byte.to_ascii_lowercase(); 16]);
+        }
+    }
 
     #[test]
     fn every_command_is_found_under_its_name_and_no_other() {

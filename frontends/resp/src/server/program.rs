@@ -95,6 +95,7 @@ fn serve(line: &cli::CommandLine, modules: Vec<Module>) -> Result<()> {
     }
     // Scripts wait for this line and take the port from it: the manual promises its beginning.
     tracing::info!(
+        target: "ferrokit_server",
         port = server.port(),
         engine = config.settings.engine_url(),
         appendfsync = server.appendfsync().name(),
