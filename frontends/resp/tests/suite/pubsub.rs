@@ -112,7 +112,7 @@ fn in_resp3_messages_are_pushes_and_commands_go_on() {
     }
     let help = one.ask("PUBSUB HELP");
     assert_eq!(help.array().len(), 13);
-    assert_eq!(help.array()[13].text(), "    Show this list.");
+    assert_eq!(help.array()[12].text(), "    Show this list.");
     // Back in RESP2 it is a subscriber as any other.
     one.ask("HELLO 2");
     let refused = one.ask("GET k");
