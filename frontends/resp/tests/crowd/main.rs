@@ -6,7 +6,7 @@
 //!   build; the honest ones' median must stay within four times what it was.
 //! - `FERROKIT_CROWD_SECONDS`: how long each phase takes.
 //!
-//! The median shows whether a worker shares its time. The tail does not: it comes from steps that
+//! The median shows whether a worker shares its time. The tail does not: it includes steps that
 //! are not interrupted, such as the growth of a large buffer, and follows the machine's cost of
 //! page faults.
 //!
