@@ -2,6 +2,13 @@
 
 /// Appends a line of RESP that has a kind and a number.
 pub(crate) fn push_header(out: &mut Vec<u8>, kind: u8, number: i64) {
+    if let 0..10 = number {
+        return out.extend_from_slice(&[kind, b'0' + number as u8, b'\r', b'\n']);
+    }
+    if let 10..100 = number {
+        let [tens, ones] = [number / 10, number % 10].map(|digit| b'0' + digit as u8);
+        return out.extend_from_slice(&[kind, tens, ones, b'\r', b'\n']);
+    }
     out.push(kind);
     if number < 0 {
         out.push(b'-');

@@ -32,6 +32,20 @@ impl Lookahead {
         input: &'i [u8],
         mut visit: impl FnMut(&'i [u8]),
     ) -> usize {
+        self.fill_with(limits, input, |arguments, request| {
+            let first = arguments.place(1).and_then(|(at, len)| request.get(at..at + len));
+            first.into_iter().for_each(&mut visit);
+        })
+    }
+
+    /// Like [`fill`](Self::fill), but shows all arguments of each request, and the input from its
+    /// start on.
+    pub fn fill_with<'i>(
+        &mut self,
+        limits: &ParseLimits,
+        input: &'i [u8],
+        mut visit: impl FnMut(&Arguments, &'i [u8]),
+    ) -> usize {
         self.clear();
         let mut at = 0;
         // An inline request ends the lookahead, since its arguments are not in the input.
@@ -40,9 +54,7 @@ impl Lookahead {
             && let rest = rest.get(..REQUEST_BYTES_MAX).unwrap_or(rest)
             && let Ok(Parsed::Request { len }) = parse_within(limits, rest, &mut self.parser)
         {
-            if let Some(key) = self.parser.place(1).and_then(|(at, len)| rest.get(at..at + len)) {
-                visit(key);
-            }
+            visit(&self.parser, rest);
             let start = self.places.len();
             self.places.extend_from_slice(&self.parser.places);
             self.requests.push_back((len, start..self.places.len()));
@@ -50,6 +62,23 @@ impl Lookahead {
         }
         self.parser.reset();
         at
+    }
+
+    /// The requests that are still ahead, given the input from the first of them on. Each comes as a
+    /// function from an index to its argument, and with the number of those.
+    pub fn requests<'i>(
+        &self,
+        mut input: &'i [u8],
+    ) -> impl Iterator<Item = (impl Fn(usize) -> Option<&'i [u8]>, usize)> {
+        self.requests.iter().map(move |(len, places)| {
+            let request = input.split_off(..*len).unwrap_or_default();
+            let places = &self.places[places.clone()];
+            let argument = move |index: usize| {
+                let Place { start, len } = places.get(index)?;
+                request.get(*start as usize..)?.get(..*len as usize)
+            };
+            (argument, places.len())
+        })
     }
 
     /// Like [`parse_within`], but takes the next request from the lookahead if it is there.

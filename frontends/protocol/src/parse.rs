@@ -169,6 +169,10 @@ fn parse_bulks(
     arguments: &mut Arguments,
 ) -> Result<Parsed, ProtocolError> {
     let mut missing = arguments.missing.unwrap_or(0);
+    if arguments.bulk_len.is_none() {
+        missing = parse_short_bulks(limits, input, arguments, missing);
+        arguments.missing = Some(missing);
+    }
     while missing > 0 {
         let len = match arguments.bulk_len {
             Some(len) => len,
@@ -211,6 +215,45 @@ fn parse_bulks(
         arguments.missing = Some(missing);
     }
     Ok(Parsed::Request { len: arguments.position })
+}
+
+/// Takes the next arguments as long as they are whole, valid and shorter than 1,000 bytes, which
+/// nearly all are. Returns how many are still missing.
+#[inline]
+fn parse_short_bulks(
+    limits: &ParseLimits,
+    input: &[u8],
+    arguments: &mut Arguments,
+    mut missing: u32,
+) -> u32 {
+    if limits.bulk_bytes < 1000 || limits.line_bytes < 4 {
+        return missing;
+    }
+    let input = &input[..input.len().min(limits.request_bytes).min(u32::MAX as usize)];
+    let digit = |byte: &u8| u32::from(byte - b'0');
+    let mut position = arguments.position;
+    while missing > 0 {
+        let (len, header_len) = match input.get(position..) {
+            Some([b'$', a @ b'0'..=b'9', b'\r', ..]) => (digit(a), 4),
+            Some([b'$', a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', ..]) => {
+                (digit(a) * 10 + digit(b), 5)
+            }
+            Some([b'$', a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', ..]) => {
+                (digit(a) * 100 + digit(b) * 10 + digit(c), 6)
+            }
+            _ => break,
+        };
+        let start = position + header_len;
+        let end = start + len as usize + 2;
+        if end > input.len() {
+            break;
+        }
+        arguments.places.push(Place { start: start as u32, len });
+        position = end;
+        missing -= 1;
+    }
+    arguments.position = position;
+    missing
 }
 
 enum Line<'a> {

@@ -329,11 +329,15 @@ impl Reply {
 
     #[inline]
     fn header(&mut self, kind: u8, number: i64) {
-        if self.admit(0) {
-            self.bytes.push(kind);
-            push_integer(&mut self.bytes, number);
-            self.bytes.extend_from_slice(b"\r\n");
+        if !self.admit(0) {
+            return;
         }
+        if let 0..10 = number {
+            return self.bytes.extend_from_slice(&[kind, b'0' + number as u8, b'\r', b'\n']);
+        }
+        self.bytes.push(kind);
+        push_integer(&mut self.bytes, number);
+        self.bytes.extend_from_slice(b"\r\n");
     }
 
     /// Whether `len` more bytes, and a header, are within the limit.
