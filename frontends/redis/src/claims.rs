@@ -11,6 +11,9 @@
 //! keys to others several times: on a key that many clients write, all would give way all the time.
 
 use std::future::poll_fn;
+use std::sync::Arc;
+
+use ferrokit_engine::KeyspaceId;
 
 use crate::key_name::KeyName;
 use crate::named_locks::{ClaimId, Obstacle, Part, Patience};
@@ -21,6 +24,8 @@ use crate::stripes::{STRIPES, Stripe, Stripes};
 const TURNS_GIVEN: usize = 64;
 /// How many times a claim waits for a release before later ones give way to it.
 const WAITS_UNANNOUNCED: usize = 3;
+/// Comparing so many keys costs less than a hash.
+const SEARCHED_KEYS_MAX: usize = 4;
 
 /// The keys that a claim locks.
 #[derive(Debug, Clone)]
@@ -40,10 +45,13 @@ impl Claimed {
         Self::Keys(names)
     }
 
-    pub(crate) fn covers(&self, name: &KeyName) -> bool {
+    pub(crate) fn covers(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
         match self {
-            Self::One(only) => only == name,
-            Self::Keys(names) => names.binary_search(name).is_ok(),
+            Self::One(only) => only.is(keyspace, key),
+            Self::Keys(names) if names.len() <= SEARCHED_KEYS_MAX => {
+                names.iter().any(|name| name.is(keyspace, key))
+            }
+            Self::Keys(names) => names.binary_search(&KeyName::new(keyspace, key)).is_ok(),
             Self::All => true,
         }
     }
@@ -72,6 +80,25 @@ pub(crate) struct Claim<'s> {
     is_held: bool,
     /// Whether the stripes have the claim on record as waiting.
     is_wanting: bool,
+}
+
+/// The claim of one key, for a holder that cannot borrow the store. Dropping it releases the key.
+pub(crate) struct OwnedClaim {
+    stripes: Arc<[Stripe]>,
+    name: KeyName,
+}
+
+impl OwnedClaim {
+    #[inline]
+    pub(crate) fn name(&self) -> &KeyName {
+        &self.name
+    }
+}
+
+impl Drop for OwnedClaim {
+    fn drop(&mut self) {
+        self.stripes[self.name.hash.stripe()].release(Part::Keys(std::slice::from_ref(&self.name)));
+    }
 }
 
 impl Stripes {
@@ -118,8 +145,15 @@ impl Stripes {
 
 impl Claim<'_> {
     /// Whether the claim includes a key.
-    pub(crate) fn covers(&self, name: &KeyName) -> bool {
-        self.keys.covers(name)
+    pub(crate) fn covers(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        self.keys.covers(keyspace, key)
+    }
+
+    /// Passes the key on, if the claim holds just one.
+    pub(crate) fn take_owned(&mut self) -> Option<OwnedClaim> {
+        let Claimed::One(name) = &self.keys else { return None };
+        let is_held = std::mem::take(&mut self.is_held);
+        is_held.then(|| OwnedClaim { stripes: self.all.share(), name: name.clone() })
     }
 
     /// Takes all keys or none. Returns whether the writes to these keys have ended. The error says
@@ -184,7 +218,7 @@ impl Drop for Claim<'_> {
 mod tests {
     use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
-    use ferrokit_engine::{KeyspaceId, Op, block_on};
+    use ferrokit_engine::{Op, block_on};
 
     use super::*;
     use crate::stripes::KeyHash;

@@ -18,7 +18,7 @@ use ferrokit_engine::{
     Update, WriteOptions,
 };
 
-use crate::collection::Header;
+use crate::collection::{CombinedWrite, Header, KeptRead, Sharing};
 use crate::commit::Write;
 use crate::events::{ClientId, Event, EventClass, Interest};
 use crate::pace::note_bytes;
@@ -107,6 +107,8 @@ pub struct Db<'s> {
     pub(crate) wakes_waiters: bool,
     /// `None` uses the store's durability.
     pub(crate) durability: Option<Durability>,
+    /// The views that are made from this one share nothing.
+    pub(crate) sharing: Sharing<'s>,
 }
 
 impl<'s> Db<'s> {
@@ -128,13 +130,42 @@ impl<'s> Db<'s> {
             tells_of_misses: true,
             wakes_waiters: true,
             durability: None,
+            sharing: Sharing::None,
         }
     }
 
     /// This view, inside a transaction.
     #[must_use]
     pub fn inside(self, overlay: &'s mut Overlay) -> Self {
-        Self { overlay: Some(overlay), ..self }
+        Self { overlay: Some(overlay), sharing: Sharing::None, ..self }
+    }
+
+    /// This view, for one command that changes one collection and does nothing else. If the key
+    /// exists, the command takes part in `combined`, which must [accept](CombinedWrite::accepts) it.
+    #[inline]
+    #[must_use]
+    pub fn combining(self, combined: &'s mut CombinedWrite) -> Self {
+        Self { sharing: Sharing::Combined(combined), ..self }
+    }
+
+    /// This view, but its read of a collection uses the copies in `kept`, and leaves its own there.
+    #[inline]
+    #[must_use]
+    pub fn keeping_read(self, kept: &'s mut KeptRead) -> Self {
+        Self { sharing: Sharing::Read(kept), ..self }
+    }
+
+    /// Returns a view that shares nothing, and what this one shares.
+    #[inline]
+    pub(crate) fn split_sharing(&mut self) -> (Db<'_>, Sharing<'_>) {
+        let sharing = if self.overlay.is_none() { self.sharing.reborrow() } else { Sharing::None };
+        let db = Db {
+            tally: self.tally,
+            overlay: self.overlay.as_deref_mut(),
+            sharing: Sharing::None,
+            ..*self
+        };
+        (db, sharing)
     }
 
     /// This view, but its reads and writes do not count as accesses (CLIENT NO-TOUCH).
@@ -208,6 +239,7 @@ impl<'s> Db<'s> {
             tells_of_misses: self.tells_of_misses,
             wakes_waiters: self.wakes_waiters,
             durability: self.durability,
+            sharing: Sharing::None,
         }
     }
 
@@ -438,6 +470,12 @@ impl<'s> Db<'s> {
     pub(crate) async fn remove_value(&mut self, key: &[u8]) -> Result<bool> {
         let hash = KeyHash::of(self.keyspace, key);
         self.store.forget_accesses(hash);
+        self.delete_entry(key, hash).await
+    }
+
+    /// Like [`remove_value`](Self::remove_value), but the record of the key's accesses stays.
+    #[inline]
+    pub(crate) async fn delete_entry(&mut self, key: &[u8], hash: KeyHash) -> Result<bool> {
         if self.overlay.is_some() {
             let existed = self.has(key).await?;
             if existed && let Some(overlay) = self.overlay.as_deref_mut() {
@@ -720,6 +758,7 @@ impl<'s> Db<'s> {
             tells_of_misses: self.tells_of_misses,
             wakes_waiters: self.wakes_waiters,
             durability: self.durability,
+            sharing: Sharing::None,
         }
     }
 

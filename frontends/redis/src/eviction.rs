@@ -92,7 +92,13 @@ impl Store {
             }
             _ => Update::Keep,
         };
-        if !db.edit_entry(&victim.key, &[Header::SPAN], &mut remove).await? {
+        // The entry is read only for its expiry, or for the id of its pages.
+        let is_removed = if ranking.policy.is_volatile() || self.paging.reclaimer.has_pages() {
+            db.edit_entry(&victim.key, &[Header::SPAN], &mut remove).await?
+        } else {
+            db.delete_entry(&victim.key, KeyHash::of(victim.keyspace, &victim.key)).await?
+        };
+        if !is_removed {
             return Ok(EvictionStep::Searching);
         }
         db.suspect(pages);

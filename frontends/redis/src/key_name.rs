@@ -44,6 +44,11 @@ impl KeyName {
     pub(crate) fn with_hash(hash: KeyHash, keyspace: KeyspaceId, key: &[u8]) -> Self {
         Self { hash, keyspace, key: SmallVec::from_slice(key) }
     }
+
+    #[inline]
+    pub(crate) fn is(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        self.keyspace == keyspace && *self.key == *key
+    }
 }
 
 // A derived one would copy the key byte by byte.

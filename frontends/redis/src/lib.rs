@@ -7,7 +7,7 @@
 //! | [`db`] | [`Db`]: one caller's view of one database, and the basic operations |
 //! | [`commit`] | the one write path, and [`CommitHook`](commit::CommitHook) for secondary indexes |
 //! | [`keyspaces`] | what each keyspace of the engine holds |
-//! | [`strings`], [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
+//! | [`strings`], `set_many`, [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
 //! | [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`sort`] | the commands on collections |
 //! | `set_inputs` | the sets of a union, an intersection or a difference, read in batches |
 //! | `collection` | how collections are stored: heads, pages, tables and trees |
@@ -78,6 +78,7 @@ pub mod rewrite;
 mod scan_cursors;
 pub mod score;
 mod set_inputs;
+mod set_many;
 pub mod sets;
 pub mod sort;
 pub mod sorted_sets;
@@ -94,7 +95,7 @@ pub mod waiters;
 pub mod watch;
 
 pub use access::FrequencyOptions;
-pub use collection::End;
+pub use collection::{CombinedWrite, End, Ending, KeptRead};
 pub use db::{Db, ManyVisitor, Scope, Tally, VisitBytes};
 pub use dump_commands::RestoreOptions;
 pub use encoding_limits::EncodingLimit;

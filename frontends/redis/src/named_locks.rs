@@ -6,9 +6,6 @@ use std::num::NonZeroU64;
 
 use crate::key_name::{KeyName, NameHasher};
 
-/// When the last lock is released, the table keeps at most this capacity.
-const PLACES_KEPT: usize = 64;
-
 /// The number of a claim.
 pub(crate) type ClaimId = NonZeroU64;
 
@@ -47,7 +44,7 @@ pub(crate) enum Obstacle {
 
 #[derive(Debug, Default)]
 struct Lock {
-    holder: Option<ClaimId>,
+    is_held: bool,
     /// The first claim that waits for the key.
     wanted_by: Option<ClaimId>,
     unnamed_writes: UnnamedWrites,
@@ -57,11 +54,11 @@ struct Lock {
 
 impl Lock {
     fn is_idle(&self) -> bool {
-        self.holder.is_none() && self.wanted_by.is_none() && self.writes == 0
+        !self.is_held && self.wanted_by.is_none() && self.writes == 0
     }
 
     fn obstacle(&self, claim: ClaimId, patience: Patience) -> Option<Obstacle> {
-        if self.holder.is_some() {
+        if self.is_held {
             return Some(Obstacle::Held);
         }
         let gives_way =
@@ -69,8 +66,8 @@ impl Lock {
         gives_way.then_some(Obstacle::Wanted)
     }
 
-    fn take(&mut self, claim: ClaimId, unnamed_writes: UnnamedWrites) {
-        self.holder = Some(claim);
+    fn take(&mut self, unnamed_writes: UnnamedWrites) {
+        self.is_held = true;
         self.unnamed_writes = unnamed_writes;
     }
 
@@ -83,90 +80,103 @@ impl Lock {
 #[derive(Debug, Default)]
 pub(crate) struct NamedLocks {
     whole: Lock,
-    keys: HashMap<KeyName, Lock, BuildHasherDefault<NameHasher>>,
-    /// How many locks are held.
+    /// A key that is held, and whose writes have ended. Most claims need no more than this, and so
+    /// touch no memory beside the stripe.
+    inline: Option<KeyName>,
+    /// Present while there are other locks of keys.
+    table: Option<Box<LockTable>>,
+}
+
+#[derive(Debug, Default)]
+struct LockTable {
+    locks: HashMap<KeyName, Lock, BuildHasherDefault<NameHasher>>,
+    /// How many of them are held.
     held: usize,
 }
 
 impl NamedLocks {
     /// Whether any key is held.
     pub(crate) fn are_held(&self) -> bool {
-        self.held > 0
+        self.whole.is_held
+            || self.inline.is_some()
+            || self.table.as_ref().is_some_and(|table| table.held > 0)
     }
 
     /// Whether a claim holds the key.
     pub(crate) fn is_held(&self, name: &KeyName) -> bool {
-        self.whole.holder.is_some() || self.keys.get(name).is_some_and(|lock| lock.holder.is_some())
+        self.whole.is_held
+            || self.is_inline(name)
+            || self.get(name).is_some_and(|lock| lock.is_held)
     }
 
     /// Registers a write of the key that has to wait for the engine.
     pub(crate) fn begin_write(&mut self, name: KeyName) {
-        self.keys.entry(name).or_default().writes += 1;
+        self.table.get_or_insert_default().locks.entry(name).or_default().writes += 1;
     }
 
     /// Removes a registered write. Returns whether a claim may have waited for it.
     pub(crate) fn end_write(&mut self, name: &KeyName) -> bool {
-        let Some(lock) = self.keys.get_mut(name) else { return false };
-        lock.writes -= 1;
-        let is_awaited = lock.writes == 0 && (lock.holder.is_some() || self.whole.holder.is_some());
-        self.forget_if_idle(name);
+        let is_all_held = self.whole.is_held;
+        let mut is_awaited = false;
+        self.change(name, |lock| {
+            lock.writes -= 1;
+            is_awaited = lock.writes == 0 && (lock.is_held || is_all_held);
+        });
         is_awaited
     }
 
     /// Why `claim` cannot take these keys.
+    #[inline]
     pub(crate) fn obstacle(
         &self,
         part: Part<'_>,
         claim: ClaimId,
         patience: Patience,
     ) -> Option<Obstacle> {
-        let of_whole = self.whole.obstacle(claim, patience);
-        of_whole.or_else(|| match part {
-            Part::Keys(names) => {
-                names.iter().find_map(|name| self.keys.get(name)?.obstacle(claim, patience))
-            }
-            Part::Whole => self.keys.values().find_map(|lock| lock.obstacle(claim, patience)),
+        let of_key = |name| match self.is_inline(name) {
+            true => Some(Obstacle::Held),
+            false => self.get(name)?.obstacle(claim, patience),
+        };
+        self.whole.obstacle(claim, patience).or_else(|| match part {
+            Part::Keys(names) => names.iter().find_map(of_key),
+            Part::Whole if self.inline.is_some() => Some(Obstacle::Held),
+            Part::Whole => self.all().find_map(|lock| lock.obstacle(claim, patience)),
         })
     }
 
-    /// Gives the keys to `claim`, and returns whether they [are quiet](Self::are_quiet). The caller
+    /// Gives the keys to a claim, and returns whether they [are quiet](Self::are_quiet). The caller
     /// has checked that there is no obstacle.
-    pub(crate) fn take(
-        &mut self,
-        part: Part<'_>,
-        claim: ClaimId,
-        unnamed_writes: UnnamedWrites,
-    ) -> bool {
-        let Part::Keys(names) = part else {
-            self.whole.take(claim, unnamed_writes);
-            self.held += 1;
-            return self.are_quiet(part);
-        };
-        self.held += names.len();
-        names.iter().fold(unnamed_writes == UnnamedWrites::Ended, |are_quiet, name| {
-            let lock = self.keys.entry(name.clone()).or_default();
-            lock.take(claim, unnamed_writes);
-            are_quiet && lock.writes == 0
-        })
+    #[inline]
+    pub(crate) fn take(&mut self, part: Part<'_>, unnamed_writes: UnnamedWrites) -> bool {
+        let is_settled = unnamed_writes == UnnamedWrites::Ended;
+        match part {
+            Part::Whole => self.whole.take(unnamed_writes),
+            Part::Keys([name]) if is_settled && self.inline.is_none() && self.table.is_none() => {
+                self.inline = Some(name.clone());
+                return true;
+            }
+            Part::Keys(names) => {
+                let table = self.table.get_or_insert_default();
+                table.held += names.len();
+                for name in names {
+                    table.locks.entry(name.clone()).or_default().take(unnamed_writes);
+                }
+            }
+        }
+        self.are_quiet(part)
     }
 
     /// Releases keys.
+    #[inline]
     pub(crate) fn release(&mut self, part: Part<'_>) {
-        let Part::Keys(names) = part else {
-            self.whole.holder = None;
-            self.held -= 1;
-            return;
-        };
-        self.held -= names.len();
-        for name in names {
-            // Most locks end here, and need only this one search.
-            let Some((name, mut lock)) = self.keys.remove_entry(name) else { continue };
-            lock.holder = None;
-            if !lock.is_idle() {
-                self.keys.insert(name, lock);
+        match part {
+            Part::Whole => self.whole.is_held = false,
+            Part::Keys([name]) if self.is_inline(name) => self.inline = None,
+            Part::Keys(names) => {
+                self.table.iter_mut().for_each(|table| table.held -= names.len());
+                names.iter().for_each(|name| self.change(name, |lock| lock.is_held = false));
             }
         }
-        self.shrink_if_empty();
     }
 
     /// Registers `claim` as waiting for keys, unless another claim came first.
@@ -177,7 +187,8 @@ impl NamedLocks {
         match part {
             Part::Whole => want(&mut self.whole),
             Part::Keys(names) => {
-                names.iter().for_each(|name| want(self.keys.entry(name.clone()).or_default()));
+                let locks = &mut self.table.get_or_insert_default().locks;
+                names.iter().for_each(|name| want(locks.entry(name.clone()).or_default()));
             }
         }
     }
@@ -189,12 +200,7 @@ impl NamedLocks {
         };
         match part {
             Part::Whole => stop(&mut self.whole),
-            Part::Keys(names) => {
-                for name in names {
-                    self.keys.get_mut(name).into_iter().for_each(stop);
-                    self.forget_if_idle(name);
-                }
-            }
+            Part::Keys(names) => names.iter().for_each(|name| self.change(name, stop)),
         }
     }
 
@@ -202,8 +208,9 @@ impl NamedLocks {
     /// waited for that.
     pub(crate) fn settle(&mut self) -> bool {
         let mut is_awaited = false;
-        for lock in self.keys.values_mut().chain([&mut self.whole]) {
-            is_awaited |= lock.holder.is_some() && !lock.is_settled();
+        let of_keys = self.table.iter_mut().flat_map(|table| table.locks.values_mut());
+        for lock in of_keys.chain([&mut self.whole]) {
+            is_awaited |= lock.is_held && !lock.is_settled();
             lock.unnamed_writes = UnnamedWrites::Ended;
         }
         is_awaited
@@ -211,26 +218,39 @@ impl NamedLocks {
 
     /// Whether the writes to keys that a claim took have ended.
     pub(crate) fn are_quiet(&self, part: Part<'_>) -> bool {
+        let is_quiet = |lock: &Lock| lock.is_settled() && lock.writes == 0;
         match part {
-            Part::Whole => {
-                self.whole.is_settled() && self.keys.values().all(|lock| lock.writes == 0)
+            Part::Whole => self.whole.is_settled() && self.all().all(|lock| lock.writes == 0),
+            Part::Keys(names) => {
+                names.iter().all(|name| self.is_inline(name) || self.get(name).is_none_or(is_quiet))
             }
-            Part::Keys(names) => names.iter().all(|name| {
-                self.keys.get(name).is_none_or(|lock| lock.is_settled() && lock.writes == 0)
-            }),
         }
     }
 
-    fn forget_if_idle(&mut self, name: &KeyName) {
-        if self.keys.get(name).is_some_and(Lock::is_idle) {
-            self.keys.remove(name);
-        }
-        self.shrink_if_empty();
+    #[inline]
+    fn is_inline(&self, name: &KeyName) -> bool {
+        self.inline.as_ref() == Some(name)
     }
 
-    fn shrink_if_empty(&mut self) {
-        if self.keys.is_empty() && self.keys.capacity() > PLACES_KEPT {
-            self.keys = HashMap::default();
+    #[inline]
+    fn get(&self, name: &KeyName) -> Option<&Lock> {
+        self.table.as_ref()?.locks.get(name)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Lock> {
+        self.table.iter().flat_map(|table| table.locks.values())
+    }
+
+    /// Changes a lock of the table, and forgets it if it is idle then.
+    fn change(&mut self, name: &KeyName, change: impl FnOnce(&mut Lock)) {
+        let Some(table) = &mut self.table else { return };
+        let Some(lock) = table.locks.get_mut(name) else { return };
+        change(lock);
+        if lock.is_idle() {
+            table.locks.remove(name);
+        }
+        if table.locks.is_empty() {
+            self.table = None;
         }
     }
 }

@@ -238,7 +238,8 @@ impl WriteSet {
         let mut claim = None;
         if let Some(Reservation { keys: reserved, .. }) = &reservation {
             let names = self.keys().map(|(name, _)| name);
-            let others = names.filter(|name| !reserved.covers(name)).cloned().collect();
+            let others =
+                names.filter(|name| !reserved.covers(name.keyspace, &name.key)).cloned().collect();
             claim = store.stripes.try_claim(Claimed::Keys(others)).await;
         }
         if claim.is_none() {

@@ -11,12 +11,10 @@ use crate::refusal::{Refusal, Result};
 use crate::string_parts::write_differences;
 use crate::value::{StringWriter, Value, encode_string};
 
-const SET: Event = Event::string("set");
+pub(crate) const SET: Event = Event::string("set");
 const EXPIRE: Event = Event::generic("expire");
 const PERSIST: Event = Event::generic("persist");
 const DEL: Event = Event::generic("del");
-/// An MSET of so many keys does not pause, because other writers of its keys would have to wait.
-const SET_WITHOUT_PAUSE: usize = 32;
 
 /// An edit reads the value that it replaces. Above this length, locking the key for a put is cheaper.
 const REPLACED_BY_EDIT_BYTES_MAX: usize = 4 << 10;
@@ -415,42 +413,5 @@ impl Db<'_> {
         let sum = outcome?;
         self.happened(Event::string("incrbyfloat"), key);
         Ok(sum)
-    }
-
-    /// MSET, or MSETNX with `only_if_absent`: returns whether it wrote. Either all keys change, or
-    /// none.
-    ///
-    /// # Errors
-    /// The engine's errors.
-    pub async fn set_many(
-        &mut self,
-        pairs: &[(&[u8], &[u8])],
-        only_if_absent: bool,
-    ) -> Result<bool> {
-        let locked = self.key_set(pairs.iter().map(|(key, _)| *key));
-        let mut scope = self.begin(locked).await;
-        let mut db = self.within(&mut scope);
-        if only_if_absent {
-            for (done, (key, _)) in pairs.iter().enumerate() {
-                if done >= SET_WITHOUT_PAUSE {
-                    db.store.pause().await;
-                }
-                if db.has(key).await? {
-                    return Ok(false);
-                }
-            }
-        }
-        // Check all keys first: if this fails inside a transaction, nothing of it may be written.
-        if let Some((key, _)) = pairs.iter().find(|(key, _)| db.store.is_too_long(key)) {
-            return Err(db.store.too_long(key));
-        }
-        for (done, (key, value)) in pairs.iter().enumerate() {
-            if done >= SET_WITHOUT_PAUSE {
-                db.store.pause().await;
-            }
-            db.set(key, value, None).await?;
-        }
-        self.commit(scope).await?;
-        Ok(true)
     }
 }

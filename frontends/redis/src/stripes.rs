@@ -76,16 +76,28 @@ type WatchedKeys = HashMap<(KeyspaceId, Box<[u8]>), Vec<Arc<WatchFlag>>>;
 #[derive(Default)]
 struct StripeState {
     locks: NamedLocks,
-    /// Claims and writes that wait for locks of this stripe, in the order of their arrival.
-    waiters: Vec<Waker>,
+    waiters: Waiters,
     /// Boxed, because few stripes have watched keys and a stripe should be small.
     watched: Option<Box<WatchedKeys>>,
 }
 
-impl StripeState {
-    fn wait(&mut self, cx: &Context<'_>) {
-        if !self.waiters.iter().any(|waiter| waiter.will_wake(cx.waker())) {
-            self.waiters.push(cx.waker().clone());
+/// Claims and writes that wait for locks of one stripe, in the order of their arrival.
+#[derive(Default)]
+#[expect(clippy::box_collection, reason = "a stripe should be small")]
+struct Waiters(Option<Box<Vec<Waker>>>);
+
+impl Waiters {
+    fn add(&mut self, cx: &Context<'_>) {
+        let wakers = self.0.get_or_insert_default();
+        if !wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
+            wakers.push(cx.waker().clone());
+        }
+    }
+
+    #[inline]
+    fn wake(self) {
+        if let Some(wakers) = self.0 {
+            wakers.into_iter().for_each(Waker::wake);
         }
     }
 }
@@ -97,9 +109,12 @@ pub(crate) struct Stripe {
     state: Mutex<StripeState>,
 }
 
+// A lock then touches one pair of cache lines, which processors fetch together.
+const _: () = assert!(size_of::<Stripe>() == 128 || !cfg!(target_os = "linux"));
+
 /// The locks of all keys of a store.
 pub(crate) struct Stripes {
-    stripes: Box<[Stripe]>,
+    stripes: Arc<[Stripe]>,
     last_claim: AtomicU64,
 }
 
@@ -116,6 +131,11 @@ impl Stripes {
 
     pub(crate) fn stripe(&self, index: usize) -> &Stripe {
         &self.stripes[index]
+    }
+
+    /// The stripes, for a lock that outlives a borrow of them.
+    pub(crate) fn share(&self) -> Arc<[Stripe]> {
+        Arc::clone(&self.stripes)
     }
 
     fn of(&self, hash: KeyHash) -> &Stripe {
@@ -143,6 +163,28 @@ impl Stripes {
             poll_fn(|cx| stripe.poll_write(&name, cx)).await;
         }
         KeyWrite { stripe, keyspace, key, hash, is_named, is_modified: true, is_told: false }
+    }
+
+    /// Begins a write of one key, unless a claim holds a key of its stripe.
+    #[inline]
+    pub(crate) fn try_write<'s>(
+        &'s self,
+        keyspace: KeyspaceId,
+        key: &'s [u8],
+        hash: KeyHash,
+    ) -> Option<KeyWrite<'s>> {
+        let stripe = self.of(hash);
+        let is_named = false;
+        let write = || KeyWrite {
+            stripe,
+            keyspace,
+            key,
+            hash,
+            is_named,
+            is_modified: true,
+            is_told: false,
+        };
+        stripe.try_run().then(write)
     }
 
     /// Registers a batch that writes these keys, so that a read of several keys does not mix old
@@ -222,7 +264,7 @@ impl Stripes {
     /// The watched keys of a keyspace.
     pub(crate) fn watched_keys(&self, keyspace: KeyspaceId) -> Vec<Box<[u8]>> {
         let mut keys = Vec::new();
-        for stripe in &self.stripes {
+        for stripe in &*self.stripes {
             if stripe.word.load(Ordering::Acquire) & WATCHED != 0 {
                 let state = stripe.state();
                 let watched = state.watched.iter().flat_map(|watched| watched.keys());
@@ -277,7 +319,7 @@ impl Stripe {
             state.locks.settle();
             std::mem::take(&mut state.waiters)
         };
-        waiters.into_iter().for_each(Waker::wake);
+        waiters.wake();
     }
 
     /// Begins a named write. Waits while a claim holds the key.
@@ -285,7 +327,7 @@ impl Stripe {
     fn poll_write(&self, name: &KeyName, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state();
         if state.locks.is_held(name) {
-            state.wait(cx);
+            state.waiters.add(cx);
             return Poll::Pending;
         }
         state.locks.begin_write(name.clone());
@@ -307,9 +349,9 @@ impl Stripe {
             let mut state = self.state();
             self.word.fetch_add(more.wrapping_sub(WRITING_ONE), Ordering::AcqRel);
             let is_awaited = state.locks.end_write(name);
-            if is_awaited { std::mem::take(&mut state.waiters) } else { Vec::new() }
+            if is_awaited { std::mem::take(&mut state.waiters) } else { Waiters::default() }
         };
-        waiters.into_iter().for_each(Waker::wake);
+        waiters.wake();
     }
 
     /// Gives keys to a claim. Returns whether the writes to them have ended.
@@ -329,13 +371,13 @@ impl Stripe {
             0 => UnnamedWrites::Ended,
             _ => UnnamedWrites::Running,
         };
-        Ok(state.locks.take(part, claim, unnamed_writes))
+        Ok(state.locks.take(part, unnamed_writes))
     }
 
     /// Waits until the writes to the keys of a claim have ended.
     pub(crate) fn poll_quiet(&self, part: Part<'_>, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state();
-        let mut others = Vec::new();
+        let mut others = Waiters::default();
         if self.word.fetch_or(AWAITED, Ordering::AcqRel) & RUNNING_MASK == 0 {
             self.word.fetch_and(!AWAITED, Ordering::AcqRel);
             if state.locks.settle() {
@@ -345,10 +387,10 @@ impl Stripe {
         }
         let is_quiet = state.locks.are_quiet(part);
         if !is_quiet {
-            state.wait(cx);
+            state.waiters.add(cx);
         }
         drop(state);
-        others.into_iter().for_each(Waker::wake);
+        others.wake();
         if is_quiet { Poll::Ready(()) } else { Poll::Pending }
     }
 
@@ -363,7 +405,7 @@ impl Stripe {
         if state.locks.obstacle(part, claim, Patience::GoesAhead).is_none() {
             return Poll::Ready(());
         }
-        state.wait(cx);
+        state.waiters.add(cx);
         Poll::Pending
     }
 
@@ -377,7 +419,7 @@ impl Stripe {
             }
             std::mem::take(&mut state.waiters)
         };
-        waiters.into_iter().for_each(Waker::wake);
+        waiters.wake();
     }
 
     /// Registers a claim as waiting for keys.

@@ -82,8 +82,7 @@ impl<'s> Transaction<'s> {
 
     /// Whether the transaction may read and write a key.
     pub fn covers(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
-        let name = KeyName::new(keyspace, key);
-        self.locked.covers(&name) || self.added.contains_key(&name)
+        self.locked.covers(keyspace, key) || self.added.contains_key(&KeyName::new(keyspace, key))
     }
 
     /// Locks one more key. Returns `false` if another transaction holds it, because waiting with

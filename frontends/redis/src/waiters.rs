@@ -158,20 +158,24 @@ impl Waiters {
         self.writers_in_rounds.store(queues.open_rounds.len(), Ordering::Release);
     }
 
+    /// Whether a key may have waiters.
+    #[inline]
+    pub(crate) fn may_await(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        self.waiters.load(Ordering::Relaxed) > 0
+            && self.by_stripe[KeyHash::of(keyspace, key).stripe()].load(Ordering::Relaxed) > 0
+    }
+
     /// Tells the waiters of a key that it was written. The write has ended in the key's stripe.
     #[inline]
     pub(crate) fn signal(&self, keyspace: KeyspaceId, key: &[u8], writer: ClientId) {
-        if self.waiters.load(Ordering::Relaxed) > 0 {
-            self.signal_if_awaited(keyspace, key, writer);
+        if self.may_await(keyspace, key) {
+            self.signal_awaited(&KeyName::new(keyspace, key), writer);
         }
     }
 
     #[cold]
-    fn signal_if_awaited(&self, keyspace: KeyspaceId, key: &[u8], writer: ClientId) {
-        let hash = KeyHash::of(keyspace, key);
-        if self.by_stripe[hash.stripe()].load(Ordering::Relaxed) > 0 {
-            self.change(|queues| queues.signal(&KeyName::with_hash(hash, keyspace, key), writer));
-        }
+    fn signal_awaited(&self, name: &KeyName, writer: ClientId) {
+        self.change(|queues| queues.signal(name, writer));
     }
 
     /// Tells the waiters of a database, or of all, that it was emptied or swapped.

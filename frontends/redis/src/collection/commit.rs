@@ -8,10 +8,10 @@ use ferrokit_engine::{
     Written, shrinking,
 };
 
-use super::Collection;
 use super::draft::{Buffer, Change};
 use super::header::Header;
 use super::kind::Kind;
+use super::{Collection, Sharing};
 use crate::commit::Write;
 use crate::events::Event;
 use crate::keyspaces::{OWNERS, PAGES};
@@ -44,6 +44,15 @@ impl Collection<'_> {
     /// # Errors
     /// The engine's errors.
     pub(crate) async fn commit(&mut self) -> Result<()> {
+        if self.defer_commit() {
+            return Ok(());
+        }
+        let committed = self.commit_now().await;
+        self.end_combined(&committed);
+        committed
+    }
+
+    pub(super) async fn commit_now(&mut self) -> Result<()> {
         self.prepare_commit().await?;
         let is_removed = self.finish_head();
         let pages = if self.keeps_pages() { self.draft.changed_pages().count() } else { 0 };
@@ -125,7 +134,8 @@ impl Collection<'_> {
 
     /// Declares that the changes can serve no waiter, so that the commit wakes none.
     pub(crate) fn without_waking(&mut self) -> &mut Self {
-        self.db.wakes_waiters = false;
+        // The earlier commands of a combined write may serve one.
+        self.db.wakes_waiters &= matches!(self.sharing, Sharing::Combined(_));
         self
     }
 

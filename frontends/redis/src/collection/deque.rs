@@ -10,7 +10,7 @@ use super::Collection;
 use super::draft::Place;
 use super::element::{Element, elements, len_of_first};
 use super::header::{Header, Section};
-use super::tree::{NODE_BYTES_MAX, Tree, Visit, is_overfull};
+use super::tree::{Capacity, NODE_BYTES_MAX, Tree, Visit};
 use crate::refusal::Result;
 
 /// A buffer that has reached one of these is full.
@@ -230,7 +230,7 @@ pub(super) fn section_for_push(header: &Header, end: End, encoded_len: usize) ->
     if middle.shape > 0 {
         return (encoded_len <= SHORT_BYTES_MAX && !is_full(buffer)).then_some(end.buffer().0);
     }
-    let fits = !is_overfull(middle.len + encoded_len, middle.count + 1);
+    let fits = !Capacity::FULL.is_exceeded(middle.len + encoded_len, middle.count + 1);
     (fits && buffer.count == 0).then_some(MIDDLE.0)
 }
 

@@ -164,8 +164,7 @@ async fn free_some(db: &mut Db<'_>, id: CollectionId, patience: Duration) -> Res
         return Ok(Step::Postponed);
     };
     let Some((keyspace, kind)) = find_head(db, id, &key).await? else { return Ok(Step::Done) };
-    let mut db = db.at(keyspace).without_touching();
-    let mut collection = Collection::new(&mut db, &key, kind);
+    let mut collection = Collection::new(db.at(keyspace).without_touching(), &key, kind);
     collection.read_head().await?;
     if collection.draft.header.id != id {
         // The head has just expired.
@@ -234,7 +233,7 @@ impl Collection<'_> {
         let record = encode_record(self.draft.header.detached, tree, height, nodes);
         self.draft.header.detached = self.allocate(&record).await? + 1;
         // The removal itself owes no work.
-        self.allocations -= 1;
+        self.draft.allocations -= 1;
         self.has_detached_now = true;
         Ok(())
     }
@@ -246,7 +245,7 @@ impl Collection<'_> {
             self.draft.header.sections = Default::default();
             return Ok(());
         }
-        for done in 0..self.allocations * FREED_PER_ALLOCATION {
+        for done in 0..self.draft.allocations * FREED_PER_ALLOCATION {
             if !self.has_detached() {
                 break;
             }

@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::ops::Range;
+use std::hash::BuildHasherDefault;
+use std::ops::{Deref, DerefMut, Range};
 
 use ferrokit_engine::{Edit, EditBatch, Splices};
 
@@ -10,11 +11,17 @@ use super::growth::Size;
 use super::header::Header;
 use super::pages::PageNumber;
 use crate::events::Event;
+use crate::key_name::NameHasher;
 
-/// Up to this many pages are searched one by one, and keep their buffers for the next command.
-const PAGES_KEPT: usize = 16;
-/// A draft that has held a larger value is not used again.
-const KEPT_BYTES_MAX: usize = 64 << 10;
+/// Up to this many pages are searched one by one.
+const SEARCHED_PAGES: usize = 8;
+/// Pages that were only read are dropped when they are so many.
+const READ_PAGES_MAX: usize = 16;
+/// A draft with more buffers, or with a larger head, is not used again.
+const KEPT_BUFFERS_MAX: usize = 320;
+const KEPT_HEAD_BYTES_MAX: usize = 64 << 10;
+/// The buffer of a longer page is not used again.
+const KEPT_PAGE_BYTES_MAX: usize = 8 << 10;
 /// Equal bytes between two changes are written along, up to what another splice would cost.
 const GAP_BYTES_MAX: usize = 3;
 
@@ -64,21 +71,22 @@ impl Buffer {
         let len = self.bytes.len();
         let end = range.start + inserted.len();
         let new_len = len - range.len() + inserted.len();
-        self.bytes.resize(len.max(new_len), 0);
+        if new_len > len {
+            // Any bytes make room. These are already right for an append.
+            self.bytes.extend_from_slice(&inserted[range.len()..]);
+        }
         self.bytes.copy_within(range.end..len, end);
         self.bytes[range.start..end].copy_from_slice(inserted);
         self.bytes.truncate(new_len);
     }
 
     fn overwrite(&mut self, offset: usize, new: &[u8]) {
-        if self.bytes[offset..][..new.len()] == *new {
-            return;
-        }
         let mut end = 0;
-        loop {
+        while self.change != Change::Replaced {
             let old = &self.bytes[offset..][..new.len()];
             let differs = |index: &usize| old[*index] != new[*index];
-            let Some(start) = (end..new.len()).find(differs) else { break };
+            let Some(equal) = first_difference(&old[end..], &new[end..]) else { break };
+            let start = end + equal;
             end = start + 1;
             while let Some(last) = (end..new.len().min(end + GAP_BYTES_MAX + 1)).rfind(differs) {
                 end = last + 1;
@@ -97,6 +105,14 @@ impl Buffer {
     }
 }
 
+/// Returns the index of the first byte in which two slices of one length differ.
+#[inline]
+fn first_difference(old: &[u8], new: &[u8]) -> Option<usize> {
+    let words = old.as_chunks::<8>().0.iter().zip(new.as_chunks::<8>().0);
+    let equal = 8 * words.take_while(|(old, new)| old == new).count();
+    (equal..old.len()).find(|index| old[*index] != new[*index])
+}
+
 /// Where a draft has the elements of a node or a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
@@ -106,7 +122,7 @@ pub(super) enum Place {
     Page(usize),
 }
 
-/// The state of a collection within one command.
+/// The state of a collection between its opening and its commit.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     pub(super) header: Header,
@@ -118,9 +134,18 @@ pub(super) struct Draft {
     /// The number of each page. `buffers` may have more entries, which are spare.
     numbers: Vec<PageNumber>,
     pub(super) buffers: Vec<Buffer>,
-    /// The indexes of the pages beyond [`PAGES_KEPT`].
-    indexes: HashMap<PageNumber, usize>,
+    /// The most buffers that were in use.
+    used_buffers: usize,
+    /// The indexes of the pages beyond [`SEARCHED_PAGES`].
+    indexes: HashMap<PageNumber, usize, BuildHasherDefault<NameHasher>>,
     pub(super) events: Vec<Event>,
+    /// The nodes that were allocated.
+    pub(super) allocations: usize,
+    /// Whether an element was added, whatever else was removed.
+    pub(super) has_added: bool,
+    revision: u64,
+    /// The bytes that were put into pages and sections.
+    copied_bytes: usize,
     /// A buffer for the commit.
     pub(super) batch: EditBatch,
 }
@@ -134,17 +159,42 @@ impl Draft {
 
     /// Keeps the buffers for the thread's next command.
     pub(super) fn give_back(mut self: Box<Self>) {
-        let is_small = |buffer: &Buffer| buffer.bytes.capacity() <= KEPT_BYTES_MAX;
-        if self.buffers.len() <= 2 * PAGES_KEPT
-            && is_small(&self.head)
-            && self.buffers.iter().all(is_small)
+        if self.buffers.len() > KEPT_BUFFERS_MAX || self.head.bytes.capacity() > KEPT_HEAD_BYTES_MAX
         {
-            self.numbers.clear();
-            self.indexes.clear();
-            self.events.clear();
-            // While the thread ends, the draft is just dropped.
-            let _ = SPARE.try_with(|spare| spare.set(Some(self)));
+            return;
         }
+        for buffer in self.buffers.iter_mut().take(self.used_buffers) {
+            if buffer.bytes.capacity() > KEPT_PAGE_BYTES_MAX {
+                *buffer = Buffer::default();
+            }
+        }
+        self.used_buffers = 0;
+        self.numbers.clear();
+        self.indexes.clear();
+        self.events.clear();
+        self.allocations = 0;
+        self.has_added = false;
+        self.copied_bytes = 0;
+        // While the thread ends, the draft is just dropped.
+        let _ = SPARE.try_with(|spare| spare.set(Some(self)));
+    }
+
+    /// Counts the changes of the contents, and the events.
+    #[inline]
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// At least the bytes of the head and the pages, without a look at each.
+    #[inline]
+    pub(super) fn used_bytes(&self) -> usize {
+        self.head.bytes.len() + self.copied_bytes
+    }
+
+    #[inline]
+    pub(super) fn add_event(&mut self, event: Event) {
+        self.revision += 1;
+        self.events.push(event);
     }
 
     #[inline]
@@ -158,6 +208,8 @@ impl Draft {
     }
 
     pub(super) fn splice(&mut self, place: Place, range: Range<usize>, inserted: &[u8]) {
+        self.revision += 1;
+        self.copied_bytes += inserted.len();
         match place {
             Place::Section(index) => {
                 let start = self.start_of(index);
@@ -189,16 +241,19 @@ impl Draft {
 
     #[inline]
     pub(super) fn index_of(&self, number: PageNumber) -> Option<usize> {
-        let index = self.numbers.iter().take(PAGES_KEPT).position(|it| *it == number);
+        let index = self.numbers.iter().take(SEARCHED_PAGES).position(|it| *it == number);
         index.or_else(|| self.indexes.get(&number).copied())
     }
 
     /// Gives a page its bytes.
     pub(super) fn set_page(&mut self, number: PageNumber, bytes: &[u8], change: Change) -> Place {
         let index = self.index_of(number).unwrap_or(self.numbers.len());
+        self.revision += u64::from(change != Change::None);
+        self.copied_bytes += bytes.len();
         if index == self.numbers.len() {
             self.numbers.push(number);
-            if index >= PAGES_KEPT {
+            self.used_buffers = self.used_buffers.max(self.numbers.len());
+            if index >= SEARCHED_PAGES {
                 self.indexes.insert(number, index);
             }
         }
@@ -212,13 +267,12 @@ impl Draft {
     /// Drops pages that were only read, if there are many. Earlier [places](Place) become invalid.
     #[inline]
     pub(super) fn trim(&mut self) {
-        if self.numbers.len() >= PAGES_KEPT {
-            let is_changed = |index: &usize| self.buffers[*index].change != Change::None;
-            let kept = (0..self.numbers.len()).rfind(is_changed).map_or(0, |last| last + 1);
+        let Some(start) = self.numbers.len().checked_sub(READ_PAGES_MAX) else { return };
+        let is_changed = |index: &usize| self.buffers[*index].change != Change::None;
+        if (start..self.numbers.len()).rfind(is_changed).is_none() {
+            let kept = (0..start).rfind(is_changed).map_or(0, |last| last + 1);
             for number in self.numbers.drain(kept..) {
-                if !self.indexes.is_empty() {
-                    self.indexes.remove(&number);
-                }
+                self.indexes.remove(&number);
             }
         }
     }
@@ -249,5 +303,43 @@ impl Draft {
     /// The changed pages. New ones are in ascending order.
     pub(super) fn changed_pages(&self) -> impl Iterator<Item = (PageNumber, &Buffer)> + Clone {
         self.numbers.iter().copied().zip(&self.buffers).filter(|(_, it)| it.change != Change::None)
+    }
+}
+
+/// A draft that goes back to its thread when it is dropped.
+pub(super) struct LentDraft(Option<Box<Draft>>);
+
+impl LentDraft {
+    #[inline]
+    pub(super) fn new(draft: Box<Draft>) -> Self {
+        Self(Some(draft))
+    }
+
+    /// Takes the draft away. Only the drop may follow.
+    #[inline]
+    pub(super) fn take(&mut self) -> Option<Box<Draft>> {
+        self.0.take()
+    }
+}
+
+impl Deref for LentDraft {
+    type Target = Draft;
+
+    #[inline]
+    fn deref(&self) -> &Draft {
+        self.0.as_deref().expect("the draft is taken only at the end")
+    }
+}
+
+impl DerefMut for LentDraft {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Draft {
+        self.0.as_deref_mut().expect("the draft is taken only at the end")
+    }
+}
+
+impl Drop for LentDraft {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Draft::give_back);
     }
 }

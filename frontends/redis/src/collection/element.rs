@@ -9,7 +9,10 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 /// Encoded elements that are about to be inserted.
-pub(crate) type Encoded = SmallVec<[u8; 96]>;
+pub(crate) type Encoded = SmallVec<[u8; INLINE_BYTES]>;
+
+const INLINE_BYTES: usize = 160;
+const NUMBER_BYTES_MAX: usize = 10;
 
 /// An element of a table or a tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,17 +29,30 @@ impl<'a> Element<'a> {
     }
 
     pub(super) fn encode(self) -> Encoded {
-        let mut encoded = Encoded::new();
-        for number in [self.key.len(), self.value.len() * 2 + usize::from(self.is_outside)] {
-            match u8::try_from(number) {
-                Ok(byte @ ..0x80) => encoded.push(byte),
-                _ => push_number(&mut encoded, number as u64),
-            }
+        let value_word = self.value.len() * 2 + usize::from(self.is_outside);
+        let lengths_len = 2 + usize::from(value_word >= 0x80);
+        let key_end = lengths_len + self.key.len();
+        let len = key_end + self.value.len();
+        if self.key.len() >= 0x80 || len > INLINE_BYTES {
+            return self.encode_long(value_word);
         }
-        encoded.reserve_exact(self.key.len() + self.value.len());
+        let mut bytes = [0; INLINE_BYTES];
+        bytes[0] = self.key.len() as u8;
+        bytes[1] = value_word as u8 | u8::from(value_word >= 0x80) << 7;
+        bytes[2] = (value_word >> 7) as u8;
+        bytes[lengths_len..key_end].copy_from_slice(self.key);
+        bytes[key_end..len].copy_from_slice(self.value);
+        Encoded::from_buf_and_len(bytes, len)
+    }
+
+    fn encode_long(self, value_word: usize) -> Encoded {
+        let mut encoded =
+            Vec::with_capacity(2 * NUMBER_BYTES_MAX + self.key.len() + self.value.len());
+        push_number(&mut encoded, self.key.len() as u64);
+        push_number(&mut encoded, value_word as u64);
         encoded.extend_from_slice(self.key);
         encoded.extend_from_slice(self.value);
-        encoded
+        Encoded::from_vec(encoded)
     }
 }
 
@@ -66,12 +82,44 @@ impl<'a> Iterator for Elements<'a> {
 /// Returns the element that begins at an offset.
 #[inline(always)]
 pub(super) fn element_at(bytes: &[u8], start: usize) -> Option<(Range<usize>, Element<'_>)> {
+    // Pages are searched element by element, so the usual lengths take no loop.
+    let (key_start, key_len, value_word) = match *bytes.get(start..)? {
+        [key_len, low, ..] if key_len | low < 0x80 => (start + 2, key_len.into(), low.into()),
+        [key_len, low, high, ..] if key_len | high < 0x80 => {
+            (start + 3, key_len.into(), usize::from(low & 0x7F) | usize::from(high) << 7)
+        }
+        _ => long_lengths(bytes, start)?,
+    };
+    let end = key_start + key_len + value_word / 2;
+    let (key, value) = bytes.get(key_start..end)?.split_at_checked(key_len)?;
+    Some((start..end, Element { key, value, is_outside: value_word % 2 == 1 }))
+}
+
+/// Returns where the key of an element begins, and the two numbers before it.
+#[cold]
+fn long_lengths(bytes: &[u8], start: usize) -> Option<(usize, usize, usize)> {
     let mut rest = bytes.get(start..)?;
-    let key_len = take_number(&mut rest)?;
-    let value_word = take_number(&mut rest)?;
-    let key = rest.split_off(..key_len as usize)?;
-    let value = rest.split_off(..(value_word / 2) as usize)?;
-    Some((start..bytes.len() - rest.len(), Element { key, value, is_outside: value_word % 2 == 1 }))
+    let key_len = usize::try_from(take_number(&mut rest)?).ok()?;
+    let value_word = usize::try_from(take_number(&mut rest)?).ok()?;
+    let fits = key_len <= rest.len() && value_word / 2 <= rest.len();
+    fits.then_some((bytes.len() - rest.len(), key_len, value_word))
+}
+
+/// Returns the element with this key, among those for which `is_eligible` holds.
+#[inline]
+pub(super) fn find_key(
+    bytes: &[u8],
+    key: &[u8],
+    is_eligible: impl Fn(Element<'_>) -> bool,
+) -> Option<Range<usize>> {
+    // Keys tend to share their start, so their end tells most of them apart without a call.
+    let found = match key.last_chunk::<4>() {
+        Some(end) => elements(bytes)
+            .find(|(_, it)| it.key.last_chunk() == Some(end) && it.key == key && is_eligible(*it)),
+        None => elements(bytes)
+            .find(|(_, it)| it.key.len() == key.len() && it.key.iter().eq(key) && is_eligible(*it)),
+    };
+    found.map(|(range, _)| range)
 }
 
 /// Returns as much of the first element as the start of a page has.

@@ -45,7 +45,7 @@ impl Collection<'_> {
     /// Keeps a command that adds and trims from counting as a removal. Otherwise a producer would
     /// use up the reserve that its consumers need.
     pub(crate) fn note_addition(&mut self) {
-        self.has_added = true;
+        self.draft.has_added = true;
     }
 
     #[inline]
@@ -56,7 +56,7 @@ impl Collection<'_> {
         let bytes = after.bytes.wrapping_sub(before.bytes);
         // A consumer has to read and acknowledge entries before it can remove them.
         let is_delivery = self.kind == Type::Stream && self.exists && elements == 0 && bytes <= 0;
-        let is_removal = !self.has_added && (elements < 0 || is_delivery);
+        let is_removal = !self.draft.has_added && (elements < 0 || is_delivery);
         Resize { change: Size { elements, bytes }, is_removal }
     }
 }

@@ -8,6 +8,7 @@ use std::pin::pin;
 
 use ferrokit_engine::{Edit, Parts, Span, Update, shrinking};
 
+use super::Sharing;
 use super::deque::{self, End};
 use super::element::{Element, Encoded, elements};
 use super::header::Header;
@@ -72,7 +73,7 @@ impl Db<'_> {
     ) -> Result<Option<T>> {
         // Only a claim sends the events of several writers in the order of their writes.
         let has_event = self.store.interest().includes(Interest::in_events(EventClass::LIST));
-        if has_event || self.overlay.is_some() {
+        if has_event || self.overlay.is_some() || matches!(self.sharing, Sharing::Combined(_)) {
             return Ok(None);
         }
         let mut outcome = None;

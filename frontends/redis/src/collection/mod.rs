@@ -7,10 +7,13 @@
 //!
 //! A command opens the collection, works on a [draft](draft::Draft) through tables and trees, and
 //! commits the differences as one write. Dropping a collection without a commit changes nothing.
+//! Commands on a busy key can share one draft: writers as a [`CombinedWrite`], readers as a
+//! [`KeptRead`].
 //!
 //! # Lock order
 //! The claim of the key, then the latch of the pages. A reader takes only the latch.
 
+mod combined;
 mod commit;
 mod compaction;
 mod deque;
@@ -19,6 +22,7 @@ mod draft;
 mod element;
 mod growth;
 mod header;
+mod kept_read;
 mod kind;
 mod list_ends;
 mod orphan;
@@ -34,18 +38,18 @@ mod tests;
 mod tree;
 mod write_ahead;
 
-use std::ops::{Deref, DerefMut};
-
 use async_lock::RwLockReadGuard;
 use ferrokit_engine::{Entry, Parts, UnixMillis};
 
+pub use self::combined::{CombinedWrite, Ending};
 pub(crate) use self::deque::Deque;
 pub use self::deque::End;
-use self::draft::{Change, Draft, Place};
+use self::draft::{Change, Draft, LentDraft, Place};
 pub(crate) use self::element::{Element, push_number, take_number};
 pub(crate) use self::growth::Growth;
 use self::growth::Size;
 pub(crate) use self::header::{CollectionId, Encoding, Header};
+pub use self::kept_read::KeptRead;
 pub(crate) use self::kind::Kind;
 use self::pages::damaged;
 pub(crate) use self::pages::{first_page_key, id_of};
@@ -75,20 +79,48 @@ pub(crate) struct Collection<'c> {
     has_new_id: bool,
     /// The pages of the value that this collection replaces, or those that it has given up.
     replaced_id: Option<CollectionId>,
-    /// The nodes that this command has allocated.
-    allocations: usize,
     /// Whether the reclaimer has yet to learn of detached subtrees.
     has_detached_now: bool,
     /// Whether the id names a [copy](relocation) of the pages, which only this command knows.
     is_relocated: bool,
-    /// Whether the command has added an element, whatever else it has removed.
-    has_added: bool,
     /// The number of pages at which the draft's memory is measured next.
     measured_at_pages: usize,
     /// Keeps writers from changing the pages while a reader outside a transaction uses them.
     latch: Option<RwLockReadGuard<'c, ()>>,
     /// Keeps other writers away, unless a transaction does.
     claim: Option<Claim<'c>>,
+    sharing: Sharing<'c>,
+}
+
+/// Where the draft of a command comes from, and goes to at its end.
+#[derive(Default)]
+pub(crate) enum Sharing<'s> {
+    #[default]
+    None,
+    Combined(&'s mut CombinedWrite),
+    Read(&'s mut KeptRead),
+}
+
+impl Sharing<'_> {
+    #[inline]
+    pub(crate) fn reborrow(&mut self) -> Sharing<'_> {
+        match self {
+            Self::None => Sharing::None,
+            Self::Combined(combined) => Sharing::Combined(combined),
+            Self::Read(kept) => Sharing::Read(kept),
+        }
+    }
+}
+
+impl Drop for Collection<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        match std::mem::take(&mut self.sharing) {
+            Sharing::None => {}
+            Sharing::Combined(combined) => self.leave_combined(combined),
+            Sharing::Read(kept) => self.keep_read(kept),
+        }
+    }
 }
 
 /// A value of any type, as of one moment.
@@ -108,8 +140,14 @@ impl Db<'_> {
         key: &'c [u8],
         kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind.into());
-        let read = collection.read_head_latched().await;
+        let (mut collection, read) = match self.split_sharing() {
+            (db, Sharing::Read(kept)) => Collection::read_again(db, key, kind.into(), kept).await,
+            (db, _) => {
+                let mut collection = Collection::new(db, key, kind.into());
+                let read = collection.read_head_latched().await;
+                (collection, read)
+            }
+        };
         collection.db.looked_up(key, collection.exists);
         read.map(|()| collection)
     }
@@ -120,7 +158,7 @@ impl Db<'_> {
     /// # Errors
     /// A type that this version does not know; the engine's errors.
     pub(crate) async fn peek_any<'c>(&'c mut self, key: &'c [u8]) -> Result<Option<Peeked<'c>>> {
-        let mut collection = Collection::new(self, key, Type::String.into());
+        let mut collection = Collection::new(self.at(self.keyspace), key, Type::String.into());
         collection.db.set_touching(false);
         loop {
             let mut kind = None;
@@ -178,7 +216,11 @@ impl Db<'_> {
         key: &'c [u8],
         kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind.into());
+        let (db, sharing) = self.split_sharing();
+        if let Sharing::Combined(combined) = sharing {
+            return Collection::combine(db, key, kind.into(), combined).await;
+        }
+        let mut collection = Collection::new(db, key, kind.into());
         collection.lock().await;
         collection.read_head().await?;
         Ok(collection)
@@ -190,7 +232,13 @@ impl Db<'_> {
         key: &'c [u8],
         kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind.into());
+        let (db, sharing) = self.split_sharing();
+        if let Sharing::Combined(combined) = sharing {
+            let mut collection = Collection::combine(db, key, kind.into(), combined).await?;
+            collection.db.looked_up(key, collection.exists);
+            return Ok(collection);
+        }
+        let mut collection = Collection::new(db, key, kind.into());
         collection.lock().await;
         let read = collection.read_head().await;
         collection.db.looked_up(key, collection.exists);
@@ -206,7 +254,7 @@ impl Db<'_> {
         key: &'c [u8],
         kind: impl Into<Kind>,
     ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self, key, kind.into());
+        let mut collection = Collection::new(self.at(self.keyspace), key, kind.into());
         collection.lock().await;
         let mut look = |parts: Parts<'_>| collection.replaced_id = Header::pages_in(parts);
         collection.exists = collection.db.peek_entry_parts(key, &[Header::SPAN], &mut look).await?;
@@ -217,25 +265,29 @@ impl Db<'_> {
 
 impl<'c> Collection<'c> {
     #[inline]
-    fn new(db: &'c mut Db<'_>, key: &'c [u8], kind: Kind) -> Self {
-        let keyspace = db.keyspace;
+    fn new(db: Db<'c>, key: &'c [u8], kind: Kind) -> Self {
+        let hash = KeyHash::of(db.keyspace, key);
+        Self::with_draft(db, key, hash, kind, Draft::take())
+    }
+
+    #[inline]
+    fn with_draft(db: Db<'c>, key: &'c [u8], hash: KeyHash, kind: Kind, draft: Box<Draft>) -> Self {
         Self {
-            db: db.at(keyspace),
+            db,
             key,
-            hash: KeyHash::of(keyspace, key),
+            hash,
             kind,
             exists: false,
             expire_at: None,
-            draft: LentDraft(Some(Draft::take())),
+            draft: LentDraft::new(draft),
             has_new_id: false,
             replaced_id: None,
-            allocations: 0,
             has_detached_now: false,
             is_relocated: false,
-            has_added: false,
             measured_at_pages: relocation::MEASURED_AFTER_PAGES,
             latch: None,
             claim: None,
+            sharing: Sharing::None,
         }
     }
 
@@ -387,7 +439,7 @@ impl<'c> Collection<'c> {
 
     /// Sends an event after the commit. The key then counts as modified, even if no byte differs.
     pub(crate) fn notify(&mut self, event: Event) {
-        self.draft.events.push(event);
+        self.draft.add_event(event);
     }
 
     pub(crate) fn random(&self) -> u64 {
@@ -419,30 +471,5 @@ impl Header {
     pub(crate) fn of(stored: &[u8]) -> Option<Self> {
         let (_, mut bytes) = Kind::split(stored)?;
         Self::take(&mut bytes)
-    }
-}
-
-/// A draft that goes back to its thread when it is dropped.
-struct LentDraft(Option<Box<Draft>>);
-
-impl Deref for LentDraft {
-    type Target = Draft;
-
-    #[inline]
-    fn deref(&self) -> &Draft {
-        self.0.as_deref().expect("only the drop takes the draft")
-    }
-}
-
-impl DerefMut for LentDraft {
-    #[inline]
-    fn deref_mut(&mut self) -> &mut Draft {
-        self.0.as_deref_mut().expect("only the drop takes the draft")
-    }
-}
-
-impl Drop for LentDraft {
-    fn drop(&mut self) {
-        self.0.take().into_iter().for_each(Draft::give_back);
     }
 }

@@ -3,6 +3,8 @@
 //! The pages of each [`PageKind`] are numbered from 0 without a gap. So they can be copied and
 //! deleted without a look into them, on an unordered engine too.
 
+use std::hash::{Hash, Hasher};
+
 use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, Parts, ReadOptions, Span};
 use smallvec::SmallVec;
 
@@ -17,7 +19,7 @@ use crate::refusal::{Refusal, Result};
 pub(super) const HAS_PAGED: &[u8] = b"paged";
 
 /// What a page holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PageKind {
     /// A node of a tree, a long element of a table, a record of detached subtrees, or a link of
     /// the list of free nodes.
@@ -27,8 +29,17 @@ pub(super) enum PageKind {
 }
 
 /// Names a page within its collection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PageNumber(pub(super) PageKind, pub(super) u32);
+
+impl Hash for PageNumber {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        // The numbers are dense, so one multiplication spreads them.
+        let number = u64::from(self.1) * 2 + self.0 as u64;
+        state.write_u64(number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+    }
+}
 
 impl PageNumber {
     /// Returns `id (8) | number * 2 + kind`, big-endian, the latter without leading zeros.
@@ -135,7 +146,7 @@ impl Collection<'_> {
     /// Stores bytes in a node that is free or new, and returns its number.
     pub(super) async fn allocate(&mut self, bytes: &[u8]) -> Result<u32> {
         self.begin_paging().await?;
-        self.allocations += 1;
+        self.draft.allocations += 1;
         let node = match self.draft.header.first_free.checked_sub(1) {
             Some(node) => {
                 let link = self.load(PageNumber(PageKind::Node, node)).await?;

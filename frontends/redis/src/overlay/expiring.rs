@@ -54,7 +54,7 @@ impl Overlay {
     async fn copy_stored(&mut self, store: &Store, name: &KeyName) -> Result<()> {
         let KeyName { keyspace, ref key, .. } = *name;
         let engine = store.engine();
-        let Some(&index) = self.indexes.get(name) else {
+        let Some(index) = self.index_of(keyspace, key) else {
             if self.has_room_for_copies() {
                 let mut keep = |entry: Entry<'_>| self.keep_copy(keyspace, key, entry);
                 engine.get_with(keyspace, key, &ReadOptions::APPLIED, &mut keep).await?;

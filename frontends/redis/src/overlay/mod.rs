@@ -6,6 +6,7 @@ mod listing;
 mod places;
 mod size;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
 
@@ -31,6 +32,16 @@ use crate::store::Store;
 
 /// The pages of new collections are written ahead in batches of this size.
 pub(crate) const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
+
+/// So many entries are searched one by one. Most transactions have no more.
+const SEARCHED_ENTRIES: usize = 6;
+/// A longer batch is not kept for the next commit.
+const KEPT_BATCH_WRITES_MAX: usize = 16;
+const KEPT_BATCH_BYTES_MAX: usize = 64 << 10;
+
+thread_local! {
+    static SPARE_BATCH: Cell<EditBatch> = Cell::default();
+}
 
 /// The last state that a transaction has given to a key.
 #[derive(Debug)]
@@ -87,6 +98,7 @@ pub struct WriteStamp(u64);
 pub struct Overlay {
     /// In the order of the first write to each key.
     entries: Vec<PendingWrite>,
+    /// The indexes of the entries beyond [`SEARCHED_ENTRIES`].
     indexes: HashMap<KeyName, usize, BuildHasherDefault<NameHasher>>,
     /// The collections that get their first pages.
     pub(crate) new_collections: BTreeSet<CollectionId>,
@@ -169,11 +181,40 @@ impl Overlay {
     }
 
     fn get_at(&self, place: KeyspaceId, key: &[u8]) -> Option<&PendingWrite> {
-        if self.entries.is_empty() {
-            return None;
+        self.entries.get(self.index_of(place, key)?)
+    }
+
+    #[inline]
+    fn index_of(&self, place: KeyspaceId, key: &[u8]) -> Option<usize> {
+        let mut searched = self.entries.iter().take(SEARCHED_ENTRIES);
+        match searched.position(|entry| entry.name.is(place, key)) {
+            None if !self.indexes.is_empty() => {
+                self.indexes.get(&KeyName::new(place, key)).copied()
+            }
+            index => index,
         }
-        let index = *self.indexes.get(&KeyName::new(place, key))?;
-        self.entries.get(index)
+    }
+
+    /// Adds an entry for a key that has none, and returns its index.
+    fn add_entry(&mut self, place: KeyspaceId, key: &[u8]) -> usize {
+        let index = self.entries.len();
+        let name = KeyName::new(place, key);
+        if index >= SEARCHED_ENTRIES {
+            self.indexes.insert(name.clone(), index);
+        }
+        self.entries.push(PendingWrite {
+            name,
+            value: None,
+            edit: None,
+            expire_at: None,
+            waking_writes: 0,
+            stamp: None,
+            is_untold: false,
+            stored: Stored::Unknown,
+            size: Size::default(),
+            added_keys: 0,
+        });
+        index
     }
 
     pub(crate) fn put(
@@ -238,23 +279,7 @@ impl Overlay {
 
     fn write_at(&mut self, place: KeyspaceId, key: &[u8]) -> &mut PendingWrite {
         self.count_last_change();
-        let index = *self.indexes.entry(KeyName::new(place, key)).or_insert_with_key(|name| {
-            let name = name.clone();
-            let stamp = None;
-            self.entries.push(PendingWrite {
-                name,
-                value: None,
-                edit: None,
-                expire_at: None,
-                waking_writes: 0,
-                stamp,
-                is_untold: false,
-                stored: Stored::Unknown,
-                size: Size::default(),
-                added_keys: 0,
-            });
-            self.entries.len() - 1
-        });
+        let index = self.index_of(place, key).unwrap_or_else(|| self.add_entry(place, key));
         self.last_write.0 += 1;
         self.uncounted = Some(index);
         let pending = &mut self.entries[index];
@@ -266,7 +291,7 @@ impl Overlay {
 
     /// Records that the last write of a key can serve no waiter.
     pub(crate) fn take_back_wake_up(&mut self, keyspace: KeyspaceId, key: &[u8]) {
-        if let Some(&index) = self.indexes.get(&KeyName::new(self.place_of(keyspace), key)) {
+        if let Some(index) = self.index_of(self.place_of(keyspace), key) {
             let pending = &mut self.entries[index];
             pending.waking_writes = pending.waking_writes.saturating_sub(1);
         }
@@ -421,7 +446,7 @@ impl Overlay {
         options: &WriteOptions,
         tally: &mut Tally,
     ) -> Result<()> {
-        let mut batch = EditBatch::new();
+        let mut batch = SPARE_BATCH.try_with(Cell::take).unwrap_or_default();
         let mut options = *options;
         let mut _latches = Vec::new();
         let collections: Vec<CollectionId> =
@@ -457,6 +482,7 @@ impl Overlay {
         let write = async { store.commit(Write::EditBatch(&batch), &options).await };
         let written = ferrokit_engine::shrinking(self.shrinks(), write).await?;
         tally.join(written.ticket);
+        keep_batch(batch);
         Ok(())
     }
 
@@ -479,7 +505,8 @@ impl Overlay {
         written?;
         let mut entries = std::mem::take(&mut self.entries);
         entries.retain(|entry| !self.is_unreachable(entry));
-        self.indexes = entries.iter().map(|entry| entry.name.clone()).zip(0..).collect();
+        let names = entries.iter().map(|entry| entry.name.clone());
+        self.indexes = names.zip(0..).skip(SEARCHED_ENTRIES).collect();
         self.entries = entries;
         self.looked_up = 0;
         self.size.forget_new_pages();
@@ -508,5 +535,17 @@ impl Overlay {
             }
         }
         Ok(())
+    }
+}
+
+/// Keeps the buffers of a short batch for the thread's next commit.
+fn keep_batch(mut batch: EditBatch) {
+    let edits = batch.edits().map(|edit| edit.key.len() + edit.splices.as_bytes().len());
+    if batch.writes.len() + edits.len() <= KEPT_BATCH_WRITES_MAX
+        && batch.writes.bytes() + edits.sum::<usize>() <= KEPT_BATCH_BYTES_MAX
+    {
+        batch.clear();
+        // While the thread ends, the batch is just dropped.
+        let _ = SPARE_BATCH.try_with(|spare| spare.set(batch));
     }
 }

@@ -21,6 +21,11 @@ pub(crate) struct KeyWrite<'s> {
 }
 
 impl KeyWrite<'_> {
+    #[inline]
+    pub(crate) fn hash(&self) -> KeyHash {
+        self.hash
+    }
+
     fn name(&self) -> KeyName {
         KeyName::with_hash(self.hash, self.keyspace, self.key)
     }
@@ -29,11 +34,18 @@ impl KeyWrite<'_> {
     /// other keys in the stripe need not wait for it.
     #[inline]
     pub(crate) async fn answer<T>(&mut self, answer: Op<'_, T>) -> ferrokit_engine::Result<T> {
-        if !answer.is_ready() && !self.is_named {
+        if !answer.is_ready() {
+            self.prepare_to_wait();
+        }
+        answer.await
+    }
+
+    /// Gives the write a name, before it waits for the engine.
+    pub(crate) fn prepare_to_wait(&mut self) {
+        if !self.is_named {
             self.is_named = true;
             self.stripe.name_write(self.name());
         }
-        answer.await
     }
 
     /// Records that the key was changed, and touches its watches. No watch can begin before the

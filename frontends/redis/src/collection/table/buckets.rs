@@ -15,7 +15,18 @@ const BUCKET_BYTES: usize = 512;
 
 /// The stored form depends on this function.
 pub(super) fn hash(collection: &Collection<'_>, key: &[u8]) -> u32 {
-    xxhash_rust::xxh3::xxh3_64_with_seed(key, collection.draft.header.seed) as u32
+    hash_with(key, collection.draft.header.seed)
+}
+
+#[inline]
+fn hash_with(key: &[u8], seed: u64) -> u32 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(key, seed) as u32
+}
+
+/// Returns the bucket of a key, in a table of so many.
+#[inline]
+pub(in crate::collection) fn page_of(key: &[u8], seed: u64, buckets: u32) -> PageNumber {
+    page(bucket_of(hash_with(key, seed), buckets))
 }
 
 /// Returns the bits of a hash that select its bucket. A bucket that is not split yet uses one less.

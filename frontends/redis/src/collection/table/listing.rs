@@ -7,7 +7,7 @@ use super::buckets::{bucket_of, mask_of};
 use super::{Table, resolve};
 use crate::collection::Collection;
 use crate::collection::draft::Place;
-use crate::collection::element::{Element, elements, len_of_first};
+use crate::collection::element::{Element, element_at, elements, len_of_first};
 use crate::collection::pages::{PageKind, PageNumber};
 use crate::refusal::Result;
 
@@ -66,7 +66,11 @@ impl Table {
             let place = self.bucket(collection, cursor).await?;
             let mut start = 0;
             while start < collection.draft.bytes(place).len() {
-                let (next, element) = resolve(collection, place, start, wants_value).await?;
+                let (next, element) = match element_at(collection.draft.bytes(place), start) {
+                    // Most elements lie in their bucket, and need no future.
+                    Some((range, element)) if !element.is_outside => (range.end, element),
+                    _ => resolve(collection, place, start, wants_value).await?,
+                };
                 visit(element);
                 start = next;
                 visited += 1;

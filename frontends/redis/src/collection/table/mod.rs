@@ -11,13 +11,13 @@ mod outside;
 
 use std::ops::Range;
 
+pub(super) use self::buckets::page_of;
 pub(crate) use self::listing::LongValues;
 use self::outside::{Reference, resolve};
 use super::Collection;
 use super::draft::Place;
-use super::element::{Element, element_at, elements};
+use super::element::{Element, element_at, elements, find_key};
 use super::header::{Encoding, Section};
-use super::pages::{PageKind, PageNumber};
 use crate::refusal::Result;
 
 /// A table of the [large](Encoding::Large) encoding leaves the head beyond these.
@@ -143,20 +143,16 @@ impl Table {
             0 => Place::Section(self.0),
             buckets => {
                 collection.draft.trim();
-                let bucket = buckets::bucket_of(buckets::hash(collection, key), buckets);
-                collection.load(PageNumber(PageKind::Bucket, bucket)).await?
+                collection.load(page_of(key, collection.draft.header.seed, buckets)).await?
             }
         };
-        // Keys tend to share their start, so the last byte tells most of them apart.
-        let is_key = |other: &[u8]| other.last() == key.last() && other == key;
-        let found = elements(collection.draft.bytes(place))
-            .find(|(_, it)| is_key(it.key) && !outside::has_key(*it));
+        let found = find_key(collection.draft.bytes(place), key, |it| !outside::has_key(it));
         if found.is_none() && key.len() > outside::KEY_BYTES_MAX {
             let start = Box::pin(outside::find(collection, place, key)).await?;
             let found = start.and_then(|start| element_at(collection.draft.bytes(place), start));
             return Ok((place, found.map(|(range, _)| range)));
         }
-        Ok((place, found.map(|(range, _)| range)))
+        Ok((place, found))
     }
 
     /// Replaces at most one element by at most one.

@@ -9,20 +9,45 @@ use crate::collection::draft::Place;
 use crate::collection::element::{Element, elements};
 use crate::collection::{Collection, End};
 use crate::refusal::Result;
+use crate::value::Type;
 
 /// The limits of a node, unless it has too few elements to be split. A command copies and searches
 /// each node on its way, so nodes are smaller than a disk would like.
 pub(crate) const NODE_BYTES_MAX: usize = 2048;
 const LEAF_ELEMENTS_MAX: usize = 128;
-/// A longer node would have to be split again soon.
-const MERGED_BYTES_MAX: usize = NODE_BYTES_MAX * 3 / 4;
+/// A sorted set is changed at random places. So each command finds its leaves in no cache, and pays
+/// for their length when it reads, searches and edits them.
+const SCATTERED_LEAF_BYTES_MAX: usize = 1024;
 
-pub(crate) fn is_overfull(bytes: usize, elements: usize) -> bool {
-    elements > 1 && (bytes > NODE_BYTES_MAX || elements > LEAF_ELEMENTS_MAX)
-}
+/// The most bytes of a certain node.
+#[derive(Clone, Copy)]
+pub(crate) struct Capacity(usize);
 
-pub(super) fn is_underfull(bytes: usize, elements: usize) -> bool {
-    bytes < NODE_BYTES_MAX / 4 && elements < LEAF_ELEMENTS_MAX / 4
+impl Capacity {
+    /// Of an inner node, and of a leaf in the head.
+    pub(crate) const FULL: Self = Self(NODE_BYTES_MAX);
+
+    /// Of a node that is a page.
+    #[inline]
+    pub(super) fn of(collection: &Collection<'_>, level: Level) -> Self {
+        match level == Level::Leaf && collection.kind == Type::SortedSet {
+            true => Self(SCATTERED_LEAF_BYTES_MAX),
+            false => Self::FULL,
+        }
+    }
+
+    pub(crate) fn is_exceeded(self, bytes: usize, elements: usize) -> bool {
+        elements > 1 && (bytes > self.0 || elements > LEAF_ELEMENTS_MAX)
+    }
+
+    pub(super) fn is_underfull(self, bytes: usize, elements: usize) -> bool {
+        bytes < self.0 / 4 && elements < LEAF_ELEMENTS_MAX / 4
+    }
+
+    /// A longer node would have to be split again soon.
+    fn merged_bytes_max(self) -> usize {
+        self.0 * 3 / 4
+    }
 }
 
 /// Where a node is in its tree.
@@ -87,7 +112,7 @@ impl Tree {
     ) -> Result<()> {
         loop {
             let bytes = collection.draft.bytes(place);
-            let pieces = cut(bytes, level);
+            let pieces = cut(bytes, level, Capacity::of(collection, level));
             let leaves_head =
                 level == Level::Leaf && leaf.path.is_empty() && bytes.len() > ROOT_BYTES_MAX;
             if pieces.len() < 2 && !leaves_head {
@@ -120,7 +145,7 @@ impl Tree {
             if len == 0 {
                 collection.free(link.child.node);
                 collection.draft.splice(link.parent, link.range, &[]);
-            } else if is_underfull(len, 0) {
+            } else if Capacity::of(collection, level).is_underfull(len, 0) {
                 merge(collection, &link, level).await?;
             }
             place = link.parent;
@@ -158,10 +183,10 @@ pub(super) fn separator<'a>(before: &[u8], key: &'a [u8]) -> &'a [u8] {
 }
 
 /// Cuts a node into pieces of about equal length. A node within the limits gives none.
-fn cut(bytes: &[u8], level: Level) -> Vec<Piece> {
+fn cut(bytes: &[u8], level: Level, capacity: Capacity) -> Vec<Piece> {
     let is_leaf = level == Level::Leaf;
     let by_count = if is_leaf { elements(bytes).count().div_ceil(LEAF_ELEMENTS_MAX) } else { 1 };
-    let wanted = bytes.len().div_ceil(NODE_BYTES_MAX).max(by_count);
+    let wanted = bytes.len().div_ceil(capacity.0).max(by_count);
     if wanted < 2 {
         return Vec::new();
     }
@@ -222,7 +247,9 @@ async fn merge(collection: &mut Collection<'_>, link: &Link, level: Level) -> Re
     let Some(from) = load_if_short(collection, right.child).await? else { return Ok(()) };
     let bytes = collection.draft.bytes(to).len() + collection.draft.bytes(from).len();
     let count = left.child.count + right.child.count;
-    if bytes > MERGED_BYTES_MAX || is_leaf && count > LEAF_ELEMENTS_MAX * 3 / 4 {
+    if bytes > Capacity::of(collection, level).merged_bytes_max()
+        || is_leaf && count > LEAF_ELEMENTS_MAX * 3 / 4
+    {
         return Ok(());
     }
     let moved = collection.draft.split_off(from, 0);
@@ -245,7 +272,8 @@ async fn load_if_short(collection: &mut Collection<'_>, child: Child) -> Result<
         return Ok(None);
     }
     let place = collection.load(child.page()).await?;
-    Ok(Some(place).filter(|_| collection.draft.bytes(place).len() <= MERGED_BYTES_MAX))
+    Ok(Some(place)
+        .filter(|_| collection.draft.bytes(place).len() <= Capacity::FULL.merged_bytes_max()))
 }
 
 /// Returns two adjacent links of which one is `link`, and the key of the second.

@@ -11,6 +11,7 @@ use crate::collection::draft::Place;
 use crate::collection::element::{Element, Encoded, element_at, elements, len_of_first};
 use crate::collection::pages::{PageKind, PageNumber};
 use crate::refusal::Result;
+use crate::value::Type;
 
 /// What a descent looks for. The rank behind the last element leads to the last leaf.
 #[derive(Clone, Copy)]
@@ -136,23 +137,17 @@ impl Tree {
 impl Leaf {
     /// Takes one step down from an inner node. The key of a node's first child has no meaning.
     fn choose_child(&mut self, collection: &Collection<'_>, seek: Seek<'_>) -> Option<Child> {
-        let mut children = elements(collection.draft.bytes(self.place));
-        let (mut range, first) = children.next()?;
-        let mut child = Child::of(first)?;
-        let mut rank = self.first_rank;
+        let bytes = collection.draft.bytes(self.place);
         let end = self.first_rank + self.count;
-        for (next_range, next) in children {
-            let is_beyond = match seek {
-                Seek::Rank(sought) => rank + child.count > sought,
-                Seek::Key(key) => compare(next.key, key).is_gt(),
-            };
-            if is_beyond {
-                break;
+        let Choice { range, child, rank } = match seek {
+            Seek::Key(key) => choose(bytes, self.first_rank, |next, _| compare(next, key).is_gt())?,
+            Seek::Rank(sought)
+                if collection.kind == Type::List && sought > self.first_rank + self.count / 2 =>
+            {
+                choose_from_back(bytes, end, sought)?
             }
-            rank += child.count;
-            range = next_range;
-            child = Child::of(next)?;
-        }
+            Seek::Rank(sought) => choose(bytes, self.first_rank, |_, rank| rank > sought)?,
+        };
         self.first_rank = rank;
         self.count = child.count;
         self.path.push(Link { parent: self.place, range, child });
@@ -206,6 +201,50 @@ impl Leaf {
         for link in &mut self.path {
             link.set_count(collection, link.child.count.saturating_add_signed(added));
         }
+    }
+}
+
+/// The link of an inner node that a descent takes, and the first rank below it.
+struct Choice {
+    range: Range<usize>,
+    child: Child,
+    rank: usize,
+}
+
+/// Returns the child before the first one that `is_beyond`, by its least key and its first rank.
+#[inline(always)]
+fn choose(
+    bytes: &[u8],
+    mut rank: usize,
+    is_beyond: impl Fn(&[u8], usize) -> bool,
+) -> Option<Choice> {
+    let mut links = elements(bytes);
+    let (mut range, first) = links.next()?;
+    let mut count = Child::of(first)?.count;
+    for (next_range, next) in links {
+        if is_beyond(next.key, rank + count) {
+            break;
+        }
+        rank += count;
+        range = next_range;
+        count = Child::of(next)?.count;
+    }
+    let child = Child::of(element_at(bytes, range.start)?.1)?;
+    Some(Choice { range, child, rank })
+}
+
+/// The links of a list have no keys. So they have one length, and can be read from the back.
+fn choose_from_back(bytes: &[u8], mut rank: usize, sought: usize) -> Option<Choice> {
+    const LINK_BYTES: usize = 2 + CHILD_BYTES;
+    let mut end = bytes.len();
+    loop {
+        let (range, link) = element_at(bytes, end.checked_sub(LINK_BYTES)?)?;
+        let child = Child::of(link).filter(|_| range.end == end)?;
+        rank = rank.checked_sub(child.count)?;
+        if rank <= sought {
+            return Some(Choice { range, child, rank });
+        }
+        end = range.start;
     }
 }
 

@@ -14,7 +14,7 @@ use std::ops::{ControlFlow, Range};
 use smallvec::SmallVec;
 
 use self::balance::Level;
-pub(super) use self::balance::{NODE_BYTES_MAX, is_overfull};
+pub(super) use self::balance::{Capacity, NODE_BYTES_MAX};
 use self::descent::{Leaf, Seek};
 pub(super) use self::descent::{children, replace_children};
 use self::long_leaf::ROOT_BYTES_MAX;
@@ -245,15 +245,16 @@ impl Tree {
         section.weight = (section.weight + encoded.len()).saturating_sub(range.len());
         leaf.count_in(collection, added);
         let len = len - range.len() + encoded.len();
-        let lacks_room =
-            is_overfull(len, leaf.count) || len > ROOT_BYTES_MAX && leaf.path.is_empty();
+        let is_root = leaf.path.is_empty();
+        let capacity = if is_root { Capacity::FULL } else { Capacity::of(collection, Level::Leaf) };
+        let lacks_room = capacity.is_exceeded(len, leaf.count) || is_root && len > ROOT_BYTES_MAX;
         if !encoded.is_empty() && lacks_room && collection.store().may_page() {
             return Box::pin(self.overflow(collection, leaf, range, encoded, end)).await;
         }
         collection.draft.splice(leaf.place, range, encoded);
         // A leaf at an end is likely to be emptied soon, so merging it would be wasted.
-        let is_underfull = len == 0 || end.is_none() && balance::is_underfull(len, leaf.count);
-        if added < 0 && is_underfull && !leaf.path.is_empty() {
+        let is_underfull = len == 0 || end.is_none() && capacity.is_underfull(len, leaf.count);
+        if added < 0 && is_underfull && !is_root {
             Box::pin(self.underflow(collection, leaf, Level::Leaf)).await?;
         }
         Ok(())

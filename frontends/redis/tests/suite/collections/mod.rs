@@ -10,6 +10,7 @@ mod large_removals;
 mod long_elements;
 mod module_values;
 mod paged_strings;
+mod shared_drafts;
 mod space;
 mod unlogged;
 

@@ -1,0 +1,257 @@
+//! [`CombinedWrite`]: the changes that several commands make to one collection, as one write.
+//!
+//! The first command claims the key and reads the head. Its commit writes nothing, but leaves the
+//! claim and the draft here, where the next command finds them. So the commands share the lock, the
+//! pages that they read, and the write of the engine.
+//!
+//! Other readers see the collection as it was until the write [ends](Ending). That is linearizable
+//! if the frontend keeps two rules for a client whose command has taken part:
+//!
+//! - It gets no answer before the end.
+//! - It runs no command outside the write before the end. That would also wait for its own claim.
+
+use ferrokit_engine::{CommitTicket, ErrorKind, KeyspaceId, UnixMillis};
+use smallvec::SmallVec;
+
+use super::draft::Draft;
+use super::header::Header;
+use super::kind::Kind;
+use super::table::{Table, page_of};
+use super::{Collection, Sharing};
+use crate::claims::{Claim, OwnedClaim};
+use crate::db::{Db, Tally};
+use crate::events::ClientId;
+use crate::keyspaces::PAGES;
+use crate::refusal::{Refusal, Result};
+use crate::store::Store;
+use crate::value::Type;
+use crate::{hashes, sets, sorted_sets};
+
+/// The write ends at one of these, so that its pages are still in the processor's cache.
+const PAGES_MAX: usize = 256;
+const BYTES_MAX: usize = 384 << 10;
+/// It takes no more of the engine's largest batch, so that the last command finds room.
+const BATCH_SHARE: usize = 4;
+
+/// The changes that several commands make to one collection. Dropping it discards them.
+#[derive(Default)]
+pub struct CombinedWrite {
+    open: Option<Open>,
+    /// Absent while a command has the collection.
+    draft: Option<Box<Draft>>,
+    ending: Option<Ending>,
+}
+
+/// How a [`CombinedWrite`] has ended. It is the same for all commands that have taken part.
+#[derive(Debug, Clone)]
+pub enum Ending {
+    /// Their answers are right, and may be shown once the ticket is durable.
+    Written(CommitTicket),
+    /// Nothing was written, perhaps because of just one command. Each must run again by itself.
+    Discarded,
+    /// The engine has failed. Either all changes took effect, or none.
+    Failed(Refusal),
+}
+
+/// The collection between two commands.
+struct Open {
+    claim: OwnedClaim,
+    kind: Kind,
+    expire_at: Option<UnixMillis>,
+    /// Covers what the commands have read.
+    ticket: CommitTicket,
+    /// The state of the draft after the last command. One that changes it must commit.
+    revision: u64,
+    header: Header,
+}
+
+impl CombinedWrite {
+    /// Whether commands have taken part, and the write has not ended.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Whether a command on this key may take part now.
+    #[inline]
+    pub fn accepts(&self, store: &Store, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        // Waiters are served after each single command, as in Redis.
+        !store.waiters.may_await(keyspace, key)
+            && self.open.as_ref().is_none_or(|open| {
+                open.claim.name().is(keyspace, key)
+                    && open.expire_at.is_none_or(|at| store.now() < at)
+            })
+    }
+
+    /// Tells the engine the buckets that the next commands will probably read, so that their cache
+    /// misses overlap. Each item has the first and the last argument behind a command's key.
+    pub fn prefetch<'a>(&self, store: &Store, commands: impl Iterator<Item = [&'a [u8]; 2]>) {
+        let Some(Open { kind, header, .. }) = &self.open else { return };
+        let Table(section) = match kind {
+            Kind::Builtin(Type::Hash) => hashes::FIELDS,
+            Kind::Builtin(Type::Set) => sets::MEMBERS,
+            Kind::Builtin(Type::SortedSet) => sorted_sets::layout::SCORES,
+            _ => return,
+        };
+        let buckets @ 1.. = header.sections[section].shape else { return };
+        // The member of a sorted set follows its score.
+        let members =
+            commands.map(|[first, last]| if *kind == Type::SortedSet { last } else { first });
+        let pages = members.map(|member| page_of(member, header.seed, buckets).key(header.id));
+        let pages: SmallVec<[_; 16]> = pages.collect();
+        let keys: SmallVec<[&[u8]; 16]> = pages.iter().map(|key| &**key).collect();
+        store.engine().prefetch(PAGES, &keys);
+    }
+
+    /// Returns the ending, if a command has brought it about. The write can then be used again.
+    #[inline]
+    pub fn take_ending(&mut self) -> Option<Ending> {
+        self.ending.take()
+    }
+
+    /// Writes the changes, and sends their notifications in the name of `client`.
+    pub async fn commit(&mut self, store: &Store, client: ClientId) -> Ending {
+        if let Some(open) = &self.open {
+            let name = open.claim.name().clone();
+            let kind = open.kind;
+            let mut tally = Tally::default();
+            let db = store.db(name.keyspace, client, &mut tally);
+            if let Some(mut collection) = Collection::resume(db, &name.key, kind, self) {
+                let committed = collection.commit_now().await;
+                collection.end_combined(&committed);
+            }
+        }
+        self.take_ending().unwrap_or(Ending::Written(CommitTicket::NONE))
+    }
+
+    fn end(&mut self, ending: Ending) {
+        self.open = None;
+        self.ending = Some(ending);
+    }
+}
+
+impl<'c> Collection<'c> {
+    /// Opens a collection for changes, as a part of `combined` if the key exists.
+    #[inline]
+    pub(super) async fn combine(
+        db: Db<'c>,
+        key: &'c [u8],
+        kind: Kind,
+        combined: &'c mut CombinedWrite,
+    ) -> Result<Self> {
+        let Some(open) = &combined.open else {
+            return Box::pin(Self::begin_combined(db, key, kind, combined)).await;
+        };
+        if !open.claim.name().is(db.keyspace, key) {
+            return Err(Refusal::text("ERR the combined write is of another key"));
+        }
+        db.touch_hashed(open.claim.name().hash);
+        if open.kind != kind {
+            return Err(Refusal::WRONG_TYPE);
+        }
+        Self::resume(db, key, kind, combined).ok_or(Refusal::text("ERR the collection is in use"))
+    }
+
+    async fn begin_combined(
+        db: Db<'c>,
+        key: &'c [u8],
+        kind: Kind,
+        combined: &'c mut CombinedWrite,
+    ) -> Result<Self> {
+        let mut collection = Self::new(db, key, kind);
+        collection.lock().await;
+        collection.read_head().await?;
+        if collection.exists
+            && let Some(claim) = collection.claim.as_mut().and_then(Claim::take_owned)
+        {
+            combined.open = Some(Open {
+                claim,
+                kind,
+                expire_at: collection.expire_at,
+                ticket: CommitTicket::NONE,
+                revision: collection.draft.revision(),
+                header: collection.draft.header.clone(),
+            });
+            collection.sharing = Sharing::Combined(combined);
+        }
+        Ok(collection)
+    }
+
+    #[inline]
+    fn resume(
+        db: Db<'c>,
+        key: &'c [u8],
+        kind: Kind,
+        combined: &'c mut CombinedWrite,
+    ) -> Option<Self> {
+        let open = combined.open.as_ref()?;
+        let hash = open.claim.name().hash;
+        let mut collection = Self::with_draft(db, key, hash, kind, combined.draft.take()?);
+        collection.exists = true;
+        collection.expire_at = open.expire_at;
+        collection.sharing = Sharing::Combined(combined);
+        Some(collection)
+    }
+
+    /// Leaves the command's changes to the combined write. Returns `false` if they must be written
+    /// now.
+    #[inline]
+    pub(super) fn defer_commit(&mut self) -> bool {
+        if !matches!(self.sharing, Sharing::Combined(_)) || !self.may_stay_open() {
+            return false;
+        }
+        let Sharing::Combined(CombinedWrite { open: Some(open), .. }) = &mut self.sharing else {
+            return false;
+        };
+        self.db.tally.changes += u64::from(open.revision != self.draft.revision());
+        open.revision = self.draft.revision();
+        open.header.clone_from(&self.draft.header);
+        open.expire_at = self.expire_at;
+        true
+    }
+
+    /// Whether the next command could go on as if it had read this draft from the engine.
+    #[inline]
+    fn may_stay_open(&self) -> bool {
+        let limits = self.store().engine().capabilities();
+        let has_moved = self.has_new_id || self.is_relocated || self.has_detached_now;
+        // Only the commit finds that a sorted set has nothing but detached members.
+        let may_be_empty = self.is_empty() || self.has_detached() && self.kind == Type::SortedSet;
+        !has_moved
+            && !may_be_empty
+            && self.draft.page_count() < PAGES_MAX.min(limits.max_batch_ops / BATCH_SHARE)
+            && self.draft.used_bytes() < BYTES_MAX.min(limits.max_batch_bytes / BATCH_SHARE)
+    }
+
+    /// Records the outcome of a commit, if that had the changes of a combined write.
+    #[inline]
+    pub(super) fn end_combined(&mut self, committed: &Result<()>) {
+        let Sharing::Combined(combined) = std::mem::take(&mut self.sharing) else { return };
+        let read = combined.open.as_ref().map_or(CommitTicket::NONE, |open| open.ticket);
+        combined.end(match committed {
+            Ok(()) => Ending::Written(read.join(self.db.tally.ticket)),
+            Err(refusal) if may_have_written(refusal) => Ending::Failed(refusal.clone()),
+            Err(_) => Ending::Discarded,
+        });
+    }
+
+    /// Gives the collection back at the end of a command.
+    #[inline]
+    pub(super) fn leave_combined(&mut self, combined: &mut CombinedWrite) {
+        match &mut combined.open {
+            Some(open)
+                if open.revision == self.draft.revision() && open.header == self.draft.header =>
+            {
+                open.ticket = open.ticket.join(self.db.tally.ticket);
+                combined.draft = self.draft.take();
+            }
+            // The command has given up, and its changes cannot be told from the earlier ones.
+            _ => combined.end(Ending::Discarded),
+        }
+    }
+}
+
+fn may_have_written(refusal: &Refusal) -> bool {
+    let Refusal::Engine(error) = refusal else { return false };
+    !matches!(error.kind(), ErrorKind::OutOfSpace | ErrorKind::InvalidArgument | ErrorKind::Busy)
+}
