@@ -14,6 +14,7 @@ use super::run::Run;
 use super::scratch::Scratch;
 use super::services::Services;
 use super::session::{Modes, Session};
+use super::sharing::Sharing;
 use super::{admission, invocation};
 use crate::clients::client::ClientFlags;
 
@@ -31,7 +32,7 @@ pub(crate) struct Caller<'c> {
 
 impl<'c> Caller<'c> {
     /// Runs one request and writes its reply, or queues it.
-    pub(crate) async fn execute(self, lookup: Lookup<'c>, args: Command<'c>) {
+    pub(crate) async fn execute(self, lookup: Lookup<'c>, args: Command<'c>, sharing: Sharing<'c>) {
         let entry = match lookup {
             Ok(entry) => entry,
             Err(why) => return self.refuse_unknown(why, args),
@@ -41,8 +42,10 @@ impl<'c> Caller<'c> {
         // The store is taken after the admission. Loading may end at any moment, and a write that
         // went to the placeholder would be lost.
         let mut admitted = admission::admit(self.services, self.session, request);
-        let cx = &mut self.into_context(request);
-        if admitted.is_ok() && !cx.services.persistence.is_within_data_limit() {
+        // A request is combined only within the data limit, and then it must not evict.
+        let may_evict = !matches!(sharing, Sharing::Combined(_));
+        let cx = &mut self.into_context(request, sharing);
+        if admitted.is_ok() && may_evict && !cx.services.persistence.is_within_data_limit() {
             admitted = admission::make_room(cx).await.and(admitted);
         }
         let refused = match admitted {
@@ -67,7 +70,8 @@ impl<'c> Caller<'c> {
         let Some((number, args, admitted)) = run.take(input) else { return };
         self.session.client.set_last_command(number);
         let entry = self.services.registry.by_number(number);
-        let cx = &mut self.into_context(Request { entry, args, origin: Origin::Run });
+        let cx =
+            &mut self.into_context(Request { entry, args, origin: Origin::Run }, Sharing::None);
         invocation::invoke(cx, admitted).await;
     }
 
@@ -75,16 +79,22 @@ impl<'c> Caller<'c> {
     pub(crate) async fn retry(self, retry: &'c Retry) -> bool {
         let entry = self.services.registry.by_number(retry.number);
         let args = retry.request.as_command();
-        let cx = &mut self.into_context(Request { entry, args, origin: Origin::Retry });
+        let cx =
+            &mut self.into_context(Request { entry, args, origin: Origin::Retry }, Sharing::None);
         invocation::admit_and_invoke(cx).await;
         cx.session.blocked.take().is_none()
     }
 
     #[inline]
-    fn into_context(self, request: Request<'c>) -> Context<'c> {
+    fn into_context(self, request: Request<'c>, sharing: Sharing<'c>) -> Context<'c> {
         let Self { services, session, tally, reply, scratch } = self;
         let Request { entry, args, origin } = request;
-        let mut db = services.store().db(session.keyspace, ClientId(session.client.id), tally);
+        let db = services.store().db(session.keyspace, ClientId(session.client.id), tally);
+        let mut db = match sharing {
+            Sharing::None => db,
+            Sharing::Combined(combined) => db.combining(combined),
+            Sharing::Read(kept) => db.keeping_read(kept),
+        };
         if session.client.is(ClientFlags::NO_TOUCH) {
             db.set_touching(false);
         }

@@ -77,6 +77,9 @@ bitflags! {
         const RUNS_TOGETHER = 1 << 8;
         /// It does not use up a CLIENT CACHING.
         const KEEPS_CACHING = 1 << 9;
+        /// It changes the collection at its first argument and does nothing else, so it can take
+        /// part in a [`CombinedWrite`](ferrokit_redis::CombinedWrite).
+        const COMBINES = 1 << 10;
     }
 }
 

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `builtin` | the server's own commands, each declared beside its handler |
 //! | `registry`, `entry`, `declaring` | all commands by name; one of them; how a file declares its own |
-//! | `dispatch`, `run` | how the workers hand over requests |
+//! | `dispatch`, `run`, `sharing` | how the workers hand over requests |
 //! | `context`, `services`, `scratch` | what a handler gets |
 //! | `session`, `transacting`, `blocked` | what a client keeps between commands |
 //! | `metering`, `effects`, `tracked_reads` | what a command leaves in statistics, logs and tracking |
@@ -38,6 +38,7 @@ mod run;
 mod scratch;
 mod services;
 mod session;
+mod sharing;
 mod tracked_reads;
 mod transacting;
 
@@ -49,3 +50,4 @@ pub(crate) use run::Run;
 pub(crate) use scratch::Scratch;
 pub(crate) use services::Services;
 pub(crate) use session::Session;
+pub(crate) use sharing::{Sharing, may_combine, reads_collection};

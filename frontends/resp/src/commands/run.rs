@@ -80,7 +80,7 @@ impl Run {
 
 /// Whether something has to happen before or after each command of the session.
 #[inline]
-fn needs_single_commands(services: &Services, session: &Session) -> bool {
+pub(super) fn needs_single_commands(services: &Services, session: &Session) -> bool {
     !session.modes.is_empty()
         || session.transacting.is_some()
         || services.clients.monitors.any()

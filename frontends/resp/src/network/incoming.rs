@@ -95,7 +95,7 @@ impl Incoming {
 
 /// Continues after the tasks that are ready. tokio's `yield_now` would poll the sockets first,
 /// which is a system call.
-fn follow_ready_tasks() -> impl Future<Output = ()> {
+pub(crate) fn follow_ready_tasks() -> impl Future<Output = ()> {
     let mut has_yielded = false;
     poll_fn(move |cx| {
         if std::mem::replace(&mut has_yielded, true) {

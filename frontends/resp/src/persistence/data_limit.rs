@@ -28,6 +28,11 @@ const SEARCHES_AT_ONCE_MAX: usize = 8;
 /// How long the engine may count its data at a time, in steps between which clients are served.
 const COUNTING_TIME_MAX: Duration = Duration::from_millis(50);
 
+/// An eviction makes this much more room than is needed, but at most this share of the limit. So
+/// the commands that follow need none, and its victims are removed one after the other.
+const HEADROOM_BYTES_MAX: u64 = 4 << 10;
+const HEADROOM_SHARE: u64 = 2048;
+
 /// What an empty store counts. So `maxmemory 1` refuses every write, as in Redis.
 const EMPTY_BYTES: u64 = 1024;
 
@@ -218,7 +223,8 @@ impl Persistence {
             tally,
         };
         let budget = why.budget(self.settings.maxmemory_eviction_tenacity.get());
-        self.data_limit.evictor.make_room(databases, budget).await
+        let has_headroom = self.data_limit.evictor.make_room(databases, budget).await?;
+        Ok(has_headroom || self.is_within_data_limit())
     }
 }
 
@@ -236,7 +242,9 @@ impl Cache for Databases<'_> {
     fn limit_bytes(&self) -> u64 {
         // The limit may be lifted while an eviction pauses.
         match self.persistence.settings.maxmemory.get() {
-            limit if limit != 0 && !self.persistence.is_loading() => limit,
+            limit if limit != 0 && !self.persistence.is_loading() => {
+                limit - (limit / HEADROOM_SHARE).min(HEADROOM_BYTES_MAX)
+            }
             _ => u64::MAX,
         }
     }

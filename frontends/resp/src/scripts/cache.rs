@@ -1,6 +1,8 @@
 //! [`Cache`]: the scripts that EVALSHA can name.
 
-use std::collections::HashMap;
+use std::borrow::Borrow;
+use std::collections::{HashMap, HashSet};
+use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -39,9 +41,34 @@ impl Script {
     }
 }
 
+/// A script that is found by its text.
+struct ByText(Arc<Script>);
+
+impl Borrow<[u8]> for ByText {
+    fn borrow(&self) -> &[u8] {
+        &self.0.source.text
+    }
+}
+
+impl Hash for ByText {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.source.text.hash(state);
+    }
+}
+
+impl PartialEq for ByText {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.source.text == other.0.source.text
+    }
+}
+
+impl Eq for ByText {}
+
 #[derive(Default)]
 struct Table {
     scripts: HashMap<[u8; 40], Arc<Script>>,
+    /// The same scripts. SHA-1 would cost an EVAL ten times as much as this table's hash.
+    texts: HashSet<ByText>,
     bytes: usize,
 }
 
@@ -57,11 +84,18 @@ impl Cache {
         self.0.read().unwrap_or_else(PoisonError::into_inner).scripts.get(&digest).cloned()
     }
 
+    /// The script with this text.
+    pub(crate) fn find(&self, text: &[u8]) -> Option<Arc<Script>> {
+        let table = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        table.texts.get(text).map(|found| Arc::clone(&found.0))
+    }
+
     pub(crate) fn insert(&self, script: Script) -> Result<Arc<Script>> {
         let mut table = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        let Table { scripts, bytes } = &mut *table;
+        let Table { scripts, texts, bytes } = &mut *table;
         if *bytes + script.bytes() > BYTES_MAX {
             scripts.retain(|_, script| script.is_pinned.load(Ordering::Relaxed));
+            *texts = scripts.values().cloned().map(ByText).collect();
             *bytes = scripts.values().map(|script| script.bytes()).sum();
         }
         if *bytes + script.bytes() > BYTES_MAX {
@@ -69,7 +103,9 @@ impl Cache {
         }
         Ok(Arc::clone(scripts.entry(script.digest).or_insert_with(|| {
             *bytes += script.bytes();
-            Arc::new(script)
+            let script = Arc::new(script);
+            texts.insert(ByText(Arc::clone(&script)));
+            script
         })))
     }
 

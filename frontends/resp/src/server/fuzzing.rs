@@ -8,7 +8,7 @@ use ferrokit_redis::Tally;
 use ferrokit_storage::sim::SimMachine;
 
 use crate::clients::client::{Client, Endpoints};
-use crate::commands::{self, Caller, Scratch, Services, Session, metering};
+use crate::commands::{self, Caller, Scratch, Services, Session, Sharing, metering};
 use crate::configuration::config::Config;
 use crate::network::listening::Listening;
 use crate::persistence::opening;
@@ -78,7 +78,7 @@ impl Commands {
             reply: &mut self.reply,
             scratch: &mut self.scratch,
         };
-        self.services.host.wait(caller.execute(lookup, args));
+        self.services.host.wait(caller.execute(lookup, args, Sharing::None));
         if !self.session.wants_reply() {
             self.reply.rewind(0);
         }

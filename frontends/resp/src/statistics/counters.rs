@@ -73,6 +73,9 @@ pub(crate) struct WorkerStats {
     pub(crate) keyspace_misses: Counter,
     /// Keys changed.
     pub(crate) changes: Counter,
+    /// Commands that have taken part in combined writes, and those writes.
+    pub(crate) combined_commands: Counter,
+    pub(crate) combined_writes: Counter,
     /// Commands in the last whole second.
     pub(crate) commands_per_second: Counter,
     pub(crate) input_bytes_per_second: Counter,
@@ -162,6 +165,8 @@ impl WorkerStats {
             &self.keyspace_hits,
             &self.keyspace_misses,
             &self.output_disconnections,
+            &self.combined_commands,
+            &self.combined_writes,
         ] {
             counter.set(0);
         }

@@ -101,6 +101,11 @@ impl Turn {
         self.ends_at = Some(now + TURN_TIME);
     }
 
+    /// Like [`resume`](Self::resume), but the turn ends when it would have.
+    pub(crate) fn skip_to(&mut self, now: Duration) {
+        self.counted_until = now;
+    }
+
     /// Whether the turn is over at the time `seen`, when the clock was last read.
     #[inline]
     pub(crate) fn is_over_at(&mut self, seen: Duration) -> bool {

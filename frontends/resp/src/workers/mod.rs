@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `accepting`, `housekeeping` | new connections; periodic jobs |
 //! | `connection`, `batch`, `workspace` | one client's connection; its requests; the buffers it borrows |
+//! | `hot_keys` | the work that commands on one collection share |
 //! | `fair_share` | how the connections of a worker share its time |
 //! | `placement`, `scaling`, `load_meter` | which worker serves a connection; how many serve; their load |
 
@@ -20,6 +21,7 @@ mod accepting;
 mod batch;
 mod connection;
 mod fair_share;
+mod hot_keys;
 mod housekeeping;
 mod load_meter;
 pub(crate) mod placement;
@@ -38,6 +40,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
 use self::accepting::accept_from;
 use self::fair_share::FairShare;
+use self::hot_keys::HotKeys;
 use self::housekeeping::{run_expiry, run_housekeeping};
 use self::load_meter::{LoadMeter, Work};
 use self::placement::{Arrivals, Placement};
@@ -49,6 +52,7 @@ use crate::network::outgoing::Outgoing;
 use crate::network::polled_ring;
 use crate::network::socket_ring::SocketRing;
 use crate::statistics::counters::WorkerStats;
+use crate::system::allocator::Recycling;
 
 /// The state of a worker.
 pub(crate) struct Worker {
@@ -56,6 +60,7 @@ pub(crate) struct Worker {
     pub(crate) index: usize,
     pub(crate) workspaces: WorkspacePool,
     pub(crate) fair_share: FairShare,
+    hot_keys: HotKeys,
     pub(crate) work: Work,
     socket_ring: Rc<SocketRing>,
     pub(crate) incoming: Incoming,
@@ -72,6 +77,7 @@ impl Worker {
             index,
             workspaces: WorkspacePool::default(),
             fair_share: FairShare::new(Arc::clone(clock)),
+            hot_keys: HotKeys::default(),
             work: Work::default(),
             incoming: Incoming::new(Arc::clone(clock), Rc::clone(&socket_ring)),
             outgoing: Outgoing::new(Arc::clone(clock), Rc::clone(&socket_ring)),
@@ -95,6 +101,7 @@ impl Worker {
         let clock = &self.services.host.env.clock;
         let began = clock.monotonic();
         self.placement.begin_round(self.index, began);
+        self.hot_keys.begin_round();
         let outcome = tasks();
         self.outgoing.flush(self.stats());
         self.placement.end_round(self.index);
@@ -114,6 +121,7 @@ pub(crate) fn run(
     arrivals: Arrivals,
     stop: Arc<Notify>,
 ) {
+    let _recycling = Recycling::begin();
     // Blocking threads only free memory, for which one is enough.
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = match builder.enable_all().max_blocking_threads(1).build() {

@@ -14,6 +14,7 @@ mod commands;
 mod cost;
 mod faults;
 mod hostile;
+mod hot_keys;
 mod introspection;
 mod key_specs;
 mod lifecycle;

@@ -18,7 +18,10 @@ pub(super) struct MultiPop<'c> {
 impl<'c> Context<'c> {
     /// The arguments from `first` on.
     pub(super) fn rest(&self, first: usize) -> Slices<'c> {
-        self.args.from(first).collect()
+        // For the usual one or two, `collect` costs several times as much.
+        let mut rest = Slices::new();
+        self.args.from(first).for_each(|argument| rest.push(argument));
+        rest
     }
 
     /// Argument `index` as the count of a pop, if there is one.

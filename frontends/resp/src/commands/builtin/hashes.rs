@@ -9,10 +9,12 @@ use smallvec::SmallVec;
 use super::scan::ElementScan;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("hash", Categories::HASH);
     group
+        .treated(Treatment::COMBINES)
         .command("hdel", AtLeast(3), remove)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
@@ -46,6 +48,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N fields")
         .since("2.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("hincrby", Exactly(4), incr_by)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
@@ -54,6 +57,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("2.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("hincrbyfloat", Exactly(4), incr_by_float)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
@@ -87,6 +91,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N fields")
         .since("2.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("hmset", AtLeast(4), set_and_confirm)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
@@ -114,6 +119,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N fields")
         .since("2.8.0");
     group
+        .treated(Treatment::COMBINES)
         .command("hset", AtLeast(4), set)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
@@ -122,6 +128,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N fields")
         .since("2.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("hsetnx", Exactly(4), set_if_absent)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::INSERT))

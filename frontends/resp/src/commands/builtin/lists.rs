@@ -10,6 +10,7 @@ use super::arguments::MultiPop;
 use super::waiting;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 const ENDS: [&str; 2] = ["left", "right"];
 const A_LIST: Awaited = Awaited::Type(Type::List);
@@ -110,6 +111,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(K+N) for K keys and N elements")
         .since("7.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("lpop", AtLeast(2), async |cx| pop(cx, Front).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::TAKEN))
@@ -129,6 +131,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N elements compared")
         .since("6.0.6");
     group
+        .treated(Treatment::COMBINES)
         .command("lpush", AtLeast(3), async |cx| push(cx, Front).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::INSERT))
@@ -137,6 +140,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N elements")
         .since("1.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("lpushx", AtLeast(3), async |cx| push_if_present(cx, Front).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::INSERT))
@@ -161,6 +165,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N elements compared")
         .since("1.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("lset", Exactly(4), set)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::CHANGED))
@@ -169,6 +174,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log L) in a list of L")
         .since("1.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("ltrim", Exactly(4), trim)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
@@ -177,6 +183,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N elements removed")
         .since("1.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("rpop", AtLeast(2), async |cx| pop(cx, Back).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::TAKEN))
@@ -195,6 +202,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .since("1.2.0")
         .replaced("6.2.0", "`LMOVE`");
     group
+        .treated(Treatment::COMBINES)
         .command("rpush", AtLeast(3), async |cx| push(cx, Back).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::INSERT))
@@ -203,6 +211,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N elements")
         .since("1.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("rpushx", AtLeast(3), async |cx| push_if_present(cx, Back).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::INSERT))

@@ -8,10 +8,12 @@ use ferrokit_redis::{Refusal, Type};
 use super::scan::ElementScan;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("set", Categories::SET);
     group
+        .treated(Treatment::COMBINES)
         .command("sadd", AtLeast(3), add)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::INSERT))
@@ -106,6 +108,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("1.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("spop", AtLeast(2), pop)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::TAKEN))
@@ -124,6 +127,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) for N members")
         .since("1.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("srem", AtLeast(3), remove)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::DELETE))

@@ -7,11 +7,15 @@
 //! Each thread sums its own allocations and frees. It adds the sum to the total when the sum
 //! reaches a few KiB, so the total is off by at most that much per thread.
 
+mod recent_blocks;
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicI64, AtomicU8, Ordering};
 
 use mimalloc::MiMalloc;
+
+pub(crate) use self::recent_blocks::Recycling;
 
 /// A thread's sum is added to the total at this size.
 const FLUSH_AT_BYTES: i64 = 4 << 10;
@@ -169,7 +173,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as i64);
         // SAFETY: the caller's promise about `layout` is the one asked for here.
-        unsafe { if is_mimalloc() { MiMalloc.alloc(layout) } else { System.alloc(layout) } }
+        unsafe { if is_mimalloc() { recent_blocks::alloc(layout) } else { System.alloc(layout) } }
     }
 
     #[inline]
@@ -177,7 +181,11 @@ unsafe impl GlobalAlloc for CountingAllocator {
         count(layout.size() as i64);
         // SAFETY: as in `alloc`.
         unsafe {
-            if is_mimalloc() { MiMalloc.alloc_zeroed(layout) } else { System.alloc_zeroed(layout) }
+            if is_mimalloc() {
+                MiMalloc.alloc_zeroed(recent_blocks::rounded(layout))
+            } else {
+                System.alloc_zeroed(layout)
+            }
         }
     }
 
@@ -187,7 +195,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // SAFETY: the caller got `block` here, with this `layout`, and so from this allocator.
         unsafe {
             if is_mimalloc() {
-                MiMalloc.dealloc(block, layout)
+                recent_blocks::dealloc(block, layout)
             } else {
                 System.dealloc(block, layout)
             }
@@ -200,7 +208,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // SAFETY: as in `dealloc`; the promise about `new_size` is the caller's.
         unsafe {
             if is_mimalloc() {
-                MiMalloc.realloc(block, layout, new_size)
+                recent_blocks::realloc(block, layout, new_size)
             } else {
                 System.realloc(block, layout, new_size)
             }

@@ -1,11 +1,13 @@
 //! [`Batch`] runs the whole requests of an input in order.
 //!
-//! Before a request runs, the engine is told its key and those of the requests after it, so that it
-//! can prefetch them.
-//!
 //! Consecutive GETs are collected in a [run](crate::commands::Run). A run writes no more reply
 //! bytes than are sent at once. If the values are larger, it is given up before any of it is
 //! answered, and shorter runs follow.
+//!
+//! Writes of a hot collection are [combined](combining).
+
+mod combining;
+mod prefetch;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -15,11 +17,13 @@ use std::rc::Rc;
 use ferrokit_protocol::{Command, ParseLimits, Parsed, parse_within};
 use ferrokit_redis::{ClientId, Tally};
 
+use self::combining::Unsettled;
 use super::Worker;
 use super::connection::ConnectionState;
 use super::fair_share::Turn;
+use super::hot_keys::WriteLoan;
 use super::workspace::Workspace;
-use crate::commands::{self, Caller, Lookup, NotFound, Session, metering};
+use crate::commands::{self, Caller, Lookup, NotFound, Session, Sharing, metering};
 use crate::statistics::TimedCalls;
 
 /// A batch pauses to send after this many bytes of replies.
@@ -49,6 +53,7 @@ pub(crate) struct Batch<'b> {
     worker: &'b Rc<Worker>,
     session: &'b mut Session,
     run_len_max: &'b mut usize,
+    uncombined: &'b mut usize,
     workspace: &'b mut Workspace,
     turn: &'b mut Turn,
     /// Where this batch's replies begin.
@@ -62,10 +67,15 @@ pub(crate) struct Batch<'b> {
     pub(crate) replies: usize,
     /// Pushes are among the replies.
     pub(crate) has_pushes: bool,
+    /// The batch has let the other ready connections run, at its end.
+    pub(crate) has_followed: bool,
+    unsettled: Option<Unsettled<'b>>,
     /// Bytes after `offset` that belong to the run.
     deferred: usize,
     /// Requests before this offset were parsed ahead.
     prefetched: usize,
+    /// The same for the pages of a hot collection.
+    prefetched_pages: usize,
     /// Hits, misses and changes of the requests, and the ticket of their writes.
     pub(crate) tally: Tally,
 }
@@ -84,6 +94,7 @@ impl<'b> Batch<'b> {
             worker,
             session: &mut state.session,
             run_len_max: &mut state.run_len_max,
+            uncombined: &mut state.uncombined,
             workspace,
             turn,
             mark,
@@ -92,8 +103,11 @@ impl<'b> Batch<'b> {
             commands: 0,
             replies: 0,
             has_pushes: false,
+            has_followed: false,
+            unsettled: None,
             deferred: 0,
             prefetched: 0,
+            prefetched_pages: 0,
             tally: Tally::default(),
         }
     }
@@ -118,6 +132,9 @@ impl<'b> Batch<'b> {
             self.note_slow(taken);
         }
         self.turn.end_batch(self.session.meter.seen());
+        if self.unsettled.is_some() && self.settle_with_others().await.is_err() {
+            return BatchEnd::Paused;
+        }
         ran
     }
 
@@ -155,7 +172,7 @@ impl<'b> Batch<'b> {
                 self.finish_run().await;
                 return BatchEnd::Paused;
             }
-            let Workspace { input, arguments, lookahead, run, .. } = &mut *self.workspace;
+            let Workspace { input, arguments, lookahead, .. } = &mut *self.workspace;
             let next = self.offset + self.deferred;
             let unread = input.unread().get(next..).unwrap_or_default();
             let parsed = lookahead.parse(&limits, unread, arguments);
@@ -163,6 +180,12 @@ impl<'b> Batch<'b> {
                 Ok(Parsed::Request { .. }) => services.registry.find(arguments.command(unread)),
                 _ => Err(NotFound::Command),
             };
+            let slot = self.hot_write(lookup, next);
+            let is_end = matches!(parsed, Ok(Parsed::Incomplete { .. }));
+            if !is_end && self.must_settle_before(slot) && self.settle().await.is_err() {
+                continue;
+            }
+            let Workspace { input, arguments, run, .. } = &mut *self.workspace;
             if let (Ok(Parsed::Request { len }), Ok(entry)) = (parsed, lookup)
                 && run.try_add(services, self.session, entry, arguments, input.unread(), next)
             {
@@ -177,14 +200,20 @@ impl<'b> Batch<'b> {
             }
             match parsed {
                 Ok(Parsed::Request { len }) => {
-                    if commands::is_paused(services, self.session, lookup, self.request()) {
+                    let request = self.request_at(self.offset);
+                    if commands::is_paused(services, self.session, lookup, request) {
                         return BatchEnd::Held;
                     }
                     if self.offset >= self.prefetched {
                         self.prefetch(len, &limits);
                     }
                     let was_authenticated = self.session.is_authenticated;
-                    self.run_one(len, lookup).await;
+                    let loan = match slot {
+                        Some(slot) => self.borrow_write(slot).await,
+                        None => Ok(None),
+                    };
+                    let Ok(loan) = loan else { continue };
+                    self.run_one(len, lookup, loan).await;
                     if !was_authenticated {
                         limits = self.limits();
                         self.workspace.lookahead.clear();
@@ -211,36 +240,11 @@ impl<'b> Batch<'b> {
         }
     }
 
-    /// Tells the engine the keys of the request of `len` bytes at the offset and of the requests
-    /// after it. The first argument is taken for the key, which is right for most commands.
-    fn prefetch(&mut self, len: usize, limits: &ParseLimits) {
-        let keyspace = self.session.keyspace;
-        let engine = self.worker.services.store().engine();
-        let Workspace { input, lookahead, arguments, scratch, .. } = &mut *self.workspace;
-        let unread = input.unread();
-        let at = self.offset + len;
-        let is_last = at >= unread.len();
-        if is_last || !self.session.is_authenticated || !engine.prefetch(keyspace, &[]) {
-            return;
-        }
-        let mut keys = scratch.take_keys();
-        let first = unread.get(self.offset..).unwrap_or_default();
-        keys.extend(arguments.place(1).and_then(|(start, len)| first.get(start..start + len)));
-        let rest = unread.get(at..).unwrap_or_default();
-        self.prefetched = at + lookahead.fill(limits, rest, |key| keys.push(key));
-        keys.dedup();
-        if keys.len() > 1 {
-            engine.prefetch(keyspace, &keys);
-            self.worker.services.store().prefetch(keyspace, &keys);
-        }
-        scratch.give_back_keys(keys);
-    }
-
-    /// The parsed request at the offset.
+    /// The parsed request, which begins at `offset`.
     #[inline]
-    fn request(&self) -> Command<'_> {
+    fn request_at(&self, offset: usize) -> Command<'_> {
         let Workspace { input, arguments, .. } = &*self.workspace;
-        arguments.command(input.unread().get(self.offset..).unwrap_or_default())
+        arguments.command(input.unread().get(offset..).unwrap_or_default())
     }
 
     /// The limits of a request. Before authentication there is room for little more than AUTH.
@@ -253,7 +257,8 @@ impl<'b> Batch<'b> {
     }
 
     /// Runs the parsed request of `len` bytes at the offset.
-    async fn run_one(&mut self, len: usize, lookup: Lookup<'b>) {
+    async fn run_one(&mut self, len: usize, lookup: Lookup<'b>, mut loan: Option<WriteLoan<'b>>) {
+        let before = self.progress();
         let Workspace { input, arguments, reply, scratch, .. } = &mut *self.workspace;
         let request = arguments.command(input.unread().get(self.offset..).unwrap_or_default());
         self.last = self.offset;
@@ -265,9 +270,18 @@ impl<'b> Batch<'b> {
         let mark = reply.mark();
         let misses = self.tally.misses;
         let services = &self.worker.services;
+        let read_key = request.get(1).filter(|_| lookup.is_ok_and(commands::reads_collection));
+        let mut read =
+            read_key.and_then(|key| self.worker.hot_keys.note_read(self.session.keyspace, key));
+        let sharing = match (&mut loan, &mut read) {
+            (Some(loan), _) => Sharing::Combined(loan.write()),
+            (None, Some(read)) => Sharing::Read(read.kept()),
+            (None, None) => Sharing::None,
+        };
         let caller =
             Caller { services, session: self.session, tally: &mut self.tally, reply, scratch };
-        caller.execute(lookup, request).await;
+        caller.execute(lookup, request, sharing).await;
+        drop(read);
         self.has_pushes |= self.session.has_pushed;
         let wants_reply = self.session.wants_reply();
         if !wants_reply {
@@ -277,10 +291,21 @@ impl<'b> Batch<'b> {
             blocked.is_answered = wants_reply;
         }
         self.replies += usize::from(reply.mark() > mark);
-
+        if let Some(loan) = loan {
+            self.give_back_write(loan, before);
+        }
+        if self.unsettled.is_some() {
+            return;
+        }
         if self.tally.misses > misses && self.worker.services.store().has_due_expiries() {
             self.publish_expired().await;
         }
+        self.finish_request().await;
+    }
+
+    /// Lets the last request have its effects on other clients, before the next one runs.
+    #[inline]
+    async fn finish_request(&mut self) {
         let store = &self.worker.services.store();
         if store.is_serving_waiters() && self.session.blocked.is_none() {
             store.waiters_served(ClientId(self.session.client.id)).await;

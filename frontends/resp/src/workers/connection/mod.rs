@@ -206,6 +206,7 @@ impl Connection {
             let exchanged = match ran {
                 BatchEnd::All { needed } => return Ok(needed),
                 BatchEnd::Over => return Err(Exit::Finish),
+                BatchEnd::Paused if self.may_hold_replies() => Exchanged::Sent,
                 BatchEnd::Paused => self.exchange(Purpose::Relieve, 0).await,
                 BatchEnd::Held => Box::pin(self.wait_for_pause()).await,
                 BatchEnd::Blocked => Box::pin(self.wait_for_answer()).await,
@@ -217,6 +218,16 @@ impl Connection {
                 _ => {}
             }
         }
+    }
+
+    /// Whether the replies so far can wait for those of the remaining requests. Sending each part
+    /// would cost a system call, and wake the client for nothing.
+    fn may_hold_replies(&self) -> bool {
+        let client = &self.state.session.client;
+        let unsent = self.workspace.as_ref().map_or(0, |it| it.reply.unsent().len());
+        unsent <= outgoing::REPLY_BYTES_MAX
+            && client.ending() == Ending::Open
+            && !client.has_pushes()
     }
 
     /// Hands a short reply to the worker. Returns false if the connection has to send it itself.
@@ -371,6 +382,8 @@ impl Connection {
         let offset = batch.offset;
         let tally = batch.tally;
         let has_pushes = batch.has_pushes;
+        let has_followed = batch.has_followed;
+        drop(batch);
         workspace.input.consume(offset);
         let session = &self.state.session;
         worker.stats().commands.add(commands);
@@ -379,6 +392,13 @@ impl Connection {
         session.client.sizes.unsent.store(workspace.reply.unsent().len(), Ordering::Relaxed);
         session.show_memory();
         worker.count_memory(&session.client);
+        if tally.changes > 0 && !has_followed && worker.fair_share.active() > 1 {
+            // The writes of the other ready connections then reach the log in the same frame.
+            incoming::follow_ready_tasks().await;
+            let now = worker.services.monotonic();
+            self.state.session.meter.start(now);
+            self.turn.skip_to(now);
+        }
         if let Err(error) = worker.services.persistence.committed(tally.ticket).await {
             // No reply may be shown: each request gets the failure instead.
             workspace.reply.rewind(mark);

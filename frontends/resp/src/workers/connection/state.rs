@@ -32,6 +32,8 @@ pub(crate) struct ConnectionState {
     pub(crate) seat: Seat,
     /// The most requests of a run.
     pub(crate) run_len_max: usize,
+    /// So many requests run again, outside any combined write.
+    pub(crate) uncombined: usize,
 }
 
 impl ConnectionState {
@@ -47,6 +49,7 @@ impl ConnectionState {
             partial: None,
             seat: Seat::default(),
             run_len_max: RUN_LEN_MAX,
+            uncombined: 0,
         })
     }
 }

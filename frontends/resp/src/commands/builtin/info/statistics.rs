@@ -73,6 +73,8 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
         ("io_threaded_reads_processed", 0),
         ("io_threaded_writes_processed", 0),
         ("client_output_buffer_limit_disconnections", sum(cx, |it| &it.output_disconnections)),
+        ("combined_commands", sum(cx, |it| &it.combined_commands)),
+        ("combined_writes", sum(cx, |it| &it.combined_writes)),
     ] {
         out.field(name, value);
     }

@@ -6,7 +6,7 @@ mod execution;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_lua::{Entry, digest};
+use ferrokit_lua::Entry;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::Refusal;
@@ -220,7 +220,7 @@ fn key_count(cx: &Context<'_>, not_a_number: Refusal) -> Result<usize, Refusal> 
 /// Finds a script in the cache, or adds it if it compiles.
 async fn compile(cx: &Context<'_>, text: &[u8]) -> Result<Arc<Script>, Refusal> {
     let scripts = &cx.services.scripts;
-    if let Some(script) = scripts.cache.get(&digest(text)) {
+    if let Some(script) = scripts.cache.find(text) {
         return Ok(script);
     }
     let script = Script::parse(text)?;

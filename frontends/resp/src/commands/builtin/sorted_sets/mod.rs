@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use super::scan::ElementScan;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
     combine::declare(commands);
@@ -22,6 +23,7 @@ pub(super) fn declare(commands: &mut Commands) {
     ranges::declare(commands);
     let mut group = commands.group("sorted-set", Categories::SORTEDSET);
     group
+        .treated(Treatment::COMBINES)
         .command("zadd", AtLeast(4), async |cx| add(cx, Scores::Set).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
@@ -41,6 +43,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("1.2.0");
     group
+        .treated(Treatment::COMBINES)
         .command("zincrby", Exactly(4), async |cx| add(cx, Scores::Increment).await)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::ACCESS | Access::UPDATE))
@@ -74,6 +77,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log(N)) for a set of N members")
         .since("2.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("zrem", AtLeast(3), remove)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::DELETE))

@@ -8,6 +8,7 @@ use crate::commands::builtin::arguments::MultiPop;
 use crate::commands::builtin::waiting;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 const ENDS: [&str; 2] = ["min", "max"];
 const A_SORTED_SET: Awaited = Awaited::Type(Type::SortedSet);
@@ -50,6 +51,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(K+M*log(N)) for K keys, and M of N members")
         .since("7.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("zpopmax", AtLeast(2), async |cx| pop(cx, End::Back).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::TAKEN))
@@ -58,6 +60,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(M*log(N)) for M of N members")
         .since("5.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("zpopmin", AtLeast(2), async |cx| pop(cx, End::Front).await)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::TAKEN))

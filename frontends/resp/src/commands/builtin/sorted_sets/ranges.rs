@@ -11,6 +11,7 @@ use ferrokit_redis::{End, Refusal};
 use super::{write_header, write_member};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 const LIMIT_OF_RANKS: Refusal = Refusal::text(
     "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
@@ -86,6 +87,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(M*log(N)) for M of N members")
         .since("6.2.0");
     group
+        .treated(Treatment::COMBINES)
         .command("zremrangebylex", Exactly(4), async |cx| remove(cx, By::Member).await)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
@@ -94,6 +96,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log(N)+M) for M of N members")
         .since("2.8.9");
     group
+        .treated(Treatment::COMBINES)
         .command("zremrangebyrank", Exactly(4), async |cx| remove(cx, By::Rank).await)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
@@ -102,6 +105,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log(N)+M) for M of N members")
         .since("2.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("zremrangebyscore", Exactly(4), async |cx| remove(cx, By::Score).await)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::RW | Access::DELETE))

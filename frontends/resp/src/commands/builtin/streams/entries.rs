@@ -12,10 +12,12 @@ use super::arguments::{
 use super::replies::StreamReply;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("stream", Categories::STREAM);
     group
+        .treated(Treatment::COMBINES)
         .command("xadd", AtLeast(5), add)
         .flags(Flags::WRITE | Flags::DENYOOM | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
@@ -30,6 +32,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log N + M) for M removed entries")
         .since("5.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("xdel", AtLeast(3), remove)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
@@ -73,6 +76,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(log N)")
         .since("5.0.0");
     group
+        .treated(Treatment::COMBINES)
         .command("xtrim", AtLeast(4), trim)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::RW | Access::DELETE))

@@ -13,6 +13,7 @@ use super::arguments::{self, Ids, is_option, look_up, range_end, range_start};
 use super::replies::StreamReply;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 
 /// The highest COUNT of XAUTOCLAIM that Redis accepts.
 const AUTO_CLAIM_COUNT_MAX: usize = usize::MAX / 32;
@@ -20,6 +21,7 @@ const AUTO_CLAIM_COUNT_MAX: usize = usize::MAX / 32;
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("stream", Categories::STREAM);
     group
+        .treated(Treatment::COMBINES)
         .command("xack", AtLeast(4), acknowledge)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))

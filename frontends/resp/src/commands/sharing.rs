@@ -1,0 +1,37 @@
+//! [`Sharing`]: what a command on a hot key shares with the commands before and after it.
+
+use ferrokit_module::{Categories, Flags};
+use ferrokit_redis::{CombinedWrite, KeptRead};
+
+use super::entry::{CommandEntry, Treatment};
+use super::run::needs_single_commands;
+use super::services::Services;
+use super::session::Session;
+
+const COLLECTIONS: Categories = Categories::LIST
+    .union(Categories::HASH)
+    .union(Categories::SET)
+    .union(Categories::SORTEDSET)
+    .union(Categories::STREAM);
+
+/// What a worker lends to a command.
+pub(crate) enum Sharing<'s> {
+    None,
+    Combined(&'s mut CombinedWrite),
+    Read(&'s mut KeptRead),
+}
+
+/// Whether a request may take part in a combined write of its first argument.
+#[inline]
+pub(crate) fn may_combine(services: &Services, session: &Session, entry: &CommandEntry) -> bool {
+    entry.treatment.contains(Treatment::COMBINES)
+        && !needs_single_commands(services, session)
+        // An eviction could wait for the key that the write holds.
+        && services.persistence.is_within_data_limit()
+}
+
+/// Whether a request probably reads the collection that is its first argument.
+#[inline]
+pub(crate) fn reads_collection(entry: &CommandEntry) -> bool {
+    entry.flags.contains(Flags::READONLY) && entry.categories.intersects(COLLECTIONS)
+}
