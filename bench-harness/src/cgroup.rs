@@ -67,6 +67,14 @@ impl MemoryGroup {
         self.path.to_string_lossy().into_owned()
     }
 
+    /// Moves a process into the group. The memory that it already has does not count.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn admit(&self, pid: u32) -> Result<()> {
+        write(&self.path.join("cgroup.procs"), &pid.to_string())
+    }
+
     /// Whether a process was killed because the group was full.
     pub fn was_exhausted(&self) -> bool {
         ["memory.events", "memory.oom_control"].iter().any(|file| {

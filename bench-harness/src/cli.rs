@@ -75,7 +75,7 @@ enum Command {
         options: Options,
     },
     /// Measure servers over sockets, relative to one of them.
-    Server(crate::server::ServerArgs),
+    Server(Box<crate::server::ServerArgs>),
     /// Measures transactions and views, beside bare engines and peers.
     Transactions(TransactionArgs),
     /// Kill a node of a cluster, and time the failover or the repair.
@@ -88,7 +88,7 @@ enum Command {
     /// Tell whether engines or servers have become slower. The exit code is 1 if one has, and 2 if
     /// there are too few rounds to tell.
     Diff(DiffOptions),
-    /// List engines and workloads.
+    /// List engines, workloads, and the loads of servers.
     List,
     /// Run plans on one load and print their outcomes. The other commands call it.
     #[command(hide = true)]
@@ -281,6 +281,7 @@ fn list(adapters: &[Adapter]) {
         println!("  {name:14} {}", profile.summary);
     }
     println!("  replay:FILE    the operations of a trace");
+    print!("{}", crate::server::loads::listing());
 }
 
 fn parse_plans<T: DeserializeOwned>(plans: &str) -> Result<T> {

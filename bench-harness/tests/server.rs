@@ -210,9 +210,11 @@ impl Bench {
     fn new(name: &str, arguments: &str) -> Self {
         let directory = format!("ferrokit-bench-server-{name}-{}", std::process::id());
         let directory = std::env::temp_dir().join(directory);
+        let sizes = [["--rounds", "2"], ["--records", "100"], ["--operations", "300"]];
         let mut command = Command::new(env!("CARGO_BIN_EXE_ferrokit-bench"));
         command
-            .args(["server", "--rounds", "2", "--records", "100", "--operations", "300"])
+            .arg("server")
+            .args(sizes.into_iter().filter(|[option, _]| !arguments.contains(option)).flatten())
             .args(arguments.split_whitespace())
             .arg("--directory")
             .arg(&directory)
@@ -446,6 +448,14 @@ fn mistakes_end_with_an_error() {
         ("value", "--value-size 3", "--value-size 3"),
         ("rate", "--rate -5", "unexpected argument"),
         ("extra", "--server-args redis=--x --servers ferrokit", "--server-args redis"),
+        ("program", "--servers ferrokit --kvrocks-server x", "kvrocks is none of the --servers"),
+        ("load", "--loads nosuch", "shows the loads"),
+        ("both", "--loads get --commands get", "cannot be used with"),
+        ("measure", "--measure log", "--loads"),
+        ("few", "--loads core --records 109", "zrange: it needs --records 110"),
+        ("short", "--loads get --value-size 15", "--value-size 15"),
+        ("evicted", "--loads get --maxmemory 1MiB", "would evict its data"),
+        ("hits", "--loads get --measure hits", "is for cache"),
     ] {
         let mut bench = Bench::new(name, "");
         let arguments: Vec<&str> = arguments.split_whitespace().collect();
@@ -495,4 +505,108 @@ fn an_open_loop_over_grpc_keeps_to_its_rate() {
     assert!(of(&lines, "server")[0]["ops_per_s"].as_f64().unwrap() < 5010.0);
     Bench::new("mixed", "--servers empty-grpc,redis").fails("\"redis\" is none of");
     Bench::new("commit", "--servers redis --commands commit").fails("commit is for node");
+}
+
+/// Runs loads on ferrokit, and on Redis if it is installed. Returns the output and the JSON lines.
+fn loads(name: &str, arguments: &str) -> (String, Vec<Value>) {
+    let arguments = format!("--servers ferrokit,redis --connections 2 --pipeline 4 {arguments}");
+    let (output, lines) = Bench::new(name, &arguments).run_with(&ferrokit_server());
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    (String::from_utf8_lossy(&output.stdout).into_owned(), lines)
+}
+
+#[test]
+fn every_load_gets_its_replies() {
+    let arguments = "--servers ferrokit:memory --durability memory --loads all --connections 2 \
+                     --pipeline 4 --records 600 --value-size 16 --operations 60 --turns 1 --rounds 1";
+    let (output, lines) = Bench::new("all-loads", arguments).run_with(&ferrokit_server());
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let version = &of(&lines, "server_version")[0]["version"];
+    assert!(version.as_str().unwrap().starts_with("ferrokit-server"), "{version}");
+    let runs = of(&lines, "server");
+    assert!(runs.len() >= 40, "{}", runs.len());
+    assert_eq!((&runs[0]["workload"], &runs[0]["operations"]), (&"set/cpu".into(), &60.into()));
+    assert!(runs.iter().all(|run| run["cpu_s"].as_f64().unwrap() > 0.0));
+}
+
+#[test]
+fn only_the_measured_requests_count_in_the_log() {
+    let arguments = "--loads rpop-long,hset-new,hget --measure log --value-size 1000 --rounds 1";
+    let (text, lines) = loads("log", arguments);
+    let runs = of(&lines, "server");
+    if runs[1]["server"] == "redis" {
+        let bytes = |run: &Value| run["log_bytes"].as_f64().unwrap();
+        let ratios = of(&lines, "load_ratio");
+        assert_eq!(ratios.len(), 3, "two writes and their mean: {text}");
+        let ratio = ratios[0]["ratio"]["median"].as_f64().unwrap();
+        assert!((ratio - bytes(runs[0]) / bytes(runs[1])).abs() < 1e-6, "{text}");
+    }
+    for run in runs {
+        assert!(run["settings"].as_str().unwrap().contains("--appendfsync everysec"));
+        let bytes = run["log_bytes"].as_u64().unwrap();
+        match (run["load"].as_str().unwrap(), run["server"].as_str().unwrap()) {
+            ("hget", _) => assert_eq!(bytes, 0),
+            ("hset-new", _) => assert!(bytes > 300 * 1000, "{run}"),
+            (_, "redis") => {
+                assert_eq!(bytes, 300 * b"*2\r\n$4\r\nRPOP\r\n$1\r\nk\r\n".len() as u64)
+            }
+            _ => assert!(bytes > 0, "{run}"),
+        }
+    }
+}
+
+#[test]
+fn all_servers_get_one_rate_beside_their_checkpoints() {
+    let (_, lines) =
+        loads("checkpoint", "--loads overwrite --measure checkpoint --turns 2 --rounds 1");
+    let runs = of(&lines, "server");
+    let offered = runs[0]["offered_per_s"].as_f64().unwrap();
+    for run in runs {
+        assert_eq!(run["offered_per_s"], offered);
+        assert!(run["ops_per_s"].as_f64().unwrap() < offered * 1.02, "{run}");
+    }
+    // A checkpoint that fails ends the run, which shows that one is taken.
+    let arguments =
+        "--servers ferrokit:memory --durability memory --loads ping --measure checkpoint";
+    let mut bench = Bench::new("no-checkpoint", arguments);
+    bench.command.arg("--ferrokit-server").arg(ferrokit_server());
+    bench.command.args(["--server-args", "ferrokit=--dir /proc"]);
+    bench.fails("BGSAVE has failed");
+}
+
+#[test]
+fn a_cache_is_measured_at_its_limit() {
+    let arguments = "--loads cache --measure ping --maxmemory 400KiB --records 1000 --value-size 2000 \
+                     --turns 1 --rounds 1";
+    let (_, lines) = loads("cache", arguments);
+    for run in of(&lines, "server") {
+        let figure = |name: &str| run[name].as_u64().unwrap();
+        assert!((1..=200).contains(&figure("keys")), "{run}");
+        assert!((200..300).contains(&figure("misses")), "{run}");
+        assert!(figure("evicted_keys") > 100, "{run}");
+        assert!(run["ping_latency_ns"]["max"].as_u64().unwrap() > 0, "{run}");
+    }
+}
+
+#[test]
+fn a_load_whose_writes_are_lost_ends_with_an_error() {
+    let server = ferrokit_server();
+    let evicts = "ferrokit=--maxmemory 1mb --maxmemory-policy allkeys-random";
+    for (load, part) in [("get", "`GET k:{item}` of item"), ("insert", "`GET k:{serial}` of item")]
+    {
+        let arguments = format!("--servers ferrokit --loads {load} --value-size 50000 --turns 1");
+        let mut bench = Bench::new("lost", &arguments);
+        bench.command.arg("--ferrokit-server").arg(&server).args(["--server-args", evicts]);
+        bench.fails(part);
+    }
+}
+
+#[test]
+fn data_on_disk_gets_the_memory_that_is_asked_for() {
+    let (text, lines) =
+        loads("on-disk", "--loads hget --memory 32MiB --measure throughput --rounds 1");
+    let runs = of(&lines, "server");
+    assert_eq!(runs.len(), 1, "Redis keeps all data in memory");
+    assert!(runs[0]["settings"].as_str().unwrap().contains("?memory=33554432"));
+    assert!(text.contains("in a cgroup of 104 MiB") || text.contains("not confined"), "{text}");
 }

@@ -6,14 +6,16 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::{Host, IoBackend};
 
 use super::command::Workload;
 use super::grpc;
 use super::limits::raise_descriptors;
+use super::loads::{self, LoadArgs};
 use super::locate::locate;
-use super::output::ServerSeries;
+use super::output::{ServerSeries, introduce};
 use super::plan::ServerPlan;
 use super::rounds::{Interleaved, Rounds};
 use super::stop::Stop;
@@ -25,21 +27,34 @@ use crate::record::{Machine, Record, write_record};
 /// File descriptors in addition to those of the connections.
 const SPARE_DESCRIPTORS: u64 = 256;
 const ROUNDS_MAX: usize = 1000;
+const OPERATIONS: u64 = 500_000;
 
 /// What `ferrokit-bench server` is told.
 #[derive(Debug, Args)]
 pub struct ServerArgs {
     /// The servers, separated by commas: ferrokit (with each --engine), ferrokit:ENGINE, redis,
-    /// valkey, memcached. Or those of gRPC: node, client, node-cluster, client-cluster, one-range,
+    /// valkey, kvrocks, memcached. Or those of gRPC: node, client, node-cluster, client-cluster, one-range,
     /// two-ranges and embedded (engines as for ferrokit), etcd, etcd-cluster, empty-grpc. A server
     /// that is not installed is skipped.
     #[arg(long, value_delimiter = ',', default_value = "ferrokit,redis,valkey,memcached")]
     servers: Vec<String>,
-    /// The engines of ferrokit, by name or URL without a path, separated by commas.
-    #[arg(long, value_delimiter = ',', default_value = "memory,lsm")]
+    /// The engines of ferrokit, by name or URL without a path, separated by commas. With --loads,
+    /// the default is hybridlog.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "memory,lsm",
+        default_value_if("loads", ArgPredicate::IsPresent, "hybridlog")
+    )]
     engine: Vec<String>,
     /// The commands that the clients send.
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "set,get")]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "set,get",
+        conflicts_with = "loads"
+    )]
     commands: Vec<Workload>,
     /// Connections, all client threads together.
     #[arg(long, value_delimiter = ',', default_value = "50")]
@@ -47,9 +62,10 @@ pub struct ServerArgs {
     /// Requests in flight on each connection.
     #[arg(long, value_delimiter = ',', default_value = "1,16")]
     pipeline: Vec<usize>,
-    /// Measured operations in each run.
-    #[arg(long, default_value_t = 500_000)]
-    operations: u64,
+    /// Measured operations in each run [default: 500000; with --loads 12500 for each request of a
+    /// pipeline, up to 100000].
+    #[arg(long)]
+    operations: Option<u64>,
     /// Records loaded before each run.
     #[arg(long, default_value_t = 100_000)]
     records: u64,
@@ -60,7 +76,7 @@ pub struct ServerArgs {
     #[arg(long, value_enum, default_value = "uniform")]
     distribution: Distribution,
     /// What an answered write survives: nothing, the end of the process, or a power failure
-    /// [default: memory; synced for the servers of gRPC].
+    /// [default: memory; synced for the servers of gRPC; with --loads os, synced every second].
     #[arg(long, value_enum)]
     durability: Option<Promise>,
     /// Rounds of each command. The table has the medians.
@@ -73,11 +89,11 @@ pub struct ServerArgs {
     #[arg(long, value_delimiter = ',', default_value = "none", value_parser = parse_rate)]
     rate: Vec<Rate>,
     /// The server that the others are compared with [default: redis if it is installed, or the
-    /// first].
+    /// first; with --loads the best peer in each].
     #[arg(long, value_name = "NAME")]
     baseline: Option<String>,
     /// Threads of the client.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, conflicts_with = "loads")]
     client_threads: usize,
     /// The program of ferrokit's server [default: the one beside this program].
     #[arg(long, value_name = "PATH")]
@@ -85,6 +101,15 @@ pub struct ServerArgs {
     /// The program of ferrokit's node [default: the one beside this program].
     #[arg(long, value_name = "PATH")]
     ferrokit_node: Option<PathBuf>,
+    /// The program of Redis [default: the one on the PATH].
+    #[arg(long, value_name = "PATH")]
+    redis_server: Option<PathBuf>,
+    /// The program of Valkey [default: the one on the PATH].
+    #[arg(long, value_name = "PATH")]
+    valkey_server: Option<PathBuf>,
+    /// The program of Kvrocks [default: the one on the PATH].
+    #[arg(long, value_name = "PATH")]
+    kvrocks_server: Option<PathBuf>,
     /// Adds to a server's command line, and can be repeated: redis="--io-threads 2".
     #[arg(long, value_name = "SERVER=ARGUMENTS", value_parser = parse_arguments)]
     server_args: Vec<(String, Vec<String>)>,
@@ -94,6 +119,8 @@ pub struct ServerArgs {
     /// The parent of the runs' directories, which are removed after each run.
     #[arg(long, default_value_t = default_directory())]
     directory: String,
+    #[command(flatten)]
+    loads: LoadArgs,
 }
 
 /// Operations per second, if they are bounded.
@@ -130,8 +157,14 @@ impl ServerArgs {
             let message = format!("--rounds {} is not in 1 to {ROUNDS_MAX}", self.rounds);
             return Err(Error::invalid("bench.server", message));
         }
-        let plans = self.plans(&self.commands);
-        plans.iter().try_for_each(ServerPlan::check)?;
+        self.check_programs()?;
+        // A load has its own commands, and takes only the sizes from a plan.
+        let plans =
+            self.plans(if self.loads.are_given() { &[Workload::Set] } else { &self.commands });
+        match self.loads.are_given() {
+            true => self.loads.check(&plans)?,
+            false => plans.iter().try_for_each(ServerPlan::check)?,
+        }
         let connections = plans.iter().map(|plan| plan.connections).max().unwrap_or(0) as u64;
         raise_descriptors(connections + SPARE_DESCRIPTORS)?;
         let host = Host::system(IoBackend::Auto)?;
@@ -139,6 +172,7 @@ impl ServerArgs {
             .map_err(|error| Error::io("bench.server", error).with_file(&self.directory))?;
         let directory = parent.join(format!("server-{}", std::process::id()));
         let done = match self.is_grpc() {
+            _ if self.loads.are_given() => self.run_loads(&host, &directory, &plans),
             true => self.run_grpc(&host, &directory),
             false => self.run_plans(&host, &directory, plans),
         };
@@ -152,7 +186,43 @@ impl ServerArgs {
     }
 
     fn durability(&self) -> Promise {
-        self.durability.unwrap_or(if self.is_grpc() { Promise::Synced } else { Promise::Memory })
+        match self.durability {
+            Some(promise) => promise,
+            None if self.loads.are_given() => Promise::Os,
+            None if self.is_grpc() => Promise::Synced,
+            None => Promise::Memory,
+        }
+    }
+
+    fn operations(&self, pipeline: usize) -> u64 {
+        match self.operations {
+            Some(operations) => operations,
+            None if self.loads.are_given() => loads::default_operations(pipeline),
+            None => OPERATIONS,
+        }
+    }
+
+    fn run_loads(&self, host: &Host, directory: &Path, plans: &[ServerPlan]) -> Result<()> {
+        if self.is_grpc() {
+            return Err(Error::invalid("bench.server", "--loads is not for the servers of gRPC"));
+        }
+        let subjects = self.subjects(host, &directory.join("engine").display().to_string())?;
+        let subjects = self.loads.prepare(subjects);
+        let baseline = self.baseline(subjects.iter().map(|it| it.name.as_str()).collect())?;
+        let (mut json, stop) = self.begin(host, directory)?;
+        if let Some(plan) = plans.first() {
+            subjects.iter().try_for_each(|subject| introduce(&mut json, subject, plan))?;
+        }
+        let comparison = loads::Comparison {
+            env: &host.env,
+            stop: &stop,
+            options: &self.loads,
+            subjects: &subjects,
+            baseline: self.baseline.is_some().then_some(baseline),
+            rounds: self.rounds,
+            directory,
+        };
+        plans.iter().try_for_each(|plan| comparison.run(plan, &mut json))
     }
 
     fn run_plans(&self, host: &Host, directory: &Path, plans: Vec<ServerPlan>) -> Result<()> {
@@ -163,7 +233,7 @@ impl ServerArgs {
         let baseline = self.baseline(subjects.iter().map(|it| it.name.as_str()).collect())?;
         let (mut json, stop) = self.begin(host, directory)?;
         if let Some(plan) = plans.first() {
-            subjects.iter().for_each(|it| println!("  {}: {}", it.name, it.settings(plan)));
+            subjects.iter().try_for_each(|subject| introduce(&mut json, subject, plan))?;
         }
         let rounds = Rounds {
             subjects,
@@ -226,7 +296,7 @@ impl ServerArgs {
                         connections,
                         pipeline,
                         rate_per_s: rate.0,
-                        operations: self.operations,
+                        operations: self.operations(pipeline),
                         threads: self.client_threads,
                         records: self.records,
                         value_bytes: self.value_size,
@@ -294,15 +364,37 @@ impl ServerArgs {
         Ok(extra)
     }
 
+    /// Refuses the program of a peer that is not measured.
+    fn check_programs(&self) -> Result<()> {
+        for kind in [ServerKind::Redis, ServerKind::Valkey, ServerKind::Kvrocks] {
+            let name = kind.name();
+            if self.given_program(kind).is_some() && !self.servers.iter().any(|it| it == name) {
+                let message = format!("--{name}-server: {name} is none of the --servers");
+                return Err(Error::invalid("bench.server", message));
+            }
+        }
+        Ok(())
+    }
+
+    fn given_program(&self, kind: ServerKind) -> Option<&Path> {
+        match kind {
+            ServerKind::Ferrokit => self.ferrokit_server.as_deref(),
+            ServerKind::Redis => self.redis_server.as_deref(),
+            ServerKind::Valkey => self.valkey_server.as_deref(),
+            ServerKind::Kvrocks => self.kvrocks_server.as_deref(),
+            ServerKind::Memcached => None,
+        }
+    }
+
     fn program(&self, kind: ServerKind) -> Result<Option<PathBuf>> {
-        match &self.ferrokit_server {
-            Some(path) if kind == ServerKind::Ferrokit => {
+        match self.given_program(kind) {
+            Some(path) => {
                 let path = std::path::absolute(path).map_err(|error| {
                     Error::io("bench.server", error).with_file(&path.display().to_string())
                 })?;
                 Ok(Some(path))
             }
-            _ => Ok(locate(kind)),
+            None => Ok(locate(kind)),
         }
     }
 
@@ -340,8 +432,8 @@ pub(super) fn split_engine(name: &str) -> (&str, Option<&str>) {
 
 fn unknown(name: &str) -> Error {
     let message = format!(
-        "\"{name}\" is no server; there are ferrokit, ferrokit:ENGINE, redis, valkey, memcached, \
-         {}",
+        "\"{name}\" is no server; there are ferrokit, ferrokit:ENGINE, redis, valkey, kvrocks, \
+         memcached, {}",
         grpc::Kind::names()
     );
     Error::invalid("bench.server", message)

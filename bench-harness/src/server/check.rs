@@ -1,10 +1,13 @@
 //! [`Checker`]: checks whether a reply is right.
 
+use std::ops::Range;
+
 use ferrokit_engine::{Error, ErrorKind, Result};
 
 use super::command::ServerCommand;
 use super::protocol::{Protocol, Reply, number};
 use super::requests::{Purpose, Requests};
+use super::script::Script;
 use crate::dataset::{Dataset, Stamp};
 
 /// The longest number in a reply, in bytes.
@@ -20,17 +23,34 @@ pub(super) struct Checker<'a> {
     pub(super) counted: u64,
 }
 
-impl Checker<'_> {
-    /// The longest value that can be right, in bytes.
-    pub(super) fn value_bytes_max(&self) -> usize {
-        self.value_bytes.max(NUMBER_BYTES_MAX)
+impl Script for Checker<'_> {
+    fn len(&self) -> usize {
+        self.requests.len()
     }
 
+    fn bytes(&self) -> &[u8] {
+        self.requests.bytes()
+    }
+
+    fn span(&self, requests: Range<usize>) -> Range<usize> {
+        let request_bytes = self.requests.request_bytes();
+        requests.start * request_bytes..requests.end * request_bytes
+    }
+
+    fn take_reply(&mut self, request: usize, bytes: &[u8]) -> Result<Option<usize>> {
+        let value_bytes_max = self.value_bytes.max(NUMBER_BYTES_MAX);
+        let Some(decoded) = self.protocol.decode(bytes, value_bytes_max)? else { return Ok(None) };
+        self.check(request, decoded.reply)?;
+        Ok(Some(decoded.bytes))
+    }
+}
+
+impl Checker<'_> {
     /// Checks the reply to a request.
     ///
     /// # Errors
     /// `Corruption`, naming the key, if it is a wrong one; `Io` if the server refused.
-    pub(super) fn check(&mut self, request: usize, reply: Reply<'_>) -> Result<()> {
+    fn check(&mut self, request: usize, reply: Reply<'_>) -> Result<()> {
         let right = match (self.requests.purpose(), reply) {
             (_, Reply::Error(text)) => return Err(self.refused(request, text)),
             (
@@ -88,10 +108,15 @@ impl Checker<'_> {
     #[cold]
     fn refused(&self, request: usize, text: &[u8]) -> Error {
         let key = self.dataset.key(self.requests.item(request));
-        let text = String::from_utf8_lossy(text);
-        Error::new(ErrorKind::Io, "bench.server", format!("the server answered \"{text}\""))
-            .with_key(&key)
+        refusal(text).with_key(&key)
     }
+}
+
+/// The error of a server that answered with the error `text`.
+#[cold]
+pub(super) fn refusal(text: &[u8]) -> Error {
+    let text = String::from_utf8_lossy(text);
+    Error::new(ErrorKind::Io, "bench.server", format!("the server answered \"{text}\""))
 }
 
 /// The error of a wrong answer.

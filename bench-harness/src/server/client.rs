@@ -16,8 +16,8 @@ use hdrhistogram::Histogram;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 
-use super::check::Checker;
 use super::connection::Connection;
+use super::script::Script;
 use super::stop::Stop;
 
 const BUFFER_BYTES: usize = 64 << 10;
@@ -66,7 +66,6 @@ pub(super) struct Timed {
 pub(super) struct Client<'a> {
     clock: &'a dyn Clock,
     stop: &'a Stop,
-    checker: Checker<'a>,
     pipeline: usize,
     epoll: OwnedFd,
     connections: Vec<Connection>,
@@ -83,7 +82,6 @@ impl<'a> Client<'a> {
     pub(super) fn new(
         clock: &'a dyn Clock,
         stop: &'a Stop,
-        checker: Checker<'a>,
         connections: Vec<Connection>,
         pipeline: usize,
     ) -> Result<Self> {
@@ -94,20 +92,21 @@ impl<'a> Client<'a> {
                 .map_err(os_error)?;
         }
         let buffer = vec![0; BUFFER_BYTES];
-        Ok(Self { clock, stop, checker, pipeline, epoll, connections, buffer, next: 0 })
+        Ok(Self { clock, stop, pipeline, epoll, connections, buffer, next: 0 })
     }
 
-    /// The sum of the counters read so far.
-    pub(super) fn counted(&self) -> u64 {
-        self.checker.counted
-    }
-
-    /// Runs `operations` operations, and returns when the last one is answered.
+    /// Runs `operations` operations of `script`, and returns when the last one is answered. The next
+    /// run goes on at the next request: at the first one, if this run has sent the whole script.
     ///
     /// # Errors
     /// `Corruption` for a wrong reply; `Io` if the server refuses, closes the connection or does
     /// not answer; `Closed` on a stop.
-    pub(super) fn run(&mut self, pace: Pace, operations: u64) -> Result<Timed> {
+    pub(super) fn run(
+        &mut self,
+        script: &mut dyn Script,
+        pace: Pace,
+        operations: u64,
+    ) -> Result<Timed> {
         if matches!(pace, Pace::Open(_)) {
             // The default timer slack of 50 us would distort the latencies.
             rustix::thread::set_current_timer_slack(NonZeroU64::new(1)).map_err(os_error)?;
@@ -117,13 +116,13 @@ impl<'a> Client<'a> {
             Pace::Open(schedule) => schedule.start,
         };
         let mut run = Run {
+            script,
             pace,
             operations,
             begun: 0,
             due: 0,
             answered: 0,
-            latency_ns: Histogram::new_with_bounds(1, LATENCY_NS_MAX, LATENCY_DIGITS)
-                .map_err(|error| Error::invalid("bench.server", error.to_string()))?,
+            latency_ns: latency_histogram()?,
         };
         let connections = self.connections.len() as u64;
         for (index, connection) in self.connections.iter_mut().enumerate() {
@@ -152,7 +151,7 @@ impl<'a> Client<'a> {
     }
 
     /// Open loop: begins the operations that are due.
-    fn begin_due(&mut self, run: &mut Run, connections: u64) -> Result<()> {
+    fn begin_due(&mut self, run: &mut Run<'_>, connections: u64) -> Result<()> {
         let Pace::Open(schedule) = run.pace else { return Ok(()) };
         let now = self.clock.monotonic();
         while run.due < run.operations && schedule.begin(run.due) <= now {
@@ -163,7 +162,7 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    fn wait(&self, run: &Run, events: &mut Vec<epoll::Event>) -> Result<()> {
+    fn wait(&self, run: &Run<'_>, events: &mut Vec<epoll::Event>) -> Result<()> {
         let timeout = match run.pace {
             Pace::Open(schedule) if run.due < run.operations => {
                 let now = self.clock.monotonic();
@@ -179,34 +178,29 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn handle(&mut self, run: &mut Run, event: epoll::Event) -> Result<()> {
+    fn handle(&mut self, run: &mut Run<'_>, event: epoll::Event) -> Result<()> {
         let index = event.data.u64() as usize;
         // A copy, because the kernel's structure is packed.
         let flags = event.flags;
         if flags.contains(epoll::EventFlags::OUT) {
-            self.send(index)?;
+            self.send(run.script, index)?;
         }
         // A read also reports errors and closed connections.
         if flags == epoll::EventFlags::OUT {
             return Ok(());
         }
         let Some(connection) = self.connections.get_mut(index) else { return Ok(()) };
-        let answered = connection.receive(
-            self.clock,
-            &mut self.buffer,
-            &mut self.checker,
-            &mut run.latency_ns,
-        )?;
+        let answered =
+            connection.receive(self.clock, &mut self.buffer, run.script, &mut run.latency_ns)?;
         run.answered += answered as u64;
         self.fill(run, index)
     }
 
     /// Begins as many operations on a connection as it has room for. In an open loop, only those
     /// that are due.
-    fn fill(&mut self, run: &mut Run, index: usize) -> Result<()> {
+    fn fill(&mut self, run: &mut Run<'_>, index: usize) -> Result<()> {
         let connections = self.connections.len() as u64;
         let Some(connection) = self.connections.get_mut(index) else { return Ok(()) };
-        let requests = self.checker.requests;
         let mut room = self.pipeline.saturating_sub(connection.requests_in_flight());
         let begun_before = run.begun;
         match run.pace {
@@ -215,9 +209,9 @@ impl<'a> Client<'a> {
                 room = room.min(left);
                 let now = if room > 0 { self.clock.monotonic() } else { Duration::ZERO };
                 while room > 0 {
-                    let count = room.min(requests.len() - self.next);
-                    connection.begin(self.next, count, requests.request_bytes(), now);
-                    self.next = (self.next + count) % requests.len();
+                    let count = room.min(run.script.len() - self.next);
+                    connection.begin(run.script, self.next, count, now);
+                    self.next = (self.next + count) % run.script.len();
                     run.begun += count as u64;
                     room -= count;
                 }
@@ -225,21 +219,21 @@ impl<'a> Client<'a> {
             Pace::Open(schedule) => {
                 while room > 0 && connection.next_operation < run.due {
                     let begin = schedule.begin(connection.next_operation);
-                    connection.begin(self.next, 1, requests.request_bytes(), begin);
+                    connection.begin(run.script, self.next, 1, begin);
                     connection.next_operation += connections;
-                    self.next = (self.next + 1) % requests.len();
+                    self.next = (self.next + 1) % run.script.len();
                     run.begun += 1;
                     room -= 1;
                 }
             }
         }
-        if run.begun > begun_before { self.send(index) } else { Ok(()) }
+        if run.begun > begun_before { self.send(run.script, index) } else { Ok(()) }
     }
 
     /// Sends requests. If the socket's buffer is full, waits for room in it.
-    fn send(&mut self, index: usize) -> Result<()> {
+    fn send(&mut self, script: &dyn Script, index: usize) -> Result<()> {
         let Some(connection) = self.connections.get_mut(index) else { return Ok(()) };
-        let is_blocked = !connection.flush(self.checker.requests.bytes())?;
+        let is_blocked = !connection.flush(script.bytes())?;
         if is_blocked != connection.is_blocked {
             connection.is_blocked = is_blocked;
             let mut flags = epoll::EventFlags::IN;
@@ -250,7 +244,7 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    fn check_patience(&self, run: &Run, last_answer: Duration) -> Result<()> {
+    fn check_patience(&self, run: &Run<'_>, last_answer: Duration) -> Result<()> {
         let is_waiting = run.answered < run.begun;
         if is_waiting && self.clock.monotonic().saturating_sub(last_answer) > PATIENCE {
             return Err(Error::new(
@@ -268,8 +262,15 @@ pub(super) const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 /// Two significant digits: within 1 %.
 pub(super) const LATENCY_DIGITS: u8 = 2;
 
+/// An empty histogram of nanoseconds.
+pub(super) fn latency_histogram() -> Result<Histogram<u64>> {
+    Histogram::new_with_bounds(1, LATENCY_NS_MAX, LATENCY_DIGITS)
+        .map_err(|error| Error::invalid("bench.server", error.to_string()))
+}
+
 /// One call of [`Client::run`].
-struct Run {
+struct Run<'s> {
+    script: &'s mut dyn Script,
     pace: Pace,
     operations: u64,
     begun: u64,

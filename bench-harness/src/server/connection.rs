@@ -9,7 +9,8 @@ use std::time::Duration;
 use ferrokit_engine::{Clock, Error, Result};
 use hdrhistogram::Histogram;
 
-use super::check::{Checker, wrong_answer};
+use super::check::wrong_answer;
+use super::script::Script;
 
 /// The longest time for connecting.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
@@ -63,18 +64,18 @@ impl Connection {
         self.requests_in_flight
     }
 
-    /// Begins `count` requests from number `first` on, `request_bytes` each, whose latency counts
-    /// from `begun`. [`flush`](Self::flush) sends them.
+    /// Begins `count` requests of `script` from number `first` on, whose latency counts from
+    /// `begun`. [`flush`](Self::flush) sends them.
     pub(super) fn begin(
         &mut self,
+        script: &dyn Script,
         first: usize,
         count: usize,
-        request_bytes: usize,
         begun: Duration,
     ) {
         self.in_flight.push_back(Batch { first, count, begun });
         self.requests_in_flight += count;
-        let bytes = first * request_bytes..(first + count) * request_bytes;
+        let bytes = script.span(first..first + count);
         match self.unsent.back_mut() {
             Some(last) if last.end == bytes.start => last.end = bytes.end,
             _ => self.unsent.push_back(bytes),
@@ -110,7 +111,7 @@ impl Connection {
         &mut self,
         clock: &dyn Clock,
         buffer: &mut [u8],
-        checker: &mut Checker<'_>,
+        script: &mut dyn Script,
         latency_ns: &mut Histogram<u64>,
     ) -> Result<usize> {
         let mut replies = 0;
@@ -127,7 +128,7 @@ impl Connection {
             };
             let now = clock.monotonic();
             replies +=
-                self.take(buffer.get(..read).unwrap_or_default(), now, checker, latency_ns)?;
+                self.take(buffer.get(..read).unwrap_or_default(), now, script, latency_ns)?;
             // A short read has emptied the socket.
             if read < buffer.len() {
                 return Ok(replies);
@@ -139,17 +140,17 @@ impl Connection {
         &mut self,
         arrived: &[u8],
         now: Duration,
-        checker: &mut Checker<'_>,
+        script: &mut dyn Script,
         latency_ns: &mut Histogram<u64>,
     ) -> Result<usize> {
         if self.partial.is_empty() {
-            let (used, replies) = self.take_whole(arrived, now, checker, latency_ns)?;
+            let (used, replies) = self.take_whole(arrived, now, script, latency_ns)?;
             self.partial.extend_from_slice(arrived.get(used..).unwrap_or_default());
             return Ok(replies);
         }
         let mut bytes = std::mem::take(&mut self.partial);
         bytes.extend_from_slice(arrived);
-        let (used, replies) = self.take_whole(&bytes, now, checker, latency_ns)?;
+        let (used, replies) = self.take_whole(&bytes, now, script, latency_ns)?;
         bytes.drain(..used);
         self.partial = bytes;
         Ok(replies)
@@ -160,19 +161,17 @@ impl Connection {
         &mut self,
         bytes: &[u8],
         now: Duration,
-        checker: &mut Checker<'_>,
+        script: &mut dyn Script,
         latency_ns: &mut Histogram<u64>,
     ) -> Result<(usize, usize)> {
-        let value_bytes_max = checker.value_bytes_max();
         let mut used = 0;
         let mut replies = 0;
         while let Some(batch) = self.in_flight.front_mut() {
             let mut answered = 0;
             while answered < batch.count {
                 let rest = bytes.get(used..).unwrap_or_default();
-                let Some(decoded) = checker.protocol.decode(rest, value_bytes_max)? else { break };
-                checker.check(batch.first + answered, decoded.reply)?;
-                used += decoded.bytes;
+                let Some(length) = script.take_reply(batch.first + answered, rest)? else { break };
+                used += length;
                 answered += 1;
             }
             let latency = now.saturating_sub(batch.begun).as_nanos() as u64;

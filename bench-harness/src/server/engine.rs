@@ -60,6 +60,21 @@ impl EngineTemplate {
         Err(refusal.unwrap_or_else(|| Error::invalid("bench.server", "no place for an engine")))
     }
 
+    /// Adds the option `memory`, unless the URL has it.
+    ///
+    /// # Errors
+    /// `Unsupported` if the engine has no directory for the rest of its data.
+    pub(super) fn limit_memory(&mut self, bytes: u64) -> Result<()> {
+        if !self.has_directory {
+            return Err(Error::unsupported("bench.server", "it keeps all data in memory"));
+        }
+        if !self.query.split(['?', '&']).any(|option| option.starts_with("memory=")) {
+            let separator = if self.query.is_empty() { '?' } else { '&' };
+            self.query += &format!("{separator}memory={bytes}");
+        }
+        Ok(())
+    }
+
     /// The URL, in a directory.
     pub(super) fn url(&self, directory: &str) -> String {
         let path = if self.has_directory { directory } else { "" };

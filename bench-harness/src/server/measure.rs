@@ -7,10 +7,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use ferrokit_engine::{Clock, Env, Error, ErrorKind, Result};
-use hdrhistogram::Histogram;
 
 use super::check::{Checker, wrong_answer};
-use super::client::{Client, LATENCY_DIGITS, LATENCY_NS_MAX, Pace, Schedule, Timed};
+use super::client::{Client, Pace, Schedule, Timed, latency_histogram};
 use super::command::ServerCommand;
 use super::connection::Connection;
 use super::plan::ServerPlan;
@@ -149,7 +148,7 @@ impl<'a> Run<'a> {
             .collect()
     }
 
-    fn client<'r>(&'r self, requests: &'r Requests, size: ClientSize) -> Result<Client<'r>> {
+    fn client<'r>(&'r self, requests: &'r Requests, size: ClientSize) -> Result<Sender<'r>> {
         let checker = Checker {
             protocol: self.target.protocol,
             dataset: self.dataset,
@@ -160,10 +159,11 @@ impl<'a> Run<'a> {
         let connections = (0..size.connections)
             .map(|_| Connection::open(self.target.address))
             .collect::<Result<_>>()?;
-        Client::new(self.clock(), self.stop, checker, connections, size.pipeline)
+        let client = Client::new(self.clock(), self.stop, connections, size.pipeline)?;
+        Ok(Sender { client, checker })
     }
 
-    fn clients<'r>(&'r self, requests: &'r [Requests]) -> Result<Vec<Client<'r>>> {
+    fn clients<'r>(&'r self, requests: &'r [Requests]) -> Result<Vec<Sender<'r>>> {
         let clients = requests.iter().enumerate().map(|(thread, requests)| {
             let connections = self.share(self.plan.connections as u64, thread) as usize;
             self.client(requests, ClientSize { connections, pipeline: self.plan.pipeline })
@@ -191,21 +191,21 @@ impl<'a> Run<'a> {
             let protocol = self.target.protocol;
             let dataset = self.dataset;
             let requests = Requests::on_items(protocol, dataset, purpose, 0, items.to_vec())?;
-            let mut client = self.client(&requests, size)?;
-            client.run(Pace::Closed, items.len() as u64)?;
-            counted = counted.wrapping_add(client.counted());
+            let Sender { mut client, mut checker } = self.client(&requests, size)?;
+            client.run(&mut checker, Pace::Closed, items.len() as u64)?;
+            counted = counted.wrapping_add(checker.counted);
         }
         Ok(counted)
     }
 
     /// Returns how many operations it did.
-    fn warm_up(&self, clients: &mut [Client<'_>]) -> Result<u64> {
+    fn warm_up(&self, clients: &mut [Sender<'_>]) -> Result<u64> {
         let operations = (self.plan.operations / 10).min(WARMUP_OPERATIONS_MAX);
         self.in_threads(clients, operations, |_| Pace::Closed)?;
         Ok(operations)
     }
 
-    fn timed(&self, clients: &mut [Client<'_>]) -> Result<Timed> {
+    fn timed(&self, clients: &mut [Sender<'_>]) -> Result<Timed> {
         let start = self.clock().monotonic() + OPEN_LOOP_LEAD;
         let count = clients.len() as u64;
         let pace = |thread: usize| match self.plan.rate_per_s {
@@ -223,7 +223,7 @@ impl<'a> Run<'a> {
     /// Runs all clients, each in a thread of its own.
     fn in_threads(
         &self,
-        clients: &mut [Client<'_>],
+        clients: &mut [Sender<'_>],
         operations: u64,
         pace: impl Fn(usize) -> Pace,
     ) -> Result<Timed> {
@@ -231,12 +231,12 @@ impl<'a> Run<'a> {
             let threads: Vec<_> = clients
                 .iter_mut()
                 .enumerate()
-                .map(|(thread, client)| {
+                .map(|(thread, Sender { client, checker })| {
                     let pace = pace(thread);
                     let share = self.share(operations, thread);
                     let stop = self.stop;
                     scope.spawn(move || {
-                        let result = client.run(pace, share);
+                        let result = client.run(checker, pace, share);
                         if result.is_err() {
                             stop.tell();
                         }
@@ -275,6 +275,12 @@ impl<'a> Run<'a> {
     }
 }
 
+/// A client with its requests.
+struct Sender<'a> {
+    client: Client<'a>,
+    checker: Checker<'a>,
+}
+
 #[derive(Clone, Copy)]
 struct ClientSize {
     connections: usize,
@@ -301,11 +307,21 @@ pub(super) fn settle(
     stop: &Stop,
     usage: &dyn Fn() -> Result<ServerUsage>,
 ) -> Result<()> {
+    settle_for(env, stop, usage, SETTLE_INTERVAL)
+}
+
+/// Waits until the server has used less than a tenth of a core for `interval`.
+pub(super) fn settle_for(
+    env: &Env,
+    stop: &Stop,
+    usage: &dyn Fn() -> Result<ServerUsage>,
+    interval: Duration,
+) -> Result<()> {
     let deadline = env.clock.monotonic() + SETTLE_PATIENCE;
-    let busy_ns = SETTLE_INTERVAL.as_nanos() as u64 / 10;
+    let busy_ns = interval.as_nanos() as u64 / 10;
     let mut before = usage()?;
     while env.clock.monotonic() < deadline {
-        stop.sleep(env, SETTLE_INTERVAL)?;
+        stop.sleep(env, interval)?;
         let after = usage()?;
         if after.cpu_ns.saturating_sub(before.cpu_ns) < busy_ns {
             break;
@@ -317,12 +333,8 @@ pub(super) fn settle(
 
 /// The results of all client threads as one.
 pub(super) fn merge(results: Vec<Result<Timed>>) -> Result<Timed> {
-    let mut all = Timed {
-        begin: Duration::MAX,
-        end: Duration::ZERO,
-        latency_ns: Histogram::new_with_bounds(1, LATENCY_NS_MAX, LATENCY_DIGITS)
-            .map_err(|error| Error::invalid("bench.server", error.to_string()))?,
-    };
+    let mut all =
+        Timed { begin: Duration::MAX, end: Duration::ZERO, latency_ns: latency_histogram()? };
     for timed in all_or_cause(results)? {
         all.begin = all.begin.min(timed.begin);
         all.end = all.end.max(timed.end);

@@ -1,4 +1,4 @@
-//! Measures servers over sockets: ferrokit with any engine, Redis, Valkey, memcached.
+//! Measures servers over sockets: ferrokit with any engine, Redis, Valkey, Kvrocks, memcached.
 //!
 //! | module | subject |
 //! |---|---|
@@ -8,8 +8,9 @@
 //! | [`running`], [`usage`] | the server's process, and its costs |
 //! | [`mod@measure`] | load, settle, warm up, measure, verify |
 //! | `client`, `connection` | closed and open loops over non-blocking sockets |
-//! | `requests`, `check` | requests generated before the run; the check of the replies |
+//! | `script`, `requests`, `check` | requests generated before the run; the check of the replies |
 //! | [`protocol`], `resp`, `memcached` | the wire protocols |
+//! | `loads` | commands on all of Redis' types, with servers that take turns |
 //! | `grpc` | the node, etcd and their baselines |
 //!
 //! Client and server share the machine's cores, so operations per second depend on both. Operations
@@ -27,6 +28,7 @@ mod connection;
 mod engine;
 pub(crate) mod grpc;
 mod limits;
+pub(crate) mod loads;
 mod locate;
 pub mod measure;
 mod memcached;
@@ -38,6 +40,7 @@ mod requests;
 mod resp;
 pub mod rounds;
 pub mod running;
+mod script;
 pub mod stop;
 pub mod subject;
 pub mod usage;

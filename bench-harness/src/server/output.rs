@@ -6,8 +6,10 @@ use std::io::Write;
 use ferrokit_engine::{Error, ErrorKind, Result};
 use serde::Serialize;
 
+use super::loads::LoadFigures;
 use super::measure::ServerMeasurement;
 use super::plan::ServerPlan;
+use super::subject::Subject;
 use crate::distribution::Distribution;
 use crate::measurement::Latency;
 use crate::ratio::{Ratio, median};
@@ -60,7 +62,12 @@ enum Line<'a> {
         ops_per_cpu_s: f64,
         rss_bytes: u64,
         errors: u64,
+        #[serde(flatten)]
+        of_load: Option<&'a LoadFigures>,
     },
+    /// The program of a server.
+    #[serde(rename = "server_version")]
+    Version { server: &'a str, version: Option<&'a str> },
     /// One server relative to the baseline, over all rounds.
     #[serde(rename = "server_ratio")]
     Ratio {
@@ -74,7 +81,7 @@ enum Line<'a> {
 }
 
 #[derive(Serialize)]
-struct Parameters {
+pub(super) struct Parameters {
     connections: usize,
     pipeline: usize,
     client_threads: usize,
@@ -86,7 +93,7 @@ struct Parameters {
 }
 
 impl Parameters {
-    fn of(plan: &ServerPlan) -> Self {
+    pub(super) fn of(plan: &ServerPlan) -> Self {
         Self {
             connections: plan.connections,
             pipeline: plan.pipeline,
@@ -111,7 +118,7 @@ pub fn write_measurement(
     round: usize,
     measurement: &ServerMeasurement,
 ) -> Result<()> {
-    write_measurement_of(plan.command.name(), json, plan, series, round, measurement)
+    write_measurement_of(plan.command.name(), json, plan, series, round, measurement, None)
 }
 
 pub(super) fn write_measurement_of(
@@ -121,6 +128,7 @@ pub(super) fn write_measurement_of(
     series: &ServerSeries,
     round: usize,
     measurement: &ServerMeasurement,
+    of_load: Option<&LoadFigures>,
 ) -> Result<()> {
     let line = Line::Server {
         server: &series.name,
@@ -137,8 +145,17 @@ pub(super) fn write_measurement_of(
         ops_per_cpu_s: measurement.ops_per_cpu_s(),
         rss_bytes: measurement.rss_bytes,
         errors: 0,
+        of_load,
     };
     write_line(json, &line)
+}
+
+/// Prints a server's version and command line, and writes the line of its version.
+pub(super) fn introduce(json: &mut dyn Write, subject: &Subject, plan: &ServerPlan) -> Result<()> {
+    let version = subject.version();
+    println!("  {}: {}", subject.name, subject.settings(plan));
+    println!("    {}", version.as_deref().unwrap_or("an unknown version"));
+    write_line(json, &Line::Version { server: &subject.name, version: version.as_deref() })
 }
 
 /// Writes the lines of all servers relative to `baseline`.
@@ -179,7 +196,7 @@ pub(super) fn write_ratios_of(
     Ok(())
 }
 
-fn write_line(json: &mut dyn Write, line: &Line<'_>) -> Result<()> {
+pub(super) fn write_line(json: &mut dyn Write, line: &impl Serialize) -> Result<()> {
     let failed = |error: std::io::Error| Error::io("bench.json", error);
     let text = serde_json::to_string(line).map_err(|error| {
         Error::new(ErrorKind::Io, "bench.json", "a line cannot be written").with_source(error)

@@ -52,13 +52,18 @@ impl ServerPlan {
     /// # Errors
     /// `InvalidArgument`, naming the option.
     pub fn check(&self) -> Result<()> {
+        self.check_with_values_from(VALUE_BYTES_MIN)
+    }
+
+    /// Like [`check`](Self::check), for values of `value_bytes_min` bytes and more.
+    pub(super) fn check_with_values_from(&self, value_bytes_min: usize) -> Result<()> {
         range("connections", self.connections as u64, 1, CONNECTIONS_MAX)?;
         range("pipeline", self.pipeline as u64, 1, PIPELINE_MAX)?;
         range("client-threads", self.threads as u64, 1, THREADS_MAX)?;
         range("operations", self.operations, 1, OPERATIONS_MAX)?;
         range("records", self.records, 1, RECORDS_MAX)?;
         let value_bytes = self.value_bytes as u64;
-        range("value-size", value_bytes, VALUE_BYTES_MIN as u64, VALUE_BYTES_MAX)?;
+        range("value-size", value_bytes, value_bytes_min as u64, VALUE_BYTES_MAX)?;
         if self.connections as u64 * value_bytes > PARTIAL_BYTES_MAX {
             return Err(Error::invalid(
                 "bench.server",

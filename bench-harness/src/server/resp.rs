@@ -1,5 +1,7 @@
 //! [`Resp`]: the protocol of Redis, version 2.
 
+use std::io::Write;
+
 use super::protocol::{Decoded, Malformed, Protocol, Reply, block, line, number};
 
 /// The protocol of Redis, Valkey and ferrokit.
@@ -7,17 +9,18 @@ use super::protocol::{Decoded, Malformed, Protocol, Reply, block, line, number};
 pub(super) struct Resp;
 
 impl Resp {
-    fn write_array(count: usize, out: &mut Vec<u8>) {
-        out.extend_from_slice(format!("*{count}\r\n").as_bytes());
+    pub(super) fn write_array(count: usize, out: &mut Vec<u8>) {
+        // Writing to a vector cannot fail.
+        let _ = write!(out, "*{count}\r\n");
     }
 
-    fn write_bulk(bytes: &[u8], out: &mut Vec<u8>) {
-        out.extend_from_slice(format!("${}\r\n", bytes.len()).as_bytes());
+    pub(super) fn write_bulk(bytes: &[u8], out: &mut Vec<u8>) {
+        let _ = write!(out, "${}\r\n", bytes.len());
         out.extend_from_slice(bytes);
         out.extend_from_slice(b"\r\n");
     }
 
-    fn write_command(words: &[&[u8]], out: &mut Vec<u8>) {
+    pub(super) fn write_command(words: &[&[u8]], out: &mut Vec<u8>) {
         Self::write_array(words.len(), out);
         words.iter().for_each(|word| Self::write_bulk(word, out));
     }

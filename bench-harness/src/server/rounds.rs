@@ -115,7 +115,15 @@ impl Interleaved<'_> {
                 match run_one(index) {
                     Ok(measurement) => {
                         eprintln!("{:.0} operations/s", measurement.ops_per_s());
-                        write_measurement_of(workload, json, plan, series, round, &measurement)?;
+                        write_measurement_of(
+                            workload,
+                            json,
+                            plan,
+                            series,
+                            round,
+                            &measurement,
+                            None,
+                        )?;
                         series.measurements.push(measurement);
                     }
                     Err(error) if error.kind() == ErrorKind::Unsupported => {

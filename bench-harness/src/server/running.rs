@@ -171,7 +171,9 @@ impl RunningServer {
                 port.inspect(|port| self.address.set_port(*port));
                 return port.is_some();
             }
-            ServerKind::Redis | ServerKind::Valkey => ("INFO server\r\n", "process_id:"),
+            ServerKind::Redis | ServerKind::Valkey | ServerKind::Kvrocks => {
+                ("INFO server\r\n", "process_id:")
+            }
             ServerKind::Memcached => ("stats\r\n", "STAT pid "),
         };
         let answer = ask(self.address, request, field).unwrap_or_default();
@@ -181,6 +183,11 @@ impl RunningServer {
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The id of its process.
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     /// The resources that the server has used so far.

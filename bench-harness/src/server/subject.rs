@@ -1,6 +1,7 @@
 //! [`Subject`]: a server with its command line.
 
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use ferrokit_engine::{Durability, Error, Result};
 use ferrokit_storage::Host;
@@ -30,12 +31,14 @@ pub enum ServerKind {
     Valkey,
     /// `memcached`.
     Memcached,
+    /// `kvrocks`.
+    Kvrocks,
 }
 
 impl ServerKind {
     /// The kind of that name.
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Ferrokit, Self::Redis, Self::Valkey, Self::Memcached]
+        [Self::Ferrokit, Self::Redis, Self::Valkey, Self::Memcached, Self::Kvrocks]
             .into_iter()
             .find(|kind| kind.name() == name)
     }
@@ -47,6 +50,7 @@ impl ServerKind {
             Self::Redis => "redis",
             Self::Valkey => "valkey",
             Self::Memcached => "memcached",
+            Self::Kvrocks => "kvrocks",
         }
     }
 
@@ -57,6 +61,7 @@ impl ServerKind {
             Self::Redis => "redis-server",
             Self::Valkey => "valkey-server",
             Self::Memcached => "memcached",
+            Self::Kvrocks => "kvrocks",
         }
     }
 
@@ -78,6 +83,8 @@ pub struct Subject {
     pub kind: ServerKind,
     program: PathBuf,
     engine: Option<EngineTemplate>,
+    /// Whether durability `os` also syncs the log once a second, where the server can.
+    syncs_every_second: bool,
     extra_arguments: Vec<String>,
 }
 
@@ -106,7 +113,14 @@ impl Subject {
                 Some(EngineTemplate::find(host, url, durability, scratch)?),
             ),
         };
-        Ok(Self { name, kind, program, engine, extra_arguments: Vec::new() })
+        Ok(Self {
+            name,
+            kind,
+            program,
+            engine,
+            syncs_every_second: false,
+            extra_arguments: Vec::new(),
+        })
     }
 
     /// Adds arguments to its command line.
@@ -114,6 +128,45 @@ impl Subject {
     pub fn with_arguments(mut self, arguments: &[String]) -> Self {
         self.extra_arguments = arguments.to_vec();
         self
+    }
+
+    /// Puts arguments before the added ones, which can overrule them.
+    pub(super) fn preset(&mut self, options: &[(&str, &str)]) {
+        self.extra_arguments.splice(..0, words(options));
+    }
+
+    /// Makes durability `os` mean `appendfsync everysec`.
+    pub(super) fn sync_every_second(&mut self) {
+        self.syncs_every_second = true;
+    }
+
+    /// Gives it `bytes` of memory for data that stays on disk.
+    ///
+    /// # Errors
+    /// `Unsupported` if it keeps all data in memory.
+    pub(super) fn limit_memory(&mut self, bytes: u64) -> Result<()> {
+        match (self.kind, &mut self.engine) {
+            (ServerKind::Ferrokit, Some(engine)) => engine.limit_memory(bytes),
+            (ServerKind::Kvrocks, _) => {
+                // Half is cache. A type writes to up to three column families, with two buffers each.
+                let mib = |share: u64| ((bytes / share) >> 20).max(1).to_string();
+                self.preset(&[
+                    ("--rocksdb.block_cache_size", &mib(2)),
+                    ("--rocksdb.write_buffer_size", &mib(12)),
+                    ("--rocksdb.max_write_buffer_number", "2"),
+                ]);
+                Ok(())
+            }
+            _ => Err(Error::unsupported("bench.server", "it keeps all data in memory")),
+        }
+    }
+
+    /// The first line that its program prints for `--version`.
+    pub fn version(&self) -> Option<String> {
+        let mut command = Command::new(&self.program);
+        let output = command.arg("--version").stdin(Stdio::null()).output().ok()?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        text.lines().next().filter(|_| output.status.success()).map(str::to_owned)
     }
 
     /// Its program.
@@ -126,7 +179,8 @@ impl Subject {
     pub fn arguments(&self, plan: &ServerPlan, port: u16, directory: &str) -> Vec<String> {
         let mut words = match self.kind {
             ServerKind::Ferrokit => self.ferrokit_arguments(plan, port, directory),
-            ServerKind::Redis | ServerKind::Valkey => redis_arguments(plan, port, directory),
+            ServerKind::Redis | ServerKind::Valkey => self.redis_arguments(plan, port, directory),
+            ServerKind::Kvrocks => kvrocks_arguments(plan, port, directory),
             ServerKind::Memcached => memcached_arguments(plan, port),
         };
         words.extend_from_slice(&self.extra_arguments);
@@ -143,36 +197,51 @@ impl Subject {
 
     fn ferrokit_arguments(&self, plan: &ServerPlan, port: u16, directory: &str) -> Vec<String> {
         let engine = self.engine.as_ref().map_or(String::new(), |engine| engine.url(directory));
-        let sync = match plan.durability {
-            Promise::Memory | Promise::Os => "no",
-            Promise::Synced => "always",
-        };
         words(&[
             ("--port", &port.to_string()),
             ("--engine", &engine),
-            ("--appendfsync", sync),
+            ("--appendfsync", self.append_fsync(plan)),
             ("--maxclients", &connections(plan)),
             ("--loglevel", "notice"),
         ])
     }
+
+    fn append_fsync(&self, plan: &ServerPlan) -> &'static str {
+        match plan.durability {
+            Promise::Os if self.syncs_every_second => "everysec",
+            Promise::Memory | Promise::Os => "no",
+            Promise::Synced => "always",
+        }
+    }
+
+    fn redis_arguments(&self, plan: &ServerPlan, port: u16, directory: &str) -> Vec<String> {
+        words(&[
+            ("--port", &port.to_string()),
+            ("--bind", "127.0.0.1"),
+            ("--dir", directory),
+            ("--save", ""),
+            ("--appendonly", yes_if(plan.durability != Promise::Memory)),
+            ("--appendfsync", self.append_fsync(plan)),
+            ("--maxclients", &connections(plan)),
+            ("--daemonize", "no"),
+        ])
+    }
 }
 
-fn redis_arguments(plan: &ServerPlan, port: u16, directory: &str) -> Vec<String> {
-    let (append_only, sync) = match plan.durability {
-        Promise::Memory => ("no", "no"),
-        Promise::Os => ("yes", "no"),
-        Promise::Synced => ("yes", "always"),
-    };
+fn kvrocks_arguments(plan: &ServerPlan, port: u16, directory: &str) -> Vec<String> {
     words(&[
         ("--port", &port.to_string()),
         ("--bind", "127.0.0.1"),
         ("--dir", directory),
-        ("--save", ""),
-        ("--appendonly", append_only),
-        ("--appendfsync", sync),
+        ("--log-dir", "stdout"),
+        ("--rocksdb.write_options.disable_wal", yes_if(plan.durability == Promise::Memory)),
+        ("--rocksdb.write_options.sync", yes_if(plan.durability == Promise::Synced)),
         ("--maxclients", &connections(plan)),
-        ("--daemonize", "no"),
     ])
+}
+
+fn yes_if(condition: bool) -> &'static str {
+    if condition { "yes" } else { "no" }
 }
 
 fn memcached_arguments(plan: &ServerPlan, port: u16) -> Vec<String> {

@@ -1,0 +1,193 @@
+//! [`Comparison`]: runs all loads in rounds, and reports them.
+
+use std::io::Write;
+use std::path::Path;
+
+use ferrokit_engine::{Env, Result};
+use serde::Serialize;
+
+use super::args::LoadArgs;
+use super::figures::{Figure, Measure, Sample};
+use super::summary::{Row, Summary};
+use super::trial::Trial;
+use crate::cgroup::{self, MemoryGroup};
+use crate::ratio::Ratio;
+use crate::server::output::{Parameters, ServerSeries, write_line, write_measurement_of};
+use crate::server::plan::ServerPlan;
+use crate::server::stop::Stop;
+use crate::server::subject::{ServerKind, Subject};
+
+/// What all trials share.
+pub(in crate::server) struct Comparison<'a> {
+    pub(in crate::server) env: &'a Env,
+    pub(in crate::server) stop: &'a Stop,
+    pub(in crate::server) options: &'a LoadArgs,
+    pub(in crate::server) subjects: &'a [Subject],
+    /// The one server that the others are compared with, in place of the best peer.
+    pub(in crate::server) baseline: Option<usize>,
+    pub(in crate::server) rounds: usize,
+    /// Where the servers' directories are made.
+    pub(in crate::server) directory: &'a Path,
+}
+
+/// The samples of a load: by server, then by round.
+struct Samples {
+    load: &'static str,
+    of_servers: Vec<Vec<Sample>>,
+}
+
+/// The JSON line of a ratio. That of the geometric mean has no load and no peer.
+#[derive(Serialize)]
+#[serde(tag = "record", rename = "load_ratio")]
+struct RatioLine<'a> {
+    load: Option<&'a str>,
+    measure: Measure,
+    figure: &'a str,
+    server: &'a str,
+    peer: Option<&'a str>,
+    parameters: Parameters,
+    ratio: Ratio,
+}
+
+impl Comparison<'_> {
+    /// Prints a table for each figure of the measure. Progress goes to stderr.
+    pub(in crate::server) fn run(&self, plan: &ServerPlan, json: &mut dyn Write) -> Result<()> {
+        let loads = self.options.loads();
+        let empty = |load| Samples { load, of_servers: vec![Vec::new(); self.subjects.len()] };
+        let mut all: Vec<Samples> = loads.iter().map(|load| empty(load.name)).collect();
+        for round in 0..self.rounds {
+            for (load, samples) in loads.iter().zip(&mut all) {
+                eprint!(
+                    "{}, {}, round {}/{} ... ",
+                    load.name,
+                    plan.driving(),
+                    round + 1,
+                    self.rounds
+                );
+                let trial = Trial::start(self, plan, load).and_then(Trial::run);
+                let trial = trial.inspect_err(|_| eprintln!("failed"))?;
+                eprintln!("{}", self.progress(&trial));
+                for (index, sample) in trial.into_iter().enumerate() {
+                    self.write_sample(json, plan, &self.subjects[index], round, &sample)?;
+                    samples.of_servers[index].push(sample);
+                }
+            }
+        }
+        println!("\n{}", self.heading(plan));
+        for figure in self.options.measure.figures() {
+            self.report(json, plan, figure, &all)?;
+        }
+        Ok(())
+    }
+
+    fn progress(&self, trial: &[Sample]) -> String {
+        let figure = &self.options.measure.figures()[0];
+        let values = trial.iter().filter_map(figure.of);
+        let values: Vec<String> = values.map(|it| format!("{it:.0$}", figure.decimals)).collect();
+        format!("{} {}", values.join(", "), figure.title)
+    }
+
+    fn write_sample(
+        &self,
+        json: &mut dyn Write,
+        plan: &ServerPlan,
+        subject: &Subject,
+        round: usize,
+        sample: &Sample,
+    ) -> Result<()> {
+        // `report` and `diff` put runs with the same workload and parameters together.
+        let workload = format!("{}/{}", sample.of_load.load, self.options.measure.name());
+        let series = ServerSeries::new(&subject.name, subject.settings(plan));
+        write_measurement_of(
+            &workload,
+            json,
+            plan,
+            &series,
+            round,
+            &sample.run,
+            Some(&sample.of_load),
+        )
+    }
+
+    fn heading(&self, plan: &ServerPlan) -> String {
+        let mut driving = plan.driving();
+        if self.options.measure.is_open_loop() {
+            driving = driving.replace("closed loop", "half of the slowest server's peak");
+        }
+        let mut heading = format!(
+            "{}: {driving}, durability {}\n{} records, values of {} bytes, {} accesses, {} \
+             operations, seed {}",
+            self.options.measure.name(),
+            plan.durability.name(),
+            plan.records,
+            plan.value_bytes,
+            plan.distribution,
+            plan.operations,
+            plan.seed,
+        );
+        if let Some(bytes) = self.options.maxmemory {
+            heading += &format!("\nat a limit of {bytes} bytes, {}", self.options.maxmemory_policy);
+        }
+        if let Some(bytes) = self.options.memory {
+            let factor = plan.records as f64 * plan.value_bytes as f64 / bytes as f64;
+            let limit_bytes = cgroup::limit_bytes(bytes);
+            let group = match MemoryGroup::create(limit_bytes) {
+                Ok(_) => format!("in a cgroup of {} MiB", limit_bytes >> 20),
+                Err(error) => format!("not confined, so the page cache is free: {error}"),
+            };
+            heading += &format!(
+                "\nvalues of {factor:.1} times the {} MiB of memory, {group}",
+                bytes >> 20
+            );
+        }
+        heading
+    }
+
+    fn report(
+        &self,
+        json: &mut dyn Write,
+        plan: &ServerPlan,
+        figure: &Figure,
+        all: &[Samples],
+    ) -> Result<()> {
+        let values = |samples: &Vec<Sample>| samples.iter().filter_map(figure.of).collect();
+        let row = |it: &Samples| Row {
+            load: it.load,
+            values: it.of_servers.iter().map(values).collect(),
+        };
+        let is_peer = |index: usize| match self.baseline {
+            Some(baseline) => index == baseline,
+            None => self.subjects[index].kind != ServerKind::Ferrokit,
+        };
+        let summary = Summary {
+            figure,
+            names: self.subjects.iter().map(|subject| subject.name.as_str()).collect(),
+            peers: (0..self.subjects.len()).filter(|index| is_peer(*index)).collect(),
+            rows: all.iter().map(row).collect(),
+        };
+        print!("\n{}", summary.table());
+        for server in summary.compared() {
+            let mut write = |load, peer: Option<usize>, ratio| {
+                let line = RatioLine {
+                    load,
+                    measure: self.options.measure,
+                    figure: figure.name,
+                    server: summary.names[server],
+                    peer: peer.map(|peer| summary.names[peer]),
+                    parameters: Parameters::of(plan),
+                    ratio,
+                };
+                write_line(json, &line)
+            };
+            for row in &summary.rows {
+                if let Some(ratio) = summary.ratio(row, server) {
+                    write(Some(row.load), summary.best_peer(row), ratio)?;
+                }
+            }
+            if let Some(mean) = summary.geometric_mean(server) {
+                write(None, None, mean)?;
+            }
+        }
+        Ok(())
+    }
+}
