@@ -19,7 +19,9 @@
 //! durabilities mean for its engine. `Subject::settings` repeats it in every report, with the
 //! engine's version.
 //!
-//! `unsafe` code is only in `raw`.
+//! Each engine is behind the cargo feature of its name. `unsafe` code is only in `raw`.
+
+#![cfg_attr(not(feature = "default"), allow(dead_code, reason = "helpers of the engines left out"))]
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -27,49 +29,82 @@ use std::sync::Arc;
 use ferrokit_bench::peer::{Peer, PeerEngine};
 use ferrokit_bench::subject::{Adapter, Subject};
 use ferrokit_engine::{Error, ErrorKind, KeyRange, Result};
-use tokio::runtime::{Builder, Runtime};
 
+#[cfg(feature = "dashmap")]
 mod dashmap;
+#[cfg(feature = "fjall")]
 mod fjall;
+#[cfg(feature = "lmdb")]
 mod lmdb;
+#[cfg(feature = "papaya")]
 mod papaya;
+#[cfg(feature = "lmdb")]
 mod raw;
+#[cfg(feature = "redb")]
 mod redb;
+#[cfg(feature = "rocksdb")]
 mod rocksdb;
+#[cfg(feature = "scc")]
 mod scc;
+#[cfg(feature = "skiplist")]
 mod skiplist;
+#[cfg(feature = "slatedb")]
 mod slatedb;
+#[cfg(feature = "sled")]
 mod sled;
+#[cfg(feature = "surrealkv")]
 mod surrealkv;
 pub mod transactions;
 
-/// Every adapter.
+/// Every adapter that is built.
 pub const PEERS: &[Adapter] = &[
+    #[cfg(feature = "rocksdb")]
     rocksdb::ADAPTER,
+    #[cfg(feature = "fjall")]
     fjall::ADAPTER,
+    #[cfg(feature = "surrealkv")]
     surrealkv::ADAPTER,
+    #[cfg(feature = "slatedb")]
     slatedb::ADAPTER,
+    #[cfg(feature = "redb")]
     redb::ADAPTER,
+    #[cfg(feature = "lmdb")]
     lmdb::ADAPTER,
+    #[cfg(feature = "sled")]
     sled::ADAPTER,
+    #[cfg(feature = "dashmap")]
     dashmap::ADAPTER,
+    #[cfg(feature = "papaya")]
     papaya::ADAPTER,
+    #[cfg(feature = "scc")]
     scc::ADAPTER,
+    #[cfg(feature = "skiplist")]
     skiplist::ADAPTER,
 ];
 
 /// The versions of the engines, by crate.
 pub const VERSIONS: &[(&str, &str)] = &[
+    #[cfg(feature = "rocksdb")]
     ("rocksdb", rocksdb::VERSION),
+    #[cfg(feature = "fjall")]
     ("fjall", fjall::VERSION),
+    #[cfg(feature = "surrealkv")]
     ("surrealkv", surrealkv::VERSION),
+    #[cfg(feature = "slatedb")]
     ("slatedb", slatedb::VERSION),
+    #[cfg(feature = "redb")]
     ("redb", redb::VERSION),
+    #[cfg(feature = "lmdb")]
     ("heed", lmdb::VERSION),
+    #[cfg(feature = "sled")]
     ("sled", sled::VERSION),
+    #[cfg(feature = "dashmap")]
     ("dashmap", dashmap::VERSION),
+    #[cfg(feature = "papaya")]
     ("papaya", papaya::VERSION),
+    #[cfg(feature = "scc")]
     ("scc", scc::VERSION),
+    #[cfg(feature = "skiplist")]
     ("crossbeam-skiplist", skiplist::VERSION),
 ];
 
@@ -106,8 +141,9 @@ fn refuse_empty(operation: &'static str, key: &[u8]) -> Result<()> {
 }
 
 /// A tokio runtime for an engine that is asynchronous.
-fn runtime(threads: usize) -> Result<Runtime> {
-    Builder::new_multi_thread()
+#[cfg(any(feature = "surrealkv", feature = "slatedb"))]
+fn runtime(threads: usize) -> Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
         .enable_all()
         .build()

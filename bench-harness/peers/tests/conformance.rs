@@ -1,5 +1,7 @@
 //! The point, batch and scan cases of the conformance suite on every adapter, on real files.
 
+#![cfg_attr(not(feature = "default"), allow(dead_code, reason = "helpers of the engines left out"))]
+
 use std::sync::Arc;
 
 use ferrokit_bench::subject::{Adapter, SubjectSettings};
@@ -84,31 +86,32 @@ impl EngineFactory for Factory {
 }
 
 macro_rules! suites {
-    ($($name:ident: $factory:ident),* $(,)?) => {
-        $(ferrokit_conformance::suite!(
+    ($($feature:literal $name:ident: $factory:ident),* $(,)?) => {
+        $(#[cfg(feature = $feature)]
+        ferrokit_conformance::suite!(
             $name, $factory(stringify!($name)), on: Threads, groups: [point, batch, scan]
         );)*
 
         #[test]
         fn every_adapter_has_its_suite() {
-            let suites = [$(stringify!($name)),*];
+            let suites: &[&str] = &[$(#[cfg(feature = $feature)] stringify!($name)),*];
             assert_eq!(PEERS.iter().map(|adapter| adapter.name).collect::<Vec<_>>(), suites);
         }
     };
 }
 
 suites! {
-    rocksdb: on_disk,
-    fjall: on_disk_without_empty_keys,
-    surrealkv: on_disk_without_empty_keys,
-    slatedb: on_disk_without_empty_keys,
-    redb: on_disk,
-    lmdb: on_disk_without_empty_keys,
-    sled: on_disk,
-    dashmap: in_memory,
-    papaya: in_memory,
-    scc: in_memory,
-    skiplist: in_memory,
+    "rocksdb" rocksdb: on_disk,
+    "fjall" fjall: on_disk_without_empty_keys,
+    "surrealkv" surrealkv: on_disk_without_empty_keys,
+    "slatedb" slatedb: on_disk_without_empty_keys,
+    "redb" redb: on_disk,
+    "lmdb" lmdb: on_disk_without_empty_keys,
+    "sled" sled: on_disk,
+    "dashmap" dashmap: in_memory,
+    "papaya" papaya: in_memory,
+    "scc" scc: in_memory,
+    "skiplist" skiplist: in_memory,
 }
 
 #[test]

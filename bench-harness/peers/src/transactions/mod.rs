@@ -3,12 +3,22 @@
 use ferrokit_bench::transactions::TransactionAdapter;
 use ferrokit_engine::{Error, ErrorKind};
 
+#[cfg(feature = "fjall")]
 mod fjall;
+#[cfg(feature = "redb")]
 mod redb;
+#[cfg(feature = "rocksdb")]
 mod rocksdb;
 
-/// Every adapter.
-pub const PEERS: &[TransactionAdapter] = &[redb::ADAPTER, fjall::ADAPTER, rocksdb::ADAPTER];
+/// Every adapter that is built.
+pub const PEERS: &[TransactionAdapter] = &[
+    #[cfg(feature = "redb")]
+    redb::ADAPTER,
+    #[cfg(feature = "fjall")]
+    fjall::ADAPTER,
+    #[cfg(feature = "rocksdb")]
+    rocksdb::ADAPTER,
+];
 
 #[cold]
 fn failed(error: impl std::fmt::Display) -> Error {
