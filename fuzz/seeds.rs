@@ -15,8 +15,6 @@ use ferrokit_storage::sim::SimMachine;
 use ferrokit_storage::{Compression, Host, OpenMode, log};
 
 const DIRECTORY: &str = "db";
-const SEGMENT_HEADER_BYTES: usize = 64;
-const RECORD_HEADER_BYTES: usize = 32;
 /// The size of a table's footer.
 const FOOTER_BYTES: usize = 60;
 
@@ -112,6 +110,9 @@ fn keep_files(host: &Host, name: &str) -> Result<()> {
         }
     }
     paths.sort();
+    if is_first {
+        keep_records(host, name)?;
+    }
     let mut tables = 0;
     let mut segments = 0;
     let mut manifests = 0;
@@ -130,8 +131,7 @@ fn keep_files(host: &Host, name: &str) -> Result<()> {
             while bytes.ends_with(&[0; 64]) {
                 bytes.truncate(bytes.len() - 32);
             }
-            keep("log_reader", &format!("{name}-{segments}"), &bytes);
-            keep_records(&format!("{name}-{segments}"), &bytes);
+            keep("log_reader", &format!("v{}-{name}-{segments}", bytes[8]), &bytes);
             segments += 1;
         } else if fuzzing::read_table(&bytes).is_ok_and(|versions| versions > 0) && tables < 2 {
             let version = bytes[bytes.len() - FOOTER_BYTES + 8];
@@ -144,20 +144,18 @@ fn keep_files(host: &Host, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Keeps the first record of a segment and those of other lengths.
-fn keep_records(name: &str, segment: &[u8]) {
-    let mut at = SEGMENT_HEADER_BYTES;
+/// Keeps the first record of the log and those of other lengths.
+fn keep_records(host: &Host, name: &str) -> Result<()> {
     let mut known = Vec::new();
-    while let Some(length) = segment.get(at + 4..at + 8) {
-        let length = u32::from_le_bytes(length.try_into().unwrap()) as usize;
-        let start = at + RECORD_HEADER_BYTES;
-        let Some(record) = segment.get(start..start + length) else { break };
-        if length > 0 && fuzzing::read_log_record(record) && !known.contains(&length) {
-            keep("log_record", &format!("{name}-{length}"), record);
-            known.push(length);
+    let directory = format!("{DIRECTORY}/log");
+    let checked = log::Log::check(host, &directory, log::LogPosition(0), &mut |_, record| {
+        if fuzzing::read_log_record(record) && !known.contains(&record.len()) {
+            keep("log_record", &format!("{name}-{}", record.len()), record);
+            known.push(record.len());
         }
-        at += (RECORD_HEADER_BYTES + length).next_multiple_of(8);
-    }
+        Ok(())
+    });
+    checked.map(drop)
 }
 
 fn keep(target: &str, name: &str, bytes: &[u8]) {

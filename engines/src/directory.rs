@@ -25,7 +25,7 @@ const SINGLE_FILES: &[(&str, &str)] =
     &[("memory.checkpoint", "memory"), ("dash.state", "dash"), ("dash.pool", "dash")];
 
 /// The directory of the log. `hybridlog` creates it first; `lsm` creates its manifest before.
-const LOG_DIRECTORY: &str = "log";
+pub(crate) const LOG_DIRECTORY: &str = "log";
 
 /// A directory that an engine is about to open.
 pub(crate) struct StoreDirectory<'a> {
@@ -76,7 +76,7 @@ impl<'a> StoreDirectory<'a> {
             return Ok(());
         }
         // Another process may have recorded another identity before this one had the lock.
-        if Identity::read(&*self.host.fs, self.path)?.as_ref() == Some(&self.wanted) {
+        if self.wanted.is_written(&*self.host.fs, self.path)? {
             return Ok(());
         }
         match self.wanted.write(&*self.host.fs, self.path) {

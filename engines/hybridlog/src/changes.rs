@@ -4,11 +4,10 @@
 //! expiry precedes every position of that feed. Records that compaction moves are not logged.
 
 use ferrokit_engine::{
-    Change, ChangeFeed, ChangePosition, Changes, Delta, DeltaFeed, Error, Op, Result, Sequence,
+    ChangeBatch, ChangeFeed, ChangePosition, Changes, Delta, DeltaBatch, DeltaFeed, Error, Op,
+    Result,
 };
-use ferrokit_storage::{
-    Appended, DurableCore, LogDeltaFeed, LogFeed, LogPosition, LogReader, OpenFeed,
-};
+use ferrokit_storage::{Appended, DurableCore, LogPosition, LogReader, OpenFeed};
 
 use crate::engine::HybridLogEngine;
 use crate::journal;
@@ -20,16 +19,12 @@ impl Changes for HybridLogEngine {
     }
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
-        let opened = self.open_feed(from, DurableCore::open_feed);
-        Op::Ready(opened.map(|(hold, reader)| Box::new(LogFeed::new(reader, decode, hold)) as _))
+        Op::Ready(self.open_feed(from, DurableCore::open_feed).map(|feed| Box::new(feed) as _))
     }
 
     fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
-        let opened = self.open_feed(from, DurableCore::open_delta_feed);
         Op::Ready(
-            opened.map(|(hold, reader)| {
-                Box::new(LogDeltaFeed::new(reader, decode_deltas, hold)) as _
-            }),
+            self.open_feed(from, DurableCore::open_delta_feed).map(|feed| Box::new(feed) as _),
         )
     }
 }
@@ -43,7 +38,7 @@ impl HybridLogEngine {
         &self,
         from: Option<ChangePosition>,
         open: fn(&DurableCore) -> OpenFeed,
-    ) -> Result<(OpenFeed, LogReader)> {
+    ) -> Result<Feed> {
         self.check_open("subscribe")?;
         let Some(journal) = self.store().journal() else {
             return Err(Error::unsupported("subscribe", "an engine in memory has no log"));
@@ -51,16 +46,73 @@ impl HybridLogEngine {
         // Operations are paused, so no unlogged write is in progress. Every write after the feed's
         // position will be in the journal.
         self.store().while_paused("subscribe", || {
-            Ok((open(journal.core()), journal.log().retain(from.map(|from| LogPosition(from.0)))?))
+            let open = open(journal.core());
+            let reader = journal.log().retain(from.map(|from| LogPosition(from.0)))?;
+            Ok(Feed { position: reader.position(), reader, _open: open })
         })?
     }
 }
 
-fn decode_deltas(at: Appended, bytes: &[u8]) -> Result<(Option<Sequence>, Vec<Delta<'_>>)> {
-    Ok((None, journal::decode(at.start, bytes)?.changes.into_iter().map(Delta::from).collect()))
+/// A feed of either kind. It prevents trimming of the records that it has not visited.
+struct Feed {
+    reader: LogReader,
+    /// The end of the last record that was visited. The reader may have passed a closing mark too.
+    position: LogPosition,
+    _open: OpenFeed,
 }
 
-fn decode(at: Appended, bytes: &[u8]) -> Result<(Option<Sequence>, Vec<Change<'_>>)> {
-    let (sequence, deltas) = decode_deltas(at, bytes)?;
-    Ok((sequence, deltas.into_iter().map(Delta::into_change).collect::<Result<_>>()?))
+impl Feed {
+    /// Visits at least one record.
+    async fn next(
+        &mut self,
+        budget_bytes: usize,
+        mut visit: impl FnMut(ChangePosition, Vec<Delta<'_>>) -> Result<()> + Send,
+    ) -> Result<ChangePosition> {
+        let position = &mut self.position;
+        let mut keys = Vec::new();
+        let mut visit = |at: Appended, bytes: &[u8]| {
+            let changes = journal::decode(at.start, bytes, &mut keys)?;
+            visit(at.end.into(), changes.into_iter().map(Delta::from).collect())?;
+            *position = at.end;
+            Ok(())
+        };
+        self.reader.next(budget_bytes, &mut visit).await?;
+        Ok(self.position.into())
+    }
+}
+
+impl ChangeFeed for Feed {
+    fn next_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut (dyn FnMut(&ChangeBatch<'_>) + Send + 'a),
+    ) -> Op<'a, ChangePosition> {
+        Op::pending(self.next(budget_bytes, move |next, deltas| {
+            let changes: Vec<_> =
+                deltas.into_iter().map(Delta::into_change).collect::<Result<_>>()?;
+            visit(&ChangeBatch { next, sequence: None, changes: &changes });
+            Ok(())
+        }))
+    }
+
+    fn position(&self) -> ChangePosition {
+        self.position.into()
+    }
+}
+
+impl DeltaFeed for Feed {
+    fn next_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut (dyn FnMut(&DeltaBatch<'_>) + Send + 'a),
+    ) -> Op<'a, ChangePosition> {
+        Op::pending(self.next(budget_bytes, move |next, deltas| {
+            visit(&DeltaBatch { next, sequence: None, deltas: &deltas });
+            Ok(())
+        }))
+    }
+
+    fn position(&self) -> ChangePosition {
+        self.position.into()
+    }
 }

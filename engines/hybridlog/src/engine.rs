@@ -228,11 +228,18 @@ impl HybridLogEngine {
         options: &WriteOptions,
     ) -> Op<'a, Written> {
         let durability = options.durability;
+        let completion = options.completion;
         let reports_existed = options.report_existed;
         match self.check_write("write", KeyspaceId::DEFAULT, b"", options).and(batch) {
             Ok(batch) => {
-                let write =
-                    move || self.store.write(BatchWrite { durability, reports_existed, ..batch });
+                let write = move || {
+                    self.store.write(BatchWrite {
+                        durability,
+                        completion,
+                        reports_existed,
+                        ..batch
+                    })
+                };
                 self.written(self.with_room(durability, write), options)
             }
             Err(error) => Op::err(error),
@@ -640,7 +647,8 @@ fn intent<'a>(
 ) -> Intent<'a> {
     let durability = options.durability;
     let reports_existed = options.report_existed;
-    Intent { operation, keyspace, key, durability, reports_existed }
+    let completion = options.completion;
+    Intent { operation, keyspace, key, durability, completion, reports_existed }
 }
 
 /// The first byte of a cursor: its format.

@@ -15,6 +15,7 @@ use ferrokit_storage::{Fs, OpenMode, Progress as JobProgress, identity};
 
 use crate::engine::LsmEngine;
 use crate::manifest::Manifest;
+use crate::recovery::LOG_DIRECTORY;
 use crate::sst::{Table, TableContext};
 use crate::table_files;
 use crate::tree::Tree;
@@ -185,7 +186,10 @@ fn make(tree: &Tree, directory: &str, base: Option<&str>) -> Result<CheckpointIn
         // The caller may try again with the same directory. Also, the links would keep the space of
         // replaced tables.
         for entry in fs.list(directory).unwrap_or_default() {
-            if let Err(error) = fs.remove_file(&join(directory, &entry.name)) {
+            let path = join(directory, &entry.name);
+            let removed =
+                if entry.is_dir { fs.remove_dir_all(&path) } else { fs.remove_file(&path) };
+            if let Err(error) = removed {
                 tracing::warn!(%error, "a file of a failed checkpoint could not be removed");
             }
         }
@@ -219,6 +223,8 @@ fn fill(tree: &Tree, directory: &str, base: Option<&str>) -> Result<CheckpointIn
         }
     }
     identity::copy(&**fs, &tree.config.directory, directory)?;
+    let log = join(directory, LOG_DIRECTORY);
+    tree.core.log().history().write_origin(&**fs, &log, state.progress.log)?;
     fs.sync_dir(directory)?;
     let Added { files, bytes, written_bytes } = added;
     let sequence = state.progress.last_sequence;

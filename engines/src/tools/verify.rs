@@ -3,10 +3,12 @@
 use std::fmt;
 
 use ferrokit_engine::{EngineUrl, Error, ErrorKind, Result};
-use ferrokit_storage::Host;
+use ferrokit_storage::atomic_file::join;
+use ferrokit_storage::{Host, Log, LogPosition, LogReport};
 
 use super::locate::locate;
 use crate::convert::for_each_entry;
+use crate::directory::LOG_DIRECTORY;
 use crate::open_layers;
 use crate::read_only::ReadOnlyOptions;
 
@@ -32,7 +34,24 @@ impl fmt::Display for Verified {
 /// `Locked` if the store is open, `NotFound` if there is none, `InvalidArgument` if the URL names
 /// another engine. Damage is in the result.
 pub fn verify(host: &Host, store: &str) -> Result<Verified> {
-    verify_url(host, &locate(host, store)?.url)
+    let url = locate(host, store)?.url;
+    let mut verified = verify_url(host, &url)?;
+    if verified.damage.is_empty()
+        && let Some(log) = describe_log(host, url.path())?
+    {
+        verified.report = format!("{log}\n{}", verified.report);
+    }
+    Ok(verified)
+}
+
+/// Returns the positions, the history and the times of a store's log, if it has one.
+fn describe_log(host: &Host, directory: &str) -> Result<Option<LogReport>> {
+    let directory = join(directory, LOG_DIRECTORY);
+    if !host.fs.exists(&directory)? {
+        return Ok(None);
+    }
+    let report = Log::inspect(host, &directory, LogPosition(0), &mut |_, _| Ok(()))?;
+    Ok((report.check.segments > 0).then_some(report))
 }
 
 pub(super) fn verify_url(host: &Host, url: &EngineUrl) -> Result<Verified> {

@@ -113,7 +113,6 @@ impl DurableCore {
     }
 
     /// [Notes](PendingCommits::note) the ticket of a write, unless the log has reached it already.
-    /// That is usual at `Os` while the end of the log is mapped.
     #[inline]
     pub fn note_pending(&self, key_hash: u64, ticket: CommitTicket) {
         if !matches!(self.log.is_committed(ticket), Ok(true)) {
@@ -200,10 +199,7 @@ impl DurableCore {
         durability: Durability,
         effect: SpaceEffect,
     ) -> Result<Appended> {
-        match effect {
-            SpaceEffect::Takes => self.log.append(parts, durability),
-            SpaceEffect::Frees => self.log.append_freeing(parts, durability),
-        }
+        self.log.append_for(Completion::Applied, parts, durability, effect)
     }
 
     /// Waits until the log has room for records. The result is ready at once if it already has.

@@ -318,6 +318,15 @@ pub trait File: Send + Sync {
     /// `Io`.
     fn len(&self) -> Result<u64>;
 
+    /// Returns a number that the file keeps when it is renamed or the system restarts, and that a
+    /// copy of it does not share. It is 0 if the file system has none.
+    ///
+    /// # Errors
+    /// `Io`.
+    fn identity(&self) -> Result<u64> {
+        Ok(0)
+    }
+
     /// Returns whether the file has no bytes.
     ///
     /// # Errors

@@ -1,7 +1,10 @@
 //! [`Identity`]: which engine a directory belongs to, and with which wrapper around it.
 //!
-//! The file `IDENTITY` stores it in one line, such as `ferrokit 1 mvcc+lsm`, and is replaced
+//! The file `IDENTITY` stores it in one line, such as `ferrokit 2 mvcc+lsm`, and is replaced
 //! atomically. Directories of earlier versions lack the file and are recognised by their content.
+//!
+//! The number is 2 since the log has frames. Earlier versions check that a log position is a
+//! multiple of 8 before they read a segment's version, so they learn here that a store is too new.
 
 use ferrokit_engine::{Error, ErrorKind, Result, block_on};
 
@@ -12,7 +15,8 @@ use crate::fs::Fs;
 pub const IDENTITY_FILE_NAME: &str = "IDENTITY";
 
 /// The start of the line: a magic word and the format version.
-const PREFIX: &str = "ferrokit 1 ";
+const PREFIX: &str = "ferrokit 2 ";
+const EARLIER_PREFIX: &str = "ferrokit 1 ";
 
 /// An upper bound on the file's length.
 const BYTES_MAX: usize = 256;
@@ -62,7 +66,7 @@ impl Identity {
         };
         let line = std::str::from_utf8(bytes).ok().and_then(|text| text.strip_suffix('\n'));
         let line = line.ok_or_else(damaged)?;
-        let Some(layers) = line.strip_prefix(PREFIX) else {
+        let Some(layers) = line.strip_prefix(PREFIX).or(line.strip_prefix(EARLIER_PREFIX)) else {
             let is_newer = line.starts_with("ferrokit ");
             let too_new = || {
                 let message = "the directory was written by a newer version";
@@ -82,6 +86,18 @@ impl Identity {
             return Err(damaged());
         }
         Ok(Self::new(wrapper, engine))
+    }
+
+    /// Returns whether a directory has this identity, as this version writes it. Blocks.
+    ///
+    /// # Errors
+    /// Those of [`read`](Self::read).
+    pub fn is_written(&self, fs: &dyn Fs, directory: &str) -> Result<bool> {
+        if Self::read(fs, directory)?.as_ref() != Some(self) {
+            return Ok(false);
+        }
+        let bytes = block_on(read_file(fs, &join(directory, IDENTITY_FILE_NAME), BYTES_MAX))?;
+        Ok(bytes.starts_with(PREFIX.as_bytes()))
     }
 
     /// Writes the identity durably into an existing directory. Blocks.
@@ -169,6 +185,18 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_identity_is_read_and_is_to_be_written_again() {
+        let fs = SimMachine::new(1).fs();
+        fs.create_dir_all("a").unwrap();
+        block_on(replace_file(&fs, "a", IDENTITY_FILE_NAME, b"ferrokit 1 lsm\n".to_vec())).unwrap();
+        let identity = Identity::new(None, "lsm");
+        assert_eq!(Identity::read(&fs, "a").unwrap(), Some(identity.clone()));
+        assert!(!identity.is_written(&fs, "a").unwrap());
+        identity.write(&fs, "a").unwrap();
+        assert!(identity.is_written(&fs, "a").unwrap());
+    }
+
+    #[test]
     fn a_malformed_identity_is_reported() {
         let kind = |text: &[u8]| Identity::decode(text, "IDENTITY").unwrap_err().kind();
         for text in ["", "ferrokit", "ferrokit 1 lsm", "ferrokit 1 \n", "ferrokit 1 +lsm\n", "x\n"]
@@ -176,6 +204,6 @@ mod tests {
             assert_eq!(kind(text.as_bytes()), ErrorKind::Corruption, "{text:?}");
         }
         assert_eq!(kind(b"\xff\n"), ErrorKind::Corruption);
-        assert_eq!(kind(b"ferrokit 2 lsm\n"), ErrorKind::VersionTooNew);
+        assert_eq!(kind(b"ferrokit 3 lsm\n"), ErrorKind::VersionTooNew);
     }
 }

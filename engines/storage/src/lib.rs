@@ -57,7 +57,10 @@ pub use dir_lock::LOCK_FILE_NAME;
 pub use durable::{DurableCore, EveryWriteLogged, OpenFeed, SpaceEffect};
 pub use fs::{BootId, DirEntry, DirLock, File, Fs, Mapping, OpenMode, ThreadIo};
 pub use host::{Host, IoBackend};
-pub use log::{Appended, Log, LogCheck, LogConfig, LogDeltaFeed, LogFeed, LogPosition, LogReader};
+pub use log::{
+    Appended, Fork, History, HistoryId, Log, LogCheck, LogConfig, LogDeltaFeed, LogFeed,
+    LogPosition, LogReader, LogReport,
+};
 pub use notify::Notify;
 pub use object::ObjectTier;
 pub use pending_commits::PendingCommits;

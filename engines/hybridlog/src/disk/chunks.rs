@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// The format version of these files and of the pages they describe. Version 3 has only wide
 /// records. Up to version 4, no index bucket is shared. From version 6 on, a long value's last
 /// piece may be filled up, and the journal may have edits. Version 7 adds key lists.
-const FORMAT: u32 = 7;
+const FORMAT: u32 = 8;
 const OLDEST_FORMAT: u32 = 3;
 const HEADER_BYTES: usize = 16;
 const CHUNK_HEADER_BYTES: usize = 12;

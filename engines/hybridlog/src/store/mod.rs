@@ -232,7 +232,7 @@ impl Store {
     fn append_exchange(&self, change: Change<'_>, durability: Durability) -> Result<CommitTicket> {
         match self.logging(durability) {
             None => Ok(CommitTicket::NONE),
-            Some(journal) => journal.append_unnoted(self.clock.now(), change, durability),
+            Some(journal) => journal.append_unnoted(change, durability.into()),
         }
     }
 

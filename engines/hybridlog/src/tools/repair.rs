@@ -143,7 +143,7 @@ impl Salvage<'_> {
             None => (None, Names::new(), LogPosition(0)),
         };
         self.for_each_logged(from, |salvage, at, bytes| {
-            for change in journal::decode(at, bytes).map_or(Vec::new(), |record| record.changes) {
+            for change in journal::decode(at, bytes, &mut Vec::new()).unwrap_or_default() {
                 if let Change::Edit(edit) = change {
                     salvage.edited.insert(edit.key.to_vec());
                 }
@@ -287,9 +287,10 @@ impl Salvage<'_> {
     }
 
     fn log_record(&mut self, at: LogPosition, bytes: &[u8]) -> Result<()> {
-        let Ok(record) = journal::decode(at, bytes) else { return Ok(()) };
+        let mut keys = Vec::new();
+        let Ok(changes) = journal::decode(at, bytes, &mut keys) else { return Ok(()) };
         self.repaired.records += 1;
-        record.changes.iter().try_for_each(|change| self.apply(change.made_at(record.time)))
+        changes.into_iter().try_for_each(|change| self.apply(change))
     }
 
     fn apply(&mut self, change: Change<'_>) -> Result<()> {

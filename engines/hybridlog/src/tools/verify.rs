@@ -131,7 +131,8 @@ impl Verified {
             if as_damage(next, &mut self.damage)? != Some(true) {
                 return Ok(());
             }
-            let record = journal::decode(beginning.facts.replay_from, &bytes).map(drop);
+            let record =
+                journal::decode(beginning.facts.replay_from, &bytes, &mut Vec::new()).map(drop);
             as_damage(record, &mut self.damage)?;
             self.log_records += 1;
         }
@@ -140,7 +141,7 @@ impl Verified {
     fn log(&mut self, host: &Host, directory: &str, from: LogPosition) -> Result<()> {
         let damage = &mut self.damage;
         let check = Log::check(host, directory, from, &mut |at, bytes| {
-            as_damage(journal::decode(at.start, bytes).map(drop), damage).map(drop)
+            as_damage(journal::decode(at.start, bytes, &mut Vec::new()).map(drop), damage).map(drop)
         })?;
         self.log_records += check.records;
         self.damage.extend(check.damage);

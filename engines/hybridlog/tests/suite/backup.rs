@@ -275,3 +275,19 @@ fn a_backup_includes_segments_from_the_object_tier() {
     machine.fs().remove_dir_all("data").unwrap();
     check(&host, &open(&host, "backup"), KEYS, 1);
 }
+
+#[test]
+fn a_backup_leaves_the_history_of_its_origin_at_its_position() {
+    let machine = SimMachine::new(1);
+    let host = machine.host();
+    let origin = open(&host, "data");
+    fill(&host, &origin, 10, 1, &OS);
+    let position = origin.position();
+    host.wait(origin.checkpoint("backup")).unwrap();
+    fill(&host, &origin, 10, 2, &OS);
+    let of_origin = origin.stats();
+    let of_backup = open(&host, "backup").stats();
+    assert_ne!(of_backup.label("log_history"), of_origin.label("log_history"));
+    assert_eq!(of_backup.label("log_previous_history"), of_origin.label("log_history"));
+    assert_eq!(of_backup.get("log_fork_position"), Some(position.0));
+}

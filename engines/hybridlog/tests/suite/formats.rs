@@ -191,6 +191,17 @@ fn version_7_is_read() {
     ));
 }
 
+/// Its journal has frames, and changes in their short form.
+#[test]
+fn version_8_is_read() {
+    check_fixture(&fixture!(
+        "v8": "CURRENT", "checkpoint-0000000000000001", "index-0000000000000001",
+        "log/log-00000000000079f5.log", "log/origin", "segment-0000000000000000",
+        "segment-0000000000000001", "segment-0000000000000002", "segment-0000000000000003",
+        "segment-0000000000000004",
+    ));
+}
+
 #[expect(clippy::disallowed_methods, reason = "a fixture is written to the real disk")]
 #[test]
 fn the_present_format_is_read() {

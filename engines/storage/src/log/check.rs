@@ -1,13 +1,15 @@
 //! Offline, read-only check of a log, for verification and repair tools.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use ferrokit_engine::{Error, Result};
+use ferrokit_engine::{Error, Result, UnixMillis};
 
 use super::LogPosition;
-use super::format::{BadHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
-use super::recovery::{Proof, Scan, Visit};
+use super::header::{BadHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
+use super::history::History;
+use super::scan::{Proof, Scan, Visit};
 use super::segment::Segment;
 use super::store::{Store, bad_header};
 use crate::fs::{File, OpenMode};
@@ -28,12 +30,38 @@ pub struct LogCheck {
     pub damage: Vec<Error>,
 }
 
+/// A [`LogCheck`], with the log's history and the times of its records.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct LogReport {
+    /// The records and the damage.
+    pub check: LogCheck,
+    /// The history that the log had when it was last open. `None` in the format of version 1.
+    pub history: Option<History>,
+    /// The times of the first and the last record that have one.
+    pub times: Option<(UnixMillis, UnixMillis)>,
+}
+
+/// The positions, the history and the times, in one line.
+impl fmt::Display for LogReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "log: positions {} to {}", self.check.first.0, self.check.end.0)?;
+        if let Some(history) = &self.history {
+            write!(f, ", history {history}")?;
+        }
+        match self.times {
+            Some((first, last)) => write!(f, ", written from {} to {} (Unix ms)", first.0, last.0),
+            None => Ok(()),
+        }
+    }
+}
+
 pub(super) fn check(
     host: &Host,
     directory: &str,
     from: LogPosition,
     visit: &mut Visit<'_>,
-) -> Result<LogCheck> {
+) -> Result<LogReport> {
     let store = Store {
         fs: Arc::clone(&host.fs),
         directory: directory.to_owned(),
@@ -44,7 +72,8 @@ pub(super) fn check(
     let segments = found.segments;
     let first = LogPosition(segments.first().copied().unwrap_or(0));
     let count = segments.len();
-    let mut check = LogCheck { segments: count, first, end: first, ..LogCheck::default() };
+    let check = LogCheck { segments: count, first, end: first, ..LogCheck::default() };
+    let mut report = LogReport { check, ..LogReport::default() };
     // How far the `log-` segments were synced, according to their `next-` successors.
     let mut synced_through = 0;
     let mut successors = Vec::new();
@@ -62,10 +91,11 @@ pub(super) fn check(
             continue;
         }
         let file = store.fs.open(&store.segment_path(*start), OpenMode::Read)?;
-        check.segment(&store, file, *start, successor, synced_through, visit)?;
+        report.segment(&store, file, *start, successor, synced_through, visit)?;
     }
     // A `next-` segment belongs to the log unless a crash lost records before it. It may be the
     // only segment if the others were trimmed.
+    let check = &mut report.check;
     let joins_on = |start: &u64| match count {
         0 => *start <= from.0,
         _ => *start == check.end.0 || (*start > check.end.0 && synced_through > check.end.0),
@@ -77,12 +107,12 @@ pub(super) fn check(
         }
         let file = store.fs.open(&store.successor_path(start), OpenMode::Read)?;
         check.segments += 1;
-        check.segment(&store, file, start, None, 0, visit)?;
+        report.segment(&store, file, start, None, 0, visit)?;
     }
-    Ok(check)
+    Ok(report)
 }
 
-impl LogCheck {
+impl LogReport {
     fn segment(
         &mut self,
         store: &Store,
@@ -95,14 +125,31 @@ impl LogCheck {
         let segment = match read_header(store, file, start)? {
             Ok(segment) => segment,
             Err(damage) => {
-                self.damage.push(damage);
+                self.check.damage.push(damage);
                 return Ok(());
             }
         };
-        let synced_through = synced_through.max(segment.synced_noted);
+        self.history = segment.header.opening.map(|opening| opening.history);
+        let synced_through = synced_through.max(segment.header.synced_through);
         let mut read = |offset: u64, len: usize| segment.file.read_at(offset, len).wait();
         let mut scan = Scan::new(&segment, &mut read);
-        let mut position = start;
+        self.check.frames(&mut scan, start, successor, synced_through, visit)?;
+        if let Some((first, last)) = scan.times {
+            self.times = Some((self.times.map_or(first, |(first, _)| first), last));
+        }
+        Ok(())
+    }
+}
+
+impl LogCheck {
+    fn frames(
+        &mut self,
+        scan: &mut Scan<'_>,
+        mut position: u64,
+        successor: Option<u64>,
+        synced_through: u64,
+        visit: &mut Visit<'_>,
+    ) -> Result<()> {
         loop {
             self.end = self.end.max(LogPosition(position));
             if successor.is_some_and(|next| position >= next) {
@@ -112,20 +159,20 @@ impl LogCheck {
                 self.records += 1;
                 visit(place, payload)
             };
-            if let Some(total) = scan.record(position, &mut visit)? {
-                position = position.saturating_add(total);
+            if let Some(end) = scan.frame(position, &mut visit)? {
+                position = end;
                 continue;
             }
             // This is the end of the log, unless there is proof that later records were synced. In
             // that case it is damage.
-            let is_proof = |proven: u64| successor.is_some() || proven > position;
-            let is_damaged =
-                synced_through > position || scan.next_behind(position, is_proof)?.is_some();
-            if !is_damaged && successor.is_none() {
+            let is_damaged = successor.is_some()
+                || synced_through > position
+                || scan.search(position + 1, |frame| frame.synced_through > position)?.is_some();
+            if !is_damaged {
                 return Ok(());
             }
             self.damage.push(scan.corruption("records cannot be read", position));
-            match scan.next_behind(position, |_| true)? {
+            match scan.search(position + 1, |_| true)? {
                 Some(next) if successor.is_none_or(|successor| next < successor) => position = next,
                 _ => return Ok(()),
             }

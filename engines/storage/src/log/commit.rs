@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use ferrokit_engine::{CommitTicket, Durability, Error, ErrorKind, Result};
 
+use super::buffer::{Batch, SHORT_WRITE_BYTES_MAX};
 use super::recovery::Recovered;
 use super::segment::Segment;
-use super::state::{Batch, LogState, SHORT_WRITE_BYTES_MAX};
+use super::state::LogState;
 use super::store::Store;
 use crate::background::{Job, JobHandle, Progress};
 
@@ -17,15 +18,11 @@ const WRITES_HERE_MAX: usize = 4;
 /// microseconds: about as long as the write, and much less than sleeping and being woken.
 const SPINS_MAX: usize = 200;
 
-/// Does all log writes other than copies into mapped pages. One step takes the buffer, writes it,
-/// and syncs if a caller requested a sync.
+/// Does all log writes other than copies into mapped pages.
 pub(super) struct Committer {
     shared: Arc<LogState>,
     store: Arc<Store>,
-    epoch: u32,
     current: Segment,
-    /// Everything before this is on the device.
-    synced: u64,
     /// The batch that could not be written for lack of space.
     stalled: Option<Batch>,
     preparer: Arc<JobHandle>,
@@ -43,18 +40,10 @@ impl Committer {
         recovered: Recovered,
         preparer: Arc<JobHandle>,
     ) -> Self {
-        Self {
-            shared,
-            store: recovered.store,
-            epoch: recovered.epoch,
-            current: recovered.current,
-            synced: recovered.end,
-            stalled: None,
-            preparer,
-        }
+        Self { shared, store: recovered.store, current: recovered.current, stalled: None, preparer }
     }
 
-    /// Returns how far the log is written. Appending threads advance this position while the
+    /// Returns how far the log is written. Other threads advance this position while the
     /// committer holds no batch.
     fn written(&self) -> u64 {
         self.shared.durable(Durability::Os)
@@ -74,25 +63,17 @@ impl Committer {
         Ok(true)
     }
 
-    fn step(&mut self) -> Result<Progress> {
-        if let Some(batch) = self.stalled.take().or_else(|| self.shared.take_batch()) {
-            match self.write(batch)? {
-                Outcome::Done(buffer) => self.shared.release(buffer),
-                Outcome::Stalled => return Ok(Progress::Idle),
-            }
+    /// Writes the buffer, whatever that takes. Returns `false` if the device has no space for it.
+    fn write_buffer(&mut self) -> Result<bool> {
+        if let Some(batch) = self.stalled.take() {
+            let Outcome::Done(buffer) = self.write(batch)? else { return Ok(false) };
+            self.shared.release(buffer);
         }
-        if let Some(poison) = self.shared.poison() {
-            return Err(poison);
+        if let Some(batch) = self.shared.take_batch() {
+            let Outcome::Done(buffer) = self.write(batch)? else { return Ok(false) };
+            self.shared.release(buffer);
         }
-        if self.is_sync_due() {
-            self.sync()?;
-        }
-        let is_idle = !self.is_sync_due() && !self.shared.has_batch();
-        Ok(if is_idle { Progress::Idle } else { Progress::More })
-    }
-
-    fn is_sync_due(&self) -> bool {
-        self.shared.sync_asked() > self.synced
+        self.shared.poison().map_or(Ok(true), Err)
     }
 
     /// Writes a batch. If the file system runs out of space despite preallocation, the batch is
@@ -122,8 +103,11 @@ impl Committer {
             }
             let mut until = end;
             match batch.closing {
-                // The closing record asserts that all earlier records are synced.
-                Some(closing) if closing == written => self.sync()?,
+                // The closing frame asserts that all earlier records are synced.
+                Some(closing) if closing == written => {
+                    let _long = TakesLong::new(&self.shared);
+                    sync(&self.shared, &self.current, &self.preparer)?;
+                }
                 Some(closing) if closing > written => until = closing,
                 _ => {}
             }
@@ -140,7 +124,7 @@ impl Committer {
         }
     }
 
-    /// Writes whole records into the current segment.
+    /// Writes whole frames into the current segment.
     fn write_part(&mut self, bytes: &[u8]) -> Result<()> {
         let start = self.written();
         let end = start + bytes.len() as u64;
@@ -150,24 +134,7 @@ impl Committer {
         self.shared.reserve().with_room(|| file.write_from(offset, bytes))?;
         drop(long);
         self.shared.counters.commits.fetch_add(1, Ordering::Relaxed);
-        self.shared.publish_written(end);
-        Ok(())
-    }
-
-    /// Syncs the written records. Appending threads keep writing meanwhile.
-    fn sync(&mut self) -> Result<()> {
-        let written = self.written();
-        if self.synced < written {
-            let long = TakesLong::new(&self.shared);
-            self.shared.finish_handover()?;
-            self.current.file.sync_data_now()?;
-            drop(long);
-            self.synced = written;
-            self.shared.counters.syncs.fetch_add(1, Ordering::Relaxed);
-            self.shared.publish_synced(written);
-            self.preparer.wake_soon();
-        }
-        Ok(())
+        self.shared.publish_written(end)
     }
 
     /// Switches to the next planned segment.
@@ -177,16 +144,30 @@ impl Committer {
         self.shared.finish_handover()?;
         let Some(spare) = self.shared.planned() else { return Ok(()) };
         let written = self.written();
-        let begin = || self.store.begin_successor(&spare, written, self.epoch);
+        let begin = || self.store.begin_successor(&spare, written, &self.current);
         let next = self.shared.reserve().with_room(begin)?;
         let before = std::mem::replace(&mut self.current, next.clone());
-        let unsynced = (self.synced < written).then_some(before.file);
+        let unsynced = (self.shared.durable(Durability::Synced) < written).then_some(before.file);
         self.shared.handover.begin(unsynced, Arc::clone(&next.file), next.start);
         self.shared.add_segment(next);
         drop(long);
         self.preparer.wake();
         Ok(())
     }
+}
+
+/// Syncs the written records. Other threads may go on writing to `current`, but none may begin a
+/// new segment.
+fn sync(shared: &LogState, current: &Segment, preparer: &JobHandle) -> Result<()> {
+    let written = shared.durable(Durability::Os);
+    if shared.durable(Durability::Synced) < written {
+        shared.finish_handover()?;
+        current.file.sync_data_now()?;
+        shared.counters.syncs.fetch_add(1, Ordering::Relaxed);
+        shared.publish_synced(written);
+        preparer.wake_soon();
+    }
+    Ok(())
 }
 
 /// A guard that marks a slow commit, so that waiting threads sleep instead of spinning.
@@ -207,10 +188,14 @@ impl Drop for TakesLong {
 
 /// The committer, shared by its job and by threads that wait for a short write.
 ///
-/// It comes first in the log's lock order. A thread that finds the committer locked spins briefly,
-/// and wakes the job if it gives up. So no record stays unwritten.
+/// A thread that finds the committer locked spins briefly, and wakes the job if it gives up. So no
+/// record stays unwritten.
 #[derive(Clone)]
 pub(super) struct SharedCommitter {
+    /// Held for a *step*, which writes the buffer, and syncs if a caller asked for that. Only a step
+    /// begins a new segment.
+    stepping: Arc<Mutex<()>>,
+    /// Free during the sync of a step, so that short writes go on.
     committer: Arc<Mutex<Committer>>,
     /// The number of threads that spin for the committer's lock.
     spinners: Arc<AtomicUsize>,
@@ -221,27 +206,33 @@ impl SharedCommitter {
     pub(super) fn new(committer: Committer) -> Self {
         Self {
             shared: Arc::clone(&committer.shared),
+            stepping: Arc::default(),
             committer: Arc::new(Mutex::new(committer)),
             spinners: Arc::default(),
         }
     }
 
-    /// Writes the buffer on this thread until `ticket` is committed, if a short copy suffices and
+    /// Writes the buffer on this thread until `ticket` is committed, if a short write suffices and
     /// the committer is idle. This saves the two thread switches to the job and back. Returns
-    /// whether the job must be woken for the remaining records.
+    /// whether the job must be woken for records that a thread waits for.
     pub(super) fn write_here(&self, ticket: CommitTicket) -> bool {
+        let is_settled = || self.shared.is_committed(ticket).unwrap_or(true);
+        if self.shared.write_in_place(self.shared.buffer()) || is_settled() {
+            return false;
+        }
+        self.shared.ask_for_write(ticket.os);
         for _ in 0..WRITES_HERE_MAX {
-            let Some(mut committer) = self.try_lock().or_else(|| self.spin_for_committer(ticket))
-            else {
-                return !self.shared.is_committed(ticket).unwrap_or(true);
-            };
+            let committer = try_lock(&self.committer).or_else(|| self.spin_for_committer(ticket));
+            let Some(mut committer) = committer else { return !is_settled() };
             let unwinding = FailOnUnwind::new(&self.shared);
-            let has_written = committer.write_here().unwrap_or_else(|error| {
-                self.shared.fail(error);
-                false
-            });
+            // The previous holder may have written all that is waited for.
+            let has_written = self.shared.is_write_due()
+                && committer.write_here().unwrap_or_else(|error| {
+                    self.shared.fail(error);
+                    false
+                });
             drop((committer, unwinding));
-            if !self.shared.has_batch() {
+            if !self.shared.is_write_due() {
                 return false;
             }
             if !has_written {
@@ -255,34 +246,53 @@ impl SharedCommitter {
         true
     }
 
-    /// Writes and syncs the buffer on this thread, if the committer is idle. Returns whether the
+    /// Writes and syncs the buffer on this thread, unless another thread does. Returns whether the
     /// job must be woken for the remaining work.
     pub(super) fn sync_here(&self) -> bool {
-        match self.try_lock() {
-            Some(committer) if self.shared.failure().is_none() => {
-                self.step(committer) == Progress::More
+        match try_lock(&self.stepping) {
+            Some(stepping) if self.shared.failure().is_none() => {
+                self.step(stepping) == Progress::More
             }
             _ => true,
         }
     }
 
-    fn step(&self, mut committer: MutexGuard<'_, Committer>) -> Progress {
+    fn step(&self, stepping: MutexGuard<'_, ()>) -> Progress {
         let unwinding = FailOnUnwind::new(&self.shared);
-        let progress = committer.step().unwrap_or_else(|error| {
-            self.shared.fail(error);
-            Progress::Finished
-        });
-        drop((committer, unwinding));
-        let is_idle = progress == Progress::Idle && self.shared.failure().is_none();
-        if is_idle && self.shared.has_batch() { Progress::More } else { progress }
+        let progress = match self.write_and_sync() {
+            Ok(true) if self.is_sync_due() || self.shared.is_write_due() => Progress::More,
+            // An append that needs another step has woken the job.
+            Ok(_) => Progress::Idle,
+            Err(error) => {
+                self.shared.fail(error);
+                Progress::Finished
+            }
+        };
+        drop((stepping, unwinding));
+        progress
     }
 
-    fn try_lock(&self) -> Option<MutexGuard<'_, Committer>> {
-        match self.committer.try_lock() {
-            Ok(committer) => Some(committer),
-            Err(TryLockError::Poisoned(committer)) => Some(committer.into_inner()),
-            Err(TryLockError::WouldBlock) => None,
+    /// Returns `false` if the device has no space for the buffer.
+    fn write_and_sync(&self) -> Result<bool> {
+        let mut committer = self.committer.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(poison) = self.shared.poison() {
+            return Err(poison);
         }
+        // Under the lock, so that no write follows a failed one.
+        if !committer.write_buffer().inspect_err(|error| self.shared.fail(error.clone()))? {
+            return Ok(false);
+        }
+        if self.is_sync_due() {
+            let current = committer.current.clone();
+            let preparer = Arc::clone(&committer.preparer);
+            drop(committer);
+            sync(&self.shared, &current, &preparer)?;
+        }
+        Ok(true)
+    }
+
+    fn is_sync_due(&self) -> bool {
+        self.shared.sync_asked() > self.shared.durable(Durability::Synced)
     }
 
     /// Spins briefly for the committer's lock. Returns `None` if the holder takes longer, or has
@@ -298,7 +308,7 @@ impl SharedCommitter {
                 break;
             }
             std::hint::spin_loop();
-            committer = self.try_lock();
+            committer = try_lock(&self.committer);
             if committer.is_some() {
                 break;
             }
@@ -311,11 +321,15 @@ impl SharedCommitter {
 impl Job for SharedCommitter {
     fn run(&mut self) -> Progress {
         self.shared.look_for_space();
-        let committer = self.committer.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.shared.poison().is_some() {
-            return Progress::Finished;
-        }
-        self.step(committer)
+        self.step(self.stepping.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
+    match mutex.try_lock() {
+        Ok(guard) => Some(guard),
+        Err(TryLockError::Poisoned(guard)) => Some(guard.into_inner()),
+        Err(TryLockError::WouldBlock) => None,
     }
 }
 
@@ -345,280 +359,4 @@ impl Drop for FailOnUnwind<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::future::Future;
-    use std::pin::pin;
-    use std::task::{Context, Wake, Waker};
-
-    use ferrokit_engine::{Durability, Stats, WaitsAlone};
-
-    use super::*;
-    use crate::background::Background;
-    use crate::fs::Fs;
-    use crate::host::Woken;
-    use crate::log::{Log, LogConfig, LogPosition};
-    use crate::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
-
-    fn open(machine: &SimMachine) -> Arc<Log> {
-        let config = LogConfig { segment_bytes: 4096, ..LogConfig::default() };
-        Log::open(&machine.host(), "log", config, LogPosition(0), &mut |_, _| Ok(())).unwrap()
-    }
-
-    fn append(log: &Log, bytes: usize, durability: Durability) -> CommitTicket {
-        log.append(&[&vec![7; bytes]], durability).unwrap().ticket(durability)
-    }
-
-    fn commits(log: &Log) -> u64 {
-        let mut stats = Stats::new();
-        log.stats_into(&mut stats);
-        stats.get("log_commits").unwrap()
-    }
-
-    #[test]
-    fn a_thread_waiting_for_os_durability_writes_the_buffer_itself() {
-        let machine = SimMachine::new(1);
-        let log = open(&machine);
-        append(&log, 100, Durability::Memory);
-        append(&log, 100, Durability::Os);
-        let ticket = append(&log, 100, Durability::Os);
-        let before = commits(&log);
-        assert!(log.committed(ticket).is_ready(), "no step of the job was needed");
-        assert_eq!(commits(&log), before + 1);
-        assert_eq!(log.durable(Durability::Os), log.end());
-        assert!(log.durable(Durability::Synced) < log.end());
-    }
-
-    #[test]
-    fn a_thread_that_may_block_does_the_sync_itself() {
-        let machine = SimMachine::new(1);
-        let log = open(&machine);
-        append(&log, 100, Durability::Os);
-        let ticket = append(&log, 3000, Durability::Synced);
-        let mut context = Context::from_waker(Waker::noop());
-        {
-            let mut busy = pin!(log.committed(ticket));
-            assert!(busy.as_mut().poll(&mut context).is_pending(), "others need this thread");
-            let _alone = WaitsAlone::begin();
-            let mut alone = pin!(log.committed(ticket));
-            assert!(alone.as_mut().poll(&mut context).is_ready(), "no step of the job was needed");
-        }
-        assert_eq!(log.durable(Durability::Synced), log.end());
-    }
-
-    #[test]
-    fn an_os_write_waits_for_no_sync() {
-        let machine = SimMachine::new(1);
-        let log = open(&machine);
-        let synced = append(&log, 100, Durability::Synced);
-        let os = append(&log, 100, Durability::Os);
-        assert!(log.committed(os).is_ready() && !log.is_committed(synced).unwrap());
-        machine.host().settle();
-        assert!(log.is_committed(synced).unwrap());
-    }
-
-    #[test]
-    fn a_new_segment_or_a_long_copy_is_left_to_the_job() {
-        let machine = SimMachine::new(1);
-        let host = machine.host();
-        let log = open(&machine);
-        append(&log, 3000, Durability::Memory);
-        let ticket = append(&log, 3000, Durability::Os);
-        assert!(!log.committed(ticket).is_ready());
-        host.wait(log.committed(ticket)).unwrap();
-        let ticket = append(&log, SHORT_WRITE_BYTES_MAX, Durability::Os);
-        assert!(!log.committed(ticket).is_ready(), "a long copy is left to the job");
-        host.wait(log.committed(ticket)).unwrap();
-    }
-
-    /// Opens a log and writes enough for its tail to be mapped.
-    fn open_mapped(machine: &SimMachine) -> Arc<Log> {
-        let log = open(machine);
-        for bytes in [2100, 20] {
-            append(&log, bytes, Durability::Os);
-            machine.host().settle();
-        }
-        log
-    }
-
-    #[test]
-    fn an_append_is_written_at_once_where_the_segment_is_ready_also_during_a_sync() {
-        let machine = SimMachine::new(1);
-        let log = open_mapped(&machine);
-        let before = commits(&log);
-        // No caller waits for the sync, and the committer is locked.
-        let synced = append(&log, 20, Durability::Synced);
-        let committer = log.committer.try_lock().unwrap();
-        let ticket = append(&log, 20, Durability::Os);
-        assert!(log.is_committed(ticket).unwrap());
-        drop(committer);
-        assert_eq!(commits(&log), before);
-        assert_eq!(log.shared.readable(), synced.synced - 56, "readers wait for the sync");
-        machine.host().settle();
-        assert!(log.is_committed(synced).unwrap());
-        assert_eq!(log.shared.readable(), log.end().0);
-        let killed = machine.crash(CrashMode::ProcessKill);
-        assert_eq!(open(&killed).end(), log.end());
-    }
-
-    #[test]
-    fn the_next_append_writes_buffered_records_and_wakes_their_waiter() {
-        let machine = SimMachine::new(1);
-        let log = open_mapped(&machine);
-        append(&log, 20, Durability::Memory);
-        let committer = log.committer.try_lock().unwrap();
-        let mut waits = pin!(log.sync(Durability::Os));
-        let woken = Arc::new(Woken::default());
-        let waker = Waker::from(Arc::clone(&woken));
-        assert!(waits.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-        append(&log, 20, Durability::Os);
-        assert!(woken.0.load(Ordering::Relaxed));
-        assert!(waits.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
-        drop(committer);
-    }
-
-    /// Returns a log that has switched to a new segment without any sync.
-    fn went_on() -> (SimMachine, Arc<Log>) {
-        let machine = SimMachine::new(1);
-        let log = open(&machine);
-        append(&log, 3000, Durability::Os);
-        let ticket = append(&log, 3000, Durability::Os);
-        while !log.is_committed(ticket).unwrap() {
-            assert!(machine.background().step());
-        }
-        assert_eq!(log.durable(Durability::Synced), LogPosition(0), "nothing was synced for it");
-        assert!(!is_handed_over(&machine));
-        (machine, log)
-    }
-
-    fn is_handed_over(machine: &SimMachine) -> bool {
-        let names = machine.fs().list("log").unwrap();
-        !names.iter().any(|entry| entry.name.starts_with("next-"))
-    }
-
-    #[test]
-    fn syncing_a_full_segment_does_not_block_os_writes() {
-        let (machine, log) = went_on();
-        machine.host().settle();
-        assert!(is_handed_over(&machine));
-        let synced = log.durable(Durability::Synced);
-        let end = log.end();
-        assert!(LogPosition(0) < synced && synced < end, "{synced:?}: up to the new segment");
-        let (machine, log) = went_on();
-        let killed = machine.crash(CrashMode::ProcessKill);
-        assert_eq!(open(&killed).end(), log.end());
-        assert!(is_handed_over(&killed));
-    }
-
-    #[test]
-    fn a_full_segment_that_cannot_be_synced_fails_the_log() {
-        let machine = SimMachine::new(1);
-        let log = open(&machine);
-        append(&log, 3000, Durability::Os);
-        let ticket = append(&log, 3000, Durability::Os);
-        machine.set_faults(FaultPlan::new().on(OpKind::Sync, "log", FaultKind::Error, 1));
-        machine.host().settle();
-        assert!(log.is_committed(ticket).unwrap(), "the record was written");
-        let synced = log.sync(Durability::Synced);
-        assert_eq!(machine.host().wait(synced).unwrap_err().kind(), ErrorKind::Poisoned);
-    }
-
-    #[test]
-    fn a_failed_write_stops_all_later_writes() {
-        let machine = SimMachine::new(1);
-        let host = machine.host();
-        let log = open(&machine);
-        machine.set_faults(FaultPlan::new().on(OpKind::Write, "log", FaultKind::Error, 1));
-        let ticket = append(&log, 100, Durability::Os);
-        let error = log.committed(ticket).wait().unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Poisoned);
-        let writes = machine.io_count();
-        host.settle();
-        assert!(log.committed(ticket).wait().is_err());
-        assert_eq!(machine.io_count(), writes, "neither here nor by the job");
-    }
-
-    /// A waker that appends. It runs under the committer's lock.
-    struct AppendsWhenWoken(Arc<Log>, Mutex<Option<CommitTicket>>);
-
-    impl Wake for AppendsWhenWoken {
-        fn wake(self: Arc<Self>) {
-            let ticket = append(&self.0, 20, Durability::Os);
-            assert!(!self.0.committed(ticket).is_ready(), "the committer is taken");
-            *self.1.lock().unwrap() = Some(ticket);
-        }
-    }
-
-    #[test]
-    fn a_record_appended_while_the_committer_is_locked_is_committed() {
-        let machine = SimMachine::new(1);
-        let log = open(&machine);
-        let mut reader = log.retain(None).unwrap();
-        let other = Arc::new(AppendsWhenWoken(Arc::clone(&log), Mutex::new(None)));
-        let waker = Waker::from(Arc::clone(&other));
-        let mut visit = |_, _: &[u8]| Ok(());
-        {
-            let mut next = pin!(reader.next(1, &mut visit));
-            assert!(next.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
-            let ticket = append(&log, 20, Durability::Os);
-            assert!(log.committed(ticket).is_ready());
-        }
-        let ticket = other.1.lock().unwrap().unwrap();
-        assert!(log.is_committed(ticket).unwrap(), "and the job has not made a step");
-    }
-
-    #[test]
-    fn a_write_made_while_unwinding_is_a_write_like_any_other() {
-        struct Writes(Arc<Log>);
-        impl Drop for Writes {
-            fn drop(&mut self) {
-                let ticket = append(&self.0, 20, Durability::Os);
-                assert!(self.0.committed(ticket).is_ready());
-            }
-        }
-        let log = open(&SimMachine::new(1));
-        let writes = Writes(Arc::clone(&log));
-        let unwound = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let _writes = writes;
-            panic!("planted");
-        }));
-        assert!(unwound.is_err() && log.poison().is_none());
-    }
-
-    #[test]
-    fn many_threads_write_for_each_other() {
-        let machine = SimMachine::new(1);
-        let host = machine.threaded_host();
-        let config = LogConfig::default();
-        let log = Log::open(&host, "log", config, LogPosition(0), &mut |_, _| Ok(())).unwrap();
-        std::thread::scope(|scope| {
-            for _ in 0..4 {
-                scope.spawn(|| {
-                    for _ in 0..2000 {
-                        let ticket = append(&log, 20, Durability::Os);
-                        log.committed(ticket).wait().unwrap();
-                        assert!(log.is_committed(ticket).unwrap());
-                    }
-                });
-            }
-        });
-        assert_eq!(log.durable(Durability::Os), log.end());
-    }
-
-    #[test]
-    fn a_record_without_waiters_is_committed_soon() {
-        let machine = SimMachine::new(1);
-        let host = machine.threaded_host();
-        let config = LogConfig::default();
-        let log = Log::open(&host, "log", config, LogPosition(0), &mut |_, _| Ok(())).unwrap();
-        let ticket = append(&log, 100, Durability::Os);
-        while !log.is_committed(ticket).unwrap() {
-            std::thread::yield_now();
-        }
-        // The wakes of a busy writer are coalesced into one step every few milliseconds.
-        let before = commits(&log);
-        for _ in 0..1000 {
-            append(&log, 100, Durability::Os);
-        }
-        assert!(commits(&log) - before < 100);
-    }
-}
+mod tests;

@@ -1,8 +1,9 @@
 //! [`Log`], an engine's write-ahead log: a segmented, checksummed record log with group commit.
 //!
-//! Writers append to a buffer and never wait for a device. A job, the *mapper*, keeps the end of
-//! the segment mapped where possible. An append at durability `Os` then copies its record into the
-//! mapping, under the lock that assigned its position.
+//! Writers append to a buffer and never wait for a device. Records share *frames*, each with one
+//! short header and one checksum. A frame is completed and written when a thread waits for one of
+//! its records. While such writes are small, a job, the *mapper*, keeps the end of the segment
+//! mapped where possible, and a write is a copy into the mapping.
 //!
 //! The *committer* does the rest. It takes the buffer, writes it with one call, syncs once for all
 //! waiting writers, and wakes those that the commit covers. Other writers keep appending meanwhile
@@ -14,7 +15,7 @@
 //!
 //! # Invariants
 //! - Positions are handed out in the order of [`Log::append`] and are never used twice, except
-//!   those of a tail that a crash cut off.
+//!   those of a tail that a crash cut off. The log takes a new [`History`] then.
 //! - Recovery yields a prefix of the appended records. It holds every record acknowledged as
 //!   `Synced`. If only the process crashed, it also holds every record acknowledged as `Os`.
 //! - A segment's final name appears only after everything before it is on the device. So only the
@@ -25,18 +26,26 @@
 //!   space later.
 //! - After a failed write or sync no position advances any more.
 //!
-//! The bytes are described in `docs/design.md`. Lock order: the committer, then trimming, then the
-//! handover (the switch to a new segment), then buffer, then segments, then waiters. The first
-//! three are held across I/O, the buffer during a copy into mapped pages.
+//! The bytes are described in `docs/design.md`. Lock order: a step of the committer, then the
+//! committer, then trimming, then the handover (the switch to a new segment), then buffer, then
+//! segments, then waiters. The first four are held across I/O, the buffer during a copy into mapped
+//! pages.
 
+mod append;
+mod buffer;
 mod check;
 mod commit;
 mod feed;
-mod format;
+mod frame;
+mod frame_writer;
 mod handover;
+mod header;
+mod history;
 mod prepare;
 mod reader;
 mod recovery;
+mod scan;
+mod seek;
 mod segment;
 mod space;
 mod state;
@@ -44,22 +53,29 @@ mod store;
 mod tail;
 #[cfg(test)]
 mod tests;
+mod trim;
+mod version1;
+mod wait;
 mod waiters;
 
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    ChangePosition, CommitTicket, Durability, Error, ErrorKind, Op, Result, Stats, may_block,
+    ChangePosition, CommitTicket, Completion, Durability, Error, ErrorKind, Op, Result, Stats,
+    UnixMillis, may_block,
 };
 
-pub use check::LogCheck;
+pub use check::{LogCheck, LogReport};
 pub use feed::{Decode, DecodeDeltas, LogDeltaFeed, LogFeed};
+pub use history::{Fork, History, HistoryId};
 pub use reader::LogReader;
-pub use recovery::fuzz_segment;
+pub use scan::fuzz_segment;
 
 use crate::background::JobHandle;
+use crate::durable::SpaceEffect;
 use crate::host::Host;
 use crate::reserve::Reserve;
+use append::Commit;
 use state::{Effect, LogState};
 
 /// How a [`Log`] is laid out and bounded.
@@ -116,7 +132,7 @@ impl From<LogPosition> for ChangePosition {
 /// Where a record lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Appended {
-    /// Its first byte.
+    /// Its first byte, or that of the log's own bytes before it.
     pub start: LogPosition,
     /// The first byte after it: the start of the next record.
     pub end: LogPosition,
@@ -176,7 +192,7 @@ impl Log {
     ) -> Result<Arc<Self>> {
         config.check()?;
         let recovered = recovery::recover(host, directory, &config, reserve, from, replay)?;
-        let shared = Arc::new(LogState::new(config, &recovered));
+        let shared = Arc::new(LogState::new(config, Arc::clone(&host.env.clock), &recovered));
         let preparer = prepare::Preparer::new(Arc::clone(&recovered.store), Arc::clone(&shared));
         let preparer = host.background.register("log-prepare", Box::new(preparer))?;
         let preparer = Arc::new(preparer);
@@ -201,17 +217,28 @@ impl Log {
         from: LogPosition,
         visit: &mut dyn FnMut(Appended, &[u8]) -> Result<()>,
     ) -> Result<LogCheck> {
+        Self::inspect(host, directory, from, visit).map(|report| report.check)
+    }
+
+    /// As [`check`](Self::check), and also reports the log's history and the times of its records.
+    ///
+    /// # Errors
+    /// Those of [`check`](Self::check).
+    pub fn inspect(
+        host: &Host,
+        directory: &str,
+        from: LogPosition,
+        visit: &mut dyn FnMut(Appended, &[u8]) -> Result<()>,
+    ) -> Result<LogReport> {
         check::check(host, directory, from, visit)
     }
 
-    /// Appends a record, gathered from parts. Never waits for a device, unless the file system
-    /// blocks stores to a page under writeback. May run the wakers of threads that wait for earlier
-    /// records, under any locks that the caller holds.
+    /// Appends a record, gathered from parts, with the time of the wall clock. It only copies the
+    /// record into memory, and never waits for a device.
     ///
     /// The record is committed with the requested durability even if no caller waits for it. The
-    /// commit starts at once if there are waiters or [readers](Self::retain), otherwise within
-    /// milliseconds. Without readers, a record at [`Durability::Memory`] is written with the next
-    /// commit.
+    /// commit starts when a caller [waits](Self::committed), otherwise within milliseconds. Without
+    /// [readers](Self::retain), a record at [`Durability::Memory`] is written with the next commit.
     ///
     /// The record of a [shrinking](mod@ferrokit_engine::shrinking) write may use a part of the
     /// [reserve](Self::reserve).
@@ -221,7 +248,7 @@ impl Log {
     /// bound of [`room`](Self::room), `OutOfSpace` on a full device, `Poisoned`, `Closed`. Nothing
     /// is kept of a record that was refused.
     pub fn append(&self, parts: &[&[u8]], durability: Durability) -> Result<Appended> {
-        self.append_with(parts, durability, self.shared.effect_by_caller())
+        self.append_for(Completion::Applied, parts, durability, SpaceEffect::Takes)
     }
 
     /// As [`append`](Self::append), for a record that eventually frees space, such as a delete. On
@@ -230,28 +257,38 @@ impl Log {
     /// # Errors
     /// Those of [`append`](Self::append).
     pub fn append_freeing(&self, parts: &[&[u8]], durability: Durability) -> Result<Appended> {
-        self.append_with(parts, durability, Effect::Freeing)
+        self.append_for(Completion::Applied, parts, durability, SpaceEffect::Frees)
     }
 
-    fn append_with(
+    /// As [`append`](Self::append) or [`append_freeing`](Self::append_freeing), for an operation
+    /// that completes as `completion` says. If its caller is going to wait at once, the record may
+    /// be written under the same lock. That may run the wakers of threads that wait for earlier
+    /// records, under any locks that the caller holds.
+    ///
+    /// # Errors
+    /// Those of [`append`](Self::append).
+    pub fn append_for(
         &self,
+        completion: Completion,
         parts: &[&[u8]],
         durability: Durability,
-        effect: Effect,
+        effect: SpaceEffect,
     ) -> Result<Appended> {
-        let appended = self.shared.append(parts, durability, effect);
-        if let Ok(Appended { end, .. }) = appended {
-            let is_done = durability < Durability::Synced && end <= self.durable(Durability::Os);
-            if !is_done && (self.shared.is_filling() || self.shared.is_read()) {
-                self.commits.wake();
-            } else if !is_done && durability > Durability::Memory {
-                self.commits.wake_soon();
-            }
-            if self.shared.is_mapper_due() {
-                self.mapper.wake();
-            }
+        let effect = match effect {
+            SpaceEffect::Takes => self.shared.effect_by_caller(),
+            SpaceEffect::Frees => Effect::Freeing,
+        };
+        let appended = self.shared.append(parts, durability, effect, completion);
+        let (appended, commit) = self.trying_again(appended)?;
+        match commit {
+            Commit::Unneeded => {}
+            Commit::Soon => self.commits.wake_soon(),
+            Commit::Now => self.commits.wake(),
         }
-        self.trying_again(appended)
+        if self.shared.is_mapper_due() {
+            self.mapper.wake();
+        }
+        Ok(appended)
     }
 
     /// Returns `answer` unchanged. On `OutOfSpace`, wakes the commit job to look for space again.
@@ -386,10 +423,28 @@ impl Log {
     /// # Errors
     /// `NotFound` if the position was trimmed, `InvalidArgument` beyond the end.
     pub fn retain(self: &Arc<Self>, from: Option<LogPosition>) -> Result<LogReader> {
-        let reader = LogReader::new(Arc::clone(&self.shared), from)?;
+        let reader = LogReader::new(&self.shared, from)?;
         // Records appended at `Memory` while there was no reader have not triggered a commit.
         self.commits.wake();
         Ok(reader)
+    }
+
+    /// Returns the history that the log's positions belong to. It stays the same while the log is
+    /// open, and from an orderly [close](Self::close) to the next opening.
+    pub fn history(&self) -> History {
+        self.shared.history
+    }
+
+    /// Returns the position after the last committed record that was appended at or before `time`,
+    /// by a binary search. Records of format version 1 have no time, and count as earlier than any.
+    ///
+    /// If the clock was set back, it may have passed `time` more than once. The result is then one
+    /// of these places.
+    ///
+    /// # Errors
+    /// `NotFound` if the log begins later and earlier records are gone, `Corruption`, `Io`.
+    pub fn position_at(&self, time: UnixMillis) -> Op<'static, LogPosition> {
+        Op::pending(seek::position_at(Arc::clone(&self.shared), time))
     }
 
     /// Returns the failure that ended commits, if there was one.
@@ -407,12 +462,12 @@ impl Log {
     }
 
     /// Refuses further appends, and completes when everything appended is on the device, with a
-    /// record that proves it to the next open.
+    /// mark that proves it to the next open.
     ///
     /// # Errors
     /// Those of [`committed`](Self::committed).
     pub fn close(&self) -> Op<'static, ()> {
-        match self.trying_again(self.shared.append_closing_record()) {
+        match self.trying_again(self.shared.append_closing_frame()) {
             Ok(end) => self.committed(CommitTicket::at(end, Durability::Synced)),
             Err(error) => Op::err(error),
         }

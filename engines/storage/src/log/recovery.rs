@@ -1,24 +1,19 @@
 //! Log recovery: finds the end of the log, replays its records, and truncates a torn tail.
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_engine::{Error, ErrorKind, Random, Result};
 
-use super::format::{
-    ALIGNMENT, Expected, Parsed, RECORD_HEADER_BYTES, RecordKind, SEGMENT_HEADER_BYTES,
-    SegmentHeader, parse, position_of_candidate,
-};
+use super::header::{FORMAT_VERSION, Opening, SegmentHeader};
+use super::history::History;
+use super::scan::{CHUNK_BYTES, End, Proof, Scan, Visit};
 use super::segment::{Segment, Spare};
-use super::store::{Store, bad_header};
-use super::{Appended, LogConfig, LogPosition};
+use super::store::Store;
+use super::{LogConfig, LogPosition};
 use crate::host::Host;
 use crate::reserve::Reserve;
-
-/// How much of a file is read at once.
-const CHUNK_BYTES: usize = 1 << 20;
 
 /// A log ready to be appended to.
 pub(super) struct Recovered {
@@ -28,13 +23,11 @@ pub(super) struct Recovered {
     pub(super) current: Segment,
     pub(super) spares: Vec<Spare>,
     pub(super) end: u64,
-    pub(super) epoch: u32,
-    /// Whether the log ends in a closing record.
+    pub(super) history: History,
+    /// Whether the log ends in a closing frame.
     pub(super) is_closed: bool,
     pub(super) reserve: Arc<Reserve>,
 }
-
-pub(super) type Visit<'a> = dyn FnMut(Appended, &[u8]) -> Result<()> + 'a;
 
 pub(super) fn recover(
     host: &Host,
@@ -45,9 +38,6 @@ pub(super) fn recover(
     replay: &mut Visit<'_>,
 ) -> Result<Recovered> {
     let from = from.0;
-    if !from.is_multiple_of(ALIGNMENT as u64) {
-        return Err(Error::invalid("log.open", format!("no record starts at {from}")));
-    }
     host.fs.create_dir_all(directory)?;
     let mut store = Store {
         fs: Arc::clone(&host.fs),
@@ -66,43 +56,95 @@ pub(super) fn recover(
     let mut spares = usable_spares(&store, &found.spares, config.recycle_segments.max(1))?;
 
     let end = replay_from(&store, &mut segments, &found.successors, from, replay)?;
-    if let Some(end) = end
-        && end.position >= from
-    {
-        let current = reopen_last(&store, &mut segments, &end)?;
-        let is_closed = end.is_closed;
-        let end = end.position;
-        let epoch = current.epoch;
-        let store = Arc::new(store);
-        return Ok(Recovered { store, segments, current, spares, end, epoch, is_closed, reserve });
-    }
-    // Start a new epoch at `from`. The remaining segments would not be contiguous with new records.
-    let epoch = segments.back().map_or(Some(1), |last: &Segment| last.epoch.checked_add(1));
-    let epoch = epoch.ok_or_else(|| {
-        Error::new(ErrorKind::Unsupported, "log.open", "the log was begun anew too often")
-    })?;
+    let random = &*host.env.random;
+    let mut epoch = segments.back().map_or(1, |last| last.header.epoch);
+    let (start, history) = match (end, segments.back_mut()) {
+        (Some(end), Some(last))
+            if end.position >= from && last.header.version == FORMAT_VERSION =>
+        {
+            let history = history_after(random, last, &end)?;
+            reopen_last(&store, &reserve, last, &end, history)?;
+            let current = last.clone();
+            let store = Arc::new(store);
+            let End { position: end, is_closed, .. } = end;
+            return Ok(Recovered {
+                store,
+                segments,
+                current,
+                spares,
+                end,
+                history,
+                is_closed,
+                reserve,
+            });
+        }
+        // A segment of an older format takes no more records. Its unused space may be all that the
+        // device has for the next segment.
+        (Some(end), Some(last)) if end.position >= from => {
+            last.file_bytes = last.offset_of(end.position);
+            last.file.set_len(last.file_bytes).wait()?;
+            last.file.sync_all().wait()?;
+            (end.position, History::begin(random, None))
+        }
+        // The log starts over at `from`, in a new epoch.
+        (Some(end), Some(last)) => {
+            epoch = epoch.checked_add(1).ok_or_else(|| {
+                Error::new(ErrorKind::Unsupported, "log.open", "the log was begun anew too often")
+            })?;
+            let previous = last.header.opening.map(|it| (it.history, LogPosition(end.position)));
+            (from, History::begin(random, previous))
+        }
+        _ => (from, History::begin_at_origin(random, &*host.fs, directory, LogPosition(from))?),
+    };
     let spare = match spares.pop() {
         Some(spare) => spare,
         None => reserve.with_room(|| store.create_spare(store.first_segment_bytes()))?,
     };
-    let current = store.become_segment(&spare, from, epoch)?;
-    // Remove the old segments last: a log without segments looks the same as a lost log.
-    for old in segments {
-        store.fs.remove_file(&store.segment_path(old.start))?;
+    let opening = Some(Opening { history, opened_at: start, file: 0 });
+    let header =
+        SegmentHeader { opening, ..SegmentHeader::first(start, epoch, random.next_u64() as u32) };
+    let current = store.become_segment(&spare, header)?;
+    // The new file has replaced an empty segment of the same name.
+    segments.retain(|old| old.start != start);
+    if end.is_some_and(|end| end.position < start) {
+        // They are not contiguous with the new records. Remove them last: a log without segments
+        // looks the same as a lost log.
+        for old in segments.drain(..) {
+            store.fs.remove_file(&store.segment_path(old.start))?;
+        }
     }
-    let segments = VecDeque::from([current.clone()]);
+    segments.push_back(current.clone());
     let store = Arc::new(store);
-    let end = from;
     let is_closed = false;
-    Ok(Recovered { store, segments, current, spares, end, epoch, is_closed, reserve })
+    Ok(Recovered { store, segments, current, spares, end: start, history, is_closed, reserve })
 }
 
-/// Prepares the last segment for appends at the end of the log, and returns it.
-fn reopen_last(store: &Store, segments: &mut VecDeque<Segment>, end: &End) -> Result<Segment> {
-    let missing = || Error::new(ErrorKind::Corruption, "log.open", "the log has no segment");
-    let last = segments.back_mut().ok_or_else(missing)?;
+/// Returns the history in which the log goes on at `end`.
+///
+/// It stays the same only if the last opening closed the log, in this very file. Otherwise readers
+/// may have seen records that are lost, or the original of a copy may go on, too.
+fn history_after(random: &dyn Random, last: &Segment, end: &End) -> Result<History> {
+    let Some(Opening { history, opened_at, file }) = last.header.opening else {
+        return Ok(History::begin(random, None));
+    };
+    let identity = last.file.identity()?;
+    let is_copy = identity != 0 && file != 0 && identity != file;
+    if end.is_closed && end.position > opened_at && !end.has_lost_records && !is_copy {
+        return Ok(history);
+    }
+    Ok(History::begin(random, Some((history, LogPosition(end.position)))))
+}
+
+/// Prepares the last segment for appends at the end of the log.
+fn reopen_last(
+    store: &Store,
+    reserve: &Reserve,
+    last: &mut Segment,
+    end: &End,
+    history: History,
+) -> Result<()> {
     if end.has_lost_records {
-        // Truncate the lost records: they would reappear if a new record ended exactly where one of
+        // Truncate the lost frames: they would reappear if a new frame ended exactly where one of
         // them starts. Then allocate the file's space again, if possible.
         let offset = last.offset_of(end.position);
         let file_bytes = last.file_bytes;
@@ -117,18 +159,20 @@ fn reopen_last(store: &Store, segments: &mut VecDeque<Segment>, end: &End) -> Re
     }
     // The replayed records are synced by now. Record that, so that later damage to them is not
     // mistaken for a torn tail.
-    if last.synced_noted < end.position || !last.is_of_this_boot {
-        store.note_synced(last, end.position)?;
-        last.synced_noted = end.position;
-    }
+    last.header.synced_through = end.position;
+    last.header.boot = store.fs.boot_id();
+    last.header.opening =
+        Some(Opening { history, opened_at: end.position, file: last.file.identity()? });
+    reserve.with_room(|| store.write_header_again(last))?;
+    // Before any position is handed out. A crash could otherwise hide that the log was opened.
+    last.file.sync_data().wait()?;
     // The previous process may have renamed the file without syncing the directory.
-    store.fs.sync_dir(&store.directory)?;
-    Ok(last.clone())
+    store.fs.sync_dir(&store.directory)
 }
 
 fn check_epochs(segments: &VecDeque<Segment>) -> Result<()> {
     for (earlier, later) in segments.iter().zip(segments.iter().skip(1)) {
-        if earlier.epoch > later.epoch {
+        if earlier.header.epoch > later.header.epoch {
             let what = "the segment is older than the one before it";
             return Err(Error::corruption("log.open", what, later.file.path(), 0));
         }
@@ -149,15 +193,6 @@ fn usable_spares(store: &Store, numbers: &[u64], most: usize) -> Result<Vec<Spar
         }
     }
     Ok(spares)
-}
-
-/// Where a log ends.
-#[derive(Clone, Copy)]
-struct End {
-    position: u64,
-    is_closed: bool,
-    /// Whether a crash left intact records after the end.
-    has_lost_records: bool,
 }
 
 /// Replays the segments, starting with the segment that contains `from`, and syncs the replayed
@@ -252,7 +287,7 @@ fn join_successor(
     let mut discarded = Discarded::default();
     for &start in successors {
         match store.open_successor(start) {
-            Ok(next) if start == end && next.epoch == last.epoch => {
+            Ok(next) if start == end && next.header.framing() == last.header.framing() => {
                 store.write_header_again(&next)?;
                 store.name_successor(&next.file, start)?;
                 joined = Some(store.open_segment(start)?);
@@ -319,281 +354,4 @@ fn write_again(segment: &Segment, mut from: u64, end: u64) -> Result<()> {
         from += count as u64;
     }
     segment.file.sync_data().wait()
-}
-
-/// Parses the image of a segment file, as recovery does with the last segment; nothing is read or
-/// written. For fuzzing: no input may cause a panic.
-///
-/// # Errors
-/// `Corruption`, `VersionTooNew`.
-pub fn fuzz_segment(bytes: &[u8]) -> Result<LogPosition> {
-    const PATH: &str = "segment";
-    let header = SegmentHeader::decode(bytes).map_err(|bad| bad_header(bad, PATH))?;
-    let mut read = |offset: u64, len: usize| {
-        let start = usize::try_from(offset).unwrap_or(usize::MAX);
-        let range = start..start.saturating_add(len);
-        bytes.get(range).map(<[u8]>::to_vec).ok_or_else(|| {
-            Error::new(ErrorKind::Io, "log.open", "a read beyond the end of the segment")
-        })
-    };
-    let mut scan = Scan {
-        start: header.start,
-        epoch: header.epoch,
-        path: PATH,
-        cursor: Cursor::new(&mut read, bytes.len() as u64),
-        synced_through: header.start.max(header.synced_through),
-        is_of_this_boot: false,
-        is_closed: false,
-    };
-    scan.records(None, &mut |_, _| Ok(())).map(|end| LogPosition(end.position))
-}
-
-/// The evidence in a segment of how far the log was synced.
-#[derive(Default)]
-pub(super) struct Proof {
-    /// The highest synced position in the header or any intact record.
-    pub(super) synced_through: u64,
-    /// The number of intact records, including those after damage.
-    pub(super) records: u64,
-}
-
-impl Proof {
-    pub(super) fn of(segment: &Segment) -> Result<Self> {
-        let mut read = |offset: u64, len: usize| segment.file.read_at(offset, len).wait();
-        let mut scan = Scan::new(segment, &mut read);
-        scan.synced_through = segment.synced_noted;
-        let mut records = 0;
-        let mut position = segment.start;
-        while let Some(total) = scan.record(position, &mut |_, _| Ok(()))? {
-            records += 1;
-            position = position.saturating_add(total);
-        }
-        let behind = Cell::new(0);
-        let further = Cell::new(scan.synced_through);
-        scan.next_behind(position, |proven| {
-            behind.set(behind.get() + 1);
-            further.set(further.get().max(proven));
-            false
-        })?;
-        Ok(Self { synced_through: further.get(), records: records + behind.get() })
-    }
-}
-
-/// A pass over one segment.
-pub(super) struct Scan<'a> {
-    start: u64,
-    epoch: u32,
-    path: &'a str,
-    cursor: Cursor<'a>,
-    /// The highest position that the records seen so far prove to be synced.
-    synced_through: u64,
-    /// Whether the segment was written during the current boot. This does not prove that a gap is
-    /// corruption: a write that the device refused looks the same as a power failure.
-    is_of_this_boot: bool,
-    /// Whether the last record seen is a closing one.
-    is_closed: bool,
-}
-
-impl<'a> Scan<'a> {
-    pub(super) fn new(segment: &'a Segment, read: &'a mut Read<'a>) -> Self {
-        Self {
-            start: segment.start,
-            epoch: segment.epoch,
-            path: segment.file.path(),
-            cursor: Cursor::new(read, segment.file_bytes),
-            synced_through: segment.start.max(segment.synced_noted),
-            is_of_this_boot: segment.is_of_this_boot,
-            is_closed: false,
-        }
-    }
-
-    /// Visits the records up to the successor's start, or to a tail that may be torn. Returns
-    /// where they end.
-    fn records(&mut self, successor: Option<u64>, visit: &mut Visit<'_>) -> Result<End> {
-        let mut position = self.start;
-        let mut read_again = None;
-        loop {
-            if successor.is_some_and(|next| position >= next) {
-                if successor == Some(position) {
-                    return Ok(End { position, is_closed: false, has_lost_records: false });
-                }
-                return Err(self.corruption("a record reaches into the next segment", position));
-            }
-            let Some(total) = self.record(position, visit)? else {
-                if read_again == Some(position) {
-                    break;
-                }
-                // Read again: a bit that flipped during the read must not end the log.
-                read_again = Some(position);
-                self.cursor.forget();
-                continue;
-            };
-            position = position
-                .checked_add(total)
-                .ok_or_else(|| self.corruption("positions run over", position))?;
-        }
-        if successor.is_some() {
-            return Err(self.corruption("a record is missing before the next segment", position));
-        }
-        let is_closed = self.is_closed;
-        let lost = self.search_for_proof(position)?;
-        if lost > 0 || self.begins_record(position)? {
-            let cause = if self.is_of_this_boot {
-                "a process that ended, or a write that the device refused"
-            } else {
-                "a loss of power"
-            };
-            tracing::warn!(
-                file = self.path,
-                offset = self.offset_of(position),
-                intact_records_dropped = lost,
-                "the log ends in a record that is not whole, as after {cause}; it is cut there",
-            );
-        }
-        Ok(End { position, is_closed, has_lost_records: lost > 0 })
-    }
-
-    /// Visits the record at a position. Returns its size, or `None` if no intact record starts
-    /// there.
-    pub(super) fn record(&mut self, position: u64, visit: &mut Visit<'_>) -> Result<Option<u64>> {
-        let offset = self.offset_of(position);
-        let expected = Expected { position, epoch: self.epoch };
-        let mut wanted = RECORD_HEADER_BYTES;
-        loop {
-            let bytes = self.cursor.bytes(offset, wanted)?;
-            let have = bytes.len();
-            match parse(bytes, &expected) {
-                Parsed::Incomplete(needed) if have < wanted.max(needed) && needed > wanted => {
-                    wanted = needed;
-                }
-                Parsed::Incomplete(_) | Parsed::Invalid(_) => return Ok(None),
-                Parsed::TooNew(version) => {
-                    return Err(Error::new(
-                        ErrorKind::VersionTooNew,
-                        "log.open",
-                        format!("a record has version {version}; this code knows 1"),
-                    )
-                    .with_file(self.path)
-                    .with_offset(offset));
-                }
-                Parsed::Record { header, payload, total } => {
-                    self.synced_through = self.synced_through.max(header.synced_through);
-                    self.is_closed = header.kind == RecordKind::Closing as u8;
-                    if header.kind == RecordKind::Data as u8 {
-                        let end = LogPosition(position.saturating_add(total as u64));
-                        visit(Appended { start: LogPosition(position), end }, payload)?;
-                    }
-                    return Ok(Some(total as u64));
-                }
-            }
-        }
-    }
-
-    /// Returns whether there is a record at a position, damaged or not.
-    fn begins_record(&mut self, position: u64) -> Result<bool> {
-        let bytes = self.cursor.bytes(self.offset_of(position), RECORD_HEADER_BYTES)?;
-        Ok(position > 0 && position_of_candidate(bytes, 0) == Some(position))
-    }
-
-    /// Decides whether the apparent end of the log at `end` is corruption. It is if the segment
-    /// header or a later record shows that the log was synced beyond `end`. The mere presence of
-    /// later records proves nothing, even without a reboot: a failed sync may have lost the earlier
-    /// ones. Returns the number of intact records after a torn tail.
-    fn search_for_proof(&mut self, end: u64) -> Result<u64> {
-        let lost = Cell::new(0);
-        let is_proof = |proven| {
-            lost.set(lost.get() + 1);
-            proven > end
-        };
-        if self.synced_through > end {
-            return Err(self.corruption("a record that was on the device is damaged", end));
-        }
-        match self.next_behind(end, is_proof)? {
-            None => Ok(lost.get()),
-            Some(_) => Err(self.corruption("a record that was on the device is damaged", end)),
-        }
-    }
-
-    /// Returns the position of the first intact record after `end` that `is_wanted` accepts.
-    /// `is_wanted` gets the synced position that the record proves.
-    pub(super) fn next_behind(
-        &mut self,
-        end: u64,
-        is_wanted: impl Fn(u64) -> bool,
-    ) -> Result<Option<u64>> {
-        let mut position = end + ALIGNMENT as u64;
-        loop {
-            let offset = self.offset_of(position);
-            let chunk = self.cursor.bytes(offset, CHUNK_BYTES)?;
-            let slots = chunk.len().saturating_sub(RECORD_HEADER_BYTES - 1).div_ceil(ALIGNMENT);
-            if slots == 0 {
-                return Ok(None);
-            }
-            let candidates: Vec<u64> = (0..slots)
-                .map(|slot| (slot * ALIGNMENT, position + (slot * ALIGNMENT) as u64))
-                .filter(|(at, position)| position_of_candidate(chunk, *at) == Some(*position))
-                .map(|(_, position)| position)
-                .collect();
-            for candidate in candidates {
-                let before = std::mem::take(&mut self.synced_through);
-                let found = self.record(candidate, &mut |_, _| Ok(()))?;
-                let proven = std::mem::replace(&mut self.synced_through, before);
-                if found.is_some() && is_wanted(proven) {
-                    return Ok(Some(candidate));
-                }
-            }
-            position += (slots * ALIGNMENT) as u64;
-        }
-    }
-
-    fn offset_of(&self, position: u64) -> u64 {
-        (position - self.start).saturating_add(SEGMENT_HEADER_BYTES as u64)
-    }
-
-    pub(super) fn corruption(&self, what: &'static str, position: u64) -> Error {
-        Error::corruption("log.open", what, self.path, self.offset_of(position))
-    }
-}
-
-type Read<'a> = dyn FnMut(u64, usize) -> Result<Vec<u8>> + 'a;
-
-/// Reads a file forwards, in chunks.
-struct Cursor<'a> {
-    read: &'a mut Read<'a>,
-    file_bytes: u64,
-    buffer: Vec<u8>,
-    buffer_offset: u64,
-}
-
-impl<'a> Cursor<'a> {
-    pub(super) fn new(read: &'a mut Read<'a>, file_bytes: u64) -> Self {
-        Self { read, file_bytes, buffer: Vec::new(), buffer_offset: 0 }
-    }
-
-    /// Discards the buffer, so that the next bytes are read from the file again.
-    fn forget(&mut self) {
-        self.buffer.clear();
-    }
-
-    /// Returns the bytes at `offset`: at least `wanted`, or fewer if the file ends.
-    fn bytes(&mut self, offset: u64, wanted: usize) -> Result<&[u8]> {
-        let left = usize::try_from(self.file_bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
-        if left == 0 {
-            return Ok(&[]);
-        }
-        let wanted = wanted.min(left);
-        let within = |this: &Self| {
-            let at = usize::try_from(offset.checked_sub(this.buffer_offset)?).ok()?;
-            (this.buffer.len().checked_sub(at)? >= wanted).then_some(at)
-        };
-        let at = match within(self) {
-            Some(at) => at,
-            None => {
-                self.buffer = (self.read)(offset, wanted.max(CHUNK_BYTES).min(left))?;
-                self.buffer_offset = offset;
-                0
-            }
-        };
-        Ok(self.buffer.get(at..).unwrap_or_default())
-    }
 }

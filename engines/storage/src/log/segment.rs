@@ -3,19 +3,18 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::format::SEGMENT_HEADER_BYTES;
+use super::header::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::fs::File;
 
 /// A segment file. It ends where its successor starts.
 #[derive(Clone)]
 pub(super) struct Segment {
     pub(super) start: u64,
-    pub(super) epoch: u32,
+    /// The header as it was read or first written.
+    pub(super) header: SegmentHeader,
     /// The file's length.
     pub(super) file_bytes: u64,
     pub(super) file: Arc<dyn File>,
-    /// The synced position stored in the segment's header.
-    pub(super) synced_noted: u64,
     /// Whether the segment was written during the current boot.
     pub(super) is_of_this_boot: bool,
 }
@@ -23,7 +22,7 @@ pub(super) struct Segment {
 impl Segment {
     /// Returns the file offset of `position`, which must not be before the segment's start.
     pub(super) fn offset_of(&self, position: u64) -> u64 {
-        SEGMENT_HEADER_BYTES as u64 + (position - self.start)
+        self.header.offset_of(position)
     }
 
     /// Returns the position at which the file becomes more than half full.
@@ -33,7 +32,7 @@ impl Segment {
 
     /// Returns the first position beyond the file's capacity.
     pub(super) fn capacity_end(&self) -> u64 {
-        self.start + self.file_bytes.saturating_sub(SEGMENT_HEADER_BYTES as u64)
+        self.start + self.file_bytes.saturating_sub(self.header.stored_bytes() as u64)
     }
 }
 

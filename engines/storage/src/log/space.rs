@@ -6,7 +6,7 @@
 
 use ferrokit_engine::{Error, ErrorKind, Result, is_shrinking};
 
-use super::format::SEGMENT_HEADER_BYTES;
+use super::header::SEGMENT_HEADER_BYTES;
 use super::segment::Spare;
 use super::state::{Effect, LogState};
 use crate::reserve::device_is_full;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 
-use super::format::{BadHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
+use super::header::{BadHeader, FORMAT_VERSION, Opening, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::segment::{Segment, Spare};
 use crate::fs::{File, Fs, OpenMode};
 
@@ -137,26 +137,33 @@ impl Store {
         Ok(Some(from + len))
     }
 
-    /// Turns a spare file into the segment that starts at `start`, durably, replacing one of the
-    /// same name.
-    pub(super) fn become_segment(&self, spare: &Spare, start: u64, epoch: u32) -> Result<Segment> {
-        let header = self.header(start, epoch, start);
-        spare.file.write_at(0, header.encode().to_vec()).wait()?;
+    /// Turns a spare file into the segment with this header, durably, replacing one of the same
+    /// name.
+    pub(super) fn become_segment(&self, spare: &Spare, header: SegmentHeader) -> Result<Segment> {
+        let header = self.header_for(spare, header)?;
+        spare.file.write_at(0, header.encode()).wait()?;
         // The name must never appear before the header that belongs to it.
         spare.file.sync_all().wait()?;
-        self.fs.rename(&spare.path, &self.segment_path(start))?;
+        let path = self.segment_path(header.start);
+        self.fs.rename(&spare.path, &path)?;
         self.fs.sync_dir(&self.directory)?;
-        let file = self.fs.open(&self.segment_path(start), OpenMode::ReadWrite)?;
+        let file = self.fs.open(&path, OpenMode::ReadWrite)?;
         Ok(self.segment(&header, spare.file_bytes, file))
     }
 
-    /// Turns a spare file into the segment that starts at `start`, before the earlier records are
-    /// synced. The segment survives a process crash at once.
+    /// Turns a spare file into the segment that follows `before` at `start`, before the earlier
+    /// records are synced. The segment survives a process crash at once.
     /// [`name_successor`](Self::name_successor) must follow.
-    pub(super) fn begin_successor(&self, spare: &Spare, start: u64, epoch: u32) -> Result<Segment> {
+    pub(super) fn begin_successor(
+        &self,
+        spare: &Spare,
+        start: u64,
+        before: &Segment,
+    ) -> Result<Segment> {
         // Nothing is known to be on the device.
-        let header = self.header(start, epoch, 0);
-        spare.file.write_now(0, header.encode().to_vec())?;
+        let header = SegmentHeader { start, synced_through: 0, ..before.header };
+        let header = self.header_for(spare, header)?;
+        spare.file.write_now(0, header.encode())?;
         let path = self.successor_path(start);
         self.fs.rename(&spare.path, &path)?;
         let file = self.fs.open(&path, OpenMode::ReadWrite)?;
@@ -177,18 +184,28 @@ impl Store {
     /// Rewrites a header. A failed sync may have left it clean in the page cache, but not on the
     /// device.
     pub(super) fn write_header_again(&self, segment: &Segment) -> Result<()> {
-        self.note_synced(segment, segment.synced_noted)
+        self.note_synced(segment, segment.header.synced_through)
     }
 
     /// Stores the synced position and the current boot id in a segment's header. The header fits
     /// one sector, so a crash leaves either the old or the new header.
     pub(super) fn note_synced(&self, segment: &Segment, synced_through: u64) -> Result<()> {
-        let header = self.header(segment.start, segment.epoch, synced_through);
+        let header = SegmentHeader { synced_through, boot: self.fs.boot_id(), ..segment.header };
         segment.file.write_from(0, &header.encode())
     }
 
-    fn header(&self, start: u64, epoch: u32, synced_through: u64) -> SegmentHeader {
-        SegmentHeader { start, epoch, synced_through, boot: self.fs.boot_id() }
+    /// Notes that this opening has appended nothing to a closed log, so that the earlier closing
+    /// frame still counts. If the note is lost, the log only takes a new history without need.
+    pub(super) fn note_unused(&self, segment: &Segment) -> Result<()> {
+        let opening = segment.header.opening.map(|opening| Opening { opened_at: 0, ..opening });
+        segment.file.write_from(0, &SegmentHeader { opening, ..segment.header }.encode())
+    }
+
+    /// Completes a header with the facts of its file and of this boot.
+    fn header_for(&self, spare: &Spare, header: SegmentHeader) -> Result<SegmentHeader> {
+        let file = spare.file.identity()?;
+        let opening = header.opening.map(|opening| Opening { file, ..opening });
+        Ok(SegmentHeader { boot: self.fs.boot_id(), opening, ..header })
     }
 
     pub(super) fn segment(
@@ -198,8 +215,7 @@ impl Store {
         file: Arc<dyn File>,
     ) -> Segment {
         let is_of_this_boot = header.boot.is_known() && header.boot == self.fs.boot_id();
-        let SegmentHeader { start, epoch, synced_through: synced_noted, .. } = *header;
-        Segment { start, epoch, file_bytes, file, synced_noted, is_of_this_boot }
+        Segment { start: header.start, header: *header, file_bytes, file, is_of_this_boot }
     }
 
     /// Removes a successor that is not contiguous with the log.
@@ -224,7 +240,9 @@ pub(super) fn bad_header(bad: BadHeader, path: &str) -> Error {
         BadHeader::TooNew(version) => Error::new(
             ErrorKind::VersionTooNew,
             "log.open",
-            format!("the segment has format version {version}; this code knows up to 1"),
+            format!(
+                "the segment has format version {version}; this code knows up to {FORMAT_VERSION}"
+            ),
         )
         .with_file(path),
     }

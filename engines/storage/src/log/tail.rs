@@ -26,11 +26,16 @@ pub(super) struct Tail {
 }
 
 impl Tail {
+    /// Returns whether the mapping reaches up to a file offset.
+    pub(super) fn reaches(&self, offset: u64) -> bool {
+        offset <= self.end
+    }
+
     /// Writes `data` at `offset` if the whole range is mapped, and returns whether it was written.
     /// `offset` must not be before the previous write, nor before the offset that the first window
     /// was added for.
     pub(super) fn write(&mut self, mut offset: u64, mut data: &[u8]) -> Result<bool> {
-        if offset + data.len() as u64 > self.end {
+        if !self.reaches(offset + data.len() as u64) {
             return Ok(false);
         }
         while let Some(window) = self.windows.front_mut() {
@@ -70,8 +75,9 @@ impl Tail {
     }
 }
 
-/// The job that maps windows, and wakes the [`Preparer`](super::prepare::Preparer) when that has
-/// work. The mapper waits for the device only to read the old content of a recycled file.
+/// The job that maps windows while writes are small, and wakes the
+/// [`Preparer`](super::prepare::Preparer) when that has work. The mapper waits for the device only
+/// to read the old content of a recycled file.
 pub(super) struct Mapper {
     shared: Arc<LogState>,
     preparer: Arc<JobHandle>,
@@ -100,7 +106,8 @@ impl Mapper {
 impl Job for Mapper {
     fn run(&mut self) -> Progress {
         let (current, written) = self.shared.attend();
-        if let Err(error) = self.map_ahead(&current, current.offset_of(written)) {
+        let wants_mapping = self.shared.buffer().wants_mapping();
+        if wants_mapping && let Err(error) = self.map_ahead(&current, current.offset_of(written)) {
             tracing::debug!(%error, "the log is written by system calls");
         }
         let group = written / PAGE_GROUP_BYTES_MAX;

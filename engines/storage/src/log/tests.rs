@@ -15,11 +15,19 @@ use crate::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
 mod commits;
 mod crashes;
 mod damage;
+mod frames;
+mod histories;
 mod readers;
 mod space;
+mod times;
 mod trimming;
+mod versions;
 
 const DIRECTORY: &str = "log";
+
+const FIRST_SEGMENT: &str = "log/log-0000000000000000.log";
+/// The file offset of a segment's first position.
+const HEADER: u64 = header::SEGMENT_HEADER_BYTES as u64;
 
 fn small() -> LogConfig {
     LogConfig {
@@ -97,6 +105,28 @@ fn check_recovery(image: &SimMachine, records: &Records, least: u64, what: &str)
 
 fn append(log: &Log, bytes: &[u8], durability: Durability) -> CommitTicket {
     log.append(&[bytes], durability).unwrap().ticket(durability)
+}
+
+/// Appends a record in a frame of its own, and writes it.
+fn write(machine: &SimMachine, log: &Log, bytes: &[u8]) -> (Appended, Vec<u8>) {
+    let appended = log.append(&[bytes], Durability::Os).unwrap();
+    machine.host().wait(log.committed(appended.ticket(Durability::Os))).unwrap();
+    (appended, bytes.to_vec())
+}
+
+/// Opens a log with the default sizes.
+fn open_large(machine: &SimMachine) -> Arc<Log> {
+    let config = LogConfig::default();
+    Log::open(&machine.host(), DIRECTORY, config, LogPosition(0), &mut |_, _| Ok(())).unwrap()
+}
+
+/// Inverts a bit of a file.
+fn damage(machine: &SimMachine, path: &str, offset: u64) {
+    let file = machine.fs().open(path, OpenMode::ReadWrite).unwrap();
+    let mut byte = file.read_at(offset, 1).wait().unwrap();
+    byte[0] ^= 0x10;
+    file.write_at(offset, byte).wait().unwrap();
+    file.sync_all().wait().unwrap();
 }
 
 fn read(reader: &mut LogReader, host: &Host, budget: usize) -> Result<Vec<Vec<u8>>> {

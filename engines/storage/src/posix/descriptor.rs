@@ -184,6 +184,18 @@ impl Descriptor {
         Ok(metadata.map_err(|error| Error::io("file.len", error).with_file(&self.path))?.len())
     }
 
+    /// Returns the inode number, combined with the time of creation where the file system has it:
+    /// a restored file may get the number of the one that it replaces.
+    pub(crate) fn identity(&self) -> Result<u64> {
+        use std::os::unix::fs::MetadataExt;
+        let metadata = self.file.metadata();
+        let metadata =
+            metadata.map_err(|error| Error::io("file.identity", error).with_file(&self.path))?;
+        let created = metadata.created().ok();
+        let created = created.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+        Ok(metadata.ino() ^ created.map_or(0, |since| since.as_nanos() as u64).rotate_left(32))
+    }
+
     /// `ftruncate`; blocks.
     pub(crate) fn set_len(&self, len: u64) -> Result<()> {
         self.file.set_len(len).map_err(|error| self.error("file.set_len", len, error))

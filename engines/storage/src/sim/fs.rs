@@ -401,6 +401,10 @@ impl File for SimFile {
         self.sync()
     }
 
+    fn identity(&self) -> Result<u64> {
+        Ok(self.handle.inode.0 + 1)
+    }
+
     fn len(&self) -> Result<u64> {
         let disk = self.disk.lock();
         disk.check_alive("file.len", &self.path)?;

@@ -115,6 +115,10 @@ impl File for ThreadsFile {
         self.run(Descriptor::sync_all)
     }
 
+    fn identity(&self) -> Result<u64> {
+        self.descriptor.identity()
+    }
+
     fn len(&self) -> Result<u64> {
         self.descriptor.len()
     }

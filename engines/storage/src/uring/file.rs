@@ -131,6 +131,10 @@ impl File for UringFile {
         self.sync(FsyncFlags::empty())
     }
 
+    fn identity(&self) -> Result<u64> {
+        self.descriptor.identity()
+    }
+
     fn len(&self) -> Result<u64> {
         self.descriptor.len()
     }

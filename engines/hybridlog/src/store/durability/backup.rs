@@ -23,6 +23,7 @@ use ferrokit_storage::{File, OpenMode, Progress, identity, replace_file};
 
 use super::checkpoint::Checkpoint;
 use super::checkpointer::Checkpointer;
+use super::recovery::LOG_DIRECTORY;
 use super::syncs::Syncs;
 use crate::disk::checkpoint_file::{CURRENT, Current, Facts, end_records, index_name};
 use crate::engine::HybridLogEngine;
@@ -315,6 +316,10 @@ impl Copying {
         self.info.written_bytes += current.len() as u64;
         self.info.files += 1;
         identity::copy(fs, &tiers.config.directory, directory)?;
+        if let Some(journal) = tiers.journal.get() {
+            let log = join(directory, LOG_DIRECTORY);
+            journal.log().history().write_origin(fs, &log, self.checkpoint.facts.replay_from)?;
+        }
         block_on(replace_file(fs, directory, CURRENT, current))?;
         Ok(self.info.clone())
     }

@@ -306,8 +306,10 @@ impl Store {
             max_record_bytes: max_log_record_bytes(),
             ..LogConfig::default()
         };
-        let apply =
-            |at: LogPosition, bytes: &[u8]| self.replay_record(&journal::decode(at, bytes)?);
+        let mut keys = Vec::new();
+        let mut apply = |at: LogPosition, bytes: &[u8]| {
+            self.replay_record(&journal::decode(at, bytes, &mut keys)?)
+        };
         if let Some(mut records) = records {
             let mut bytes = Vec::new();
             while records.next(log_config.max_record_bytes, &mut bytes)? {

@@ -1,11 +1,11 @@
 //! Applying the records of the journal during [recovery](super::recovery).
 
 use ferrokit_engine::{
-    Capabilities, Durability, Edit, Error, KeyEdit, KeyspaceId, Parts, Result, Update,
+    Capabilities, Completion, Durability, Edit, Error, KeyEdit, KeyspaceId, Parts, Result, Update,
 };
 
 use crate::config::MAX_BATCH_BYTES;
-use crate::journal::{Change, JournalRecord};
+use crate::journal::Change;
 use crate::store::{Intent, Store};
 
 /// The limits of any configuration: the journal may have been written with more memory.
@@ -17,14 +17,15 @@ const LIMITS: Capabilities = Capabilities {
 fn intent(keyspace: KeyspaceId, key: &[u8]) -> Intent<'_> {
     let operation = "hybridlog.replay";
     let durability = Durability::Memory;
-    Intent { operation, keyspace, key, durability, reports_existed: false }
+    let completion = Completion::Applied;
+    Intent { operation, keyspace, key, durability, completion, reports_existed: false }
 }
 
 impl Store {
     /// Applies the changes of a record one by one: no other thread has the store yet. Blocking is
     /// safe, because replayed writes free frames themselves.
-    pub(super) fn replay_record(&self, record: &JournalRecord<'_>) -> Result<()> {
-        record.changes.iter().try_for_each(|change| self.replay_change(change.made_at(record.time)))
+    pub(super) fn replay_record(&self, changes: &[Change<'_>]) -> Result<()> {
+        changes.iter().try_for_each(|change| self.replay_change(*change))
     }
 
     fn replay_change(&self, change: Change<'_>) -> Result<()> {

@@ -13,7 +13,8 @@
 //! they were before the batch, or finish after it.
 
 use ferrokit_engine::{
-    BatchOp, Capabilities, CommitTicket, Durability, EditBatch, KeyEdit, Op, Result, WriteBatch,
+    BatchOp, Capabilities, CommitTicket, Completion, Durability, EditBatch, KeyEdit, Op, Result,
+    UnixMillis, WriteBatch,
 };
 
 use super::chain::{Found, Lookup};
@@ -27,7 +28,7 @@ use crate::index::entry::Entry;
 use crate::index::latches::Latches;
 use crate::index::table::{Access, Slot, Table};
 use crate::interrupt::{Attempt, Gathered, Interrupt};
-use crate::journal::Change;
+use crate::journal::{Change, Logging};
 use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
 use crate::log::Purpose;
 use crate::log::record::{Born, End, Latched, Record};
@@ -87,6 +88,7 @@ pub(crate) struct BatchWrite<'a> {
     /// The batch that has `writes` and edits, and the limits of the edited values.
     pub(crate) edits: Option<(&'a EditBatch, &'a Capabilities)>,
     pub(crate) durability: Durability,
+    pub(crate) completion: Completion,
     /// Whether the outcome must tell if any key was present before.
     pub(crate) reports_existed: bool,
 }
@@ -94,7 +96,13 @@ pub(crate) struct BatchWrite<'a> {
 impl<'a> BatchWrite<'a> {
     /// A batch without edits, at `Memory`.
     pub(crate) fn of(writes: &'a WriteBatch) -> Self {
-        Self { writes, edits: None, durability: Durability::Memory, reports_existed: false }
+        Self {
+            writes,
+            edits: None,
+            durability: Durability::Memory,
+            completion: Completion::Applied,
+            reports_existed: false,
+        }
     }
 
     fn edits(&self) -> impl Iterator<Item = KeyEdit<'a>> + use<'a> {
@@ -150,14 +158,19 @@ impl Store {
         pieces: &[Option<Unlinked>],
     ) -> Attempt<Outcome> {
         let keyspaces = self.keyspaces.load(guard)?;
-        let plan = self.plan(batch.writes, pieces, keyspaces)?;
+        // The plan and the journal must agree on which puts have expired.
+        let has_expiry = |op| matches!(op, BatchOp::Put { expire_at: Some(_), .. });
+        let now =
+            if batch.writes.iter().any(has_expiry) { self.clock.now() } else { UnixMillis(0) };
+        let plan = self.plan(batch.writes, pieces, keyspaces, now)?;
         let Some((_, limits)) = batch.edits else {
-            return self.commit_batch(guard, answers, batch, &plan, &[]);
+            return self.commit_batch(guard, answers, batch, now, &plan, &[]);
         };
         let operation = "write_edits";
-        let durability = batch.durability;
+        let BatchWrite { durability, completion, .. } = batch;
         let target = |KeyEdit { keyspace, key, .. }| {
-            let intent = Intent { operation, keyspace, key, durability, reports_existed: true };
+            let intent =
+                Intent { operation, keyspace, key, durability, completion, reports_existed: true };
             self.target(guard, keyspaces, answers, intent)
         };
         let targets: Vec<_> = batch.edits().map(target).collect::<Attempt<_>>()?;
@@ -181,7 +194,7 @@ impl Store {
             edits.push(prepared);
         }
         gathered.finish()?;
-        self.commit_batch(guard, answers, batch, &plan, &edits)
+        self.commit_batch(guard, answers, batch, now, &plan, &edits)
             .map_err(|it| it.needing(again_words))
     }
 
@@ -190,10 +203,11 @@ impl Store {
         guard: &Guard<'_>,
         answers: &ColdAnswers,
         batch: BatchWrite<'_>,
+        now: UnixMillis,
         plan: &[Planned<'_>],
         edits: &[PreparedEdit<'_>],
     ) -> Attempt<Outcome> {
-        let BatchWrite { durability, reports_existed, .. } = batch;
+        let BatchWrite { durability, completion, reports_existed, .. } = batch;
         let keyspaces = self.keyspaces.load(guard)?;
         let names = plan.iter().map(|write| write.name).chain(edits.iter().map(|edit| edit.name));
         let names: Vec<Name<'_>> = names.collect();
@@ -218,9 +232,9 @@ impl Store {
                     let changes = batch
                         .writes
                         .iter()
-                        .map(Change::from)
+                        .map(|op| Change::from(op).made_at(now))
                         .chain(edits.iter().map(PreparedEdit::change));
-                    journal.append_batch(hashes, self.clock.now(), changes, durability)?
+                    journal.append_batch(hashes, changes, Logging { durability, completion })?
                 }
             };
             Ok((olds, latched_edits, ticket))
@@ -252,6 +266,7 @@ impl Store {
         batch: &'b WriteBatch,
         pieces: &'b [Option<Unlinked>],
         keyspaces: &KeyspaceMap,
+        now: UnixMillis,
     ) -> Result<Vec<Planned<'b>>> {
         let mut plan = Vec::with_capacity(batch.len());
         for (place, op) in batch.iter().enumerate() {
@@ -260,7 +275,7 @@ impl Store {
             physical.note_written(|| self.log.tail_page());
             let name = self.name(physical.id(), op.key());
             let (put, pieces) = match op {
-                BatchOp::Put { expire_at, .. } if self.is_past(expire_at) => (None, None),
+                BatchOp::Put { expire_at: Some(at), .. } if at <= now => (None, None),
                 BatchOp::Put { value, expire_at, .. } => {
                     let expire_at = expire_at.map_or(0, |at| at.0);
                     self.note_expiry(expire_at);

@@ -216,7 +216,7 @@ impl Store {
         let has_feeds = self.has_feeds();
         // If a crash lost the record, a feed would report the expiry again.
         let durability = if has_feeds { Durability::Os } else { Durability::Memory };
-        let append = || match journal.append(name.hash.0, self.clock.now(), change, durability) {
+        let append = || match journal.append(name.hash.0, change, durability.into()) {
             // The key is removed anyway, though a crash may undo that.
             Err(error) if error.kind() == ErrorKind::OutOfSpace && !has_feeds => {
                 Ok(CommitTicket::NONE)

@@ -29,7 +29,7 @@ mod parts;
 mod prefetch;
 pub(crate) mod read;
 mod read_many;
-mod scratch;
+pub(crate) mod scratch;
 pub(crate) mod sweep;
 mod update;
 pub(crate) mod write;

@@ -5,7 +5,7 @@
 //! latch, so the journal has each key's writes in order. An old record on disk is read only if the
 //! write needs it.
 
-use ferrokit_engine::{CommitTicket, Durability, KeyspaceId, Op, UnixMillis};
+use ferrokit_engine::{CommitTicket, Completion, Durability, KeyspaceId, Op, UnixMillis};
 
 use super::chain::{Append, Cold, Found, Lookup};
 use super::key_lists::{is_counted, with_listing};
@@ -16,7 +16,7 @@ use crate::epoch::Guard;
 use crate::index::entry::Entry;
 use crate::index::table::{Access, Slot, Table};
 use crate::interrupt::{Attempt, Interrupt};
-use crate::journal::{Change, Journal};
+use crate::journal::{Change, Journal, Logging};
 use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
 use crate::log::Purpose;
 use crate::log::record::{Blueprint, Latched};
@@ -36,16 +36,22 @@ pub(crate) struct Intent<'a> {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) key: &'a [u8],
     pub(crate) durability: Durability,
+    pub(crate) completion: Completion,
     /// Whether the caller must learn if the key was present before.
     pub(crate) reports_existed: bool,
 }
 
-#[cfg(test)]
 impl<'a> Intent<'a> {
+    pub(crate) fn logging(&self) -> Logging {
+        Logging { durability: self.durability, completion: self.completion }
+    }
+
     /// A write in memory.
+    #[cfg(test)]
     pub(crate) fn plain(keyspace: KeyspaceId, key: &'a [u8]) -> Self {
         let durability = Durability::Memory;
-        Self { operation: "test", keyspace, key, durability, reports_existed: true }
+        let completion = Completion::Applied;
+        Self { operation: "test", keyspace, key, durability, completion, reports_existed: true }
     }
 }
 
@@ -465,7 +471,7 @@ impl Store {
         let keyspace = target.intent.keyspace;
         let key = target.name.key;
         let change = Change::Put { keyspace, key, value, expire_at: shown_expiry(expire_at) };
-        self.with_append(target, journal, change, write)
+        write(Some(&|| journal.append(target.name.hash.0, change, target.intent.logging())))
     }
 
     /// Calls `write` with a function that logs the delete, if the write is logged.
@@ -476,21 +482,7 @@ impl Store {
     ) -> T {
         let Some(journal) = target.journal else { return write(None) };
         let change = Change::Delete { keyspace: target.intent.keyspace, key: target.name.key };
-        self.with_append(target, journal, change, write)
-    }
-
-    #[inline(always)]
-    fn with_append<T>(
-        &self,
-        target: &WriteTarget<'_>,
-        journal: &Journal,
-        change: Change<'_>,
-        write: impl FnOnce(Option<&Append<'_>>) -> T,
-    ) -> T {
-        let hash = target.name.hash.0;
-        let durability = target.intent.durability;
-        let append = || journal.append(hash, change.time(self.clock.now()), change, durability);
-        write(Some(&append))
+        write(Some(&|| journal.append(target.name.hash.0, change, target.intent.logging())))
     }
 
     /// Adds room for the value to grow, unless the record would become too long.

@@ -1,15 +1,7 @@
 //! Tests that recovery truncates torn tails and reports damaged bytes as corruption.
 
 use super::*;
-
-/// Inverts a bit of a file.
-fn damage(machine: &SimMachine, path: &str, offset: u64) {
-    let file = machine.fs().open(path, OpenMode::ReadWrite).unwrap();
-    let mut byte = file.read_at(offset, 1).wait().unwrap();
-    byte[0] ^= 0x10;
-    file.write_at(offset, byte).wait().unwrap();
-    file.sync_all().wait().unwrap();
-}
+use crate::log::header::SegmentHeader;
 
 #[test]
 fn every_damaged_byte_of_a_closed_log_is_found() {
@@ -40,9 +32,9 @@ fn every_damaged_byte_of_a_closed_log_is_found() {
         for offset in 0..4096 {
             let image = machine.crash(CrashMode::KeepAll);
             damage(&image, &path, offset);
-            // A note of how far the log was synced may be missing.
-            let is_note = (32..64).contains(&offset);
-            let is_used = !is_note && offset < 64 + segment_end - start;
+            // The notes of how far the log was synced, and of its history, may be missing.
+            let is_note = (32..HEADER).contains(&offset);
+            let is_used = !is_note && offset < HEADER + segment_end - start;
             match open(&image) {
                 Err(error) => {
                     assert!(is_used, "a byte without meaning is no corruption: {error}");
@@ -73,7 +65,7 @@ fn a_cut_tail_never_comes_back() {
     host.wait(log.committed(append(&log, b"cccc", Durability::Os))).unwrap();
     drop(log);
     let machine = machine.crash(CrashMode::KeepAll);
-    damage(&machine, "log/log-0000000000000000.log", 64 + torn.0 + 33);
+    damage(&machine, "log/log-0000000000000000.log", HEADER + torn.0 + 10);
     let (log, recovered) = open(&machine).unwrap();
     assert_eq!((recovered.len(), log.end()), (1, torn));
     // The new record has the same size, so the stale record after it has a matching position.
@@ -93,17 +85,15 @@ fn a_synced_record_before_a_later_one_is_corruption_when_damaged() {
     host.wait(log.committed(append(&log, b"bbbb", Durability::Os))).unwrap();
     drop(log);
     let machine = machine.crash(CrashMode::ProcessKill);
-    damage(&machine, "log/log-0000000000000000.log", 64 + 33);
+    damage(&machine, "log/log-0000000000000000.log", HEADER + 10);
     let error = open(&machine).err().unwrap();
-    assert_eq!((error.kind(), error.offset()), (ErrorKind::Corruption, Some(64)));
+    assert_eq!((error.kind(), error.offset()), (ErrorKind::Corruption, Some(HEADER)));
 }
 
-/// Appends twenty records and syncs once, so that no record proves the sync.
+/// Writes twenty frames and syncs once, so that no frame proves the sync.
 fn synced_at_once(machine: &SimMachine) -> (Arc<Log>, Records) {
     let (log, _) = open(machine).unwrap();
-    let records: Records = (0..20_u8)
-        .map(|index| (log.append(&[&[index; 50]], Durability::Os).unwrap(), vec![index; 50]))
-        .collect();
+    let records: Records = (0..20).map(|index| write(machine, &log, &[index; 50])).collect();
     machine.host().wait(log.sync(Durability::Synced)).unwrap();
     (log, records)
 }
@@ -118,10 +108,10 @@ fn damage_is_detected_once_a_later_record_proves_the_sync() {
     for mode in [CrashMode::KeepAll, CrashMode::ProcessKill] {
         for (at, _) in &records {
             let machine = machine.crash(mode);
-            damage(&machine, path, 64 + at.start.0 + 40);
+            damage(&machine, path, HEADER + at.start.0 + 40);
             let error = open(&machine).map(drop).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Corruption, "{mode:?}: {error}");
-            assert_eq!((error.file(), error.offset()), (Some(path), Some(64 + at.start.0)));
+            assert_eq!((error.file(), error.offset()), (Some(path), Some(HEADER + at.start.0)));
         }
     }
 }
@@ -131,7 +121,7 @@ fn lose(machine: &SimMachine, segment: u64, record: &Appended) {
     let path = format!("{DIRECTORY}/log-{segment:016x}.log");
     let file = machine.fs().open(&path, OpenMode::ReadWrite).unwrap();
     let zeros = vec![0; (record.end.0 - record.start.0) as usize];
-    file.write_at(64 + record.start.0 - segment, zeros).wait().unwrap();
+    file.write_at(HEADER + record.start.0 - segment, zeros).wait().unwrap();
 }
 
 #[test]
@@ -140,7 +130,7 @@ fn an_unsynced_tail_may_be_torn_with_or_without_a_reboot() {
     let (log, mut records) = synced_at_once(&machine);
     let synced = records.len();
     for index in 0..10_u8 {
-        records.push((log.append(&[&[index; 50]], Durability::Os).unwrap(), vec![index; 50]));
+        records.push(write(&machine, &log, &[index; 50]));
     }
     machine.host().wait(log.sync(Durability::Os)).unwrap();
     machine.set_faults(FaultPlan::new().on(OpKind::Sync, "", FaultKind::Error, 1));
@@ -157,7 +147,7 @@ fn an_unsynced_tail_may_be_torn_with_or_without_a_reboot() {
             if index < synced {
                 let error = opened.unwrap_err();
                 assert_eq!(error.kind(), ErrorKind::Corruption, "{error}");
-                assert_eq!(error.offset(), Some(64 + at.start.0));
+                assert_eq!(error.offset(), Some(HEADER + at.start.0));
             } else {
                 assert_eq!(opened.unwrap(), records[..index], "{mode:?}");
                 let (_, found) = open(&machine.crash(CrashMode::DropUnsynced)).unwrap();
@@ -175,8 +165,8 @@ fn a_segment_behind_a_lost_tail_is_dropped_unless_it_proves_a_sync() {
         let machine = SimMachine::new(1);
         let (log, _) = open(&machine).unwrap();
         let host = machine.host();
-        let first = log.append(&[&[1; 1500]], Durability::Os).unwrap();
-        let second = log.append(&[&[2; 1500]], Durability::Os).unwrap();
+        let (first, _) = write(&machine, &log, &[1; 1500]);
+        let (second, _) = write(&machine, &log, &[2; 1500]);
         if is_proven {
             // Only the records of the next segment prove this sync.
             host.wait(log.sync(Durability::Synced)).unwrap();
@@ -206,7 +196,7 @@ fn a_segment_behind_a_lost_tail_is_dropped_unless_it_proves_a_sync() {
                 assert!(is_proven, "{error}");
                 assert_eq!(
                     (error.kind(), error.offset()),
-                    (ErrorKind::Corruption, Some(64 + second.start.0))
+                    (ErrorKind::Corruption, Some(HEADER + second.start.0))
                 );
             }
         }
@@ -235,7 +225,7 @@ fn an_idle_log_records_its_synced_position() {
     for mode in [CrashMode::KeepAll, CrashMode::ProcessKill] {
         for (at, _) in &records {
             let machine = machine.crash(mode);
-            damage(&machine, "log/log-0000000000000000.log", 64 + at.start.0 + 40);
+            damage(&machine, "log/log-0000000000000000.log", HEADER + at.start.0 + 40);
             let error = open(&machine).map(drop).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Corruption, "{mode:?}: {error}");
         }
@@ -266,36 +256,29 @@ fn a_missing_or_newer_segment_is_refused() {
     let image = machine.crash(CrashMode::KeepAll);
     image.fs().remove_file(&format!("{DIRECTORY}/{}", names[0])).unwrap();
     assert_eq!(open(&image).err().unwrap().kind(), ErrorKind::NotFound);
-    let unaligned = open_from(&image, LogPosition(3)).err().unwrap();
-    assert_eq!(unaligned.kind(), ErrorKind::InvalidArgument);
 
     let image = machine.crash(CrashMode::KeepAll);
     let inside = open_from(&image, LogPosition(second.start.0 - 8)).err().unwrap();
     assert_eq!(inside.kind(), ErrorKind::InvalidArgument);
-    let mut header = format::SegmentHeader { epoch: 1, ..Default::default() }.encode();
-    header[8] = 2;
-    let crc = crc32c::crc32c(&header[..60]);
-    header[60..].copy_from_slice(&crc.to_le_bytes());
+    let header = SegmentHeader { version: 3, ..SegmentHeader::first(0, 1, 0) }.encode();
     let path = format!("{DIRECTORY}/{}", names[0]);
     let file = image.fs().open(&path, OpenMode::ReadWrite).unwrap();
-    file.write_at(0, header.to_vec()).wait().unwrap();
+    file.write_at(0, header).wait().unwrap();
     assert_eq!(open(&image).err().unwrap().kind(), ErrorKind::VersionTooNew);
 }
 
 proptest::proptest! {
     #[test]
     fn any_segment_image_gives_an_answer(
-        mut bytes in proptest::collection::vec(0u8..4, 0..600),
-        length in 0u32..80,
-        with_header: bool,
+        rest in proptest::collection::vec(0u8..4, 0..600),
+        entries in proptest::collection::vec(proptest::prop_oneof![0u8..12, 250u8..], 0..40),
+        version in 1u32..3,
     ) {
-        if with_header && bytes.len() >= 96 {
-            bytes[..64].copy_from_slice(&format::SegmentHeader { start: 8, epoch: 1, ..Default::default() }.encode());
-            let header = format::RecordHeader {
-                length, position: 8, synced_through: 0, epoch: 1, kind: 0,
-            };
-            bytes[64..96].copy_from_slice(&header.encode(0));
-        }
+        let header = SegmentHeader { version, ..SegmentHeader::first(8, 1, 0) };
+        let checksum = header.seed().checksum(8, entries.len(), crc32c::crc32c(&entries));
+        let frame = [checksum, header.seed().tagged(8, entries.len())].map(u32::to_le_bytes);
+        let bytes = [header.encode(), frame.concat(), entries, rest].concat();
+        let _ = fuzz_segment(&bytes[64..]);
         let _ = fuzz_segment(&bytes);
     }
 }
@@ -304,13 +287,11 @@ proptest::proptest! {
 #[test]
 fn a_segment_beyond_all_positions_is_refused() {
     for start in [u64::MAX - 7, (1 << 62) + 8] {
-        let mut bytes =
-            format::SegmentHeader { start, epoch: 1, ..Default::default() }.encode().to_vec();
+        let mut bytes = SegmentHeader::first(start, 1, 0).encode();
         bytes.resize(256, 0);
         assert_eq!(fuzz_segment(&bytes).unwrap_err().kind(), ErrorKind::Corruption);
     }
-    let mut bytes =
-        format::SegmentHeader { start: 1 << 62, epoch: 1, ..Default::default() }.encode().to_vec();
+    let mut bytes = SegmentHeader::first(1 << 62, 1, 0).encode();
     bytes.resize(256, 0);
     assert_eq!(fuzz_segment(&bytes).unwrap(), LogPosition(1 << 62));
 }

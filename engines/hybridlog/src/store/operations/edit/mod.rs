@@ -126,9 +126,7 @@ impl Store {
         let ticket = match target.journal {
             None => CommitTicket::NONE,
             Some(journal) => {
-                let change = prepared.change();
-                let time = change.time(self.clock.now());
-                journal.append(target.name.hash.0, time, change, target.intent.durability)?
+                journal.append(target.name.hash.0, prepared.change(), target.intent.logging())?
             }
         };
         self.apply_edit(latched);

@@ -1,0 +1,165 @@
+//! [`Buffer`]: the end of the log, which one lock protects.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{Ordering, compiler_fence};
+
+use ferrokit_engine::Result;
+
+use super::frame::split_frame;
+use super::frame_writer::FrameWriter;
+use super::recovery::Recovered;
+use super::segment::{Segment, Spare};
+use super::tail::Tail;
+
+/// The longest write that a waiting thread does itself.
+pub(super) const SHORT_WRITE_BYTES_MAX: usize = 256 << 10;
+
+/// The longest copy into the mapping. It holds up all appends.
+const MAPPED_WRITE_BYTES_MAX: usize = 64 << 10;
+
+/// From this mean size of the writes on, system calls cost less than mapping the pages.
+const MAPPED_MEAN_BYTES_MAX: usize = 2 << 10;
+
+/// The mean size of the writes follows about so many of the latest.
+const MEAN_WRITES: usize = 16;
+
+/// Segments grow by this factor up to their full size, so that a small store has a small log.
+const SEGMENT_GROWTH: u64 = 4;
+
+/// The end of the log.
+pub(super) struct Buffer {
+    /// Records that are not written yet.
+    pub(super) frames: FrameWriter,
+    /// The segment being written.
+    pub(super) current: Segment,
+    /// The start positions and files of the next segments. A record has its place in a file as soon
+    /// as it is appended, so writing it cannot find the device full.
+    pub(super) planned: VecDeque<(u64, Spare)>,
+    /// The first position that neither `current` nor the last of `planned` has space for.
+    room_end: u64,
+    /// The mapped part of the current segment.
+    pub(super) tail: Tail,
+    /// Whether the committer has taken earlier frames, and has not written them yet.
+    is_taken: bool,
+    /// Whether the commit job is going to take the records that are appended now.
+    pub(super) is_scheduled: bool,
+    /// The start of the first `Synced` record that may not be synced yet. Readers stop there.
+    pub(super) unsynced: Option<u64>,
+    /// Where the closing frame starts; nothing follows it.
+    pub(super) closing: Option<u64>,
+    /// The records of this opening.
+    pub(super) records: u64,
+    /// The buffer of an earlier commit, empty.
+    unused: Vec<u8>,
+    mean_write_bytes: usize,
+}
+
+/// The frames of one commit.
+pub(super) struct Batch {
+    pub(super) bytes: Vec<u8>,
+    /// The position of the first frame.
+    pub(super) start: u64,
+    pub(super) closing: Option<u64>,
+}
+
+impl Buffer {
+    pub(super) fn new(recovered: &Recovered) -> Self {
+        Self {
+            frames: FrameWriter::new(recovered.current.header.seed(), recovered.end),
+            current: recovered.current.clone(),
+            planned: VecDeque::new(),
+            room_end: recovered.current.capacity_end(),
+            tail: Tail::default(),
+            is_taken: false,
+            is_scheduled: false,
+            unsynced: None,
+            closing: None,
+            records: 0,
+            unused: Vec::new(),
+            mean_write_bytes: 0,
+        }
+    }
+
+    /// Whether a file has room for so many more bytes.
+    #[inline]
+    pub(super) fn has_place(&self, bytes: u64) -> bool {
+        self.frames.end() + bytes <= self.room_end
+    }
+
+    /// Whether there are records, and a short write into the current segment is all they need.
+    #[inline]
+    pub(super) fn is_short(&self) -> bool {
+        (1..=SHORT_WRITE_BYTES_MAX).contains(&self.frames.len())
+            && self.planned.is_empty()
+            && self.closing.is_none()
+    }
+
+    /// Whether the recent writes were so small that the segment should be mapped for them.
+    pub(super) fn wants_mapping(&self) -> bool {
+        self.mean_write_bytes < MAPPED_MEAN_BYTES_MAX
+    }
+
+    fn count_write(&mut self) {
+        // One long record among many short ones must not end the mapping.
+        let bytes = self.frames.len().min(4 * MAPPED_MEAN_BYTES_MAX);
+        self.mean_write_bytes = (self.mean_write_bytes * (MEAN_WRITES - 1) + bytes) / MEAN_WRITES;
+    }
+
+    /// Copies the frames to the mapped end of the segment, if they are few and the committer holds
+    /// no earlier ones. Returns whether it did.
+    #[inline]
+    pub(super) fn copy_to_mapping(&mut self) -> Result<bool> {
+        let is_short = self.is_short() && self.frames.len() <= MAPPED_WRITE_BYTES_MAX;
+        if self.is_taken || !is_short {
+            return Ok(false);
+        }
+        let mut offset = self.current.offset_of(self.frames.start());
+        if !self.tail.reaches(offset + self.frames.len() as u64) {
+            return Ok(false);
+        }
+        // They are copied in order, so a killed process leaves no complete frame after a torn one.
+        let mut frames = self.frames.sealed();
+        while let Some((frame, others)) = split_frame(frames) {
+            if !self.tail.write(offset, frame)? {
+                return Ok(false);
+            }
+            compiler_fence(Ordering::SeqCst);
+            offset += frame.len() as u64;
+            frames = others;
+        }
+        debug_assert!(frames.is_empty(), "the buffer holds whole frames");
+        self.count_write();
+        self.frames.clear();
+        Ok(true)
+    }
+
+    /// Takes the frames, for the committer. No other thread writes until
+    /// [`give_back`](Self::give_back).
+    pub(super) fn take(&mut self) -> Batch {
+        self.count_write();
+        self.is_taken = true;
+        let start = self.frames.start();
+        let bytes = self.frames.take(std::mem::take(&mut self.unused));
+        Batch { bytes, start, closing: self.closing }
+    }
+
+    /// Takes the vector of a written batch for reuse.
+    pub(super) fn give_back(&mut self, mut bytes: Vec<u8>) {
+        bytes.clear();
+        self.unused = bytes;
+        self.is_taken = false;
+    }
+
+    /// Plans a new segment in `spare`, which begins with the next record.
+    pub(super) fn plan(&mut self, spare: Spare) {
+        self.frames.begin_segment();
+        self.room_end = self.frames.end() + spare.capacity();
+        self.planned.push_back((self.frames.end(), spare));
+    }
+
+    /// The usual size of the segment after the last one there is, or is planned.
+    pub(super) fn next_file_bytes(&self, most: u64) -> u64 {
+        let last = self.planned.back().map_or(self.current.file_bytes, |(_, last)| last.file_bytes);
+        last.saturating_mul(SEGMENT_GROWTH).min(most)
+    }
+}

@@ -1,0 +1,68 @@
+//! Trimming: removes or recycles the files of the oldest segments.
+
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+
+use ferrokit_engine::{Durability, ErrorKind, Result};
+
+use super::LogPosition;
+use super::segment::{Segment, Segments};
+use super::state::LogState;
+
+impl LogState {
+    pub(super) fn trim(&self, before: LogPosition) -> Result<()> {
+        let _trimming = self.trimming.lock().unwrap_or_else(PoisonError::into_inner);
+        self.finish_handover()?;
+        {
+            let mut segments = self.segments();
+            let mut count = segments.trimmable(before.0.min(self.durable(Durability::Synced)));
+            if self.handover.is_due() {
+                // A new segment began meanwhile. Recovery finds it only through a segment that has
+                // its final name.
+                count = count.min(segments.list.len().saturating_sub(2));
+            }
+            let Segments { list, trimmed, .. } = &mut *segments;
+            trimmed.extend(list.drain(..count));
+        }
+        // Oldest first, so that a crash never leaves a hole. After a failure the segment stays in
+        // the queue, and the next trim begins with it.
+        while let Some(segment) = self.oldest_trimmed() {
+            self.give_up(&segment)?;
+            self.segments().trimmed.pop_front();
+        }
+        Ok(())
+    }
+
+    fn oldest_trimmed(&self) -> Option<Segment> {
+        self.segments().trimmed.front().cloned()
+    }
+
+    /// Recycles or removes a segment's file. A missing file is no error: an earlier trim may have
+    /// failed after removing it.
+    fn give_up(&self, segment: &Segment) -> Result<()> {
+        let is_done = |result: Result<()>| match result {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            result => result.map(|()| true),
+        };
+        let store = &self.store;
+        let path = store.segment_path(segment.start);
+        let recycles = self.segments().spares.len() < self.config.recycle_segments
+            && segment.file_bytes == store.segment_bytes
+            && self.fullness().is_none();
+        if !recycles {
+            is_done(store.fs.remove_file(&path))?;
+            return store.fs.sync_dir(&store.directory);
+        }
+        let spare_path = store.new_spare_path();
+        let is_renamed = is_done(store.fs.rename(&path, &spare_path))?;
+        // The file must not be written again while a crash could bring its old name back.
+        store.fs.sync_dir(&store.directory)?;
+        if !is_renamed {
+            return Ok(());
+        }
+        let spare = store.open_spare_at(spare_path)?;
+        self.segments().spares.push(spare);
+        self.counters.segments_recycled.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+}
