@@ -16,6 +16,7 @@
 //! | `parts`, `string_parts` | reads and edits of parts of values, and of strings |
 //! | [`paged_strings`] | long strings that lie outside their key |
 //! | [`rewrite`] | atomic changes of a string by a caller's own function |
+//! | [`read_ahead`] | reads the pages of a write before it locks its key |
 //! | `read_many` | consistent reads of several keys |
 //! | `scan_cursors` | SCAN, with cursors that stay valid |
 //! | [`transaction`], `overlay` | [`Transaction`]: atomic changes of several keys |
@@ -72,6 +73,7 @@ mod overlay;
 pub mod pace;
 pub mod paged_strings;
 mod parts;
+pub mod read_ahead;
 mod read_many;
 pub mod refusal;
 pub mod rewrite;

@@ -21,6 +21,7 @@ use crate::expiry::ExpirySchedule;
 pub use crate::keyspaces::DATABASES;
 use crate::pace;
 use crate::paged_strings::StringPaging;
+use crate::read_ahead::ColdKeys;
 use crate::refusal::{Refusal, Result};
 use crate::scan_cursors::ScanCursors;
 use crate::stripes::Stripes;
@@ -44,6 +45,7 @@ pub struct Store {
     pub(crate) stripes: Stripes,
     pub(crate) swap_seqlock: SwapSeqlock,
     pub(crate) paging: Paging,
+    pub(crate) cold_keys: ColdKeys,
     pub(crate) string_paging: StringPaging,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) accesses: Option<AccessTable>,
@@ -101,6 +103,7 @@ impl Store {
             stripes: Stripes::new(),
             swap_seqlock: SwapSeqlock::default(),
             paging: Paging::new(),
+            cold_keys: ColdKeys::default(),
             string_paging: StringPaging::default(),
             waiters: Arc::new(Waiters::new()),
             accesses,

@@ -95,6 +95,9 @@ impl Collection<'_> {
                 let mut visit = |entry: Entry<'_>| keep(entry.value);
                 let source = self.db.base.unwrap_or(&**self.db.store.engine());
                 let read = source.get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
+                if !read.is_ready() {
+                    self.db.store.cold_keys.note_wait(self.hash);
+                }
                 self.db.tally.join(read.await?.ticket);
             }
         }

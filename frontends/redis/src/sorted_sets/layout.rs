@@ -55,7 +55,7 @@ pub(crate) async fn score_of(set: &mut Collection<'_>, member: &[u8]) -> Result<
 }
 
 /// Returns how many members come before this one, and whether the set has it with this score.
-pub(super) async fn rank(
+pub(crate) async fn rank(
     set: &mut Collection<'_>,
     member: &[u8],
     score: f64,

@@ -50,4 +50,4 @@ pub(crate) use run::Run;
 pub(crate) use scratch::Scratch;
 pub(crate) use services::Services;
 pub(crate) use session::Session;
-pub(crate) use sharing::{Sharing, may_combine, reads_collection};
+pub(crate) use sharing::{Sharing, may_combine, reads_collection, target_of};

@@ -1,6 +1,9 @@
 //! [`Sharing`]: what a command on a hot key shares with the commands before and after it.
 
 use ferrokit_module::{Categories, Flags};
+use ferrokit_protocol::Command;
+use ferrokit_redis::read_ahead::Target;
+use ferrokit_redis::score::parse_score;
 use ferrokit_redis::{CombinedWrite, KeptRead};
 
 use super::entry::{CommandEntry, Treatment};
@@ -25,6 +28,7 @@ pub(crate) enum Sharing<'s> {
 #[inline]
 pub(crate) fn may_combine(services: &Services, session: &Session, entry: &CommandEntry) -> bool {
     entry.treatment.contains(Treatment::COMBINES)
+        && session.is_authenticated
         && !needs_single_commands(services, session)
         // An eviction could wait for the key that the write holds.
         && services.persistence.is_within_data_limit()
@@ -34,4 +38,18 @@ pub(crate) fn may_combine(services: &Services, session: &Session, entry: &Comman
 #[inline]
 pub(crate) fn reads_collection(entry: &CommandEntry) -> bool {
     entry.flags.contains(Flags::READONLY) && entry.categories.intersects(COLLECTIONS)
+}
+
+/// Guesses the element that a write of a collection changes. A wrong guess costs only a read.
+pub(crate) fn target_of<'a>(entry: &CommandEntry, args: Command<'a>) -> Option<Target<'a>> {
+    let first = args.get(2)?;
+    let last = args.len() - 1;
+    if entry.categories.contains(Categories::SORTEDSET) {
+        let score = parse_score(args.at(last - 1)).filter(|_| last > 2);
+        return Some(Target::Scored(args.at(last), score));
+    }
+    if entry.categories.contains(Categories::HASH) {
+        return Some(Target::Field(first));
+    }
+    entry.categories.contains(Categories::SET).then_some(Target::Member(first))
 }

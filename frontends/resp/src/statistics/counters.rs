@@ -76,6 +76,8 @@ pub(crate) struct WorkerStats {
     /// Commands that have taken part in combined writes, and those writes.
     pub(crate) combined_commands: Counter,
     pub(crate) combined_writes: Counter,
+    /// Writes that have read their pages before they locked their key.
+    pub(crate) read_aheads: Counter,
     /// Commands in the last whole second.
     pub(crate) commands_per_second: Counter,
     pub(crate) input_bytes_per_second: Counter,
@@ -167,6 +169,7 @@ impl WorkerStats {
             &self.output_disconnections,
             &self.combined_commands,
             &self.combined_writes,
+            &self.read_aheads,
         ] {
             counter.set(0);
         }

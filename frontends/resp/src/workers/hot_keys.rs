@@ -39,16 +39,20 @@ impl HotKeys {
         self.round.set(self.round.get() + 1);
     }
 
-    /// Notes a write of a collection. Returns its slot if the key is hot.
+    /// Notes a write of a collection. Its key is hot if an earlier write has come in this round, or
+    /// is still running.
     #[inline]
-    pub(crate) fn note_write(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<&WriteSlot> {
+    pub(crate) fn note_write(&self, keyspace: KeyspaceId, key: &[u8]) -> Heat<'_> {
         let this = self.use_of(keyspace, key);
         let slot = &self.writes[this.hash as usize % SLOTS];
-        let is_hot = match slot.is_busy.get() {
-            true => slot.last.get().hash == this.hash,
-            false => slot.last.replace(this) == this,
-        };
-        is_hot.then_some(slot)
+        if slot.is_busy.get() || slot.has_first.get() {
+            return if slot.last.get().hash == this.hash { Heat::Hot(slot) } else { Heat::Alone };
+        }
+        if slot.last.replace(this) == this {
+            return Heat::Hot(slot);
+        }
+        slot.has_first.set(true);
+        Heat::First { _running: FirstWrite(slot) }
     }
 
     /// Notes a read of a collection. Lends what the last one has kept, if the key is hot.
@@ -67,6 +71,36 @@ impl HotKeys {
     #[inline]
     fn use_of(&self, keyspace: KeyspaceId, key: &[u8]) -> Use {
         Use { hash: xxh3_64_with_seed(key, keyspace.0.into()), round: self.round.get() }
+    }
+}
+
+/// Whether a write can be combined with others.
+pub(crate) enum Heat<'h> {
+    Alone,
+    /// It runs by itself. Until it is dropped, later writes of its key are hot.
+    First {
+        _running: FirstWrite<'h>,
+    },
+    Hot(&'h WriteSlot),
+}
+
+impl<'h> Heat<'h> {
+    #[inline]
+    pub(crate) fn slot(&self) -> Option<&'h WriteSlot> {
+        match self {
+            Self::Hot(slot) => Some(slot),
+            Self::Alone | Self::First { .. } => None,
+        }
+    }
+}
+
+/// Keeps a slot for the key of a write that runs by itself.
+pub(crate) struct FirstWrite<'h>(&'h WriteSlot);
+
+impl Drop for FirstWrite<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.0.has_first.set(false);
     }
 }
 
@@ -103,6 +137,8 @@ impl Drop for ReadLoan<'_> {
 #[derive(Default)]
 pub(crate) struct WriteSlot {
     last: Cell<Use>,
+    /// A [`FirstWrite`] exists.
+    has_first: Cell<bool>,
     /// The write is open, or lent.
     is_busy: Cell<bool>,
     is_lent: Cell<bool>,

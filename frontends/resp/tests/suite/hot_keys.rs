@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 use ferrokit_server::{Config, Server};
-use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
 
 use crate::support::{Client, TestServer, Value, info_field, on_each_engine, request, until};
 
@@ -226,8 +226,12 @@ fn a_read_of_a_hot_key_sees_every_kind_of_write() {
 }
 
 fn start(machine: &SimMachine) -> Server {
+    start_on(machine, "lsm:/data")
+}
+
+fn start_on(machine: &SimMachine, engine: &str) -> Server {
     let mut config = Config::default();
-    for (name, value) in [("port", "0"), ("engine", "lsm:/data"), ("appendfsync", "always")] {
+    for (name, value) in [("port", "0"), ("engine", engine), ("appendfsync", "always")] {
         config.set(name, value).unwrap();
     }
     Server::start(&machine.threaded_host(), &config).unwrap()
@@ -252,6 +256,22 @@ fn answered_commands_survive_the_loss_of_power() {
     }
 }
 
+#[test]
+fn writers_read_ahead_only_while_pages_come_from_the_device() {
+    for (memory, is_cold) in [("64MiB", false), ("256KiB", true)] {
+        let machine = SimMachine::new(13);
+        let server = start_on(&machine, &format!("hybridlog:/data?memory={memory}&page=16KiB"));
+        let mut client = Client::connect(server.port());
+        let set = |number| format!("HSET hash {number} {number:0>400}");
+        let all: Vec<_> = (0..1200).map(set).collect();
+        pipeline(&mut client, &all);
+        let slow = FaultKind::Slow { polls: 2 };
+        machine.set_faults(FaultPlan::new().on(OpKind::Read, "", slow, u64::MAX));
+        assert_eq!(pipeline(&mut client, &all[..100]), vec![Value::Integer(0); 100]);
+        assert_eq!(counter(&mut client, "read_aheads") > 0, is_cold);
+    }
+}
+
 /// The combined write grows the list, so the device refuses it. Its pops must succeed all the same.
 #[test]
 fn on_a_full_device_each_command_gets_its_own_answer() {
@@ -260,11 +280,11 @@ fn on_a_full_device_each_command_gets_its_own_answer() {
     let mut client = Client::connect(server.port());
     client.ask(&format!("RPUSH queue{}", " job".repeat(50)));
     machine.set_capacity_bytes(machine.used_bytes() + (256 << 10));
-    let filler = format!("APPEND filler {}", "v".repeat(16 << 10));
-    until("the device is full", || {
+    // A long write is refused before the device counts as full.
+    for len in [16 << 10, 500, 1] {
+        let filler = format!("APPEND filler {}", "v".repeat(len));
         while !matches!(client.ask(&filler), Value::Error(_)) {}
-        matches!(client.ask("SET short v"), Value::Error(_))
-    });
+    }
     let step = commands(&["RPUSH queue a", "RPUSH queue b", "LPOP queue"]);
     let replies = pipeline(&mut client, &vec![step; 10].concat());
     for step in replies.chunks(3) {

@@ -1,8 +1,9 @@
-//! Commands that share a draft: combined writes and kept reads.
+//! The work that commands on one key share: combined writes, kept reads, and reading ahead.
 
 use std::time::Duration;
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_redis::read_ahead::Target;
 use ferrokit_redis::sorted_sets::AddConditions;
 use ferrokit_redis::{ClientId, CombinedWrite, Db, End, Ending, KeptRead, Result, Tally};
 use ferrokit_storage::sim::SimMachine;
@@ -128,4 +129,24 @@ fn a_kept_read_needs_no_page_until_its_key_changes_or_expires() {
     case.first_element(&mut KeptRead::default()).unwrap_err();
     case.machine.clock().advance(Duration::from_secs(1));
     assert_eq!(case.first_element(&mut kept).unwrap(), b"");
+}
+
+#[test]
+fn a_write_finds_the_pages_that_were_read_ahead() {
+    let case = Case::open(HYBRIDLOG, SimMachine::new(1));
+    let add = |members: &[(&[u8], f64)]| {
+        case.run(async |db| db.sorted_set_add(b"set", members, AddConditions::default()).await)
+    };
+    let members = elements(0..5000);
+    let scored: Vec<_> = slices(&members).into_iter().zip((0..).map(f64::from)).collect();
+    scored.chunks(100).for_each(|chunk| _ = add(chunk).unwrap());
+    case.host.settle();
+    let disk_reads = || case.store.engine().stats().get("reads_disk").unwrap();
+    let before = disk_reads();
+    let target = Target::Scored(&members[1], Some(1000.5));
+    case.host.wait(case.store.read_ahead(DB, b"set", target)).unwrap();
+    let ahead = disk_reads();
+    assert!(ahead >= before + 2, "the leaves of both scores are on disk");
+    add(&[(&members[1], 1000.5)]).unwrap();
+    assert_eq!(disk_reads(), ahead);
 }

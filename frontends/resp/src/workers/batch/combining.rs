@@ -8,7 +8,7 @@ use ferrokit_redis::{ClientId, Ending};
 use super::Batch;
 use crate::commands::{self, Lookup, metering};
 use crate::network::incoming::follow_ready_tasks;
-use crate::workers::hot_keys::{Participant, WriteLoan, WriteSlot};
+use crate::workers::hot_keys::{Heat, Participant, WriteLoan, WriteSlot};
 
 /// The last requests of a batch, whose combined write may not have ended.
 pub(super) struct Unsettled<'b> {
@@ -30,16 +30,16 @@ pub(super) struct Progress {
 pub(super) struct Rewound;
 
 impl<'b> Batch<'b> {
-    /// Returns the slot in which the parsed request at `offset` can take part in a combined write.
+    /// Whether the parsed request at `offset` can take part in a combined write.
     #[inline]
-    pub(super) fn hot_write(&mut self, lookup: Lookup<'_>, offset: usize) -> Option<&'b WriteSlot> {
+    pub(super) fn heat(&mut self, lookup: Lookup<'_>, offset: usize) -> Heat<'b> {
         let worker: &'b _ = self.worker;
-        if !commands::may_combine(&worker.services, self.session, lookup.ok()?) {
-            return None;
+        if !lookup.is_ok_and(|entry| commands::may_combine(&worker.services, self.session, entry)) {
+            return Heat::Alone;
         }
         if *self.uncombined > 0 {
             *self.uncombined -= 1;
-            return None;
+            return Heat::Alone;
         }
         worker.hot_keys.note_write(self.session.keyspace, self.request_at(offset).at(1))
     }
@@ -55,7 +55,13 @@ impl<'b> Batch<'b> {
     pub(super) async fn borrow_write(
         &mut self,
         slot: &'b WriteSlot,
+        lookup: Lookup<'_>,
     ) -> Result<Option<WriteLoan<'b>>, Rewound> {
+        let key = self.request_at(self.offset).at(1);
+        if self.worker.services.store().should_read_ahead(self.session.keyspace, key) {
+            // Boxed, since it would make every connection larger.
+            Box::pin(self.read_ahead(lookup)).await;
+        }
         loop {
             let mut loan = slot.lend().await;
             let store = self.worker.services.store();

@@ -180,7 +180,8 @@ impl<'b> Batch<'b> {
                 Ok(Parsed::Request { .. }) => services.registry.find(arguments.command(unread)),
                 _ => Err(NotFound::Command),
             };
-            let slot = self.hot_write(lookup, next);
+            let heat = self.heat(lookup, next);
+            let slot = heat.slot();
             let is_end = matches!(parsed, Ok(Parsed::Incomplete { .. }));
             if !is_end && self.must_settle_before(slot) && self.settle().await.is_err() {
                 continue;
@@ -209,7 +210,7 @@ impl<'b> Batch<'b> {
                     }
                     let was_authenticated = self.session.is_authenticated;
                     let loan = match slot {
-                        Some(slot) => self.borrow_write(slot).await,
+                        Some(slot) => self.borrow_write(slot, lookup).await,
                         None => Ok(None),
                     };
                     let Ok(loan) = loan else { continue };

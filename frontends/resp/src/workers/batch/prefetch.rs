@@ -5,7 +5,7 @@ use ferrokit_protocol::{Arguments, ParseLimits};
 use ferrokit_redis::CombinedWrite;
 
 use super::Batch;
-use crate::commands::Services;
+use crate::commands::{self, Lookup, Services};
 use crate::workers::workspace::Workspace;
 
 /// The first argument of a request of up to this length is taken for its key, without a lookup.
@@ -37,6 +37,17 @@ impl Batch<'_> {
             services.store().prefetch(keyspace, &keys);
         }
         scratch.give_back_keys(keys);
+    }
+
+    /// Reads the pages of the current request, while other connections read theirs.
+    pub(super) async fn read_ahead(&self, lookup: Lookup<'_>) {
+        let request = self.request_at(self.offset);
+        let target = lookup.ok().and_then(|entry| commands::target_of(entry, request));
+        let Some(target) = target else { return };
+        self.worker.stats().read_aheads.add(1);
+        let store = self.worker.services.store();
+        // The command itself meets any error again.
+        let _ = store.read_ahead(self.session.keyspace, request.at(1), target).await;
     }
 
     /// Prefetches pages for the requests ahead that have the key of the last one, at `offset`.

@@ -75,6 +75,7 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
         ("client_output_buffer_limit_disconnections", sum(cx, |it| &it.output_disconnections)),
         ("combined_commands", sum(cx, |it| &it.combined_commands)),
         ("combined_writes", sum(cx, |it| &it.combined_writes)),
+        ("read_aheads", sum(cx, |it| &it.read_aheads)),
     ] {
         out.field(name, value);
     }
