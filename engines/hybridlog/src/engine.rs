@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use ferrokit_engine::{
     Bulk, Capabilities, Changes, Checkpoint, CommitTicket, Completion, Durability, EditBatch,
-    EditBatches, EditValue, Entry, Error, ErrorKind, Inventory, KeyspaceId, KeyspaceLen, KvEngine,
-    KvRead, Op, Ordered, Parts, ReadOptions, Result, Seen, Snapshots, Span, Stats, SweepCursor,
-    Swept, Transactions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
+    EditBatches, EditValue, Entry, Error, ErrorKind, Inventory, KeyEdit, KeyspaceId, KeyspaceLen,
+    KvEngine, KvRead, Op, Ordered, Parts, ReadOptions, Result, Seen, Snapshots, Span, Stats,
+    SweepCursor, Swept, Transactions, UnixMillis, Update, WriteBatch, WriteOptions, Written,
 };
 use ferrokit_storage::{Host, JobHandle, Progress};
 
@@ -631,7 +631,16 @@ impl KvEngine for HybridLogEngine {
 impl EditBatches for HybridLogEngine {
     fn write_edits<'a>(&'a self, batch: &'a EditBatch, options: &WriteOptions) -> Op<'a, Written> {
         let edits = Some((batch, &self.capabilities));
-        let checked = self.capabilities.check_edit_batch("write_edits", batch);
+        let limits = &self.capabilities;
+        let is_allowed =
+            |edit: KeyEdit<'_>| limits.check_key("write_edits", edit.keyspace, edit.key).is_ok();
+        // The store finds repeated keys by their hashes, for much less than the whole check costs.
+        let checked = match batch.writes.len() + batch.edits().len() <= limits.max_batch_ops
+            && batch.edits().all(is_allowed)
+        {
+            true => limits.check_batch("write_edits", &batch.writes),
+            false => limits.check_edit_batch("write_edits", batch),
+        };
         self.write_batch(
             checked.map(|()| BatchWrite { edits, ..BatchWrite::of(&batch.writes) }),
             options,

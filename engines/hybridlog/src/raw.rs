@@ -1,5 +1,5 @@
 //! Raw memory: large zeroed arrays of atomic words straight from the operating system, copies out
-//! of them, and prefetching.
+//! of and into them, and prefetching.
 //!
 //! The engine keeps all data in atomic words. So a read that races with a write is never undefined
 //! behaviour. At worst the reader copies a torn *record*, which the record's version reveals.
@@ -8,7 +8,7 @@
 
 use std::ops::Deref;
 
-use crate::primitive::{AtomicU64, Ordering};
+use crate::primitive::AtomicU64;
 
 /// Zeroed words, at least page aligned, on huge pages where the system has them.
 ///
@@ -133,38 +133,140 @@ impl Deref for Words {
     }
 }
 
-/// Appends `len` bytes of `words` to `out`, after skipping `skipped` bytes (fewer than 8). Each
-/// word is loaded atomically.
+/// Copies between plain bytes and the bytes of words, which other threads may read and write
+/// meanwhile. Offsets count the bytes of `words` as they lie in memory.
 ///
-/// # Panics
-/// If `words` is too short.
-#[inline]
-pub(crate) fn append_bytes(words: &[AtomicU64], skipped: usize, len: usize, out: &mut Vec<u8>) {
-    assert!(skipped < 8, "whole words are left out by the caller");
-    let Some((first, words)) = words[..(skipped + len).div_ceil(8)].split_first() else { return };
-    out.reserve((words.len() + 1) * 8);
-    let end = out.spare_capacity_mut().as_mut_ptr().cast::<u8>();
-    // Shift the skipped bytes out of the first word.
-    let shifted = u64::from_le_bytes(first.load(Ordering::Relaxed).to_ne_bytes()) >> (skipped * 8);
-    // SAFETY: `reserve` made room for eight bytes a word behind the vector's length. These are the
-    // first eight; the next word begins fewer than eight behind them, within the same room.
-    let mut end = unsafe {
-        end.cast::<[u8; 8]>().write(shifted.to_le_bytes());
-        end.add(8 - skipped).cast::<[u8; 8]>()
-    };
-    for word in words {
-        let bytes = word.load(Ordering::Relaxed).to_ne_bytes();
-        // SAFETY: each word has its eight bytes of the room, one after the other (arrays of bytes
-        // need no alignment). With less room it would write beyond the allocation.
-        end = unsafe {
-            end.write(bytes);
-            end.add(1)
-        };
+/// A copy that races with a write may have any mix of old and new bytes. Writers of the same words
+/// must exclude each other. All functions panic if `words` is too short.
+#[cfg(all(target_arch = "x86_64", target_os = "linux", not(loom), not(miri)))]
+mod by_memmove {
+    use super::AtomicU64;
+
+    unsafe extern "C" {
+        fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u8;
     }
-    // SAFETY: all bytes of the words but those left out were written, at least `len`, behind the
-    // length and within the capacity. Bytes that were not initialized would be shown otherwise.
-    unsafe { out.set_len(out.len() + len) };
+
+    /// Rust has no atomic `memmove`, and its atomic words are copied one at a time. An `asm!` block
+    /// is opaque to the compiler, and may do whatever some Rust code could. This one acts as a
+    /// relaxed atomic load and store of each byte, since that is what x86-64 makes of any move.
+    ///
+    /// # Safety
+    /// `from` must be valid for `len` bytes of reads, and `to` for as many of writes. Concurrent
+    /// accesses to them must be atomic, or other such copies.
+    #[inline(always)]
+    unsafe fn copy(to: *mut u8, from: *const u8, len: usize) {
+        // SAFETY: the caller vouches for both ranges. The arguments are in the registers of the C
+        // calling convention, whose scratch registers are declared; the stack is aligned for a call,
+        // since `nostack` is not given.
+        unsafe {
+            std::arch::asm!(
+                "call {memmove}",
+                memmove = in(reg) memmove as unsafe extern "C" fn(_, _, _) -> _,
+                in("rdi") to,
+                in("rsi") from,
+                in("rdx") len,
+                clobber_abi("C"),
+            );
+        }
+    }
+
+    /// Returns the address of `len` bytes that lie within `words`.
+    #[inline(always)]
+    fn place(words: &[AtomicU64], at: usize, len: usize) -> *mut u8 {
+        assert!(at.checked_add(len).is_some_and(|end| end <= size_of_val(words)));
+        words.as_ptr().cast::<u8>().cast_mut().wrapping_add(at)
+    }
+
+    /// Appends `len` bytes from `at` on to `out`.
+    #[inline]
+    pub(crate) fn append_bytes(words: &[AtomicU64], at: usize, len: usize, out: &mut Vec<u8>) {
+        let from = place(words, at, len);
+        out.reserve(len);
+        // SAFETY: `place` has checked the source, and `reserve` has made room behind the vector's
+        // length. The copy initializes all of these bytes before they become part of the vector.
+        unsafe {
+            copy(out.spare_capacity_mut().as_mut_ptr().cast(), from, len);
+            out.set_len(out.len() + len);
+        }
+    }
+
+    /// Stores `bytes` from `at` on. All other bytes stay.
+    #[inline]
+    pub(crate) fn write_bytes(words: &[AtomicU64], at: usize, bytes: &[u8]) {
+        // SAFETY: `place` has checked the target, and atomic words may be written through a shared
+        // reference. The source is a slice.
+        unsafe { copy(place(words, at, bytes.len()), bytes.as_ptr(), bytes.len()) };
+    }
+
+    /// Copies `len` bytes within the words. The ranges may overlap.
+    #[inline]
+    pub(crate) fn move_bytes(words: &[AtomicU64], from: usize, to: usize, len: usize) {
+        // SAFETY: `place` has checked both ranges, and atomic words may be written through a shared
+        // reference.
+        unsafe { copy(place(words, to, len), place(words, from, len), len) };
+    }
 }
+
+/// The same copies a word at a time: on other machines, and for loom and Miri.
+#[cfg(any(test, not(all(target_arch = "x86_64", target_os = "linux", not(loom), not(miri)))))]
+mod by_words {
+    use crate::primitive::{AtomicU64, Ordering};
+
+    /// Splits `len` bytes from `at` on into a part of a word, and the bytes from the next word on.
+    #[inline]
+    fn before_boundary(at: usize, len: usize) -> usize {
+        len.min(at.wrapping_neg() % 8)
+    }
+
+    #[inline]
+    pub(crate) fn append_bytes(words: &[AtomicU64], at: usize, len: usize, out: &mut Vec<u8>) {
+        let start = out.len();
+        out.resize(start + len, 0);
+        let read_part = |at: usize, part: &mut [u8]| {
+            if !part.is_empty() {
+                let word = words[at / 8].load(Ordering::Relaxed).to_ne_bytes();
+                part.copy_from_slice(&word[at % 8..][..part.len()]);
+            }
+        };
+        let (front, rest) = out[start..].split_at_mut(before_boundary(at, len));
+        let (chunks, tail) = rest.as_chunks_mut::<8>();
+        read_part(at, front);
+        let whole = &words[at.div_ceil(8)..][..chunks.len()];
+        for (chunk, word) in chunks.iter_mut().zip(whole) {
+            *chunk = word.load(Ordering::Relaxed).to_ne_bytes();
+        }
+        read_part(at + len - tail.len(), tail);
+    }
+
+    #[inline]
+    pub(crate) fn write_bytes(words: &[AtomicU64], at: usize, bytes: &[u8]) {
+        let write_part = |at: usize, part: &[u8]| {
+            if !part.is_empty() {
+                let mut word = words[at / 8].load(Ordering::Relaxed).to_ne_bytes();
+                word[at % 8..][..part.len()].copy_from_slice(part);
+                words[at / 8].store(u64::from_ne_bytes(word), Ordering::Relaxed);
+            }
+        };
+        let (front, rest) = bytes.split_at(before_boundary(at, bytes.len()));
+        let (chunks, tail) = rest.as_chunks::<8>();
+        write_part(at, front);
+        for (chunk, word) in chunks.iter().zip(&words[at.div_ceil(8)..][..chunks.len()]) {
+            word.store(u64::from_ne_bytes(*chunk), Ordering::Relaxed);
+        }
+        write_part(at + bytes.len() - tail.len(), tail);
+    }
+
+    pub(crate) fn move_bytes(words: &[AtomicU64], from: usize, to: usize, len: usize) {
+        let mut bytes = Vec::new();
+        append_bytes(words, from, len, &mut bytes);
+        write_bytes(words, to, &bytes);
+    }
+}
+
+#[cfg(all(target_arch = "x86_64", target_os = "linux", not(loom), not(miri)))]
+pub(crate) use by_memmove::{append_bytes, move_bytes, write_bytes};
+#[cfg(not(all(target_arch = "x86_64", target_os = "linux", not(loom), not(miri))))]
+pub(crate) use by_words::{append_bytes, move_bytes, write_bytes};
 
 /// Prefetches the cache line of a word.
 #[inline]
@@ -184,6 +286,7 @@ pub(crate) fn prefetch(word: &AtomicU64) {
 #[cfg(not(loom))]
 mod tests {
     use super::*;
+    use crate::primitive::Ordering;
 
     #[test]
     fn words_are_zero_writable_and_aligned() {
@@ -204,18 +307,45 @@ mod tests {
         words.give_back(len - 10..len + 1);
     }
 
+    const BYTES: [u8; 24] = *b"abcdefghijklmnopqrstuvwx";
+
+    /// Returns the bytes of the words after `change`.
+    fn changed(change: impl Fn(&[AtomicU64])) -> Vec<u8> {
+        let words = BYTES.as_chunks().0.iter().map(|it| AtomicU64::new(u64::from_ne_bytes(*it)));
+        let words: Vec<AtomicU64> = words.collect();
+        change(&words);
+        words.iter().flat_map(|word| word.load(Ordering::Relaxed).to_ne_bytes()).collect()
+    }
+
     #[test]
-    fn bytes_of_words_are_appended_to_the_byte() {
-        let bytes: [u8; 24] = std::array::from_fn(|at| at as u8);
-        let words: Vec<AtomicU64> =
-            bytes.as_chunks().0.iter().map(|it| AtomicU64::new(u64::from_ne_bytes(*it))).collect();
-        for (skipped, len) in
-            (0..8).flat_map(|skipped| (0..=24 - skipped).map(move |it| (skipped, it)))
-        {
-            let mut out = vec![99];
-            append_bytes(&words, skipped, len, &mut out);
-            assert_eq!((out[0], &out[1..]), (99, &bytes[skipped..skipped + len]));
+    fn both_ways_copy_to_the_byte() {
+        for (at, len) in (0..=24).flat_map(|at| (0..=24 - at).map(move |len| (at, len))) {
+            for append in [append_bytes, by_words::append_bytes] {
+                changed(|words| {
+                    let mut out = vec![99];
+                    append(words, at, len, &mut out);
+                    assert_eq!((out[0], &out[1..]), (99, &BYTES[at..at + len]));
+                });
+            }
+            let mut written = BYTES;
+            written[at..at + len].copy_from_slice(&BYTES[..len].to_ascii_uppercase());
+            for write in [write_bytes, by_words::write_bytes] {
+                assert_eq!(changed(|words| write(words, at, &written[at..at + len])), written);
+            }
+            for to in [0, (24 - len) / 2, 24 - len] {
+                let mut moved = BYTES;
+                moved.copy_within(at..at + len, to);
+                for move_within in [move_bytes, by_words::move_bytes] {
+                    assert_eq!(changed(|words| move_within(words, at, to, len)), moved);
+                }
+            }
         }
+    }
+
+    #[test]
+    #[should_panic]
+    fn a_copy_beyond_the_words_panics() {
+        changed(|words| write_bytes(words, 20, b"12345"));
     }
 
     #[cfg(not(miri))]

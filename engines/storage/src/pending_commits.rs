@@ -17,16 +17,21 @@ use ferrokit_engine::CommitTicket;
 
 use super::atomics::{AtomicU64, Ordering};
 
-/// The most stripes; two cache lines each (neighbours are fetched in pairs).
+/// The most stripes.
 const STRIPES_MAX: usize = 1 << 16;
 
 /// The tickets of recent writes, by stripes of keys.
 pub struct PendingCommits {
+    /// Packed, so that they stay in the cache: every read and write touches a random one.
     stripes: Box<[Stripe]>,
-    all: Stripe,
+    all: Apart,
 }
 
+/// A stripe on its own cache lines, since every write changes it.
 #[repr(align(128))]
+struct Apart(Stripe);
+
+#[repr(align(16))]
 struct Stripe {
     os: AtomicU64,
     synced: AtomicU64,
@@ -41,7 +46,7 @@ impl PendingCommits {
     /// Creates a table of `count` stripes, rounded up to a power of two and at most 65536.
     pub fn with_stripes(count: usize) -> Self {
         let count = count.clamp(1, STRIPES_MAX).next_power_of_two();
-        Self { stripes: (0..count).map(|_| Stripe::new()).collect(), all: Stripe::new() }
+        Self { stripes: (0..count).map(|_| Stripe::new()).collect(), all: Apart(Stripe::new()) }
     }
 
     /// Records the ticket that readers of a key must await. Call it before the write becomes
@@ -52,7 +57,7 @@ impl PendingCommits {
             return;
         }
         self.stripe(key_hash).raise(ticket);
-        self.all.raise(ticket);
+        self.all.0.raise(ticket);
     }
 
     /// Returns the ticket that a reader of a key must await. Call it after reading the value.
@@ -64,9 +69,10 @@ impl PendingCommits {
     /// Returns the ticket that covers all keys, for scans and snapshots. Call it after the read.
     #[inline]
     pub fn ticket_all(&self) -> CommitTicket {
-        self.all.ticket()
+        self.all.0.ticket()
     }
 
+    #[inline]
     fn stripe(&self, key_hash: u64) -> &Stripe {
         // The count is a power of two. High bits: low ones often pick the engine's bucket already.
         let index = (key_hash >> 32) as usize & (self.stripes.len() - 1);
@@ -84,7 +90,7 @@ impl std::fmt::Debug for PendingCommits {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("PendingCommits")
             .field("stripes", &self.stripes.len())
-            .field("all", &self.all.ticket())
+            .field("all", &self.all.0.ticket())
             .finish()
     }
 }

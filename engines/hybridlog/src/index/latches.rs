@@ -3,6 +3,8 @@
 //! The batch also *holds* the index entries of its keys: it marks them so that no other thread can
 //! change them.
 
+use smallvec::SmallVec;
+
 use super::entry::{Entry, KeyHash};
 use super::table::{Slot, Table};
 use crate::interrupt::{Attempt, Interrupt};
@@ -19,8 +21,10 @@ const TRIES: u32 = 64;
 /// a held entry, and it reads the state either before or after the batch.
 pub(crate) struct Latches<'t> {
     table: &'t Table,
-    buckets: Vec<u64>,
-    held: Vec<Slot<'t>>,
+    /// Ascending. The first `latched` of them are latched.
+    buckets: SmallVec<[u64; 8]>,
+    latched: usize,
+    held: SmallVec<[Slot<'t>; 4]>,
     changed: bool,
 }
 
@@ -30,13 +34,14 @@ impl<'t> Latches<'t> {
     ///
     /// # Errors
     /// `Again` if a bucket stays latched for too long, or was migrated.
+    #[inline]
     pub(crate) fn take(table: &'t Table, hashes: impl Iterator<Item = KeyHash>) -> Attempt<Self> {
-        let mut wanted: Vec<u64> = hashes.map(|hash| table.bucket_of(hash.low())).collect();
-        wanted.sort_unstable();
-        wanted.dedup();
-        let buckets = Vec::with_capacity(wanted.len());
-        let mut latches = Self { table, buckets, held: Vec::new(), changed: false };
-        for bucket in wanted {
+        let buckets = hashes.map(|hash| table.bucket_of(hash.low())).collect();
+        let mut latches =
+            Self { table, buckets, latched: 0, held: SmallVec::new(), changed: false };
+        latches.buckets.sort_unstable();
+        latches.buckets.dedup();
+        while let Some(&bucket) = latches.buckets.get(latches.latched) {
             let mut backoff = Backoff::default();
             while table.latch(bucket).is_err() {
                 if table.control(bucket).is_migrated() || backoff.waits() >= TRIES {
@@ -44,7 +49,7 @@ impl<'t> Latches<'t> {
                 }
                 backoff.wait();
             }
-            latches.buckets.push(bucket);
+            latches.latched += 1;
         }
         Ok(latches)
     }
@@ -72,7 +77,7 @@ impl Drop for Latches<'_> {
             let empty = entry.address() == crate::address::LogicalAddress::NULL;
             slot.store_held(if empty { Entry::FREE } else { entry });
         }
-        for &bucket in &self.buckets {
+        for &bucket in &self.buckets[..self.latched] {
             self.table.unlatch(bucket, self.changed);
         }
     }

@@ -398,6 +398,7 @@ impl Table {
     ///
     /// # Errors
     /// `Again` once it was migrated, or while another thread has the latch.
+    #[inline]
     pub(crate) fn latch(&self, bucket: u64) -> Attempt<()> {
         let word = self.control_word(bucket);
         let mut control = Control(word.load(Ordering::Acquire));
@@ -418,6 +419,7 @@ impl Table {
     }
 
     /// Gives a latch back that the caller holds; `changed` if a batch was applied under it.
+    #[inline]
     pub(crate) fn unlatch(&self, bucket: u64, changed: bool) {
         let word = self.control_word(bucket);
         let mut control = Control(word.load(Ordering::Acquire));

@@ -41,6 +41,7 @@ const LAST: u8 = 1 << 7;
 pub(super) const HEAD_BYTES_MAX: usize = 1 + 5 + 10 + 1 + 5 + 5;
 
 /// The bytes of a change before its key.
+#[derive(Default)]
 pub(super) struct Head {
     bytes: [u8; HEAD_BYTES_MAX],
     len: usize,
@@ -81,13 +82,14 @@ pub(super) struct Encoder<'a> {
 }
 
 impl<'a> Encoder<'a> {
-    /// Returns the parts of a change: its head, the rest of its key, and its value.
+    /// Writes the head of a change, and returns its other parts: the rest of its key, and its value.
     #[inline(always)]
     pub(super) fn encode(
         &mut self,
         change: Change<'a>,
         is_last: bool,
-    ) -> (Head, &'a [u8], &'a [u8]) {
+        head: &mut Head,
+    ) -> (&'a [u8], &'a [u8]) {
         let (kind, keyspace, expire_at) = match change {
             Change::Put { keyspace, expire_at, .. } => (PUT, keyspace, expire_at),
             Change::Edit(edit) => (EDIT, edit.keyspace, edit.expire_at),
@@ -96,7 +98,7 @@ impl<'a> Encoder<'a> {
             Change::Clear { keyspace } => (CLEAR, keyspace, None),
             Change::Swap { a, .. } => (SWAP, a, None),
         };
-        let mut head = Head { bytes: [0; HEAD_BYTES_MAX], len: 0 };
+        head.len = 0;
         head.push(if is_last { kind | LAST } else { kind });
         if keyspace.0 != self.keyspace {
             self.keyspace = keyspace.0;
@@ -111,17 +113,17 @@ impl<'a> Encoder<'a> {
             Change::Put { key, value, .. } => (key, Some(value)),
             Change::Edit(edit) => (edit.key, Some(edit.splices.as_bytes())),
             Change::Delete { key, .. } | Change::Expired { key, .. } => (key, None),
-            Change::Clear { .. } => return (head, &[], &[]),
+            Change::Clear { .. } => return (&[], &[]),
             Change::Swap { b, .. } => {
                 head.push_number(b.0.into());
-                return (head, &[], &[]);
+                return (&[], &[]);
             }
         };
-        let rest = self.encode_key(key, &mut head);
+        let rest = self.encode_key(key, head);
         if let Some(value) = value.filter(|_| !is_last) {
             head.push_number(value.len() as u64);
         }
-        (head, rest, value.unwrap_or_default())
+        (rest, value.unwrap_or_default())
     }
 
     /// Adds the key's form to `head`, and returns the key's rest.
@@ -258,7 +260,8 @@ mod tests {
         let mut encoder = Encoder::default();
         let mut bytes = Vec::new();
         for (index, change) in changes.iter().enumerate() {
-            let (head, key, value) = encoder.encode(*change, index + 1 == changes.len());
+            let mut head = Head::default();
+            let (key, value) = encoder.encode(*change, index + 1 == changes.len(), &mut head);
             bytes.extend([head.as_bytes(), key, value].concat());
         }
         bytes

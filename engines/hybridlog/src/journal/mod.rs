@@ -17,7 +17,7 @@ use ferrokit_engine::{
 };
 use ferrokit_storage::{DurableCore, Log, LogPosition, SpaceEffect};
 
-use self::format::Encoder;
+use self::format::{Encoder, Head};
 use crate::primitive::{AtomicU64, Ordering};
 use crate::store::operations::scratch::Scratch;
 
@@ -196,12 +196,14 @@ impl Journal {
     ///
     /// # Errors
     /// Those of [`Log::append`].
+    #[inline(always)]
     pub(crate) fn append_unnoted(
         &self,
         change: Change<'_>,
         logging: Logging,
     ) -> Result<CommitTicket> {
-        let (head, key, value) = Encoder::default().encode(change, true);
+        let mut head = Head::default();
+        let (key, value) = Encoder::default().encode(change, true, &mut head);
         self.append_record(&[head.as_bytes(), key, value], change.frees_space(), logging)
     }
 
@@ -230,17 +232,18 @@ impl Journal {
         let mut frees_space = true;
         let mut record = Scratch::take();
         let mut encoder = Encoder::default();
+        let mut head = Head::default();
         let mut changes = changes.peekable();
         while let Some(change) = changes.next() {
             frees_space &= change.frees_space();
-            let (head, key, value) = encoder.encode(change, changes.peek().is_none());
+            let (key, value) = encoder.encode(change, changes.peek().is_none(), &mut head);
             record.extend_from_slice(head.as_bytes());
             record.extend_from_slice(key);
             record.extend_from_slice(value);
         }
         let ticket = self.append_record(&[&record], frees_space, logging)?;
-        for hash in hashes {
-            self.core.note_pending(hash, ticket);
+        if !matches!(self.log().is_committed(ticket), Ok(true)) {
+            hashes.for_each(|hash| self.core.pending().note(hash, ticket));
         }
         Ok(ticket)
     }

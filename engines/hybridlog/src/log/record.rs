@@ -39,11 +39,13 @@
 //! If the copy has any word of a later write, the fences ensure that the second check sees that
 //! write's latch bit or its version.
 
+use std::ops::Range;
+
 use ferrokit_engine::{Span, Splices};
 
 use crate::address::LogicalAddress;
 use crate::primitive::{AtomicU64, Backoff, Ordering, fence};
-use crate::raw::{append_bytes, prefetch};
+use crate::raw::{append_bytes, move_bytes, prefetch, write_bytes};
 
 const HEADER: usize = 0;
 const STATE: usize = 1;
@@ -67,6 +69,8 @@ const LINE_WORDS: usize = 8;
 /// The hardware prefetcher takes over for a longer record. A shorter record brings its neighbour
 /// along.
 const PREFETCHED_LINES: usize = 3;
+/// The most bytes of a value that are prefetched for a later operation.
+const PREFETCHED_VALUE_BYTES: usize = 4 << 10;
 /// How many records a scan prefetches ahead.
 const SCAN_AHEAD: usize = 8;
 
@@ -313,6 +317,29 @@ pub(crate) struct Copied {
     pub(crate) is_long: bool,
 }
 
+/// The sizes of a record at one version.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shape {
+    pub(crate) version: u64,
+    pub(crate) value_len: usize,
+    /// The length in bytes to which the value can grow in place.
+    capacity: usize,
+    /// The expiry time; 0 = never.
+    pub(crate) expire_at: u64,
+    has_room_for_expiry: bool,
+}
+
+impl Shape {
+    /// Returns whether the value and the expiry can be written in place. A record that has reached
+    /// the highest version must be replaced instead, so that versions never wrap around.
+    #[inline]
+    pub(crate) fn fits(&self, value_len: usize, expire_at: u64) -> bool {
+        value_len <= self.capacity
+            && (expire_at == 0 || self.has_room_for_expiry)
+            && self.version != u64::from(u32::MAX)
+    }
+}
+
 /// Why nothing was read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unreadable {
@@ -348,6 +375,17 @@ impl<'a> Record<'a> {
         }
     }
 
+    /// Prefetches the part of the value that [`prefetch`](Self::prefetch) leaves out. Waits for the
+    /// record's first line.
+    #[inline]
+    pub(crate) fn prefetch_value(&self) {
+        let header = self.header();
+        let len = header.value_len(self.word(STATE)).min(PREFETCHED_VALUE_BYTES);
+        let end = words_of(self.layout(header).value_at + len);
+        let rest = self.words.get(PREFETCHED_LINES * LINE_WORDS..end).unwrap_or_default();
+        rest.iter().step_by(LINE_WORDS).chain(rest.last()).for_each(prefetch);
+    }
+
     /// Prefetches for a scan of the page, guessing that the next records have the size of this one.
     #[inline]
     pub(crate) fn prefetch_later_records(&self) {
@@ -375,6 +413,7 @@ impl<'a> Record<'a> {
     }
 
     /// Returns the words of the record; 0 if there is none.
+    #[inline]
     pub(crate) fn size_words(&self) -> usize {
         self.header().record_words(self.word(STATE), |index| self.word(index))
     }
@@ -478,14 +517,14 @@ impl<'a> Record<'a> {
     #[cold]
     fn is_of_by_bytes(&self, layout: Layout, physical: u64, key: &[u8]) -> bool {
         let mut bytes = Vec::with_capacity(8);
-        append_bytes(&self.words[layout.key_at / 8..], layout.key_at % 8, key.len(), &mut bytes);
+        append_bytes(self.words, layout.key_at, key.len(), &mut bytes);
         self.physical() == physical && bytes == key
     }
 
     /// Copies the key to the end of `out`.
     pub(crate) fn copy_key(&self, out: &mut Vec<u8>) {
         let Layout { key_at, key_len, .. } = self.layout(self.header());
-        append_bytes(&self.words[key_at / 8..], key_at % 8, key_len, out);
+        append_bytes(self.words, key_at, key_len, out);
     }
 
     /// Appends a consistent copy of the value to `out`: no word of it is of a later write than
@@ -547,8 +586,7 @@ impl<'a> Record<'a> {
         let value_len = header.value_len(state);
         let value_at = self.layout(header).value_at;
         for range in copied_spans(spans, value_len).iter().map(|span| span.within(value_len)) {
-            let at = value_at + range.start;
-            append_bytes(&self.words[at / 8..], at % 8, range.len(), out);
+            append_bytes(self.words, value_at + range.start, range.len(), out);
         }
         Copied { value_len, expire_at: self.expire_at(header), is_long: header.is_long() }
     }
@@ -565,7 +603,7 @@ impl<'a> Record<'a> {
         let value_len = header.value_len(state);
         let value_at = self.layout(header).value_at;
         let expire_at = self.expire_at(header);
-        append_bytes(&self.words[value_at / 8..], value_at % 8, value_len, out);
+        append_bytes(self.words, value_at, value_len, out);
         Copied { value_len, expire_at, is_long: header.is_long() }
     }
 
@@ -579,7 +617,33 @@ impl<'a> Record<'a> {
         header.expiry_word().map_or(0, |word| self.words[word].load(Ordering::Relaxed))
     }
 
+    /// Returns what a write in place needs to know, without the latch. `None` unless the record has
+    /// a value of its own. All of it holds while the record keeps that version and is not dead.
+    #[inline]
+    pub(crate) fn shape(&self) -> Option<Shape> {
+        // The state first: a writer stores it before the flags, so the flags cannot be older.
+        let state = self.words[STATE].load(Ordering::Acquire);
+        let header = self.header();
+        if header.is_latched() || header.is_dead() || header.is_tombstone() || header.is_long() {
+            return None;
+        }
+        Some(self.shape_of(header, state))
+    }
+
+    #[inline(always)]
+    fn shape_of(&self, header: Header, state: u64) -> Shape {
+        let words = header.record_words(state, |index| self.word(index));
+        Shape {
+            version: state >> 32,
+            value_len: header.value_len(state),
+            capacity: words * 8 - self.layout(header).value_at,
+            expire_at: self.expire_at(header),
+            has_room_for_expiry: header.expiry_word().is_some(),
+        }
+    }
+
     /// Takes the record's latch; `None` if it is dead.
+    #[inline]
     pub(crate) fn latch(&self) -> Option<Latched<'a>> {
         let mut backoff = Backoff::default();
         loop {
@@ -662,6 +726,7 @@ impl<'a> Latched<'a> {
     }
 
     /// Returns the length in bytes to which the value can grow in place.
+    #[inline]
     pub(crate) fn capacity(&self) -> usize {
         self.record.size_words() * 8 - self.record.layout(self.header).value_at
     }
@@ -681,11 +746,10 @@ impl<'a> Latched<'a> {
         self.header.is_long()
     }
 
-    /// Returns whether the value and the expiry can be written in place. A record that has reached
-    /// the highest version must be replaced instead, so that versions never wrap around.
+    /// See [`Shape::fits`].
+    #[inline]
     pub(crate) fn fits(&self, value_len: usize, expire_at: u64) -> bool {
-        let has_room_for_expiry = expire_at == 0 || self.header.expiry_word().is_some();
-        value_len <= self.capacity() && has_room_for_expiry && self.version() != u64::from(u32::MAX)
+        self.record.shape_of(self.header, self.state()).fits(value_len, expire_at)
     }
 
     fn state(&self) -> u64 {
@@ -700,47 +764,45 @@ impl<'a> Latched<'a> {
     /// Begins an edit: gives the record its next version and an expiry, and fills the value up to
     /// `len` with zeros. They must [fit](Self::fits).
     pub(crate) fn lengthen(&mut self, len: usize, expire_at: u64) {
-        const ZEROS: [u8; 256] = [0; 256];
         debug_assert!(self.fits(len, expire_at) && len >= self.value_len());
-        for at in (self.value_len()..len).step_by(ZEROS.len()) {
-            self.write(at, &ZEROS[..ZEROS.len().min(len - at)]);
-        }
+        self.write_zeros(self.value_len()..len);
         self.set_expiry(expire_at);
         self.set_state(len);
+    }
+
+    fn write_zeros(&mut self, range: Range<usize>) {
+        const ZEROS: [u8; 256] = [0; 256];
+        for at in range.clone().step_by(ZEROS.len()) {
+            self.write(at, &ZEROS[..ZEROS.len().min(range.end - at)]);
+        }
     }
 
     /// Overwrites bytes of the value, after [`lengthen`](Self::lengthen).
     pub(crate) fn write(&mut self, offset: usize, bytes: &[u8]) {
         debug_assert!(offset + bytes.len() <= self.capacity());
-        let words = self.record.words;
-        let at = self.record.layout(self.header).value_at + offset;
-        let end = at + bytes.len();
-        // `store_bytes` clears the rest of its last word.
-        let last = self.record.word(end / 8).to_ne_bytes();
-        store_bytes(words, at, bytes);
-        if !end.is_multiple_of(8) {
-            store_bytes(words, end, &last[end % 8..]);
-        }
+        write_bytes(self.record.words, self.record.layout(self.header).value_at + offset, bytes);
     }
 
     /// Edits the value in place. It must fit after each splice.
-    pub(crate) fn splice(&mut self, splices: Splices<'_>, expire_at: u64, moved: &mut Vec<u8>) {
+    #[inline]
+    pub(crate) fn splice(&mut self, splices: Splices<'_>, expire_at: u64) {
         let words = self.record.words;
         let value_at = self.record.layout(self.header).value_at;
         let mut len = self.value_len();
         for splice in splices.iter() {
-            if splice.len_after(len) == len {
-                self.write(splice.offset, splice.inserted);
-                continue;
+            debug_assert!(self.fits(splice.len_after(len), expire_at));
+            let tail_len = splice.tail_len(len);
+            let from = len - tail_len;
+            let to = splice.offset + splice.inserted.len();
+            if splice.offset > len {
+                self.write_zeros(len..splice.offset);
+            } else if from != to {
+                move_bytes(words, value_at + from, value_at + to, tail_len);
             }
-            moved.clear();
-            moved.resize(splice.offset.saturating_sub(len), 0);
-            moved.extend_from_slice(splice.inserted);
-            let tail_at = value_at + len - splice.tail_len(len);
-            append_bytes(&words[tail_at / 8..], tail_at % 8, splice.tail_len(len), moved);
-            store_bytes(words, value_at + splice.offset.min(len), moved);
-            len = splice.len_after(len);
+            write_bytes(words, value_at + splice.offset, splice.inserted);
+            len = to + tail_len;
         }
+        clear_rest_of_word(words, value_at + len);
         self.set_expiry(expire_at);
         self.set_state(len);
     }
@@ -753,6 +815,7 @@ impl<'a> Latched<'a> {
 
     /// Overwrites the value and the expiry in place. They must [fit](Self::fits). A long record
     /// stays long, so its new value must be a manifest.
+    #[inline]
     pub(crate) fn overwrite(&mut self, value: &[u8], expire_at: u64) {
         debug_assert!(self.fits(value.len(), expire_at), "what does not fit is not overwritten");
         self.set_expiry(expire_at);
@@ -810,7 +873,10 @@ fn are_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
         .iter()
         .zip(words)
         .all(|(chunk, word)| word.load(Ordering::Relaxed) == u64::from_ne_bytes(*chunk));
-    let is_tail = |word: &AtomicU64| word.load(Ordering::Relaxed).to_ne_bytes().starts_with(tail);
+    // Not `starts_with`, which would call `memcmp` for these few bytes.
+    let is_tail = |word: &AtomicU64| {
+        word.load(Ordering::Relaxed).to_ne_bytes().iter().zip(tail).all(|(a, b)| a == b)
+    };
     is_whole && (tail.is_empty() || words.last().is_some_and(is_tail))
 }
 
@@ -818,27 +884,18 @@ fn are_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
 /// becomes zero.
 #[inline]
 fn store_bytes(words: &[AtomicU64], at: usize, bytes: &[u8]) {
-    let mut words = &words[at / 8..];
-    let mut bytes = bytes;
-    let before = at % 8;
-    if before > 0 {
-        let (front, rest) = bytes.split_at(bytes.len().min(8 - before));
-        let mut whole = words[0].load(Ordering::Relaxed).to_ne_bytes();
-        whole[before..].fill(0);
-        whole[before..before + front.len()].copy_from_slice(front);
-        words[0].store(u64::from_ne_bytes(whole), Ordering::Relaxed);
-        words = &words[1..];
-        bytes = rest;
-    }
-    let (chunks, tail) = bytes.as_chunks::<8>();
-    let words = &words[..words_of(bytes.len())];
-    for (word, chunk) in words.iter().zip(chunks) {
-        word.store(u64::from_ne_bytes(*chunk), Ordering::Relaxed);
-    }
-    if let (false, Some(word)) = (tail.is_empty(), words.last()) {
-        let mut padded = [0; 8];
-        padded[..tail.len()].copy_from_slice(tail);
-        word.store(u64::from_ne_bytes(padded), Ordering::Relaxed);
+    // First, since a load of the word right after the copy would have to wait for its stores.
+    clear_rest_of_word(words, at + bytes.len());
+    write_bytes(words, at, bytes);
+}
+
+/// Sets the bytes from `at` up to the next word to zero.
+#[inline]
+fn clear_rest_of_word(words: &[AtomicU64], at: usize) {
+    if !at.is_multiple_of(8) {
+        let kept = u64::from_ne_bytes((!(u64::MAX << (at % 8 * 8))).to_le_bytes());
+        let word = &words[at / 8];
+        word.store(word.load(Ordering::Relaxed) & kept, Ordering::Relaxed);
     }
 }
 

@@ -379,6 +379,7 @@ impl Log {
     ///
     /// # Errors
     /// `Poisoned`, `Closed` or `OutOfSpace` if the ticket is not durable and cannot become durable.
+    #[inline]
     pub fn is_committed(&self, ticket: CommitTicket) -> Result<bool> {
         self.shared.is_committed(ticket)
     }

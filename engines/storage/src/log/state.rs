@@ -360,6 +360,7 @@ impl LogState {
         self.readers.load(Ordering::SeqCst) > 0
     }
 
+    #[inline]
     pub(super) fn is_committed(&self, ticket: CommitTicket) -> Result<bool> {
         if self.positions.os.load(Ordering::Acquire) >= ticket.os
             && self.positions.synced.load(Ordering::Acquire) >= ticket.synced
@@ -369,6 +370,7 @@ impl LogState {
         self.failure().map_or(Ok(false), Err)
     }
 
+    #[inline]
     pub(super) fn room_now(&self, effect: Effect) -> Option<Result<()>> {
         if let Some(failure) = self.failure() {
             return Some(Err(failure));

@@ -1,11 +1,12 @@
 //! Batches: writes that become visible together.
 //!
-//! 1. The batch latches the buckets of its keys in ascending order. It *holds* their index entries,
-//!    so that operations already under way cannot change them.
-//! 2. It writes all new records to the tail, and latches all old records.
+//! 1. The batch latches the buckets of its keys in ascending order.
+//! 2. If a put fits its key's record, the batch latches that record. For any other write it *holds*
+//!    the index entry, so that operations already under way cannot change it, writes a new record to
+//!    the tail, and latches the old one.
 //! 3. It appends one record to the journal. This is the last step that can fail, and nothing is
 //!    visible yet.
-//! 4. It links the new records, and releases the latches.
+//! 4. It overwrites or links the records, and releases the latches.
 //!
 //! [Edits](super::edit) are prepared before step 1, latched in step 2, and applied in step 4.
 //!
@@ -13,32 +14,36 @@
 //! they were before the batch, or finish after it.
 
 use ferrokit_engine::{
-    BatchOp, Capabilities, CommitTicket, Completion, Durability, EditBatch, KeyEdit, Op, Result,
-    UnixMillis, WriteBatch,
+    BatchOp, Capabilities, CommitTicket, Completion, Durability, EditBatch, Op, UnixMillis,
+    WriteBatch,
 };
+use smallvec::SmallVec;
 
 use super::chain::{Found, Lookup};
-use super::edit::PreparedEdit;
+use super::edit::{PreparedEdit, PreparedEdits};
 use super::key_lists::is_counted;
 use super::long::Unlinked;
-use super::write::{Intent, NewValue, Outcome, tombstone};
+use super::write::{NewValue, Outcome, tombstone};
 use crate::address::LogicalAddress;
 use crate::epoch::Guard;
 use crate::index::entry::Entry;
 use crate::index::latches::Latches;
 use crate::index::table::{Access, Slot, Table};
-use crate::interrupt::{Attempt, Gathered, Interrupt};
+use crate::interrupt::{Attempt, Interrupt};
 use crate::journal::{Change, Logging};
-use crate::keyspaces::{KeyspaceMap, PhysicalKeyspace};
+use crate::keyspaces::PhysicalKeyspace;
 use crate::log::Purpose;
 use crate::log::record::{Born, End, Latched, Record};
 use crate::store::cold::answers::{ColdAnswers, ColdKey, ColdRequest};
 use crate::store::{Name, Store};
 
+/// The writes of a batch. A few take no allocation.
+type Few<T> = SmallVec<[T; 4]>;
+
 /// One write of a batch, the last of its key.
 struct Planned<'b> {
     name: Name<'b>,
-    keyspace: ferrokit_engine::KeyspaceId,
+    physical: &'b PhysicalKeyspace,
     /// The value; `None` removes.
     put: Option<NewValue<'b>>,
     /// The pieces of a value that is long.
@@ -51,6 +56,14 @@ struct Prepared<'t> {
     /// The tag of its entry: another write of the batch may empty the entry meanwhile.
     tag: u64,
     address: LogicalAddress,
+}
+
+/// What a batch does for one of its writes.
+enum Step<'g> {
+    /// It overwrites the key's record, which is latched.
+    InPlace(Found<'g>, Latched<'g>),
+    /// It links a new record, or for some deletes none. The old state is looked up later.
+    Link(Option<Prepared<'g>>, Old<'g>),
 }
 
 /// The state of a key before the batch.
@@ -105,8 +118,8 @@ impl<'a> BatchWrite<'a> {
         }
     }
 
-    fn edits(&self) -> impl Iterator<Item = KeyEdit<'a>> + use<'a> {
-        self.edits.into_iter().flat_map(|(batch, _)| batch.edits())
+    fn logging(&self) -> Logging {
+        Logging { durability: self.durability, completion: self.completion }
     }
 }
 
@@ -117,7 +130,8 @@ impl Store {
     /// `InvalidArgument`, `NotFound`, `OutOfSpace`, `Busy`; those of the log and of cold reads.
     /// Nothing of the batch took effect then.
     pub(crate) fn write<'a>(&'a self, batch: BatchWrite<'a>) -> Op<'a, Outcome> {
-        if batch.writes.is_empty() && batch.edits().next().is_none() {
+        if batch.writes.is_empty() && batch.edits.is_none_or(|(edits, _)| edits.edits().len() == 0)
+        {
             return Op::ok(Outcome { existed: false, ticket: CommitTicket::NONE });
         }
         if self.has_long_values(batch.writes) {
@@ -157,45 +171,21 @@ impl Store {
         batch: BatchWrite<'_>,
         pieces: &[Option<Unlinked>],
     ) -> Attempt<Outcome> {
-        let keyspaces = self.keyspaces.load(guard)?;
         // The plan and the journal must agree on which puts have expired.
         let has_expiry = |op| matches!(op, BatchOp::Put { expire_at: Some(_), .. });
         let now =
             if batch.writes.iter().any(has_expiry) { self.clock.now() } else { UnixMillis(0) };
-        let plan = self.plan(batch.writes, pieces, keyspaces, now)?;
-        let Some((_, limits)) = batch.edits else {
-            return self.commit_batch(guard, answers, batch, now, &plan, &[]);
+        let mut plan = Few::with_capacity(batch.writes.len());
+        self.plan(guard, batch.writes, pieces, now, &mut plan)?;
+        let edits = match batch.edits {
+            None => PreparedEdits::default(),
+            Some(edits) => {
+                let written = plan.iter().map(|write| write.name);
+                self.prepare_edits(guard, answers, edits, written, batch.logging())?
+            }
         };
-        let operation = "write_edits";
-        let BatchWrite { durability, completion, .. } = batch;
-        let target = |KeyEdit { keyspace, key, .. }| {
-            let intent =
-                Intent { operation, keyspace, key, durability, completion, reports_existed: true };
-            self.target(guard, keyspaces, answers, intent)
-        };
-        let targets: Vec<_> = batch.edits().map(target).collect::<Attempt<_>>()?;
-        // The limits are checked before any value is moved or copied.
-        let mut bytes = batch.writes.bytes();
-        let mut gathered = Gathered::default();
-        for (target, edit) in targets.iter().zip(batch.edits()) {
-            bytes +=
-                edit.key.len() + gathered.add(self.edited_len(target, limits, edit))?.unwrap_or(0);
-            limits.check_batch_bytes(operation, bytes)?;
-        }
-        gathered.finish()?;
-        let mut edits = Vec::with_capacity(targets.len());
-        let mut gathered = Gathered::default();
-        // While the batch waits for frames, the prepared records may become read-only again.
-        let mut again_words = 0;
-        for (target, edit) in targets.iter().zip(batch.edits()) {
-            let prepared = gathered.add(self.prepare_batched_edit(guard, target, limits, edit));
-            let Some(prepared) = prepared.map_err(|it| it.needing(again_words))? else { continue };
-            again_words += if self.tiers.is_some() { prepared.words() } else { 0 };
-            edits.push(prepared);
-        }
-        gathered.finish()?;
         self.commit_batch(guard, answers, batch, now, &plan, &edits)
-            .map_err(|it| it.needing(again_words))
+            .map_err(|it| it.needing(self.words_again(&edits)))
     }
 
     fn commit_batch(
@@ -205,13 +195,11 @@ impl Store {
         batch: BatchWrite<'_>,
         now: UnixMillis,
         plan: &[Planned<'_>],
-        edits: &[PreparedEdit<'_>],
+        edits: &PreparedEdits<'_>,
     ) -> Attempt<Outcome> {
-        let BatchWrite { durability, completion, reports_existed, .. } = batch;
         let keyspaces = self.keyspaces.load(guard)?;
-        let names = plan.iter().map(|write| write.name).chain(edits.iter().map(|edit| edit.name));
-        let names: Vec<Name<'_>> = names.collect();
-        let table = self.table_for_all(&names, guard)?;
+        let names = plan.iter().map(|write| &write.name).chain(edits.iter().map(|edit| &edit.name));
+        let table = self.table_for_all(names.clone(), guard)?;
         let puts = plan.iter().filter(|write| write.put.is_some()).count();
         if puts > 0 {
             self.check_device_space()?;
@@ -220,60 +208,59 @@ impl Store {
             // Grow first, instead of writing records that would be abandoned.
             return Err(Interrupt::IndexFull);
         }
-        let mut latches = Latches::take(table, names.iter().map(|name| name.hash))?;
-        let prepared = self.prepare(table, plan, &mut latches)?;
-        let appended = self.latch_all(table, plan, answers, reports_existed).and_then(|olds| {
-            let latched_edits: Vec<_> =
-                edits.iter().map(|edit| self.latch_edit(edit)).collect::<Attempt<_>>()?;
-            let ticket = match self.logging(durability) {
-                None => CommitTicket::NONE,
-                Some(journal) => {
-                    let hashes = names.iter().map(|name| name.hash.0);
-                    let changes = batch
-                        .writes
-                        .iter()
-                        .map(|op| Change::from(op).made_at(now))
-                        .chain(edits.iter().map(PreparedEdit::change));
-                    journal.append_batch(hashes, changes, Logging { durability, completion })?
-                }
-            };
-            Ok((olds, latched_edits, ticket))
-        });
-        let (olds, latched_edits, ticket) = match appended {
-            Ok(appended) => appended,
-            Err(interrupt) => {
-                self.abandon_all(prepared);
-                return Err(interrupt);
+        plan.iter().for_each(|write| _ = self.prefetch_record(table, &write.name));
+        let mut latches = Latches::take(table, names.clone().map(|name| name.hash))?;
+        let mut steps = Few::with_capacity(plan.len());
+        let mut latched_edits = Few::with_capacity(edits.len());
+        let mut latch_and_append = || {
+            self.prepare(table, plan, &mut latches, &mut steps)?;
+            self.latch_olds(table, plan, answers, batch.reports_existed, &mut steps)?;
+            for edit in edits.iter() {
+                latched_edits.push(self.latch_edit(edit)?);
             }
+            let Some(journal) = self.logging(batch.durability) else {
+                return Ok(CommitTicket::NONE);
+            };
+            let hashes = names.clone().map(|name| name.hash.0);
+            let writes = batch.writes.iter().map(|op| Change::from(op).made_at(now));
+            let changes = writes.chain(edits.iter().map(PreparedEdit::change));
+            Attempt::Ok(journal.append_batch(hashes, changes, batch.logging())?)
         };
+        let mut ticket = latch_and_append().inspect_err(|_| self.abandon_all(&steps))?;
         latches.mark_changed();
-        let existed = self.apply_batch(plan, prepared, olds, keyspaces) || !edits.is_empty();
-        latched_edits.into_iter().for_each(|edit| self.apply_edit(edit));
+        // Nothing can fail from here on.
+        let mut existed = edits.len() > 0;
+        for (write, step) in plan.iter().zip(steps.drain(..)) {
+            existed |= self.apply_step(write, step);
+        }
+        latched_edits.drain(..).for_each(|edit| self.apply_edit(edit));
         plan.iter().filter_map(|write| write.pieces).for_each(Unlinked::set_linked);
         drop(latches);
         self.help_index(guard);
-        for write in plan {
-            self.review_list(keyspaces, keyspaces.of(write.keyspace)?);
+        plan.iter().for_each(|write| self.review_list(keyspaces, write.physical));
+        if batch.reports_existed {
+            ticket =
+                names.map(|name| self.ticket_of(keyspaces, name)).fold(ticket, CommitTicket::join);
         }
-        let seen = names.iter().map(|name| self.ticket_of(keyspaces, name));
-        let saw = if reports_existed { seen.fold(ticket, CommitTicket::join) } else { ticket };
-        Ok(Outcome { existed, ticket: saw })
+        Ok(Outcome { existed, ticket })
     }
 
-    /// Returns the last write of each key. `pieces` is indexed by position in the batch.
+    /// Fills `plan` with the last write of each key. `pieces` is indexed by position in the batch.
     fn plan<'b>(
-        &self,
+        &'b self,
+        guard: &'b Guard<'_>,
         batch: &'b WriteBatch,
         pieces: &'b [Option<Unlinked>],
-        keyspaces: &KeyspaceMap,
         now: UnixMillis,
-    ) -> Result<Vec<Planned<'b>>> {
-        let mut plan = Vec::with_capacity(batch.len());
+        plan: &mut Few<Planned<'b>>,
+    ) -> Attempt<()> {
+        let keyspaces = self.keyspaces.load(guard)?;
+        let table = &self.index.tables(guard).current;
         for (place, op) in batch.iter().enumerate() {
-            let keyspace = op.keyspace();
-            let physical = keyspaces.of(keyspace)?;
+            let physical = keyspaces.of(op.keyspace())?;
             physical.note_written(|| self.log.tail_page());
             let name = self.name(physical.id(), op.key());
+            table.prefetch(name.hash);
             let (put, pieces) = match op {
                 BatchOp::Put { expire_at: Some(at), .. } if at <= now => (None, None),
                 BatchOp::Put { value, expire_at, .. } => {
@@ -285,7 +272,10 @@ impl Store {
                 }
                 BatchOp::Delete { .. } => (None, None),
             };
-            plan.push(Planned { name, keyspace, put, pieces });
+            plan.push(Planned { name, physical, put, pieces });
+        }
+        if plan.len() == 1 || !has_equal_hashes(plan.iter().map(|write| write.name)) {
+            return Ok(());
         }
         // The sort is stable, so after reversing, each key's last write comes first and is kept.
         plan.reverse();
@@ -297,43 +287,72 @@ impl Store {
         plan.dedup_by(|later, kept| {
             later.name.physical == kept.name.physical && later.name.key == kept.name.key
         });
-        Ok(plan)
+        Ok(())
     }
 
-    /// Holds the entries of all keys and writes their new records, which stay invisible. An
-    /// interrupt abandons the records.
+    /// Adds a step for each write. New records are written, and stay invisible. After an interrupt
+    /// the caller abandons them.
     fn prepare<'t>(
-        &self,
+        &'t self,
         table: &'t Table,
         plan: &[Planned<'_>],
         latches: &mut Latches<'t>,
-    ) -> Attempt<Vec<Option<Prepared<'t>>>> {
-        let mut prepared: Vec<Option<Prepared<'t>>> = Vec::with_capacity(plan.len());
+        steps: &mut Few<Step<'t>>,
+    ) -> Attempt<()> {
+        let value_bytes: usize =
+            plan.iter().filter_map(|write| write.put).map(|it| it.stored.bytes.len()).sum();
+        // The limits of a batch leave no room for the slack of a large one.
+        let gives_slack = value_bytes <= self.log.page_words();
         for write in plan {
-            match self.prepare_one(table, write, latches) {
-                Ok(one) => prepared.push(one),
-                Err(interrupt) => {
-                    self.abandon_all(prepared);
-                    return Err(match interrupt {
-                        Interrupt::NoFrames { .. } => Interrupt::NoFrames { words: words(plan) },
-                        other => other,
-                    });
+            let mut old_len = None;
+            if let Some(value) = &write.put
+                && let Lookup::Found(found) = self.find_held(table, &write.name)
+                && let Some(latched) = found.record.latch()
+                && !latched.is_tombstone()
+                && !self.is_expired(latched.expire_at())
+            {
+                if self.takes_in_place(&found, &latched, value) {
+                    steps.push(Step::InPlace(found, latched));
+                    continue;
                 }
+                old_len = gives_slack.then(|| latched.value_len());
+            }
+            let new = self.write_new(table, write, old_len, latches).map_err(|it| match it {
+                Interrupt::NoFrames { .. } => {
+                    Interrupt::NoFrames { words: self.words_of(plan, gives_slack) }
+                }
+                other => other,
+            })?;
+            steps.push(Step::Link(new, Old::Nothing));
+        }
+        Ok(())
+    }
+
+    /// Returns the most words that the records of a batch take, with a tombstone for each delete.
+    fn words_of(&self, plan: &[Planned<'_>], gives_slack: bool) -> u64 {
+        let words = |write: &Planned<'_>| match &write.put {
+            Some(value) => {
+                self.blueprint_after(&write.name, value, gives_slack.then_some(0)).words()
+            }
+            None => tombstone(&write.name).words(),
+        };
+        plan.iter().map(words).sum::<usize>() as u64
+    }
+
+    fn abandon_all(&self, steps: &[Step<'_>]) {
+        for step in steps {
+            if let Step::Link(Some(new), _) = step {
+                self.abandon_record(new.address);
             }
         }
-        Ok(prepared)
     }
 
-    fn abandon_all(&self, prepared: Vec<Option<Prepared<'_>>>) {
-        for one in prepared.into_iter().flatten() {
-            self.abandon_record(one.address);
-        }
-    }
-
-    fn prepare_one<'t>(
+    /// Holds a key's entry, and writes its new record if it needs one.
+    fn write_new<'t>(
         &self,
         table: &'t Table,
         write: &Planned<'_>,
+        old_len: Option<usize>,
         latches: &mut Latches<'t>,
     ) -> Attempt<Option<Prepared<'t>>> {
         let hash = write.name.hash;
@@ -350,7 +369,7 @@ impl Store {
             }
         };
         let plan = match write.put {
-            Some(value) => value.blueprint(&write.name),
+            Some(value) => self.blueprint_after(&write.name, &value, old_len),
             None if self.tiers.is_none() || slot.load().address() == LogicalAddress::NULL => {
                 return Ok(None);
             }
@@ -366,23 +385,24 @@ impl Store {
     ///
     /// # Errors
     /// `Cold` if a key's record on disk must be read; `Expired` if keys must be removed first.
-    fn latch_all<'g>(
+    fn latch_olds<'g>(
         &'g self,
         table: &'g Table,
         plan: &[Planned<'_>],
         answers: &'g ColdAnswers,
         reports_existed: bool,
-    ) -> Attempt<Vec<Old<'g>>> {
+        steps: &mut [Step<'g>],
+    ) -> Attempt<()> {
         let mut requests = Vec::new();
         let mut expired = Vec::new();
-        let mut olds = Vec::with_capacity(plan.len());
         let reports_expiries = self.reports_expiries();
         // A key that an answer treats as expired must never return.
         let removes_expired = reports_expiries || (reports_existed && self.journal().is_some());
         let mut note_expired =
             |name: &Name<'_>| expired.push((name.physical, Box::<[u8]>::from(name.key)));
-        for write in plan {
-            olds.push(loop {
+        for (write, step) in plan.iter().zip(steps) {
+            let Step::Link(_, old) = step else { continue };
+            *old = loop {
                 match self.find_held(table, &write.name) {
                     Lookup::Absent(_) => break Old::Nothing,
                     Lookup::Found(found) => {
@@ -418,10 +438,10 @@ impl Store {
                         break Old::Cold { existed, answer, is_shared };
                     }
                 }
-            });
+            };
         }
         match (requests.is_empty(), expired.is_empty()) {
-            (true, true) => Ok(olds),
+            (true, true) => Ok(()),
             (true, false) => Err(Interrupt::Expired(expired)),
             (false, _) => Err(Interrupt::Cold(requests)),
         }
@@ -438,37 +458,33 @@ impl Store {
         }
     }
 
-    /// Links all records and ends the ones they replace. Nothing here can fail.
-    fn apply_batch(
-        &self,
-        plan: &[Planned<'_>],
-        prepared: Vec<Option<Prepared<'_>>>,
-        olds: Vec<Old<'_>>,
-        keyspaces: &KeyspaceMap,
-    ) -> bool {
-        let mut existed = false;
-        for ((write, prepared), old) in plan.iter().zip(prepared).zip(olds) {
-            // Cannot fail: `plan` was made with the same keyspace map.
-            let Ok(physical) = keyspaces.of(write.keyspace) else { continue };
-            existed |= match &old {
-                Old::Nothing => false,
-                Old::Cold { existed, .. } => *existed,
-                Old::Record(_, latched) => {
-                    !latched.is_tombstone() && !self.is_expired(latched.expire_at())
+    /// Makes a write visible. Returns whether its key was present.
+    #[inline]
+    fn apply_step(&self, write: &Planned<'_>, step: Step<'_>) -> bool {
+        match step {
+            Step::InPlace(found, mut latched) => {
+                if let Some(value) = &write.put {
+                    self.overwrite(&found, &mut latched, value, write.physical);
                 }
-            };
-            self.apply_one(write, prepared, old, physical);
+                true
+            }
+            Step::Link(new, old) => {
+                let existed = match &old {
+                    Old::Nothing => false,
+                    Old::Cold { existed, .. } => *existed,
+                    Old::Record(_, latched) => {
+                        !latched.is_tombstone() && !self.is_expired(latched.expire_at())
+                    }
+                };
+                self.link_one(write, new, old);
+                existed
+            }
         }
-        existed
     }
 
-    fn apply_one(
-        &self,
-        write: &Planned<'_>,
-        prepared: Option<Prepared<'_>>,
-        old: Old<'_>,
-        physical: &PhysicalKeyspace,
-    ) {
+    /// Links a new record, and ends the one that it replaces.
+    fn link_one(&self, write: &Planned<'_>, prepared: Option<Prepared<'_>>, old: Old<'_>) {
+        let physical = write.physical;
         let was_counted = old.is_counted(write, physical);
         match (prepared, old) {
             (Some(new), old) => {
@@ -521,11 +537,9 @@ fn hold<'t>((slot, seen): (Slot<'t>, Entry), latches: &mut Latches<'t>) -> Optio
     (held.tag() == seen.tag() && !held.is_tentative()).then_some((slot, seen.tag()))
 }
 
-/// Returns the words of all records of a batch, counting a tombstone for each delete.
-fn words(plan: &[Planned<'_>]) -> u64 {
-    let words = |write: &Planned<'_>| match write.put {
-        Some(value) => value.blueprint(&write.name).words() as u64,
-        None => tombstone(&write.name).words() as u64,
-    };
-    plan.iter().map(words).sum()
+/// Whether a key may occur twice. Hashes are much cheaper to sort than keys.
+pub(super) fn has_equal_hashes<'k>(names: impl Iterator<Item = Name<'k>>) -> bool {
+    let mut hashes: SmallVec<[u64; 16]> = names.map(|name| name.hash.0).collect();
+    hashes.sort_unstable();
+    hashes.windows(2).any(|pair| pair[0] == pair[1])
 }

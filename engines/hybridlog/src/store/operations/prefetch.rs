@@ -2,15 +2,16 @@
 
 use ferrokit_engine::KeyspaceId;
 
-use crate::index::table::Access;
+use crate::index::table::{Access, Table};
 use crate::interrupt::Attempt;
+use crate::log::record::Record;
 use crate::store::{Name, Store};
 
 /// The keys of one step: about as many cache misses as a CPU can have outstanding.
 const KEYS_PER_STEP: usize = 16;
 
 impl Store {
-    /// Prefetches the keys' buckets, then their records, so that the cache misses overlap.
+    /// Prefetches the keys' buckets, then their records, then the rest of their values, so that the cache misses overlap.
     pub(crate) fn prefetch(&self, keyspace: KeyspaceId, keys: &[&[u8]]) {
         for keys in keys.chunks(KEYS_PER_STEP) {
             // Prefetching is only a hint, so interrupts are ignored.
@@ -28,11 +29,22 @@ impl Store {
             table.prefetch(hashed.hash);
             *name = Some(hashed);
         }
-        for name in names.iter().flatten() {
-            if let Ok(Some((_, entry))) = table.find(name.hash, Access::Mover) {
-                self.log.prefetch(entry.address());
-            }
+        let mut records = [None; KEYS_PER_STEP];
+        for (record, name) in records.iter_mut().zip(names.iter().flatten()) {
+            *record = self.prefetch_record(table, name);
         }
+        records.iter().flatten().for_each(Record::prefetch_value);
         Ok(())
+    }
+
+    /// Prefetches the start of the first record of a key's chain, which is nearly always the key's,
+    /// and returns that record. The caller is in an epoch.
+    #[inline]
+    pub(super) fn prefetch_record(&self, table: &Table, name: &Name<'_>) -> Option<Record<'_>> {
+        let (_, entry) = table.find(name.hash, Access::Mover).ok()??;
+        let address = Some(entry.address()).filter(|address| *address >= self.log.head())?;
+        let record = self.log.record(address);
+        record.prefetch();
+        Some(record)
     }
 }

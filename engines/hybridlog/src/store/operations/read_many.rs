@@ -197,7 +197,7 @@ impl Store {
         let keyspaces = self.keyspaces.load(guard)?;
         let physical = keyspaces.of(keyspace)?.id();
         let names: Vec<Name<'_>> = keys.iter().map(|key| self.name(physical, key)).collect();
-        let table = self.table_for_all(&names, guard)?;
+        let table = self.table_for_all(names.iter(), guard)?;
         let latches = Latches::take(table, names.iter().map(|name| name.hash))?;
         // An evicted page or a long value may still interrupt the attempt. So the visitor is called
         // only after all keys are read.
@@ -222,9 +222,9 @@ impl Store {
     }
 
     /// Returns the table that has the buckets of all keys.
-    pub(crate) fn table_for_all<'g>(
+    pub(crate) fn table_for_all<'g, 'n>(
         &'g self,
-        names: &[Name<'_>],
+        names: impl Iterator<Item = &'n Name<'n>>,
         guard: &'g Guard<'_>,
     ) -> Attempt<&'g Table> {
         let table = &*self.index.tables(guard).current;

@@ -149,7 +149,7 @@ impl<'g> WriteTarget<'g> {
     }
 
     /// Returns the key's cold answer. Interrupts with a cold request if there is none.
-    pub(crate) fn answer_for(&self, cold: &Cold<'_>) -> Attempt<&ColdKey> {
+    pub(crate) fn answer_for(&self, cold: &Cold<'_>) -> Attempt<&'g ColdKey> {
         self.answers
             .key(cold.address, &self.name)
             .ok_or_else(|| Interrupt::Cold(vec![ColdRequest::key(cold, &self.name)]))
@@ -397,35 +397,20 @@ impl Store {
         mut latched: Latched<'_>,
         value: NewValue<'_>,
     ) -> Attempt<Outcome> {
-        let new_len = value.stored.bytes.len();
-        let expire_at = value.expire_at;
         let was_counted = !latched.is_tombstone();
         let existed = was_counted && !self.is_expired(latched.expire_at());
         let outcome = self.with_append_of_put(target, value, !was_counted, |append| {
-            let counted = self.census.of_latched(found.address, &latched);
-            let room = latched.capacity();
-            let wastes_room = room > SHRINK_MIN_BYTES && new_len < room / SHRINK_FACTOR;
-            if !wastes_room
-                && self.log.is_mutable(found.address)
-                && latched.fits(new_len, expire_at)
-                && !latched.is_long()
-                && !value.stored.is_long
-            {
+            if self.takes_in_place(found, &latched, &value) {
                 let ticket = append.map_or(Ok(CommitTicket::NONE), |append| append())?;
-                self.count_other_expiry(&latched, expire_at);
-                latched.overwrite(value.whole, expire_at);
-                let new = self.census.of_latched(found.address, &latched);
-                self.census.exchange(target.physical, counted, new);
+                self.overwrite(found, &mut latched, &value, target.physical);
                 if !was_counted {
                     self.log.uncount_dead(found.address, found.record.size_words());
                 }
                 return Ok(Outcome { existed, ticket });
             }
-            // A value that grew once is likely to grow again.
-            let grows = was_counted && !value.stored.is_long && new_len > latched.value_len();
-            let slack = if grows { new_len / 100 * self.sizes.slack_percent } else { 0 };
-            let plan = value.blueprint(&target.name);
-            let plan = self.with_slack(plan, slack);
+            let counted = self.census.of_latched(found.address, &latched);
+            let old_len = was_counted.then(|| latched.value_len());
+            let plan = self.blueprint_after(&target.name, &value, old_len);
             let ticket = self.replace(found, latched, &plan, Purpose::Write, append)?;
             if ticket.is_some() {
                 self.census.exchange(target.physical, counted, self.census.of_new(&plan));
@@ -436,6 +421,53 @@ impl Store {
             target.physical.count_added();
         }
         Ok(outcome)
+    }
+
+    /// Whether a record is mutable, and a value fits it well.
+    #[inline(always)]
+    pub(super) fn takes_in_place(
+        &self,
+        found: &Found<'_>,
+        latched: &Latched<'_>,
+        value: &NewValue<'_>,
+    ) -> bool {
+        let len = value.stored.bytes.len();
+        let room = latched.capacity();
+        let wastes_room = room > SHRINK_MIN_BYTES && len < room / SHRINK_FACTOR;
+        !wastes_room
+            && self.log.is_mutable(found.address)
+            && latched.fits(len, value.expire_at)
+            && !latched.is_long()
+            && !value.stored.is_long
+    }
+
+    /// Writes a value into a record that [takes it in place](Self::takes_in_place).
+    #[inline(always)]
+    pub(super) fn overwrite(
+        &self,
+        found: &Found<'_>,
+        latched: &mut Latched<'_>,
+        value: &NewValue<'_>,
+        physical: &PhysicalKeyspace,
+    ) {
+        let counted = self.census.of_latched(found.address, latched);
+        self.count_other_expiry(latched, value.expire_at);
+        latched.overwrite(value.whole, value.expire_at);
+        self.census.exchange(physical, counted, self.census.of_latched(found.address, latched));
+    }
+
+    /// Describes the record for a value that follows one of `old_len` bytes.
+    pub(super) fn blueprint_after<'a>(
+        &self,
+        name: &Name<'a>,
+        value: &NewValue<'a>,
+        old_len: Option<usize>,
+    ) -> Blueprint<'a> {
+        let len = value.stored.bytes.len();
+        // A value that grew once is likely to grow again.
+        let grows = !value.stored.is_long && old_len.is_some_and(|old_len| len > old_len);
+        let slack = if grows { len / 100 * self.sizes.slack_percent } else { 0 };
+        self.with_slack(value.blueprint(name), slack)
     }
 
     /// Records that a record gets another expiry in place.

@@ -1,7 +1,6 @@
 //! The last steps of an [edit](super): latching its records, and writing into them.
 
-use ferrokit_engine::Splices;
-use smallvec::SmallVec;
+use ferrokit_engine::{EditEffect, Splices};
 
 use super::prepare::{PreparedEdit, Way};
 use crate::interrupt::{Attempt, Interrupt};
@@ -10,14 +9,10 @@ use crate::store::Store;
 use crate::store::operations::long::Manifest;
 use crate::store::operations::scratch::Scratch;
 
-/// Up to this many splices each move only the bytes behind them. More work on one copy of the
-/// value.
-const SPLICES_IN_PLACE: usize = 8;
-
 /// A prepared edit with the latches of its records.
 pub(crate) struct LatchedEdit<'g> {
     prepared: &'g PreparedEdit<'g>,
-    pieces: SmallVec<[(u32, Latched<'g>); 2]>,
+    pieces: Vec<(u32, Latched<'g>)>,
     record: Latched<'g>,
 }
 
@@ -26,6 +21,7 @@ impl Store {
     ///
     /// # Errors
     /// `Again` if one has changed or moved since the edit was prepared.
+    #[inline]
     pub(crate) fn latch_edit<'g>(
         &'g self,
         prepared: &'g PreparedEdit<'g>,
@@ -34,12 +30,13 @@ impl Store {
         self.latch_pieces(prepared, record.ok_or(Interrupt::Again)?)
     }
 
+    #[inline]
     pub(super) fn latch_pieces<'g>(
         &'g self,
         prepared: &'g PreparedEdit<'g>,
         record: Latched<'g>,
     ) -> Attempt<LatchedEdit<'g>> {
-        let mut pieces = SmallVec::new();
+        let mut pieces = Vec::new();
         if let Way::InPieces(_, addresses) = &prepared.way {
             for &(number, address) in addresses {
                 pieces.push((number, self.log.record(address).latch().ok_or(Interrupt::Again)?));
@@ -60,12 +57,12 @@ impl Store {
                 return self.bury(found.address, record, physical);
             }
             Way::Removal => return self.remove(found, record, physical),
-            Way::InRecord => edit_record(&mut record, edit.splices, expire_at),
+            Way::InRecord => edit_record(&mut record, edit.splices, prepared.effect, expire_at),
             Way::InPieces(manifest, _) => {
                 self.long_values.readers.tell(*manifest, edit.splices, expire_at);
                 edit_pieces(&mut pieces, *manifest, edit.splices);
                 record.overwrite(
-                    &Manifest { len: prepared.new_len, ..*manifest }.encode(),
+                    &Manifest { len: prepared.effect.len, ..*manifest }.encode(),
                     expire_at,
                 );
             }
@@ -94,19 +91,16 @@ impl Store {
     }
 }
 
-fn edit_record(record: &mut Latched<'_>, splices: Splices<'_>, expire_at: u64) {
-    let effect = splices.effect(record.value_len());
-    if effect.only_writes {
-        record.lengthen(effect.len, expire_at);
-        return splices.iter().for_each(|splice| record.write(splice.offset, splice.inserted));
+#[inline]
+fn edit_record(record: &mut Latched<'_>, splices: Splices<'_>, effect: EditEffect, expire_at: u64) {
+    if record.fits(effect.len_max, expire_at) {
+        return record.splice(splices, expire_at);
     }
+    // The value is longer between its splices than in the end.
     let mut bytes = Scratch::take();
-    if !record.fits(effect.len_max, expire_at) || splices.iter().nth(SPLICES_IN_PLACE).is_some() {
-        record.copy_value(&mut bytes);
-        splices.apply(&mut bytes);
-        return record.overwrite(&bytes, expire_at);
-    }
-    record.splice(splices, expire_at, &mut bytes);
+    record.copy_value(&mut bytes);
+    splices.apply(&mut bytes);
+    record.overwrite(&bytes, expire_at);
 }
 
 /// Pieces have zeros beyond the value's end, so a gap before a write needs no filling.

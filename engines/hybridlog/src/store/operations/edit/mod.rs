@@ -8,15 +8,18 @@
 //! 3. [`apply`] writes the bytes. It cannot fail.
 //!
 //! All steps run in one epoch, so a record that was mutable in the first is not flushed before the
-//! last. A [batch](super::batch) takes each step for all its edits before the next.
+//! last. A [batch](super::batch) takes each step for all its edits before the next; [`batched`] is
+//! its first.
 
 mod apply;
+mod batched;
 mod prepare;
 
 use ferrokit_engine::{
     Capabilities, CommitTicket, Edit, EditValue, Entry as Lent, KeyEdit, Op, Span, Update,
 };
 
+pub(super) use self::batched::PreparedEdits;
 pub(super) use self::prepare::PreparedEdit;
 use super::chain::{Cold, Found, Lookup};
 use super::parts::{PartsRead, lent_parts};
@@ -60,7 +63,7 @@ impl Store {
 
     /// Returns `None` for a key that is absent. Removes an expired key, except in a replay: the key
     /// was present when its edit was logged.
-    fn find_present<'g>(&'g self, target: &'g WriteTarget<'_>) -> Attempt<Option<Present<'g>>> {
+    fn find_present<'g>(&'g self, target: &WriteTarget<'g>) -> Attempt<Option<Present<'g>>> {
         match self.find(target.table, &target.name, Access::Shared)? {
             Lookup::Absent(_) => Ok(None),
             Lookup::Found(found) => {

@@ -31,7 +31,7 @@ pub(super) type Pieces = SmallVec<[(u32, LogicalAddress); 2]>;
 /// An edit whose records are mutable and have room.
 pub(crate) struct PreparedEdit<'g> {
     pub(crate) name: Name<'g>,
-    pub(super) new_len: usize,
+    pub(super) effect: EditEffect,
     pub(super) edit: KeyEdit<'g>,
     pub(super) physical: &'g PhysicalKeyspace,
     pub(super) found: Found<'g>,
@@ -39,7 +39,7 @@ pub(crate) struct PreparedEdit<'g> {
     pub(super) version: u64,
     pub(super) way: Way<'g>,
     /// The edited value, if the journal gets that instead of the splices.
-    logged_value: Option<Vec<u8>>,
+    pub(super) logged_value: Option<Vec<u8>>,
 }
 
 /// How an edit is applied.
@@ -69,7 +69,7 @@ impl PreparedEdit<'_> {
     pub(crate) fn words(&self) -> u64 {
         let pieces = match &self.way {
             Way::InPieces(manifest, pieces) => {
-                pieces.len() * manifest.piece_bytes.min(2 * self.new_len) / 8
+                pieces.len() * manifest.piece_bytes.min(2 * self.effect.len) / 8
             }
             _ => 0,
         };
@@ -79,7 +79,7 @@ impl PreparedEdit<'_> {
 
 impl Present<'_> {
     /// Returns the value's length, and its manifest if it is long.
-    fn shape(&self) -> Result<(usize, Option<Manifest>)> {
+    pub(super) fn shape(&self) -> Result<(usize, Option<Manifest>)> {
         let (len, manifest) = match self {
             Self::InMemory(_, latched) => (latched.value_len(), Manifest::of(latched)?),
             Self::OnDisk(_, _, old) => {
@@ -90,34 +90,14 @@ impl Present<'_> {
     }
 }
 
+/// Whether splices take less of the journal than their result. Otherwise it gets the result, whose
+/// replay needs no read.
+#[inline]
+pub(super) fn are_shorter(splices: Splices<'_>, effect: EditEffect) -> bool {
+    splices.as_bytes().len() < effect.len
+}
+
 impl Store {
-    /// Returns the length that an edit of a batch would give to its value.
-    pub(crate) fn edited_len(
-        &self,
-        target: &WriteTarget<'_>,
-        limits: &Capabilities,
-        edit: KeyEdit<'_>,
-    ) -> Attempt<usize> {
-        let (len, _) = self.find_present(target)?.ok_or_else(|| edit.absent())?.shape()?;
-        Ok(limits.check_edit(target.intent.operation, edit.key, edit.splices, len)?.len)
-    }
-
-    /// Prepares an edit of a batch. Its record is not latched meanwhile.
-    pub(crate) fn prepare_batched_edit<'g>(
-        &'g self,
-        guard: &Guard<'_>,
-        target: &'g WriteTarget<'g>,
-        limits: &Capabilities,
-        edit: KeyEdit<'g>,
-    ) -> Attempt<PreparedEdit<'g>> {
-        loop {
-            let present = self.find_present(target)?.ok_or_else(|| edit.absent())?;
-            if let Some((prepared, _)) = self.prepare_edit(guard, target, limits, present, edit)? {
-                return Ok(prepared);
-            }
-        }
-    }
-
     /// Returns `None` if the key's record has moved, so that the caller must search again.
     pub(super) fn prepare_edit<'g>(
         &'g self,
@@ -169,11 +149,12 @@ impl Store {
                 None => Way::NewPieces(target.pieces_for(&mut edited_value()?)?),
             },
         };
-        let logs_value = target.journal.is_some() && !self.may_log(edit.splices, effect);
+        let logs_value = target.journal.is_some()
+            && !(self.may_log_splices() && are_shorter(edit.splices, effect));
         let prepared = PreparedEdit {
             logged_value: logs_value.then(edited_value).transpose()?,
             name: target.name,
-            new_len: effect.len,
+            effect,
             physical: target.physical,
             version: latched.version(),
             edit,
@@ -183,13 +164,12 @@ impl Store {
         Ok(Some((prepared, latched)))
     }
 
-    /// Whether the journal gets the splices. After an unlogged write, a replay might not have the
-    /// value that they apply to.
-    fn may_log(&self, splices: Splices<'_>, effect: EditEffect) -> bool {
-        splices.are_worth_logging(effect.len)
-            && self.on_disk().is_some_and(|disk| {
-                !disk.journal.core().logs_whole_values() && !disk.tiers.unlogged.may_exist()
-            })
+    /// Whether the journal may get splices instead of their result. After an unlogged write, a replay
+    /// might not have the value that they apply to.
+    pub(super) fn may_log_splices(&self) -> bool {
+        self.on_disk().is_some_and(|disk| {
+            !disk.journal.core().logs_whole_values() && !disk.tiers.unlogged.may_exist()
+        })
     }
 
     /// Moves a key's record to the tail, with room for a value and for an expiry.
