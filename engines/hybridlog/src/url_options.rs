@@ -40,7 +40,8 @@ pub const URL_OPTIONS: &[UrlOption] = &[
         name: "garbage",
         values: "percent, 1 to 99",
         default: "`50`",
-        meaning: "The share of dead bytes at which compaction starts.",
+        meaning: "The share of dead bytes at which compaction starts. With a directory, while all data \
+                  is in memory, it starts at a third to half of that.",
     },
     UrlOption {
         name: "keyspaces",

@@ -217,16 +217,14 @@ impl RecordLog {
         (wanted + self.withheld.load(Ordering::Acquire) as usize).saturating_sub(free)
     }
 
-    /// Gives the memory of free frames back to the system, except for the `kept` frames that are
-    /// used next.
-    pub(crate) fn give_back_free(&self, kept: usize) {
-        for place in 0.. {
+    /// Gives the memory of the `count` frames that were freed last back to the system, after the
+    /// `kept` ones that are used next.
+    pub(crate) fn give_back_free(&self, kept: usize, count: usize) {
+        for from_end in kept..kept.saturating_add(count) {
             // Lock once per frame, so that a writer that opens a page does not wait for the whole
             // loop.
             let free = self.lock_free();
-            let Some(&frame) = free.get(place).filter(|_| place + kept < free.len()) else {
-                return;
-            };
+            let Some(&frame) = free.iter().nth_back(from_end) else { return };
             self.give_back(frame);
         }
     }

@@ -22,6 +22,7 @@ mod long;
 mod model;
 mod object_tier;
 mod recovery;
+mod resident;
 mod space;
 mod stress;
 mod tiers;

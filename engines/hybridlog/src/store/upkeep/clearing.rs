@@ -73,7 +73,7 @@ impl Store {
             released = self.log.release_oldest();
         }
         self.epochs.wait_safe(released).map_err(|_| stalled())?;
-        self.log.give_back_free(2 * RESERVED_FRAMES);
+        self.log.give_back_free(2 * RESERVED_FRAMES, usize::MAX);
         Ok(true)
     }
 
@@ -87,22 +87,13 @@ impl Store {
             return Ok(false);
         }
         let Some(first) = self.first_page_in_use()? else { return Ok(false) };
-        self.log.truncate(first);
-        // A thread in an older epoch may follow a chain down to the old `begin`. Wait before
-        // evicting, so that it does not read an unflushed page from disk.
-        self.epochs.wait_safe(self.log.set_read_only(first)).map_err(|_| stalled())?;
-        tiers.paging.skip_to(first);
         let is_all = self.log.head_page() <= first;
-        let mut freed = 0;
-        while self.log.head_page() < first {
-            freed = self.log.evict_oldest();
-        }
-        self.epochs.wait_safe(freed).map_err(|_| stalled())?;
+        self.drop_pages_before(tiers, first)?;
         if is_all {
             tiers.garbage.dead_words.0.store(0, Ordering::Relaxed);
             tiers.garbage.expired_words.store(0, Ordering::Relaxed);
         }
-        self.log.give_back_free(2 * RESERVED_FRAMES);
+        self.log.give_back_free(2 * RESERVED_FRAMES, usize::MAX);
         // The checkpoint removes the segment files.
         tiers.job.checkpoints.add();
         Ok(true)

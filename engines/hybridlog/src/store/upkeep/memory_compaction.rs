@@ -1,5 +1,5 @@
-//! Compaction of an engine without a data directory. With a data directory, pages go to disk
-//! instead ([`paging`](super::paging)).
+//! Compaction of an engine without a data directory. With a data directory, see
+//! [`resident_compaction`](super::resident_compaction) and [`paging`](super::paging).
 //!
 //! The log frees memory only at its old end. Compaction copies the live records of the oldest page
 //! to the tail, then frees the page. The upkeep job compacts once a configured share of the records
@@ -18,13 +18,13 @@ use crate::epoch::Guard;
 use crate::index::table::Access;
 use crate::interrupt::{Attempt, Interrupt};
 use crate::keyspaces::owner_of;
-use crate::log::record::End;
+use crate::log::record::{Blueprint, End, Latched};
 use crate::log::{Purpose, RESERVED_FRAMES};
 use crate::primitive::{Backoff, Ordering};
-use crate::store::Store;
 use crate::store::cold::answers::ColdAnswers;
 use crate::store::operations::chain::Lookup;
 use crate::store::operations::write::{Stored, blueprint};
+use crate::store::{Name, Store};
 
 /// Below this many pages there is nothing worth compacting.
 const MIN_PAGES: u64 = 4;
@@ -225,12 +225,7 @@ impl Store {
             }
             physical => {
                 value.clear();
-                let copied = latched.copy_value(value);
-                // Keep the slack, unless the value fills less than half of the room.
-                let room = latched.capacity();
-                let capacity = if copied.value_len * 2 < room { copied.value_len } else { room };
-                let stored = Stored { bytes: value, is_long: copied.is_long };
-                let plan = blueprint(&name, stored, copied.expire_at, capacity);
+                let plan = moved_blueprint(&name, &latched, value);
                 self.relocate(&found, latched, &plan, Purpose::Compaction)?;
                 if let Some(physical) = physical.filter(|_| !self.census.counts(address)) {
                     self.census.exchange(physical, None, self.census.of_new(&plan));
@@ -240,4 +235,17 @@ impl Store {
         }
         Ok(words)
     }
+}
+
+/// Describes the copy of a live record, whose value it puts into the empty `value`.
+pub(super) fn moved_blueprint<'a>(
+    name: &Name<'a>,
+    latched: &Latched<'_>,
+    value: &'a mut Vec<u8>,
+) -> Blueprint<'a> {
+    let copied = latched.copy_value(value);
+    // Keep the slack, unless the value fills less than half of the room.
+    let room = latched.capacity();
+    let capacity = if copied.value_len * 2 < room { copied.value_len } else { room };
+    blueprint(name, Stored { bytes: value, is_long: copied.is_long }, copied.expire_at, capacity)
 }

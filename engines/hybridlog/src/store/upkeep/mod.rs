@@ -9,6 +9,7 @@
 //! | [`growth`] | doubling the index |
 //! | [`clearing`] | dropping the pages of cleared keyspaces |
 //! | [`memory_compaction`] | reclaiming memory, in an engine without a data directory |
+//! | [`resident_compaction`] | reclaiming memory, in an engine with one whose pages are all in memory |
 //! | [`paging`] | flushing pages to disk, and evicting them from memory |
 //! | [`tombstones`] | freeing the index entries of tombstones that leave memory |
 //! | [`durability`](super::durability) | checkpoints and backups |
@@ -28,6 +29,7 @@ pub(crate) mod memory_compaction;
 pub(crate) mod migration;
 pub(crate) mod paging;
 mod purge;
+mod resident_compaction;
 mod survey;
 mod tombstones;
 
@@ -39,6 +41,7 @@ use self::disk_compaction::DiskCompaction;
 use self::growth::IndexGrowth;
 use self::migration::Migration;
 use self::purge::Purge;
+use self::resident_compaction::ResidentCompaction;
 use super::Store;
 use super::durability::backup::Backups;
 use super::durability::checkpointer::Checkpointer;
@@ -58,6 +61,7 @@ struct DiskTasks {
     backups: Backups,
     purge: Purge,
     migration: Migration,
+    resident: ResidentCompaction,
     compaction: DiskCompaction,
     space: DeviceSpace,
 }
@@ -91,6 +95,7 @@ impl Upkeep {
             backups: Backups::default(),
             purge: Purge::default(),
             migration: Migration::default(),
+            resident: ResidentCompaction::default(),
             compaction: DiskCompaction::default(),
             space,
         };
@@ -123,7 +128,7 @@ impl DiskTasks {
 
     fn run_tasks(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
         let DiskStore { store, tiers, journal } = disk;
-        let Self { checkpointer, backups, purge, migration, compaction, space } = self;
+        let Self { checkpointer, backups, purge, migration, resident, compaction, space } = self;
         // A task that finds the device full does not stop the later ones, which may free space.
         let unless_full = |result: Result<Progress>| match result {
             Err(error) if error.kind() == ErrorKind::OutOfSpace => {
@@ -148,10 +153,14 @@ impl DiskTasks {
         ]);
         let surveyed = compaction.survey(disk);
         space.step(disk, checkpointer)?;
-        let compacted = match space.allows_compaction(disk, checkpointer) {
-            true => unless_full(compaction.step(disk, migration, space.is_short()))?,
-            false => Progress::Idle,
+        // On a full device, compaction has to free files.
+        let mut compacted = match space.is_short() || checkpointer.is_busy(tiers) {
+            true => Progress::Idle,
+            false => resident.step(disk)?,
         };
+        if compacted == Progress::Idle && space.allows_compaction(disk, checkpointer) {
+            compacted = unless_full(compaction.step(disk, migration, space.is_short()))?;
+        }
         let requested = space.request_checkpoint(disk, checkpointer, compacted);
         space.answer_writers(disk, checkpointer, compacted);
         Ok(any_more([progress, surveyed, compacted, requested]))

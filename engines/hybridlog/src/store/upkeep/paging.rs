@@ -8,6 +8,7 @@
 //! A flush does not sync. Recovery uses only the pages of the current checkpoint, and the log has
 //! the later writes.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::task::Waker;
@@ -237,14 +238,25 @@ impl Store {
         }
     }
 
-    /// Brings all pages before `end` into their segments.
-    pub(crate) fn flush_before(&self, tiers: &Tiers, end: u64) -> Result<()> {
-        let first = tiers.paging.flushed_page.load(Ordering::Acquire);
-        if first >= end {
-            return Ok(());
+    /// Drops the pages before `first`, flushed or not. No record in them is live.
+    pub(super) fn drop_pages_before(&self, tiers: &Tiers, first: u64) -> Result<()> {
+        self.log.truncate(first);
+        // A thread in an older epoch may follow a chain down to the old `begin`. Wait before
+        // evicting, so that it does not read an unflushed page from disk.
+        self.epochs.wait_safe(self.log.set_read_only(first)).map_err(|_| stalled())?;
+        tiers.paging.skip_to(first);
+        let mut freed = 0;
+        while self.log.head_page() < first {
+            freed = self.log.evict_oldest();
         }
-        let mut safe = self.log.set_read_only(end);
-        for page in first..end {
+        self.epochs.wait_safe(freed).map_err(|_| stalled())
+    }
+
+    /// Waits until all records of these closed pages in memory are written, and no thread updates
+    /// them or older ones in place.
+    pub(super) fn make_read_only(&self, pages: Range<u64>) -> Result<()> {
+        let mut safe = self.log.set_read_only(pages.end);
+        for page in pages {
             let mut backoff = Backoff::default();
             // The thread that opened the next page is about to publish the epoch.
             let closed = loop {
@@ -255,8 +267,16 @@ impl Store {
             };
             safe = safe.max(closed);
         }
-        // Wait until all records of the pages are written, and no thread updates them in place.
-        self.epochs.wait_safe(safe).map_err(|_| stalled())?;
+        self.epochs.wait_safe(safe).map_err(|_| stalled())
+    }
+
+    /// Brings all pages before `end` into their segments.
+    pub(crate) fn flush_before(&self, tiers: &Tiers, end: u64) -> Result<()> {
+        let first = tiers.paging.flushed_page.load(Ordering::Acquire);
+        if first >= end {
+            return Ok(());
+        }
+        self.make_read_only(first..end)?;
         for page in first..end {
             let written = self.flush_page(tiers, page);
             let is_blocked =
