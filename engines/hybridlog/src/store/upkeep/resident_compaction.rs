@@ -47,7 +47,7 @@ impl ResidentCompaction {
     /// `Busy` if an operation does not end.
     pub(super) fn step(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
         let DiskStore { store, tiers, .. } = disk;
-        if !self.is_due(store) {
+        if !self.is_due(disk) {
             store.log.give_back_free(1, std::mem::take(&mut self.freed_frames));
             return Ok(Progress::Idle);
         }
@@ -74,8 +74,8 @@ impl ResidentCompaction {
         Ok(Progress::More)
     }
 
-    fn is_due(&self, store: &Store) -> bool {
-        let log = &store.log;
+    fn is_due(&self, disk: DiskStore<'_>) -> bool {
+        let log = &disk.store.log;
         let begin = log.begin_page();
         // Without frames to spare, the oldest pages are about to leave memory anyway.
         let has_room = log.free_frames() > RESERVED_FRAMES + 2 + log.frames() / 16;
@@ -83,7 +83,8 @@ impl ResidentCompaction {
             return false;
         }
         let parts = if self.has_small_records { GARBAGE_PARTS - 1 } else { GARBAGE_PARTS };
-        let percent = store.garbage_percent.load(Ordering::Relaxed);
+        // Not the share that eviction has lowered: a cache would copy its keys all the time.
+        let percent = u64::from(disk.tiers.config.garbage_percent);
         let limit = log.used_words() / 100 * percent / parts;
         log.dead_words() > limit.max(log.page_words() as u64)
     }
