@@ -1,7 +1,7 @@
 //! The records that this engine writes into the Log: one per write or batch.
 //!
 //! ```text
-//! record = format(1) time_ms(8) first_sequence(8) count(4) change*
+//! record = format(1) time_ms first_sequence count change*
 //! change = 1 keyspace key_len key expire_at(8) value_len value     a put
 //!        | 2 keyspace key_len key                                   a delete
 //!        | 3 keyspace key_len key                                   an expiry
@@ -10,12 +10,14 @@
 //!        | 6 keyspace from_len from to_len+1 to                     a range delete
 //!        | 7 keyspace len (id bytes)*                               tables that were ingested
 //!        | 8 keyspace key_len key expire_at(8) base len splices      an edit
+//!        | 9 keyspace key_len key value_len value                   a put without an expiry
 //! ```
 //! Numbers without a width are varints. A range delete to the end of its keyspace has a 0 and no
 //! `to`. The n-th change has the sequence `first_sequence + n`.
 //!
 //! An edit applies to the version with the sequence `base`. The format byte says whether a replay
-//! may [begin](Run) at the record.
+//! may [begin](Run) at the record: 3 if so, otherwise 4. Formats 1 and 2 mean the same, and have
+//! `time_ms(8) first_sequence(8) count(4)`.
 
 use ferrokit_engine::{
     BatchOp, Change, Delta, Error, ErrorKind, KeyEdit, KeyspaceId, Splices, UnixMillis,
@@ -25,7 +27,11 @@ use ferrokit_storage::LogPosition;
 use crate::encoding::{Malformed, Reader, put_bytes, put_expiry, put_varint};
 use crate::key::PhysicalKeyspace;
 
-const FORMAT: u8 = Run::Continues as u8;
+const FIXED_WIDTH_BEGINS: u8 = 1;
+const FIXED_WIDTH_CONTINUES: u8 = 2;
+const BEGINS: u8 = 3;
+const CONTINUES: u8 = 4;
+
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const EXPIRED: u8 = 3;
@@ -34,13 +40,14 @@ const SWAP: u8 = 5;
 const DELETE_RANGE: u8 = 6;
 const INGEST: u8 = 7;
 const EDIT: u8 = 8;
+const LASTING_PUT: u8 = 9;
 
 /// Whether a record begins a run of records. An edit and its base are in the same run, so a replay
 /// must put a run into one memtable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Run {
-    Begins = 1,
-    Continues = 2,
+    Begins,
+    Continues,
 }
 
 /// A change as the log holds it. A clear includes the new physical keyspace.
@@ -159,7 +166,7 @@ impl<'a> LogChange<'a> {
 
 /// The most bytes that a record of `changes` changes takes in addition to keys and values.
 pub(crate) const fn overhead_bytes(changes: usize) -> usize {
-    21 + changes * 32
+    31 + changes * 32
 }
 
 /// Encodes a record into `out`, which is cleared first.
@@ -171,10 +178,10 @@ pub(crate) fn encode<'a>(
     changes: impl ExactSizeIterator<Item = LogChange<'a>>,
 ) {
     out.clear();
-    out.push(run as u8);
-    out.extend_from_slice(&time.0.to_le_bytes());
-    out.extend_from_slice(&first_sequence.to_le_bytes());
-    out.extend_from_slice(&u32::try_from(changes.len()).unwrap_or(u32::MAX).to_le_bytes());
+    out.push(if run == Run::Begins { BEGINS } else { CONTINUES });
+    put_varint(out, time.0);
+    put_varint(out, first_sequence);
+    put_varint(out, changes.len() as u64);
     for change in changes {
         match change {
             LogChange::Edit { edit, base } => {
@@ -185,8 +192,12 @@ pub(crate) fn encode<'a>(
             }
             LogChange::Put { keyspace, key, value, expire_at }
             | LogChange::Edited { keyspace, key, value, expire_at } => {
-                put_keyed(out, PUT, keyspace, key);
-                put_expiry(out, expire_at);
+                if expire_at.is_some() {
+                    put_keyed(out, PUT, keyspace, key);
+                    put_expiry(out, expire_at);
+                } else {
+                    put_keyed(out, LASTING_PUT, keyspace, key);
+                }
                 put_bytes(out, value);
             }
             LogChange::Delete { keyspace, key } => put_keyed(out, DELETE, keyspace, key),
@@ -267,14 +278,16 @@ impl BadRecord {
 /// Decodes a record.
 pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
     let mut reader = Reader::new(bytes);
-    let run = match reader.u8()? {
-        ..FORMAT => Run::Begins,
-        FORMAT => Run::Continues,
+    let format = reader.u8()?;
+    let run = match format {
+        ..=FIXED_WIDTH_BEGINS | BEGINS => Run::Begins,
+        FIXED_WIDTH_CONTINUES | CONTINUES => Run::Continues,
         _ => return Err(BadRecord::TooNew),
     };
-    let time = UnixMillis(reader.u64()?);
-    let first_sequence = reader.u64()?;
-    let count = reader.u32()? as usize;
+    let has_fixed_widths = format < BEGINS;
+    let time = UnixMillis(if has_fixed_widths { reader.u64()? } else { reader.varint()? });
+    let first_sequence = if has_fixed_widths { reader.u64()? } else { reader.varint()? };
+    let count = if has_fixed_widths { reader.u32()? } else { reader.varint_u32()? } as usize;
     // A change takes at least 3 bytes. So a damaged count cannot cause a large allocation.
     let mut changes = Vec::with_capacity(count.min(reader.remaining() / 3));
     for _ in 0..count {
@@ -285,6 +298,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<LogRecord<'_>, BadRecord> {
                 let key = reader.bytes()?;
                 let expire_at = reader.expiry()?;
                 LogChange::Put { keyspace, key, value: reader.bytes()?, expire_at }
+            }
+            LASTING_PUT => {
+                let key = reader.bytes()?;
+                LogChange::Put { keyspace, key, value: reader.bytes()?, expire_at: None }
             }
             EDIT => {
                 let key = reader.bytes()?;
@@ -333,6 +350,7 @@ mod tests {
                 value: b"v",
                 expire_at: Some(UnixMillis(5)),
             },
+            LogChange::Put { keyspace: KeyspaceId(1), key: b"l", value: b"", expire_at: None },
             LogChange::Delete { keyspace: KeyspaceId(0), key: b"" },
             LogChange::Expired { keyspace: KeyspaceId(9), key: b"x" },
             LogChange::Clear { keyspace: KeyspaceId(3), fresh: PhysicalKeyspace(2000) },
@@ -346,13 +364,24 @@ mod tests {
         assert!(bytes.len() <= overhead_bytes(changes.len()) + 4);
         let record = decode(&bytes).unwrap();
         assert_eq!(record.changes, changes);
-        assert_eq!((record.time, record.last_sequence()), (UnixMillis(99), 47));
+        assert_eq!((record.time, record.last_sequence()), (UnixMillis(99), 48));
         assert!(matches!(decode(&bytes[..bytes.len() - 1]), Err(BadRecord::Malformed(_))));
-        for (at, newer) in [(0, FORMAT + 1), (21, EDIT + 1)] {
+        for (at, newer) in [(0, CONTINUES + 1), (4, LASTING_PUT + 1)] {
             let mut bytes = bytes.clone();
             bytes[at] = newer;
             assert_eq!(decode(&bytes), Err(BadRecord::TooNew));
         }
+    }
+
+    #[test]
+    fn a_put_takes_sixteen_bytes_beside_its_key_and_value() {
+        let key = &[1; 16];
+        let put =
+            LogChange::Put { keyspace: KeyspaceId(0), key, value: &[2; 100], expire_at: None };
+        let mut bytes = Vec::new();
+        encode(&mut bytes, Run::Continues, UnixMillis(1 << 41), 100_000_000, [put].into_iter());
+        assert_eq!(bytes.len(), 16 + 116);
+        assert_eq!(decode(&bytes).unwrap().run, Run::Continues);
     }
 
     proptest::proptest! {

@@ -245,11 +245,23 @@ fn a_log_of_version_2_is_replayed() {
     );
 }
 
+/// The first version with varints in the header, and with puts that have no expiry field.
+#[test]
+fn a_log_of_version_3_is_replayed() {
+    check_log(
+        3,
+        &fixture!(
+            "log3": "000001.sst", "CURRENT", "MANIFEST-000001",
+            "log/log-0000000000000000.log", "log/log-0000000000000fc0.log",
+        ),
+    );
+}
+
 #[test]
 fn the_current_log_format_is_replayed() {
     let files = write_log();
     let files: Vec<_> = files.iter().map(|(name, it)| (name.as_str(), it.as_slice())).collect();
-    check_log(2, &files);
+    check_log(3, &files);
 }
 
 /// Writes the content of every fixture.
