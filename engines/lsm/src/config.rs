@@ -88,7 +88,8 @@ pub struct LsmConfig {
     /// The number of compactions, or parts of one, that may run in parallel. 0 uses the number of
     /// cores, but at most 4.
     pub compaction_jobs: usize,
-    /// The number of tables on level 0 that starts a leveled compaction.
+    /// The number of tables on level 0 that starts a leveled compaction. While there are writes and
+    /// no reads of tables, it waits for almost twice as many, but fewer than `level0_slow_files`.
     pub level0_compact_files: usize,
     /// The number of tables on level 0 from which on writers are slowed.
     pub level0_slow_files: usize,

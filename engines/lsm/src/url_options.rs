@@ -81,7 +81,8 @@ pub const URL_OPTIONS: &[UrlOption] = &[
         name: "level0_compact",
         values: "number, from 1",
         default: "`4`",
-        meaning: "The number of tables on level 0 that starts a leveled compaction.",
+        meaning: "The number of tables on level 0 that starts a leveled compaction. While there are writes \
+                  and no reads, it waits for almost twice as many, but fewer than `level0_slow`.",
     },
     UrlOption {
         name: "level0_slow",

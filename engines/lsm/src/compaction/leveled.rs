@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::moves;
 use super::picker::PickContext;
-use super::plan::{Compaction, range_of};
+use super::plan::{Compaction, Work, range_of};
 use super::tiered::similar_runs;
 use crate::config::LsmConfig;
 use crate::sst::Table;
@@ -101,7 +101,9 @@ pub(super) fn pick(context: &PickContext<'_>) -> Option<Compaction> {
         let bytes: u64 = free(level).map(|table| table.file_bytes()).sum();
         if bytes == 0 { 0.0 } else { bytes as f64 / targets.bytes_max(level) }
     };
-    let level0 = runs_of(free(0)) as f64 / context.config.level0_compact_files as f64;
+    let level0_runs = runs_of(free(0));
+    let level0 = level0_runs as f64 / context.config.level0_compact_files as f64;
+    let is_deferred = level0_runs < context.level0_runs_merged();
     let mut due: Vec<(f64, usize)> =
         std::iter::once((level0, 0)).chain((1..LAST).map(|level| (excess(level), level))).collect();
     due.retain(|(excess, _)| *excess >= 1.0);
@@ -109,6 +111,9 @@ pub(super) fn pick(context: &PickContext<'_>) -> Option<Compaction> {
     let mut level0_waits = false;
     for (_, level) in due {
         let picked = match level {
+            0 if is_deferred => {
+                from_level0(context, targets.base).filter(|it| it.work != Work::Merge)
+            }
             0 => from_level0(context, targets.base),
             // This compaction would delay level 0 even longer.
             _ if level0_waits && level == targets.base => None,
@@ -117,7 +122,7 @@ pub(super) fn pick(context: &PickContext<'_>) -> Option<Compaction> {
         if picked.is_some() {
             return picked;
         }
-        level0_waits |= level == 0;
+        level0_waits |= level == 0 && !is_deferred;
     }
     if level0_waits && context.is_urgent() { within_level0(context) } else { None }
 }

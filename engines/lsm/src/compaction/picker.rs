@@ -35,6 +35,8 @@ pub(super) struct PickContext<'a> {
     pub(super) readers: &'a OpenReaders,
     /// Nothing has been written for [`IDLE_AFTER`].
     pub(super) writers_idle: bool,
+    /// Readers have used the tables since the flush before the last one.
+    pub(super) tables_are_read: bool,
     /// The bytes that a compaction can write.
     pub(super) room: u64,
     /// Whether a compaction was left out, because it needs more room.
@@ -58,6 +60,18 @@ impl PickContext<'_> {
     /// Whether writers are slowed because of level 0, or soon will be.
     pub(super) fn is_urgent(&self) -> bool {
         self.table_set.level0_runs() >= self.config.level0_slow_files
+    }
+
+    /// The number of runs at which level 0 is merged down. Each merge rewrites the level below, and
+    /// only readers gain from an early one. Without them it waits for almost twice as many runs, but
+    /// not until writers are slowed.
+    pub(super) fn level0_runs_merged(&self) -> usize {
+        let usual = self.config.level0_compact_files;
+        if self.tables_are_read || self.writers_idle {
+            return usual;
+        }
+        let too_many = usual.saturating_mul(2).min(self.config.level0_slow_files);
+        usual.max(too_many - 1)
     }
 
     /// A compaction that moves the content of a table towards the last level.

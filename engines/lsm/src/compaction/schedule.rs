@@ -43,6 +43,7 @@ pub(crate) struct Schedule {
     lacks_room: AtomicBool,
     purges: PurgeSearch,
     last_write: Mutex<LastWrite>,
+    last_read: Mutex<LastRead>,
     alarm: Alarm,
 }
 
@@ -54,6 +55,7 @@ impl Default for Schedule {
             lacks_room: AtomicBool::new(false),
             purges: PurgeSearch::default(),
             last_write: Mutex::default(),
+            last_read: Mutex::default(),
             alarm: Alarm::new(|tree| tree.jobs.wake_compact()),
         }
     }
@@ -68,6 +70,14 @@ struct LastWrite {
     decided_at: Option<DecisionKey>,
     /// When that was.
     decided_when: Duration,
+}
+
+/// The reads of tables that the jobs have seen.
+#[derive(Default)]
+struct LastRead {
+    blocks: u64,
+    /// The number of flushes when that count last grew.
+    flushes: Option<u64>,
 }
 
 /// While this stays the same, so does the decision about an early flush.
@@ -148,6 +158,7 @@ impl Schedule {
             claims: &Claims::of(running.iter().map(|it| &it.compaction)).and(ingested),
             readers: &OpenReaders::of(tree),
             writers_idle,
+            tables_are_read: self.are_tables_read(tree, &view),
             room,
             lacks_room: Cell::new(false),
         };
@@ -282,6 +293,17 @@ impl Schedule {
             last.at = now;
         }
         now.saturating_sub(last.at) >= IDLE_AFTER
+    }
+
+    fn are_tables_read(&self, tree: &Tree, view: &View) -> bool {
+        let cold_reads = tree.counters.cold_reads.load(Ordering::Relaxed);
+        let blocks = tree.table_context.reads.hits.sum() + cold_reads;
+        let mut last = lock(&self.last_read);
+        if last.blocks != blocks {
+            last.blocks = blocks;
+            last.flushes = Some(view.flushes);
+        }
+        last.flushes.is_some_and(|flushes| view.flushes <= flushes + 1)
     }
 
     /// Removes a compaction that has ended, and releases its claims.

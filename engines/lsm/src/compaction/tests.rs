@@ -239,8 +239,13 @@ fn a_compaction_is_split_into_ranges_of_similar_size() {
 fn the_parts_of_a_compaction_are_installed_together() {
     // So that only tables get ids.
     let value_log_bytes = 0;
-    let config =
-        LsmConfig { memtable_bytes: 1 << 20, compaction_jobs: 3, value_log_bytes, ..config() };
+    let config = LsmConfig {
+        memtable_bytes: 1 << 20,
+        compaction_jobs: 3,
+        value_log_bytes,
+        level0_slow_files: 5,
+        ..config()
+    };
     let mut lab = Lab::new(config);
     let tree = Arc::clone(lab.engine.tree());
     // The first table is moved to the last level.
@@ -563,4 +568,26 @@ fn a_checkpoint_ignores_earlier_failures() {
     assert_eq!(error.kind(), ErrorKind::OutOfSpace, "it has failed again");
     lab.host.wait(lab.engine.checkpoint("second")).unwrap();
     lab.check();
+}
+
+#[test]
+fn level_0_waits_longer_while_nothing_is_read() {
+    let longest_level0 = |is_read: bool| {
+        let mut lab = Lab::new(config());
+        let mut longest = 0;
+        for round in 0..10 {
+            // Each table spans all keys, so that none can be moved down.
+            (0..100).for_each(|n| lab.put(n * 10 + round, None));
+            if is_read {
+                lab.host.wait(lab.engine.get(KS, &0_u64.to_be_bytes())).unwrap();
+            }
+            lab.flush();
+            longest = longest.max(lab.level(0).len());
+        }
+        lab.pass(IDLE_AFTER);
+        assert_eq!(lab.level(0).len(), 0, "a pause merges it in any case");
+        longest
+    };
+    assert_eq!(longest_level0(true), config().level0_compact_files - 1);
+    assert_eq!(longest_level0(false), config().level0_slow_files - 2);
 }

@@ -339,7 +339,9 @@ fn small_value_files_are_merged() {
 fn a_damaged_value_does_not_stop_compactions() {
     let machine = SimMachine::new(88);
     let host = machine.host();
-    let engine = LsmEngine::open(&host, config("data", 1024)).unwrap();
+    // So that level 0 does not wait for a reader.
+    let config = LsmConfig { level0_slow_files: 3, ..config("data", 1024) };
+    let engine = LsmEngine::open(&host, config).unwrap();
     let mut model = Model::new();
     overwrite(&host, &engine, 300, 0, &mut model);
     host.wait(engine.checkpoint("flushed")).unwrap();
