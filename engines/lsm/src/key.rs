@@ -75,17 +75,42 @@ pub(crate) fn after(key: &[u8]) -> StoredKey {
     next
 }
 
+/// Compares as `a.cmp(b)` does. Most keys differ in their first sixteen bytes, which this compares
+/// without a call.
+#[inline]
+pub(crate) fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
+    match (a.first_chunk(), b.first_chunk()) {
+        (Some(of_a), Some(of_b)) if of_a != of_b => {
+            u128::from_be_bytes(*of_a).cmp(&u128::from_be_bytes(*of_b))
+        }
+        _ => match (a.first_chunk(), b.first_chunk()) {
+            (Some(of_a), Some(of_b)) if of_a != of_b => {
+                u64::from_be_bytes(*of_a).cmp(&u64::from_be_bytes(*of_b))
+            }
+            _ => a.cmp(b),
+        },
+    }
+}
+
 /// Compares two versions by key, then by sequence, the newest first.
 #[inline]
 pub(crate) fn compare_versions(a: (&[u8], u64), b: (&[u8], u64)) -> Ordering {
-    a.0.cmp(b.0).then_with(|| b.1.cmp(&a.1))
+    compare_keys(a.0, b.0).then_with(|| b.1.cmp(&a.1))
 }
 
 /// A range of stored keys.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct StoredRange {
     pub(crate) start: Bound<StoredKey>,
     pub(crate) end: Bound<StoredKey>,
+}
+
+impl Clone for StoredRange {
+    /// A `SmallVec` would clone byte by byte.
+    fn clone(&self) -> Self {
+        let copy = |bound: &Bound<StoredKey>| bound.as_ref().map(|key| StoredKey::from_slice(key));
+        Self { start: copy(&self.start), end: copy(&self.end) }
+    }
 }
 
 impl StoredRange {
@@ -114,12 +139,13 @@ impl StoredRange {
 
     /// The length of the prefix that all keys of the range share.
     pub(crate) fn shared_bytes(&self) -> usize {
-        let key = |bound: &Bound<StoredKey>| match bound {
-            Bound::Included(key) | Bound::Excluded(key) => Some(key.clone()),
-            Bound::Unbounded => None,
-        };
-        let both = key(&self.start).zip(key(&self.end));
-        both.map_or(0, |(start, end)| start.iter().zip(&end).take_while(|(a, b)| a == b).count())
+        match (&self.start, &self.end) {
+            (
+                Bound::Included(start) | Bound::Excluded(start),
+                Bound::Included(end) | Bound::Excluded(end),
+            ) => start.iter().zip(end).take_while(|(a, b)| a == b).count(),
+            _ => 0,
+        }
     }
 
     /// Whether the range is empty.
@@ -136,8 +162,8 @@ impl StoredRange {
     /// Whether `key` lies before the range.
     pub(crate) fn is_before(&self, key: &[u8]) -> bool {
         match &self.start {
-            Bound::Included(start) => key < start.as_slice(),
-            Bound::Excluded(start) => key <= start.as_slice(),
+            Bound::Included(start) => compare_keys(key, start).is_lt(),
+            Bound::Excluded(start) => compare_keys(key, start).is_le(),
             Bound::Unbounded => false,
         }
     }
@@ -145,8 +171,8 @@ impl StoredRange {
     /// Whether `key` lies after the range.
     pub(crate) fn is_after(&self, key: &[u8]) -> bool {
         match &self.end {
-            Bound::Included(end) => key > end.as_slice(),
-            Bound::Excluded(end) => key >= end.as_slice(),
+            Bound::Included(end) => compare_keys(key, end).is_gt(),
+            Bound::Excluded(end) => compare_keys(key, end).is_ge(),
             Bound::Unbounded => false,
         }
     }
@@ -166,6 +192,14 @@ mod tests {
         assert_eq!(compare_versions((b"a", 9), (b"a", 3)), Ordering::Less);
         assert_eq!(compare_versions((b"a", 3), (b"a\0", 9)), Ordering::Less);
         assert_eq!(compare_versions((b"b", 1), (b"a", 1)), Ordering::Greater);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn keys_compare_as_their_bytes(shared in 0..20_usize, a: Vec<u8>, b: Vec<u8>) {
+            let [a, b] = [a, b].map(|rest| [vec![7; shared], rest].concat());
+            assert_eq!(compare_keys(&a, &b), a.cmp(&b));
+        }
     }
 
     #[test]

@@ -87,6 +87,12 @@ impl DeletedRun {
         self.is_at_edge = false;
     }
 
+    /// Whether [`end_at`](Self::end_at) would change nothing.
+    #[inline]
+    pub(super) fn is_ended(&self) -> bool {
+        self.keys == 0 && !self.is_at_edge
+    }
+
     /// The scan has met a key that exists.
     #[inline]
     pub(super) fn end_at(&mut self, key: &[u8]) {

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use ferrokit_engine::Direction;
+use ferrokit_engine::{Direction, Entry};
 use smallvec::SmallVec;
 
 use super::get::Found;
@@ -12,12 +12,15 @@ use super::source::{BlockSource, Fault, Missing};
 use crate::key::{StoredRange, compare_versions};
 use crate::memtable::{MemIter, Memtable, Node};
 use crate::sst::Table;
-use crate::sst::iter::TableIter;
+use crate::sst::iter::{PlainWalk, TableIter};
 use crate::table_set::TableSet;
 
 /// After this many versions in a row from one source, the iterator computes how many more will
 /// follow.
 const ROW_MIN: u32 = 4;
+
+/// A memtable and one level. Room for more would be too large for the allocator's quick path.
+const SOURCES_USUAL: usize = 2;
 
 /// A sorted source.
 enum Source<'v, B> {
@@ -55,6 +58,9 @@ pub(crate) struct MergeIter<'v, B> {
     run: usize,
     /// The number of versions in a row from the current source.
     row: u32,
+    /// The source that had the last long run. It will probably have another, as the last level has
+    /// between the keys of a memtable.
+    dense: Option<usize>,
 }
 
 /// The first bytes of a key after the common prefix, as a number that sorts in the direction of the
@@ -91,18 +97,19 @@ impl<'v, B: Deref<Target = [u8]>> MergeIter<'v, B> {
         direction: Direction,
     ) -> Self {
         let memtables = memtables.filter(|memtable| !memtable.is_empty());
-        let mut sources: Vec<Source<'v, B>> = memtables
-            .map(|memtable| {
-                let iter = memtable.iter(range, direction);
-                Source::Memtable { iter, at: None, repeats: false }
-            })
-            .collect();
+        let mut sources = Vec::with_capacity(SOURCES_USUAL);
+        sources.extend(memtables.map(|memtable| {
+            let iter = memtable.iter(range, direction);
+            Source::Memtable { iter, at: None, repeats: false }
+        }));
         let inside = table_set.level(0).iter().filter(|table| {
             let facts = table.properties();
             range.overlaps(&facts.smallest, &facts.largest)
         });
         let alone = inside.map(std::slice::from_ref);
-        let levels = (1..table_set.levels().len()).map(|level| table_set.within(level, range));
+        let levels = (1..table_set.levels().len())
+            .filter(|level| !table_set.level(*level).is_empty())
+            .map(|level| table_set.within(level, range));
         let runs = alone.chain(levels.filter(|tables| !tables.is_empty()));
         sources.extend(runs.map(|rest| Source::Tables { rest, iter: None }));
         Self {
@@ -117,6 +124,7 @@ impl<'v, B: Deref<Target = [u8]>> MergeIter<'v, B> {
             repeats: false,
             run: 0,
             row: 0,
+            dense: None,
         }
     }
 
@@ -143,6 +151,7 @@ impl<'v, B: Deref<Target = [u8]>> MergeIter<'v, B> {
             return Err(Fault::Missing(missing));
         }
         (0..self.sources.len()).for_each(|index| self.note_head(index));
+        self.dense = self.sources.len().checked_sub(1);
         self.choose(self.first_but(None));
         Ok(())
     }
@@ -173,6 +182,9 @@ impl<'v, B: Deref<Target = [u8]>> MergeIter<'v, B> {
             self.row += 1;
             if self.row >= ROW_MIN && !self.ties {
                 self.run = self.run_of(current, Some(runner_up));
+                if self.run >= ROW_MIN as usize {
+                    self.dense = Some(current);
+                }
             }
         } else {
             self.repeats = self.ties;
@@ -201,6 +213,29 @@ impl<'v, B: Deref<Target = [u8]>> MergeIter<'v, B> {
         self.run -= walked;
         self.repeats = iter.repeats();
         Ok(goes_on)
+    }
+
+    /// Like [`walk`](Self::walk), for [`TableIter::walk_plain`]. Returns the number of entries.
+    #[inline]
+    pub(crate) fn walk_plain(
+        &mut self,
+        plain: &mut PlainWalk,
+        visit: &mut impl FnMut(&[u8], Entry<'_>),
+    ) -> Result<usize, Fault> {
+        let current = self.current.and_then(|index| self.sources.get_mut(index));
+        let (1.., Some(Source::Tables { iter: Some(iter), .. })) = (self.run, current) else {
+            return Ok(0);
+        };
+        let walked = iter.walk_plain(self.run, plain, visit)?;
+        self.run -= walked;
+        self.repeats &= walked == 0;
+        Ok(walked)
+    }
+
+    /// Whether the current source is known to have the next version, too.
+    #[inline]
+    pub(crate) fn has_run(&self) -> bool {
+        self.run > 0
     }
 
     /// Skips versions of the current key that a reader at `sequence` does not need, as long as they
@@ -282,6 +317,13 @@ impl<'v, B: Deref<Target = [u8]>> MergeIter<'v, B> {
         self.row = 0;
         let both = self.current.zip(self.runner_up);
         self.ties = both.is_some_and(|(best, second)| self.order(best, second).same_key);
+        if let Some(dense) = self.dense.filter(|dense| best == Some(*dense) && !self.ties) {
+            self.run = self.run_of(dense, self.runner_up);
+            self.row = ROW_MIN;
+            if self.run == 0 {
+                self.dense = None;
+            }
+        }
     }
 
     /// The number of versions that a source has before the key of another one, if it is known.

@@ -13,6 +13,7 @@ use crate::empty_ranges::{EmptyRanges, SkippableRanges};
 use crate::expiry::{ExpiredVersion, QueuedExpiries};
 use crate::key::{StoredKey, StoredRange, after, user_key};
 use crate::memtable::Kind;
+use crate::sst::iter::PlainWalk;
 use crate::view::{RangeDeletesRef, View};
 
 /// A scan pauses after this many expired entries, so that they are removed.
@@ -396,6 +397,7 @@ impl Scan {
         let mut row = 0;
         while let Some((key, found)) = merge.current() {
             let goes_on = self.pass(key, found, merge.repeats(), held, visit)
+                && self.pass_plain(merge, visit)?
                 && merge.walk(|key, found, repeats| self.pass(key, found, repeats, held, visit))?;
             let Some((key, _)) = merge.current() else { break };
             if !goes_on {
@@ -424,6 +426,40 @@ impl Scan {
             }
         }
         Ok(Some(ScanEnd::Exhausted))
+    }
+
+    /// Does what [`pass`](Self::pass) would for the plain records that follow in the current block,
+    /// which needs few of its checks. Returns whether to go on.
+    #[inline]
+    fn pass_plain<'b>(
+        &mut self,
+        merge: &mut MergeIter<'b, &'b [u8]>,
+        visit: &mut impl FnMut(&[u8], Entry<'_>),
+    ) -> Result<bool, Fault> {
+        if !merge.has_run()
+            || self.keys_only
+            || self.missing_values.is_some()
+            || !self.deleted.is_ended()
+        {
+            return Ok(true);
+        }
+        let mut plain = PlainWalk {
+            hidden: self.hidden,
+            sequence: self.sequence,
+            entries_left: self.entries_left.min(self.examined_left),
+            bytes_left: self.bytes_left,
+        };
+        let walked = merge.walk_plain(&mut plain, visit)?;
+        if walked == 0 {
+            return Ok(true);
+        }
+        self.is_decided = true;
+        self.examined_left -= walked;
+        self.passed += walked;
+        self.visited += walked;
+        self.entries_left -= walked;
+        self.bytes_left = plain.bytes_left;
+        Ok(!self.is_full())
     }
 
     /// Examines the next version. Returns whether to go on.

@@ -53,6 +53,8 @@ const SLOT_BYTES: usize = 2;
 const RECORD_HEADER_BYTES_MAX: usize = 1 + 8 + 5 + 5 + 10;
 /// The cache lines that a search of a data block normally reads, and those of a short record.
 const SEARCHED_LINES: usize = 2;
+/// How far a scan prefetches: about what it visits while memory answers.
+const SCAN_AHEAD_BYTES: usize = 1024;
 
 pub(super) const STORED_KEY_BYTES_MAX: usize = MAX_KEY_BYTES + KEYSPACE_BYTES;
 
@@ -317,6 +319,51 @@ pub(crate) struct Record {
     pub(crate) is_in_value_log: bool,
 }
 
+impl Record {
+    #[inline]
+    pub(crate) fn suffix_len(&self) -> usize {
+        self.value_at - self.suffix_at
+    }
+}
+
+/// A record without flags: the first version of its key in the block, and a put that has its value
+/// there and no expiry. Most records are plain, and scans visit them by a short path.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PlainRecord<'b> {
+    /// The block from the key's suffix on.
+    pub(crate) from_suffix: &'b [u8],
+    pub(crate) suffix_len: usize,
+    pub(crate) value: &'b [u8],
+    pub(crate) sequence: u64,
+}
+
+/// See [`Block::plain_records`].
+pub(crate) struct PlainRecords<'b> {
+    slots: std::slice::Iter<'b, [u8; SLOT_BYTES]>,
+    records: &'b [u8],
+}
+
+impl<'b> Iterator for PlainRecords<'b> {
+    type Item = PlainRecord<'b>;
+
+    // As a call, it would pass each record through memory.
+    #[inline(always)]
+    fn next(&mut self) -> Option<PlainRecord<'b>> {
+        let record = self.records.get(usize::from(u16::from_le_bytes(*self.slots.next()?))..)?;
+        // By address, and so beyond the block's end, where the cache mostly has the next one.
+        prefetch(record.as_ptr().wrapping_add(SCAN_AHEAD_BYTES));
+        prefetch(record.as_ptr().wrapping_add(SCAN_AHEAD_BYTES + 64));
+        let [0, suffix_len @ ..0x80, rest @ ..] = record else { return None };
+        let suffix_len = usize::from(*suffix_len);
+        let mut reader = Reader::new(rest);
+        let value_len = reader.length().ok()?;
+        let sequence = reader.varint().ok()?;
+        let from_suffix = reader.take(reader.remaining()).ok()?;
+        let value = from_suffix.get(suffix_len..)?.get(..value_len)?;
+        Some(PlainRecord { from_suffix, suffix_len, value, sequence })
+    }
+}
+
 /// The positions of the parts of a block.
 #[derive(Debug, Clone, Copy)]
 struct Layout {
@@ -461,6 +508,25 @@ impl<'b> Block<&'b [u8]> {
     #[inline]
     pub(crate) fn suffix(self, record: &Record) -> &'b [u8] {
         self.bytes.get(record.suffix_at..record.value_at).unwrap_or_default()
+    }
+
+    /// The block from a record's suffix on.
+    #[inline]
+    pub(crate) fn bytes_from_suffix(self, record: &Record) -> &'b [u8] {
+        self.bytes.get(record.suffix_at..).unwrap_or_default()
+    }
+
+    /// The records from `first` on, while they are plain and have short suffixes. It also ends at a
+    /// damaged one, which [`record`](Self::record) reports.
+    #[inline]
+    pub(crate) fn plain_records(self, first: usize) -> PlainRecords<'b> {
+        let Layout { slots_at, prefix_at, records_at, is_wide, .. } = self.layout;
+        // With such a prefix, a short suffix could make a key beyond the limit.
+        let is_unusual = is_wide || records_at - prefix_at > STORED_KEY_BYTES_MAX - 0x80;
+        let slots =
+            self.bytes.get(slots_at + first * SLOT_BYTES..prefix_at).filter(|_| !is_unusual);
+        let records = self.bytes.get(records_at..).unwrap_or_default();
+        PlainRecords { slots: slots.unwrap_or_default().as_chunks().0.iter(), records }
     }
 
     /// The value of a record.

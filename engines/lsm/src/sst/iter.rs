@@ -4,9 +4,10 @@ use std::ops::{Bound, Deref};
 use std::sync::Arc;
 
 use crossbeam_epoch as epoch;
-use ferrokit_engine::Direction;
+use ferrokit_engine::{Direction, Entry, Sequence};
 
 use super::block::{Block, Record};
+use super::key_buffer::KeyBuffer;
 use super::table::{BlockRef, Table};
 use crate::encoding::Malformed;
 use crate::key::{StoredKey, StoredRange};
@@ -33,9 +34,19 @@ pub(crate) struct TableIter<'t, B> {
     at: usize,
     /// `None` before the start and at the end.
     record: Option<Record>,
-    key: StoredKey,
+    key: KeyBuffer,
     /// Whether the previous version has the same key.
     repeats: bool,
+}
+
+/// Which plain records a scan visits, and how many more.
+pub(crate) struct PlainWalk {
+    /// Their sequences are above `hidden`, and up to `sequence`.
+    pub(crate) hidden: u64,
+    pub(crate) sequence: u64,
+    pub(crate) entries_left: usize,
+    /// Of stored keys and values. The entry that uses them up is visited.
+    pub(crate) bytes_left: usize,
 }
 
 /// A data block, and the index partition that points to it.
@@ -58,7 +69,7 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
             data: None,
             at: 0,
             record: None,
-            key: StoredKey::new(),
+            key: KeyBuffer::new(),
             repeats: false,
         }
     }
@@ -128,8 +139,7 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
                 Ok(record) => record,
                 Err(malformed) => return Err(Fault::Failed(self.table.malformed(0, malformed))),
             };
-            self.key.truncate(prefix_len);
-            self.key.extend_from_slice(data.suffix(&record));
+            self.key.replace_from(prefix_len, data.bytes_from_suffix(&record), record.suffix_len());
             self.at = at;
             self.record = Some(record);
             self.repeats = record.repeats;
@@ -142,6 +152,46 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
             }
         }
         Ok(count)
+    }
+
+    /// Like [`walk`](Self::walk), but only while the records are
+    /// [plain](super::block::PlainRecord) and `plain` accepts them. Visits them as entries.
+    #[inline]
+    pub(crate) fn walk_plain(
+        &mut self,
+        count: usize,
+        plain: &mut PlainWalk,
+        visit: &mut impl FnMut(&[u8], Entry<'_>),
+    ) -> Result<usize, Fault> {
+        let Some(data) = &self.data else { return Ok(0) };
+        let data = data.lend();
+        let prefix_len = data.prefix().len();
+        let mut bytes_left = plain.bytes_left;
+        let mut walked = 0;
+        let mut records = data.plain_records(self.at + 1);
+        while walked < count.min(plain.entries_left)
+            && let Some(record) = records.next()
+        {
+            if record.sequence <= plain.hidden
+                || record.sequence > plain.sequence
+                || bytes_left == 0
+            {
+                break;
+            }
+            self.key.replace_from(prefix_len, record.from_suffix, record.suffix_len);
+            let sequence = Some(Sequence(record.sequence));
+            visit(&self.key, Entry { value: record.value, expire_at: None, sequence });
+            bytes_left =
+                bytes_left.saturating_sub(prefix_len + record.suffix_len + record.value.len());
+            walked += 1;
+        }
+        if walked > 0 {
+            plain.bytes_left = bytes_left;
+            self.at += walked;
+            self.record = Some(data.record(self.at).map_err(|malformed| self.bad(malformed))?);
+            self.repeats = false;
+        }
+        Ok(walked)
     }
 
     /// The current version and its key; `None` at the end.
@@ -297,9 +347,8 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
         // The flags of a block do not tell whether its first key is also the last one of the
         // previous block.
         self.repeats = self.key.strip_prefix(prefix) == Some(suffix);
-        self.key.clear();
-        self.key.extend_from_slice(prefix);
-        self.key.extend_from_slice(suffix);
+        self.key.replace_from(0, prefix, prefix.len());
+        self.key.replace_from(prefix.len(), data.lend().bytes_from_suffix(&record), suffix.len());
         self.at = at;
         self.record = Some(record);
         self.data = Some(data);
@@ -340,8 +389,8 @@ impl<'t, B: Deref<Target = [u8]>> TableIter<'t, B> {
             Direction::Forward => record.repeats,
             Direction::Backward => self.record.is_some_and(|behind| behind.repeats),
         };
-        self.key.truncate(data.prefix().len());
-        self.key.extend_from_slice(data.suffix(&record));
+        let prefix_len = data.prefix().len();
+        self.key.replace_from(prefix_len, data.bytes_from_suffix(&record), record.suffix_len());
         self.at = at;
         self.record = Some(record);
         Ok(true)

@@ -20,6 +20,7 @@ pub(crate) mod filter;
 pub(crate) mod format;
 pub(crate) mod ingested;
 pub(crate) mod iter;
+mod key_buffer;
 mod table;
 pub(crate) mod v1;
 pub(crate) mod v2;

@@ -253,3 +253,62 @@ fn scans_of_old_snapshots_are_correct_for_hot_keys() {
         }
     }
 }
+
+/// Tables visit most records by a path of their own, which must keep to the same limits and hide
+/// the same versions as a scan of a memtable.
+#[test]
+fn a_scan_has_the_same_chunks_in_tables_as_in_a_memtable() {
+    let chunks_of = |is_flushed: bool| {
+        let host = SimMachine::new(3).host();
+        let engine = LsmEngine::open(&host, LsmConfig::new("data")).unwrap();
+        let key = |n: usize| format!("{n:04}{}", "k".repeat(n % 131 * (n % 2))).into_bytes();
+        let put = |n: usize, fill: u8| {
+            host.wait(engine.put(KS, &key(n), &vec![fill; n % 150], None, &MEMORY)).unwrap();
+        };
+        (0..1000).for_each(|n| put(n * 2, 1));
+        (0..100).for_each(|n| put(n * 2 + 1001, 1));
+        let before = host.wait(engine.snapshot()).unwrap();
+        (0..20).for_each(|n| put(n * 97, 2));
+        for n in 0..20 {
+            host.wait(engine.delete(KS, &key(n * 94), &MEMORY)).unwrap();
+        }
+        let range = KeyRange::half_open(&key(300), &key(400));
+        host.wait(engine.delete_range(KS, &range, &MEMORY)).unwrap();
+        put(350, 3);
+        if is_flushed {
+            host.wait(engine.checkpoint("flushed")).unwrap();
+        }
+        (0..15).for_each(|n| put(n * 133, 4));
+        let mut chunks = Vec::new();
+        for ordered in [before.as_ordered().unwrap(), &*engine] {
+            for (entries, bytes) in [(7, usize::MAX), (100, 1000), (usize::MAX, usize::MAX)] {
+                let mut rest = Some(KeyRange::half_open(&key(10), &key(1900)));
+                while let Some(range) = rest {
+                    let mut chunk = Vec::new();
+                    let mut visit = |key: &[u8], entry: Entry<'_>| {
+                        chunk.push((key.to_vec(), entry.value.to_vec(), entry.sequence));
+                    };
+                    let limits = ScanLimits { entries, bytes };
+                    let options = ReadOptions::default();
+                    let scan = ordered.scan_with(
+                        KS,
+                        &range,
+                        Direction::Forward,
+                        limits,
+                        &options,
+                        &mut visit,
+                    );
+                    let scanned = host.wait(scan).unwrap();
+                    assert_eq!(scanned.visited, chunk.len());
+                    chunks.push(chunk);
+                    rest = scanned.rest;
+                }
+            }
+        }
+        chunks
+    };
+    let in_memtable = chunks_of(false);
+    let in_tables = chunks_of(true);
+    assert_eq!(in_tables.len(), in_memtable.len());
+    in_tables.iter().zip(&in_memtable).for_each(|(chunk, expected)| assert_eq!(chunk, expected));
+}

@@ -143,6 +143,11 @@ proptest::proptest! {
             let _ = block.find(&HashedKey { key: StoredKey::from_slice(b"k"), hash: 3 }, 3);
             let _ = block.lower_bound(b"k", 3);
             let _: Vec<_> = (0..block.len().min(100)).map(|at| block.record(at)).collect();
+            for (at, plain) in block.plain_records(0).enumerate() {
+                let record = block.record(at).unwrap();
+                assert_eq!((plain.value, plain.sequence), (block.value(&record), record.sequence));
+                assert_eq!(&plain.from_suffix[..plain.suffix_len], block.suffix(&record));
+            }
         }
     }
 }
