@@ -159,9 +159,18 @@ impl Core {
         writes: &mut [KeyWrite<'_>],
         mut request: Option<&mut CommitRequest>,
     ) -> Result<Option<(Timestamp, bool)>> {
-        let mut signals = Signals::default();
-        let mut resolver = self.resolver();
+        let mut resolver = self.resolver_with_backlog();
         let next = self.timestamps.last() + 1;
+        if let Some(request) = &mut request
+            && resolver.commit_unindexed(&self.stripes, writes, next, request)
+        {
+            request.is_closed = true;
+            access.stripes.announce(next);
+            self.timestamps.raise(next);
+            return Ok(Some((next, false)));
+        }
+        resolver.index_backlog();
+        let mut signals = Signals::default();
         let timestamp = request.as_ref().and_then(|request| request.timestamp).unwrap_or(next);
         if !request.as_ref().is_some_and(|request| request.is_prepared) {
             resolver.validate(writes, request.as_deref())?;

@@ -73,6 +73,14 @@ impl Core {
     }
 
     pub(crate) fn resolver(&self) -> MutexGuard<'_, Resolver> {
+        let mut resolver = self.resolver_with_backlog();
+        resolver.index_backlog();
+        resolver
+    }
+
+    /// The resolver for its `*_unindexed` methods. Any other needs the backlog indexed.
+    #[inline]
+    pub(crate) fn resolver_with_backlog(&self) -> MutexGuard<'_, Resolver> {
         self.resolver.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

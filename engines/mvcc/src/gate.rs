@@ -3,18 +3,18 @@
 //! A *direct* write holds a [`Pass`]. The first view closes the gate and waits for the passes. From
 //! then on writes are *tracked*. The gate opens again after many writes without a view.
 
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
+use std::sync::atomic::Ordering::{Acquire, Release, SeqCst};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use ferrokit_engine::CommitTicket;
 
+use crate::lanes::{LANES, own_lane};
 use crate::wait_list::WaitList;
 
 const OPEN: u64 = 0;
 const CLOSING: u64 = 1;
 const CLOSED: u64 = 2;
 const PHASES: u64 = 3;
-const LANES: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Gate {
@@ -101,9 +101,7 @@ impl Gate {
 
     #[inline]
     fn lane(&self) -> &Lane {
-        static THREADS: AtomicUsize = AtomicUsize::new(0);
-        thread_local!(static THREAD: usize = THREADS.fetch_add(1, Relaxed));
-        &self.lanes[THREAD.with(|number| number % LANES)]
+        &self.lanes[own_lane()]
     }
 }
 

@@ -26,6 +26,7 @@ mod feed;
 mod gate;
 mod image;
 mod inventory;
+mod lanes;
 mod layout;
 mod name;
 mod options;

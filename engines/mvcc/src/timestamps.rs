@@ -42,6 +42,7 @@ fn round_up_to_double(timestamp: Timestamp) -> Timestamp {
 }
 
 /// A value on cache lines of its own.
+#[derive(Default)]
 #[repr(align(128))]
 pub(crate) struct Padded<T>(pub(crate) T);
 

@@ -2,6 +2,7 @@
 //!
 //! All of it is behind one mutex, and none of it waits or does I/O.
 
+mod backlog;
 mod events;
 mod recent_writes;
 mod versions;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use ferrokit_engine::{Clock, Error, ErrorKind, KeyspaceId, Result, UnixMillis};
 
+use self::backlog::Backlog;
 use self::events::Events;
 pub(crate) use self::events::{Location, Move};
 pub(crate) use self::versions::memory_of;
@@ -35,7 +37,12 @@ const ORPHANS_PER_CLOSE: usize = 256;
 /// Clears, swaps and bulk writes that views may be behind.
 const MOVES_MAX: usize = 1 << 14;
 
+/// The fields that short transactions change come first, on the cache line of the mutex.
+#[repr(C)]
 pub(crate) struct Resolver {
+    commits: u64,
+    commits_at_last_view: u64,
+    backlog: Backlog,
     pub(crate) views: Views,
     pub(crate) versions: Versions,
     pub(crate) events: Events,
@@ -43,8 +50,6 @@ pub(crate) struct Resolver {
     /// The prepared transactions, by rising timestamp.
     pub(crate) intents: Vec<Intent>,
     pub(crate) conflicts: u64,
-    commits: u64,
-    commits_at_last_view: u64,
     clock: Arc<dyn Clock>,
     max_views: usize,
     max_versions: usize,
@@ -75,6 +80,16 @@ pub(crate) struct CommitRequest {
     pub(crate) is_closed: bool,
 }
 
+impl CommitRequest {
+    /// Whether it depends on single keys alone, and takes the next timestamp.
+    fn is_plain(&self) -> bool {
+        self.unchanged.ranges.is_empty()
+            && self.ranges.is_empty()
+            && self.expire_at.is_none()
+            && self.timestamp.is_none()
+    }
+}
+
 /// Memory and inner snapshots to free once the resolver is released.
 #[derive(Default)]
 #[must_use]
@@ -86,6 +101,7 @@ pub(crate) struct Trash {
 impl Resolver {
     pub(crate) fn new(options: &MvccOptions, views: &ViewOptions) -> Self {
         Self {
+            backlog: Backlog::default(),
             views: Views::default(),
             versions: Versions::default(),
             events: Events::default(),

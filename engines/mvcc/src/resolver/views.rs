@@ -55,11 +55,13 @@ struct OpenView {
 }
 
 #[derive(Default)]
+#[repr(C)]
 pub(crate) struct Views {
+    /// First, because it is the one field that each short transaction changes.
+    opened: u64,
     open: BTreeMap<ViewId, OpenView>,
     histories: BTreeSet<ViewId>,
     inner: BTreeMap<ViewId, ViewInfo>,
-    opened: u64,
 }
 
 impl Views {
@@ -67,16 +69,24 @@ impl Views {
         self.open.len() + self.inner.len()
     }
 
-    pub(super) fn insert(&mut self, timestamp: Timestamp, info: ViewInfo) -> ViewId {
+    pub(super) fn next_id(&mut self, timestamp: Timestamp) -> ViewId {
         self.opened += 1;
-        let id = ViewId { timestamp, number: self.opened };
+        ViewId { timestamp, number: self.opened }
+    }
+
+    pub(super) fn insert(&mut self, timestamp: Timestamp, info: ViewInfo) -> ViewId {
+        let id = self.next_id(timestamp);
+        self.insert_as(id, info);
+        id
+    }
+
+    pub(super) fn insert_as(&mut self, id: ViewId, info: ViewInfo) {
         if info.kind == ViewKind::Inner {
             self.inner.insert(id, info);
-            return id;
+            return;
         }
         self.histories.extend((info.kind == ViewKind::History).then_some(id));
         self.open.insert(id, OpenView { info, owned: Vec::new() });
-        id
     }
 
     /// Returns the versions that the view owned.

@@ -105,12 +105,19 @@ impl View {
         info: ViewInfo,
     ) -> Result<Option<(Self, bool)>> {
         core.check_open("view")?;
-        let mut resolver = core.resolver();
+        let mut resolver = core.resolver_with_backlog();
         if info.kind != ViewKind::Inner && !core.gate.is_closed() {
             return Ok(None);
         }
         let last = core.timestamps.last();
-        let id = resolver.open(at.unwrap_or(last), last, info)?;
+        let id = if at.is_none()
+            && let Some(id) = resolver.open_unindexed(last, info)
+        {
+            id
+        } else {
+            resolver.index_backlog();
+            resolver.open(at.unwrap_or(last), last, info)?
+        };
         let is_undecided = resolver.is_undecided(id.timestamp);
         if !core.gate.is_closed() && !core.layout.has_headers() {
             // Direct writes take no timestamp here, so no later view may have this one.
@@ -305,8 +312,14 @@ impl View {
 
 impl Drop for View {
     fn drop(&mut self) {
-        if !self.is_closed {
-            let _trash = self.core.resolver().close(self.id);
+        if self.is_closed {
+            return;
+        }
+        let mut resolver = self.core.resolver_with_backlog();
+        if !resolver.close_unindexed(self.id) {
+            resolver.index_backlog();
+            let trash = resolver.close(self.id);
+            drop((resolver, trash));
         }
     }
 }

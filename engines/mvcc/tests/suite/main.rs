@@ -11,5 +11,6 @@ mod full_disk;
 mod model;
 mod operations;
 mod races;
+mod short_transactions;
 mod timestamps;
 mod transactions;
