@@ -13,6 +13,7 @@ use ferrokit_engine::{
 use crate::bulk::RangeWrite;
 use crate::core::Core;
 use crate::feed::Feeds;
+use crate::lanes::SharedByLane;
 use crate::layout::Layout;
 use crate::name::Name;
 use crate::options::{MvccOptions, ViewOptions};
@@ -27,6 +28,8 @@ use crate::writes::{KeyRequest, Request, UpdateValue};
 /// through the wrapper.
 pub struct Mvcc {
     pub(crate) core: Arc<Core>,
+    /// The same, for views. Each transaction takes a reference.
+    pub(crate) core_by_lane: SharedByLane<Core>,
     feeds: Feeds,
 }
 
@@ -94,7 +97,11 @@ impl Mvcc {
 
     fn over(core: Core) -> Arc<Self> {
         let core = Arc::new(core);
-        Arc::new(Self { feeds: Feeds(Arc::clone(&core)), core })
+        Arc::new(Self {
+            core_by_lane: SharedByLane::new(&core),
+            feeds: Feeds(Arc::clone(&core)),
+            core,
+        })
     }
 
     /// The timestamp of the last commit. While a [`History`](crate::History) is kept, a view at it

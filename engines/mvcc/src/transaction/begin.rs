@@ -67,7 +67,7 @@ impl Mvcc {
     /// `Busy` if too many views are open; `NotFound` for a timestamp that is no longer kept, and
     /// `InvalidArgument` for a future one; `Closed`.
     pub async fn begin_with(&self, options: BeginOptions) -> Result<MvccTransaction> {
-        let core = &self.core;
+        let core = self.core_by_lane.own();
         let is_read_only = options.is_read_only;
         let opened = core.options.clock.monotonic();
         let max_age = options.max_age.or(core.view_options.max_age).filter(|_| !is_read_only);

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use ferrokit_engine::Result;
 
 use crate::core::Core;
+use crate::lanes::LaneArc;
 use crate::name::Name;
 use crate::resolver::{Signal, WatchId};
 use crate::timestamps::Timestamp;
 use crate::view::View;
 
 struct Watch {
-    core: Arc<Core>,
+    core: LaneArc<Core>,
     stripe: u32,
     /// `None` if the key had already been written.
     waiting: Option<(WatchId, Arc<Signal>)>,
@@ -20,7 +21,7 @@ struct Watch {
 pub(super) fn begin(view: &View, name: Name) -> Result<impl Future<Output = Result<()>> + use<>> {
     let stripe = view.core.stripes.of(&name.key);
     let waiting = view.core.resolver().watch(view.id, name)?;
-    Ok(Watch { core: Arc::clone(&view.core), stripe, waiting }.wait())
+    Ok(Watch { core: view.core.clone(), stripe, waiting }.wait())
 }
 
 impl Watch {

@@ -19,13 +19,14 @@ pub(crate) use self::chunk::Chunk;
 use crate::core::Core;
 use crate::engine::Mvcc;
 use crate::image::{Image, Version};
+use crate::lanes::LaneArc;
 use crate::reads::{Reader, Visit, VisitIndexed};
 use crate::resolver::{Location, Resolver, ViewId, ViewInfo, ViewKind, too_old};
 use crate::timestamps::{Need, Timestamp};
 
 /// The state of all keyspaces at a timestamp. Its methods take inner keyspaces.
 pub(crate) struct View {
-    pub(crate) core: Arc<Core>,
+    pub(crate) core: LaneArc<Core>,
     pub(crate) id: ViewId,
     pub(crate) opened_at: UnixMillis,
     deadline: Option<Duration>,
@@ -40,7 +41,7 @@ pub(crate) struct View {
 impl View {
     /// Opens a view at a timestamp, or at the last one.
     pub(crate) async fn open(
-        core: &Arc<Core>,
+        core: &LaneArc<Core>,
         at: Option<Timestamp>,
         info: ViewInfo,
     ) -> Result<Self> {
@@ -63,7 +64,7 @@ impl View {
     /// Opens a view that is a snapshot of the inner engine. `None` if a transaction is prepared,
     /// whose commit that snapshot might have to see.
     pub(crate) async fn open_inner(
-        core: &Arc<Core>,
+        core: &LaneArc<Core>,
         snapshots: &dyn Snapshots,
         info: ViewInfo,
     ) -> Result<Option<Self>> {
@@ -77,7 +78,7 @@ impl View {
     /// Like [`open_inner`](Self::open_inner), but later writes are tracked, so that the resolver can
     /// validate a commit. The snapshot keeps the entries that the inner engine lets expire.
     pub(crate) async fn open_frozen(
-        core: &Arc<Core>,
+        core: &LaneArc<Core>,
         snapshots: &dyn Snapshots,
         info: ViewInfo,
     ) -> Result<Option<Self>> {
@@ -100,7 +101,7 @@ impl View {
     /// `None` if the gate must be closed first. Also returns whether the view must wait for a
     /// prepared transaction.
     fn register(
-        core: &Arc<Core>,
+        core: &LaneArc<Core>,
         at: Option<Timestamp>,
         info: ViewInfo,
     ) -> Result<Option<(Self, bool)>> {
@@ -127,7 +128,7 @@ impl View {
         let opened_at = core.options.clock.now();
         let deadline = info.deadline;
         let view = Self {
-            core: Arc::clone(core),
+            core: core.clone(),
             id,
             opened_at,
             deadline,
@@ -345,6 +346,6 @@ impl Mvcc {
         self.core.reserve(0, Need::Optional).await?;
         let opened = self.core.options.clock.monotonic();
         let info = ViewInfo { kind: ViewKind::History, name: "history", opened, deadline: None };
-        View::open(&self.core, None, info).await.map(History)
+        View::open(self.core_by_lane.own(), None, info).await.map(History)
     }
 }
