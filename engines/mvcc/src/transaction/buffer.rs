@@ -1,11 +1,11 @@
 //! [`Buffer`]: the writes of a transaction before its commit, with savepoints.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ferrokit_engine::{Capabilities, Entry, Error, Result, Savepoint, Update};
 
+use super::key_map::KeyMap;
 use crate::image::Image;
 use crate::name::Name;
 
@@ -61,7 +61,7 @@ pub(super) fn run(current: Option<Image>, update: &DeferredUpdate) -> Result<Opt
 
 #[derive(Default)]
 pub(super) struct Buffer {
-    pub(super) keys: BTreeMap<Name, Pending>,
+    pub(super) keys: KeyMap<Pending>,
     /// Keys with the offsets of their versionstamps, and their values.
     pub(super) stamped_keys: Vec<(Name, usize, Image)>,
     /// The ranges that count as written.
@@ -170,7 +170,7 @@ impl Buffer {
         for undo in self.undo.drain(kept..).rev() {
             match undo {
                 Undo::Key(name, Some(before)) => _ = self.keys.insert(name, before),
-                Undo::Key(name, None) => _ = self.keys.remove(&name),
+                Undo::Key(name, None) => self.keys.remove(&name),
                 Undo::Update(name) => {
                     if let Some(Pending::Updates(updates)) = self.keys.get_mut(&name) {
                         updates.pop();

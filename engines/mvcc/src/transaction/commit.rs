@@ -11,10 +11,9 @@ use smallvec::SmallVec;
 
 use super::MvccTransaction;
 use super::buffer::{Buffer, Pending};
-use super::reads::Observed;
+use super::reads::{Copies, Observed};
 use crate::commit::{Applied, KeyWrite, NewValue, stamp};
 use crate::core::{Access, Core};
-use crate::image::Version;
 use crate::name::{Name, NameSet};
 use crate::resolver::{CommitRequest, Intent};
 use crate::stripes::Indexes;
@@ -153,7 +152,7 @@ impl MvccTransaction {
         unchanged.shrink_to(core.options.max_reads);
         if !self.allows_blind_writes {
             let mut unread = Vec::new();
-            for (name, pending) in &self.buffer.keys {
+            for (name, pending) in self.buffer.keys.iter() {
                 if matches!(pending, Pending::Value(_)) && !unchanged.contains(name) {
                     unread.push(name.clone());
                 }
@@ -237,7 +236,7 @@ impl Buffer {
         observed: &mut Observed,
     ) -> Result<()> {
         let mut bytes = 0;
-        for (name, pending) in &mut self.keys {
+        for (name, pending) in self.keys.iter_mut() {
             if core.has_feeds() {
                 core.remove_if_expired(access, name.keyspace, &name.key).await;
             }
@@ -266,9 +265,9 @@ impl Buffer {
     }
 
     /// The writes, after the deferred updates have run. Validation proves the `copies` to be the newest.
-    fn writes(&self, copies: &mut Vec<(Name, Version)>) -> SmallVec<[KeyWrite<'_>; 1]> {
+    fn writes(&self, copies: &mut Copies) -> SmallVec<[KeyWrite<'_>; 1]> {
         let mut writes = SmallVec::<[KeyWrite<'_>; 1]>::with_capacity(self.keys.len());
-        for (name, pending) in &self.keys {
+        for (name, pending) in self.keys.iter() {
             let value = match pending {
                 Pending::Value(Some(image)) => NewValue::Whole(&image.value, image.expire_at),
                 Pending::Stamped(image, at) => {
@@ -278,7 +277,7 @@ impl Buffer {
             };
             writes.push(KeyWrite::new(name.keyspace, &name.key, value));
         }
-        for (name, version) in copies.drain(..) {
+        for (name, version) in std::mem::take(copies) {
             if let Ok(at) =
                 writes.binary_search_by(|it| (it.keyspace, it.key).cmp(&(name.keyspace, &name.key)))
             {

@@ -4,6 +4,7 @@
 mod begin;
 mod buffer;
 mod commit;
+mod key_map;
 mod reads;
 mod watch;
 

@@ -4,6 +4,7 @@ use ferrokit_engine::{
     CommitTicket, Direction, Entry, KeyRange, KeyspaceId, KvRead, Op, Ordered, ReadOptions, Result,
     ScanLimits, Scanned, Seen, SweepCursor, Swept, UnixMillis,
 };
+use smallvec::SmallVec;
 
 use super::MvccTransaction;
 use super::buffer::Pending;
@@ -17,11 +18,13 @@ use crate::view::Chunk;
 const COPIES_MAX: usize = 8;
 const COPY_BYTES_MAX: usize = 1024;
 
+pub(super) type Copies = SmallVec<[(Name, Version); 1]>;
+
 /// What a transaction has read.
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) names: NameSet,
-    pub(super) copies: Vec<(Name, Version)>,
+    pub(super) copies: Copies,
     pub(super) first_expiry: Option<UnixMillis>,
     pub(super) ticket: CommitTicket,
 }
@@ -150,7 +153,7 @@ impl<'a> Reads<'a> {
             let all = Name::range(keyspace, &KeyRange::ALL);
             self.observe(|observed| observed.names.ranges.push(all.clone()));
             let (mut chunk, next) = view.sweep(keyspace, cursor, budget).await?;
-            chunk.entries.retain(|key, _| !buffer.keys.contains_key(&Name::new(keyspace, key)));
+            chunk.entries.retain(|key, _| buffer.keys.get(&Name::new(keyspace, key)).is_none());
             let mut visited = self.show(&chunk, visit);
             if next.is_none() {
                 for (name, own) in buffer.keys.range(all) {
