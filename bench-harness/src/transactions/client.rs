@@ -18,6 +18,7 @@ pub(super) struct Tally {
     pub(super) refused: u64,
     /// Committed increments of the values' counters.
     pub(super) increments: u64,
+    pub(super) cpu_ns: u64,
 }
 
 pub(super) struct Client<'a> {

@@ -13,7 +13,7 @@ use crate::dataset::{Dataset, KeyOrder};
 use crate::driver;
 use crate::server::Stop;
 use crate::subject::SubjectSettings;
-use crate::usage::flush_files;
+use crate::usage::{Usage, flush_files};
 
 /// How often a run looks for a signal or a failed thread.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
@@ -44,6 +44,12 @@ impl Timed {
 
     pub(super) fn rate(&self) -> f64 {
         self.sum(|tally| tally.done) as f64 / self.elapsed_s
+    }
+
+    /// The CPU time of the calling threads for an operation. Other programs change it less than the
+    /// rate.
+    pub(super) fn cpu_us(&self) -> f64 {
+        self.sum(|it| it.cpu_ns) as f64 / 1e3 / self.sum(|it| it.done).max(1) as f64
     }
 
     /// The share of attempts that conflicted or got `Busy`.
@@ -89,7 +95,8 @@ impl<'a> Rig<'a> {
             loop {
                 step(&mut client).inspect_err(|_| end.tell())?;
                 if end.is_told() {
-                    return Ok(client.tally);
+                    let cpu_ns = (Usage::thread_cpu_s()? * 1e9) as u64;
+                    return Ok(Tally { cpu_ns, ..client.tally });
                 }
             }
         };

@@ -69,7 +69,7 @@ pub(super) fn interleave(rig: &Rig<'_>, threads: u64, all: &mut [Contender<'_>])
 
 /// Prints a table with a column of ratios for each of the first `baselines` contenders.
 pub(super) fn print(title: &str, all: &[Contender<'_>], baselines: usize, rate: fn(&Timed) -> f64) {
-    print!("\n{title}\n{:18} {:>11} {:>9}", "", "ops/s", "refused %");
+    print!("\n{title}\n{:18} {:>11} {:>9} {:>9}", "", "ops/s", "cpu us/op", "refused %");
     for baseline in all.iter().take(baselines) {
         print!(" {:>24}", format!("x {}", baseline.name));
     }
@@ -77,7 +77,9 @@ pub(super) fn print(title: &str, all: &[Contender<'_>], baselines: usize, rate: 
     for contender in all {
         let rates = contender.figures(rate);
         let refused = median(&contender.figures(Timed::refused_share)).unwrap_or(f64::NAN) * 100.0;
-        print!("{:18} {:>11.0} {refused:>9.2}", contender.name, median(&rates).unwrap_or(f64::NAN));
+        let cpu_us = median(&contender.figures(Timed::cpu_us)).unwrap_or(f64::NAN);
+        let per_s = median(&rates).unwrap_or(f64::NAN);
+        print!("{:18} {per_s:>11.0} {cpu_us:>9.2} {refused:>9.2}", contender.name);
         for baseline in all.iter().take(baselines) {
             let ratio = Ratio::of(&rates, &baseline.figures(rate));
             print!(" {:>24}", ratio.map_or_else(|| "-".to_owned(), shown));
