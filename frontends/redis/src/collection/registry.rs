@@ -6,7 +6,7 @@
 //! Lock order: `entries` is a leaf.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use ferrokit_engine::UnixMillis;
@@ -15,15 +15,16 @@ use super::header::CollectionId;
 use crate::key_name::KeyHash;
 use crate::keyspaces::OWNERS;
 
-const OWNER_COUNTS: usize = 1 << 16;
+/// The filter has a bit for each value of so many high bits of a hash.
+const FILTER_BITS_LOG2: u32 = 16;
 
 /// The collections that have pages.
 #[derive(Default)]
 pub(super) struct Registry {
     entries: Mutex<Entries>,
-    /// The owners, counted by the low bits of their hashes. This keeps most writers of other keys
-    /// away from the mutex.
-    owner_counts: OnceLock<Box<[AtomicU32]>>,
+    /// The hashes that owners may have. This keeps most writers of other keys away from the mutex.
+    /// Every write looks here, so it is small enough to stay in the processor's cache.
+    owner_filter: OnceLock<Box<[AtomicU64]>>,
 }
 
 #[derive(Default)]
@@ -49,7 +50,7 @@ impl Registry {
     /// Whether no collection has had pages since the store was opened, as far as is known.
     #[inline]
     pub(super) fn is_unused(&self) -> bool {
-        self.owner_counts.get().is_none()
+        self.owner_filter.get().is_none()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -58,7 +59,8 @@ impl Registry {
 
     /// Adds a collection, and returns whether it is new.
     pub(super) fn add(&self, id: CollectionId) -> bool {
-        self.owner_counts.get_or_init(|| (0..OWNER_COUNTS).map(|_| AtomicU32::new(0)).collect());
+        let words = (1 << FILTER_BITS_LOG2) / u64::BITS;
+        self.owner_filter.get_or_init(|| (0..words).map(|_| AtomicU64::new(0)).collect());
         let mut entries = self.entries();
         let len = entries.by_id.len();
         entries.by_id.entry(id).or_default();
@@ -89,7 +91,7 @@ impl Registry {
     /// Returns the collections whose heads were last seen under this key, in any database.
     pub(super) fn owned_by(&self, key: &[u8]) -> Vec<CollectionId> {
         let hash = hash_of(key);
-        if self.owner_count(hash).is_none_or(|count| count.load(Ordering::SeqCst) == 0) {
+        if self.bit_of(hash).is_none_or(|(word, bit)| word.load(Ordering::SeqCst) & bit == 0) {
             return Vec::new();
         }
         let owned = (hash, CollectionId::MIN)..=(hash, CollectionId::MAX);
@@ -111,16 +113,30 @@ impl Registry {
         };
         if let Some(old) = std::mem::replace(&mut head.owner, owner) {
             entries.by_owner.remove(&(old, id));
-            self.owner_count(old).inspect(|count| _ = count.fetch_sub(1, Ordering::SeqCst));
+            self.update_filter(entries, old);
         }
         if let Some(new) = owner {
             entries.by_owner.insert((new, id));
-            self.owner_count(new).inspect(|count| _ = count.fetch_add(1, Ordering::SeqCst));
+            self.update_filter(entries, new);
         }
     }
 
-    fn owner_count(&self, hash: KeyHash) -> Option<&AtomicU32> {
-        self.owner_counts.get().map(|counts| &counts[hash.0 as usize % OWNER_COUNTS])
+    /// Makes the bit of a hash say whether any owner has it.
+    fn update_filter(&self, entries: &Entries, hash: KeyHash) {
+        let Some((word, bit)) = self.bit_of(hash) else { return };
+        let low_bits = u64::MAX >> FILTER_BITS_LOG2;
+        let first = (KeyHash(hash.0 & !low_bits), CollectionId::MIN);
+        let last = (KeyHash(hash.0 | low_bits), CollectionId::MAX);
+        match entries.by_owner.range(first..=last).next() {
+            Some(_) => word.fetch_or(bit, Ordering::SeqCst),
+            None => word.fetch_and(!bit, Ordering::SeqCst),
+        };
+    }
+
+    #[inline]
+    fn bit_of(&self, hash: KeyHash) -> Option<(&AtomicU64, u64)> {
+        let index = (hash.0 >> (u64::BITS - FILTER_BITS_LOG2)) as usize;
+        Some((&self.owner_filter.get()?[index / 64], 1 << (index % 64)))
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
@@ -135,5 +151,26 @@ impl Entries {
             self.by_expiry.remove(&(old, id));
         }
         self.by_expiry.extend(expire_at.map(|at| (at, id)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_is_found_after_another_one_of_its_bit_has_gone() {
+        let bit = |key: &[u8]| hash_of(key).0 >> (u64::BITS - FILTER_BITS_LOG2);
+        let other = (0_u32..).map(u32::to_le_bytes).find(|it| bit(it) == bit(b"owner")).unwrap();
+        let registry = Registry::default();
+        for (id, key) in [(1, b"owner".as_slice()), (2, &other)] {
+            registry.add(id);
+            registry.set_owner(id, key);
+        }
+        registry.remove(2);
+        assert_eq!(registry.owned_by(b"owner"), [1]);
+        registry.remove(1);
+        let (word, _) = registry.bit_of(hash_of(b"owner")).unwrap();
+        assert_eq!(word.load(Ordering::SeqCst), 0);
     }
 }

@@ -7,6 +7,7 @@ use crate::commands::context::Context;
 
 /// Arguments in a row. A few need no allocation.
 pub(super) type Slices<'c> = SmallVec<[&'c [u8]; 4]>;
+pub(super) type Pairs<'c> = SmallVec<[(&'c [u8], &'c [u8]); 4]>;
 
 /// The arguments of LMPOP and ZMPOP.
 pub(super) struct MultiPop<'c> {
@@ -22,6 +23,15 @@ impl<'c> Context<'c> {
         let mut rest = Slices::new();
         self.args.from(first).for_each(|argument| rest.push(argument));
         rest
+    }
+
+    /// The arguments from `first` on, two at a time. Their number must be even.
+    pub(super) fn pairs(&self, first: usize) -> Pairs<'c> {
+        let mut pairs = Pairs::new();
+        for index in (first..self.args.len()).step_by(2) {
+            pairs.push((self.args.at(index), self.args.at(index + 1)));
+        }
+        pairs
     }
 
     /// Argument `index` as the count of a pop, if there is one.

@@ -4,7 +4,6 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::decimal::Number;
 use ferrokit_redis::{Refusal, Type};
-use smallvec::SmallVec;
 
 use super::scan::ElementScan;
 use crate::commands::context::Context;
@@ -180,8 +179,7 @@ async fn set_fields(cx: &mut Context<'_>) -> Result<usize, Refusal> {
     if cx.args.len() % 2 == 1 {
         return Err(Refusal::wrong_arity(cx.entry.name));
     }
-    let pairs = (2..cx.args.len()).step_by(2).map(|at| (cx.args.at(at), cx.args.at(at + 1)));
-    cx.db.hash_set(cx.args.at(1), &pairs.collect::<SmallVec<[_; 2]>>()).await
+    cx.db.hash_set(cx.args.at(1), &cx.pairs(2)).await
 }
 
 async fn set_if_absent(cx: &mut Context<'_>) -> Outcome {

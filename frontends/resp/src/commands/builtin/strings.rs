@@ -6,7 +6,6 @@ use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::{Command, OrderedReplies, Reply};
 use ferrokit_redis::strings::{Condition, Expiry, SetOptions, StringEntry};
 use ferrokit_redis::{Db, ManyVisitor, Refusal};
-use smallvec::SmallVec;
 
 use super::expire_time::{self, Unit};
 use crate::commands::context::Context;
@@ -284,9 +283,7 @@ async fn set_many(cx: &mut Context<'_>, condition: Condition) -> Result<bool, Re
     if cx.args.len().is_multiple_of(2) {
         return Err(Refusal::wrong_arity(cx.entry.name));
     }
-    let pairs: SmallVec<[(&[u8], &[u8]); 8]> =
-        (1..cx.args.len()).step_by(2).map(|at| (cx.args.at(at), cx.args.at(at + 1))).collect();
-    cx.db.set_many(&pairs, condition == Condition::IfAbsent).await
+    cx.db.set_many(&cx.pairs(1), condition == Condition::IfAbsent).await
 }
 
 /// The expiry options of SET and GETEX, before their time is read.

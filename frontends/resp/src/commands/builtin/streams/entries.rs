@@ -4,7 +4,6 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::streams::{AddOptions, EntryRef, NewId, Threshold, Trim, check_max_deleted_id};
 use ferrokit_redis::{End, Refusal, Result};
-use smallvec::SmallVec;
 
 use super::arguments::{
     self, INVALID_ID, Ids, is_option, range_end, range_start, unlimited_if_zero,
@@ -107,12 +106,10 @@ async fn add(cx: &mut Context<'_>) -> Outcome {
         options.id = NewId::parse(id).ok_or(INVALID_ID)?;
     }
     options.trim = trimming.finish()?;
-    let strings = next + 1..args.len();
-    if strings.len() % 2 == 1 {
+    if args.len().saturating_sub(next + 1) % 2 == 1 {
         return Err(Refusal::wrong_arity(cx.entry.name));
     }
-    let fields: SmallVec<[_; 8]> =
-        strings.step_by(2).map(|index| (args.at(index), args.at(index + 1))).collect();
+    let fields = cx.pairs(next + 1);
     match cx.db.stream_add(args.at(1), &fields, options).await? {
         Some(id) => cx.reply.stream_id(id),
         None => cx.reply.null(),
