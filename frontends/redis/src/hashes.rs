@@ -20,6 +20,9 @@ pub type VisitField<'a, T = ()> = dyn FnMut(&[u8], &[u8]) -> T + Send + 'a;
 impl Db<'_> {
     /// HSET: returns how many of the fields are new.
     pub async fn hash_set(&mut self, key: &[u8], fields: &[(&[u8], &[u8])]) -> Result<usize> {
+        if let Some(added) = self.set_fields_in_head(key, fields).await? {
+            return Ok(added);
+        }
         let mut hash = self.write_collection(key, Type::Hash).await?;
         let added = put_all(&mut hash, fields).await?;
         if !fields.is_empty() {
@@ -51,6 +54,9 @@ impl Db<'_> {
         fields: &[&[u8]],
         visit: &mut (dyn FnMut(Option<&[u8]>) + Send),
     ) -> Result<()> {
+        if self.get_fields_in_head(key, fields, visit).await? {
+            return Ok(());
+        }
         let mut hash = self.read_collection(key, Type::Hash).await?;
         for (done, field) in fields.iter().enumerate() {
             visit(FIELDS.get(&mut hash, field).await?);
@@ -141,6 +147,9 @@ impl Db<'_> {
         wants_value: &(dyn Fn(&[u8]) -> bool + Sync),
         visit: &mut VisitField<'_>,
     ) -> Result<u64> {
+        if self.list_fields_in_head(key, visit).await? {
+            return Ok(0);
+        }
         let mut hash = self.read_collection(key, Type::Hash).await?;
         let mut pass_on = |field: Element<'_>| visit(field.key, field.value);
         FIELDS.scan_some_values(&mut hash, cursor, count, wants_value, &mut pass_on).await

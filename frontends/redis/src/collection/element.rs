@@ -68,6 +68,14 @@ pub(super) struct Elements<'a> {
     start: usize,
 }
 
+impl Elements<'_> {
+    /// Continues with the element at an offset.
+    #[inline]
+    pub(super) fn starting_at(self, start: usize) -> Self {
+        Self { start, ..self }
+    }
+}
+
 impl<'a> Iterator for Elements<'a> {
     type Item = (Range<usize>, Element<'a>);
 

@@ -21,6 +21,7 @@ mod detached;
 mod draft;
 mod element;
 mod growth;
+mod head;
 mod header;
 mod kept_read;
 mod kind;
@@ -32,6 +33,7 @@ mod paging;
 mod reclaim;
 mod registry;
 mod relocation;
+mod small_hashes;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -256,3 +256,43 @@ fn most_pushes_and_pops_edit_only_the_head_and_agree_with_a_draft() {
     });
     assert!(in_head > 9000, "{in_head}");
 }
+
+/// The twin gets the same fields by way of a draft.
+#[test]
+fn a_small_hash_is_written_and_read_in_its_head_and_agrees_with_a_draft() {
+    let host = SimMachine::new(8).host();
+    let mut tally = Tally::default();
+    let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
+    let mut db = store.db(KeyspaceId(0), ClientId(0), &mut tally);
+    let below = |bound: u64| (host.env.random.next_u64() % bound) as usize;
+    let mut in_head = 0;
+    block_on(async {
+        for step in 0..600_u32 {
+            let keys = [b"hash", b"twin"].map(|name| [name, &[(step / 20) as u8][..]].concat());
+            let texts: Vec<_> = (0..=below(4))
+                .map(|_| (below(30).to_string().repeat(1 + below(3)), "ab".repeat(below(33))))
+                .collect();
+            let fields: Vec<_> =
+                texts.iter().map(|it| (it.0.as_bytes(), it.1.as_bytes())).collect();
+            let mut twin = db.write_collection(&keys[1], Type::Hash).await.unwrap();
+            let added = crate::hashes::put_all(&mut twin, &fields).await.unwrap();
+            twin.commit().await.unwrap();
+            drop(twin);
+            let set = db.set_fields_in_head(&keys[0], &fields).await.unwrap();
+            in_head += usize::from(set.is_some());
+            match set {
+                Some(set) => assert_eq!(set, added),
+                None => assert_eq!(db.hash_set(&keys[0], &fields).await.unwrap(), added),
+            }
+            let mut stored = Vec::new();
+            for key in &keys {
+                db.peek(key, &mut |entry| stored.push(entry.value.to_vec())).await.unwrap();
+            }
+            assert_eq!(stored[0], stored[1], "step {step}");
+            let (field, value) = fields[fields.len() - 1];
+            let mut compare = |found: Option<&[u8]>| assert_eq!(found, Some(value));
+            assert!(db.get_fields_in_head(&keys[0], &[field], &mut compare).await.unwrap());
+        }
+    });
+    assert!(in_head > 300, "{in_head}");
+}

@@ -276,19 +276,24 @@ fn writers_read_ahead_only_while_pages_come_from_the_device() {
 #[test]
 fn on_a_full_device_each_command_gets_its_own_answer() {
     let machine = SimMachine::new(12);
-    let server = start(&machine);
+    let server = start_on(&machine, "lsm:/data?compression=none");
     let mut client = Client::connect(server.port());
-    client.ask(&format!("RPUSH queue{}", " job".repeat(50)));
+    let mut len = client.ask(&format!("RPUSH queue{}", " job".repeat(50))).integer();
     machine.set_capacity_bytes(machine.used_bytes() + (256 << 10));
-    // A long write is refused before the device counts as full.
-    for len in [16 << 10, 500, 1] {
-        let filler = format!("APPEND filler {}", "v".repeat(len));
-        while !matches!(client.ask(&filler), Value::Error(_)) {}
-    }
-    let step = commands(&["RPUSH queue a", "RPUSH queue b", "LPOP queue"]);
-    let replies = pipeline(&mut client, &vec![step; 10].concat());
-    for step in replies.chunks(3) {
-        assert!(matches!(step, [Value::Error(_), Value::Error(_), Value::Text(_)]), "{step:?}");
-    }
-    client.check("LLEN queue", ":40\r\n");
+    let is_error = |reply: &Value| matches!(reply, Value::Error(_));
+    let mut fillers = 0..;
+    // The engine may find space again in the background.
+    until("the device stays full during a pipeline", || {
+        for bytes in [16 << 10, 500] {
+            let fill = |number| client.ask(&format!("SET {number} {}", "v".repeat(bytes)));
+            fillers.by_ref().map(fill).find(is_error);
+        }
+        let step = commands(&["RPUSH queue a", "RPUSH queue b", "LPOP queue"]);
+        let replies = pipeline(&mut client, &vec![step; 4].concat());
+        assert!(replies.chunks(3).all(|step| !is_error(&step[2])), "{replies:?}");
+        let refused = replies.iter().filter(|reply| is_error(reply)).count();
+        len += 4 - refused as i64;
+        assert_eq!(client.ask("LLEN queue").integer(), len);
+        refused == 8
+    });
 }

@@ -140,13 +140,18 @@ impl Leaf {
         let bytes = collection.draft.bytes(self.place);
         let end = self.first_rank + self.count;
         let Choice { range, child, rank } = match seek {
-            Seek::Key(key) => choose(bytes, self.first_rank, |next, _| compare(next, key).is_gt())?,
+            Seek::Key(key) => {
+                let (start, passed) = pass_short_links(bytes, key);
+                choose(bytes, start, self.first_rank + passed, |next, _| {
+                    compare(next, key).is_gt()
+                })?
+            }
             Seek::Rank(sought)
                 if collection.kind == Type::List && sought > self.first_rank + self.count / 2 =>
             {
                 choose_from_back(bytes, end, sought)?
             }
-            Seek::Rank(sought) => choose(bytes, self.first_rank, |_, rank| rank > sought)?,
+            Seek::Rank(sought) => choose(bytes, 0, self.first_rank, |_, rank| rank > sought)?,
         };
         self.first_rank = rank;
         self.count = child.count;
@@ -211,14 +216,16 @@ struct Choice {
     rank: usize,
 }
 
-/// Returns the child before the first one that `is_beyond`, by its least key and its first rank.
+/// From the link at `start` on, returns the child before the first one that `is_beyond`, by its
+/// least key and its first rank.
 #[inline(always)]
 fn choose(
     bytes: &[u8],
+    start: usize,
     mut rank: usize,
     is_beyond: impl Fn(&[u8], usize) -> bool,
 ) -> Option<Choice> {
-    let mut links = elements(bytes);
+    let mut links = elements(bytes).starting_at(start);
     let (mut range, first) = links.next()?;
     let mut count = Child::of(first)?.count;
     for (next_range, next) in links {
@@ -231,6 +238,32 @@ fn choose(
     }
     let child = Child::of(element_at(bytes, range.start)?.1)?;
     Some(Choice { range, child, rank })
+}
+
+/// Most links of a sorted set have a key of one word. So the place of the next one need not wait
+/// for the length of this one. Returns the offset of the last link in such a row that is not beyond
+/// `key`, and the elements before it.
+#[inline]
+fn pass_short_links(bytes: &[u8], key: &[u8]) -> (usize, usize) {
+    const LINK_BYTES: usize = 2 + 8 + CHILD_BYTES;
+    let (Some(word), Some((first, link))) = (key.first_chunk(), element_at(bytes, 0)) else {
+        return (0, 0);
+    };
+    let word = u64::from_be_bytes(*word);
+    let mut start = 0;
+    let mut passed = 0;
+    let mut count = Child::of(link).map_or(0, |child| child.count);
+    for (index, link) in bytes[first.end..].as_chunks::<LINK_BYTES>().0.iter().enumerate() {
+        let (lengths, rest) = link.split_at(2);
+        let (least, value) = rest.split_at(8);
+        let is_short = lengths == [8, 2 * CHILD_BYTES as u8];
+        let is_passed = least.first_chunk().is_some_and(|it| u64::from_be_bytes(*it) <= word);
+        let child = Child::of(Element::new(least, value)).filter(|_| is_short && is_passed);
+        let Some(child) = child else { break };
+        start = first.end + index * LINK_BYTES;
+        passed += std::mem::replace(&mut count, child.count);
+    }
+    (start, passed)
 }
 
 /// The links of a list have no keys. So they have one length, and can be read from the back.
