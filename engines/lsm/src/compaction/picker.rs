@@ -67,7 +67,9 @@ impl PickContext<'_> {
     /// not until writers are slowed.
     pub(super) fn level0_runs_merged(&self) -> usize {
         let usual = self.config.level0_compact_files;
-        if self.tables_are_read || self.writers_idle {
+        // A late merge would soon be urgent, and then exceed a rate limit.
+        let has_rate_limit = self.config.background_bytes_per_s > 0;
+        if self.tables_are_read || self.writers_idle || has_rate_limit {
             return usual;
         }
         let too_many = usual.saturating_mul(2).min(self.config.level0_slow_files);
