@@ -156,6 +156,8 @@ fn write_log() -> Vec<(String, Vec<u8>)> {
         let (keyspace, key, value, expire_at) = entry(n);
         put(keyspace.0, key.as_bytes(), &value, expire_at);
     }
+    // It fills the first segment.
+    put(8, b"long", &[8; 2000], None);
     for n in (0..40).step_by(5) {
         let (keyspace, key, ..) = entry(n);
         host.wait(engine.delete(keyspace, key.as_bytes(), &OS)).unwrap();

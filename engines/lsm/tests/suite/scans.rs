@@ -274,11 +274,13 @@ fn a_scan_has_the_same_chunks_in_tables_as_in_a_memtable() {
         }
         let range = KeyRange::half_open(&key(300), &key(400));
         host.wait(engine.delete_range(KS, &range, &MEMORY)).unwrap();
-        put(350, 3);
+        put(351, 3);
         if is_flushed {
             host.wait(engine.checkpoint("flushed")).unwrap();
         }
         (0..15).for_each(|n| put(n * 133, 4));
+        // The scan then returns to the table at a visible record, which hidden ones follow.
+        put(350, 4);
         let mut chunks = Vec::new();
         for ordered in [before.as_ordered().unwrap(), &*engine] {
             for (entries, bytes) in [(7, usize::MAX), (100, 1000), (usize::MAX, usize::MAX)] {
