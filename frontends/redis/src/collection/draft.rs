@@ -55,11 +55,11 @@ impl Buffer {
         self.change = change;
     }
 
-    /// The edit that leads from the stored value to the bytes, if it is worth writing.
+    /// The edit that leads from the stored value to the bytes, if it is shorter than they are.
     pub(super) fn splices(&self) -> Option<Splices<'_>> {
         let splices = self.edit.splices();
         let is_edit = matches!(self.change, Change::None | Change::Edited);
-        (is_edit && splices.are_worth_logging(self.bytes.len())).then_some(splices)
+        (is_edit && splices.as_bytes().len() < self.bytes.len()).then_some(splices)
     }
 
     /// Replaces a range. Only the bytes that differ enter the edit, if the length stays.
