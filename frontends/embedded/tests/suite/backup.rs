@@ -69,14 +69,14 @@ fn a_restore_that_was_cut_short_is_never_opened_as_a_store() {
     let machine_with_backup = |seed| {
         let machine = SimMachine::new(seed);
         let host = machine.host();
-        host.fs.create_dir_all("backup").unwrap();
-        for (name, bytes) in &files {
-            let path = format!("backup/{name}");
-            let file = host.fs.open(&path, OpenMode::CreateNew).unwrap();
+        for (path, bytes) in &files {
+            let (directory, _) = path.rsplit_once('/').unwrap();
+            host.fs.create_dir_all(directory).unwrap();
+            let file = host.fs.open(path, OpenMode::CreateNew).unwrap();
             host.wait(file.write_at(0, bytes.clone())).unwrap();
             host.wait(file.sync_all()).unwrap();
+            host.fs.sync_dir(directory).unwrap();
         }
-        host.fs.sync_dir("backup").unwrap();
         machine
     };
     let mut refused = 0;
@@ -108,12 +108,18 @@ fn a_restore_that_was_cut_short_is_never_opened_as_a_store() {
     assert!(refused > 3 && complete > 0, "{refused} {complete}");
 }
 
+/// The paths and contents of all files below `directory`.
 fn read_all(fs: &dyn Fs, host: &Host, directory: &str) -> Vec<(String, Vec<u8>)> {
     let mut files = Vec::new();
     for entry in fs.list(directory).unwrap() {
-        let file = fs.open(&format!("{directory}/{}", entry.name), OpenMode::Read).unwrap();
+        let path = format!("{directory}/{}", entry.name);
+        if entry.is_dir {
+            files.extend(read_all(fs, host, &path));
+            continue;
+        }
+        let file = fs.open(&path, OpenMode::Read).unwrap();
         let bytes = host.wait(file.read_at(0, entry.bytes as usize)).unwrap();
-        files.push((entry.name, bytes));
+        files.push((path, bytes));
     }
     files
 }
