@@ -14,7 +14,7 @@ use std::time::Duration;
 use ferrokit_engine::{Clock, Error, ErrorKind, Result};
 use hdrhistogram::Histogram;
 use rustix::buffer::spare_capacity;
-use rustix::event::{Timespec, epoll};
+use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 
 use super::connection::Connection;
 use super::script::Script;
@@ -170,10 +170,9 @@ impl<'a> Client<'a> {
             }
             _ => STOP_INTERVAL,
         };
-        let timeout = Timespec { tv_sec: 0, tv_nsec: timeout.subsec_nanos().into() };
         events.clear();
-        match epoll::wait(&self.epoll, spare_capacity(events), Some(&timeout)) {
-            Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
+        match wait_for_events(&self.epoll, events, timeout) {
+            Ok(()) | Err(rustix::io::Errno::INTR) => Ok(()),
             Err(error) => Err(os_error(error)),
         }
     }
@@ -280,6 +279,41 @@ struct Run<'s> {
     latency_ns: Histogram<u64>,
 }
 
+/// Waits for less than a second. The timeout of `epoll_wait` itself is rounded up to milliseconds,
+/// which would make the operations of an open loop late.
+fn wait_for_events(
+    epoll: &OwnedFd,
+    events: &mut Vec<epoll::Event>,
+    timeout: Duration,
+) -> rustix::io::Result<()> {
+    let mut left = Timespec { tv_sec: 0, tv_nsec: timeout.subsec_nanos().into() };
+    if timeout < STOP_INTERVAL {
+        poll(&mut [PollFd::new(epoll, PollFlags::IN)], Some(&left))?;
+        left.tv_nsec = 0;
+    }
+    epoll::wait(epoll, spare_capacity(events), Some(&left)).map(drop)
+}
+
 fn os_error(error: rustix::io::Errno) -> Error {
     Error::io("bench.server", error.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+
+    #[test]
+    fn a_wait_can_be_shorter_than_a_millisecond() {
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).unwrap();
+        let timeout = Duration::from_micros(100);
+        let wait = |_| {
+            let start = Instant::now();
+            wait_for_events(&epoll, &mut Vec::with_capacity(1), timeout).unwrap();
+            start.elapsed()
+        };
+        let shortest = (0..200).map(wait).min().unwrap();
+        assert!((timeout..Duration::from_millis(1)).contains(&shortest), "{shortest:?}");
+    }
 }
