@@ -17,9 +17,10 @@ use super::loads::{self, LoadArgs};
 use super::locate::locate;
 use super::output::{ServerSeries, introduce};
 use super::plan::ServerPlan;
+use super::product::Product;
 use super::rounds::{Interleaved, Rounds};
 use super::stop::Stop;
-use super::subject::{ServerKind, Subject};
+use super::subject::Subject;
 use crate::distribution::Distribution;
 use crate::plan::Promise;
 use crate::record::{Machine, Record, write_record};
@@ -62,8 +63,8 @@ pub struct ServerArgs {
     /// Requests in flight on each connection.
     #[arg(long, value_delimiter = ',', default_value = "1,16")]
     pipeline: Vec<usize>,
-    /// Measured operations in each run [default: 500000; with --loads 12500 for each request of a
-    /// pipeline, up to 100000].
+    /// Measured operations in each run [default: 500000; with --loads 100000, or 50000 without a
+    /// pipeline].
     #[arg(long)]
     operations: Option<u64>,
     /// Records loaded before each run.
@@ -315,25 +316,32 @@ impl ServerArgs {
         let extra = self.extra_arguments()?;
         let mut subjects: Vec<Subject> = Vec::new();
         for name in &self.servers {
-            let (kind_name, engine) = split_engine(name);
-            let kind = ServerKind::from_name(kind_name)
-                .filter(|kind| engine.is_none() || *kind == ServerKind::Ferrokit)
+            let (product_name, engine) = split_engine(name);
+            let product = Product::from_name(product_name)
+                .filter(|product| engine.is_none() || *product == Product::Ferrokit)
                 .ok_or_else(|| unknown(name))?;
-            let Some(program) = self.program(kind)? else {
-                println!("{name}: absent ({} is not installed)", kind.program());
+            let Some(program) = self.program(product)? else {
+                println!("{name}: absent ({} is not installed)", product.program());
                 continue;
             };
-            let engines: Vec<Option<&str>> = match (kind, engine) {
+            let engines: Vec<Option<&str>> = match (product, engine) {
                 (_, Some(engine)) => vec![Some(engine)],
-                (ServerKind::Ferrokit, None) => {
+                (Product::Ferrokit, None) => {
                     self.engine.iter().map(|engine| Some(engine.as_str())).collect()
                 }
                 _ => vec![None],
             };
-            let arguments = extra.get(kind_name).copied().unwrap_or_default();
+            let arguments = extra.get(product_name).copied().unwrap_or_default();
             for engine in engines {
                 let program = program.clone();
-                match Subject::new(host, kind, program, engine, self.durability(), scratch) {
+                match Subject::of_product(
+                    host,
+                    product,
+                    program,
+                    engine,
+                    self.durability(),
+                    scratch,
+                ) {
                     Ok(subject) if subjects.iter().any(|other| other.name == subject.name) => {
                         let message = format!("{} is named twice", subject.name);
                         return Err(Error::invalid("bench.server", message));
@@ -342,7 +350,9 @@ impl ServerArgs {
                     Err(error) if error.kind() == ErrorKind::Unsupported => {
                         let engine = engine.map_or(String::new(), |engine| format!(":{engine}"));
                         let promise = self.durability().name();
-                        println!("{kind_name}{engine}: cannot keep durability {promise}: {error}");
+                        println!(
+                            "{product_name}{engine}: cannot keep durability {promise}: {error}"
+                        );
                     }
                     Err(error) => return Err(error),
                 }
@@ -366,9 +376,9 @@ impl ServerArgs {
 
     /// Refuses the program of a peer that is not measured.
     fn check_programs(&self) -> Result<()> {
-        for kind in [ServerKind::Redis, ServerKind::Valkey, ServerKind::Kvrocks] {
-            let name = kind.name();
-            if self.given_program(kind).is_some() && !self.servers.iter().any(|it| it == name) {
+        for product in [Product::Redis, Product::Valkey, Product::Kvrocks] {
+            let name = product.name();
+            if self.given_program(product).is_some() && !self.servers.iter().any(|it| it == name) {
                 let message = format!("--{name}-server: {name} is none of the --servers");
                 return Err(Error::invalid("bench.server", message));
             }
@@ -376,25 +386,25 @@ impl ServerArgs {
         Ok(())
     }
 
-    fn given_program(&self, kind: ServerKind) -> Option<&Path> {
-        match kind {
-            ServerKind::Ferrokit => self.ferrokit_server.as_deref(),
-            ServerKind::Redis => self.redis_server.as_deref(),
-            ServerKind::Valkey => self.valkey_server.as_deref(),
-            ServerKind::Kvrocks => self.kvrocks_server.as_deref(),
-            ServerKind::Memcached => None,
+    fn given_program(&self, product: Product) -> Option<&Path> {
+        match product {
+            Product::Ferrokit => self.ferrokit_server.as_deref(),
+            Product::Redis => self.redis_server.as_deref(),
+            Product::Valkey => self.valkey_server.as_deref(),
+            Product::Kvrocks => self.kvrocks_server.as_deref(),
+            Product::Memcached => None,
         }
     }
 
-    fn program(&self, kind: ServerKind) -> Result<Option<PathBuf>> {
-        match self.given_program(kind) {
+    fn program(&self, product: Product) -> Result<Option<PathBuf>> {
+        match self.given_program(product) {
             Some(path) => {
                 let path = std::path::absolute(path).map_err(|error| {
                     Error::io("bench.server", error).with_file(&path.display().to_string())
                 })?;
                 Ok(Some(path))
             }
-            None => Ok(locate(kind)),
+            None => Ok(locate(product)),
         }
     }
 

@@ -3,12 +3,12 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-use super::subject::ServerKind;
+use super::product::Product;
 
 /// Finds a server's program. `ferrokit-server` is looked for beside this program and in cargo's
 /// directories, then on the `PATH`; the others only on the `PATH`.
-pub(super) fn locate(kind: ServerKind) -> Option<PathBuf> {
-    locate_program(kind.program())
+pub(super) fn locate(product: Product) -> Option<PathBuf> {
+    locate_program(product.program())
 }
 
 /// Like [`locate`], by the program's name.

@@ -34,6 +34,7 @@ pub mod measure;
 mod memcached;
 pub mod output;
 pub mod plan;
+mod product;
 pub mod protocol;
 mod raw;
 mod requests;

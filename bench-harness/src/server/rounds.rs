@@ -66,7 +66,7 @@ impl Rounds {
         plan: &ServerPlan,
     ) -> Result<ServerMeasurement> {
         stop.check()?;
-        let directory = self.directory.join(subject.kind.name());
+        let directory = self.directory.join(subject.product.name());
         let server = RunningServer::start(env, subject, plan, &directory, stop)?;
         let target = Target {
             address: server.address(),

@@ -19,9 +19,10 @@ use rustix::process::{
 };
 
 use super::plan::ServerPlan;
+use super::product::Product;
 use super::raw::die_with_parent;
 use super::stop::Stop;
-use super::subject::{ServerKind, Subject};
+use super::subject::Subject;
 use super::usage::ServerUsage;
 
 /// The longest time until a server is ready.
@@ -63,12 +64,12 @@ impl RunningServer {
         stop: &Stop,
     ) -> Result<Self> {
         for attempt in 1.. {
-            let port = if subject.kind == ServerKind::Ferrokit { 0 } else { free_port()? };
+            let port = if subject.product == Product::Ferrokit { 0 } else { free_port()? };
             let mut command = Command::new(subject.program());
             command.args(subject.arguments(plan, port, &data_directory(directory)));
             let mut server = Self::spawn(env, &subject.name, command, directory)?;
             server.address.set_port(port);
-            match server.wait_until_ready(&|server| server.is_ready(subject.kind), stop) {
+            match server.wait_until_ready(&|server| server.is_ready(subject.product), stop) {
                 Ok(()) => return Ok(server),
                 Err(error) if error.kind() == ErrorKind::Conflict && attempt < PORTS_TRIED => {}
                 Err(error) => return Err(server.explained(error)),
@@ -163,18 +164,18 @@ impl RunningServer {
         Ok(())
     }
 
-    fn is_ready(&mut self, kind: ServerKind) -> bool {
+    fn is_ready(&mut self, product: Product) -> bool {
         // The process that answers on the port must be this server.
-        let (request, field) = match kind {
-            ServerKind::Ferrokit => {
+        let (request, field) = match product {
+            Product::Ferrokit => {
                 let port = port_after(&self.log(), READY_LINE);
                 port.inspect(|port| self.address.set_port(*port));
                 return port.is_some();
             }
-            ServerKind::Redis | ServerKind::Valkey | ServerKind::Kvrocks => {
+            Product::Redis | Product::Valkey | Product::Kvrocks => {
                 ("INFO server\r\n", "process_id:")
             }
-            ServerKind::Memcached => ("stats\r\n", "STAT pid "),
+            Product::Memcached => ("stats\r\n", "STAT pid "),
         };
         let answer = ask(self.address, request, field).unwrap_or_default();
         answer.parse().is_ok_and(|pid: u32| pid == self.child.id())

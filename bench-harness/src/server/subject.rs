@@ -7,10 +7,9 @@ use ferrokit_engine::{Durability, Error, Result};
 use ferrokit_storage::Host;
 
 use super::engine::EngineTemplate;
-use super::memcached::Memcached;
 use super::plan::ServerPlan;
-use super::protocol::Protocol;
-use super::resp::Resp;
+use super::product::Product;
+pub use super::product::ServerKind;
 use crate::dataset::KEY_BYTES;
 use crate::plan::Promise;
 
@@ -20,67 +19,14 @@ const SPARE_CONNECTIONS: usize = 100;
 /// value.
 const MEMCACHED_OVERHEAD_BYTES: u64 = 128;
 
-/// The servers that are known.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ServerKind {
-    /// `ferrokit-server`.
-    Ferrokit,
-    /// `redis-server`.
-    Redis,
-    /// `valkey-server`.
-    Valkey,
-    /// `memcached`.
-    Memcached,
-    /// `kvrocks`.
-    Kvrocks,
-}
-
-impl ServerKind {
-    /// The kind of that name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Ferrokit, Self::Redis, Self::Valkey, Self::Memcached, Self::Kvrocks]
-            .into_iter()
-            .find(|kind| kind.name() == name)
-    }
-
-    /// Its name on the command line.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Ferrokit => "ferrokit",
-            Self::Redis => "redis",
-            Self::Valkey => "valkey",
-            Self::Memcached => "memcached",
-            Self::Kvrocks => "kvrocks",
-        }
-    }
-
-    /// The name of its program.
-    pub const fn program(self) -> &'static str {
-        match self {
-            Self::Ferrokit => "ferrokit-server",
-            Self::Redis => "redis-server",
-            Self::Valkey => "valkey-server",
-            Self::Memcached => "memcached",
-            Self::Kvrocks => "kvrocks",
-        }
-    }
-
-    /// What it speaks.
-    pub fn protocol(self) -> &'static dyn Protocol {
-        match self {
-            Self::Memcached => &Memcached,
-            _ => &Resp,
-        }
-    }
-}
-
 /// A server with its engine, if it has a choice.
 #[derive(Debug, Clone)]
 pub struct Subject {
     /// Its name in results: `redis`, `ferrokit:lsm`.
     pub name: String,
-    /// Which server it is.
+    /// Which server it is. Kvrocks counts as Redis, whose protocol it speaks.
     pub kind: ServerKind,
+    pub(super) product: Product,
     program: PathBuf,
     engine: Option<EngineTemplate>,
     /// Whether durability `os` also syncs the log once a second, where the server can.
@@ -102,20 +48,33 @@ impl Subject {
         promise: Promise,
         scratch: &str,
     ) -> Result<Self> {
+        Self::of_product(host, Product::of(kind), program, engine, promise, scratch)
+    }
+
+    /// Like [`new`](Self::new), for any product.
+    pub(super) fn of_product(
+        host: &Host,
+        product: Product,
+        program: PathBuf,
+        engine: Option<&str>,
+        promise: Promise,
+        scratch: &str,
+    ) -> Result<Self> {
         let durability = promise.durability();
-        if kind == ServerKind::Memcached && durability > Durability::Memory {
+        if product == Product::Memcached && durability > Durability::Memory {
             return Err(Error::unsupported("bench.server", "memcached keeps nothing"));
         }
         let (name, engine) = match engine {
-            None => (kind.name().to_owned(), None),
+            None => (product.name().to_owned(), None),
             Some(url) => (
-                format!("{}:{}", kind.name(), url.strip_suffix(':').unwrap_or(url)),
+                format!("{}:{}", product.name(), url.strip_suffix(':').unwrap_or(url)),
                 Some(EngineTemplate::find(host, url, durability, scratch)?),
             ),
         };
         Ok(Self {
             name,
-            kind,
+            kind: product.kind(),
+            product,
             program,
             engine,
             syncs_every_second: false,
@@ -145,9 +104,9 @@ impl Subject {
     /// # Errors
     /// `Unsupported` if it keeps all data in memory.
     pub(super) fn limit_memory(&mut self, bytes: u64) -> Result<()> {
-        match (self.kind, &mut self.engine) {
-            (ServerKind::Ferrokit, Some(engine)) => engine.limit_memory(bytes),
-            (ServerKind::Kvrocks, _) => {
+        match (self.product, &mut self.engine) {
+            (Product::Ferrokit, Some(engine)) => engine.limit_memory(bytes),
+            (Product::Kvrocks, _) => {
                 // Half is cache. A type writes to up to three column families, with two buffers each.
                 let mib = |share: u64| ((bytes / share) >> 20).max(1).to_string();
                 self.preset(&[
@@ -177,11 +136,11 @@ impl Subject {
     /// The arguments that start the server on a port, with its data in `directory`. Port 0 lets
     /// ferrokit choose one.
     pub fn arguments(&self, plan: &ServerPlan, port: u16, directory: &str) -> Vec<String> {
-        let mut words = match self.kind {
-            ServerKind::Ferrokit => self.ferrokit_arguments(plan, port, directory),
-            ServerKind::Redis | ServerKind::Valkey => self.redis_arguments(plan, port, directory),
-            ServerKind::Kvrocks => kvrocks_arguments(plan, port, directory),
-            ServerKind::Memcached => memcached_arguments(plan, port),
+        let mut words = match self.product {
+            Product::Ferrokit => self.ferrokit_arguments(plan, port, directory),
+            Product::Redis | Product::Valkey => self.redis_arguments(plan, port, directory),
+            Product::Kvrocks => kvrocks_arguments(plan, port, directory),
+            Product::Memcached => memcached_arguments(plan, port),
         };
         words.extend_from_slice(&self.extra_arguments);
         words
@@ -192,7 +151,7 @@ impl Subject {
         let arguments = self.arguments(plan, 0, "DIRECTORY").into_iter();
         let quoted = arguments.map(|word| if word.is_empty() { "''".to_owned() } else { word });
         let words: Vec<String> = quoted.collect();
-        format!("{} {}", self.kind.program(), words.join(" "))
+        format!("{} {}", self.product.program(), words.join(" "))
     }
 
     fn ferrokit_arguments(&self, plan: &ServerPlan, port: u16, directory: &str) -> Vec<String> {

@@ -11,7 +11,8 @@ use crate::cli::parse_bytes;
 use crate::distribution::Distribution;
 use crate::plan::Promise;
 use crate::server::plan::ServerPlan;
-use crate::server::subject::{ServerKind, Subject};
+use crate::server::product::Product;
+use crate::server::subject::Subject;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Loads on all types")]
@@ -45,9 +46,9 @@ fn parse_loads(name: &str) -> Result<Loads, &'static str> {
     catalog::find(name).map(Loads).ok_or("`ferrokit-bench list` shows the loads")
 }
 
-/// Enough for a run of a few tenths of a second.
+/// Enough for a run of about a second.
 pub(in crate::server) fn default_operations(pipeline: usize) -> u64 {
-    12_500 * pipeline.clamp(1, 8) as u64
+    if pipeline > 1 { 100_000 } else { 50_000 }
 }
 
 impl LoadArgs {
@@ -113,16 +114,16 @@ impl LoadArgs {
 
     fn prepare_one(&self, subject: &mut Subject) -> Result<()> {
         let cannot = |why| Err(Error::unsupported("bench.server", why));
-        match (subject.kind, self.measure) {
-            (ServerKind::Memcached, _) => return cannot("it has only strings"),
-            (ServerKind::Kvrocks, Measure::Log) => {
+        match (subject.product, self.measure) {
+            (Product::Memcached, _) => return cannot("it has only strings"),
+            (Product::Kvrocks, Measure::Log) => {
                 return cannot("it does not tell its log's size");
             }
-            (ServerKind::Kvrocks, _) if self.maxmemory.is_some() => {
+            (Product::Kvrocks, _) if self.maxmemory.is_some() => {
                 return cannot("it evicts nothing");
             }
             // A rewrite of their own accord would shrink the log, or make them refuse a checkpoint.
-            (ServerKind::Redis | ServerKind::Valkey, Measure::Log | Measure::Checkpoint) => {
+            (Product::Redis | Product::Valkey, Measure::Log | Measure::Checkpoint) => {
                 subject.preset(&[("--auto-aof-rewrite-percentage", "0")]);
             }
             _ => {}

@@ -14,8 +14,9 @@ use crate::cgroup::{self, MemoryGroup};
 use crate::ratio::Ratio;
 use crate::server::output::{Parameters, ServerSeries, write_line, write_measurement_of};
 use crate::server::plan::ServerPlan;
+use crate::server::product::Product;
 use crate::server::stop::Stop;
-use crate::server::subject::{ServerKind, Subject};
+use crate::server::subject::Subject;
 
 /// What all trials share.
 pub(in crate::server) struct Comparison<'a> {
@@ -157,7 +158,7 @@ impl Comparison<'_> {
         };
         let is_peer = |index: usize| match self.baseline {
             Some(baseline) => index == baseline,
-            None => self.subjects[index].kind != ServerKind::Ferrokit,
+            None => self.subjects[index].product != Product::Ferrokit,
         };
         let summary = Summary {
             figure,

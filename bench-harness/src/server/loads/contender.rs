@@ -20,8 +20,8 @@ use crate::server::client::{Client, Pace, Schedule, Timed, latency_histogram};
 use crate::server::connection::Connection;
 use crate::server::measure::{OPEN_LOOP_LEAD, ServerMeasurement, settle_for};
 use crate::server::plan::ServerPlan;
+use crate::server::product::Product;
 use crate::server::running::RunningServer;
-use crate::server::subject::ServerKind;
 
 /// Connections and requests in flight on each, for the steps that are not measured.
 const SWEEP_CONNECTIONS: usize = 8;
@@ -69,7 +69,7 @@ impl Seen {
 
 pub(super) struct Contender<'a> {
     comparison: &'a Comparison<'a>,
-    kind: ServerKind,
+    product: Product,
     client: Client<'a>,
     control: Control,
     server: RunningServer,
@@ -105,7 +105,7 @@ impl<'a> Contender<'a> {
         }
         Ok(Self {
             comparison,
-            kind: subject.kind,
+            product: subject.product,
             client: connect(comparison, &server, plan.connections, plan.pipeline)?,
             control,
             server,
@@ -130,7 +130,7 @@ impl<'a> Contender<'a> {
         self.stop_counting()?;
         let connections = if step.is_ordered { 1 } else { SWEEP_CONNECTIONS };
         let mut client = connect(self.comparison, &self.server, connections, SWEEP_PIPELINE)?;
-        let mut exchange = Exchange::new(self.kind, step, fields, draws)?;
+        let mut exchange = Exchange::new(self.product, step, fields, draws)?;
         client.run(&mut exchange, Pace::Closed, draws.len() as u64).map(drop)
     }
 
@@ -173,10 +173,10 @@ impl<'a> Contender<'a> {
         draws: &[Draw],
         rate_per_s: Option<f64>,
     ) -> Result<()> {
-        let Self { comparison, kind, client, control, seen, .. } = self;
+        let Self { comparison, product, client, control, seen, .. } = self;
         let mut exchanges = Vec::new();
         for draws in draws.chunks(if load.on_miss.is_some() { CACHE_READS } else { draws.len() }) {
-            exchanges.push((Exchange::new(*kind, &load.request, fields, draws)?, draws.len()));
+            exchanges.push((Exchange::new(*product, &load.request, fields, draws)?, draws.len()));
         }
         let is_done = AtomicBool::new(false);
         let mut ping_ns = latency_histogram()?;
@@ -188,7 +188,7 @@ impl<'a> Contender<'a> {
                 comparison
                     .stop
                     .sleep(comparison.env, OPEN_LOOP_LEAD + tenth.min(Duration::from_secs(1)))?;
-                checkpoint(comparison, control, *kind)
+                checkpoint(comparison, control, *product)
             }
             _ => Ok(()),
         };
@@ -199,7 +199,7 @@ impl<'a> Contender<'a> {
                     && !exchange.misses.is_empty()
                 {
                     let misses = exchange.misses.len() as u64;
-                    let mut fills = Exchange::new(*kind, fill, fields, &exchange.misses)?;
+                    let mut fills = Exchange::new(*product, fill, fields, &exchange.misses)?;
                     seen.add(&client.run(&mut fills, Pace::Closed, misses)?);
                     seen.misses += misses;
                 }
@@ -233,8 +233,8 @@ impl<'a> Contender<'a> {
         let options = self.comparison.options;
         let mut totals = Costs::default();
         if options.measure == Measure::Log {
-            let parts: &[&str] = match self.kind {
-                ServerKind::Ferrokit => &["aof_current_size"],
+            let parts: &[&str] = match self.product {
+                Product::Ferrokit => &["aof_current_size"],
                 // Redis keeps its writes in a buffer while a sync is running.
                 _ => &["aof_current_size", "aof_buffer_length"],
             };
@@ -331,10 +331,10 @@ fn ping_until(
 }
 
 /// Has the server write all its data in the background, and waits for the end of that.
-fn checkpoint(comparison: &Comparison<'_>, control: &mut Control, kind: ServerKind) -> Result<()> {
-    let (command, in_progress, status) = match kind {
-        ServerKind::Ferrokit => ("BGSAVE", "rdb_bgsave_in_progress", "rdb_last_bgsave_status"),
-        ServerKind::Kvrocks => ("BGSAVE", "bgsave_in_progress", "last_bgsave_status"),
+fn checkpoint(comparison: &Comparison<'_>, control: &mut Control, product: Product) -> Result<()> {
+    let (command, in_progress, status) = match product {
+        Product::Ferrokit => ("BGSAVE", "rdb_bgsave_in_progress", "rdb_last_bgsave_status"),
+        Product::Kvrocks => ("BGSAVE", "bgsave_in_progress", "last_bgsave_status"),
         _ => ("BGREWRITEAOF", "aof_rewrite_in_progress", "aof_last_bgrewrite_status"),
     };
     let failed = |what| Error::new(ErrorKind::Io, "bench.server", format!("{command} {what}"));

@@ -8,9 +8,9 @@ use super::draws::Draw;
 use super::load::Step;
 use super::reply::{Fault, Pattern};
 use super::template::{Fields, Template};
+use crate::server::product::Product;
 use crate::server::resp::Resp;
 use crate::server::script::Script;
-use crate::server::subject::ServerKind;
 
 pub(super) struct Exchange<'a> {
     step: &'a Step,
@@ -28,13 +28,13 @@ impl<'a> Exchange<'a> {
     /// # Errors
     /// `InvalidArgument` if the step is not in the notation.
     pub(super) fn new(
-        kind: ServerKind,
+        product: Product,
         step: &'a Step,
         fields: &'a Fields,
         draws: &'a [Draw],
     ) -> Result<Self> {
         // Kvrocks trims streams exactly, and refuses the word that permits less.
-        let is_known = |word: &&str| kind != ServerKind::Kvrocks || *word != "~";
+        let is_known = |word: &&str| product != Product::Kvrocks || *word != "~";
         let words = step.request.split(' ').filter(is_known).map(Template::parse);
         let words: Vec<Template> = words.collect::<Result<_>>()?;
         let mut bytes = Vec::new();
