@@ -84,14 +84,16 @@ impl Store {
                 Intent { operation, keyspace, key, durability, completion, reports_existed };
             self.target(guard, keyspaces, answers, intent)
         };
-        let takes_splices = journal.is_none() || self.may_log_splices();
         let mut edits = PreparedEdits(Vec::with_capacity(keys.len()));
         let mut bytes = batch.writes.bytes();
         let mut gathered = Gathered::default();
         // The limits are checked before any value is moved or copied.
         for (key, edit) in keys.iter().zip(batch.edits()) {
             let ready = self.edit_in_place(guard, limits, key, edit)?.filter(|ready| {
-                takes_splices && (journal.is_none() || are_shorter(edit.splices, ready.effect))
+                // Asked after the record's version was read: an unlogged write of the key has then
+                // been noted, or will change that version.
+                journal.is_none()
+                    || self.may_log_splices() && are_shorter(edit.splices, ready.effect)
             });
             let len = match &ready {
                 Some(ready) => ready.effect.len,
