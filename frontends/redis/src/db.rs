@@ -186,6 +186,12 @@ impl<'s> Db<'s> {
         Self { durability: Some(level), ..self }
     }
 
+    /// The level at which this view's writes are durable.
+    #[inline]
+    pub(crate) fn durability(&self) -> Durability {
+        self.durability.unwrap_or_else(|| self.store.durability())
+    }
+
     /// The options of this view's writes. They complete when applied; durability is awaited by the
     /// ticket.
     #[inline]

@@ -10,10 +10,11 @@
 //! - It gets no answer before the end.
 //! - It runs no command outside the write before the end. That would also wait for its own claim.
 
-use ferrokit_engine::{CommitTicket, ErrorKind, KeyspaceId, UnixMillis};
+use ferrokit_engine::{CommitTicket, Durability, ErrorKind, KeyspaceId, UnixMillis};
 use smallvec::SmallVec;
 
 use super::draft::Draft;
+use super::growth::Size;
 use super::header::Header;
 use super::kind::Kind;
 use super::table::{Table, page_of};
@@ -60,6 +61,8 @@ struct Open {
     expire_at: Option<UnixMillis>,
     /// Covers what the commands have read.
     ticket: CommitTicket,
+    /// The strongest that a command has asked for.
+    durability: Durability,
     /// The state of the draft after the last command. One that changes it must commit.
     revision: u64,
     header: Header,
@@ -115,7 +118,7 @@ impl CombinedWrite {
             let name = open.claim.name().clone();
             let kind = open.kind;
             let mut tally = Tally::default();
-            let db = store.db(name.keyspace, client, &mut tally);
+            let db = store.db(name.keyspace, client, &mut tally).with_durability(open.durability);
             if let Some(mut collection) = Collection::resume(db, &name.key, kind, self) {
                 let committed = collection.commit_now().await;
                 collection.end_combined(&committed);
@@ -169,6 +172,7 @@ impl<'c> Collection<'c> {
                 kind,
                 expire_at: collection.expire_at,
                 ticket: CommitTicket::NONE,
+                durability: collection.db.durability(),
                 revision: collection.draft.revision(),
                 header: collection.draft.header.clone(),
             });
@@ -197,12 +201,24 @@ impl<'c> Collection<'c> {
     /// now.
     #[inline]
     pub(super) fn defer_commit(&mut self) -> bool {
-        if !matches!(self.sharing, Sharing::Combined(_)) || !self.may_stay_open() {
+        let Sharing::Combined(CombinedWrite { open: Some(open), .. }) = &self.sharing else {
+            return false;
+        };
+        let durability = open.durability.max(self.db.durability());
+        self.db.durability = Some(durability);
+        // On a full device, the removals of other commands must not let an addition pass.
+        if open.revision != self.draft.revision()
+            && !self.resize_from(Size::of(&open.header, self.kind)).is_removal
+        {
+            self.note_addition();
+        }
+        if !self.may_stay_open() {
             return false;
         }
         let Sharing::Combined(CombinedWrite { open: Some(open), .. }) = &mut self.sharing else {
             return false;
         };
+        open.durability = durability;
         self.db.tally.changes += u64::from(open.revision != self.draft.revision());
         open.revision = self.draft.revision();
         open.header.clone_from(&self.draft.header);

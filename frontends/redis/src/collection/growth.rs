@@ -50,7 +50,11 @@ impl Collection<'_> {
 
     #[inline]
     pub(super) fn resize(&self) -> Resize {
-        let before = self.draft.size_before;
+        self.resize_from(self.draft.size_before)
+    }
+
+    #[inline]
+    pub(super) fn resize_from(&self, before: Size) -> Resize {
         let after = Size::of(&self.draft.header, self.kind);
         let elements = after.elements.wrapping_sub(before.elements);
         let bytes = after.bytes.wrapping_sub(before.bytes);

@@ -7,7 +7,7 @@ use ferrokit_redis::sorted_sets::Interval;
 use ferrokit_redis::streams::{
     AddOptions, ConsumerName, GroupPosition, GroupRead, NewId, StreamId, Threshold, Trim,
 };
-use ferrokit_redis::{Db, End, KeySet, Result};
+use ferrokit_redis::{ClientId, CombinedWrite, Db, End, Ending, KeySet, Result};
 use ferrokit_storage::sim::SimMachine;
 
 use super::{Case, HYBRIDLOG, elements, slices};
@@ -163,6 +163,25 @@ fn an_engine_at_its_data_limit_accepts_a_removal_in_a_transaction() {
     while case.push_jobs().is_ok() {}
     let pop = async |db: &mut Db<'_>| db.list_pop_first(&[b"none", b"queue"], End::Front, 1).await;
     assert!(case.run(pop).unwrap().is_some());
+}
+
+#[test]
+fn a_full_device_refuses_a_push_that_is_combined_with_pops() {
+    let case = Case::open(HYBRIDLOG, SimMachine::new(4));
+    case.fill_device();
+    let pop = async |db: &mut Db<'_>| db.list_pop(b"queue", End::Front, 1, &mut |_| {}).await;
+    let mut write = CombinedWrite::default();
+    let push = async |db: &mut Db<'_>| db.list_push(b"queue", End::Back, &[b"job"], false).await;
+    case.combine(&mut write, push).unwrap();
+    case.combine(&mut write, pop).unwrap();
+    case.combine(&mut write, pop).unwrap();
+    let ending = case.host.wait(write.commit(&case.store, ClientId(0)));
+    assert!(matches!(ending, Ending::Discarded), "{ending:?}");
+
+    case.combine(&mut write, pop).unwrap();
+    case.combine(&mut write, pop).unwrap();
+    let ending = case.host.wait(write.commit(&case.store, ClientId(0)));
+    assert!(matches!(ending, Ending::Written(_)), "{ending:?}");
 }
 
 #[test]

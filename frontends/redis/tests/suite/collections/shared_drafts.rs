@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferrokit_engine::KeyspaceId;
+use ferrokit_engine::{Durability, KeyspaceId};
 use ferrokit_redis::read_ahead::Target;
 use ferrokit_redis::sorted_sets::AddConditions;
 use ferrokit_redis::{ClientId, CombinedWrite, Db, End, Ending, KeptRead, Result, Tally};
@@ -13,7 +13,7 @@ use super::{Case, HYBRIDLOG, PAGES, elements, slices};
 const DB: KeyspaceId = KeyspaceId(0);
 
 impl Case {
-    fn combine<T>(
+    pub(super) fn combine<T>(
         &self,
         write: &mut CombinedWrite,
         command: impl AsyncFnOnce(&mut Db<'_>) -> Result<T>,
@@ -68,6 +68,24 @@ fn other_readers_see_combined_commands_only_after_their_write() {
     assert!(matches!(ending, Ending::Written(_)), "{ending:?}");
     assert_eq!(case.list_len(), 250);
     assert!(write.accepts(&case.store, DB, b"other"));
+}
+
+#[test]
+fn a_combined_write_has_the_strongest_durability_of_its_commands() {
+    let case = with_list();
+    case.store.set_durability(Durability::Os).unwrap();
+    for level in [Durability::Os, Durability::Synced] {
+        let mut write = CombinedWrite::default();
+        case.push_combined(&mut write);
+        let mut tally = Tally::default();
+        let db = case.store.db(DB, ClientId(0), &mut tally);
+        let mut db = db.with_durability(level).combining(&mut write);
+        case.host.wait(db.list_push(b"list", End::Back, &[b"x"], false)).unwrap();
+        case.push_combined(&mut write);
+        let ending = case.host.wait(write.commit(&case.store, ClientId(0)));
+        let Ending::Written(ticket) = ending else { panic!("{ending:?}") };
+        assert_eq!(ticket.synced >= ticket.os, level == Durability::Synced, "{ticket:?}");
+    }
 }
 
 #[test]
