@@ -163,7 +163,8 @@ impl Server {
         u16::try_from(self.services.settings.port.get()).unwrap_or(0)
     }
 
-    /// The engine; a placeholder while the server is loading.
+    /// The engine; a placeholder while the server is loading. Write through the [store](Self::store):
+    /// locks, watches and the readers of a hot collection do not notice a write to the engine.
     pub fn engine(&self) -> &Arc<dyn KvEngine> {
         self.services.persistence.engine()
     }

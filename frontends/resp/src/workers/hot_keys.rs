@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use ferrokit_engine::KeyspaceId;
-use ferrokit_redis::{ClientId, CombinedWrite, Ending, KeptRead, Store};
+use ferrokit_redis::{ClientId, CombinedWrite, Ending, KeptRead, Refusal, Store};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Keys that share a slot displace each other, and are then served as any other key.
@@ -214,6 +214,12 @@ impl Drop for WriteLoan<'_> {
     #[inline]
     fn drop(&mut self) {
         let slot = self.slot;
+        if std::thread::panicking() && self.write().is_open() {
+            // There may be no participant yet that would release the key.
+            self.write = None;
+            self.ending =
+                Some(Ending::Failed(Refusal::text("ERR a command on this key has failed")));
+        }
         if let Some(ending) = self.ending.take().or_else(|| self.write().take_ending()) {
             slot.ending.take().get_or_init(|| ending);
         }
