@@ -313,7 +313,8 @@ fn tiered_compaction_writes_less_than_leveled() {
         ..config()
     };
     let mut runs = Lab::new(tiered.clone());
-    let mut levels = Lab::new(config());
+    // As beside readers, level 0 is merged at four tables.
+    let mut levels = Lab::new(LsmConfig { level0_slow_files: 5, ..config() });
     for lab in [&mut runs, &mut levels] {
         for _ in 0..3 {
             lab.put_shuffled(0..15_000);
