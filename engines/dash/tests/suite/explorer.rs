@@ -491,5 +491,6 @@ fn a_flush_or_fence_that_is_removed_from_a_split_is_found() {
         (Call::Fence, 1),   // before the root
         (Call::Fence, 3),   // before the directory's entries
     ];
+    let calls: Vec<_> = calls.into_iter().step_by(effort(4, 1)).collect();
     assert_needed("a split", &pool_before_split(), split, &calls);
 }

@@ -47,7 +47,8 @@ fn without_the_log_data_is_there_after_an_orderly_end() {
         std::fs::create_dir_all(dir.path()).unwrap();
         let dir = dir.path();
         let options = ["--engine", engine.as_str(), "--appendonly", "no", "--dir", dir.as_str()];
-        for end in ["-TERM", "-INT", "SHUTDOWN", "SHUTDOWN SAVE"] {
+        let ends = ["-TERM", "SHUTDOWN", "-INT", "SHUTDOWN SAVE"];
+        for end in ends.into_iter().take(ferrokit_conformance::effort(2, 4)) {
             let server = ChildServer::start(&options);
             let mut client = server.client();
             client.check("CONFIG GET save", SAVE);

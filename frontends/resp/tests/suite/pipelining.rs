@@ -87,8 +87,8 @@ fn values_of_many_megabytes_go_in_and_out() {
         let limit = server.server.engine().capabilities().max_value_bytes;
         let mut client = server.client();
         for len in [100_000, 3_000_000, 20_000_000] {
-            let value: String =
-                (0..len).map(|index| char::from(b'a' + (index % 23) as u8)).collect();
+            let mut value = "abcdefghijklmnopqrstuvw".repeat(len / 23 + 1);
+            value.truncate(len);
             client.send(&request(&["SET", "big", &value]));
             if len > limit {
                 let error = client.read_value();

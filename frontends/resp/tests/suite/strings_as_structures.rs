@@ -412,13 +412,13 @@ fn all_keys_of_a_large_database_are_found_once_and_random_ones_differ() {
 #[test]
 fn edits_at_the_same_time_lose_nothing() {
     const CLIENTS: usize = 4;
-    const ROUNDS: usize = 150;
+    let rounds = ferrokit_conformance::effort(30, 150);
     on_each_engine(|server| {
         std::thread::scope(|scope| {
             for number in 0..CLIENTS {
                 scope.spawn(move || {
                     let mut client = server.client();
-                    for round in 0..ROUNDS {
+                    for round in 0..rounds {
                         let bit = round * CLIENTS + number;
                         client.check(&format!("SETBIT bits {bit} 1"), ":0\r\n");
                         client.ask(&format!("BITFIELD sum INCRBY u32 #{} 1", bit % 3));
@@ -430,13 +430,13 @@ fn edits_at_the_same_time_lose_nothing() {
             }
         });
         let mut client = server.client();
-        let total = CLIENTS * ROUNDS;
+        let total = CLIENTS * rounds;
         client.check("BITCOUNT bits", &format!(":{total}\r\n"));
         let sum = client.ask("BITFIELD_RO sum GET u32 0 GET u32 #1 GET u32 #2");
         let third = i64::try_from(total / 3).unwrap();
         assert!(sum.array().iter().all(|it| it.integer() == third), "{sum:?}");
         let merged = client.ask("PFCOUNT seen:0 seen:1");
-        assert!((590..=610).contains(&merged.integer()), "{merged:?}");
+        assert!(merged.integer().abs_diff(3 * third) <= 10, "{merged:?}");
         assert_eq!(client.ask("PFCOUNT all"), merged);
         client.check("BITCOUNT copy", &format!(":{total}\r\n"));
     });

@@ -121,7 +121,7 @@ fn a_watched_key_that_changed_aborts_the_transaction() {
 #[test]
 fn races_of_sixteen_connections_are_exact() {
     const CLIENTS: usize = 16;
-    const ROUNDS: usize = 150;
+    let rounds = ferrokit_conformance::effort(40, 150);
     on_each_engine(|server| {
         let port = server.server.port();
         let won = AtomicUsize::new(0);
@@ -132,7 +132,7 @@ fn races_of_sixteen_connections_are_exact() {
                 let exchanged = &exchanged;
                 scope.spawn(move || {
                     let mut client = Client::connect(port);
-                    for round in 0..ROUNDS {
+                    for round in 0..rounds {
                         client.ask("INCR count");
                         client.ask("APPEND text x");
                         // In each round one MSETNX sets both keys, or a SETNX prevents that.
@@ -150,10 +150,10 @@ fn races_of_sixteen_connections_are_exact() {
             }
         });
         let mut client = server.client();
-        assert_eq!(client.ask("GET count").text(), (CLIENTS * ROUNDS).to_string());
-        assert_eq!(client.ask("STRLEN text"), Value::Integer((CLIENTS * ROUNDS) as i64));
-        assert_eq!(won.into_inner(), ROUNDS, "each round has one winner");
-        for round in 0..ROUNDS {
+        assert_eq!(client.ask("GET count").text(), (CLIENTS * rounds).to_string());
+        assert_eq!(client.ask("STRLEN text"), Value::Integer((CLIENTS * rounds) as i64));
+        assert_eq!(won.into_inner(), rounds, "each round has one winner");
+        for round in 0..rounds {
             let pair = client.ask(&format!("MGET x{round} y{round}"));
             let [x, y] = pair.array() else { panic!("{pair:?}") };
             assert!(*x == Value::Null || x == y, "round {round}: {pair:?}");
