@@ -300,7 +300,7 @@ fn os_error(error: rustix::io::Errno) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use ferrokit_engine::Env;
 
     use super::*;
 
@@ -308,10 +308,11 @@ mod tests {
     fn a_wait_can_be_shorter_than_a_millisecond() {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).unwrap();
         let timeout = Duration::from_micros(100);
+        let clock = Env::system().clock;
         let wait = |_| {
-            let start = Instant::now();
+            let start = clock.monotonic();
             wait_for_events(&epoll, &mut Vec::with_capacity(1), timeout).unwrap();
-            start.elapsed()
+            clock.monotonic().saturating_sub(start)
         };
         let shortest = (0..200).map(wait).min().unwrap();
         assert!((timeout..Duration::from_millis(1)).contains(&shortest), "{shortest:?}");
