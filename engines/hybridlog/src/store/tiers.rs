@@ -53,6 +53,8 @@ pub(super) struct Garbage {
     pub(super) unread: CachePadded<AtomicU64>,
     /// Of the flushed pages, as the survey has measured them.
     pub(super) surveyed_words: AtomicU64,
+    /// Dropped unflushed since the last checkpoint. A replay writes them again.
+    pub(super) dropped_words: AtomicU64,
 }
 
 /// Counters for the statistics.

@@ -265,7 +265,8 @@ fn a_small_device_stays_usable_through_kills_and_shortages() {
         garbage_percent: 50,
         ..config_with_late_checkpoints()
     };
-    for seed in 0..effort(1, 4) {
+    // With seed 1, the garbage that a replay brings back needs its place in the reserve.
+    for seed in effort(1..2, 0..4) {
         let mut machine = SimMachine::new(seed);
         let mut lengths = [None; 400];
         let random = machine.host().env.random;
@@ -281,7 +282,8 @@ fn a_small_device_stays_usable_through_kills_and_shortages() {
                 let is_taken = run > 0 && below(3) == 0;
                 let capacity = if is_taken { machine.used_bytes() } else { SMALL_DEVICE_BYTES };
                 machine.set_capacity_bytes(capacity);
-                assert!(is_taken || takes_writes(&host, &engine), "seed {seed}, run {run}");
+                let is_usable = is_taken || takes_writes(&host, &engine);
+                assert!(is_usable, "seed {seed}, run {run}: {:?}", engine.stats());
                 for write in 0..below(1500) {
                     let n = below(400);
                     let longest = if below(8) == 0 { 15_000 } else { 500 };

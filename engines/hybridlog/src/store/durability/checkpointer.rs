@@ -158,6 +158,7 @@ impl Checkpointer {
         self.failed_at = None;
         self.loan = None;
         tiers.unlogged.finish_checkpoint();
+        tiers.garbage.dropped_words.store(0, Ordering::Relaxed);
         tiers.job.checkpoints.serve(self.begun_request);
         tiers.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
         if checkpoint.index.number != checkpoint.number {

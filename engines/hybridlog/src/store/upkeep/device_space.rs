@@ -28,7 +28,8 @@ pub(super) const GARBAGE_PERCENT_WHEN_SHORT: u64 = 2;
 
 /// The bytes that it takes to empty a full device.
 struct Needs {
-    /// For a checkpoint: the unflushed pages, the index, the key lists, and the growth of the tail page.
+    /// For a checkpoint, also after a crash: the unflushed pages, the index, the key lists, and the
+    /// growth of the tail page.
     checkpoint: u64,
     /// For the live records of a whole segment, which compaction copies before the file is removed.
     segment: u64,
@@ -43,7 +44,7 @@ struct Needs {
 impl Needs {
     fn of(disk: DiskStore<'_>) -> Self {
         let DiskStore { store, tiers, journal } = disk;
-        let unflushed = disk.unflushed_bytes();
+        let unflushed = disk.replayed_bytes();
         let stored = tiers.segments.used_bytes() + unflushed;
         // A small store has a small reserve.
         let size = stored + journal.uncovered_bytes();
@@ -145,6 +146,7 @@ impl DeviceSpace {
         let is_wanted = (self.is_short() || self.waiting_since == Some(checkpointer.ended()))
             && checkpointer.is_ready(disk)
             && (checkpointer.would_free_log(disk)
+                || disk.tiers.garbage.dropped_words.load(Ordering::Relaxed) > 0
                 || compaction == Progress::Idle && checkpointer.would_free_pages(disk))
             && disk.has_space_for(disk.unflushed_bytes());
         if is_wanted {
@@ -207,6 +209,11 @@ impl DiskStore<'_> {
     /// The bytes of records that are only in memory.
     pub(super) fn unflushed_bytes(self) -> u64 {
         self.store.log.words_from(self.tiers.paging.flushed_page()) * 8
+    }
+
+    /// The same after a crash, whose replay also brings back the garbage that was dropped.
+    pub(super) fn replayed_bytes(self) -> u64 {
+        self.unflushed_bytes() + self.tiers.garbage.dropped_words.load(Ordering::Relaxed) * 8
     }
 }
 

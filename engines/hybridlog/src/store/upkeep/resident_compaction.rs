@@ -62,13 +62,20 @@ impl ResidentCompaction {
         let uncounted = moved.page_words.saturating_sub(store.log.dead_words_of(page));
         let less = |words: u64| Some(words.saturating_sub(uncounted));
         let _ = tiers.garbage.dead_words.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        if page >= tiers.paging.flushed_page() {
+            let garbage = moved.page_words - moved.words;
+            tiers.garbage.dropped_words.fetch_add(garbage, Ordering::Relaxed);
+        }
         store.drop_pages_before(tiers, page + 1)?;
         store.pages_compacted.fetch_add(1, Ordering::Relaxed);
         self.freed_frames += 1;
         // A checkpoint removes the files, but writes all pages and makes them read-only. That is
         // worth it once most of the files is garbage.
         let ends_segment = tiers.segments.pages_around(page).end == page + 1;
-        if ends_segment && tiers.segments.used_bytes() > 2 * store.log.used_words() * 8 {
+        let frees_files =
+            ends_segment && tiers.segments.used_bytes() > 2 * store.log.used_words() * 8;
+        // It also keeps a replay within the memory, and so the reserve within its bound.
+        if frees_files || disk.replayed_bytes() > tiers.config.memory_bytes {
             tiers.job.checkpoints.add();
         }
         Ok(Progress::More)
