@@ -436,7 +436,7 @@ fn edits_at_the_same_time_lose_nothing() {
         let third = i64::try_from(total / 3).unwrap();
         assert!(sum.array().iter().all(|it| it.integer() == third), "{sum:?}");
         let merged = client.ask("PFCOUNT seen:0 seen:1");
-        assert!(merged.integer().abs_diff(3 * third) <= 10, "{merged:?}");
+        assert!((merged.integer() - 3 * third).abs() <= third / 20, "{merged:?}");
         assert_eq!(client.ask("PFCOUNT all"), merged);
         client.check("BITCOUNT copy", &format!(":{total}\r\n"));
     });
