@@ -255,6 +255,7 @@ impl Segments {
         if header != self.header(number) {
             return Err(corrupt("a segment of another engine, or damaged"));
         }
+        file.expect_random_reads();
         Ok(file)
     }
 
@@ -339,6 +340,7 @@ impl Segments {
             let _ = self.fs.remove_file(&path);
             return Err(error);
         }
+        file.expect_random_reads();
         let mut state = self.write_state();
         state.files.insert(number, Arc::clone(&file));
         Ok(file)

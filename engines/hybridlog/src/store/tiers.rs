@@ -9,6 +9,7 @@ use ferrokit_engine::{Error, ErrorKind, Result, Stats};
 use ferrokit_storage::{DurableCore, Host};
 
 use super::Store;
+use super::cold::read_lengths::ReadLengths;
 use super::durability::unlogged::UnloggedWrites;
 use super::operations::expiry::ExpiredKeys;
 use super::upkeep::expiring::Expiring;
@@ -30,6 +31,7 @@ pub(crate) struct Tiers {
     pub(super) page_words_log2: u32,
     pub(super) segments: Segments,
     pub(super) read_cache: Option<ReadCache>,
+    pub(super) read_lengths: ReadLengths,
     /// Not set while the log is replayed.
     pub(super) journal: OnceLock<Journal>,
     pub(super) unlogged: UnloggedWrites,
@@ -90,6 +92,7 @@ impl Tiers {
             page_words_log2: config.page_words_log2(),
             segments,
             read_cache,
+            read_lengths: ReadLengths::default(),
             journal: OnceLock::new(),
             unlogged: UnloggedWrites::default(),
             job: Mailbox::default(),

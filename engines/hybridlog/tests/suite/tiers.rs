@@ -40,6 +40,26 @@ fn check(host: &Host, engine: &Arc<HybridLogEngine>, keys: u64, round: u64) {
 const KEYS: u64 = 4000;
 
 #[test]
+fn a_long_cold_record_takes_one_read_like_those_before_it() {
+    let machine = SimMachine::new(1);
+    let host = machine.host();
+    let engine = HybridLogEngine::open(&host, config()).unwrap();
+    let value = [b'v'; 1500];
+    for n in 0..500 {
+        host.wait(engine.put(KS, &key(n), &value, None, &MEMORY)).unwrap();
+    }
+    host.settle();
+    let reads = || stat(&engine, "reads_disk") + stat(&engine, "reads_mapped");
+    let (reads_before, records_before) = (reads(), stat(&engine, "cold_reads"));
+    for n in 0..300 {
+        assert_eq!(host.wait(engine.get(KS, &key(n))).unwrap().unwrap(), value);
+    }
+    let records = stat(&engine, "cold_reads") - records_before;
+    assert!(records >= 300, "{records} records were cold");
+    assert!(reads() - reads_before <= records + 1, "{} reads", reads() - reads_before);
+}
+
+#[test]
 fn what_left_memory_is_read_written_and_swept() {
     let machine = SimMachine::new(1);
     let host = machine.host();

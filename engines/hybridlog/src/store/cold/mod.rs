@@ -5,10 +5,12 @@
 //! concurrently. For a single request, a thread that may block reads synchronously.
 
 pub(crate) mod answers;
+pub(crate) mod read_lengths;
 
 use ferrokit_engine::{Op, Result, may_block};
 
 use self::answers::{ChainRecord, ColdAnswers, ColdKey, ColdRequest, ColdValue};
+use self::read_lengths::READ_BYTES_MIN;
 use crate::address::LogicalAddress;
 use crate::disk::image::{self, StoredRecord};
 use crate::keyspaces::owner_of;
@@ -19,8 +21,6 @@ use crate::store::operations::long::PIECE_BYTES;
 use crate::store::tiers::Tiers;
 use crate::store::{Name, Store};
 
-/// The size of the first read. Most records are shorter; a longer record takes a second read.
-const FIRST_READ_BYTES: usize = 1024;
 /// More pieces than these at a time are not cached: a whole long value would displace too much.
 const CACHED_PIECES_MAX: usize = 3;
 /// The most concurrent record reads of one operation.
@@ -54,7 +54,7 @@ enum StartedRead {
 impl Tiers {
     /// Begins to read the record at `address`.
     fn begin_read(&self, address: LogicalAddress, how: ReadMode) -> StartedRead {
-        self.begin_read_of(address, FIRST_READ_BYTES, how)
+        self.begin_read_of(address, READ_BYTES_MIN, how)
     }
 
     /// Begins to read the record at `address`, which probably has at most `len` bytes.
@@ -185,11 +185,12 @@ impl Store {
             let begun = requests.by_ref().take(READS_AT_A_TIME).map(|request| {
                 let read = match request {
                     ColdRequest::Key { start, physical, .. } if owner_of(physical).is_some() => {
-                        tiers.begin_read_of(start, PIECE_BYTES + FIRST_READ_BYTES, how)
+                        tiers.begin_read_of(start, PIECE_BYTES + READ_BYTES_MIN, how)
                     }
-                    ColdRequest::Key { start, .. } | ColdRequest::Chain { start, .. } => {
-                        tiers.begin_read(start, how)
+                    ColdRequest::Key { start, physical, .. } => {
+                        tiers.begin_read_of(start, tiers.read_lengths.first_read(physical), how)
                     }
+                    ColdRequest::Chain { start, .. } => tiers.begin_read(start, how),
                     ColdRequest::Whole { .. } | ColdRequest::Pieces { .. } => StartedRead::Gone,
                 };
                 (request, read)
@@ -288,6 +289,9 @@ impl Store {
             };
             let record = tiers.parse(address, &bytes)?;
             let previous = record.header.previous();
+            if !is_cached && owner_of(record.physical).is_none() {
+                tiers.read_lengths.note_record(record.physical, bytes.len());
+            }
             if !is_cached
                 && (caches_pieces || owner_of(record.physical).is_none())
                 && tiers.read_cache.as_ref().is_some_and(|it| it.insert(address, &bytes))
