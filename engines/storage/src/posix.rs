@@ -8,4 +8,4 @@ pub(crate) mod mapped;
 pub(crate) mod namespace;
 mod window;
 
-pub(crate) use descriptor::{Cached, Descriptor, check_range};
+pub(crate) use descriptor::{CACHED_READ_BYTES_MAX, Cached, Descriptor, check_range};

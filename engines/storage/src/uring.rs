@@ -8,6 +8,7 @@
 //!   all queued operations in one batch.
 //!
 //! A read of bytes that are in the page cache needs neither: it is answered on the caller's thread.
+//! A thread with its own ring seldom tries that on a file whose bytes are often not cached.
 //!
 //! Invariants: buffers and descriptors belong to the ring from the push to the completion, whatever
 //! becomes of the future; a ring never has more operations in flight than its completion queue
@@ -16,6 +17,7 @@
 //! Thread-safety: any thread may use any file. Operations on one file run in any order unless one
 //! is awaited before the next is begun.
 
+mod cache_probes;
 mod event;
 mod file;
 mod request;

@@ -3,6 +3,8 @@
 mod common;
 
 use std::os::fd::AsFd;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
 use common::TempDir;
 use ferrokit_storage::testing::fs_suite::pattern;
@@ -50,4 +52,45 @@ fn threads() {
 #[test]
 fn auto() {
     cold_reads(&*Host::system(IoBackend::Auto).expect("a backend").fs);
+}
+
+#[test]
+fn a_thread_with_a_ring_leaves_the_reads_of_an_uncached_file_to_it() {
+    let host = Host::system(IoBackend::Auto).expect("a backend");
+    let Some(ring) = host.fs.register_thread().expect("a registration") else {
+        return eprintln!("skipped: this backend has no rings");
+    };
+    let directory = TempDir::new("cold-probes");
+    let path = format!("{}/file", directory.path());
+    let file = host.fs.open(&path, OpenMode::CreateNew).expect("a file");
+    file.write_from(0, &[7; 4096]).expect("a write");
+    file.sync_data_now().expect("a sync");
+    let is_read_at_once = || {
+        let mut read = file.read_at(0, 1);
+        let is_ready = read.is_ready();
+        let cx = &mut Context::from_waker(Waker::noop());
+        loop {
+            ring.drive();
+            if let Poll::Ready(bytes) = Pin::new(&mut read).poll(cx) {
+                assert_eq!(bytes.expect("a read"), [7]);
+                return is_ready;
+            }
+        }
+    };
+    if !is_read_at_once() {
+        return eprintln!("skipped: this file system refuses reads that must not wait");
+    }
+    let raw = std::fs::OpenOptions::new().read(true).open(&path).expect("a file");
+    let is_missed = |_: &u32| {
+        drop_from_cache(&raw);
+        !is_read_at_once()
+    };
+    if (0..100).filter(is_missed).count() < 90 {
+        return eprintln!("skipped: this file system keeps its files in memory");
+    }
+    // The file is cached from here on.
+    let direct_reads = |reads| (0..reads).filter(|_| is_read_at_once()).count();
+    assert!(direct_reads(20) < 10);
+    direct_reads(1000);
+    assert_eq!(direct_reads(20), 20);
 }

@@ -111,8 +111,12 @@ mod uring {
             use std::future::Future;
             let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
             loop {
-                if let std::task::Poll::Ready(result) = std::pin::Pin::new(&mut op).poll(&mut cx) {
-                    return result;
+                // A read yields once before it is submitted.
+                for _ in 0..2 {
+                    let polled = std::pin::Pin::new(&mut op).poll(&mut cx);
+                    if let std::task::Poll::Ready(result) = polled {
+                        return result;
+                    }
                 }
                 // SAFETY: the descriptor belongs to the ring, which lives as long as `self`; were
                 // it closed, another file could be polled under its number.

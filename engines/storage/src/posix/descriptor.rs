@@ -14,7 +14,7 @@ use crate::fs::WriteMapping;
 
 /// Reads up to this length are first tried on the caller's thread, where they cost a copy out of
 /// the page cache. Longer copies would hold that thread up.
-const CACHED_READ_BYTES_MAX: usize = 256 << 10;
+pub(crate) const CACHED_READ_BYTES_MAX: usize = 256 << 10;
 
 /// Reads above this length are checked against the file's length before a buffer is allocated.
 const UNCHECKED_READ_BYTES_MAX: usize = 64 << 10;
@@ -30,6 +30,13 @@ pub(crate) enum Cached {
         /// The number of bytes already read.
         filled: usize,
     },
+}
+
+impl Cached {
+    /// The result for a read of `len` bytes that has not asked the page cache.
+    pub(crate) fn nothing(len: usize) -> Result<Self> {
+        Ok(Self::Miss { buffer: new_buffer("file.read", len)?, filled: 0 })
+    }
 }
 
 /// An open file and its name.

@@ -5,23 +5,40 @@ use std::sync::Arc;
 use ferrokit_engine::{Op, Result};
 use io_uring::types::FsyncFlags;
 
+use super::cache_probes::CacheProbes;
 use super::request::{Action, Request};
 use super::shared_ring::SharedRing;
-use super::thread_ring::begin;
+use super::thread_ring::{begin, has_own_ring};
 use crate::completion::completion;
 use crate::fs::{File, Mapping, WriteMapping};
 use crate::pmem::{DirectAccess, DirectPmem, Pmem};
 use crate::posix::mapped::Mapped;
-use crate::posix::{Cached, Descriptor, check_range};
+use crate::posix::{CACHED_READ_BYTES_MAX, Cached, Descriptor, check_range};
 
 pub(super) struct UringFile {
     descriptor: Arc<Descriptor>,
     shared: Arc<SharedRing>,
+    probes: CacheProbes,
 }
 
 impl UringFile {
     pub(super) fn new(descriptor: Descriptor, shared: Arc<SharedRing>) -> Self {
-        Self { descriptor: Arc::new(descriptor), shared }
+        Self { descriptor: Arc::new(descriptor), shared, probes: CacheProbes::default() }
+    }
+
+    /// Reads what the page cache has, unless the ring is likely to be cheaper.
+    fn probe_cache(&self, offset: u64, len: usize) -> Result<Cached> {
+        self.descriptor.check_read(offset, len)?;
+        // The shared ring costs two switches of threads, which a hit should never pay.
+        if len > CACHED_READ_BYTES_MAX || !has_own_ring(&self.shared) {
+            return self.descriptor.read_cached(offset, len);
+        }
+        if self.probes.take_skip() {
+            return Cached::nothing(len);
+        }
+        let cached = self.descriptor.read_cached(offset, len)?;
+        self.probes.note(matches!(cached, Cached::Hit(_)));
+        Ok(cached)
     }
 
     /// Runs a rare operation on the pool. A ring would also hand it to a kernel thread.
@@ -50,11 +67,7 @@ impl File for UringFile {
     }
 
     fn read_at(&self, offset: u64, len: usize) -> Op<'static, Vec<u8>> {
-        let cached = self
-            .descriptor
-            .check_read(offset, len)
-            .and_then(|()| self.descriptor.read_cached(offset, len));
-        match cached {
+        match self.probe_cache(offset, len) {
             Err(error) => Op::err(error),
             Ok(Cached::Hit(buffer)) => Op::ok(buffer),
             // Do not submit an empty read: its result of 0 would look like the end of the file.

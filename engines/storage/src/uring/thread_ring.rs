@@ -2,7 +2,8 @@
 //!
 //! The thread pushes its requests to its ring, and submits them in batches. A batch is submitted
 //! when one of its futures is first polled or dropped, when it reaches [`SUBMIT_AT`] requests, or
-//! when the thread drives the ring. The thread reaps completions in [`drive`](ThreadIo::drive).
+//! when the thread drives the ring. The future of a read first yields once, so that the reads of
+//! all ready tasks reach the device together. The thread reaps completions in [`drive`](ThreadIo::drive).
 //!
 //! A thread that blocks on a result does not drive its ring. The shared ring's thread then drives
 //! it, about 20 ms late. If the ring is full, new requests go to the shared ring.
@@ -22,7 +23,7 @@ use ferrokit_engine::{Error, Op, Result};
 
 use super::event::Event;
 use super::refused;
-use super::request::{Finished, Request};
+use super::request::{Action, Finished, Request};
 use super::ring::Ring;
 use super::shared_ring::{SharedRing, complete};
 use crate::completion::Completion;
@@ -200,6 +201,12 @@ impl Drop for ThreadRing {
     }
 }
 
+/// Whether this thread has a ring of that file system.
+pub(super) fn has_own_ring(shared: &Arc<SharedRing>) -> bool {
+    let is_of_shared = |current: &Current| Arc::ptr_eq(&current.shared, shared);
+    CURRENT.try_with(|current| current.borrow().as_ref().is_some_and(is_of_shared)).unwrap_or(false)
+}
+
 /// Begins a request on this thread's ring, or on the shared one.
 pub(super) fn begin<T: Send + 'static>(
     shared: &Arc<SharedRing>,
@@ -212,8 +219,9 @@ pub(super) fn begin<T: Send + 'static>(
         Some(Arc::clone(&current.core))
     });
     let Ok(Some(core)) = core else { return shared.submit(request, completion) };
+    let must_yield = matches!(request.action, Action::Read { .. });
     match core.push(request) {
-        Ok(()) => Op::pending(ThreadOp { unsubmitted: Some(core), completion }),
+        Ok(()) => Op::pending(ThreadOp { unsubmitted: Some(core), must_yield, completion }),
         Err(request) => shared.submit(request, completion),
     }
 }
@@ -222,6 +230,8 @@ pub(super) fn begin<T: Send + 'static>(
 struct ThreadOp<T> {
     /// The ring that holds the request, until this future has triggered a submit.
     unsubmitted: Option<Arc<Core>>,
+    /// The next poll lets other tasks add their requests to the batch.
+    must_yield: bool,
     completion: Completion<T>,
 }
 
@@ -237,6 +247,15 @@ impl<T> Future for ThreadOp<T> {
     type Output = Result<T>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if self.must_yield {
+            self.must_yield = false;
+            // The thread may have driven its ring since the push.
+            let polled = Pin::new(&mut self.completion).poll(cx);
+            if polled.is_pending() {
+                cx.waker().wake_by_ref();
+            }
+            return polled;
+        }
         self.submit();
         Pin::new(&mut self.completion).poll(cx)
     }
@@ -245,5 +264,42 @@ impl<T> Future for ThreadOp<T> {
 impl<T> Drop for ThreadOp<T> {
     fn drop(&mut self) {
         self.submit();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use ferrokit_engine::Env;
+
+    use super::*;
+    use crate::fs::{Fs, OpenMode};
+    use crate::uring::{UringFs, UringOptions};
+
+    fn unsubmitted() -> usize {
+        CURRENT.with_borrow(|current| current.as_ref().unwrap().core.ring().unsubmitted())
+    }
+
+    #[test]
+    #[cfg_attr(miri, ignore = "Miri has no io_uring")]
+    fn the_reads_of_several_tasks_are_submitted_together() {
+        let options = UringOptions { reads_cached_inline: false, ..UringOptions::default() };
+        let Ok(fs) = UringFs::new(&Env::system(), options) else {
+            return eprintln!("skipped: io_uring is refused here");
+        };
+        let _ring = fs.register_thread().unwrap();
+        let program = std::env::current_exe().unwrap();
+        let file = fs.open(program.to_str().unwrap(), OpenMode::Read).unwrap();
+        let cx = &mut Context::from_waker(Waker::noop());
+        let mut reads = Vec::new();
+        for earlier in 0..3 {
+            let mut read = Box::pin(async { file.read_at(0, 1).await });
+            assert!(read.as_mut().poll(cx).is_pending());
+            reads.push(read);
+            assert_eq!(unsubmitted(), earlier + 1);
+        }
+        let _ = reads[0].as_mut().poll(cx);
+        assert_eq!(unsubmitted(), 0);
     }
 }
