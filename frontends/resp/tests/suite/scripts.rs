@@ -129,7 +129,8 @@ fn clients_track_the_keys_that_their_scripts_read() {
 #[expect(clippy::unwrap_used, reason = "a helper of tests")]
 fn start_on(machine: &SimMachine) -> (Server, Client) {
     let mut config = Config::default();
-    let engine = "lsm:/data?memtable=64KiB";
+    // A compaction after the start would fill a larger cache.
+    let engine = "lsm:/data?memtable=64KiB&memory=512KiB";
     for (name, value) in
         [("port", "0"), ("engine", engine), ("appendfsync", "always"), ("workers", "1")]
     {
