@@ -50,7 +50,8 @@ fn a_long_cold_record_takes_one_read_like_those_before_it() {
     }
     host.settle();
     let reads = || stat(&engine, "reads_disk") + stat(&engine, "reads_mapped");
-    let (reads_before, records_before) = (reads(), stat(&engine, "cold_reads"));
+    let reads_before = reads();
+    let records_before = stat(&engine, "cold_reads");
     for n in 0..300 {
         assert_eq!(host.wait(engine.get(KS, &key(n))).unwrap().unwrap(), value);
     }
