@@ -130,6 +130,12 @@ proc send_data_packet {fd status data {elapsed 0}} {
 }
 
 proc wrapped_test {name code {okpattern undefined} {tags {}}} {
+    if {$::is_of_7_0} {
+        set code [string map $::acl_words_of_7_2 $code]
+        set okpattern [string map $::acl_words_of_7_2 $okpattern]
+    }
+    # There is no MIGRATE. Later tests need the rest of the test that asks for its keys.
+    regsub -all -line {^.*ACL DRYRUN command-test MIGRATE .*$} $code "" code
     set outer $::test_in_hand
     set depth [llength $::servers]
     set ::test_in_hand $name
@@ -159,6 +165,15 @@ proc wrapped_r {args} {
 # Small lists and sets are listpacks since Redis 7.2. The tests of 7.0 look at the encoding before
 # they come to their point.
 set ::is_of_7_0 [string match {*"7.0.*} [exec cat src/version.h]]
+# Redis 7.2 has other words for a missing permission, and lists one more flag of a user.
+set ::acl_words_of_7_2 {
+    {hpuser on nopass resetchannels &foo +@all} {hpuser on nopass sanitize-payload resetchannels &foo +@all}
+    *NOPERM*keys* *NOPERM*key*
+    *NOPERM*channels* *NOPERM*channel*
+    {this user has no permissions to access one of the keys used as arguments} {No permissions to access a key}
+    {assert_equal "This user has no} {assert_match "User * has no}
+    "assert_equal \{This user has no" "assert_match \{User * has no"
+}
 proc wrapped_assert_encoding {expected key} {
     if {$::is_of_7_0 && "$expected [r type $key]" in {"quicklist list" "hashtable set"}} {
         if {[r object encoding $key] eq "listpack"} return

@@ -3,14 +3,13 @@
 
 #![forbid(unsafe_code)]
 
-mod certificates;
 mod codec;
 mod convert;
 mod limits;
 mod reason;
 mod transaction_id;
 
-pub use certificates::certificate_advice;
+pub use ferrokit_tls::certificate_advice;
 pub use limits::{KEY_BYTES_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_ITEMS_MAX, VALUE_BYTES_MAX};
 pub use reason::REASON_HEADER;
 pub use transaction_id::TransactionId;

@@ -8,6 +8,7 @@
 //! | `system` | the process: allocator, descriptors, clocks |
 //! | `configuration` | [`Config`], all parameters, the command line, the log |
 //! | `statistics` | counters, times of commands, the slow log |
+//! | `access` | users and their permissions, ACL LOG, the audit log |
 //! | `clients` | connections as other threads see them; channels, monitors, tracking |
 //! | `persistence` | the engine: opening, durability, saves, `maxmemory` |
 //! | `scripts` | Lua scripts, libraries and interpreters |
@@ -20,6 +21,7 @@
 
 #![deny(unsafe_code)]
 
+mod access;
 mod clients;
 mod commands;
 mod configuration;

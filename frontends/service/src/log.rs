@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -88,37 +89,72 @@ impl Log {
 #[derive(Debug, Clone)]
 struct Output(Option<Arc<LogFile>>);
 
-#[derive(Debug)]
-struct LogFile {
-    path: PathBuf,
-    file: Mutex<Arc<File>>,
-}
-
 impl Output {
     fn open(path: &str) -> Result<Self> {
         if path.is_empty() {
             return Ok(Self(None));
         }
-        let file = append_to(Path::new(path)).map_err(|error| {
+        let file = LogFile::open(path, 0o666).map_err(|error| {
             Error::invalid("--logfile", format!("\"{path}\": {error}; choose another file"))
         })?;
-        let file = Mutex::new(Arc::new(file));
-        // The path is made absolute: the file may be reopened from another working directory.
-        let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
-        Ok(Self(Some(Arc::new(LogFile { path, file }))))
+        Ok(Self(Some(Arc::new(file))))
     }
 
     fn reopen(&self) -> io::Result<()> {
-        if let Some(log) = &self.0 {
-            let file = Arc::new(append_to(&log.path)?);
-            *log.file.lock().unwrap_or_else(PoisonError::into_inner) = file;
-        }
-        Ok(())
+        self.0.as_deref().map_or(Ok(()), LogFile::reopen)
     }
 }
 
-fn append_to(path: &Path) -> io::Result<File> {
-    OpenOptions::new().append(true).create(true).open(path)
+/// A file that is appended to, and that can be rotated.
+#[derive(Debug)]
+pub struct LogFile {
+    path: PathBuf,
+    /// The permissions of a new file.
+    mode: u32,
+    file: Mutex<Arc<File>>,
+}
+
+impl LogFile {
+    /// Opens a file. If it is new, only its owner may read it.
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub fn open_private(path: &str) -> io::Result<Self> {
+        Self::open(path, 0o600)
+    }
+
+    fn open(path: &str, mode: u32) -> io::Result<Self> {
+        let file = Mutex::new(Arc::new(append_to(Path::new(path), mode)?));
+        // The path is made absolute: the file may be reopened from another working directory.
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
+        Ok(Self { path, mode, file })
+    }
+
+    /// Opens the file again after it was moved away.
+    ///
+    /// # Errors
+    /// Those of the system. The earlier file stays in use.
+    pub fn reopen(&self) -> io::Result<()> {
+        let file = Arc::new(append_to(&self.path, self.mode)?);
+        *self.file.lock().unwrap_or_else(PoisonError::into_inner) = file;
+        Ok(())
+    }
+
+    /// Appends bytes. The system keeps those of one call together, unless the device is full.
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        self.current().as_ref().write_all(bytes)
+    }
+
+    fn current(&self) -> Arc<File> {
+        Arc::clone(&self.file.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+fn append_to(path: &Path, mode: u32) -> io::Result<File> {
+    OpenOptions::new().append(true).create(true).mode(mode).open(path)
 }
 
 /// The destination of one event.
@@ -145,10 +181,7 @@ impl<'a> MakeWriter<'a> for Output {
 
     fn make_writer(&'a self) -> LogWriter {
         match &self.0 {
-            Some(log) => {
-                let file = log.file.lock().unwrap_or_else(PoisonError::into_inner);
-                LogWriter::File(Arc::clone(&file))
-            }
+            Some(log) => LogWriter::File(log.current()),
             None => LogWriter::Error(io::stderr()),
         }
     }

@@ -3,13 +3,9 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, Result};
-use ferrokit_proto::certificate_advice;
+use ferrokit_tls::server::{ClientCertificates, ServerTls};
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
 use subtle::{Choice, ConstantTimeEq};
 use tokio_rustls::TlsAcceptor;
 
@@ -41,40 +37,10 @@ impl Access {
 }
 
 fn acceptor(tls: &Tls) -> Result<TlsAcceptor> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let certificates = |pem| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    let verifier = match &tls.client_ca_pem {
-        None => WebPkiClientVerifier::no_client_auth(),
-        Some(pem) => {
-            let mut roots = RootCertStore::empty();
-            let what = "the authority of clients";
-            for certificate in certificates(pem).map_err(invalid(what))? {
-                roots.add(certificate).map_err(invalid(what))?;
-            }
-            let builder =
-                WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
-            builder.build().map_err(invalid(what))?
-        }
-    };
-    let chain = certificates(&tls.certificate_pem).map_err(invalid("the certificate"))?;
-    let key = PrivateKeyDer::from_pem_slice(&tls.key_pem).map_err(invalid("the key"))?;
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .and_then(|it| it.with_client_cert_verifier(verifier).with_single_cert(chain, key))
-        .map_err(invalid("the certificate and its key"))?;
+    let authority = tls.client_ca_pem.as_deref();
+    let clients = authority.map_or(ClientCertificates::Unwanted, ClientCertificates::Required);
+    let config = ServerTls::new(&tls.certificate_pem, &tls.key_pem, clients).config();
+    let mut config = config.map_err(|why| Error::invalid("node.tls", why))?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config).into())
-}
-
-fn invalid<E: std::fmt::Display>(what: &'static str) -> impl Fn(E) -> Error {
-    move |error| Error::invalid("node.tls", format!("{what}: {}", with_advice(&error)))
-}
-
-/// The message of an error, with a recipe if a certificate is its cause.
-pub(super) fn with_advice(error: &dyn std::fmt::Display) -> String {
-    let message = error.to_string();
-    match certificate_advice(&message) {
-        Some(advice) => format!("{message} ({advice})"),
-        None => message,
-    }
 }

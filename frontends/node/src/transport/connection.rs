@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ferrokit_proto::CALLS_PER_CONNECTION;
 use ferrokit_proto::v1::Reason;
+use ferrokit_tls::with_advice;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -16,7 +17,6 @@ use tokio::time::{sleep, timeout};
 use tonic::codegen::StdError;
 
 use super::Transport;
-use super::access::with_advice;
 use super::budget::Account;
 use super::call::{self, Outgoing};
 

@@ -9,10 +9,9 @@
 //! The protocol of a push is read and changed under the lock of the outbox. So no push in the old
 //! protocol follows the reply to HELLO.
 //!
-//! Lock order: `outbox`, `identity` and `waker` are leaves. No other lock is taken while one of
+//! Lock order: `outbox`, `identity`, `user` and `waker` are leaves. No other lock is taken while one of
 //! them is held.
 
-use std::net::SocketAddr;
 use std::sync::atomic::{
     AtomicBool, AtomicI32, AtomicU8, AtomicU16, AtomicU32, AtomicU64, AtomicUsize, Ordering,
 };
@@ -22,8 +21,11 @@ use std::task::Waker;
 use bitflags::bitflags;
 use ferrokit_protocol::{Protocol, Reply};
 
+use super::address::Address;
 use super::push::{Invalidation, Push};
 use super::wait_state::{Unblocking, WaitState};
+use crate::access::user::User;
+use crate::access::users::DEFAULT_USER;
 use crate::configuration::settings::Settings;
 use crate::configuration::settings::output_limits::Class;
 use crate::system::lock;
@@ -111,8 +113,8 @@ pub(crate) struct SubscriptionCounts {
 /// A connection, as other threads see it.
 pub(crate) struct Client {
     pub(crate) id: u64,
-    pub(crate) peer: SocketAddr,
-    pub(crate) local: SocketAddr,
+    pub(crate) peer: Address,
+    pub(crate) local: Address,
     pub(crate) descriptor: i32,
     /// All times here are in seconds since the server started.
     pub(crate) connected_at: u64,
@@ -133,6 +135,8 @@ pub(crate) struct Client {
     /// The number of the last command run plus one, or 0.
     last_command: AtomicU16,
     identity: Mutex<Option<Box<Identity>>>,
+    /// `None` for the default user.
+    user: Mutex<Option<Arc<User>>>,
     ending: AtomicU8,
     /// Whether a blocking command waits for its answer.
     pub(crate) waits: WaitState,
@@ -147,11 +151,19 @@ pub(crate) struct Client {
 }
 
 /// The addresses of a connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Endpoints {
-    pub(crate) peer: SocketAddr,
-    pub(crate) local: SocketAddr,
+    pub(crate) peer: Address,
+    pub(crate) local: Address,
     pub(crate) descriptor: i32,
+}
+
+impl Endpoints {
+    /// Those of a client without a socket.
+    pub(crate) fn nowhere() -> Self {
+        let address = Address::Tcp(([127, 0, 0, 1], 1).into());
+        Self { peer: address.clone(), local: address, descriptor: -1 }
+    }
 }
 
 /// The size of the buffers that every active connection gets.
@@ -185,6 +197,7 @@ impl Client {
             flags: AtomicU32::new(0),
             last_command: AtomicU16::new(0),
             identity: Mutex::new(None),
+            user: Mutex::new(None),
             ending: AtomicU8::new(Ending::Open as u8),
             waits: WaitState::default(),
             is_over_limit: AtomicBool::new(false),
@@ -211,6 +224,22 @@ impl Client {
 
     pub(crate) fn change_identity(&self, change: impl FnOnce(&mut Identity)) {
         change(lock(&self.identity).get_or_insert_default());
+    }
+
+    /// The name of its user.
+    pub(crate) fn user_name(&self) -> Vec<u8> {
+        lock(&self.user).as_ref().map_or(DEFAULT_USER, |user| &user.name).to_vec()
+    }
+
+    pub(crate) fn belongs_to(&self, user: &User) -> bool {
+        match lock(&self.user).as_deref() {
+            Some(own) => std::ptr::eq(own, user),
+            None => *user.name == *DEFAULT_USER,
+        }
+    }
+
+    pub(crate) fn set_user(&self, user: &Arc<User>) {
+        *lock(&self.user) = (*user.name != *DEFAULT_USER).then(|| Arc::clone(user));
     }
 
     /// Publishes how many commands MULTI has queued; `None` outside of a transaction.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use ferrokit_protocol::Protocol;
 
+use super::address::Address;
 use super::client::{Client, ClientFlags};
 
 /// Redis has a fixed reply buffer of this size and a list of further buffers. Here there is one
@@ -37,7 +38,8 @@ impl Client {
     fn letters(&self) -> String {
         let flags = self.flags();
         let set = LETTERS.iter().filter(|(flag, _)| flags.contains(*flag));
-        let letters: String = set.map(|(_, letter)| letter).collect();
+        let mut letters: String = set.map(|(_, letter)| letter).collect();
+        letters.extend(matches!(self.peer, Address::Unix(_)).then_some('U'));
         if letters.is_empty() { "N".to_owned() } else { letters }
     }
 
@@ -55,7 +57,7 @@ impl Client {
             line,
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} \
              ssub={} multi={} qbuf={} qbuf-free={} argv-mem={argument_bytes} multi-mem={} rbs={} \
-             rbp={} obl={} oll={} omem={beyond} tot-mem={} events={} cmd={} user=default redir={} \
+             rbp={} obl={} oll={} omem={beyond} tot-mem={} events={} cmd={} user={} redir={} \
              resp={} lib-name={} lib-ver={}",
             self.id,
             self.peer,
@@ -80,6 +82,7 @@ impl Client {
             self.memory_bytes() + argument_bytes,
             if waiting > 0 { "rw" } else { "r" },
             command.name,
+            String::from_utf8_lossy(&self.user_name()),
             self.redirect(),
             if self.protocol() == Protocol::Resp3 { 3 } else { 2 },
             identity.library_name,

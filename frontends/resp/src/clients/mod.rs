@@ -3,13 +3,13 @@
 //! | module | subject |
 //! |---|---|
 //! | [`client`], [`table`], `line` | one client; all of them; a line of CLIENT LIST |
-//! | [`auth`] | the password and `protected-mode` |
+//! | [`address`] | where a client is |
 //! | `memory` | `maxmemory-clients` |
 //! | [`pause`], [`wait_state`] | CLIENT PAUSE; CLIENT UNBLOCK |
 //! | [`pubsub`], [`monitor`], [`tracking`] | channels, MONITOR, invalidation of client caches |
 //! | `key_events`, `push` | what the store reports of keys; messages for many clients |
 
-pub(crate) mod auth;
+pub(crate) mod address;
 pub(crate) mod client;
 mod key_events;
 pub(crate) mod line;

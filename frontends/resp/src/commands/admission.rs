@@ -9,9 +9,11 @@ use ferrokit_redis::Refusal;
 
 use super::context::{Context, Origin, Request, ScriptState};
 use super::entry::{CommandEntry, ScriptSource, Treatment};
+use super::permission;
 use super::registry::Lookup;
 use super::services::Services;
 use super::session::{Modes, Session};
+use crate::access::denials::Denial;
 use crate::clients::pause::Paused;
 use crate::persistence::data_limit::Evicting;
 use crate::scripts::Script;
@@ -30,14 +32,27 @@ const OUT_OF_MEMORY: Refusal =
 #[must_use]
 pub(super) struct Admitted(());
 
+/// Why a request does not run.
+pub(super) struct Rejection {
+    pub(super) refusal: Refusal,
+    /// Present if the user lacks a permission.
+    pub(super) denial: Option<Box<Denial>>,
+}
+
+impl From<Refusal> for Rejection {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, denial: None }
+    }
+}
+
 /// Refuses a request that may not run now.
 #[inline(always)]
 pub(super) fn admit(
     services: &Services,
     session: &Session,
     request: Request<'_>,
-) -> Result<Admitted, Refusal> {
-    check_access(session, request.entry)?;
+) -> Result<Admitted, Rejection> {
+    check_access(session, request)?;
     match request.origin {
         Origin::Client | Origin::Run if is_usual(services, session) => {}
         Origin::Client | Origin::Run => check_state(services, session, request)?,
@@ -48,13 +63,17 @@ pub(super) fn admit(
     Ok(Admitted(()))
 }
 
-/// Whether this client may run the command at all.
+/// Whether this client may run the request at all.
 #[inline]
-fn check_access(session: &Session, entry: &CommandEntry) -> Outcome {
-    if session.is_authenticated || entry.flags.contains(Flags::NO_AUTH) {
-        return Ok(());
+fn check_access(session: &Session, request: Request<'_>) -> Result<(), Rejection> {
+    if !session.is_authenticated && !request.entry.flags.contains(Flags::NO_AUTH) {
+        return Err(Refusal::text("NOAUTH Authentication required.").into());
     }
-    Err(Refusal::text("NOAUTH Authentication required."))
+    let Some(permissions) = session.login.restrictions() else { return Ok(()) };
+    permission::check(&permissions, request.entry, request.args).map_err(|lack| {
+        let (refusal, denial) = lack.denied(session, request);
+        Rejection { refusal, denial: Some(Box::new(denial)) }
+    })
 }
 
 /// Whether [`check_state`] would refuse no command.
@@ -170,10 +189,10 @@ pub(crate) fn is_paused(
     }
     let Some(what) = pause.check(services.monotonic()) else { return false };
     let Ok(entry) = lookup else { return false };
-    let flags =
-        flags_with_queue(services, session, Request { entry, args, origin: Origin::Client });
+    let request = Request { entry, args, origin: Origin::Client };
+    let flags = flags_with_queue(services, session, request);
     let is_write = flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE);
-    (what == Paused::All || is_write) && check_access(session, entry).is_ok()
+    (what == Paused::All || is_write) && check_access(session, request).is_ok()
 }
 
 /// The flags of a request. For EXEC they include those of the queued commands.

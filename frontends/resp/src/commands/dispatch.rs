@@ -6,6 +6,7 @@ use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::{Command, Reply, shown};
 use ferrokit_redis::{ClientId, Refusal, Tally};
 
+use super::admission::Rejection;
 use super::blocked::Retry;
 use super::context::{Context, Origin, Request};
 use super::entry::{CommandEntry, Treatment};
@@ -46,18 +47,18 @@ impl<'c> Caller<'c> {
         let may_evict = !matches!(sharing, Sharing::Combined(_));
         let cx = &mut self.into_context(request, sharing);
         if admitted.is_ok() && may_evict && !cx.services.persistence.is_within_data_limit() {
-            admitted = admission::make_room(cx).await.and(admitted);
+            admitted = admission::make_room(cx).await.map_err(Rejection::from).and(admitted);
         }
         let refused = match admitted {
-            Ok(_) if cx.session.queues(entry) => queue(cx).err(),
+            Ok(_) if cx.session.queues(entry) => queue(cx).err().map(Rejection::from),
             Ok(admitted) => {
                 invocation::invoke(cx, admitted).await;
                 None
             }
-            Err(refusal) => Some(refusal),
+            Err(rejection) => Some(rejection),
         };
-        if let Some(refusal) = refused {
-            reject(cx.services, cx.session, cx.reply, Some(entry), refusal);
+        if let Some(rejection) = refused {
+            reject(cx.services, cx.session, cx.reply, Some(entry), rejection);
         }
         if cx.session.modes.contains(Modes::CACHING) {
             cx.session.forget_caching(entry);
@@ -116,7 +117,7 @@ impl<'c> Caller<'c> {
             NotFound::Arity(entry) => Refusal::wrong_arity(entry.name),
         };
         let entry = self.services.registry.named_by(args).ok();
-        reject(self.services, self.session, self.reply, entry, refusal);
+        reject(self.services, self.session, self.reply, entry, refusal.into());
     }
 }
 
@@ -141,8 +142,12 @@ fn reject(
     session: &mut Session,
     reply: &mut Reply,
     entry: Option<&CommandEntry>,
-    mut refusal: Refusal,
+    rejection: Rejection,
 ) {
+    let Rejection { mut refusal, denial } = rejection;
+    if let Some(entry) = entry.filter(|_| !session.is_authenticated) {
+        session.audit_missing_login(services, entry.name);
+    }
     services.persistence.note_refusal(&refusal);
     if entry.is_some_and(|entry| entry.treatment.contains(Treatment::RUNS_QUEUE)) {
         session.end_transaction(services);
@@ -153,7 +158,7 @@ fn reject(
     } else if let Some(queue) = session.queue_mut() {
         queue.is_spoiled = true;
     }
-    invocation::reject(reply, entry, refusal).apply(services, session);
+    invocation::reject(reply, entry, Rejection { refusal, denial }).apply(services, session);
 }
 
 fn unknown_command(args: Command<'_>) -> Refusal {

@@ -5,9 +5,11 @@ use std::borrow::Cow;
 use ferrokit_lua::LogLevel;
 use ferrokit_protocol::OwnedCommand;
 
-use super::metering;
 use super::services::Services;
 use super::session::Session;
+use super::{metering, permission};
+use crate::access::audit::Event;
+use crate::access::denials::Denial;
 use crate::statistics::TimedCalls;
 
 /// Numbers are those of commands in the registry.
@@ -17,7 +19,8 @@ pub(super) enum Effect {
     /// A handler has refused its command with this error.
     Failed(u16, Cow<'static, str>),
     /// A request was refused before it ran.
-    Rejected(Option<u16>, Cow<'static, str>),
+    Rejected(Option<u16>, Cow<'static, str>, Option<Box<Denial>>),
+    Audit(Event),
     MonitorLine(String),
     Log(LogLevel, String),
 }
@@ -35,12 +38,16 @@ impl Effect {
                 stats.count_errors(&text, 1);
                 stats.of(number).failed.add(1);
             }
-            Self::Rejected(number, text) => {
+            Self::Rejected(number, text, denial) => {
                 stats.count_errors(&text, 1);
+                if let Some(denial) = denial {
+                    permission::record(services, session, *denial);
+                }
                 if let Some(number) = number {
                     stats.of(number).rejected.add(1);
                 }
             }
+            Self::Audit(event) => session.audit(services, || event),
             Self::MonitorLine(line) => services.clients.monitors.send(&line),
             Self::Log(level, message) => crate::scripts::log(level, &message),
         }
@@ -49,7 +56,10 @@ impl Effect {
     fn bytes(&self) -> usize {
         let held = match self {
             Self::Ran(_, request) => request.as_ref().map_or(0, OwnedCommand::bytes),
-            Self::Failed(_, text) | Self::Rejected(_, text) => text.len(),
+            Self::Failed(_, text) | Self::Rejected(_, text, None) => text.len(),
+            Self::Rejected(_, text, Some(denial)) => text.len() + denial.object.len(),
+            // A script that runs such a command locks all keys, and so holds nothing back.
+            Self::Audit(_) => 0,
             Self::MonitorLine(text) | Self::Log(_, text) => text.len(),
         };
         size_of::<Self>() + held

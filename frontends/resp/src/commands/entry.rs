@@ -3,7 +3,8 @@
 use std::ops::Deref;
 
 use bitflags::bitflags;
-use ferrokit_module::{Declaration, Outcome, Running};
+use ferrokit_module::{Categories, Declaration, Flags, Outcome, Running};
+use ferrokit_protocol::Command;
 
 use super::admission::Admitted;
 use super::context::Context;
@@ -35,6 +36,26 @@ impl CommandEntry {
             script: None,
             module: None,
         }
+    }
+
+    /// Whether the audit log shows it: it administers the server, or changes whole databases or the
+    /// functions.
+    #[inline]
+    pub(super) fn is_audited(&self) -> bool {
+        let is_sweeping = self.categories.intersects(Categories::DANGEROUS | Categories::SCRIPTING)
+            && self.flags.contains(Flags::WRITE)
+            && self.keys.is_empty();
+        is_sweeping || self.flags.contains(Flags::ADMIN)
+    }
+
+    /// The arguments of a request as logs and monitors may show them.
+    pub(super) fn without_secrets<'a>(
+        &'a self,
+        args: Command<'a>,
+    ) -> impl ExactSizeIterator<Item = &'a [u8]> {
+        args.from(0).enumerate().map(move |(index, argument)| {
+            if self.is_secret(args, index) { b"(redacted)".as_slice() } else { argument }
+        })
     }
 
     /// The handler, for a request that is admitted. There is no other way to it.
@@ -80,6 +101,12 @@ bitflags! {
         /// It changes the collection at its first argument and does nothing else, so it can take
         /// part in a [`CombinedWrite`](ferrokit_redis::CombinedWrite).
         const COMBINES = 1 << 10;
+        /// Its first argument is a channel that the user must be allowed.
+        const PUBLISHES = 1 << 11;
+        /// All its arguments are.
+        const SUBSCRIBES = 1 << 12;
+        /// These channels are patterns.
+        const TAKES_PATTERNS = 1 << 13;
     }
 }
 

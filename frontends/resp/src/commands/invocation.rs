@@ -7,12 +7,13 @@ use ferrokit_module::Flags;
 use ferrokit_protocol::Reply;
 use ferrokit_redis::Refusal;
 
-use super::admission::{self, Admitted};
+use super::admission::{self, Admitted, Rejection};
 use super::context::{Context, Origin};
 use super::effects::Effect;
 use super::entry::{CommandEntry, Handler};
 use super::session::Modes;
 use super::{metering, module_call, tracked_reads};
+use crate::access::audit::Event;
 use crate::clients::monitor;
 
 /// Runs the handler, and writes its reply or its refusal.
@@ -45,6 +46,9 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
         }
     }
     metering::end(cx, began);
+    if entry.is_audited() && cx.services.access.audit.is_on() {
+        cx.record(Effect::Audit(Event::command(entry.without_secrets(cx.args), outcome.is_ok())));
+    }
     if let Err(refusal) = outcome {
         fail(cx, mark, refusal);
     }
@@ -57,8 +61,8 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
 pub(super) async fn admit_and_invoke(cx: &mut Context<'_>) {
     match admission::admit(cx.services, cx.session, cx.request()) {
         Ok(admitted) => invoke(cx, admitted).await,
-        Err(refusal) => {
-            let effect = reject(cx.reply, Some(cx.entry), refusal);
+        Err(rejection) => {
+            let effect = reject(cx.reply, Some(cx.entry), rejection);
             cx.record(effect);
         }
     }
@@ -66,10 +70,14 @@ pub(super) async fn admit_and_invoke(cx: &mut Context<'_>) {
 
 /// Answers a request that is refused before it runs. Returns what the statistics must count.
 #[cold]
-pub(super) fn reject(reply: &mut Reply, entry: Option<&CommandEntry>, refusal: Refusal) -> Effect {
-    let text = refusal.into_text();
+pub(super) fn reject(
+    reply: &mut Reply,
+    entry: Option<&CommandEntry>,
+    rejection: Rejection,
+) -> Effect {
+    let text = rejection.refusal.into_text();
     reply.error(&text);
-    Effect::Rejected(entry.map(|entry| entry.number), text)
+    Effect::Rejected(entry.map(|entry| entry.number), text, rejection.denial)
 }
 
 /// Replaces what a handler has written since `mark` by its refusal.
@@ -95,9 +103,7 @@ fn show_to_monitors(cx: &mut Context<'_>) {
         Origin::Script(_) => &"lua",
         Origin::Client | Origin::Exec => &client.peer,
     };
-    let arguments = cx.args.from(0).enumerate().map(|(index, argument)| {
-        if cx.entry.is_secret(cx.args, index) { b"(redacted)".as_slice() } else { argument }
-    });
+    let arguments = cx.entry.without_secrets(cx.args);
     let database = client.database.load(Ordering::Relaxed);
     let line = monitor::line(cx.services.host.env.clock.now(), database, origin, arguments);
     cx.record(Effect::MonitorLine(line));

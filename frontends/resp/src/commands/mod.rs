@@ -16,6 +16,7 @@
 //! | `context`, `services`, `scratch` | what a handler gets |
 //! | `session`, `transacting`, `blocked` | what a client keeps between commands |
 //! | `metering`, `effects`, `tracked_reads` | what a command leaves in statistics, logs and tracking |
+//! | `permission` | whether a user may run a request |
 //! | `module_call` | how the handler of a module runs |
 //! | `reconfigure` | how CONFIG SET reaches the other rooms |
 
@@ -30,6 +31,7 @@ mod entry;
 mod invocation;
 pub(crate) mod metering;
 mod module_call;
+mod permission;
 mod reconfigure;
 #[cfg(test)]
 mod reference;

@@ -13,6 +13,12 @@ pub(super) fn apply(services: &Services, subsystem: Subsystem) -> Result<(), Pro
     match subsystem {
         Subsystem::Port => listen(services, "Unable to listen on this port. Check server logs.")?,
         Subsystem::Bind => listen(services, "Failed to bind to specified addresses.")?,
+        Subsystem::TlsPort => {
+            services.listening.tls.load(settings)?;
+            listen(services, "Unable to listen on this port. Check server logs.")?;
+        }
+        Subsystem::Tls => services.listening.tls.load(settings)?,
+        Subsystem::Password => services.access.users.apply_required_password(),
         Subsystem::MaxClients => clients.table.set_limit(possible_clients(settings)?),
         Subsystem::ClientLimit => clients.table.keep_memory_limit(services.instance.uptime()),
         Subsystem::TrackingLimit => clients.tracking.keep_bounds(),

@@ -5,6 +5,7 @@ use ferrokit_protocol::Command;
 
 use super::declaring::Commands;
 use super::entry::{CommandEntry, Handler, Immediate};
+use crate::access::catalog::{Catalog, Listed};
 
 /// The commands by number and by name.
 pub(crate) struct Registry {
@@ -65,6 +66,16 @@ impl Registry {
     /// All commands and subcommands.
     pub(crate) fn entries(&self) -> &[CommandEntry] {
         &self.entries
+    }
+
+    /// The commands, for the rules of users.
+    pub(super) fn catalog(&self) -> Catalog {
+        let listed = |entry: &CommandEntry| Listed {
+            name: entry.name,
+            categories: entry.all_categories(),
+            subcommands: entry.subcommands,
+        };
+        Catalog::new(self.entries.iter().map(listed).collect())
     }
 
     /// All commands, without subcommands.

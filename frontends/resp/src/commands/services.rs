@@ -10,6 +10,7 @@ use ferrokit_storage::Host;
 
 use super::builtin;
 use super::registry::Registry;
+use crate::access::AccessControl;
 use crate::clients::Clients;
 use crate::configuration::config::{Config, Limits};
 use crate::configuration::logs::Logs;
@@ -29,6 +30,7 @@ pub(crate) struct Services {
     pub(crate) limits: Limits,
     pub(super) logs: Logs,
     pub(crate) statistics: Arc<Statistics>,
+    pub(crate) access: AccessControl,
     pub(crate) clients: Clients,
     pub(crate) persistence: Persistence,
     pub(crate) scripts: Scripts,
@@ -40,7 +42,7 @@ impl Services {
     /// The rooms of a server whose engine is not open yet. It gets the commands of `modules`.
     ///
     /// # Errors
-    /// `InvalidArgument` for a faulty declaration of a module.
+    /// `InvalidArgument` for a faulty declaration of a module or of a user.
     pub(crate) fn new(
         host: &Host,
         config: &Config,
@@ -56,6 +58,7 @@ impl Services {
             settings: Arc::clone(&config.settings),
             limits: config.limits,
             logs: config.logs.clone(),
+            access: AccessControl::new(host, &config.settings, registry.catalog())?,
             clients: Clients::new(workers, &config.settings, &config.limits),
             persistence: Persistence::new(host, config, Arc::clone(&statistics))?,
             statistics,

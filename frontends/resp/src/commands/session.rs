@@ -10,6 +10,9 @@ use super::blocked::Blocked;
 use super::entry::{CommandEntry, Treatment};
 use super::services::Services;
 use super::transacting::{Queue, Transacting};
+use crate::access::audit::{Actor, Event};
+use crate::access::denials::{Denial, Reason};
+use crate::access::user::{Login, User};
 use crate::clients::client::{Client, ClientFlags};
 use crate::clients::pubsub::Subscriptions;
 use crate::clients::tracking;
@@ -52,8 +55,12 @@ pub(crate) struct Session {
     pub(crate) worker: usize,
     pub(crate) keyspace: KeyspaceId,
     replies: Replies,
-    /// The client may run commands: it gave the password, or there is none.
+    pub(super) login: Login,
+    /// The client may run commands: it has logged in, or the default user needs no password.
     pub(crate) is_authenticated: bool,
+    /// The audit log has a request of this client that came before a login.
+    is_missing_login_audited: bool,
+    failed_logins: u32,
     pub(super) modes: Modes,
     pub(super) subscriptions: Option<Box<Subscriptions>>,
     /// Set by CLIENT TRACKING ON.
@@ -78,13 +85,17 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(client: Arc<Client>, worker: usize) -> Self {
+    pub(crate) fn new(services: &Services, client: Arc<Client>, worker: usize) -> Self {
+        let user = services.access.users.default_user();
         Self {
             client,
             worker,
             keyspace: KeyspaceId::DEFAULT,
             replies: Replies::On,
-            is_authenticated: false,
+            login: Login::new(Arc::clone(user)),
+            is_authenticated: user.permissions().is_open(),
+            is_missing_login_audited: false,
+            failed_logins: 0,
             modes: Modes::empty(),
             subscriptions: None,
             tracking: None,
@@ -97,6 +108,48 @@ impl Session {
 
             meter: Meter::default(),
             is_closing: false,
+        }
+    }
+
+    pub(super) fn log_in(&mut self, user: Arc<User>) {
+        self.client.set_user(&user);
+        self.login = Login::new(user);
+        self.is_authenticated = true;
+    }
+
+    /// Goes back to the user of a new connection.
+    pub(super) fn log_out(&mut self, services: &Services) {
+        let user = services.access.users.default_user();
+        self.log_in(Arc::clone(user));
+        self.is_authenticated = user.permissions().is_open();
+    }
+
+    /// Writes an event of this client to the audit log.
+    pub(super) fn audit(&self, services: &Services, event: impl FnOnce() -> Event) {
+        let user = self.is_authenticated.then(|| &*self.login.user().name);
+        let actor = Actor { address: &self.client.peer, id: Some(self.client.id), user };
+        services.access.audit.write(&actor, event);
+    }
+
+    /// Audits only the first request before a login, so that a stranger cannot fill the log with
+    /// one long pipeline.
+    pub(super) fn audit_missing_login(&mut self, services: &Services, command: &str) {
+        if !std::mem::replace(&mut self.is_missing_login_audited, true) {
+            self.audit(services, || Event::refusal("no-login", command));
+        }
+    }
+
+    pub(super) fn count_failed_login(&mut self) {
+        self.failed_logins = self.failed_logins.saturating_add(1);
+    }
+
+    /// Audits a denial. Of a client's failed logins, only the 1st, 2nd, 4th, 8th and so on get a
+    /// line, for the same reason.
+    pub(super) fn audit_denial(&self, services: &Services, denial: &Denial) {
+        if denial.reason != Reason::Password {
+            self.audit(services, || Event::denial(denial));
+        } else if self.failed_logins.is_power_of_two() {
+            self.audit(services, || Event::denial(denial).with_attempts(self.failed_logins));
         }
     }
 

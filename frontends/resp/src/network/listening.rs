@@ -1,60 +1,94 @@
-//! [`Listening`]: the listening sockets, one per worker and address, all on one port.
+//! [`Listening`]: the listening sockets. Each worker has one for each address and port.
 //!
 //! The kernel spreads connections over the workers. The sockets can be replaced while the server
 //! runs: the new ones listen before the old ones are closed.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::num::NonZeroUsize;
-use std::sync::Mutex;
+use std::os::unix::net::UnixListener;
+use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::sync::Notify;
 
+use super::tls::Tls;
+use super::unix::SocketFile;
 use crate::configuration::settings::Settings;
 use crate::system::lock;
 
-/// Listening sockets that no worker accepts from yet.
-pub(crate) struct Listeners {
-    pub(crate) port: u16,
-    pub(crate) per_worker: Vec<Vec<TcpListener>>,
-    endpoints: Vec<SocketAddr>,
+/// A listening socket of one worker.
+pub(crate) enum Listener {
+    Tcp(TcpListener),
+    Tls(TcpListener),
+    Unix(UnixListener, Arc<str>),
 }
 
-/// The listening sockets of a running server.
+/// Where the server listens by TCP.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Endpoints {
+    plain: Vec<SocketAddr>,
+    tls: Vec<SocketAddr>,
+}
+
+impl Endpoints {
+    /// The port without TLS; 0 if there is none.
+    fn port(&self) -> u16 {
+        self.plain.first().map_or(0, SocketAddr::port)
+    }
+}
+
+/// The listening sockets of a server.
 pub(crate) struct Listening {
-    endpoints: Mutex<Vec<SocketAddr>>,
+    pub(crate) tls: Tls,
+    endpoints: Mutex<Endpoints>,
+    unix: Option<SocketFile>,
     handovers: Box<[Handover]>,
 }
 
 /// Hands new sockets to a worker.
 #[derive(Default)]
 struct Handover {
-    listeners: Mutex<Option<Vec<TcpListener>>>,
+    listeners: Mutex<Option<Vec<Listener>>>,
     changed: Notify,
 }
 
 impl Listening {
-    /// Gives each worker its sockets.
-    pub(crate) fn new(listeners: Listeners) -> Self {
-        let handovers = listeners.per_worker.iter().map(|_| Handover::default()).collect();
-        let listening = Self { endpoints: Mutex::default(), handovers };
-        listening.hand_out(listeners);
-        listening
+    /// Listens where the parameters say.
+    ///
+    /// # Errors
+    /// `Locked`, `InvalidArgument` or `Io` for an address that cannot be listened on, saying what to
+    /// do; `InvalidArgument` for a fault in the files or parameters of TLS.
+    pub(crate) fn start(settings: &Settings) -> Result<Self> {
+        let workers = match usize::try_from(settings.io_threads.get()) {
+            Ok(0) | Err(_) => default_workers(),
+            Ok(workers) => workers,
+        };
+        let mut listening = Self::nowhere(workers);
+        listening.tls.load(settings).map_err(|why| Error::invalid("server.tls", why))?;
+        let endpoints = endpoints(settings, &Endpoints::default())?;
+        listening.unix = SocketFile::listen(settings, backlog(settings))?;
+        listening.hand_out(settings, endpoints)?;
+        Ok(listening)
     }
 
-    /// Listens nowhere, until [`change`](Self::change) is called.
+    /// Listens nowhere.
     pub(crate) fn nowhere(workers: usize) -> Self {
         let handovers = (0..workers).map(|_| Handover::default()).collect();
-        Self { endpoints: Mutex::default(), handovers }
+        Self { tls: Tls::default(), endpoints: Mutex::default(), unix: None, handovers }
     }
 
     pub(crate) fn workers(&self) -> usize {
         self.handovers.len()
     }
 
+    /// The port without TLS; 0 if there is none.
+    pub(crate) fn port(&self) -> u16 {
+        lock(&self.endpoints).port()
+    }
+
     /// Waits for the sockets that replace those of a worker.
-    pub(crate) async fn next(&self, worker: usize) -> Vec<TcpListener> {
+    pub(crate) async fn next(&self, worker: usize) -> Vec<Listener> {
         let handover = &self.handovers[worker];
         loop {
             handover.changed.notified().await;
@@ -67,44 +101,70 @@ impl Listening {
     /// Listens where the parameters say now. Returns the port, if anything has changed.
     ///
     /// # Errors
-    /// Those of [`listen`]. The server then listens where it did before.
+    /// Those of [`start`](Self::start). The server then listens where it did before.
     pub(crate) fn change(&self, settings: &Settings) -> Result<Option<u16>> {
         let held = lock(&self.endpoints).clone();
-        let (port, endpoints) = endpoints(settings, &held)?;
+        if held.plain.is_empty() && takes_free_port(settings) {
+            // The operator has closed the plain port, and would not expect another one to open.
+            return Err(Error::invalid("server.listen", "no port would be left; set port first"));
+        }
+        let endpoints = endpoints(settings, &held)?;
         if endpoints == held {
             return Ok(None);
         }
-        let workers = self.handovers.len();
-        self.hand_out(sockets(settings, port, endpoints, workers)?);
-        Ok(Some(port))
+        self.hand_out(settings, endpoints)?;
+        Ok(Some(self.port()))
     }
 
-    fn hand_out(&self, listeners: Listeners) {
-        *lock(&self.endpoints) = listeners.endpoints;
-        for (handover, listeners) in self.handovers.iter().zip(listeners.per_worker) {
+    fn hand_out(&self, settings: &Settings, endpoints: Endpoints) -> Result<()> {
+        let per_worker = self.handovers.iter().map(|_| self.sockets(settings, &endpoints));
+        let per_worker: Vec<Vec<Listener>> = per_worker.collect::<Result<_>>()?;
+        *lock(&self.endpoints) = endpoints;
+        for (handover, listeners) in self.handovers.iter().zip(per_worker) {
             *lock(&handover.listeners) = Some(listeners);
             handover.changed.notify_one();
         }
+        Ok(())
+    }
+
+    /// The sockets of one worker.
+    fn sockets(&self, settings: &Settings, endpoints: &Endpoints) -> Result<Vec<Listener>> {
+        let plain = endpoints.plain.iter().map(|at| listen(settings, *at).map(Listener::Tcp));
+        let tls = endpoints.tls.iter().map(|at| listen(settings, *at).map(Listener::Tls));
+        let unix = self.unix.iter().map(|file| {
+            let shared = file.share().map_err(|error| Error::io("server.listen", error))?;
+            Ok(Listener::Unix(shared, Arc::clone(&file.path)))
+        });
+        plain.chain(tls).chain(unix).collect()
     }
 }
 
-/// Listens where the parameters say.
-///
-/// # Errors
-/// `Locked`, `InvalidArgument` or `Io` for an address that cannot be listened on, saying what to
-/// do.
-pub(crate) fn listen(settings: &Settings) -> Result<Listeners> {
-    let workers = match usize::try_from(settings.io_threads.get()) {
-        Ok(0) | Err(_) => default_workers(),
-        Ok(workers) => workers,
-    };
-    let (port, endpoints) = endpoints(settings, &[])?;
-    sockets(settings, port, endpoints, workers)
+/// Whether `port 0` means a free port. Beside TLS or a Unix socket it means none, as in Redis.
+fn takes_free_port(settings: &Settings) -> bool {
+    settings.port.get() == 0 && settings.tls_port.get() == 0 && settings.unixsocket.is_empty()
 }
 
-/// The port and the addresses that can be listened on. The server already listens on `held`.
-fn endpoints(settings: &Settings, held: &[SocketAddr]) -> Result<(u16, Vec<SocketAddr>)> {
-    let mut port = u16::try_from(settings.port.get()).unwrap_or(0);
+/// Where the server can listen. It already listens on `held`.
+fn endpoints(settings: &Settings, held: &Endpoints) -> Result<Endpoints> {
+    let held = [held.plain.as_slice(), &held.tls].concat();
+    let [port, tls_port] =
+        [&settings.port, &settings.tls_port].map(|it| u16::try_from(it.get()).unwrap_or(0));
+    if port != 0 && port == tls_port {
+        let why = format!("port and tls-port are both {port}; for TLS alone, set port 0");
+        return Err(Error::invalid("server.listen", why));
+    }
+    let mut endpoints = Endpoints::default();
+    if port != 0 || takes_free_port(settings) {
+        endpoints.plain = addresses(settings, port, &held)?;
+    }
+    if tls_port != 0 {
+        endpoints.tls = addresses(settings, tls_port, &held)?;
+    }
+    Ok(endpoints)
+}
+
+/// The addresses of `bind` that can be listened on at a port. Port 0 is replaced by a free one.
+fn addresses(settings: &Settings, mut port: u16, held: &[SocketAddr]) -> Result<Vec<SocketAddr>> {
     let mut addresses = Vec::new();
     for bind_address in &settings.bind.get().0 {
         let address = bind_address.address;
@@ -127,29 +187,19 @@ fn endpoints(settings: &Settings, held: &[SocketAddr]) -> Result<(u16, Vec<Socke
     if addresses.is_empty() {
         return Err(Error::invalid("server.listen", "no address to listen on; give --bind"));
     }
-    Ok((port, addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect()))
+    Ok(addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect())
 }
 
-fn sockets(
-    settings: &Settings,
-    port: u16,
-    endpoints: Vec<SocketAddr>,
-    workers: usize,
-) -> Result<Listeners> {
-    let backlog = i32::try_from(settings.tcp_backlog.get()).unwrap_or(i32::MAX);
-    let mut per_worker = Vec::with_capacity(workers);
-    for _ in 0..workers {
-        let mut listeners = Vec::with_capacity(endpoints.len());
-        for at in &endpoints {
-            let socket = bind(at.ip(), port, PortUse::SharedByWorkers)?;
-            let failed = |error| cannot_listen(at.ip(), port, error);
-            socket.listen(backlog).map_err(failed)?;
-            socket.set_nonblocking(true).map_err(failed)?;
-            listeners.push(TcpListener::from(socket));
-        }
-        per_worker.push(listeners);
-    }
-    Ok(Listeners { port, per_worker, endpoints })
+fn backlog(settings: &Settings) -> i32 {
+    i32::try_from(settings.tcp_backlog.get()).unwrap_or(i32::MAX)
+}
+
+fn listen(settings: &Settings, at: SocketAddr) -> Result<TcpListener> {
+    let socket = bind(at.ip(), at.port(), PortUse::SharedByWorkers)?;
+    let failed = |error| cannot_listen(at.ip(), at.port(), error);
+    socket.listen(backlog(settings)).map_err(failed)?;
+    socket.set_nonblocking(true).map_err(failed)?;
+    Ok(TcpListener::from(socket))
 }
 
 /// Whether other sockets may listen on the same port.

@@ -3,7 +3,8 @@
 //! | module | subject |
 //! |---|---|
 //! | [`listening`] | the listening sockets |
-//! | [`transport`], `tcp` | what a connection reads from and writes to; TCP as such a transport |
+//! | [`transport`] | what a connection reads from and writes to |
+//! | [`tcp`], [`tls`], [`unix`] | the three transports |
 //! | [`input`] | bytes that have arrived and are not parsed yet |
 //! | [`incoming`], [`outgoing`], [`socket`], [`socket_ring`] | reads and writes of many connections together |
 //! | [`polled_ring`] | the io_uring of files in a worker's runtime |
@@ -18,4 +19,6 @@ pub(crate) mod socket;
 #[expect(unsafe_code, reason = "the kernel reads and writes buffers through a ring")]
 pub(crate) mod socket_ring;
 pub(crate) mod tcp;
+pub(crate) mod tls;
 pub(crate) mod transport;
+pub(crate) mod unix;

@@ -10,6 +10,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::transport::{Detached, PlainSocket, Transport};
+use crate::clients::address::Address;
 use crate::clients::client::Endpoints;
 use crate::configuration::settings::Settings;
 
@@ -18,8 +19,8 @@ const KEEPALIVE_PROBES: u32 = 3;
 
 /// Sets the options of a connection that was just accepted, and returns its addresses.
 pub(crate) fn prepare(stream: &TcpStream, settings: &Settings) -> io::Result<Endpoints> {
-    let peer = stream.peer_addr()?;
-    let local = stream.local_addr()?;
+    let peer = Address::Tcp(stream.peer_addr()?);
+    let local = Address::Tcp(stream.local_addr()?);
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "replies may be delayed");
     }

@@ -11,7 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A stream of bytes that is bound to the runtime of one worker.
 ///
-/// A connection never flushes. So a write may count only the bytes that the socket has taken.
+/// A connection never flushes. So a write may count only the bytes that the socket has taken. After
+/// a write that has to wait, the next one begins with the same bytes.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {
     /// Waits, without a buffer, until a read may yield something.
     fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;

@@ -39,11 +39,9 @@ impl Commands {
         config.settings.set("proto-max-bulk-len", STRING_BYTES_MAX)?;
         let services = Arc::new(Services::new(&host, &config, Listening::nowhere(1), Vec::new())?);
         services.open(opening::Opening::default())?;
-        let nobody = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-        let ends = Endpoints { peer: nobody, local: nobody, descriptor: -1 };
+        let ends = Endpoints::nowhere();
         let client = Client::new(1, ends, 0, Arc::clone(&services.settings), REPLY_BYTES_MAX);
-        let mut session = Session::new(Arc::new(client), 0);
-        session.is_authenticated = true;
+        let session = Session::new(&services, Arc::new(client), 0);
         Ok(Self {
             services,
             session,

@@ -22,7 +22,7 @@ use self::metrics::{MetricsServer, MetricsSocket};
 use crate::commands::Services;
 use crate::configuration::config::{AppendFsync, Config};
 use crate::configuration::settings::paths::absolute;
-use crate::network::listening::{Listening, listen};
+use crate::network::listening::Listening;
 use crate::persistence::opening::{Opening, Wrap};
 use crate::system::allocator;
 use crate::system::descriptors::clients_within_descriptors;
@@ -109,16 +109,16 @@ impl Server {
     ) -> Result<Self> {
         allocator::configure();
         let settings = &config.settings;
-        let listeners = listen(settings)?;
+        let listening = Listening::start(settings)?;
         let metrics = MetricsSocket::bind(&settings.metrics_addr.to_text())?;
-        let workers = listeners.per_worker.len();
+        let workers = listening.workers();
         // Values that were left to the server are known now. CONFIG GET shows them.
         settings.resolve("dir", &absolute(&settings.dir.to_text()))?;
         resolve_max_clients(config)?;
-        settings.resolve("port", &listeners.port.to_string())?;
+        settings.resolve("port", &listening.port().to_string())?;
         settings.resolve("io-threads", &workers.to_string())?;
         let opening = Opening { wrap, setups: modules.iter_mut().flat_map(take_setups).collect() };
-        let services = Arc::new(Services::new(host, config, Listening::new(listeners), modules)?);
+        let services = Arc::new(Services::new(host, config, listening, modules)?);
         let mut server =
             Self { services, workers: Vec::new(), metrics: None, opened: Mutex::default() };
         let (placement, arrivals) = Placement::new(workers);
@@ -158,7 +158,17 @@ impl Server {
         self.metrics.as_ref().map(MetricsServer::address)
     }
 
-    /// The port it listens on.
+    /// Opens the audit log again, and reads the certificates of TLS again. The program does that at
+    /// SIGHUP. What fails is logged, and stays as it was.
+    pub fn reopen_files(&self) {
+        let Services { access, listening, settings, .. } = &*self.services;
+        access.audit.reopen();
+        if let Err(error) = settings.while_unchanged(|| listening.tls.load(settings)) {
+            tracing::error!(error, "the certificates stay as they were");
+        }
+    }
+
+    /// The port it listens on without TLS; 0 if there is none.
     pub fn port(&self) -> u16 {
         u16::try_from(self.services.settings.port.get()).unwrap_or(0)
     }

@@ -107,7 +107,7 @@ fn serve(line: &cli::CommandLine, modules: Vec<Module>) -> Result<()> {
     let reason = runtime.block_on(async {
         loop {
             let signal = tokio::select! {
-                signal = received(&mut signals, &config.logs) => signal,
+                signal = received(&mut signals, &server, &config.logs) => signal,
                 () = server.shutdown_requested() => return "SHUTDOWN",
             };
             if server.prepare_shutdown(signal) {
@@ -135,7 +135,7 @@ async fn opened(
     loop {
         tokio::select! {
             opened = &mut opened => return opened.map(|()| None),
-            signal = received(signals, logs) => return Ok(Some(signal.name())),
+            signal = received(signals, server, logs) => return Ok(Some(signal.name())),
             () = server.shutdown_requested() => return Ok(Some("SHUTDOWN")),
             () = &mut is_told, if !is_told.is_elapsed() => {
                 supervisor.loading();
@@ -145,9 +145,13 @@ async fn opened(
     }
 }
 
-/// Waits for a signal to stop. SIGHUP reopens the log file meanwhile.
-async fn received(signals: &mut Signals, logs: &Logs) -> StopSignal {
-    match signals.received(|| logs.reopen()).await {
+/// Waits for a signal to stop. SIGHUP reopens the logs and the certificates meanwhile.
+async fn received(signals: &mut Signals, server: &Server, logs: &Logs) -> StopSignal {
+    let reopen = || {
+        logs.reopen();
+        server.reopen_files();
+    };
+    match signals.received(reopen).await {
         Stop::Terminate => StopSignal::Terminate,
         Stop::Interrupt => StopSignal::Interrupt,
     }

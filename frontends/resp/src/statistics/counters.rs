@@ -84,6 +84,8 @@ pub(crate) struct WorkerStats {
     pub(crate) output_bytes_per_second: Counter,
     /// Clients disconnected at an output limit.
     pub(crate) output_disconnections: Counter,
+    /// Denied requests, by what was lacking.
+    pub(crate) denials: [Counter; 4],
     /// The counters of each command, by its number.
     by_command: Box<[CommandStats]>,
     /// Errors by their code.
@@ -173,6 +175,7 @@ impl WorkerStats {
         ] {
             counter.set(0);
         }
+        self.denials.iter().for_each(|counter| counter.set(0));
         self.by_command.iter().for_each(CommandStats::reset);
         self.errors_by_code.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }

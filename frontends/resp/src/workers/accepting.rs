@@ -1,20 +1,24 @@
 //! How a worker accepts connections, and which ones it refuses.
 
-use std::net::TcpListener as StdListener;
+use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinHandle, spawn_local};
 
 use super::Worker;
 use super::connection::{self, ConnectionState};
 use super::fair_share::Turn;
-use crate::clients::auth;
+use crate::access::audit::{Actor, Event};
+use crate::clients::address::Address;
 use crate::clients::client::Endpoints;
-use crate::network::tcp;
+use crate::commands::Services;
+use crate::network::listening::Listener;
 use crate::network::transport::Transport;
+use crate::network::{tcp, unix};
 
 /// The answer to a client beyond `maxclients`.
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
@@ -30,12 +34,57 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// After accepting this many connections, the worker serves those it has.
 const ACCEPTS_PER_TURN: u64 = 4;
 
+/// How long a refused client may take for the handshake of TLS, and to get the reason.
+const REFUSAL_TIME: Duration = Duration::from_secs(1);
+
+/// A [`Listener`] in the runtime of its worker.
+enum Acceptor {
+    Tcp(TcpListener),
+    Tls(TcpListener),
+    Unix(UnixListener, Arc<str>),
+}
+
+impl Acceptor {
+    fn of(listener: Listener) -> io::Result<Self> {
+        Ok(match listener {
+            Listener::Tcp(socket) => Self::Tcp(TcpListener::from_std(socket)?),
+            Listener::Tls(socket) => Self::Tls(TcpListener::from_std(socket)?),
+            Listener::Unix(socket, path) => Self::Unix(UnixListener::from_std(socket)?, path),
+        })
+    }
+
+    /// The next connection; `None` if its client has left already.
+    async fn next(
+        &self,
+        services: &Services,
+    ) -> io::Result<Option<(Box<dyn Transport>, Endpoints)>> {
+        match self {
+            Self::Tcp(listener) | Self::Tls(listener) => {
+                let (stream, _) = listener.accept().await?;
+                let Ok(ends) = tcp::prepare(&stream, &services.settings) else { return Ok(None) };
+                let transport = match self {
+                    Self::Tls(_) => {
+                        services.listening.tls.accept(stream, &services.access.audit)?
+                    }
+                    _ => Box::new(stream),
+                };
+                Ok(Some((transport, ends)))
+            }
+            Self::Unix(listener, path) => {
+                let (stream, _) = listener.accept().await?;
+                let ends = unix::endpoints(&stream, path);
+                Ok(Some((Box::new(stream), ends)))
+            }
+        }
+    }
+}
+
 /// Starts to accept connections from `listeners`.
-pub(super) fn accept_from(listeners: Vec<StdListener>, worker: &Rc<Worker>) -> Vec<JoinHandle<()>> {
+pub(super) fn accept_from(listeners: Vec<Listener>, worker: &Rc<Worker>) -> Vec<JoinHandle<()>> {
     let mut accepting = Vec::new();
     for listener in listeners {
-        match TcpListener::from_std(listener) {
-            Ok(listener) => accepting.push(spawn_local(accept(listener, Rc::clone(worker)))),
+        match Acceptor::of(listener) {
+            Ok(acceptor) => accepting.push(spawn_local(accept(acceptor, Rc::clone(worker)))),
             Err(error) => {
                 tracing::error!(%error, "a worker cannot listen; stopping");
                 worker.services.instance.request_shutdown();
@@ -45,20 +94,20 @@ pub(super) fn accept_from(listeners: Vec<StdListener>, worker: &Rc<Worker>) -> V
     accepting
 }
 
-async fn accept(listener: TcpListener, worker: Rc<Worker>) {
+async fn accept(acceptor: Acceptor, worker: Rc<Worker>) {
     // New connections together get the share of one existing connection.
     let mut turn = Turn::default();
     for count in 1_u64.. {
         if count.is_multiple_of(ACCEPTS_PER_TURN) {
             tokio::task::yield_now().await;
         }
-        match listener.accept().await {
-            Ok((stream, _)) => {
+        match acceptor.next(&worker.services).await {
+            Ok(accepted) => {
                 if turn.wake(&worker.fair_share) {
                     worker.fair_share.wait(&mut turn).await;
                 }
-                if let Ok(ends) = tcp::prepare(&stream, &worker.services.settings) {
-                    connect(Box::new(stream), ends, &worker);
+                if let Some((transport, ends)) = accepted {
+                    connect(transport, ends, &worker);
                 }
                 turn.rest(&worker.fair_share);
             }
@@ -73,7 +122,9 @@ async fn accept(listener: TcpListener, worker: Rc<Worker>) {
 /// Serves a new connection, or tells it why not.
 pub(super) fn connect(transport: Box<dyn Transport>, ends: Endpoints, worker: &Rc<Worker>) {
     let services = &worker.services;
-    if auth::is_refused(&services.settings, ends.peer.ip()) {
+    if is_kept_out(services, &ends.peer) {
+        let actor = Actor { address: &ends.peer, id: None, user: None };
+        services.access.audit.write(&actor, || Event::refusal("protected-mode", "connection"));
         tracing::warn!(peer = %ends.peer, "refused: protected mode");
         worker.stats().rejected_connections.add(1);
         return refuse(transport, PROTECTED);
@@ -87,8 +138,15 @@ pub(super) fn connect(transport: Box<dyn Transport>, ends: Endpoints, worker: &R
     connection::spawn(transport, worker, ConnectionState::new(worker, client));
 }
 
+/// Whether `protected-mode` refuses a client: it is on another machine, and needs no password.
+fn is_kept_out(services: &Services, peer: &Address) -> bool {
+    services.settings.protected_mode.get()
+        && !peer.is_local()
+        && services.access.users.default_user().permissions().takes_any_password()
+}
+
 /// Sends the reason and closes the connection.
 fn refuse(mut transport: Box<dyn Transport>, why: &'static [u8]) {
     // A new socket has room for the text. If not, the client sees the end without the reason.
-    spawn_local(async move { transport.write(why).await });
+    spawn_local(async move { tokio::time::timeout(REFUSAL_TIME, transport.write(why)).await });
 }

@@ -143,15 +143,15 @@ fn other_machines_are_turned_away_while_there_is_no_password() {
     outside.expect(b"+OK\r\n+PONG\r\n");
 }
 
-/// The commands about users show that there is one.
 #[test]
-fn the_default_user_is_the_only_one() {
+fn a_new_server_has_only_the_default_user() {
     let server = TestServer::on("memory:");
     let mut client = server.client();
-    client.check("ACL GETUSER nobody", "*-1\r\n");
+    client.check("ACL GETUSER nobody", "$-1\r\n");
     client.check(
         "ACL GETUSER default",
-        "*12\r\n$5\r\nflags\r\n*2\r\n$2\r\non\r\n$6\r\nnopass\r\n$9\r\npasswords\r\n*0\r\n$8\r\ncommands\r\n\
+        "*12\r\n$5\r\nflags\r\n*3\r\n$2\r\non\r\n$6\r\nnopass\r\n$16\r\nsanitize-payload\r\n\
+         $9\r\npasswords\r\n*0\r\n$8\r\ncommands\r\n\
          $5\r\n+@all\r\n$4\r\nkeys\r\n$2\r\n~*\r\n$8\r\nchannels\r\n$2\r\n&*\r\n$9\r\nselectors\r\n*0\r\n",
     );
     client.check("ACL DELUSER a b", ":0\r\n");

@@ -31,3 +31,5 @@ mod settings;
 mod strings_as_structures;
 mod tracking;
 mod transactions;
+mod transports;
+mod users;

@@ -9,6 +9,7 @@ const ROOMS: &[&str] = &[
     "system",
     "configuration",
     "statistics",
+    "access",
     "clients",
     "persistence",
     "scripts",

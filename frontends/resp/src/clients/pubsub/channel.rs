@@ -58,6 +58,10 @@ impl Channel {
         is_last
     }
 
+    pub(super) fn subscribers(&self) -> Vec<Arc<Client>> {
+        lock(&self.subscribers).clone()
+    }
+
     /// Sends a message to all subscribers. Returns how many there are.
     pub(super) fn send(&self, push: &Push) -> usize {
         let subscribers = lock(&self.subscribers);

@@ -26,6 +26,7 @@ use ferrokit_redis::glob;
 use self::channel::Channel;
 use super::client::Client;
 use super::push::Push;
+use crate::access::selector::Topic;
 use crate::system::lock;
 
 pub(crate) use subscriptions::{Kind, Subscriptions};
@@ -108,6 +109,11 @@ impl Channels {
             );
         }
         names
+    }
+
+    fn all(&self) -> Vec<Arc<Channel>> {
+        let of_shard = |shard| lock::<ByName>(shard).values().cloned().collect::<Vec<_>>();
+        self.shards.iter().flat_map(of_shard).collect()
     }
 
     fn count(&self) -> usize {
@@ -193,6 +199,18 @@ impl PubSub {
     /// How many clients are subscribed to a channel or shard channel.
     pub(crate) fn subscribers(&self, kind: Kind, name: &[u8]) -> usize {
         self.table(kind).map_or(0, |table| table.subscribers(name))
+    }
+
+    /// The subscribers of the topics that `is_wanted` picks. A client may come several times.
+    pub(crate) fn subscribers_where(
+        &self,
+        is_wanted: impl Fn(Topic<'_>) -> bool,
+    ) -> Vec<Arc<Client>> {
+        let mut channels = [self.channels.all(), self.shard_channels.all()].concat();
+        channels.retain(|channel| is_wanted(Topic::Channel(channel.name())));
+        let patterns = self.patterns();
+        let patterns = patterns.values().filter(|it| is_wanted(Topic::Pattern(it.name())));
+        channels.iter().chain(patterns).flat_map(|channel| channel.subscribers()).collect()
     }
 
     fn table(&self, kind: Kind) -> Option<&Channels> {

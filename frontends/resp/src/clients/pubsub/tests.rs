@@ -1,7 +1,5 @@
 //! Tests of subscriptions and of the delivery of messages, without connections.
 
-use std::net::{Ipv4Addr, SocketAddr};
-
 use ferrokit_protocol::{Protocol, Reply};
 
 use super::*;
@@ -9,8 +7,7 @@ use crate::clients::client::Endpoints;
 use crate::configuration::settings::Settings;
 
 fn client(id: u64) -> Arc<Client> {
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-    let ends = Endpoints { peer: address, local: address, descriptor: 0 };
+    let ends = Endpoints::nowhere();
     Arc::new(Client::new(id, ends, 0, Arc::new(Settings::default()), 1 << 30))
 }
 

@@ -1,7 +1,5 @@
 //! Tests of the tracking table and of broadcast mode, without connections.
 
-use std::net::{Ipv4Addr, SocketAddr};
-
 use ferrokit_protocol::{Protocol, Reply};
 
 use super::*;
@@ -22,8 +20,7 @@ fn fixture(keys_max: &str) -> Fixture {
 
 impl Fixture {
     fn tracker(&self) -> Arc<Client> {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        let ends = Endpoints { peer: address, local: address, descriptor: 0 };
+        let ends = Endpoints::nowhere();
         let client = self.clients.connect(0, ends, 0).unwrap();
         let mut reply = Reply::new(Protocol::Resp2, 1 << 20);
         client.set_protocol(Protocol::Resp3, &mut reply);

@@ -1,15 +1,20 @@
-//! ACL for a server with one user, `default`, which may do everything.
+//! ACL: shows and changes the users.
 
 use ferrokit_engine::Error;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
-use ferrokit_protocol::shown;
+use ferrokit_protocol::{Reply, shown};
 use ferrokit_redis::Refusal;
 
 use super::help;
-use crate::clients::auth::DEFAULT_USER;
+use crate::access::audit::Event;
+use crate::access::declarations;
+use crate::access::selector::Selector;
+use crate::access::users::{Change, DEFAULT_USER, is_name};
+use crate::clients::client::Ending;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::permission;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("server", Categories::empty());
@@ -35,6 +40,7 @@ pub(super) fn declare(commands: &mut Commands) {
     group
         .immediate("acl|dryrun", AtLeast(4), dry_run)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
+        .secrets(|_, index| index > 3)
         .summary("Tells whether a user would be allowed to run a command, and does not run it.")
         .arguments("username:string command:string [arg:string...]")
         .complexity("O(1)")
@@ -72,7 +78,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N). Where N is the number of configured users.")
         .since("6.0.0");
     group
-        .immediate("acl|load", Exactly(2), file)
+        .command("acl|load", Exactly(2), load)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Reads the users from the ACL file again.")
         .complexity("O(N). Where N is the number of configured users.")
@@ -85,7 +91,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) with N being the number of entries shown.")
         .since("6.0.0");
     group
-        .immediate("acl|save", Exactly(2), file)
+        .command("acl|save", Exactly(2), save)
         .flags(Flags::ADMIN | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .summary("Writes the users to the ACL file.")
         .complexity("O(N). Where N is the number of configured users.")
@@ -121,6 +127,9 @@ fn cat(cx: &mut Context<'_>) -> Outcome {
         Categories::all().names().for_each(|name| cx.reply.bulk(name.as_bytes()));
         return Ok(());
     };
+    if cx.args.len() > 3 {
+        return Err(help::wrong_subcommand(cx, "ACL"));
+    }
     let unknown = || Refusal::Text(format!("ERR Unknown category '{}'", shown(asked)).into());
     let category = Categories::named(asked).ok_or_else(unknown)?;
     // A container has the categories of its subcommands.
@@ -131,51 +140,66 @@ fn cat(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// Refuses to show the user's rules if there is a password: they would contain its digest, which is
-/// not stored.
-fn check_is_shown(cx: &Context<'_>) -> Outcome {
-    if cx.services.settings.requirepass.is_empty() {
-        return Ok(());
-    }
-    Err(Refusal::text("ERR the rules of a user with a password cannot be shown"))
-}
-
-/// The one user, in the format of an ACL file.
+/// All users, as lines of an ACL file.
 fn list(cx: &mut Context<'_>) -> Outcome {
-    check_is_shown(cx)?;
-    cx.reply.array(1);
-    cx.reply.bulk(b"user default on nopass sanitize-payload ~* &* +@all");
+    let lines = cx.services.access.users.lines();
+    cx.reply.array(lines.len());
+    lines.iter().for_each(|line| cx.reply.bulk(&declarations::text_of(line)));
     Ok(())
 }
 
 /// ACL GETUSER username.
 fn get_user(cx: &mut Context<'_>) -> Outcome {
-    if cx.args.at(2) != DEFAULT_USER {
-        cx.reply.null_array();
+    let Some(user) = cx.services.access.users.get(cx.args.at(2)) else {
+        cx.reply.null();
         return Ok(());
-    }
-    check_is_shown(cx)?;
+    };
+    let permissions = user.permissions();
+    let flags = permissions.flags();
+    let hashes = permissions.password_hashes();
+    let (root, others) = permissions.selectors().split_at(1);
     cx.reply.map(6);
     cx.reply.bulk(b"flags");
-    cx.reply.set(2);
-    ["on", "nopass"].iter().for_each(|flag| cx.reply.bulk(flag.as_bytes()));
+    cx.reply.set(flags.len());
+    flags.iter().for_each(|flag| cx.reply.bulk(flag.as_bytes()));
     cx.reply.bulk(b"passwords");
-    cx.reply.array(0);
-    for (name, rules) in [("commands", "+@all"), ("keys", "~*"), ("channels", "&*")] {
-        cx.reply.bulk(name.as_bytes());
-        cx.reply.bulk(rules.as_bytes());
-    }
+    cx.reply.array(hashes.len());
+    hashes.iter().for_each(|hash| cx.reply.bulk(hash.as_bytes()));
+    write_selector(cx.reply, &root[0]);
     cx.reply.bulk(b"selectors");
-    cx.reply.array(0);
+    cx.reply.array(others.len());
+    for selector in others {
+        cx.reply.map(3);
+        write_selector(cx.reply, selector);
+    }
     Ok(())
 }
 
+/// Writes three entries of a map.
+fn write_selector(reply: &mut Reply, selector: &Selector) {
+    for (name, words) in [
+        ("commands", selector.command_words()),
+        ("keys", selector.key_words()),
+        ("channels", selector.channel_words()),
+    ] {
+        reply.bulk(name.as_bytes());
+        reply.bulk(&words.join(&b' '));
+    }
+}
+
 /// `ACL SETUSER username [rule ...]`.
-fn set_user(_: &mut Context<'_>) -> Outcome {
-    Err(Refusal::text(
-        "ERR there is one user, default, who may do everything; CONFIG SET requirepass gives it a \
-         password",
-    ))
+fn set_user(cx: &mut Context<'_>) -> Outcome {
+    let name = cx.args.at(2);
+    if name.is_empty() {
+        return Err(Refusal::text("ERR Usernames can't be empty"));
+    }
+    if !is_name(name) {
+        return Err(Refusal::text("ERR Usernames can't contain spaces or null characters"));
+    }
+    let changed = cx.services.access.users.set(name, cx.args.from(3));
+    enforce(cx, changed.map_err(|faulty| Refusal::Text(faulty.reply().into()))?);
+    cx.reply.ok();
+    Ok(())
 }
 
 /// `ACL DELUSER username [username ...]`. Answers how many users were removed.
@@ -183,17 +207,43 @@ fn delete_users(cx: &mut Context<'_>) -> Outcome {
     if cx.args.from(2).any(|user| user == DEFAULT_USER) {
         return Err(Refusal::text("ERR The 'default' user cannot be removed"));
     }
-    cx.reply.integer(0);
+    let users = &cx.services.access.users;
+    let changes: Vec<Change> = cx.args.from(2).filter_map(|name| users.remove(name)).collect();
+    cx.reply.count(changes.len());
+    changes.into_iter().for_each(|change| enforce(cx, change));
     Ok(())
 }
 
-/// `ACL DRYRUN username command [arg ...]`. The default user may run every command.
-fn dry_run(cx: &mut Context<'_>) -> Outcome {
-    let user = cx.args.at(2);
-    if user != DEFAULT_USER {
-        let text = format!("ERR User '{}' not found", shown(user));
-        return Err(Refusal::Text(text.into()));
+/// Audits a change, and disconnects the clients that it no longer allows.
+fn enforce(cx: &mut Context<'_>, change: Change) {
+    let clients = &cx.services.clients;
+    let (user, suspects) = match &change {
+        Change::Changed(user) => (user, Vec::new()),
+        Change::LostTopics(user) => {
+            let permissions = user.permissions();
+            (user, clients.pubsub.subscribers_where(|topic| !permissions.allows_topic(topic)))
+        }
+        Change::Removed(user) => (user, clients.table.all()),
+    };
+    let event =
+        if matches!(change, Change::Removed(_)) { Event::user_removed } else { Event::user_set };
+    cx.session.audit(cx.services, || event(user));
+    for client in suspects.iter().filter(|client| client.belongs_to(user)) {
+        if client.id == cx.session.client.id {
+            // The reply is sent first.
+            cx.session.is_closing = true;
+        } else {
+            client.end(Ending::Cut);
+        }
     }
+}
+
+/// `ACL DRYRUN username command [arg ...]`.
+fn dry_run(cx: &mut Context<'_>) -> Outcome {
+    let name = cx.args.at(2);
+    let Some(user) = cx.services.access.users.get(name) else {
+        return Err(Refusal::Text(format!("ERR User '{}' not found", shown(name)).into()));
+    };
     let request = cx.args.tail(3);
     let entry = cx.services.registry.named_by(request).map_err(|_| {
         Refusal::Text(format!("ERR Command '{}' not found", shown(request.at(0))).into())
@@ -201,30 +251,101 @@ fn dry_run(cx: &mut Context<'_>) -> Outcome {
     if !entry.arity.admits(request.len()) {
         return Err(Refusal::wrong_arity(entry.name));
     }
-    cx.reply.ok();
-    Ok(())
-}
-
-/// `ACL LOG [count | RESET]`. It is always empty, since nothing is denied.
-fn log(cx: &mut Context<'_>) -> Outcome {
-    match cx.args.get(2) {
-        Some(word) if word.eq_ignore_ascii_case(b"reset") => cx.reply.ok(),
-        Some(_) => {
-            cx.args.integer(2)?;
-            cx.reply.array(0);
-        }
-        None => cx.reply.array(0),
+    match permission::check(&user.permissions(), entry, request) {
+        Ok(()) => cx.reply.ok(),
+        Err(lack) => cx.reply.bulk(lack.explained(name, entry, request).as_bytes()),
     }
     Ok(())
 }
 
-/// ACL LOAD and ACL SAVE.
-fn file(_: &mut Context<'_>) -> Outcome {
-    Err(Refusal::text(
+/// The entries that ACL LOG shows without a count.
+const LOG_ENTRIES: i64 = 10;
+
+/// `ACL LOG [count | RESET]`.
+fn log(cx: &mut Context<'_>) -> Outcome {
+    let denials = &cx.services.access.denials;
+    let count = match cx.args.len() {
+        2 => LOG_ENTRIES,
+        3 if cx.args.is(2, "reset") => {
+            denials.clear();
+            cx.reply.ok();
+            return Ok(());
+        }
+        3 => cx.args.integer(2)?,
+        _ => return Err(help::wrong_subcommand(cx, "ACL")),
+    };
+    let entries = denials.newest(usize::try_from(count).unwrap_or(0));
+    let now = cx.services.host.env.clock.now().0;
+    let reply = &mut *cx.reply;
+    reply.array(entries.len());
+    for entry in entries {
+        reply.map(10);
+        reply.bulk(b"count");
+        reply.integer(entry.count.cast_signed());
+        for (name, value) in [
+            ("reason", entry.denial.reason.name().as_bytes()),
+            ("context", entry.denial.setting.name().as_bytes()),
+            ("object", &entry.denial.object),
+            ("username", &entry.denial.user),
+        ] {
+            reply.bulk(name.as_bytes());
+            reply.bulk(value);
+        }
+        reply.bulk(b"age-seconds");
+        reply.double(now.saturating_sub(entry.last_unix_millis) as f64 / 1000.0);
+        reply.bulk(b"client-info");
+        reply.bulk(entry.client.as_bytes());
+        for (name, value) in [
+            ("entry-id", entry.id),
+            ("timestamp-created", entry.first_unix_millis),
+            ("timestamp-last-updated", entry.last_unix_millis),
+        ] {
+            reply.bulk(name.as_bytes());
+            reply.integer(value.cast_signed());
+        }
+    }
+    Ok(())
+}
+
+/// The path of the ACL file.
+fn file(cx: &Context<'_>) -> Result<String, Refusal> {
+    Some(cx.services.settings.aclfile.to_text()).filter(|path| !path.is_empty()).ok_or(Refusal::text(
         "ERR This Redis instance is not configured to use an ACL file. You may want to specify users \
          via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis \
          configuration file set) in order to store users in the Redis configuration.",
     ))
+}
+
+async fn load(cx: &mut Context<'_>) -> Outcome {
+    file(cx)?;
+    let services = cx.services;
+    let _one_at_a_time = services.access.using_file.lock().await;
+    let declared = declarations::configured(services.host.fs.as_ref(), &services.settings).await;
+    let changes = declared.and_then(|lines| services.access.users.replace_all(&lines));
+    let changes = changes.map_err(|faults| {
+        let text = format!(
+            "ERR {faults} WARNING: ACL errors detected, no change to the previously active ACL \
+             rules was performed"
+        );
+        Refusal::Text(text.into())
+    })?;
+    changes.into_iter().for_each(|change| enforce(cx, change));
+    cx.reply.ok();
+    Ok(())
+}
+
+async fn save(cx: &mut Context<'_>) -> Outcome {
+    let path = file(cx)?;
+    let access = &cx.services.access;
+    let _one_at_a_time = access.using_file.lock().await;
+    let saved =
+        declarations::save(cx.services.host.fs.as_ref(), &path, &access.users.lines_of_file())
+            .await;
+    saved.map_err(|error| {
+        Refusal::Text(format!("ERR There was an error trying to save the ACLs: {error}").into())
+    })?;
+    cx.reply.ok();
+    Ok(())
 }
 
 /// The longest password that ACL GENPASS makes, in bits.
@@ -253,12 +374,13 @@ fn generate_password(cx: &mut Context<'_>) -> Outcome {
 }
 
 fn users(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.array(1);
-    cx.reply.bulk(b"default");
+    let users = cx.services.access.users.all();
+    cx.reply.array(users.len());
+    users.iter().for_each(|user| cx.reply.bulk(&user.name));
     Ok(())
 }
 
 fn who_am_i(cx: &mut Context<'_>) -> Outcome {
-    cx.reply.bulk(b"default");
+    cx.reply.bulk(&cx.session.login.user().name);
     Ok(())
 }

@@ -135,10 +135,21 @@ async fn set(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// The values of CONFIG SET that are passwords or names of users.
+/// The values of CONFIG SET that are passwords or names of users, or may be under a mistyped name.
 fn is_secret(args: Command<'_>, index: usize) -> bool {
-    let names = ["requirepass", "masterauth", "masteruser", "tls-key-file-pass"];
-    index >= 3 && index % 2 == 1 && names.iter().any(|name| args.is(index - 1, name))
+    let names = [
+        "requirepass",
+        "masterauth",
+        "masteruser",
+        "tls-key-file-pass",
+        "tls-client-key-file-pass",
+    ];
+    if index < 3 || index.is_multiple_of(2) {
+        return false;
+    }
+    let name = args.at(index - 1);
+    let is_known = row(name).is_some() || unsupported::find(name).is_some();
+    !is_known || names.iter().any(|secret| name.eq_ignore_ascii_case(secret.as_bytes()))
 }
 
 /// The parameter of that name, if the client may change it.
@@ -159,7 +170,7 @@ fn changeable(cx: &Context<'_>, name: &[u8]) -> Result<&'static Row, Refusal> {
         return Err(failed(&shown(name), "can't set immutable config"));
     }
     let may_harm = cx.services.settings.enable_protected_configs.get();
-    if row.is_protected() && !may_harm.admits(cx.session.client.peer.ip()) {
+    if row.is_protected() && !may_harm.admits(cx.session.client.peer.is_local()) {
         return Err(failed(&shown(name), "can't set protected config"));
     }
     Ok(row)
@@ -190,6 +201,10 @@ async fn rewrite(cx: &mut Context<'_>) -> Outcome {
 
 /// Rewrites the configuration file. `added` says which missing parameters are added.
 pub(super) async fn rewrite_with(cx: &mut Context<'_>, added: Added) -> Outcome {
+    let users = &cx.services.access.users;
+    if cx.services.settings.aclfile.is_empty() {
+        cx.services.settings.user_lines.set(users.lines_of_configuration());
+    }
     let written = cx.services.settings.rewrite(cx.services.host.fs.as_ref(), added).await;
     written.map_err(|why| Refusal::Text(format!("ERR {why}").into()))?;
     tracing::info!("the configuration file is rewritten");

@@ -10,11 +10,14 @@ use ferrokit_redis::Refusal;
 
 use super::client::check_name;
 use super::modules;
-use crate::clients::auth;
+use crate::access::audit::Event;
+use crate::access::denials::{Denial, Reason};
+use crate::access::users::DEFAULT_USER;
 use crate::clients::client::ClientFlags;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
+use crate::commands::permission;
 use crate::commands::session::{Modes, Replies};
 use crate::configuration::REDIS_VERSION;
 
@@ -130,13 +133,13 @@ fn echo(cx: &mut Context<'_>) -> Outcome {
 /// `AUTH [user] password`. A password alone is an error if none is configured.
 fn auth(cx: &mut Context<'_>) -> Outcome {
     let (user, password) = match cx.args.len() {
-        2 if !auth::is_required(&cx.services.settings) => {
+        2 if cx.services.access.users.default_user().permissions().takes_any_password() => {
             return Err(Refusal::text(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
             ));
         }
-        2 => (b"default".as_slice(), cx.args.at(1)),
+        2 => (DEFAULT_USER, cx.args.at(1)),
         3 => (cx.args.at(1), cx.args.at(2)),
         _ => return Err(Refusal::SYNTAX),
     };
@@ -145,12 +148,16 @@ fn auth(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-fn authenticate(cx: &mut Context<'_>, user: &[u8], password: &[u8]) -> Outcome {
-    if !auth::admits(&cx.services.settings, user, password) {
-        tracing::debug!(client = %cx.session.client.peer, "a wrong password");
+fn authenticate(cx: &mut Context<'_>, name: &[u8], password: &[u8]) -> Outcome {
+    let Some(user) = cx.services.access.users.authenticate(name, password) else {
+        let setting = permission::setting(cx.session, cx.origin);
+        let denial = Denial::new(Reason::Password, setting, cx.args.at(0), name);
+        cx.session.count_failed_login();
+        permission::record(cx.services, cx.session, denial);
         return Err(Refusal::text("WRONGPASS invalid username-password pair or user is disabled."));
-    }
-    cx.session.is_authenticated = true;
+    };
+    cx.session.log_in(user);
+    cx.session.audit(cx.services, Event::login);
     Ok(())
 }
 
@@ -237,7 +244,7 @@ fn reset(cx: &mut Context<'_>) -> Outcome {
     client.remove_flags(ClientFlags::NO_EVICT | ClientFlags::NO_TOUCH);
     client.set_protocol(Protocol::Resp2, cx.reply);
     cx.session.keyspace = KeyspaceId::DEFAULT;
-    cx.session.is_authenticated = !auth::is_required(&cx.services.settings);
+    cx.session.log_out(cx.services);
     // The reply to RESET itself stays skipped after CLIENT REPLY SKIP.
     if cx.session.replies() != Replies::SkipThis {
         cx.session.set_replies(Replies::On);

@@ -1,5 +1,6 @@
 //! Pub/sub: SUBSCRIBE, PUBLISH, PUBSUB and similar commands.
 
+use std::cell::Ref;
 use std::sync::Arc;
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
@@ -7,16 +8,19 @@ use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_redis::Refusal;
 
 use super::help;
+use crate::access::permissions::Permissions;
+use crate::clients::client::Ending;
 use crate::clients::pubsub::{Kind, Subscriptions};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::entry::Treatment;
+use crate::commands::permission;
 use crate::commands::session::Modes;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("pubsub", Categories::empty());
     group
-        .treated(Treatment::WHILE_SUBSCRIBED)
+        .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES | Treatment::TAKES_PATTERNS)
         .immediate("psubscribe", AtLeast(2), psubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .categories(Categories::PUBSUB)
@@ -25,6 +29,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of patterns to subscribe to.")
         .since("2.0.0");
     group
+        .treated(Treatment::PUBLISHES)
         .immediate("publish", Exactly(3), publish)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
         .categories(Categories::PUBSUB)
@@ -103,6 +108,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of patterns to unsubscribe.")
         .since("2.0.0");
     group
+        .treated(Treatment::PUBLISHES)
         .immediate("spublish", Exactly(3), spublish)
         .flags(Flags::PUBSUB | Flags::LOADING | Flags::STALE | Flags::FAST | Flags::MAY_REPLICATE)
         .keys(Keys::at(1, Access::NOT_KEY))
@@ -115,7 +121,7 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .since("7.0.0");
     group
-        .treated(Treatment::WHILE_SUBSCRIBED)
+        .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES)
         .immediate("ssubscribe", AtLeast(2), ssubscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .keys(Keys::rest(1, Access::NOT_KEY))
@@ -125,7 +131,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of shard channels to subscribe to.")
         .since("7.0.0");
     group
-        .treated(Treatment::WHILE_SUBSCRIBED)
+        .treated(Treatment::WHILE_SUBSCRIBED | Treatment::SUBSCRIBES)
         .immediate("subscribe", AtLeast(2), subscribe)
         .flags(Flags::PUBSUB | Flags::NOSCRIPT | Flags::LOADING | Flags::STALE)
         .categories(Categories::PUBSUB)
@@ -229,6 +235,11 @@ fn subscribe_to(cx: &mut Context<'_>, kind: Kind, word: &[u8]) {
         cx.reply.bulk(word);
         cx.reply.bulk(name);
         cx.reply.count(subscriptions.count_with(kind));
+    }
+    // A change of the user since the admission may have missed these subscriptions.
+    let is_denied = |it: Ref<'_, Permissions>| permission::check(&it, cx.entry, cx.args).is_err();
+    if session.login.restrictions().is_some_and(is_denied) {
+        session.client.end(Ending::Cut);
     }
     forget_if_empty(cx);
 }

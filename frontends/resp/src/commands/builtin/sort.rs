@@ -8,6 +8,7 @@ use ferrokit_redis::sort::{SortBy, SortOptions};
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::permission;
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group(
@@ -87,9 +88,13 @@ fn parse<'c>(
             next += 1;
             // A pattern without a star turns sorting off, whatever patterns follow.
             let sorts = options.by != SortBy::Nothing && cx.args.at(next).contains(&b'*');
+            if cx.args.at(next).contains(&b'*') {
+                check_pattern(cx, "BY")?;
+            }
             options.by = if sorts { SortBy::Pattern(cx.args.at(next)) } else { SortBy::Nothing };
         } else if cx.args.is(next, "get") && values >= 1 {
             next += 1;
+            check_pattern(cx, "GET")?;
             options.get.push(cx.args.at(next));
         } else if cx.args.is(next, "store") && store == Store::Allowed && values >= 1 {
             next += 1;
@@ -100,6 +105,15 @@ fn parse<'c>(
         next += 1;
     }
     Ok((options, destination))
+}
+
+/// A pattern may lead to any key.
+fn check_pattern(cx: &Context<'_>, option: &str) -> Outcome {
+    if permission::may_read_any_key(cx.session, cx.entry, cx.args) {
+        return Ok(());
+    }
+    let text = format!("ERR {option} option of SORT denied due to insufficient ACL permissions.");
+    Err(Refusal::Text(text.into()))
 }
 
 async fn sort(cx: &mut Context<'_>, store: Store) -> Outcome {
@@ -138,7 +152,8 @@ fn sort_destination(args: Command<'_>) -> Option<usize> {
         } else if option.eq_ignore_ascii_case(b"by") || option.eq_ignore_ascii_case(b"get") {
             index += 1;
         } else if option.eq_ignore_ascii_case(b"store") && index + 1 < args.len() {
-            destination = Some(index + 1);
+            index += 1;
+            destination = Some(index);
         }
         index += 1;
     }

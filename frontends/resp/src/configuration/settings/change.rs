@@ -9,6 +9,9 @@ pub(crate) enum Change {
     AtOnce,
     /// A subsystem applies the value. If it fails, the old value stays.
     Applied(Subsystem),
+    /// A subsystem applies a changed value once all others are accepted, because it could not undo
+    /// that. It does not fail.
+    Finally(Subsystem),
 }
 
 /// A part of the server that must be told of a new value.
@@ -16,6 +19,9 @@ pub(crate) enum Change {
 pub(crate) enum Subsystem {
     Port,
     Bind,
+    TlsPort,
+    Tls,
+    Password,
     MaxClients,
     ClientLimit,
     TrackingLimit,

@@ -58,6 +58,17 @@ alternatives! {
         Warning = "warning",
         Nothing = "nothing",
     }
+    /// `acl-pubsub-default`: the channels of a new user.
+    ChannelDefault {
+        All = "allchannels",
+        None = "resetchannels",
+    }
+    /// `tls-auth-clients`: whether a client must show a certificate.
+    ClientAuth {
+        No = "no",
+        Yes = "yes",
+        Optional = "optional",
+    }
     /// `log-format`.
     LogFormat {
         Text = "text",

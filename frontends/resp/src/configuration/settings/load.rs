@@ -10,7 +10,7 @@ use ferrokit_service::{config_file, encoding, toml};
 
 use super::unsupported::{self, Unsupported};
 use super::words::split_line;
-use super::{Row, Settings, includes, row};
+use super::{Row, Settings, includes, row, user_lines};
 
 pub(crate) use ferrokit_service::config_file::{FILE_BYTES_MAX, refused};
 
@@ -54,6 +54,8 @@ pub(crate) struct Loader<'s> {
     pub(crate) given: Vec<&'static str>,
     /// Whether `include` is allowed.
     may_include: bool,
+    /// The file that CONFIG REWRITE writes.
+    main_file: Option<String>,
 }
 
 impl<'s> Loader<'s> {
@@ -64,6 +66,7 @@ impl<'s> Loader<'s> {
             without_effect: Vec::new(),
             given: Vec::new(),
             may_include: true,
+            main_file: None,
         }
     }
 
@@ -74,6 +77,7 @@ impl<'s> Loader<'s> {
 
     /// Reads a file: TOML if its name ends so, the syntax of redis.conf otherwise.
     pub(crate) fn file(&mut self, path: &str) -> Result<()> {
+        self.main_file = Some(path.to_owned());
         self.file_at(path, 0)
     }
 
@@ -97,7 +101,13 @@ impl<'s> Loader<'s> {
         if is_toml(name) {
             return toml::lines(name, text)?.into_iter().try_for_each(|(line, words)| {
                 let origin = Origin::File { name: name.to_owned(), line };
-                self.line(&words, &origin)
+                match words.as_slice() {
+                    // TOML has each key once, so the elements of a list are the lines.
+                    [key, users @ ..] if user_lines::is_keyword(key) => users
+                        .iter()
+                        .try_for_each(|it| self.line(&[key.clone(), it.clone()], &origin)),
+                    _ => self.line(&words, &origin),
+                }
             });
         }
         for (index, line) in encoding::lines(text).enumerate() {
@@ -147,6 +157,11 @@ impl<'s> Loader<'s> {
         let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         if let Some(row) = row(name) {
             return self.assign(row, &words, origin);
+        }
+        if user_lines::is_keyword(name) {
+            let is_in_main_file = matches!(origin, Origin::File { name, .. } if Some(name) == self.main_file.as_ref());
+            self.settings.user_lines.add(origin.of(&shown), is_in_main_file, &words);
+            return Ok(());
         }
         match unsupported::find(name) {
             Some(Unsupported { is_harmless: true, why, .. }) => {

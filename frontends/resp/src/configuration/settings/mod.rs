@@ -12,6 +12,7 @@
 //! | [`list`] | values of several words |
 //! | [`choices`] | values that are one of a few names |
 //! | [`output_limits`], [`shutdown_flags`], [`paths`] | values with a syntax of their own |
+//! | [`user_lines`] | the lines that declare users |
 //! | [`unsupported`] | parameters of Redis that have no meaning here |
 //! | [`change`] | how a value takes effect in a running server |
 //! | [`load`], [`rewrite`] | reading configuration, CONFIG REWRITE |
@@ -34,10 +35,10 @@ pub(crate) mod rewrite;
 pub(crate) mod shutdown_flags;
 pub(crate) mod units;
 pub(crate) mod unsupported;
+pub(crate) mod user_lines;
 pub(crate) mod value;
 pub(crate) mod words;
 
-use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -48,6 +49,7 @@ use ferrokit_storage::{Fs, IoBackend};
 use self::change::{Change, Subsystem};
 use self::choices::{Access, Io};
 use self::list::SavePoints;
+use self::user_lines::UserLines;
 use self::value::{ParameterValue, Problem};
 
 pub(crate) use parameters::{ROWS, Values};
@@ -87,6 +89,7 @@ pub(crate) fn row(name: &[u8]) -> Option<&'static Row> {
 #[derive(Default)]
 pub struct Settings {
     values: Values,
+    pub(crate) user_lines: UserLines,
     changing: Mutex<()>,
     rewriting: tokio::sync::Mutex<()>,
     /// The configuration file, for CONFIG REWRITE.
@@ -225,6 +228,11 @@ impl Settings {
         let Some(path) = self.file.get() else {
             return Err("The server is running without a config file".to_owned());
         };
+        if let Some(origin) = self.user_lines.foreign.get() {
+            return Err(format!(
+                "{origin}: this user would be declared twice; move it to {path} or to an aclfile"
+            ));
+        }
         let _one_at_a_time = self.rewriting.lock().await;
         rewrite::rewrite(self, fs, path, added)
             .await
@@ -287,7 +295,15 @@ impl Settings {
         let outcome = outcome.and_then(|()| {
             changes.iter().try_for_each(|(row, _)| match row.change {
                 Change::Applied(subsystem) => apply(subsystem).map_err(|it| refused(row, it)),
-                Change::AtStart | Change::AtOnce => Ok(()),
+                Change::AtStart | Change::AtOnce | Change::Finally(_) => Ok(()),
+            })
+        });
+        let outcome = outcome.and_then(|()| {
+            changes.iter().zip(&before).try_for_each(|((row, _), old)| match row.change {
+                Change::Finally(subsystem) if self.show(row) != *old => {
+                    apply(subsystem).map_err(|it| refused(row, it))
+                }
+                _ => Ok(()),
             })
         });
         if outcome.is_err() {
@@ -322,12 +338,12 @@ impl Settings {
 }
 
 impl Access {
-    /// Whether a client at this address is allowed.
-    pub(crate) fn admits(self, peer: IpAddr) -> bool {
+    /// Whether a client is allowed.
+    pub(crate) fn admits(self, is_local: bool) -> bool {
         match self {
             Self::No => false,
             Self::Yes => true,
-            Self::Local => peer.to_canonical().is_loopback(),
+            Self::Local => is_local,
         }
     }
 }

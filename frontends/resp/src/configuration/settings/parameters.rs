@@ -4,11 +4,11 @@
 use ferrokit_redis::{EncodingLimit, EvictionPolicy};
 
 use super::change::{Change, Subsystem};
-use super::choices::{Access, Io, LogFormat, LogLevel, Supervised};
+use super::choices::{Access, ChannelDefault, ClientAuth, Io, LogFormat, LogLevel, Supervised};
 use super::list::{Bind, KeyEvents, List, Percentiles, SavePoints};
 use super::output_limits::OutputLimits;
 use super::shutdown_flags::ShutdownFlags;
-use super::value::{Choice, Constant, Memory, MemoryOrPercent, Number, Switch, Text};
+use super::value::{Choice, Constant, Memory, MemoryOrPercent, Mode, Number, Switch, Text};
 use super::{Row, Settings, paths};
 use crate::configuration::config::AppendFsync;
 
@@ -46,14 +46,54 @@ macro_rules! settings {
 }
 
 settings! {
-    /// The TCP port; 0 takes a free one.
+    /// The TCP port; 0 takes a free one, or none if there is a tls-port or a unixsocket.
     "port" Change::Applied(Subsystem::Port), port: Number = Number::new(6379, 0, 65535);
     /// Addresses to listen on; * and ::* are all, a minus in front allows that there is no such one.
     "bind" Change::Applied(Subsystem::Bind), bind: List<Bind> = List::new(Bind::local());
+    /// The path of a Unix socket to listen on; empty: none.
+    "unixsocket" Change::AtStart, unixsocket: Text = Text::utf8("", "FILE");
+    /// Its permissions, in octal; 0: as the umask says.
+    "unixsocketperm" Change::AtStart, unixsocketperm: Mode = Mode::default();
     /// Refuse connections from other machines while no password is set.
     "protected-mode" Change::AtOnce, protected_mode: Switch = Switch::new(true);
     /// The password of the default user; empty: none is asked for.
-    "requirepass" Change::AtOnce, requirepass: Text = Text::new("", "PASSWORD");
+    "requirepass" Change::Finally(Subsystem::Password), requirepass: Text = Text::new("", "PASSWORD");
+    /// The file that declares the users; empty: the lines `user NAME RULE...` of the configuration do.
+    "aclfile" Change::AtStart, aclfile: Text = Text::utf8("", "FILE");
+    /// The channels of a new user or selector: none, or all.
+    "acl-pubsub-default" Change::AtOnce, acl_pubsub_default: Choice<ChannelDefault> = Choice::new(1);
+    /// Entries that ACL LOG keeps.
+    "acllog-max-len" Change::AtOnce, acllog_max_len: Number = Number::new(128, 0, EVER);
+    /// The file for logins, refusals and administrative commands, opened again at SIGHUP; empty: none.
+    "audit-logfile" Change::AtStart, audit_logfile: Text = Text::utf8("", "FILE");
+
+    /// The port for TLS, on the addresses of bind; 0: none.
+    "tls-port" Change::Applied(Subsystem::TlsPort), tls_port: Number = Number::new(0, 0, 65535);
+    /// The server's certificate and its chain, in PEM. Setting it, or SIGHUP, reads all files of TLS again.
+    "tls-cert-file" Change::Applied(Subsystem::Tls), tls_cert_file: Text = Text::utf8("", "FILE");
+    /// The key of the certificate, in PEM, without a passphrase.
+    "tls-key-file" Change::Applied(Subsystem::Tls), tls_key_file: Text = Text::utf8("", "FILE");
+    /// The authorities that sign the certificates of clients, in PEM.
+    "tls-ca-cert-file" Change::Applied(Subsystem::Tls), tls_ca_cert_file: Text = Text::utf8("", "FILE");
+    /// A directory with further such files.
+    "tls-ca-cert-dir" Change::Applied(Subsystem::Tls), tls_ca_cert_dir: Text = Text::utf8("", "DIRECTORY");
+    /// Whether a client must show a certificate.
+    "tls-auth-clients" Change::Applied(Subsystem::Tls), tls_auth_clients: Choice<ClientAuth> = Choice::new(1);
+    /// The versions of TLS, among TLSv1.2 and TLSv1.3; empty: both.
+    "tls-protocols" Change::Applied(Subsystem::Tls), tls_protocols: Text = Text::utf8("", "VERSIONS");
+    /// The ciphers of TLS 1.2, as a list for OpenSSL; empty: ECDHE with AES-GCM or ChaCha20.
+    "tls-ciphers" Change::Applied(Subsystem::Tls), tls_ciphers: Text = Text::utf8("", "NAMES");
+    /// The cipher suites of TLS 1.3, separated by colons; empty: all three.
+    "tls-ciphersuites" Change::Applied(Subsystem::Tls), tls_ciphersuites: Text = Text::utf8("", "NAMES");
+    /// Choose the cipher by the server's order, not by the client's.
+    "tls-prefer-server-ciphers" Change::Applied(Subsystem::Tls), tls_prefer_server_ciphers: Switch =
+        Switch::new(false);
+    /// Let clients resume a session with a shorter handshake.
+    "tls-session-caching" Change::Applied(Subsystem::Tls), tls_session_caching: Switch = Switch::new(true);
+    /// Sessions that are kept for that; 0: a million.
+    "tls-session-cache-size" Change::Applied(Subsystem::Tls), tls_session_cache_size: Number =
+        Number::new(20480, 0, INT);
+
     /// Connections that wait to be accepted, per worker.
     "tcp-backlog" Change::AtStart, tcp_backlog: Number = Number::new(511, 0, INT);
     /// Seconds after which the system probes a silent connection; 0: never.

@@ -153,43 +153,31 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
         ..TUNING
     },
     Unsupported {
-        names: &[
-            "tls-port 0",
-            "tls-cert-file ",
-            "tls-key-file ",
-            "tls-key-file-pass ",
-            "tls-client-cert-file ",
-            "tls-client-key-file ",
-            "tls-client-key-file-pass ",
-            "tls-dh-params-file ",
-            "tls-ca-cert-file ",
-            "tls-ca-cert-dir ",
-            "tls-auth-clients yes",
-            "tls-cluster no",
-            "tls-replication no",
-            "tls-protocols ",
-            "tls-ciphers ",
-            "tls-ciphersuites ",
-            "tls-prefer-server-ciphers no",
-            "tls-session-caching yes",
-            "tls-session-cache-size 20480",
-            "tls-session-cache-timeout 300",
-        ],
-        why: "there is no TLS; put a TLS proxy in front",
+        names: &["tls-replication no", "tls-client-cert-file ", "tls-client-key-file "],
+        why: "there is no replication",
+        ..REFUSED
+    },
+    Unsupported { names: &["tls-cluster no"], why: "there is no cluster", ..REFUSED },
+    Unsupported {
+        names: &["tls-key-file-pass ", "tls-client-key-file-pass "],
+        why: "a key has no passphrase here; remove it with `openssl pkey`",
         ..REFUSED
     },
     Unsupported {
-        names: &["aclfile ", "user", "acl-pubsub-default resetchannels"],
-        why: "there is one user, default, with one password (requirepass)",
-        ..REFUSED
+        names: &["tls-dh-params-file "],
+        why: "keys are exchanged on elliptic curves only",
+        ..TUNING
     },
-    Unsupported { names: &["acllog-max-len 128"], why: "there are no access lists", ..TUNING },
     Unsupported {
-        names: &["unixsocket ", "unixsocketperm 0"],
-        why: "there are no Unix sockets; clients connect to bind and port",
+        names: &["tls-session-cache-timeout 300"],
+        why: "a session is kept until newer ones displace it, or the certificates are read again",
+        ..TUNING
+    },
+    Unsupported {
+        names: &["rename-command"],
+        why: "commands keep their names; take them from users by ACL",
         ..REFUSED
     },
-    Unsupported { names: &["rename-command"], why: "commands keep their names", ..REFUSED },
     Unsupported {
         names: &["loadmodule", "enable-module-command no"],
         why: "there are no modules",
@@ -332,7 +320,7 @@ mod tests {
     #[test]
     fn every_parameter_of_redis_acts_or_has_a_reason_why_it_does_not() {
         for name in OF_REDIS.split_whitespace() {
-            let acts = super::super::row(name.as_bytes()).is_some();
+            let acts = name == "user" || super::super::row(name.as_bytes()).is_some();
             let has_reason =
                 find(name.as_bytes()).is_some_and(|unsupported| !unsupported.why.is_empty());
             assert!(acts != has_reason, "{name}: {acts} {has_reason}");

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use ferrokit_redis::integer::parse_integer;
@@ -171,6 +171,38 @@ impl TypedValue for Number {
 
     fn value_hint(&self) -> Hint {
         Hint::Name("N")
+    }
+}
+
+/// The permissions of a file, in octal.
+#[derive(Default)]
+pub(crate) struct Mode(AtomicU32);
+
+impl Mode {
+    pub(crate) fn get(&self) -> u32 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+impl TypedValue for Mode {
+    type Value = u32;
+
+    fn parse(&self, words: &[&[u8]]) -> Result<u32, Problem> {
+        let digits = std::str::from_utf8(only(words)?).unwrap_or_default();
+        let mode = u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o777);
+        mode.ok_or_else(|| "argument must be an octal number up to 777".into())
+    }
+
+    fn store(&self, value: u32) {
+        self.0.store(value, Ordering::Relaxed);
+    }
+
+    fn text(&self) -> Vec<u8> {
+        format!("{:o}", self.get()).into_bytes()
+    }
+
+    fn value_hint(&self) -> Hint {
+        Hint::Name("OCTAL")
     }
 }
 

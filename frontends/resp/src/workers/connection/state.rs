@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ferrokit_protocol::{Arguments, Protocol};
 
-use crate::clients::auth;
 use crate::clients::client::Client;
 use crate::commands::{Services, Session};
 use crate::workers::Worker;
@@ -39,8 +38,7 @@ pub(crate) struct ConnectionState {
 impl ConnectionState {
     /// The state of a connection that `worker` has just accepted.
     pub(crate) fn new(worker: &Worker, client: Arc<Client>) -> Box<Self> {
-        let mut session = Session::new(client, worker.index);
-        session.is_authenticated = !auth::is_required(&worker.services.settings);
+        let session = Session::new(&worker.services, client, worker.index);
         Box::new(Self {
             services: Arc::clone(&worker.services),
             acceptor: worker.index,

@@ -8,6 +8,7 @@ use ferrokit_module::{Categories, Flags, Outcome};
 use ferrokit_protocol::shown;
 use ferrokit_redis::Refusal;
 
+use crate::access::user::User;
 use crate::clients::client::{Client, Ending};
 use crate::clients::line::LastCommand;
 use crate::clients::pause::Paused;
@@ -167,6 +168,7 @@ struct Filter<'f> {
     class: Option<Option<Class>>,
     peer: Option<&'f [u8]>,
     local: Option<&'f [u8]>,
+    user: Option<Arc<User>>,
     spares_self: bool,
 }
 
@@ -186,12 +188,10 @@ impl<'f> Filter<'f> {
                 b"type" => filter.class = Some(client_type(value)?),
                 b"addr" => filter.peer = Some(value),
                 b"laddr" => filter.local = Some(value),
-                // All clients belong to the default user.
-                b"user" if value == b"default" => {}
                 b"user" => {
-                    return Err(Refusal::Text(
-                        format!("ERR No such user '{}'", shown(value)).into(),
-                    ));
+                    let unknown =
+                        || Refusal::Text(format!("ERR No such user '{}'", shown(value)).into());
+                    filter.user = Some(cx.services.access.users.get(value).ok_or_else(unknown)?);
                 }
                 b"skipme" => {
                     filter.spares_self = match value.to_ascii_lowercase().as_slice() {
@@ -212,6 +212,7 @@ impl<'f> Filter<'f> {
             && self.class.is_none_or(|class| class == Some(client.class()))
             && self.peer.is_none_or(|peer| client.peer.to_string().as_bytes() == peer)
             && self.local.is_none_or(|local| client.local.to_string().as_bytes() == local)
+            && self.user.as_ref().is_none_or(|user| client.belongs_to(user))
             && !(self.spares_self && client.id == own_id)
     }
 }

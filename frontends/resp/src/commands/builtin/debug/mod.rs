@@ -41,7 +41,7 @@ const REFUSED: Refusal = Refusal::text(
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 
 async fn debug(cx: &mut Context<'_>) -> Outcome {
-    if !cx.services.settings.enable_debug_command.get().admits(cx.session.client.peer.ip()) {
+    if !cx.services.settings.enable_debug_command.get().admits(cx.session.client.peer.is_local()) {
         return Err(REFUSED);
     }
     let name = cx.args.at(1).to_ascii_lowercase();

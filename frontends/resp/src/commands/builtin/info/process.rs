@@ -31,7 +31,8 @@ pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     out.field("process_id", std::process::id());
     out.field("process_supervised", if is_supervised { "systemd" } else { "no" });
     out.field("run_id", &services.instance.run_id);
-    out.field("tcp_port", services.settings.port.get());
+    let ports = [services.settings.port.get(), services.settings.tls_port.get()];
+    out.field("tcp_port", ports.into_iter().find(|port| *port != 0).unwrap_or(0));
     out.field("server_time_usec", services.instance.unix_micros());
     out.field("uptime_in_seconds", uptime);
     out.field("uptime_in_days", uptime / 86_400);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Text, sum};
+use crate::access::denials::Reason;
 use crate::clients::pubsub::Kind;
 use crate::commands::context::Context;
 
@@ -79,6 +80,13 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
     ] {
         out.field(name, value);
     }
+    for reason in Reason::ALL {
+        let workers = cx.services.statistics.workers.iter();
+        let count: u64 = workers.map(|stats| stats.denials[reason as usize].get()).sum();
+        let name = if reason == Reason::Command { "cmd" } else { reason.name() };
+        out.field(&format!("acl_access_denied_{name}"), count);
+    }
+    out.field("audit_log_lost_lines", cx.services.access.audit.lost_lines());
     // Expired keys are never visible, so none of them are stale.
     out.field("expired_stale_perc", "0.00");
 }

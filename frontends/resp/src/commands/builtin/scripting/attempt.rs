@@ -7,12 +7,13 @@ use ferrokit_protocol::{Arguments, Command, ParseLimits, Parsed, Protocol, Reply
 use ferrokit_redis::{Db, Refusal, Transaction};
 
 use super::execution::Program;
+use crate::commands::admission::Rejection;
 use crate::commands::builtin::transactions;
 use crate::commands::context::{Context, Origin, Request, ScriptState};
 use crate::commands::effects::{Effect, Effects};
 use crate::commands::entry::{CommandEntry, Treatment};
 use crate::commands::registry::NotFound;
-use crate::commands::{admission, invocation};
+use crate::commands::{admission, invocation, permission};
 use crate::scripts::{Kind, Watchdog};
 
 pub(super) const CONFLICT: Stop = Stop("a key of the script is locked");
@@ -106,17 +107,18 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
             Ok(entry) => self.run(entry, args).await?,
             Err(NotFound::Arity(entry)) => {
                 let text = "ERR Wrong number of args calling Redis command from script";
-                self.reject(Some(entry), Refusal::text(text));
+                self.reject(Some(entry), Refusal::text(text).into());
             }
             Err(NotFound::Command | NotFound::Subcommand(_)) => {
-                self.reject(None, Refusal::text("ERR Unknown Redis command called from script"));
+                let text = "ERR Unknown Redis command called from script";
+                self.reject(None, Refusal::text(text).into());
             }
         }
         self.settle_effects()
     }
 
-    fn reject(&mut self, entry: Option<&CommandEntry>, refusal: Refusal) {
-        self.effects.push(invocation::reject(&mut self.reply, entry, refusal));
+    fn reject(&mut self, entry: Option<&CommandEntry>, rejection: Rejection) {
+        self.effects.push(invocation::reject(&mut self.reply, entry, rejection));
     }
 
     async fn lock_keys(&mut self, entry: &CommandEntry, args: Command<'_>) -> Result<(), Stop> {
@@ -154,8 +156,8 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         let request = Request { entry, args, origin };
         let admitted = match admission::admit(services, self.cx.session, request) {
             Ok(admitted) => admitted,
-            Err(refusal) => {
-                self.reject(Some(entry), refusal);
+            Err(rejection) => {
+                self.reject(Some(entry), rejection);
                 return Ok(());
             }
         };
@@ -216,10 +218,11 @@ impl Host for Attempt<'_, '_, '_> {
         Ok(self.reply.unsent())
     }
 
-    /// The only user may run every command.
     fn permits(&mut self, request: &[u8]) -> Option<bool> {
         let args = parse(request, &mut self.arguments)?;
-        self.cx.services.registry.named_by(args).ok().map(|_| true)
+        let entry = self.cx.services.registry.named_by(args).ok()?;
+        let restrictions = self.cx.session.login.restrictions();
+        Some(restrictions.is_none_or(|it| permission::check(&it, entry, args).is_ok()))
     }
 
     fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop> {

@@ -2,7 +2,7 @@
 
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
-use ferrokit_protocol::{OwnedCommand, Protocol, Reply, shown};
+use ferrokit_protocol::{Command, OwnedCommand, Protocol, Reply, shown};
 use ferrokit_redis::streams::{ConsumerName, GroupRead, GroupRefusal, ReadItem, StreamId};
 use ferrokit_redis::{Db, Refusal, Result};
 use smallvec::SmallVec;
@@ -41,6 +41,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .command("xreadgroup", AtLeast(7), in_group)
         .flags(Flags::WRITE | Flags::BLOCKING)
         .keys(Keys::half_behind("STREAMS", 4, Access::READ))
+        .find_keys(keys_in_group)
         .summary("Delivers new or pending entries to a consumer, or waits for some.")
         .arguments(
             "group-block=GROUP{group:string consumer:string} [count:integer=COUNT] \
@@ -49,6 +50,20 @@ pub(super) fn declare(commands: &mut Commands) {
         )
         .complexity("O(log N) for each returned entry")
         .since("5.0.0");
+}
+
+/// The keys of XREADGROUP. Its group or its consumer may be called STREAMS.
+fn keys_in_group(args: Command<'_>) -> Vec<(usize, Access)> {
+    let mut index = 1;
+    while index < args.len() && !args.is(index, "streams") {
+        index += match () {
+            () if args.is(index, "group") => 3,
+            () if args.is(index, "noack") => 1,
+            () => 2,
+        };
+    }
+    let count = args.len().saturating_sub(index + 1) / 2;
+    (index + 1..).take(count).map(|index| (index, Access::READ)).collect()
 }
 
 /// For each key the id after which it is read. `None` is `$` or `>`.

@@ -24,3 +24,12 @@ const RECIPES: [(&str, &str); 3] = [
 pub fn certificate_advice(message: &str) -> Option<&'static str> {
     RECIPES.iter().find(|(symptom, _)| message.contains(symptom)).map(|(_, recipe)| *recipe)
 }
+
+/// The message of an error, with a recipe if a certificate is its cause.
+pub fn with_advice(error: &dyn std::fmt::Display) -> String {
+    let message = error.to_string();
+    match certificate_advice(&message) {
+        Some(advice) => format!("{message} ({advice})"),
+        None => message,
+    }
+}

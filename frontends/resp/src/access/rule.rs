@@ -1,0 +1,103 @@
+//! The words of rules, and why a rule is refused.
+
+use std::borrow::Cow;
+
+use ferrokit_protocol::shown;
+
+/// Why a rule is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Syntax,
+    UnknownCommand,
+    ArgumentOfSubcommand,
+    KeyAfterAllKeys,
+    ChannelAfterAllChannels,
+    NoSuchPassword,
+    MalformedHash,
+    UnclosedSelector,
+}
+
+impl Fault {
+    /// The text that Redis has for it.
+    pub(crate) const fn text(self) -> &'static str {
+        match self {
+            Self::Syntax => "Syntax error",
+            Self::UnknownCommand => "Unknown command or category name in ACL",
+            Self::ArgumentOfSubcommand => "Allowing first-arg of a subcommand is not supported",
+            Self::KeyAfterAllKeys => {
+                "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and \
+                 does not have any effect. Try 'resetkeys' to start with an empty list of patterns"
+            }
+            Self::ChannelAfterAllChannels => {
+                "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and \
+                 does not have any effect. Try 'resetchannels' to start with an empty list of \
+                 channels"
+            }
+            Self::NoSuchPassword => {
+                "The password you are trying to remove from the user does not exist"
+            }
+            Self::MalformedHash => {
+                "The password hash must be exactly 64 characters and contain only lowercase \
+                 hexadecimal characters"
+            }
+            Self::UnclosedSelector => "Unmatched parenthesis in acl selector",
+        }
+    }
+}
+
+/// A refused rule.
+#[derive(Debug)]
+pub(crate) struct FaultyRule {
+    pub(super) rule: Vec<u8>,
+    pub(super) fault: Fault,
+}
+
+impl FaultyRule {
+    /// The error for the client that has sent the rule.
+    pub(crate) fn reply(&self) -> String {
+        let rule = shown(&self.rule);
+        match self.fault {
+            Fault::UnclosedSelector => format!("ERR {} starting at '{rule}'.", self.fault.text()),
+            fault => format!("ERR Error in ACL SETUSER modifier '{rule}': {}", fault.text()),
+        }
+    }
+
+    /// The error for a rule in a file, which may be logged. It shows only rules about commands,
+    /// because any other word may be a misplaced password.
+    pub(super) fn without_secrets(&self) -> String {
+        match self.fault {
+            Fault::UnknownCommand if !self.rule.starts_with(b"(") => {
+                format!(
+                    "Error in applying operation '{}': {}",
+                    shown(&self.rule),
+                    self.fault.text()
+                )
+            }
+            fault => fault.text().to_owned(),
+        }
+    }
+}
+
+/// Makes one rule of the words of each selector, from `(` to `)`.
+pub(super) fn join_selectors<'w>(
+    mut words: impl Iterator<Item = &'w [u8]>,
+) -> Result<Vec<Cow<'w, [u8]>>, FaultyRule> {
+    let mut rules = Vec::new();
+    while let Some(first) = words.next() {
+        let mut rule = Cow::Borrowed(first);
+        while rule.starts_with(b"(") && !rule.ends_with(b")") {
+            let unclosed = || FaultyRule { rule: first.to_vec(), fault: Fault::UnclosedSelector };
+            let word = words.next().ok_or_else(unclosed)?;
+            rule.to_mut().push(b' ');
+            rule.to_mut().extend_from_slice(word);
+        }
+        rules.push(rule);
+    }
+    Ok(rules)
+}
+
+/// Whether a name or a pattern stays one word in an ACL file.
+pub(crate) fn is_one_word(text: &[u8]) -> bool {
+    const VERTICAL_TAB: u8 = 0x0b;
+    !text.iter().any(|byte| byte.is_ascii_whitespace() || matches!(*byte, 0 | VERTICAL_TAB))
+}

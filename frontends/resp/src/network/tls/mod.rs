@@ -1,0 +1,118 @@
+//! [`Tls`]: the certificates and options that new connections get.
+//!
+//! They are replaced as a whole while the server runs. A connection keeps those of its handshake.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `ciphers` | versions and ciphers by OpenSSL's names |
+//! | `stream` | the transport |
+
+mod ciphers;
+mod stream;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+use ferrokit_service::config_file;
+use ferrokit_tls::server::{ClientCertificates, ServerTls};
+use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache};
+use rustls::{ServerConfig, ServerConnection};
+use tokio::net::TcpStream;
+
+use self::stream::TlsStream;
+use super::transport::Transport;
+use crate::access::audit::AuditLog;
+use crate::configuration::settings::Settings;
+use crate::configuration::settings::choices::ClientAuth;
+
+/// rustls allocates its table of sessions at once, so there is no unlimited one.
+const SESSIONS_MAX: u64 = 1_000_000;
+
+#[derive(Default)]
+pub(crate) struct Tls(ArcSwapOption<ServerConfig>);
+
+impl Tls {
+    /// Reads the files and the parameters, if there is a `tls-port`.
+    ///
+    /// # Errors
+    /// What is wrong, in words. The earlier certificates stay in use.
+    pub(crate) fn load(&self, settings: &Settings) -> Result<(), String> {
+        if settings.tls_port.get() != 0 {
+            self.0.store(Some(Arc::new(config(settings)?)));
+        }
+        Ok(())
+    }
+
+    /// Begins TLS on a new connection. The handshake takes place as the transport is used.
+    pub(crate) fn accept(
+        &self,
+        socket: TcpStream,
+        audit: &Arc<AuditLog>,
+    ) -> io::Result<Box<dyn Transport>> {
+        let config = self.0.load_full().ok_or(io::ErrorKind::NotConnected)?;
+        let connection = ServerConnection::new(config).map_err(io::Error::other)?;
+        Ok(Box::new(TlsStream::new(socket, connection, Arc::clone(audit))))
+    }
+}
+
+fn config(settings: &Settings) -> Result<ServerConfig, String> {
+    let certificate = read("tls-cert-file", &settings.tls_cert_file.to_text())?;
+    let key = read("tls-key-file", &settings.tls_key_file.to_text())?;
+    let auth = settings.tls_auth_clients.get();
+    let authorities = if auth == ClientAuth::No { Vec::new() } else { authorities(settings)? };
+    let clients = match auth {
+        ClientAuth::No => ClientCertificates::Unwanted,
+        ClientAuth::Optional => ClientCertificates::Optional(&authorities),
+        ClientAuth::Yes => ClientCertificates::Required(&authorities),
+    };
+    let mut tls = ServerTls::new(&certificate, &key, clients);
+    tls.versions = ciphers::versions(&settings.tls_protocols.to_text())?;
+    tls.suites = ciphers::of_version_13(&settings.tls_ciphersuites.to_text())?;
+    tls.suites.extend(ciphers::of_version_12(&settings.tls_ciphers.to_text())?);
+    let mut config = tls.config()?;
+    config.ignore_client_order = settings.tls_prefer_server_ciphers.get();
+    if settings.tls_session_caching.get() {
+        let wanted = settings.tls_session_cache_size.get_unsigned();
+        let sessions = if wanted == 0 { SESSIONS_MAX } else { wanted.min(SESSIONS_MAX) };
+        config.session_storage = ServerSessionMemoryCache::new(sessions as usize);
+    } else {
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+    }
+    Ok(config)
+}
+
+/// The certificates of `tls-ca-cert-file` and of all files in `tls-ca-cert-dir`.
+fn authorities(settings: &Settings) -> Result<Vec<u8>, String> {
+    let file = settings.tls_ca_cert_file.to_text();
+    let directory = settings.tls_ca_cert_dir.to_text();
+    if file.is_empty() && directory.is_empty() {
+        return Err(
+            "give tls-ca-cert-file or tls-ca-cert-dir, or set tls-auth-clients no".to_owned()
+        );
+    }
+    let mut files = Vec::new();
+    if !file.is_empty() {
+        files.push(read("tls-ca-cert-file", &file)?);
+    }
+    if !directory.is_empty() {
+        let found = read_directory(Path::new(&directory));
+        files.extend(found.map_err(|error| format!("tls-ca-cert-dir '{directory}': {error}"))?);
+    }
+    Ok(files.join(&b'\n'))
+}
+
+fn read_directory(directory: &Path) -> io::Result<Vec<Vec<u8>>> {
+    let paths = std::fs::read_dir(directory)?.map(|entry| entry.map(|entry| entry.path()));
+    let paths: Vec<_> = paths.collect::<io::Result<_>>()?;
+    paths.into_iter().filter(|path| path.is_file()).map(config_file::read).collect()
+}
+
+fn read(parameter: &str, path: &str) -> Result<Vec<u8>, String> {
+    if path.is_empty() {
+        return Err(format!("tls-port needs a {parameter}"));
+    }
+    config_file::read(path).map_err(|error| format!("{parameter} '{path}': {error}"))
+}

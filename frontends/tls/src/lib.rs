@@ -1,0 +1,10 @@
+//! The TLS setup that `ferrokit-server` and `ferrokit-node` share: rustls with ring, certificates in
+//! PEM, and advice on the usual mistakes in them.
+
+#![forbid(unsafe_code)]
+
+mod recipes;
+#[cfg(feature = "server")]
+pub mod server;
+
+pub use recipes::{certificate_advice, with_advice};
