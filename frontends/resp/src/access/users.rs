@@ -26,7 +26,7 @@ const FAULTS_SHOWN: usize = 10;
 pub(crate) enum Change {
     /// They go on with the new permissions.
     Changed(Arc<User>),
-    /// The same, but some of their subscriptions may no longer be allowed.
+    /// The same, but the new permissions may deny some of their subscriptions.
     LostTopics(Arc<User>),
     /// They must be disconnected. Until then they may do nothing.
     Removed(Arc<User>),

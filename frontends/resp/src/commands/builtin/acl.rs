@@ -214,7 +214,7 @@ fn delete_users(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// Audits a change, and disconnects the clients that it no longer allows.
+/// Audits a change, and disconnects the clients whose user or subscription it takes away.
 fn enforce(cx: &mut Context<'_>, change: Change) {
     let clients = &cx.services.clients;
     let (user, suspects) = match &change {
