@@ -8,6 +8,23 @@ use crate::op::Op;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ChangePosition(pub u64);
 
+/// Says which positions mean the same changes as in this log. A log takes a new id whenever it might
+/// give a position to a second change: after a crash, and in a copy of its files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogHistory {
+    /// The id under which the log hands out positions. It is never 0.
+    pub id: u64,
+    /// Earlier ids, the latest first, each with the position at which the log left it.
+    pub forks: Vec<(u64, ChangePosition)>,
+}
+
+impl LogHistory {
+    /// Returns whether the changes before `position` in the history `id` are those of this log.
+    pub fn contains(&self, id: u64, position: ChangePosition) -> bool {
+        id == self.id || self.forks.iter().any(|&(earlier, end)| earlier == id && position <= end)
+    }
+}
+
 /// One change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change<'a> {
@@ -74,6 +91,21 @@ pub struct ChangeBatch<'a> {
 pub trait Changes: Send + Sync {
     /// Returns the position after everything that has taken effect so far.
     fn position(&self) -> ChangePosition;
+
+    /// Returns the history of the positions. `None` if they mean nothing after the engine is closed.
+    fn history(&self) -> Option<LogHistory> {
+        None
+    }
+
+    /// Returns the oldest position at which a feed can be opened, if the engine knows it.
+    fn oldest_position(&self) -> Option<ChangePosition> {
+        None
+    }
+
+    /// Returns whether the open feeds hold so much in memory that writes may soon be refused.
+    fn is_crowded(&self) -> bool {
+        false
+    }
 
     /// Opens a feed of the changes from position `from` on, or from this moment if it is `None`.
     ///

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
@@ -18,6 +18,12 @@ use crate::entry::UnixMillis;
 pub trait Clock: Send + Sync {
     /// Returns the wall clock. It decides what is expired, even if it is set back.
     fn now(&self) -> UnixMillis;
+
+    /// Returns the time that a log records with a write. It differs from [`now`](Self::now) only
+    /// for a [`StoppableClock`].
+    fn timestamp(&self) -> UnixMillis {
+        self.now()
+    }
 
     /// Returns the time since some fixed moment. It never steps backwards.
     fn monotonic(&self) -> Duration;
@@ -72,6 +78,39 @@ impl Env {
 impl std::fmt::Debug for Env {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Env")
+    }
+}
+
+/// A clock that can be stopped at time 0. An engine on a stopped clock finds nothing expired, so
+/// [deltas](crate::deltas) of any age can be applied to it.
+pub struct StoppableClock {
+    clock: Arc<dyn Clock>,
+    is_stopped: AtomicBool,
+}
+
+impl StoppableClock {
+    /// Returns a clock that is stopped.
+    pub fn stopped(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, is_stopped: AtomicBool::new(true) }
+    }
+
+    /// Stops the clock, or lets it show the real time.
+    pub fn set_stopped(&self, is_stopped: bool) {
+        self.is_stopped.store(is_stopped, Ordering::SeqCst);
+    }
+}
+
+impl Clock for StoppableClock {
+    fn now(&self) -> UnixMillis {
+        if self.is_stopped.load(Ordering::Acquire) { UnixMillis(0) } else { self.clock.now() }
+    }
+
+    fn timestamp(&self) -> UnixMillis {
+        self.clock.timestamp()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.clock.monotonic()
     }
 }
 

@@ -58,7 +58,7 @@ pub mod url;
 pub use batch::{BatchOp, WriteBatch};
 pub use bulk::{Bulk, Ingest};
 pub use capabilities::{Capabilities, Tier};
-pub use changes::{Change, ChangeBatch, ChangeFeed, ChangePosition, Changes};
+pub use changes::{Change, ChangeBatch, ChangeFeed, ChangePosition, Changes, LogHistory};
 pub use checkpoint::{Checkpoint, CheckpointInfo};
 pub use deltas::{Delta, DeltaBatch, DeltaFeed};
 pub use edit::{Edit, EditEffect, Splice, Splices};
@@ -67,7 +67,7 @@ pub use engine::{EditValue, KvEngine, KvRead, SweepCursor, Swept};
 pub use entry::{Entry, KeyspaceId, Sequence, UnixMillis, Update};
 #[allow(deprecated, reason = "programs may still use it")]
 pub use env::ExpiryClock;
-pub use env::{Clock, Env, Random, Spawner, Timer};
+pub use env::{Clock, Env, Random, Spawner, StoppableClock, Timer};
 pub use error::{Advice, Error, ErrorKind, Result};
 pub use eviction::{DataLimit, EvictionPolicy, Limited};
 pub use ext::KvEngineExt;

@@ -42,6 +42,7 @@ pub use convert::{Converted, Phase, Progress, Restored, convert, copy, restore};
 use directory::StoreDirectory;
 pub use options::COMMON_OPTIONS;
 use options::CommonOptions;
+pub use read_only::read_only_view;
 use read_only::{ReadOnlyOptions, Reader};
 pub use tools::{Dump, Repaired, Verified, dump, repair, verify};
 

@@ -3,9 +3,10 @@
 //! An entry that expired before a feed was opened may be collected without an event, because its
 //! expiry precedes every position of that feed. Records that compaction moves are not logged.
 
+use ferrokit_engine::deltas::VisitTimed;
 use ferrokit_engine::{
-    ChangeBatch, ChangeFeed, ChangePosition, Changes, Delta, DeltaBatch, DeltaFeed, Error, Op,
-    Result,
+    ChangeBatch, ChangeFeed, ChangePosition, Changes, Delta, DeltaBatch, DeltaFeed, Error,
+    LogHistory, Op, Result, UnixMillis,
 };
 use ferrokit_storage::{Appended, DurableCore, LogPosition, LogReader, OpenFeed};
 
@@ -16,6 +17,14 @@ impl Changes for HybridLogEngine {
     fn position(&self) -> ChangePosition {
         let end = self.store().journal().map_or(LogPosition(0), |journal| journal.log().end());
         end.into()
+    }
+
+    fn history(&self) -> Option<LogHistory> {
+        Some(self.store().journal()?.log().history().into())
+    }
+
+    fn oldest_position(&self) -> Option<ChangePosition> {
+        Some(self.store().journal()?.log().first().into())
     }
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
@@ -66,17 +75,17 @@ impl Feed {
     async fn next(
         &mut self,
         budget_bytes: usize,
-        mut visit: impl FnMut(ChangePosition, Vec<Delta<'_>>) -> Result<()> + Send,
+        mut visit: impl FnMut(ChangePosition, Option<UnixMillis>, Vec<Delta<'_>>) -> Result<()> + Send,
     ) -> Result<ChangePosition> {
         let position = &mut self.position;
         let mut keys = Vec::new();
-        let mut visit = |at: Appended, bytes: &[u8]| {
+        let mut visit = |at: Appended, time, bytes: &[u8]| {
             let changes = journal::decode(at.start, bytes, &mut keys)?;
-            visit(at.end.into(), changes.into_iter().map(Delta::from).collect())?;
+            visit(at.end.into(), time, changes.into_iter().map(Delta::from).collect())?;
             *position = at.end;
             Ok(())
         };
-        self.reader.next(budget_bytes, &mut visit).await?;
+        self.reader.next_timed(budget_bytes, &mut visit).await?;
         Ok(self.position.into())
     }
 }
@@ -87,7 +96,7 @@ impl ChangeFeed for Feed {
         budget_bytes: usize,
         visit: &'a mut (dyn FnMut(&ChangeBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
-        Op::pending(self.next(budget_bytes, move |next, deltas| {
+        Op::pending(self.next(budget_bytes, move |next, _, deltas| {
             let changes: Vec<_> =
                 deltas.into_iter().map(Delta::into_change).collect::<Result<_>>()?;
             visit(&ChangeBatch { next, sequence: None, changes: &changes });
@@ -106,8 +115,19 @@ impl DeltaFeed for Feed {
         budget_bytes: usize,
         visit: &'a mut (dyn FnMut(&DeltaBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
-        Op::pending(self.next(budget_bytes, move |next, deltas| {
+        Op::pending(self.next(budget_bytes, move |next, _, deltas| {
             visit(&DeltaBatch { next, sequence: None, deltas: &deltas });
+            Ok(())
+        }))
+    }
+
+    fn next_timed_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut VisitTimed<'a>,
+    ) -> Op<'a, ChangePosition> {
+        Op::pending(self.next(budget_bytes, move |next, time, deltas| {
+            visit(&DeltaBatch { next, sequence: None, deltas: &deltas }, time);
             Ok(())
         }))
     }

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Change, ChangeFeed, ChangePosition, Changes, Delta, DeltaFeed, Error, ErrorKind, Op, Result,
-    Sequence,
+    Change, ChangeFeed, ChangePosition, Changes, Delta, DeltaFeed, Error, ErrorKind, LogHistory,
+    Op, Result, Sequence,
 };
 use ferrokit_storage::{
     Appended, DurableCore, LogDeltaFeed, LogFeed, LogPosition, LogReader, OpenFeed,
@@ -20,6 +20,14 @@ use crate::wal;
 impl Changes for LsmEngine {
     fn position(&self) -> ChangePosition {
         ChangePosition(self.tree().core.log().end().0)
+    }
+
+    fn history(&self) -> Option<LogHistory> {
+        Some(self.tree().core.log().history().into())
+    }
+
+    fn oldest_position(&self) -> Option<ChangePosition> {
+        Some(self.tree().core.log().first().into())
     }
 
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {

@@ -139,6 +139,10 @@ impl ChangeLog {
         self.bytes
     }
 
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.bytes > self.max_bytes / 2
+    }
+
     /// Whether a batch of `changes` fits. An empty log accepts a batch of any size.
     pub(crate) fn has_room(&self, changes: &[Delta<'_>]) -> bool {
         self.batches.is_empty()

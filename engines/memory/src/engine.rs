@@ -525,6 +525,10 @@ impl Changes for MemoryEngine {
         ChangePosition(self.shared.state().log.end())
     }
 
+    fn is_crowded(&self) -> bool {
+        self.shared.state().log.is_half_full()
+    }
+
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
         Op::Ready(self.open_feed(from, FeedKind::WholeValues).map(|feed| Box::new(feed) as _))
     }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferrokit_engine::deltas::VisitTimed;
 use ferrokit_engine::{
     Change, ChangeBatch, ChangeFeed, ChangePosition, Changes, Delta, DeltaBatch, DeltaFeed, Edit,
-    Error, ErrorKind, KeyEdit, Op, Result, Sequence,
+    Error, ErrorKind, KeyEdit, LogHistory, Op, Result, Sequence,
 };
 
 use crate::core::Core;
@@ -40,6 +41,18 @@ impl Changes for Feeds {
         self.inner().map(Changes::position).unwrap_or_default()
     }
 
+    fn history(&self) -> Option<LogHistory> {
+        self.inner().ok()?.history()
+    }
+
+    fn oldest_position(&self) -> Option<ChangePosition> {
+        self.inner().ok()?.oldest_position()
+    }
+
+    fn is_crowded(&self) -> bool {
+        self.inner().is_ok_and(Changes::is_crowded)
+    }
+
     fn subscribe(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn ChangeFeed>> {
         let opened = self.inner().map_or_else(Op::err, |inner| inner.subscribe(from));
         opened.map(|feed| self.wrap(feed.position(), InnerFeed::Changes(feed)) as _)
@@ -69,7 +82,7 @@ impl Feed {
     async fn next(
         &mut self,
         budget_bytes: usize,
-        visit: &mut (dyn FnMut(&DeltaBatch<'_>) + Send + '_),
+        visit: &mut VisitTimed<'_>,
     ) -> Result<ChangePosition> {
         let Self { feeds, inner, position, read, failure } = self;
         let before = *position;
@@ -82,14 +95,14 @@ impl Feed {
                 *position = *read;
                 break;
             }
-            let mut pass_on = |next: ChangePosition, stored: &[Delta<'_>]| {
+            let mut pass_on = |next: ChangePosition, time, stored: &[Delta<'_>]| {
                 if failure.is_some() {
                     return;
                 }
                 match translate(&feeds.0.layout, stored, &mut vec![Edit::new(); stored.len()]) {
                     Ok((deltas, _)) if deltas.is_empty() => {}
                     Ok((deltas, sequence)) => {
-                        visit(&DeltaBatch { next, sequence, deltas: &deltas });
+                        visit(&DeltaBatch { next, sequence, deltas: &deltas }, time);
                         *position = next;
                     }
                     Err(error) => *failure = Some(error),
@@ -97,13 +110,14 @@ impl Feed {
             };
             *read = match inner {
                 InnerFeed::Deltas(feed) => {
-                    feed.next_with(budget_bytes, &mut |it| pass_on(it.next, it.deltas)).await?
+                    let mut visit = |it: &DeltaBatch<'_>, time| pass_on(it.next, time, it.deltas);
+                    feed.next_timed_with(budget_bytes, &mut visit).await?
                 }
                 InnerFeed::Changes(feed) => {
                     let mut visit = |batch: &ChangeBatch<'_>| {
                         let deltas: Vec<_> =
                             batch.changes.iter().copied().map(Delta::Change).collect();
-                        pass_on(batch.next, &deltas);
+                        pass_on(batch.next, None, &deltas);
                     };
                     feed.next_with(budget_bytes, &mut visit).await?
                 }
@@ -197,6 +211,14 @@ impl DeltaFeed for Feed {
         budget_bytes: usize,
         visit: &'a mut (dyn FnMut(&DeltaBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
+        Op::start(async move { self.next(budget_bytes, &mut |batch, _| visit(batch)).await })
+    }
+
+    fn next_timed_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut VisitTimed<'a>,
+    ) -> Op<'a, ChangePosition> {
         Op::start(self.next(budget_bytes, visit))
     }
 
@@ -212,7 +234,7 @@ impl ChangeFeed for Feed {
         visit: &'a mut (dyn FnMut(&ChangeBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
         Op::start(async move {
-            let mut visit = |&DeltaBatch { next, sequence, deltas }: &DeltaBatch<'_>| {
+            let mut visit = |&DeltaBatch { next, sequence, deltas }: &DeltaBatch<'_>, _| {
                 // The inner feed is one of changes, so it has no edits.
                 let changes: Vec<_> = deltas.iter().flat_map(|delta| delta.into_change()).collect();
                 visit(&ChangeBatch { next, sequence, changes: &changes });

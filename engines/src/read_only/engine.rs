@@ -29,7 +29,7 @@ impl ReadOnly {
     pub(super) fn new(
         engine: Arc<dyn KvEngine>,
         clock: Arc<dyn Clock>,
-        lock: Box<dyn DirLock>,
+        lock: Option<Box<dyn DirLock>>,
     ) -> Self {
         let capabilities = Capabilities {
             checkpoint: false,
@@ -38,7 +38,7 @@ impl ReadOnly {
             ..engine.capabilities().clone()
         };
         let reads = Unexpired::new(Arc::clone(&engine) as _, clock);
-        Self { engine, reads, capabilities, lock: Mutex::new(Some(lock)) }
+        Self { engine, reads, capabilities, lock: Mutex::new(lock) }
     }
 
     fn refuse<'a, T>(&self, operation: &'static str) -> Op<'a, T> {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ferrokit_engine::{Clock, EngineUrl, Env, Error, KvEngine, Result, UnixMillis};
+use ferrokit_engine::{Clock, EngineUrl, Env, Error, KvEngine, Result, StoppableClock, UnixMillis};
 use ferrokit_storage::{Background, DirLock, Host, Job, JobControl, JobHandle};
 
 use engine::ReadOnly;
@@ -71,7 +71,10 @@ impl Reader {
         let lock = host.fs.lock_dir_shared(directory)?;
         let clock = Arc::clone(&host.env.clock);
         let host = Host {
-            env: Env { clock: Arc::new(StoppedClock(Arc::clone(&clock))), ..host.env.clone() },
+            env: Env {
+                clock: Arc::new(StoppableClock::stopped(Arc::clone(&clock))),
+                ..host.env.clone()
+            },
             fs: Arc::new(Overlay::new(Arc::clone(&host.fs), options.memory_bytes)),
             background: Arc::new(NoJobs(Arc::clone(&host.background))),
         };
@@ -80,8 +83,14 @@ impl Reader {
 
     /// Wraps the engine that was opened on [`host`](Self::host).
     pub(crate) fn wrap(self, engine: Arc<dyn KvEngine>) -> Arc<dyn KvEngine> {
-        Arc::new(ReadOnly::new(engine, self.clock, self.lock))
+        Arc::new(ReadOnly::new(engine, self.clock, Some(self.lock)))
     }
+}
+
+/// Returns a view of an open engine that refuses writes, and hides what has expired by `clock`. It
+/// is for the readers of an engine on a [`StoppableClock`]. Closing it does not close the engine.
+pub fn read_only_view(engine: Arc<dyn KvEngine>, clock: Arc<dyn Clock>) -> Arc<dyn KvEngine> {
+    Arc::new(ReadOnly::new(engine, clock, None))
 }
 
 /// Returns the machine for the layers above a read-only engine. They remove no expired entry, so
@@ -104,19 +113,6 @@ impl Clock for ForwardClock {
 
     fn monotonic(&self) -> Duration {
         self.clock.monotonic()
-    }
-}
-
-/// A wall clock by which nothing has expired.
-struct StoppedClock(Arc<dyn Clock>);
-
-impl Clock for StoppedClock {
-    fn now(&self) -> UnixMillis {
-        UnixMillis(0)
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
     }
 }
 

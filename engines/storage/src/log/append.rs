@@ -33,12 +33,12 @@ impl LogState {
         completion: Completion,
     ) -> Result<(Appended, Commit)> {
         let payload = Payload::new(parts, self.admit(parts)?);
-        let mut time = self.clock.now();
+        let mut time = self.clock.timestamp();
         let mut buffer = self.buffer_with_place(payload.stored_bytes_max() as u64, effect)?;
         if time != buffer.frames.time() {
             // Another thread may have appended with a later time. Under the lock, times go back
             // only if the clock does.
-            time = self.clock.now();
+            time = self.clock.timestamp();
         }
         let start = buffer.frames.end();
         buffer.frames.push(&payload, time, self.durable(Durability::Synced));

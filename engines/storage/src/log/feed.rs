@@ -1,8 +1,9 @@
 //! [`LogFeed`] and [`LogDeltaFeed`]: the feeds of an engine whose log is a [`Log`](super::Log).
 
+use ferrokit_engine::deltas::VisitTimed;
 use ferrokit_engine::{
     Change, ChangeBatch, ChangeFeed, ChangePosition, Delta, DeltaBatch, DeltaFeed, Op, Result,
-    Sequence,
+    Sequence, UnixMillis,
 };
 
 use super::{Appended, LogPosition, LogReader};
@@ -36,7 +37,7 @@ impl<H: Send> ChangeFeed for LogFeed<H> {
         visit: &'a mut (dyn FnMut(&ChangeBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
         let decode = self.decode;
-        Op::pending(self.records.next(budget_bytes, move |at, bytes| {
+        Op::pending(self.records.next(budget_bytes, move |at, _, bytes| {
             let (sequence, changes) = decode(at, bytes)?;
             visit(&ChangeBatch { next: at.end.into(), sequence, changes: &changes });
             Ok(())
@@ -69,9 +70,22 @@ impl<H: Send> DeltaFeed for LogDeltaFeed<H> {
         visit: &'a mut (dyn FnMut(&DeltaBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition> {
         let decode = self.decode;
-        Op::pending(self.records.next(budget_bytes, move |at, bytes| {
+        Op::pending(self.records.next(budget_bytes, move |at, _, bytes| {
             let (sequence, deltas) = decode(at, bytes)?;
             visit(&DeltaBatch { next: at.end.into(), sequence, deltas: &deltas });
+            Ok(())
+        }))
+    }
+
+    fn next_timed_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut VisitTimed<'a>,
+    ) -> Op<'a, ChangePosition> {
+        let decode = self.decode;
+        Op::pending(self.records.next(budget_bytes, move |at, time, bytes| {
+            let (sequence, deltas) = decode(at, bytes)?;
+            visit(&DeltaBatch { next: at.end.into(), sequence, deltas: &deltas }, time);
             Ok(())
         }))
     }
@@ -93,15 +107,16 @@ impl Records {
     async fn next(
         &mut self,
         budget_bytes: usize,
-        mut visit: impl FnMut(Appended, &[u8]) -> Result<()> + Send,
+        mut visit: impl FnMut(Appended, Option<UnixMillis>, &[u8]) -> Result<()> + Send,
     ) -> Result<ChangePosition> {
         let before = self.position;
         // The reader skips the log's internal records, so a call may visit nothing.
         while self.position == before {
             let position = &mut self.position;
-            let mut visit =
-                |at: Appended, bytes: &[u8]| visit(at, bytes).map(|()| *position = at.end);
-            self.reader.next(budget_bytes, &mut visit).await?;
+            let mut visit = |at: Appended, time, bytes: &[u8]| {
+                visit(at, time, bytes).map(|()| *position = at.end)
+            };
+            self.reader.next_timed(budget_bytes, &mut visit).await?;
         }
         Ok(self.position.into())
     }

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use ferrokit_engine::{ErrorKind, Random, Result, block_on};
+use ferrokit_engine::{ErrorKind, LogHistory, Random, Result, block_on};
 
 use super::LogPosition;
 use super::header::{u32_at, u64_at};
@@ -150,6 +150,13 @@ fn decode_origin(bytes: &[u8]) -> Option<(History, LogPosition)> {
     let newest = forks[0].take()?;
     forks.rotate_left(1);
     Some((History { id: newest.previous, forks }, newest.position))
+}
+
+impl From<History> for LogHistory {
+    fn from(history: History) -> Self {
+        let forks = history.forks().map(|fork| (fork.previous.0, fork.position.into()));
+        Self { id: history.id.0, forks: forks.collect() }
+    }
 }
 
 /// The id, and the latest fork.

@@ -5,10 +5,20 @@
 //! it starts from a known position, such as that of an opened checkpoint, and stores each position
 //! atomically with the batch. A consumer that starts from a sweep uses a [`ChangeFeed`] until it
 //! has passed the end of that sweep.
+//!
+//! To carry a feed to another engine, [encode](encode_delta) its batches, [decode](decode_batch)
+//! them there, and [`apply`] them. A [`Retention`] keeps the log for consumers that are away.
 
+mod applying;
+mod encoding;
+mod retention;
+
+pub use self::applying::apply;
+pub use self::encoding::{decode_batch, encode_batch, encode_batch_end, encode_delta};
+pub use self::retention::Retention;
 use crate::changes::{Change, ChangeBatch, ChangeFeed, ChangePosition};
 use crate::edit_batch::KeyEdit;
-use crate::entry::Sequence;
+use crate::entry::{KeyspaceId, Sequence, UnixMillis};
 use crate::error::{Error, ErrorKind, Result};
 use crate::op::Op;
 
@@ -22,6 +32,20 @@ pub enum Delta<'a> {
 }
 
 impl<'a> Delta<'a> {
+    /// Returns the one key that it changes. `None` for a change of a range or of whole keyspaces.
+    #[inline]
+    pub fn key(&self) -> Option<(KeyspaceId, &'a [u8])> {
+        match *self {
+            Self::Edit(KeyEdit { keyspace, key, .. })
+            | Self::Change(
+                Change::Put { keyspace, key, .. }
+                | Change::Delete { keyspace, key }
+                | Change::Expired { keyspace, key },
+            ) => Some((keyspace, key)),
+            Self::Change(_) => None,
+        }
+    }
+
     /// Returns the change for a [`ChangeFeed`].
     ///
     /// # Errors
@@ -48,6 +72,9 @@ pub struct DeltaBatch<'a> {
     pub deltas: &'a [Delta<'a>],
 }
 
+/// The visitor of [`DeltaFeed::next_timed_with`].
+pub type VisitTimed<'a> = dyn FnMut(&DeltaBatch<'_>, Option<UnixMillis>) + Send + 'a;
+
 /// An open feed of deltas, with the guarantees of a [`ChangeFeed`].
 pub trait DeltaFeed: Send {
     /// Visits the next batches, as [`ChangeFeed::next_with`] does.
@@ -59,6 +86,19 @@ pub trait DeltaFeed: Send {
         budget_bytes: usize,
         visit: &'a mut (dyn FnMut(&DeltaBatch<'_>) + Send + 'a),
     ) -> Op<'a, ChangePosition>;
+
+    /// As [`next_with`](Self::next_with), and tells when each batch was logged, if the log has
+    /// [times](crate::Clock::timestamp).
+    ///
+    /// # Errors
+    /// As [`ChangeFeed::next_with`].
+    fn next_timed_with<'a>(
+        &'a mut self,
+        budget_bytes: usize,
+        visit: &'a mut VisitTimed<'a>,
+    ) -> Op<'a, ChangePosition> {
+        Op::start(async move { self.next_with(budget_bytes, &mut |it| visit(it, None)).await })
+    }
 
     /// Returns the position after the last batch that was visited.
     fn position(&self) -> ChangePosition;
