@@ -1,6 +1,6 @@
 //! The change feed: reads the engine's log from a position on.
 
-use crate::deltas::{DeltaFeed, WholeValues};
+use crate::deltas::{DeltaFeed, whole_values};
 use crate::entry::{KeyspaceId, Sequence, UnixMillis};
 use crate::op::Op;
 
@@ -127,7 +127,7 @@ pub trait Changes: Send + Sync {
     /// # Errors
     /// As [`subscribe`](Self::subscribe), except for edits.
     fn subscribe_deltas(&self, from: Option<ChangePosition>) -> Op<'_, Box<dyn DeltaFeed>> {
-        self.subscribe(from).map(|feed| Box::new(WholeValues(feed)) as Box<dyn DeltaFeed>)
+        self.subscribe(from).map(whole_values)
     }
 }
 

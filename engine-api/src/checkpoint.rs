@@ -1,6 +1,7 @@
 //! Online backup.
 
 use crate::entry::Sequence;
+use crate::error::Error;
 use crate::op::Op;
 
 /// The contents of a checkpoint.
@@ -37,4 +38,18 @@ pub trait Checkpoint: Send + Sync {
     /// # Errors
     /// As [`checkpoint`](Self::checkpoint). Files in `base` that cannot be shared are not an error.
     fn checkpoint_upon<'a>(&'a self, base: &'a str, directory: &'a str) -> Op<'a, CheckpointInfo>;
+
+    /// Whether the engine has [`flush`](Self::flush).
+    fn can_flush(&self) -> bool {
+        false
+    }
+
+    /// Makes all earlier writes durable in the engine's own directory, also those that are not
+    /// logged. So a bulk load need not write its data twice.
+    ///
+    /// # Errors
+    /// `Unsupported`, `OutOfSpace`, `Io`, `Poisoned`.
+    fn flush(&self) -> Op<'_, ()> {
+        Op::err(Error::unsupported("flush", "this engine keeps only what is logged"))
+    }
 }

@@ -39,6 +39,7 @@ use ferrokit_storage::Host;
 use ferrokit_storage::identity::Identity;
 
 pub use convert::{Converted, Phase, Progress, Restored, convert, copy, restore};
+pub use convert::{continue_timestamps, fill_directory};
 use directory::StoreDirectory;
 pub use options::COMMON_OPTIONS;
 use options::CommonOptions;

@@ -104,8 +104,12 @@ pub trait DeltaFeed: Send {
     fn position(&self) -> ChangePosition;
 }
 
-/// The delta feed of an engine that logs whole values.
-pub(crate) struct WholeValues(pub(crate) Box<dyn ChangeFeed>);
+/// Returns a change feed as a delta feed without edits.
+pub fn whole_values(feed: Box<dyn ChangeFeed>) -> Box<dyn DeltaFeed> {
+    Box::new(WholeValues(feed))
+}
+
+struct WholeValues(Box<dyn ChangeFeed>);
 
 impl DeltaFeed for WholeValues {
     fn next_with<'a>(

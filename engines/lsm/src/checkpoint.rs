@@ -90,6 +90,14 @@ impl Checkpoint for LsmEngine {
             Err(error) => Op::err(error),
         }
     }
+
+    fn can_flush(&self) -> bool {
+        true
+    }
+
+    fn flush(&self) -> Op<'_, ()> {
+        Op::pending(flush_all(self.tree()))
+    }
 }
 
 /// The paths are absolute, because the process may change its directory.

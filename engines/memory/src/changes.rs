@@ -143,9 +143,10 @@ impl ChangeLog {
         self.bytes > self.max_bytes / 2
     }
 
-    /// Whether a batch of `changes` fits. An empty log accepts a batch of any size.
+    /// Whether a batch of `changes` fits. A log that is not half full accepts a batch of any size,
+    /// because nobody has been told to make room.
     pub(crate) fn has_room(&self, changes: &[Delta<'_>]) -> bool {
-        self.batches.is_empty()
+        !self.is_half_full()
             || self.feeds.is_empty()
             || self.bytes.saturating_add(batch_bytes(changes)) <= self.max_bytes
     }

@@ -4,6 +4,7 @@
 //! adds or removes its headers on the way. The new store is then closed, opened again from its
 //! files, and compared with the source. Only after that does its directory become a store.
 
+mod building;
 mod chunks;
 mod entries;
 mod files;
@@ -20,6 +21,7 @@ use ferrokit_storage::identity::Identity;
 use crate::directory::keeps_files;
 use crate::read_only::ReadOnlyOptions;
 use crate::{Opened, open_layers, open_parsed, parse_url};
+pub use building::{continue_timestamps, fill_directory};
 use entries::Transfer;
 pub(crate) use entries::for_each_entry;
 use new_directory::NewDirectory;

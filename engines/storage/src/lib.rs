@@ -58,8 +58,8 @@ pub use durable::{DurableCore, EveryWriteLogged, OpenFeed, SpaceEffect};
 pub use fs::{BootId, DirEntry, DirLock, File, Fs, Mapping, OpenMode, ThreadIo};
 pub use host::{Host, IoBackend};
 pub use log::{
-    Appended, Fork, History, HistoryId, Log, LogCheck, LogConfig, LogDeltaFeed, LogFeed,
-    LogPosition, LogReader, LogReport,
+    Appended, Fork, HeldLogs, History, HistoryId, Log, LogCheck, LogConfig, LogDeltaFeed, LogFeed,
+    LogPosition, LogReader, LogReport, holding_logs,
 };
 pub use notify::Notify;
 pub use object::ObjectTier;

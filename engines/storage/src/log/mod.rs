@@ -41,6 +41,7 @@ mod frame_writer;
 mod handover;
 mod header;
 mod history;
+mod holding;
 mod prepare;
 mod reader;
 mod recovery;
@@ -68,6 +69,7 @@ use ferrokit_engine::{
 pub use check::{LogCheck, LogReport};
 pub use feed::{Decode, DecodeDeltas, LogDeltaFeed, LogFeed};
 pub use history::{Fork, History, HistoryId};
+pub use holding::{HeldLogs, holding_logs};
 pub use reader::LogReader;
 pub use scan::fuzz_segment;
 
@@ -193,6 +195,7 @@ impl Log {
         config.check()?;
         let recovered = recovery::recover(host, directory, &config, reserve, from, replay)?;
         let shared = Arc::new(LogState::new(config, Arc::clone(&host.env.clock), &recovered));
+        holding::note_opened(&shared);
         let preparer = prepare::Preparer::new(Arc::clone(&recovered.store), Arc::clone(&shared));
         let preparer = host.background.register("log-prepare", Box::new(preparer))?;
         let preparer = Arc::new(preparer);

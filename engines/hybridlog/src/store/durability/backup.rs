@@ -127,6 +127,17 @@ impl ferrokit_engine::Checkpoint for HybridLogEngine {
         // A base is not needed: segments are linked to the engine's own, or copied.
         self.checkpoint(directory)
     }
+
+    fn can_flush(&self) -> bool {
+        self.store().tiers.is_some()
+    }
+
+    fn flush(&self) -> Op<'_, ()> {
+        Op::pending(async move {
+            self.check_open("flush")?;
+            self.store().take_checkpoint().await
+        })
+    }
 }
 
 impl Store {

@@ -210,9 +210,16 @@ impl Store {
     /// # Errors
     /// The failure of the job; `Poisoned`, `Closed`.
     pub(crate) async fn take_last_checkpoint(&self) -> Result<()> {
+        if let Some(tiers) = &self.tiers {
+            tiers.job.is_closing.store(true, Ordering::Release);
+        }
+        self.take_checkpoint().await
+    }
+
+    /// Takes a checkpoint that contains all writes before this call.
+    pub(crate) async fn take_checkpoint(&self) -> Result<()> {
         let Some(tiers) = &self.tiers else { return Ok(()) };
         let failures = tiers.job.failure_count();
-        tiers.job.is_closing.store(true, Ordering::Release);
         let request = tiers.job.checkpoints.add();
         tiers.job.wake();
         let check = || match tiers.job.checkpoints.is_served(request) {
