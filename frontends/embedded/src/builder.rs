@@ -15,6 +15,7 @@ use ferrokit_redis::optimistic::TIMESTAMP_COUNTER;
 use ferrokit_storage::{Host, IoBackend, ThreadBackground};
 use ferrokit_transact::RetryPolicy;
 
+use crate::archive::{Archive, ArchiveOptions, ArchiveSettings, Archiving, Target};
 use crate::error::Result;
 use crate::handle::Ferrokit;
 use crate::oneshot::oneshot;
@@ -54,6 +55,7 @@ pub struct Builder {
     string_bytes_max: Option<usize>,
     directory: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
+    archive: ArchiveSettings,
     access: Access,
     retry_policy: RetryPolicy,
     mvcc: MvccOptions,
@@ -112,6 +114,7 @@ impl Builder {
             string_bytes_max: None,
             directory: None,
             checkpoint: None,
+            archive: ArchiveSettings::default(),
             access: Access::ReadWrite,
             retry_policy: RetryPolicy::default(),
             mvcc: MvccOptions { max_views: VIEWS_MAX, ..MvccOptions::default() },
@@ -211,6 +214,27 @@ impl Builder {
         self.restore_from(checkpoint.into())
     }
 
+    /// Sends checkpoints and the log to an [archive](crate::archive) while the store is open, so
+    /// that any moment can be restored. The engine must be hybridlog or lsm, with a directory.
+    pub fn archive_to(mut self, archive: Archive) -> Self {
+        self.archive.destination = Some(archive);
+        self
+    }
+
+    /// The intervals and the retention of [`archive_to`](Self::archive_to).
+    pub fn archive_options(mut self, options: ArchiveOptions) -> Self {
+        self.archive.options = Some(options);
+        self
+    }
+
+    /// Fills the engine's directory, which must be absent or empty, with the data of a moment in an
+    /// [archive](crate::archive) before the engine is opened. The URL must name the engine of the
+    /// archived store. If the restore fails, nothing is left behind.
+    pub fn restore_moment(mut self, archive: Archive, moment: Target) -> Self {
+        self.archive.source = Some((archive, moment));
+        self
+    }
+
     /// Opens the store. A thread of its own reads the files and recovers the log, so no executor is
     /// blocked.
     ///
@@ -223,6 +247,7 @@ impl Builder {
     /// - `Unsupported` for a durability that the engine lacks.
     /// - `Locked` if the directory is already open, unless only readers have it and this is one.
     /// - `NotFound` if there is no store to restore from, or to open read-only.
+    /// - Those of [`Archive::restore`] and [`Archiver::start`](ferrokit_archive::Archiver::start).
     /// - The engine's errors.
     pub async fn open(self) -> Result<Ferrokit> {
         let is_stepped = self.host.as_ref().is_some_and(|host| host.background.is_stepped());
@@ -262,16 +287,22 @@ impl Builder {
     /// A store that is restored on the way is put into `restored`, so that a refusal can remove it.
     fn assemble(mut self, restored: &mut Option<(Restored, Host)>) -> Result<Unchecked> {
         self.mvcc.check()?;
+        if self.checkpoint.is_some() && self.archive.source.is_some() {
+            let message = "a store is restored from a checkpoint or from an archive, not from both";
+            return Err(EngineError::invalid("open", message).into());
+        }
+        let mut archiving = None;
         let (engine, env, host, may_evict) = match self.engine {
             Engine::Opened(engine) => {
                 let has_files = self.directory.is_some() || self.checkpoint.is_some();
                 if self.io.is_some()
                     || self.host.is_some()
                     || has_files
+                    || self.archive.is_given()
                     || self.access == Access::ReadOnly
                 {
                     let message = "the engine is open already: I/O backend, host, directory, \
-                                   checkpoint and read_only are for URLs";
+                                   checkpoint, archive and read_only are for URLs";
                     return Err(EngineError::invalid("open", message).into());
                 }
                 let is_limited = engine.stats().get("data_limit_bytes").is_some();
@@ -291,6 +322,7 @@ impl Builder {
                 };
                 host.env = self.env.unwrap_or(host.env);
                 let parsed = full_url(&host, &url, self.directory.as_deref(), self.access)?;
+                self.archive.before_opening(&host, &parsed)?;
                 let engine = match self.checkpoint.as_deref().map(backup::text).transpose()? {
                     Some(from) => {
                         let new = ferrokit_engines::restore(&host, from, &parsed)?;
@@ -298,6 +330,7 @@ impl Builder {
                     }
                     None => ferrokit_engines::open_parsed(&host, &parsed)?,
                 };
+                archiving = self.archive.after_opening(&host, &parsed, &engine)?;
                 // The limits of `mvcc+` also hold for the transactions of this store.
                 self.mvcc = self.mvcc.with_url(&parsed)?;
                 self.views = self.views.with_url(&parsed)?;
@@ -319,7 +352,8 @@ impl Builder {
         if let Some(bytes) = self.string_bytes_max {
             store.set_string_bytes_max(bytes);
         }
-        Ok(Unchecked { store, mvcc, retry_policy: self.retry_policy, age_max, host, may_evict })
+        let retry_policy = self.retry_policy;
+        Ok(Unchecked { store, mvcc, retry_policy, age_max, host, may_evict, archiving })
     }
 }
 
@@ -348,6 +382,7 @@ struct Unchecked {
     /// `None` if the caller has opened the engine.
     host: Option<Host>,
     may_evict: bool,
+    archiving: Option<Archiving>,
 }
 
 impl Unchecked {
@@ -379,7 +414,14 @@ impl Unchecked {
             Some(host) => host.background,
             None => Arc::new(ThreadBackground::new(self.store.env())),
         };
-        let kv = Ferrokit::over(self.store, self.mvcc, self.retry_policy, self.age_max, background);
+        let kv = Ferrokit::over(
+            self.store,
+            self.mvcc,
+            self.retry_policy,
+            self.age_max,
+            background,
+            self.archiving,
+        );
         if is_read_only {
             // It could delete nothing. Once stopped, it does not start again.
             kv.shared.upkeep.stop();

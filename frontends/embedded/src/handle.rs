@@ -12,6 +12,7 @@ use ferrokit_redis::{ClientId, Db, Refusal, Store, Tally};
 use ferrokit_storage::Background;
 use ferrokit_transact::RetryPolicy;
 
+use crate::archive::Archiving;
 use crate::call::run;
 use crate::error::{Error, ErrorKind, Result};
 use crate::take::{PutBacks, Unread};
@@ -31,6 +32,8 @@ pub(crate) struct OpenStore {
     pub(crate) unread: Unread,
     /// Set when the store is closed, which ends waiting operations.
     pub(crate) closed: OnceCell<()>,
+    /// The last field: it must outlive all that writes.
+    pub(crate) archiving: Option<Archiving>,
 }
 
 /// A handle of one database of a store. Clones are cheap and refer to the same store. A handle can
@@ -71,6 +74,7 @@ impl Ferrokit {
         retry_policy: RetryPolicy,
         transaction_age_max: Option<Duration>,
         background: Arc<dyn Background>,
+        archiving: Option<Archiving>,
     ) -> Self {
         let store = Arc::new(store);
         let upkeep = Upkeep::new(Arc::clone(&store), background);
@@ -87,6 +91,7 @@ impl Ferrokit {
             put_backs: PutBacks::default(),
             unread: Unread::default(),
             closed: OnceCell::new(),
+            archiving,
         });
         Self { shared, keyspace: KeyspaceId::DEFAULT, durability: None }
     }
@@ -257,15 +262,18 @@ impl Ferrokit {
     /// of the process: every write keeps the durability that it had.
     ///
     /// # Errors
-    /// The engine's errors. Completed writes keep their durability.
+    /// The engine's errors. Completed writes keep their durability. A store with an
+    /// [archive](crate::archive) first uploads its last writes. If that fails or takes more than 30
+    /// seconds, it is closed all the same, and the error is returned.
     pub async fn close(&self) -> Result<()> {
         _ = self.shared.closed.set(()).await;
         let put_back = self.put_back_all().await;
         self.shared.upkeep.stop();
+        let archived = self.finish_archiving().await;
         let closed = self.engine().close().await;
         self.shared.watches.close();
         closed?;
-        put_back
+        put_back.and(archived)
     }
 
     /// A view of the database for one operation.

@@ -32,6 +32,7 @@
 //! | [`batch`], [`transaction`] | [`Batch`], [`Transaction`]: atomic changes of several keys |
 //! | [`optimistic`] | [`Ferrokit::transact`]: serializable transactions over any keys |
 //! | [`snapshot`], `backup` | [`Snapshot`]; checkpoints, and new stores made from them |
+//! | [`archive`] | recovery to a moment |
 //! | [`watch`] | [`Watch`]: the changes of a key |
 //! | [`blocking`] | the same API without futures |
 //! | [`options`], [`error`] | options and results of operations; [`Error`] |
@@ -56,6 +57,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod archive;
 mod backup;
 pub mod batch;
 pub mod blocking;

@@ -16,6 +16,7 @@ mod collections;
 mod optimistic;
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{CheckpointInfo, Durability, KeyspaceLen, block_on};
@@ -109,6 +110,7 @@ impl Ferrokit {
         swap_databases(a: u32, b: u32) -> ();
         checkpoint(directory: impl AsRef<str> + Send) -> CheckpointInfo;
         checkpoint_to(directory: impl AsRef<Path> + Send) -> CheckpointInfo;
+        sync_archive(patience: Duration) -> ();
         sync(level: Durability) -> ();
         close() -> ();
     }

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test")]
 
+mod archive;
 mod backup;
 mod cancellation;
 mod collections;
