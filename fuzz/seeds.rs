@@ -57,6 +57,8 @@ fn main() -> Result<()> {
     }
     keep_payloads();
     keep_collection_payloads();
+    keep_rdb_files();
+    keep_streams();
     keep_arguments();
     keep_sketches();
     Ok(())
@@ -162,6 +164,29 @@ fn keep(target: &str, name: &str, bytes: &[u8]) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
     std::fs::create_dir_all(&directory).expect("a corpus directory");
     std::fs::write(directory.join(name), bytes).expect("a seed");
+}
+
+/// The files of real servers that the tests have. A checksum of zero is not checked.
+fn keep_rdb_files() {
+    let files =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../frontends/resp/tests/suite/moving/files");
+    for entry in std::fs::read_dir(files).expect("the fixtures") {
+        let name = entry.expect("a fixture");
+        let mut bytes = std::fs::read(name.path()).expect("a fixture");
+        *bytes.last_chunk_mut().expect("a checksum") = [0; 8];
+        keep("rdb_file", &name.file_name().to_string_lossy(), &bytes);
+    }
+}
+
+/// An append-only file, its manifest, and a message of a primary: a put, an edit, a swap and a clear.
+fn keep_streams() {
+    let commands = b"#TS:1\r\n*1\r\n$5\r\nMULTI\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n*1\r\n$4\r\nEXEC\r\n";
+    keep("append_only_file", "transaction", commands);
+    keep("append_only_file", "manifest", b"file a.rdb seq 1 type b\n");
+    let batches = b"\x01\x01\x01k\x01v\x00\x01\x03\x01\x01k\x04\x01\x01\x01e\x00\x02\
+        \x08\x00\x01\x00\x03\x05\x01\x01j\x07\x02\x00\x04";
+    let length = (batches.len() as u64).to_le_bytes();
+    keep("replication_stream", "changes", &[b"D\x00".as_slice(), &length, batches].concat());
 }
 
 /// Payloads without their footers: the target seals them.

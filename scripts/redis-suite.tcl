@@ -55,6 +55,8 @@ proc answers {} {
 # After a failure: a client in an unknown state is replaced; without a server nothing goes on.
 proc recover {name} {
     if {[llength $::servers] == 0 && !$::external} return
+    # The test may have stopped servers that it meant to wake.
+    foreach server $::servers { catch {exec kill -CONT [dict get $server pid]} }
     if {![answers]} {
         tell died $name
         exit 3
@@ -129,13 +131,23 @@ proc send_data_packet {fd status data {elapsed 0}} {
     }
 }
 
+# Whether a test turns to an address that is not of a server of its own: it spells out a primary, or
+# asks for this machine's address in the network.
+proc names_other_host {code} {
+    return [regexp -nocase {(replicaof|slaveof) +"?[a-z0-9.]+ +[0-9]+|get_nonloopback_} $code]
+}
+
 proc wrapped_test {name code {okpattern undefined} {tags {}}} {
+    if {![info exists ::env(REDIS_SUITE_ISOLATED)] && [names_other_host $code]} {
+        set ::was_run($name) 1
+        tell skip $name "not isolated"
+        return
+    }
     if {$::is_of_7_0} {
         set code [string map $::acl_words_of_7_2 $code]
         set okpattern [string map $::acl_words_of_7_2 $okpattern]
     }
-    # There is no MIGRATE. Later tests need the rest of the test that asks for its keys.
-    regsub -all -line {^.*ACL DRYRUN command-test MIGRATE .*$} $code "" code
+    set code [string map $::words_of_replication $code]
     set outer $::test_in_hand
     set depth [llength $::servers]
     set ::test_in_hand $name
@@ -173,6 +185,11 @@ set ::acl_words_of_7_2 {
     {this user has no permissions to access one of the keys used as arguments} {No permissions to access a key}
     {assert_equal "This user has no} {assert_match "User * has no}
     "assert_equal \{This user has no" "assert_match \{User * has no"
+}
+# Tests that look for a line in the log of Redis on their way get ours.
+set ::words_of_replication {
+    {*Unable to AUTH to MASTER*} {*the primary answers AUTH with*}
+    {time out exceeded, failing over.} {the replica is asked to take over}
 }
 proc wrapped_assert_encoding {expected key} {
     if {$::is_of_7_0 && "$expected [r type $key]" in {"quicklist list" "hashtable set"}} {

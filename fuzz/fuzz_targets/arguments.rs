@@ -39,6 +39,10 @@ fn argument(text: &[u8]) -> Vec<u8> {
 fn command(names: &[&str], line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (first, rest) = line.split_first()?;
     let name = names[usize::from(*first) % names.len()];
+    // It would connect to whatever its arguments name.
+    if name == "migrate" {
+        return None;
+    }
     let mut words: Vec<Vec<u8>> = name.split('|').map(|it| it.as_bytes().to_vec()).collect();
     words.extend(rest.split(|byte| *byte == b' ').skip(1).map(argument));
     let is_not_here = |word: &Vec<u8>| PROCESS_PARAMETERS.iter().any(|name| word.eq_ignore_ascii_case(name));

@@ -1,6 +1,6 @@
 //! [`Flags`]: what a script or a function declares about itself.
 
-/// In the order of their bits. The last three matter only to replicas and clusters.
+/// In the order of their bits. The last two matter only to clusters.
 const NAMES: [&str; 5] =
     ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
@@ -28,5 +28,10 @@ impl Flags {
     /// Whether the script may write when memory is full.
     pub fn allows_oom(self) -> bool {
         self.0 & 2 != 0
+    }
+
+    /// Whether the script may run on a replica that refuses to serve stale data.
+    pub fn allows_stale(self) -> bool {
+        self.0 & 4 != 0
     }
 }

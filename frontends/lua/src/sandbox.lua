@@ -6,6 +6,8 @@ local error, pcall, type, loadstring, concat = error, pcall, type, loadstring, t
 
 -- These reach files, change functions that outlive a script, or make finalizers.
 dofile, loadfile, print, getfenv, setfenv, newproxy = nil
+-- The rest of this library reaches files and processes.
+os = { clock = os.clock }
 -- gfind is the old name of gmatch, and needs the same limit on patterns.
 string.gfind = string.gmatch
 
@@ -93,14 +95,18 @@ local running = {}
 for name, value in pairs(globals) do
   running[name] = type(value) == "table" and view(value) or value
 end
+-- Valkey's name of the same table.
+running.server = running.redis
 getmetatable("").__metatable = view({ __index = running.string })
 
 local environment, switch = view(running, view({ __index = view(running) }))
 running._G = environment
 
+local loading_view = view(setmetatable(loading_api, strict))
+
 return {
   environment = environment,
   switch = switch,
   running = setmetatable(running, strict),
-  loading = setmetatable({ redis = view(setmetatable(loading_api, strict)) }, strict),
+  loading = setmetatable({ redis = loading_view, server = loading_view }, strict),
 }

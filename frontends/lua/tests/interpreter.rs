@@ -87,7 +87,7 @@ fn the_environment_is_read_only() {
         "loadstring('x = 1')()",
     ];
     check(&writes.map(|code| (code, "Attempt to modify a readonly table")));
-    let absent = ["os()", "io()", "debug()", "require()", "setfenv()", "newproxy()", "dofile()"];
+    let absent = ["io()", "debug()", "require()", "setfenv()", "newproxy()", "dofile()"];
     check(&absent.map(|code| (code, "nonexistent global variable")));
 }
 

@@ -5,7 +5,10 @@ use std::ops::Range;
 
 use ferrokit_engine::{Entry, Span};
 
-use crate::bits::{self, BitOperation, BitRange, BitsError, Combination, FieldProgram, Written};
+use crate::bits::{
+    self, BitOperation, BitRange, BitSelection, BitsError, Combination, FieldProgram, Selection,
+    Written,
+};
 use crate::db::{Db, ManyVisitor};
 use crate::events::Event;
 use crate::refusal::{Refusal, Result};
@@ -17,24 +20,35 @@ const SET_BIT: Event = Event::string("setbit");
 /// A BITFIELD with fields in more places than these reads all bytes between them.
 const FIELD_SPANS_MAX: usize = 256;
 
+/// The result of BITOP over the sources so far.
+enum BitResult {
+    Combined(BitOperation, Combination),
+    Selected(Selection),
+}
+
 /// Combines strings as they are visited.
 struct BitOpVisitor {
-    combination: Combination,
-    operation: BitOperation,
+    result: BitResult,
     /// The first key that holds another type than a string.
     refused_at: Option<usize>,
 }
 
 impl ManyVisitor for BitOpVisitor {
     fn restart(&mut self) {
-        self.combination = Combination::new(self.operation);
+        match &mut self.result {
+            BitResult::Combined(operation, combination) => {
+                *combination = Combination::new(*operation)
+            }
+            BitResult::Selected(selection) => selection.clear(),
+        }
         self.refused_at = None;
     }
 
     fn visit(&mut self, index: usize, entry: Entry<'_>) {
-        match StringEntry::of(entry) {
-            Ok(string) => self.combination.add(string.bytes),
-            Err(_) => {
+        match (StringEntry::of(entry), &mut self.result) {
+            (Ok(string), BitResult::Combined(_, combination)) => combination.add(string.bytes),
+            (Ok(string), BitResult::Selected(selection)) => selection.add(index, string.bytes),
+            (Err(_), _) => {
                 self.refused_at = Some(self.refused_at.map_or(index, |first| first.min(index)));
             }
         }
@@ -123,21 +137,48 @@ impl Db<'_> {
         destination: &[u8],
         sources: &[&[u8]],
     ) -> Result<usize> {
+        let result = BitResult::Combined(operation, Combination::new(operation));
+        self.store_bits(result, destination, sources).await
+    }
+
+    /// Like [`bit_op`](Self::bit_op), for DIFF, DIFF1, ANDOR and ONE.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub async fn bit_select(
+        &mut self,
+        operation: BitSelection,
+        destination: &[u8],
+        sources: &[&[u8]],
+    ) -> Result<usize> {
+        self.store_bits(BitResult::Selected(Selection::new(operation)), destination, sources).await
+    }
+
+    async fn store_bits(
+        &mut self,
+        result: BitResult,
+        destination: &[u8],
+        sources: &[&[u8]],
+    ) -> Result<usize> {
         let keys = sources.iter().copied().chain([destination]);
         let mut scope = self.begin(self.key_set(keys)).await;
         let mut db = self.within(&mut scope);
-        let combination = Combination::new(operation);
-        let mut combining = BitOpVisitor { combination, operation, refused_at: None };
+        let mut combining = BitOpVisitor { result, refused_at: None };
         let found = db.look_up_many(sources, &mut combining).await?;
         if combining.refused_at.is_some() {
             // The commit also sends the notifications of missed keys.
             self.commit(scope).await?;
             return Err(Refusal::WRONG_TYPE);
         }
-        if found < sources.len() {
-            combining.combination.add(b"");
-        }
-        let result = combining.combination.finish();
+        let result = match combining.result {
+            BitResult::Combined(_, mut combination) => {
+                if found < sources.len() {
+                    combination.add(b"");
+                }
+                combination.finish()
+            }
+            BitResult::Selected(selection) => selection.finish(),
+        };
         if result.is_empty() {
             if db.remove(destination).await? {
                 db.happened(Event::generic("del"), destination);

@@ -149,6 +149,15 @@ impl Claim<'_> {
         self.keys.covers(keyspace, key)
     }
 
+    /// The keys that it names.
+    pub(crate) fn keys(&self) -> &[KeyName] {
+        match &self.keys {
+            Claimed::One(name) => std::slice::from_ref(name),
+            Claimed::Keys(names) => names,
+            Claimed::All => &[],
+        }
+    }
+
     /// Passes the key on, if the claim holds just one.
     pub(crate) fn take_owned(&mut self) -> Option<OwnedClaim> {
         let Claimed::One(name) = &self.keys else { return None };

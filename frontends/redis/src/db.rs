@@ -222,6 +222,12 @@ impl<'s> Db<'s> {
         frozen_at.filter(|_| self.base.is_none()).unwrap_or_else(|| self.store.now())
     }
 
+    /// The time from which a relative expiry counts, and that streams record. It differs from
+    /// [`now`](Self::now) only for the applier of a [replica](crate::replica).
+    pub fn timestamp(&self) -> UnixMillis {
+        if self.store.role.is_applying() { self.store.env().clock.now() } else { self.now() }
+    }
+
     /// The frozen time in microseconds, if this view's transaction has one.
     pub fn frozen_unix_micros(&self) -> Option<u64> {
         self.overlay.as_deref()?.frozen_unix_micros()
@@ -379,6 +385,7 @@ impl<'s> Db<'s> {
         expire_at: Option<UnixMillis>,
     ) -> Result<()> {
         self.put_quietly(key, stored, expire_at, Existence::Ignored).await?;
+        self.store.schedule_fields_of(self.keyspace, key, stored);
         self.notify(Event::NEW, key);
         Ok(())
     }

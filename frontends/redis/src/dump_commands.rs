@@ -4,17 +4,21 @@ use std::ops::ControlFlow;
 
 use ferrokit_engine::UnixMillis;
 
-use crate::collection::{ADDED_AT_ONCE, Collection, Deque, Element, End, Kind, Peeked};
+use crate::collection::{Collection, Deque, Element, End, Kind, Peeked};
 use crate::db::Db;
-use crate::dump::{self, Contents, Payload, Strings};
+use crate::dump::expiring_fields::FieldWriter;
+use crate::dump::filling::add_elements;
+use crate::dump::{self, Contents, Dialect, Payload, Strings};
 use crate::events::Event;
+use crate::hashes::transfer::LiveFields;
 use crate::refusal::{Refusal, Result};
 use crate::types::{self, AnyContents};
 use crate::value::{Type, encode_string};
-use crate::{hashes, lists, sets, sorted_sets, streams};
+use crate::{hashes, sets, sorted_sets, streams};
 
 const RESTORE: Event = Event::generic("restore");
-const TOO_LARGE: Refusal = Refusal::text("ERR an entry of the stream is too large for a payload");
+pub(crate) const TOO_LARGE: Refusal =
+    Refusal::text("ERR an entry of the stream is too large for a payload");
 
 /// The options of RESTORE.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -35,8 +39,17 @@ impl Db<'_> {
     /// # Errors
     /// A value that has no payload; a type that is not registered; the engine's errors.
     pub async fn dump(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.dump_for(key, Dialect::Redis).await
+    }
+
+    /// Like [`dump`](Self::dump), for a reader of this dialect. The payloads differ only for a hash
+    /// with field expiries.
+    ///
+    /// # Errors
+    /// Those of [`dump`](Self::dump).
+    pub async fn dump_for(&mut self, key: &[u8], dialect: Dialect) -> Result<Option<Vec<u8>>> {
         let payload = match self.peek_any(key).await? {
-            Some(value) => Some(payload_of(value).await?),
+            Some(value) => payload_of(value, dialect).await?,
             None => None,
         };
         self.looked_up(key, payload.is_some());
@@ -93,10 +106,13 @@ impl Db<'_> {
         if let Payload::Module(reader) = &payload {
             self.store.types.for_payload(reader)?;
         }
-        if options.expire_at.is_some_and(|at| at <= self.now()) {
+        let has_passed = |at: &Option<UnixMillis>| at.is_some_and(|at| at <= self.now());
+        let has_no_live_field = matches!(&payload, Payload::Collection(_, elements)
+            if elements.has_expiries() && elements.expiries.iter().all(has_passed));
+        if has_passed(&options.expire_at) || has_no_live_field {
             return self.restore_expired(key, options).await;
         }
-        let is_put = if let Payload::Builtin(Contents::String(value)) = &payload {
+        let is_put = if let Payload::String(value) = &payload {
             let mut scratch = Vec::new();
             let stored = encode_string(value, &mut scratch);
             self.put_value(key, stored, options.expire_at, options.replaces, RESTORE).await?
@@ -116,7 +132,9 @@ impl Db<'_> {
         options: &RestoreOptions,
     ) -> Result<bool> {
         let kind = match &payload {
-            Payload::Builtin(contents) => Kind::Builtin(contents.kind()),
+            Payload::String(_) => return Err(Refusal::WRONG_TYPE),
+            Payload::Collection(kind, _) => Kind::Builtin(*kind),
+            Payload::Stream(_) => Kind::Builtin(Type::Stream),
             Payload::Module(reader) => Kind::Module(reader.type_name()),
         };
         let mut collection = self.replace_collection(key, kind).await?;
@@ -127,8 +145,13 @@ impl Db<'_> {
             // The key counts as new, because the one before is removed.
             collection.notify(Event::NEW);
         }
+        // The contents are freed before the commit needs memory of its own.
         match payload {
-            Payload::Builtin(contents) => import(&mut collection, contents).await?,
+            Payload::String(_) => return Err(Refusal::WRONG_TYPE),
+            Payload::Collection(_, elements) => {
+                _ = add_elements(&mut collection, &elements).await?
+            }
+            Payload::Stream(stream) => streams::import(&mut collection, &stream).await?,
             Payload::Module(reader) => collection = types::restore(collection, reader).await?,
         }
         collection.expire_at = options.expire_at;
@@ -148,15 +171,25 @@ impl Db<'_> {
     }
 }
 
-async fn payload_of(value: Peeked<'_>) -> Result<Vec<u8>> {
+/// `None` for a hash whose fields have all expired.
+async fn payload_of(value: Peeked<'_>, dialect: Dialect) -> Result<Option<Vec<u8>>> {
     let contents = match value {
         Peeked::String(string) => Contents::String(string),
         Peeked::Collection(mut collection) => match collection.kind() {
-            Kind::Builtin(kind) => export(&mut collection, kind).await?,
-            Kind::Module(name) => return types::dump(collection, name).await,
+            Kind::Builtin(kind) => match LiveFields::of(&mut collection).await? {
+                None => export(&mut collection, kind).await?,
+                Some(fields) if fields.len == 0 => return Ok(None),
+                Some(fields) => {
+                    return FieldWriter { dialect, fields }
+                        .payload(&mut collection)
+                        .await
+                        .map(Some);
+                }
+            },
+            Kind::Module(name) => return types::dump(collection, name).await.map(Some),
         },
     };
-    dump::write(&contents).ok_or(TOO_LARGE)
+    dump::write(&contents).ok_or(TOO_LARGE).map(Some)
 }
 
 async fn export(collection: &mut Collection<'_>, kind: Type) -> Result<Contents> {
@@ -178,11 +211,11 @@ async fn export(collection: &mut Collection<'_>, kind: Type) -> Result<Contents>
             Ok(Contents::Set(strings))
         }
         Type::Hash => {
-            let mut keep = |field: Element<'_>| {
-                strings.push(field.key);
-                strings.push(field.value);
+            let mut keep = |field: &[u8], value: &[u8], _| {
+                strings.push(field);
+                strings.push(value);
             };
-            hashes::FIELDS.for_each(collection, &mut keep).await?;
+            hashes::for_each_expiring(collection, &mut keep).await?;
             Ok(Contents::Hash(strings))
         }
         Type::SortedSet => {
@@ -196,37 +229,4 @@ async fn export(collection: &mut Collection<'_>, kind: Type) -> Result<Contents>
         }
         Type::Stream => streams::export(collection).await.map(Contents::Stream),
     }
-}
-
-/// Fills an empty collection. The contents are freed before the commit needs memory of its own.
-async fn import(collection: &mut Collection<'_>, contents: Contents) -> Result<()> {
-    match contents {
-        Contents::String(_) => return Err(Refusal::WRONG_TYPE),
-        Contents::List(elements) => {
-            for elements in elements.iter().collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
-                lists::push_all(collection, End::Back, elements).await?;
-                collection.write_ahead().await?;
-            }
-        }
-        Contents::Set(members) => {
-            for members in members.iter().collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
-                sets::add_all(collection, members).await?;
-                collection.write_ahead().await?;
-            }
-        }
-        Contents::Hash(fields) => {
-            for fields in fields.pairs().collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
-                hashes::put_all(collection, fields).await?;
-                collection.write_ahead().await?;
-            }
-        }
-        Contents::SortedSet(members, scores) => {
-            for members in members.iter().zip(scores).collect::<Vec<_>>().chunks(ADDED_AT_ONCE) {
-                sorted_sets::add_all(collection, members).await?;
-                collection.write_ahead().await?;
-            }
-        }
-        Contents::Stream(stream) => streams::import(collection, &stream).await?,
-    }
-    Ok(())
 }

@@ -22,6 +22,7 @@ use ferrokit_engine::{Entry, KeyspaceId, SweepCursor, UnixMillis};
 
 use crate::db::Tally;
 use crate::events::{ClientId, Event, EventClass, Interest};
+use crate::hashes::FieldSchedule;
 use crate::pace::note_work;
 use crate::refusal::Result;
 use crate::store::Store;
@@ -58,6 +59,7 @@ pub(crate) struct ExpirySchedule {
     rounds: Mutex<Vec<Round>>,
     deadlines: Mutex<Deadlines>,
     expired: AtomicU64,
+    pub(crate) fields: FieldSchedule,
 }
 
 /// A round of sweeps over one database.
@@ -143,6 +145,7 @@ impl ExpirySchedule {
             rounds: Mutex::new(vec![Round::default(); databases as usize]),
             deadlines: Mutex::default(),
             expired: AtomicU64::new(0),
+            fields: FieldSchedule::new(databases),
         }
     }
 
@@ -183,6 +186,7 @@ impl ExpirySchedule {
 
     /// Restarts the round of a database, because the database was swapped or the round failed.
     pub(crate) fn forget_round(&self, keyspace: KeyspaceId) {
+        self.fields.sweep_again(keyspace);
         if let Some(round) = self.rounds().get_mut(keyspace.0 as usize) {
             *round = Round::default();
         }
@@ -203,7 +207,10 @@ impl Store {
     /// Whether deadlines are recorded.
     #[inline]
     pub(crate) fn keeps_deadlines(&self) -> bool {
-        self.interest().includes(WANTS_EXPIRED) || self.interest().includes(Interest::MODIFICATIONS)
+        let interest = self.interest();
+        // A replica learns of an expiry from its primary.
+        (interest.includes(WANTS_EXPIRED) || interest.includes(Interest::MODIFICATIONS))
+            && !self.is_replica()
     }
 
     /// Records an expiry that the holder of the key's claim has written.
@@ -274,8 +281,10 @@ impl Store {
     /// # Errors
     /// The engine's errors.
     pub async fn run_expiry_cycle(&self, budget: usize) -> Result<()> {
-        self.tell_expired().await?;
-        self.write_scan_cursors().await;
+        if !self.is_replica() {
+            self.tell_expired().await?;
+            self.write_scan_cursors().await;
+        }
         if self.expiry_schedule.is_paused.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -285,6 +294,19 @@ impl Store {
                 self.sweep_expiries(keyspace, budget).await?;
             }
         }
+        if self.is_replica() {
+            return Ok(());
+        }
+        let expired = Box::pin(self.expire_fields()).await;
+        expired.and(self.reclaim_for_a_while().await)
+    }
+
+    /// The part of the cycle that deletes pages. A replica that runs the commands of its primary
+    /// makes orphans of its own, so its applier calls this.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn reclaim_for_a_while(&self) -> Result<()> {
         let reclaimed = Box::pin(self.reclaim_pages()).await;
         reclaimed.and(Box::pin(self.free_detached()).await)
     }

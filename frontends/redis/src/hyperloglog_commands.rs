@@ -93,7 +93,13 @@ impl Db<'_> {
             return Ok(uniting.finish()?.count());
         };
         let mut cached = Ok(None);
-        let mut look = |bytes: &[u8]| cached = View::of(bytes).map(View::cached_cardinality);
+        let may_cache = !self.store.is_replica();
+        let mut look = |bytes: &[u8]| {
+            cached = View::of(bytes).and_then(|view| match view.cached_cardinality() {
+                None if !may_cache => view.count().map(Some),
+                known => Ok(known),
+            });
+        };
         if !self.get(key, &mut look).await? {
             return Ok(0);
         }

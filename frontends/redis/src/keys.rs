@@ -29,7 +29,7 @@ pub struct ExpireConditions {
 }
 
 impl ExpireConditions {
-    fn hold(self, current: Option<UnixMillis>, new: UnixMillis) -> bool {
+    pub(crate) fn hold(self, current: Option<UnixMillis>, new: UnixMillis) -> bool {
         !(self.absent && current.is_some()
             || self.present && current.is_none()
             || self.later && current.is_none_or(|current| new <= current)

@@ -7,6 +7,8 @@
 //! | 17 | [`OWNERS`] |
 //! | 18 | [`SCAN_CURSORS`] |
 //! | 19 | [`METADATA`] |
+//! | 21 | [`REPLICATION`] |
+//! | 22 | [`SPOOL`] |
 //! | 32 to 47 | [`SPARES`] |
 //! | 48 to 255 | what is [allotted](Store::allot_keyspace) to modules and hooks |
 //!
@@ -33,11 +35,17 @@ pub const OWNERS: KeyspaceId = KeyspaceId(17);
 pub const SCAN_CURSORS: KeyspaceId = KeyspaceId(18);
 /// The libraries of functions, the intent record of a commit, and the allotments.
 pub const METADATA: KeyspaceId = KeyspaceId(19);
+/// The records of replication, which stay in their store.
+pub const REPLICATION: KeyspaceId = KeyspaceId(21);
+/// The changes that a replica has received during a full sync, and has yet to apply.
+pub const SPOOL: KeyspaceId = KeyspaceId(22);
 /// One keyspace for each database that a transaction flushes. They are empty between commits.
 pub const SPARES: Range<u32> = 32..32 + DATABASES;
 const ALLOTTED: RangeInclusive<u8> = 48..=255;
+/// The last keyspace that this crate uses.
+pub(crate) const LAST: KeyspaceId = KeyspaceId(*ALLOTTED.end() as u32);
 
-const ALLOTMENTS_KEY: &[u8] = b"keyspaces";
+pub(crate) const ALLOTMENTS_KEY: &[u8] = b"keyspaces";
 const FORMAT: u8 = 0;
 const OPERATION: &str = "allot_keyspace";
 
@@ -74,6 +82,14 @@ impl Store {
         let write = Write::put(METADATA, ALLOTMENTS_KEY, &record, None);
         self.commit(write, &WriteOptions::with_durability(strongest)).await?;
         Ok(KeyspaceId(keyspace.into()))
+    }
+
+    /// The stored allotments. Two stores with equal ones keep each module in the same keyspace.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn allotments(&self) -> Result<Vec<u8>> {
+        Ok(self.engine().get(METADATA, ALLOTMENTS_KEY).await?.unwrap_or_default())
     }
 
     /// Whether the engine has so many keyspaces.

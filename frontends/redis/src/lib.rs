@@ -7,7 +7,7 @@
 //! | [`db`] | [`Db`]: one caller's view of one database, and the basic operations |
 //! | [`commit`] | the one write path, and [`CommitHook`](commit::CommitHook) for secondary indexes |
 //! | [`keyspaces`] | what each keyspace of the engine holds |
-//! | [`strings`], `set_many`, [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
+//! | [`strings`], [`compared`], `set_many`, [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
 //! | [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`sort`] | the commands on collections |
 //! | `set_inputs` | the sets of a union, an intersection or a difference, read in batches |
 //! | `collection` | how collections are stored: heads, pages, tables and trees |
@@ -25,6 +25,7 @@
 //! | `stripes`, `claims` | the locks of keys: of one key for a write, of several for a transaction |
 //! | `swap_seqlock` | hides the steps of a commit that swaps databases from readers |
 //! | `named_locks`, `key_name` | which claim holds which keys of a stripe |
+//! | [`replica`] | a store that changes only as its primary says |
 //! | [`events`] | [`Observer`]: receives notifications about keys |
 //! | [`expiry`] | the cycle that finds expired keys |
 //! | [`eviction`] | which key goes first when the data limit is reached |
@@ -35,6 +36,7 @@
 //! | [`refusal`] | [`Refusal`]: why a command was refused |
 //! | [`bits`] | strings as arrays of bits |
 //! | [`dump`] | the payloads of DUMP and RESTORE |
+//! | [`rdb`] | loads and saves the RDB files of Redis and Valkey |
 //! | [`hyperloglog`] | HyperLogLog in the format of Redis |
 //! | [`lcs`] | the longest common subsequence |
 //! | [`decimal`], [`integer`], [`score`], [`glob`] | numbers and patterns in the syntax of Redis |
@@ -44,9 +46,11 @@
 pub mod access;
 mod bitmaps;
 pub mod bits;
+mod bulk;
 mod claims;
 mod collection;
 pub mod commit;
+pub mod compared;
 mod databases;
 pub mod db;
 pub mod decimal;
@@ -73,9 +77,11 @@ mod overlay;
 pub mod pace;
 pub mod paged_strings;
 mod parts;
+pub mod rdb;
 pub mod read_ahead;
 mod read_many;
 pub mod refusal;
+pub mod replica;
 pub mod rewrite;
 mod scan_cursors;
 pub mod score;

@@ -65,6 +65,14 @@ impl Refusal {
         Self::Text(format!("ERR wrong number of arguments for '{name}' command").into())
     }
 
+    /// The engine's error, or the text as an invalid argument of `operation`.
+    pub fn into_error(self, operation: &'static str) -> Error {
+        match self {
+            Self::Engine(error) => error,
+            Self::Text(why) => Error::invalid(operation, why),
+        }
+    }
+
     /// The text that a client gets.
     pub fn into_text(self) -> Cow<'static, str> {
         match self {

@@ -1,4 +1,4 @@
-//! MSET and MSETNX: atomic writes of several strings.
+//! MSET, MSETNX and MSETEX: atomic writes of several strings.
 
 use std::cell::Cell;
 
@@ -7,10 +7,10 @@ use smallvec::SmallVec;
 
 use crate::commit::Write;
 use crate::db::Db;
-use crate::events::Interest;
+use crate::events::{Event, Interest};
 use crate::pace::note_bytes;
 use crate::refusal::Result;
-use crate::strings::SET;
+use crate::strings::{Condition, Expiry, SET};
 use crate::stripes::{KeyHash, KeyWrite};
 use crate::value::encode_string;
 
@@ -40,7 +40,8 @@ impl<'s> Db<'s> {
         if !only_if_absent && let Some(writes) = self.begin_plain_writes(pairs) {
             return self.put_together(pairs, writes).await.map(|()| true);
         }
-        Box::pin(self.set_many_locked(pairs, only_if_absent)).await
+        let condition = if only_if_absent { Condition::IfAbsent } else { Condition::Always };
+        Box::pin(self.set_many_with(pairs, condition, Expiry::Remove)).await
     }
 
     /// Begins a write of each key, if no pair needs more than a put and no claim is in the way.
@@ -104,20 +105,25 @@ impl<'s> Db<'s> {
         Ok(())
     }
 
-    async fn set_many_locked(
+    /// MSETEX: writes only if the condition holds for each key, and returns whether it did.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn set_many_with(
         &mut self,
         pairs: &[(&[u8], &[u8])],
-        only_if_absent: bool,
+        condition: Condition,
+        expiry: Expiry,
     ) -> Result<bool> {
         let locked = self.key_set(pairs.iter().map(|(key, _)| *key));
         let mut scope = self.begin(locked).await;
         let mut db = self.within(&mut scope);
-        if only_if_absent {
+        if condition != Condition::Always {
             for (done, (key, _)) in pairs.iter().enumerate() {
                 if done >= SET_WITHOUT_PAUSE {
                     db.store.pause().await;
                 }
-                if db.has(key).await? {
+                if !condition.holds(db.has(key).await?) {
                     return Ok(false);
                 }
             }
@@ -126,11 +132,19 @@ impl<'s> Db<'s> {
         if let Some((key, _)) = pairs.iter().find(|(key, _)| db.store.is_too_long(key)) {
             return Err(db.store.too_long(key));
         }
+        let mut scratch = Vec::new();
         for (done, (key, value)) in pairs.iter().enumerate() {
             if done >= SET_WITHOUT_PAUSE {
                 db.store.pause().await;
             }
-            db.set(key, value, None).await?;
+            let kept =
+                if expiry == Expiry::Keep { db.peek_expiry(key).await?.flatten() } else { None };
+            db.put_stored(key, encode_string(value, &mut scratch), expiry.applied_to(kept)).await?;
+            // Unlike in SET, Redis sends this event first.
+            if matches!(expiry, Expiry::At(_)) {
+                db.notify(Event::generic("expire"), key);
+            }
+            db.happened(SET, key);
         }
         self.commit(scope).await?;
         Ok(true)

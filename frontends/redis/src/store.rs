@@ -23,6 +23,7 @@ use crate::pace;
 use crate::paged_strings::StringPaging;
 use crate::read_ahead::ColdKeys;
 use crate::refusal::{Refusal, Result};
+use crate::replica::Role;
 use crate::scan_cursors::ScanCursors;
 use crate::stripes::Stripes;
 use crate::swap_seqlock::SwapSeqlock;
@@ -41,6 +42,7 @@ const SPARSE_SKETCH_BYTES_MAX: usize = 3000;
 pub struct Store {
     engine: Arc<dyn KvEngine>,
     env: Env,
+    pub(crate) role: Role,
     databases: u32,
     pub(crate) stripes: Stripes,
     pub(crate) swap_seqlock: SwapSeqlock,
@@ -100,6 +102,7 @@ impl Store {
             hooks: Hooks::default(),
             engine,
             env: env.clone(),
+            role: Role::default(),
             stripes: Stripes::new(),
             swap_seqlock: SwapSeqlock::default(),
             paging: Paging::new(),
@@ -127,8 +130,15 @@ impl Store {
         self
     }
 
-    /// The engine.
+    /// The engine. On a [replica](crate::replica), all threads but the applier get a view of it.
+    #[inline]
     pub fn engine(&self) -> &Arc<dyn KvEngine> {
+        self.role.view().unwrap_or(&self.engine)
+    }
+
+    /// The engine itself, also on a replica.
+    #[inline]
+    pub fn own_engine(&self) -> &Arc<dyn KvEngine> {
         &self.engine
     }
 
@@ -172,9 +182,10 @@ impl Store {
         pace::pause(&*self.env.clock).await;
     }
 
-    /// The time that decides what is expired: the system's clock, even if it is set back.
+    /// The time that decides what is expired: the system's clock, even if it is set back. For the
+    /// applier of a [replica](crate::replica) it is 0.
     pub fn now(&self) -> UnixMillis {
-        self.env.clock.now()
+        if self.role.is_applying() { UnixMillis(0) } else { self.env.clock.now() }
     }
 
     /// Updates the time of accesses. Call it at least once a second. Eviction cannot tell the

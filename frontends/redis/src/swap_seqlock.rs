@@ -54,7 +54,7 @@ impl ReadStart<'_> {
 
 impl Store {
     /// Waits until no commit is between its steps.
-    pub(crate) async fn swaps_done(&self) {
+    pub async fn swaps_done(&self) {
         while !self.swap_seqlock.begin_read().is_valid() {
             // The commit may run on this thread, and a simulated sleep ends at once.
             give_way().await;

@@ -133,7 +133,7 @@ impl<'a> Value<'a> {
             }
             Self::String { .. } => "raw",
             Self::Other { kind, mut bytes } => {
-                Header::take(&mut bytes).map_or("unknown", |header| header.encoding.name(kind))
+                Header::take(&mut bytes).map_or("unknown", |header| header.encoding_name(kind))
             }
             Self::Unknown(_) => "unknown",
         }

@@ -13,7 +13,9 @@
 //! | `persistence` | the engine: opening, durability, saves, `maxmemory` |
 //! | `scripts` | Lua scripts, libraries and interpreters |
 //! | `network` | listening sockets, transports, reads and writes of many sockets together |
+//! | `replication` | whom the server follows, and who follows it |
 //! | `commands` | the registry, admission, invocation, and the handlers |
+//! | `links` | the threads that carry data between servers |
 //! | `workers` | the threads that take requests from the network to the commands |
 //! | [`server`] | [`Server`] and the program |
 //!
@@ -25,8 +27,10 @@ mod access;
 mod clients;
 mod commands;
 mod configuration;
+mod links;
 mod network;
 mod persistence;
+mod replication;
 mod scripts;
 pub mod server;
 mod statistics;

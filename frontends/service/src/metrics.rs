@@ -1,5 +1,5 @@
-//! Serves `/metrics` for Prometheus and `/health` over HTTP at `metrics-addr`, on a thread of its
-//! own.
+//! Serves `/metrics` for Prometheus, `/health` and `/ready` over HTTP at `metrics-addr`, on a thread
+//! of its own.
 //!
 //! The number of connections and the time of each are bounded. When there are too many, a new
 //! connection replaces the oldest one that is not being answered.
@@ -44,6 +44,11 @@ pub trait Observed: Send + Sync + 'static {
 
     /// Why the service cannot do its work now, if so.
     fn trouble(&self) -> Option<String>;
+
+    /// Why no clients should be sent to the service now, if so. By default that is any trouble.
+    fn unreadiness(&self) -> Pin<Box<dyn Future<Output = Option<String>> + '_>> {
+        Box::pin(async { self.trouble() })
+    }
 }
 
 /// The listening socket, before the service can answer.
@@ -215,12 +220,10 @@ async fn answer(
 ) -> std::result::Result<Response<Full<Bytes>>, Infallible> {
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET | &Method::HEAD, "/metrics") => (StatusCode::OK, observed.metrics().await),
-        (&Method::GET | &Method::HEAD, "/health") => match observed.trouble() {
-            None => (StatusCode::OK, "ok\n".to_owned()),
-            Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
-        },
-        (_, "/metrics" | "/health") => (StatusCode::METHOD_NOT_ALLOWED, String::new()),
-        _ => (StatusCode::NOT_FOUND, "there are /metrics and /health\n".to_owned()),
+        (&Method::GET | &Method::HEAD, "/health") => verdict(observed.trouble()),
+        (&Method::GET | &Method::HEAD, "/ready") => verdict(observed.unreadiness().await),
+        (_, "/metrics" | "/health" | "/ready") => (StatusCode::METHOD_NOT_ALLOWED, String::new()),
+        _ => (StatusCode::NOT_FOUND, "there are /metrics, /health and /ready\n".to_owned()),
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
@@ -230,6 +233,13 @@ async fn answer(
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
     }
     Ok(response)
+}
+
+fn verdict(objection: Option<String>) -> (StatusCode, String) {
+    match objection {
+        None => (StatusCode::OK, "ok\n".to_owned()),
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+    }
 }
 
 /// Appends the metric `ferrokit_{name}`, which has no labels.

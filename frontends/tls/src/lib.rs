@@ -3,6 +3,8 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "server")]
+pub mod client;
 mod recipes;
 #[cfg(feature = "server")]
 pub mod server;

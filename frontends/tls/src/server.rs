@@ -73,10 +73,7 @@ fn verifier(
         return Ok(WebPkiClientVerifier::no_client_auth());
     };
     let what = "the authority of clients";
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(pem).map_err(fault(what))? {
-        roots.add(certificate).map_err(fault(what))?;
-    }
+    let roots = roots(pem, what)?;
     let mut builder =
         WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(provider));
     if matches!(clients, ClientCertificates::Optional(_)) {
@@ -85,13 +82,21 @@ fn verifier(
     builder.build().map_err(fault(what))
 }
 
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
+pub(crate) fn roots(pem: &[u8], what: &'static str) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates(pem).map_err(fault(what))? {
+        roots.add(certificate).map_err(fault(what))?;
+    }
+    Ok(roots)
+}
+
+pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
     let found: Vec<_> =
         CertificateDer::pem_slice_iter(without_mark(pem)).collect::<Result<_, _>>()?;
     if found.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(found) }
 }
 
-fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+pub(crate) fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     const ENCRYPTED: &[u8] = b"ENCRYPTED";
     PrivateKeyDer::from_pem_slice(without_mark(pem)).map_err(|error| {
         match pem.windows(ENCRYPTED.len()).any(|word| word == ENCRYPTED) {
@@ -108,6 +113,6 @@ fn without_mark(pem: &[u8]) -> &[u8] {
     pem.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(pem)
 }
 
-fn fault<E: Display>(what: &'static str) -> impl Fn(E) -> String {
+pub(crate) fn fault<E: Display>(what: &'static str) -> impl Fn(E) -> String {
     move |error| format!("{what}: {}", with_advice(&error))
 }

@@ -56,9 +56,13 @@ impl State {
         // memory, which the allocator does not report now.
         let lua = unsafe {
             let lua = sys::lua_newstate(allocate, shared.as_ptr().cast());
-            for open in
-                [sys::luaopen_base, sys::luaopen_table, sys::luaopen_string, sys::luaopen_math]
-            {
+            for open in [
+                sys::luaopen_base,
+                sys::luaopen_table,
+                sys::luaopen_string,
+                sys::luaopen_math,
+                sys::luaopen_os,
+            ] {
                 sys::lua_pushcfunction(lua, open);
                 sys::lua_call(lua, 0, 0);
             }

@@ -7,11 +7,14 @@
 mod combine;
 mod field;
 mod range;
+mod select;
 
 pub use combine::{BitOperation, Combination};
 pub use field::{FieldProgram, Written};
 pub(crate) use range::count_in;
 pub use range::{BitRange, RangeUnit, count, position};
+pub use select::BitSelection;
+pub(crate) use select::Selection;
 
 use crate::integer::parse_integer;
 use crate::refusal::Refusal;

@@ -48,7 +48,7 @@ impl End {
 }
 
 // The buffers come last, so that few bytes of the head move when they change.
-const MIDDLE: Tree = Tree(0);
+pub(super) const MIDDLE: Tree = Tree(0);
 const FRONT: Tree = Tree(1);
 const BACK: Tree = Tree(2);
 

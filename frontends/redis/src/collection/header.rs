@@ -1,23 +1,29 @@
 //! [`Header`]: the start of a collection's head.
 //!
 //! ```text
-//! head    = kind format encoding id [seed nodes first_free outside] {detached} section_count section* content*
+//! head    = kind format encoding id [seed nodes first_free outside] {detached} section_count section* <deadline> content*
 //! section = len count shape [weight]                            numbers are unsigned LEB128
 //! ```
 //!
 //! The fields in brackets are left out if the number before them is 0.
 //!
-//! A head has format 1 while it has [detached subtrees](super::detached), and otherwise format 0.
-//! Only format 1 has the field in braces, and it leaves out no weight.
+//! A head has format 1 while it has [detached subtrees](super::detached) or a deadline, and
+//! otherwise format 0. Only format 1 has the field in braces, and it leaves out no weight.
+//!
+//! The deadline is there if `detached` is there and 0. A version that knows no deadlines refuses
+//! such a head for its length, but still reads its id. With a format that it does not know, it
+//! would take the pages for orphans and delete them.
 
 use std::ops::Deref;
+
+use ferrokit_engine::UnixMillis;
 
 use super::element::{push_number, take_number};
 use super::kind::{KIND_BYTES_MAX, Kind};
 use crate::value::Type;
 
 const FORMAT: u8 = 0;
-const FORMAT_WITH_DETACHED: u8 = 1;
+const EXTENDED_FORMAT: u8 = 1;
 /// The most sections of a collection.
 pub(super) const SECTIONS: usize = 6;
 /// No header is longer.
@@ -81,6 +87,8 @@ pub(crate) struct Header {
     pub(super) outside_bytes: usize,
     /// The top record of the detached subtrees, plus 1.
     pub(super) detached: u32,
+    /// The earliest expiry of a hash's fields. A hash has no detached subtrees.
+    pub(crate) deadline: Option<UnixMillis>,
     pub(super) sections: [Section; SECTIONS],
 }
 
@@ -88,7 +96,7 @@ impl Header {
     /// Parses the bytes behind the kind, and leaves the contents of the sections.
     #[inline]
     pub(crate) fn take(bytes: &mut &[u8]) -> Option<Self> {
-        let format = *bytes.split_off_first().filter(|format| **format <= FORMAT_WITH_DETACHED)?;
+        let format = *bytes.split_off_first().filter(|format| **format <= EXTENDED_FORMAT)?;
         let encoding = match bytes.split_off_first()? {
             0 => Encoding::Listpack,
             1 => Encoding::Intset,
@@ -102,7 +110,7 @@ impl Header {
             header.first_free = take(bytes)?;
             header.outside_bytes = take(bytes)?;
         }
-        if format == FORMAT_WITH_DETACHED {
+        if format == EXTENDED_FORMAT {
             header.detached = take(bytes)?;
         }
         for section in header.sections.get_mut(..take::<usize>(bytes)?)? {
@@ -112,6 +120,9 @@ impl Header {
             let weight = if shape == 0 && format == FORMAT { len } else { take(bytes)? };
             *section = Section { len, count, shape, weight };
         }
+        if format == EXTENDED_FORMAT && header.detached == 0 {
+            header.deadline = Some(UnixMillis(take(bytes)?));
+        }
         Some(header)
     }
 
@@ -119,7 +130,9 @@ impl Header {
     pub(super) fn encode(&self, kind: Kind) -> EncodedHeader {
         let mut out = EncodedHeader { bytes: [0; HEADER_BYTES_MAX], len: 0 };
         let has_detached = self.detached != 0;
-        let format = if has_detached { FORMAT_WITH_DETACHED } else { FORMAT };
+        debug_assert!(!has_detached || self.deadline.is_none());
+        let is_extended = has_detached || self.deadline.is_some();
+        let format = if is_extended { EXTENDED_FORMAT } else { FORMAT };
         kind.encode(&mut out);
         out.extend([format, self.encoding as u8]);
         let mut push = |numbers: &[u64]| numbers.iter().for_each(|it| push_number(&mut out, *it));
@@ -132,7 +145,7 @@ impl Header {
                 self.outside_bytes as u64,
             ]);
         }
-        if has_detached {
+        if is_extended {
             push(&[self.detached.into()]);
         }
         let is_used = |it: &Section| it.len > 0 || it.shape > 0 || has_detached && it.weight > 0;
@@ -141,11 +154,22 @@ impl Header {
         push(&[used.len() as u64]);
         for section in used {
             push(&[section.len as u64, section.count as u64, section.shape.into()]);
-            if section.shape > 0 || has_detached {
+            if section.shape > 0 || is_extended {
                 push(&[section.weight as u64]);
             }
         }
+        if let Some(deadline) = self.deadline {
+            push(&[deadline.0]);
+        }
         out
+    }
+
+    /// What OBJECT ENCODING answers.
+    pub(crate) fn encoding_name(&self, kind: Type) -> &'static str {
+        match self.encoding {
+            Encoding::Listpack if self.deadline.is_some() => "listpackex",
+            encoding => encoding.name(kind),
+        }
     }
 
     /// The id of the pages, if there are any.

@@ -26,6 +26,7 @@ mod header;
 mod kept_read;
 mod kind;
 mod list_ends;
+mod loading;
 mod orphan;
 mod ownership;
 mod pages;
@@ -53,6 +54,7 @@ use self::growth::Size;
 pub(crate) use self::header::{CollectionId, Encoding, Header};
 pub use self::kept_read::KeptRead;
 pub(crate) use self::kind::Kind;
+pub(crate) use self::loading::are_surely_distinct;
 use self::pages::damaged;
 pub(crate) use self::pages::{first_page_key, id_of};
 pub(crate) use self::paging::Paging;
@@ -404,6 +406,22 @@ impl<'c> Collection<'c> {
     pub(crate) fn clear(&mut self) {
         self.draft.header.sections = Default::default();
         self.draft.header.detached = 0;
+        self.draft.header.deadline = None;
+    }
+
+    pub(crate) fn key(&self) -> &'c [u8] {
+        self.key
+    }
+
+    /// The earliest expiry of a hash's fields.
+    #[inline]
+    pub(crate) fn deadline(&self) -> Option<UnixMillis> {
+        self.draft.header.deadline
+    }
+
+    /// It is written with the change of a section that must go with it.
+    pub(crate) fn set_deadline(&mut self, deadline: Option<UnixMillis>) {
+        self.draft.header.deadline = deadline;
     }
 
     pub(crate) fn store(&self) -> &'c Store {
@@ -413,6 +431,11 @@ impl<'c> Collection<'c> {
     /// See [`Db::now`].
     pub(crate) fn now(&self) -> UnixMillis {
         self.db.now()
+    }
+
+    /// See [`Db::timestamp`].
+    pub(crate) fn timestamp(&self) -> UnixMillis {
+        self.db.timestamp()
     }
 
     pub(crate) fn encoding(&self) -> Encoding {

@@ -1,13 +1,17 @@
 //! Which key owns which pages: what DEL, RENAME and COPY have to know about pages.
 
-use ferrokit_engine::{Entry, Parts, Span};
+use std::sync::atomic::Ordering;
+
+use ferrokit_engine::{Entry, KeyspaceId, Parts, Span};
 
 use super::header::{CollectionId, HEADER_BYTES_MAX, Header};
 use super::kind::Kind;
+use super::orphan;
 use super::pages::{HAS_PAGED, PageKind, PageNumber};
 use crate::commit::Write;
 use crate::db::Db;
-use crate::keyspaces::{OWNERS, PAGES};
+use crate::key_name::KeyName;
+use crate::keyspaces::{DATABASES, OWNERS, PAGES};
 use crate::paged_strings::StringHead;
 use crate::refusal::Result;
 
@@ -29,9 +33,11 @@ impl Db<'_> {
     /// Returns an id that no pages have. A random one needs no counter that outlives a crash.
     pub(crate) async fn new_collection_id(&mut self) -> Result<CollectionId> {
         Box::pin(self.store.help_reclaimer(self.tally)).await;
-        if !self.store.paging.reclaimer.has_pages() {
+        let reclaimer = &self.store.paging.reclaimer;
+        if !reclaimer.has_pages() || reclaimer.may_lack_marker.load(Ordering::Relaxed) {
             let options = self.store.logged(&self.write_options());
             self.store.commit(Write::put(OWNERS, HAS_PAGED, &[], None), &options).await?;
+            reclaimer.may_lack_marker.store(false, Ordering::Relaxed);
         }
         loop {
             let id = self.store.env().random.next_u64();
@@ -39,6 +45,20 @@ impl Db<'_> {
                 return Ok(id);
             }
         }
+    }
+
+    /// Returns the key whose head has these pages, if there is one.
+    pub(crate) async fn head_of(&mut self, id: CollectionId) -> Result<Option<KeyName>> {
+        let Some(key) = orphan::owner(self, id).await? else { return Ok(None) };
+        for keyspace in (0..DATABASES).map(KeyspaceId) {
+            let mut is_head = false;
+            let mut look = |head: Parts<'_>| is_head = Header::pages_in(head) == Some(id);
+            self.at(keyspace).peek_entry_parts(&key, &[Header::SPAN], &mut look).await?;
+            if is_head {
+                return Ok(Some(KeyName::new(keyspace, &key)));
+            }
+        }
+        Ok(None)
     }
 
     /// Records that this view's transaction moves a value to `key`.

@@ -72,6 +72,15 @@ impl Paging {
         latches
     }
 
+    pub(crate) async fn exclude_all_readers(&self) -> Vec<RwLockWriteGuard<'_, ()>> {
+        self.exclude_readers_of((0..LATCHES as u64).collect()).await
+    }
+
+    /// Drops all that the background work has learned, once its current step is over.
+    pub(crate) async fn forget_work(&self) {
+        self.reclaimer.forget_all().await;
+    }
+
     #[inline]
     pub(crate) fn note_unlogged_write(&self) {
         if !self.has_unlogged_writes.load(Ordering::Relaxed) {

@@ -67,6 +67,8 @@ pub(crate) struct Reclaimer {
     tasks: Mutex<Tasks>,
     /// Whether a step may have something to do.
     has_work: AtomicBool,
+    /// The data were replaced, so [`HAS_PAGED`] may be absent although there have been pages.
+    pub(super) may_lack_marker: AtomicBool,
     progress: async_lock::Mutex<Progress>,
     /// Held while waiting for a busy key.
     line: async_lock::Mutex<()>,
@@ -175,6 +177,18 @@ impl Reclaimer {
     #[inline]
     pub(crate) fn suspect(&self, id: CollectionId) {
         self.add_work(|tasks| _ = tasks.suspects.insert(id));
+    }
+
+    /// Begins again as after an opening, for data that another store has written.
+    pub(super) async fn forget_all(&self) {
+        let mut progress = self.progress.lock().await;
+        *progress = Progress::default();
+        self.may_lack_marker.store(true, Ordering::Relaxed);
+        *self.tasks() = Tasks::default();
+        self.has_work.store(false, Ordering::Relaxed);
+        while let Some(id) = self.registry.next_from(0) {
+            self.registry.remove(id);
+        }
     }
 
     /// Has the patrol look at the next `count` collections.

@@ -13,6 +13,7 @@ use crate::encoding_limits::EncodingLimit;
 use crate::events::EventClass;
 use crate::hashes::{FIELDS, VisitField};
 use crate::refusal::Result;
+use crate::store::Store;
 use crate::value::Type;
 
 /// A write of a longer hash, or of more fields, takes a draft.
@@ -32,8 +33,9 @@ impl Db<'_> {
         if fields.len() > SEARCHED_FIELDS_MAX {
             return Ok(false);
         }
+        let store = self.store;
         let read = |head: Head<'_>| {
-            let Some(table) = head.elements_of(FIELDS.0) else { return false };
+            let Some(table) = live_fields(store, &head) else { return false };
             for field in fields {
                 let found = find_key(table, field, |_| true);
                 visit(found.and_then(|it| element_at(table, it.start)).map(|(_, it)| it.value));
@@ -49,10 +51,11 @@ impl Db<'_> {
         key: &[u8],
         visit: &mut VisitField<'_>,
     ) -> Result<bool> {
+        let store = self.store;
         let read = |head: Head<'_>| {
             // A draft reports any damage.
             let is_whole = |table: &&[u8]| elements(table).count() == head.header.first_count();
-            let Some(table) = head.elements_of(FIELDS.0).filter(is_whole) else { return false };
+            let Some(table) = live_fields(store, &head).filter(is_whole) else { return false };
             elements(table).for_each(|(_, it)| visit(it.key, it.value));
             true
         };
@@ -79,6 +82,7 @@ impl Db<'_> {
             let table = head.elements_of(FIELDS.0)?;
             let count = head.header.sections[FIELDS.0].count;
             if head.header.encoding != Encoding::Listpack
+                || head.header.deadline.is_some()
                 || store.exceeds(EncodingLimit::HashEntries, count + fields.len())
             {
                 return None;
@@ -102,4 +106,11 @@ impl Db<'_> {
         };
         self.edit_head(key, (Type::Hash, EventClass::HASH), EDITED, set).await
     }
+}
+
+/// The table of a head, unless it lies in pages or a field has expired.
+#[inline]
+fn live_fields<'a>(store: &Store, head: &Head<'a>) -> Option<&'a [u8]> {
+    let is_live = head.header.deadline.is_none_or(|deadline| store.now() < deadline);
+    head.elements_of(FIELDS.0).filter(|_| is_live)
 }

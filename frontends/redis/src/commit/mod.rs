@@ -17,8 +17,8 @@ mod hook;
 mod hooked_writes;
 
 use ferrokit_engine::{
-    EditBatch, EditValue, Error, KeyspaceId, Op, Span, UnixMillis, WriteBatch, WriteOptions,
-    Written,
+    CommitTicket, Delta, EditBatch, EditValue, Error, KeyspaceId, Op, Span, UnixMillis, WriteBatch,
+    WriteOptions, Written,
 };
 
 pub use self::change::{Commit, DatabaseChange, KeyChange, KeyVersion};
@@ -109,6 +109,16 @@ impl Store {
             Write::Clear(keyspace) => engine.clear_keyspace(keyspace, options),
             Write::Swap(a, b) => engine.swap_keyspaces(a, b, options),
         }
+    }
+
+    /// Gives the engine what a primary has written, or records of replication. A replica does not
+    /// refuse these, and no hook sees them: the primary's hooks have added their writes.
+    pub(crate) async fn commit_deltas(
+        &self,
+        deltas: &[Delta<'_>],
+        options: &WriteOptions,
+    ) -> ferrokit_engine::Result<CommitTicket> {
+        ferrokit_engine::deltas::apply(&**self.own_engine(), deltas, options).await
     }
 
     /// Whether a batch may have edits. Otherwise it needs whole values.

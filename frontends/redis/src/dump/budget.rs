@@ -16,18 +16,24 @@ pub const fn contents_bytes_max(payload_bytes: usize) -> usize {
 }
 
 /// The memory that is left for one payload.
-pub(super) struct Budget {
+pub(crate) struct Budget {
     left_bytes: usize,
-    pub(super) string_bytes_max: usize,
+    pub(crate) string_bytes_max: usize,
 }
 
 impl Budget {
-    pub(super) fn new(payload_bytes: usize, string_bytes_max: usize) -> Self {
+    pub(crate) fn new(payload_bytes: usize, string_bytes_max: usize) -> Self {
         Self { left_bytes: contents_bytes_max(payload_bytes), string_bytes_max }
     }
 
+    /// For a reader that holds only a few parts at a time.
+    pub(crate) fn without_total(string_bytes_max: usize) -> Self {
+        Self { left_bytes: usize::MAX, string_bytes_max }
+    }
+
     /// Accounts for a string, and for the bytes that keep track of it.
-    pub(super) fn spend(&mut self, string: &[u8], overhead_bytes: usize) -> Result<(), DumpError> {
+    #[inline]
+    pub(crate) fn spend(&mut self, string: &[u8], overhead_bytes: usize) -> Result<(), DumpError> {
         let bytes = string.len() + overhead_bytes;
         self.left_bytes = self.left_bytes.checked_sub(bytes).ok_or(DumpError::Format)?;
         require(string.len() <= self.string_bytes_max)

@@ -68,6 +68,31 @@ impl Strings {
         (0..self.len() / 2).map(move |pair| (self.at(2 * pair), self.at(2 * pair + 1)))
     }
 
+    /// Appends the string that `write` appends to a buffer, and returns it.
+    #[inline]
+    pub(crate) fn push_with<E>(
+        &mut self,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+    ) -> Result<&[u8], E> {
+        let start = self.bytes.len();
+        write(&mut self.bytes)?;
+        self.ends.push(self.bytes.len());
+        Ok(&self.bytes[start..])
+    }
+
+    /// The bytes of all strings.
+    pub(crate) fn total_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Removes all strings, and keeps up to so many bytes of memory.
+    pub(crate) fn clear(&mut self, kept_bytes: usize) {
+        self.bytes.clear();
+        self.bytes.shrink_to(kept_bytes);
+        self.ends.clear();
+    }
+
+    #[inline]
     fn at(&self, index: usize) -> &[u8] {
         let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start..self.ends[index]]

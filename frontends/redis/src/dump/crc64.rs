@@ -3,11 +3,14 @@
 /// The polynomial of Jones, bits reversed.
 const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
 
-/// `TABLES[k][b]` is the checksum of the byte `b` and `k` zero bytes.
-static TABLES: [[u64; 256]; 8] = tables();
+/// So many bytes are looked up side by side.
+const STEP_BYTES: usize = 16;
 
-const fn tables() -> [[u64; 256]; 8] {
-    let mut tables = [[0; 256]; 8];
+/// `TABLES[k][b]` is the checksum of the byte `b` and `k` zero bytes.
+static TABLES: [[u64; 256]; STEP_BYTES] = tables();
+
+const fn tables() -> [[u64; 256]; STEP_BYTES] {
+    let mut tables = [[0; 256]; STEP_BYTES];
     let mut byte = 0;
     while byte < 256 {
         let mut checksum = byte as u64;
@@ -20,7 +23,7 @@ const fn tables() -> [[u64; 256]; 8] {
         byte += 1;
     }
     let mut zeros = 1;
-    while zeros < 8 {
+    while zeros < STEP_BYTES {
         let mut byte = 0;
         while byte < 256 {
             let before = tables[zeros - 1][byte];
@@ -34,10 +37,14 @@ const fn tables() -> [[u64; 256]; 8] {
 
 /// CRC-64 with the polynomial of Jones, reflected, without initial or final inversion.
 pub fn crc64(bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks::<8>();
-    let mut checksum = 0_u64;
+    extend(0, bytes)
+}
+
+/// The checksum of earlier bytes that have `checksum`, followed by these.
+pub(crate) fn extend(mut checksum: u64, bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks::<STEP_BYTES>();
     for word in words {
-        let mixed = (checksum ^ u64::from_le_bytes(*word)).to_le_bytes();
+        let mixed = (u128::from(checksum) ^ u128::from_le_bytes(*word)).to_le_bytes();
         checksum = mixed
             .iter()
             .zip(TABLES.iter().rev())
@@ -69,7 +76,9 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn eight_bytes_at_a_time_is_the_same(bytes: Vec<u8>) {
+        fn many_bytes_at_a_time_is_the_same(bytes: Vec<u8>) {
+            let (first, second) = bytes.split_at(bytes.len() / 3);
+            proptest::prop_assert_eq!(extend(crc64(first), second), bit_by_bit(&bytes));
             proptest::prop_assert_eq!(crc64(&bytes), bit_by_bit(&bytes));
         }
     }

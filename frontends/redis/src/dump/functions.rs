@@ -6,16 +6,16 @@
 
 use ferrokit_engine::{Entry, ReadOptions};
 
-use super::{Compression, Input, finish, push_string, verify};
+use super::{Compression, Input, Source, finish, push_string, verify};
 use crate::commit::Write;
 use crate::key_name::KeyName;
 use crate::keyspaces::METADATA;
 use crate::{Db, Refusal, Result, Store, Tally};
 
-const LIBRARY: u8 = 0xF5;
+pub(crate) const LIBRARY: u8 = 0xF5;
 /// Written by the release candidates of Redis 7.0.
-const EARLY_LIBRARY: u8 = 0xF6;
-const KEY: &[u8] = b"libraries";
+pub(crate) const EARLY_LIBRARY: u8 = 0xF6;
+pub(crate) const LIBRARIES_KEY: &[u8] = b"libraries";
 const TOO_FEW_KEYSPACES: Refusal =
     Refusal::text("ERR functions need an engine with at least 20 keyspaces");
 
@@ -58,8 +58,10 @@ impl Store {
         let mut libraries = Ok(Vec::new());
         if self.has_library_keyspace() {
             let mut visit = |entry: Entry<'_>| libraries = read(entry.value, usize::MAX);
-            let _seen =
-                self.engine().get_with(METADATA, KEY, &ReadOptions::APPLIED, &mut visit).await?;
+            let _seen = self
+                .engine()
+                .get_with(METADATA, LIBRARIES_KEY, &ReadOptions::APPLIED, &mut visit)
+                .await?;
         }
         libraries
     }
@@ -74,10 +76,10 @@ impl Store {
         }
         let options = self.write_options(None);
         let written = if libraries.is_empty() {
-            self.commit(Write::delete(METADATA, KEY), &options).await?
+            self.commit(Write::delete(METADATA, LIBRARIES_KEY), &options).await?
         } else {
             let payload = write(libraries.iter().copied());
-            self.commit(Write::put(METADATA, KEY, &payload, None), &options).await?
+            self.commit(Write::put(METADATA, LIBRARIES_KEY, &payload, None), &options).await?
         };
         tally.join(written.ticket);
         tally.changes += 1;
@@ -104,8 +106,12 @@ impl Db<'_> {
         }
         let payload = (!libraries.is_empty()).then(|| write(libraries.iter().copied()));
         let capabilities = self.store.engine().capabilities();
-        capabilities.check_value("functions", KEY, payload.as_deref().unwrap_or_default())?;
-        overlay.last_entry = Some((KeyName::new(METADATA, KEY), payload));
+        capabilities.check_value(
+            "functions",
+            LIBRARIES_KEY,
+            payload.as_deref().unwrap_or_default(),
+        )?;
+        overlay.last_entry = Some((KeyName::new(METADATA, LIBRARIES_KEY), payload));
         self.tally.changes += 1;
         Ok(())
     }

@@ -12,7 +12,7 @@
 //! Each item is followed by its size, for readers that go backwards.
 
 use super::packed::{END, Item, UNKNOWN_COUNT, Visit, take_low_byte, take_signed, take_size};
-use super::{DumpError, Input, require};
+use super::{DumpError, Input, Source, require};
 use crate::integer::parse_integer;
 
 /// The header and the end byte.

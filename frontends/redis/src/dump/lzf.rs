@@ -82,11 +82,19 @@ fn push_repeat(out: &mut Vec<u8>, distance: usize, len: usize) {
 /// Decompresses to exactly `len` bytes. `None` if the input yields another length.
 ///
 /// The memory is limited to a multiple of the input's length, whatever `len` says.
-pub fn decompress(mut input: &[u8], len: usize) -> Option<Vec<u8>> {
+pub fn decompress(input: &[u8], len: usize) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    decompress_into(&mut out, input, len).map(|()| out)
+}
+
+/// Like [`decompress`], but appends to a buffer.
+pub(super) fn decompress_into(out: &mut Vec<u8>, mut input: &[u8], len: usize) -> Option<()> {
     if len > input.len().saturating_mul(EXPANSION_MAX) {
         return None;
     }
-    let mut out = Vec::with_capacity(len);
+    let start = out.len();
+    let end = start + len;
+    out.reserve(len);
     while let Some((&control, rest)) = input.split_first() {
         let literals = usize::from(control) + 1;
         if literals <= LITERALS_MAX {
@@ -102,30 +110,31 @@ pub fn decompress(mut input: &[u8], len: usize) -> Option<Vec<u8>> {
             let (&low, rest) = rest.split_first()?;
             let repeat = usize::from(control >> 5) + usize::from(longer) + 2;
             let distance = usize::from(u16::from_be_bytes([control & 0x1f, low])) + 1;
-            push_repeated(&mut out, distance, repeat, len)?;
+            if distance > out.len() - start || out.len() + repeat > end {
+                return None;
+            }
+            push_repeated(out, distance, repeat);
             input = rest;
         }
-        if out.len() > len {
+        if out.len() > end {
             return None;
         }
     }
-    (out.len() == len).then_some(out)
+    (out.len() == end).then_some(())
 }
 
 /// Appends `repeat` bytes from `distance` back. They may overlap the bytes being appended.
-fn push_repeated(out: &mut Vec<u8>, distance: usize, repeat: usize, len_max: usize) -> Option<()> {
-    let from = out.len().checked_sub(distance)?;
-    if out.len() + repeat > len_max {
-        return None;
+fn push_repeated(out: &mut Vec<u8>, distance: usize, repeat: usize) {
+    let from = out.len() - distance;
+    let end = out.len() + repeat;
+    if distance == 1 {
+        return out.resize(end, out[from]);
     }
-    if repeat <= distance {
-        out.extend_from_within(from..from + repeat);
-    } else {
-        for index in from..from + repeat {
-            out.push(*out.get(index)?);
-        }
+    // Each round doubles the bytes that can be copied.
+    while out.len() < end {
+        let len = (out.len() - from).min(end - out.len());
+        out.extend_from_within(from..from + len);
     }
-    Some(())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //!
 //! | bytes | content |
 //! |---|---|
-//! | 1 | the type and its encoding: 0 is a string; `values.rs` lists the others |
+//! | 1 | the type and its encoding: 0 is a string; `type_bytes.rs` lists the others |
 //! | n | the value |
 //! | 2 | the version of the format, little-endian |
 //! | 8 | the checksum of all that precedes it, little-endian: [`crc64()`] |
@@ -23,16 +23,21 @@
 //! [`lzf`] data). Payloads come from clients, so no memory is allocated for a length that exceeds
 //! the given bytes.
 
-mod budget;
+pub(crate) mod budget;
 mod contents;
-mod crc64;
+pub(crate) mod crc64;
+pub(crate) mod elements;
+pub(crate) mod expiring_fields;
+pub(crate) mod filling;
 pub mod functions;
 pub mod lzf;
 
 mod listpack;
-mod module;
+pub(crate) mod module;
 mod packed;
-mod stream;
+pub(crate) mod source;
+pub(crate) mod stream;
+pub(crate) mod type_bytes;
 mod values;
 
 pub use budget::contents_bytes_max;
@@ -42,18 +47,51 @@ pub use module::{PayloadReader, PayloadWriter};
 pub(crate) use values::Payload;
 pub use values::{read, write};
 
-use crate::integer::{parse_integer, push_integer};
+use self::source::Source;
+use self::type_bytes::STRING;
+use crate::integer::parse_integer;
 use crate::refusal::Refusal;
 
-/// The version that is written, and the latest one that can be read.
+/// The version that is written, unless a value needs a later one. Redis and Valkey both read it.
 pub const VERSION: u16 = 11;
-const STRING: u8 = 0;
+/// The latest version of Redis that can be read: that of Redis 8.8.
+pub(crate) const REDIS_VERSION_MAX: u16 = 14;
+/// The version and the checksum.
+pub(crate) const FOOTER_BYTES: usize = 10;
 const ENCODED: u8 = 0b1100_0000;
 /// Strings longer than this are compressed.
 const UNCOMPRESSED_MAX: usize = 20;
 const COMPRESSED_ELEMENT_BYTES_MIN: usize = 128;
 /// The longest text of an integer that may be encoded as one.
 const INTEGER_TEXT_MAX: usize = 11;
+
+/// Whose format a payload or a file has. Redis and Valkey agree up to [`VERSION`], and give different
+/// meanings to the types that each has added since.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// The format of Redis.
+    Redis,
+    /// The format of Valkey 9.
+    Valkey,
+}
+
+impl Dialect {
+    /// The first version whose hashes can have field expiries.
+    pub const fn version_with_field_expiries(self) -> u16 {
+        match self {
+            Self::Redis => 12,
+            Self::Valkey => 80,
+        }
+    }
+
+    /// The dialect of a version. `None` if that version cannot be read.
+    pub(crate) fn of_version(version: u16) -> Option<Self> {
+        if version <= REDIS_VERSION_MAX {
+            return Some(Self::Redis);
+        }
+        (version == Self::Valkey.version_with_field_expiries()).then_some(Self::Valkey)
+    }
+}
 
 /// Why a payload is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -83,14 +121,14 @@ impl From<DumpError> for Refusal {
 
 /// How a string is written, if that makes it shorter.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Compression {
+pub(crate) enum Compression {
     None,
     Lzf,
 }
 
 impl Compression {
     /// Short elements rarely shrink enough to pay for the setup of the compressor.
-    fn of_element(element: &[u8]) -> Self {
+    pub(crate) fn of_element(element: &[u8]) -> Self {
         if element.len() >= COMPRESSED_ELEMENT_BYTES_MIN { Self::Lzf } else { Self::None }
     }
 }
@@ -104,14 +142,18 @@ pub fn write_string(value: &[u8], compresses: bool) -> Vec<u8> {
 }
 
 /// Adds the footer.
-fn finish(mut payload: Vec<u8>) -> Vec<u8> {
-    payload.extend_from_slice(&VERSION.to_le_bytes());
+fn finish(payload: Vec<u8>) -> Vec<u8> {
+    finish_as(VERSION, payload)
+}
+
+fn finish_as(version: u16, mut payload: Vec<u8>) -> Vec<u8> {
+    payload.extend_from_slice(&version.to_le_bytes());
     let checksum = crc64(&payload);
     payload.extend_from_slice(&checksum.to_le_bytes());
     payload
 }
 
-fn push_string(out: &mut Vec<u8>, value: &[u8], compression: Compression) {
+pub(crate) fn push_string(out: &mut Vec<u8>, value: &[u8], compression: Compression) {
     if value.len() <= INTEGER_TEXT_MAX
         && let Some(number) = parse_integer(value).and_then(|number| i32::try_from(number).ok())
     {
@@ -144,12 +186,12 @@ fn push_encoded_integer(out: &mut Vec<u8>, number: i32) {
     }
 }
 
-fn push_len(out: &mut Vec<u8>, len: usize) {
+pub(crate) fn push_len(out: &mut Vec<u8>, len: usize) {
     push_number(out, len as u64);
 }
 
 /// Appends a number in the form of a length.
-fn push_number(out: &mut Vec<u8>, number: u64) {
+pub(crate) fn push_number(out: &mut Vec<u8>, number: u64) {
     if number < 1 << 6 {
         out.push(number as u8);
     } else if number < 1 << 14 {
@@ -173,96 +215,51 @@ pub fn read_string(payload: &[u8], bytes_max: usize) -> Result<Vec<u8>, DumpErro
     if kind == STRING { Input(rest).string(bytes_max) } else { Err(DumpError::Format) }
 }
 
+/// The value in a payload, whose footer is not checked.
+pub fn without_footer(payload: &[u8]) -> &[u8] {
+    &payload[..payload.len().saturating_sub(FOOTER_BYTES)]
+}
+
+/// The version that the footer of a payload names. `None` if it is too short to have a footer.
+pub fn version_of(payload: &[u8]) -> Option<u16> {
+    let [low, high, ..] = *payload.last_chunk::<FOOTER_BYTES>()?;
+    Some(u16::from_le_bytes([low, high]))
+}
+
 /// The content before the footer, if version and checksum are right.
 fn verify(payload: &[u8]) -> Result<&[u8], DumpError> {
+    verify_with_dialect(payload).map(|(body, _)| body)
+}
+
+fn verify_with_dialect(payload: &[u8]) -> Result<(&[u8], Dialect), DumpError> {
     let wrong = DumpError::VersionOrChecksum;
     let (checked, checksum) = payload.split_last_chunk().ok_or(wrong)?;
     let (body, version) = checked.split_last_chunk().ok_or(wrong)?;
-    if u16::from_le_bytes(*version) > VERSION || crc64(checked) != u64::from_le_bytes(*checksum) {
+    let dialect = Dialect::of_version(u16::from_le_bytes(*version)).ok_or(wrong)?;
+    if crc64(checked) != u64::from_le_bytes(*checksum) {
         return Err(wrong);
     }
-    Ok(body)
+    Ok((body, dialect))
 }
 
 /// Refuses the payload unless a rule of the format holds.
-fn require(holds: bool) -> Result<(), DumpError> {
+pub(crate) fn require(holds: bool) -> Result<(), DumpError> {
     if holds { Ok(()) } else { Err(DumpError::Format) }
 }
 
 /// The bytes that are not parsed yet.
 struct Input<'a>(&'a [u8]);
 
-/// A length, or the way in which the value is encoded.
-enum Length {
-    Bytes(u64),
-    Encoded(u8),
-}
-
 impl<'a> Input<'a> {
     fn take(&mut self, len: usize) -> Result<&'a [u8], DumpError> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(DumpError::Format)?;
-        self.0 = rest;
-        Ok(taken)
+        self.0.split_off(..len).ok_or(DumpError::Format)
     }
+}
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], DumpError> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(DumpError::Format)?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-
-    fn len_or_encoding(&mut self) -> Result<Length, DumpError> {
-        let [first] = self.array()?;
-        Ok(match (first >> 6, first & 0x3f) {
-            (0b00, len) => Length::Bytes(u64::from(len)),
-            (0b01, high) => {
-                let [low] = self.array()?;
-                Length::Bytes(u64::from(u16::from_be_bytes([high, low])))
-            }
-            (0b10, 0) => Length::Bytes(u64::from(u32::from_be_bytes(self.array()?))),
-            (0b10, 1) => Length::Bytes(u64::from_be_bytes(self.array()?)),
-            (0b11, way) => Length::Encoded(way),
-            _ => return Err(DumpError::Format),
-        })
-    }
-
-    fn len(&mut self) -> Result<usize, DumpError> {
-        usize::try_from(self.number()?).map_err(|_| DumpError::Format)
-    }
-
-    /// Takes a number in the form of a length.
-    fn number(&mut self) -> Result<u64, DumpError> {
-        match self.len_or_encoding()? {
-            Length::Bytes(number) => Ok(number),
-            Length::Encoded(_) => Err(DumpError::Format),
-        }
-    }
-
-    fn string(&mut self, bytes_max: usize) -> Result<Vec<u8>, DumpError> {
-        let mut text = Vec::new();
-        match self.len_or_encoding()? {
-            Length::Bytes(len) => {
-                let len = usize::try_from(len).map_err(|_| DumpError::Format)?;
-                if len > bytes_max {
-                    return Err(DumpError::Format);
-                }
-                text.extend_from_slice(self.take(len)?);
-            }
-            Length::Encoded(0) => push_integer(&mut text, i8::from_le_bytes(self.array()?).into()),
-            Length::Encoded(1) => push_integer(&mut text, i16::from_le_bytes(self.array()?).into()),
-            Length::Encoded(2) => push_integer(&mut text, i32::from_le_bytes(self.array()?).into()),
-            Length::Encoded(3) => {
-                let compressed_len = self.len()?;
-                let len = self.len()?;
-                let compressed = self.take(compressed_len)?;
-                if len > bytes_max {
-                    return Err(DumpError::Format);
-                }
-                return lzf::decompress(compressed, len).ok_or(DumpError::Format);
-            }
-            Length::Encoded(_) => return Err(DumpError::Format),
-        }
-        Ok(text)
+impl Source for Input<'_> {
+    #[inline]
+    fn lend(&mut self, len: usize) -> Result<&[u8], DumpError> {
+        self.take(len)
     }
 }
 

@@ -7,11 +7,12 @@
 //! ```
 
 use super::budget::Budget;
-use super::{Compression, DumpError, Input, finish, push_number, push_string, require, verify};
+use super::source::STRING_BYTES_MAX;
+use super::type_bytes::MODULE;
+use super::{Compression, DumpError, Input, Source};
+use super::{finish, push_number, push_string, require, verify};
 use crate::types::TypeName;
 
-/// The first byte of such a payload.
-pub(super) const MODULE: u8 = 7;
 const VERSION_BITS: u32 = 10;
 
 /// What the next item is.
@@ -22,6 +23,43 @@ enum Opcode {
     Float = 3,
     Double = 4,
     String = 5,
+}
+
+/// Reads the id with which a value begins: the name of its type, and the version.
+pub(crate) fn read_id(input: &mut impl Source) -> Result<(TypeName, u16), DumpError> {
+    let id = input.number()?;
+    Ok((TypeName::from_bits(id >> VERSION_BITS), id as u16 & PayloadWriter::VERSION_MAX))
+}
+
+/// Reads the items of any module up to their end, and passes them to `copy`, if there is one.
+pub(crate) fn read_items(
+    input: &mut impl Source,
+    mut copy: Option<&mut PayloadWriter>,
+) -> Result<(), DumpError> {
+    loop {
+        let opcode = input.number()?;
+        match (opcode, copy.as_deref_mut()) {
+            (0, _) => return Ok(()),
+            (1 | 2, Some(copy)) => copy.unsigned(input.number()?),
+            (3, Some(copy)) => copy.float(f32::from_le_bytes(input.array()?)),
+            (4, Some(copy)) => copy.double(f64::from_le_bytes(input.array()?)),
+            (5, Some(copy)) => copy.bytes(&input.string(STRING_BYTES_MAX)?),
+            (1 | 2, None) => _ = input.number()?,
+            (3, None) => input.skip(size_of::<f32>())?,
+            (4, None) => input.skip(size_of::<f64>())?,
+            (5, None) => input.skip_string()?,
+            _ => return Err(DumpError::Format),
+        }
+    }
+}
+
+/// Reads past the data that modules have attached to a key, in Redis 8.6 and later.
+pub(crate) fn skip_key_metadata(input: &mut impl Source) -> Result<(), DumpError> {
+    for _ in 0..input.number()? {
+        let _class: [u8; 4] = input.array()?;
+        read_items(input, None)?;
+    }
+    Ok(())
 }
 
 /// Writes the items of a payload, for [`ValueType::dump`](crate::types::ValueType::dump).
@@ -94,13 +132,8 @@ impl<'a> PayloadReader<'a> {
     pub(super) fn new(payload: &'a [u8], string_bytes_max: usize) -> Result<Self, DumpError> {
         let mut input = Input(verify(payload)?);
         require(input.array()? == [MODULE])?;
-        let id = input.number()?;
-        Ok(Self {
-            input,
-            budget: Budget::new(payload.len(), string_bytes_max),
-            name: TypeName::from_bits(id >> VERSION_BITS),
-            version: id as u16 & PayloadWriter::VERSION_MAX,
-        })
+        let (name, version) = read_id(&mut input)?;
+        Ok(Self { input, budget: Budget::new(payload.len(), string_bytes_max), name, version })
     }
 
     /// The [version](crate::types::ValueType::PAYLOAD_VERSION) of the type that wrote the payload.

@@ -3,7 +3,7 @@
 //! Each format packs many items into one string of a payload. Numbers are little-endian, except for
 //! the lengths of a ziplist's strings.
 
-use super::{DumpError, Input, require};
+use super::{DumpError, Input, Source, require};
 use crate::integer::push_integer;
 
 /// The last byte of a listpack, a ziplist and a zipmap.

@@ -24,7 +24,7 @@ use crate::commit::Write;
 use crate::keyspaces::{DATABASES, METADATA, SPARES};
 use crate::store::Store;
 
-const KEY: &[u8] = b"intent";
+pub(crate) const INTENT_KEY: &[u8] = b"intent";
 const FORMAT: u8 = 0;
 /// Its random end keeps it apart from the keys of users.
 pub(crate) const MARKER: &[u8] =
@@ -53,7 +53,7 @@ impl Store {
         if engine.capabilities().max_keyspaces < SPARES.end {
             return Ok(());
         }
-        let Some(record) = engine.get(METADATA, KEY).await? else { return Ok(()) };
+        let Some(record) = engine.get(METADATA, INTENT_KEY).await? else { return Ok(()) };
         let intent = Intent::decode(&record)?;
         let is_due = has_marker(engine, intent.swaps[intent.current].0).await?;
         let current_swap = if is_due { CurrentSwap::Due } else { CurrentSwap::Done };
@@ -61,6 +61,14 @@ impl Store {
         let options = WriteOptions::with_durability(strongest).applied();
         let ticket = shrinking(true, intent.complete(self, current_swap, &options)).await;
         self.committed(ticket.map_err(unfinished)?).await
+    }
+
+    /// Whether [`finish_interrupted_commit`](Self::finish_interrupted_commit) has work to do.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn has_unfinished_commit(&self) -> Result<bool> {
+        Ok(self.has_keyspace(METADATA) && self.engine().contains(METADATA, INTENT_KEY).await?)
     }
 
     /// The length of a keyspace, but not between the steps of a commit.
@@ -157,7 +165,7 @@ impl Intent {
     fn add_to(&self, batch: &mut WriteBatch) {
         let mut record = vec![FORMAT, self.current as u8];
         record.extend(self.swaps.iter().flat_map(|(a, b)| [a.0 as u8, b.0 as u8]));
-        batch.put(METADATA, KEY, &record, None);
+        batch.put(METADATA, INTENT_KEY, &record, None);
         batch.put(self.swaps[self.current].0, MARKER, &[], None);
     }
 
@@ -190,7 +198,7 @@ impl Intent {
                 store.commit(Write::Clear(spare), options).await?;
             }
         }
-        Ok(store.commit(Write::delete(METADATA, KEY), options).await?.ticket)
+        Ok(store.commit(Write::delete(METADATA, INTENT_KEY), options).await?.ticket)
     }
 }
 

@@ -16,7 +16,7 @@ use ferrokit_engine::{
 };
 
 pub(crate) use self::expiring::Uncopied;
-pub(crate) use self::intent::MARKER;
+pub(crate) use self::intent::{INTENT_KEY, MARKER};
 use self::listing::Stored;
 pub(crate) use self::listing::{Chunk, SweepStep};
 use self::places::Places;

@@ -20,7 +20,7 @@ use crate::collection::{Collection, Element, Encoding, End, Table, Tree};
 use crate::encoding_limits::EncodingLimit;
 use crate::refusal::Result;
 
-const ORDER: Tree = Tree(0);
+pub(super) const ORDER: Tree = Tree(0);
 pub(crate) const SCORES: Table = Table(1);
 const SIGN: u64 = 1 << 63;
 /// The members that a scan or the removal of a range holds in memory at a time.
@@ -310,7 +310,7 @@ pub(crate) fn ordered(score: f64) -> u64 {
     if score < 0.0 { !score.to_bits() } else { score.to_bits() | SIGN }
 }
 
-fn key_of(member: &[u8], score: f64) -> Bytes {
+pub(super) fn key_of(member: &[u8], score: f64) -> Bytes {
     let mut key = Bytes::from_slice(&ordered(score).to_be_bytes());
     key.extend_from_slice(member);
     key

@@ -5,13 +5,14 @@
 
 mod combine;
 pub(crate) mod layout;
+pub(crate) mod loading;
 mod ranges;
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 pub use self::combine::{Aggregate, Combination};
-pub(crate) use self::layout::{add_all, for_each};
+pub(crate) use self::layout::{add_all, for_each, len};
 pub use self::ranges::{Interval, MemberBound, Selection};
 use crate::collection::{Collection, End};
 use crate::db::Db;

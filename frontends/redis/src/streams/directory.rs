@@ -162,7 +162,7 @@ impl Consumer {
         group: Owner,
         name: &[u8],
     ) -> Result<Self> {
-        let seen_at = stream.now().0;
+        let seen_at = stream.timestamp().0;
         if let Some(consumer) = Self::find(stream, group, name).await? {
             return Ok(Self { seen_at, ..consumer });
         }

@@ -180,7 +180,7 @@ pub(super) struct Label {
     pub(super) node: u64,
 }
 
-async fn label_at(stream: &mut Collection<'_>, rank: usize) -> Result<Label> {
+pub(super) async fn label_at(stream: &mut Collection<'_>, rank: usize) -> Result<Label> {
     let mut found = None;
     let mut keep = |label: Label| {
         found = Some(label);

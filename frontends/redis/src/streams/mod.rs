@@ -20,7 +20,9 @@ mod info;
 mod node;
 mod pending;
 mod read;
+mod references;
 mod state;
+pub(crate) mod transfer;
 mod trim;
 
 use std::ops::RangeInclusive;
@@ -33,7 +35,8 @@ pub use self::groups::{ConsumerName, GroupPosition, GroupRefusal};
 pub use self::id::{NewId, StreamId};
 pub use self::info::{ConsumerInfo, GroupInfo, PendingSummary, StreamDetails, StreamInfo};
 pub use self::pending::{Delivery, PendingEntry, PendingFilter};
-pub use self::read::{GroupRead, ReadItem, VisitRead};
+pub use self::read::{GroupRead, ReadItem, ReadStart, VisitRead};
+pub use self::references::{References, Removal};
 use self::state::State;
 pub use self::trim::{Threshold, Trim};
 use crate::collection::{Collection, Deque, End, Tree};
@@ -66,6 +69,17 @@ impl Db<'_> {
         fields: &[(&[u8], &[u8])],
         options: AddOptions,
     ) -> Result<Option<StreamId>> {
+        self.stream_add_with(key, fields, options, References::Keep).await
+    }
+
+    /// Like [`stream_add`](Self::stream_add), but its trimming may heed the groups.
+    pub async fn stream_add_with(
+        &mut self,
+        key: &[u8],
+        fields: &[(&[u8], &[u8])],
+        options: AddOptions,
+        references: References,
+    ) -> Result<Option<StreamId>> {
         if fields.is_empty() {
             return Err(Refusal::wrong_arity("xadd"));
         }
@@ -77,12 +91,12 @@ impl Db<'_> {
             return Ok(None);
         }
         let mut state = State::of(&stream)?;
-        let id = options.id.after(state.last_id, stream.now().0)?;
+        let id = options.id.after(state.last_id, stream.timestamp().0)?;
         entries::append(&mut stream, &mut state, id, fields).await?;
         stream.note_addition();
         notify(&mut stream, "xadd");
         if let Some(trim) = options.trim {
-            trim.apply(&mut stream, &mut state).await?;
+            trim.apply_with(&mut stream, &mut state, references).await?;
         }
         state.save(&mut stream);
         stream.commit().await?;
@@ -131,9 +145,19 @@ impl Db<'_> {
 
     /// XTRIM: removes the oldest entries, and returns how many.
     pub async fn stream_trim(&mut self, key: &[u8], trim: Trim) -> Result<usize> {
+        self.stream_trim_with(key, trim, References::Keep).await
+    }
+
+    /// Like [`stream_trim`](Self::stream_trim), but it may heed the groups.
+    pub async fn stream_trim_with(
+        &mut self,
+        key: &[u8],
+        trim: Trim,
+        references: References,
+    ) -> Result<usize> {
         let mut stream = self.write_collection(key, Type::Stream).await?;
         let mut state = State::of(&stream)?;
-        let removed = trim.apply(&mut stream, &mut state).await?;
+        let removed = trim.apply_with(&mut stream, &mut state, references).await?;
         if removed > 0 {
             state.save(&mut stream);
             stream.without_waking().commit().await?;

@@ -181,7 +181,7 @@ pub(super) async fn list(
     filter: PendingFilter,
 ) -> Result<Vec<PendingEntry>> {
     let mut cursor = Cursor::new(group, owner, *filter.ids.start());
-    let now = stream.now().0;
+    let now = stream.timestamp().0;
     let mut found = Vec::new();
     let mut names = HashMap::<Owner, Arc<[u8]>>::new();
     while found.len() < filter.count

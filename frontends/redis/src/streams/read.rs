@@ -32,6 +32,39 @@ pub enum ReadItem<'a> {
 /// Receives the answer to a read.
 pub type VisitRead<'a> = dyn FnMut(ReadItem<'_>) + Send + 'a;
 
+/// Where XREAD begins in a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadStart {
+    /// Behind an id.
+    After(StreamId),
+    /// `$`: behind the last id.
+    End,
+    /// `+`: at the last entry.
+    LastEntry,
+}
+
+impl ReadStart {
+    /// The id behind which the read begins, if that is known.
+    pub const fn id(self) -> Option<StreamId> {
+        match self {
+            Self::After(id) => Some(id),
+            Self::End | Self::LastEntry => None,
+        }
+    }
+
+    async fn resolve(self, stream: &mut Collection<'_>) -> Result<StreamId> {
+        match (self, Deque::len(stream).checked_sub(1)) {
+            (Self::After(id), _) => Ok(id),
+            (Self::End, _) => Ok(State::of(stream)?.last_id),
+            (Self::LastEntry, None) => Ok(StreamId::MIN),
+            (Self::LastEntry, Some(last)) => {
+                let label = Box::pin(entries::label_at(stream, last)).await?;
+                Ok(label.id.predecessor().unwrap_or_default())
+            }
+        }
+    }
+}
+
 /// The options of XREADGROUP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupRead<'a> {
@@ -57,14 +90,30 @@ impl Db<'_> {
         count: usize,
         visit: &mut VisitRead<'_>,
     ) -> Result<usize> {
+        let mut starts: SmallVec<[_; 2]> =
+            after.iter().map(|id| id.map_or(ReadStart::End, ReadStart::After)).collect();
+        let answered = self.stream_read_from(keys, &mut starts, count, visit).await;
+        after.iter_mut().zip(starts).for_each(|(after, start)| *after = start.id());
+        answered
+    }
+
+    /// Like [`stream_read`](Self::stream_read), for any start. Each is replaced by an id for the
+    /// next call.
+    pub async fn stream_read_from(
+        &mut self,
+        keys: &[&[u8]],
+        starts: &mut [ReadStart],
+        count: usize,
+        visit: &mut VisitRead<'_>,
+    ) -> Result<usize> {
         let mut scope = self.begin_if_several(keys).await;
         let mut answered = 0;
         let mut db = self.within(&mut scope);
-        for (&key, after) in keys.iter().zip(after) {
+        for (&key, start) in keys.iter().zip(starts) {
             let mut stream = db.read_collection(key, Type::Stream).await?;
             let exists = stream.exists();
-            let last_id = State::of(&stream)?.last_id;
-            let after = *after.get_or_insert(last_id);
+            let after = start.resolve(&mut stream).await?;
+            *start = ReadStart::After(after);
             let mut pass = |entry: EntryRef<'_>| visit(ReadItem::Entry(entry));
             let entries = entries::visit_after(&mut stream, after, count, &mut pass).await?;
             if entries > 0 {

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use super::entries::{self, COUNTED_ENTRIES_MAX, Label};
 use super::id::StreamId;
 use super::notify;
+use super::references::{self, References};
 use super::state::State;
 use crate::collection::{Collection, Deque, End};
 use crate::encoding_limits::EncodingLimit;
@@ -43,6 +44,29 @@ pub(super) struct Run {
 }
 
 impl Trim {
+    /// The threshold, and the most entries to remove.
+    pub(super) fn bounds(self, store: &Store) -> (Threshold, usize) {
+        match self {
+            Self::Exact(threshold) => (threshold, usize::MAX),
+            Self::Approximate { threshold, limit } => {
+                (threshold, limit.unwrap_or_else(|| default_limit(store)))
+            }
+        }
+    }
+
+    /// Like [`apply`](Self::apply), but it may heed the groups.
+    pub(super) async fn apply_with(
+        self,
+        stream: &mut Collection<'_>,
+        state: &mut State,
+        references: References,
+    ) -> Result<usize> {
+        match references {
+            References::Keep => self.apply(stream, state).await,
+            _ => Box::pin(references::trim(stream, state, self, references)).await,
+        }
+    }
+
     /// Removes entries, and returns how many.
     pub(super) async fn apply(
         self,
@@ -54,8 +78,8 @@ impl Trim {
             Self::Exact(Threshold::MinId(id)) => {
                 (entries::count_below(stream, state, id).await?, None)
             }
-            Self::Approximate { threshold, limit } => {
-                let limit = limit.unwrap_or_else(|| default_limit(stream.store()));
+            Self::Approximate { .. } => {
+                let (threshold, limit) = self.bounds(stream.store());
                 whole_nodes(stream, state, threshold, limit).await?
             }
         };

@@ -41,6 +41,23 @@ pub(crate) enum Topic<'n> {
 struct KeyPattern {
     pattern: Vec<u8>,
     allowed: KeyUse,
+    /// So many of its first bytes match only themselves.
+    literal_len: usize,
+}
+
+impl KeyPattern {
+    fn new(pattern: &[u8], allowed: KeyUse) -> Self {
+        let literal_len = pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count();
+        Self { pattern: pattern.to_vec(), allowed, literal_len }
+    }
+
+    /// Most patterns are a prefix and a star, and most keys differ from them in the first byte.
+    #[inline]
+    fn matches(&self, key: &[u8]) -> bool {
+        let (literal, rest) = self.pattern.split_at(self.literal_len);
+        let Some((start, end)) = key.split_at_checked(literal.len()) else { return false };
+        start.iter().eq(literal) && (rest == b"*" || glob::matches(rest, end))
+    }
 }
 
 /// A request is allowed if one selector allows its command, all its keys and all its channels.
@@ -78,8 +95,7 @@ impl Selector {
 
     #[inline]
     pub(crate) fn allows_key(&self, key: &[u8], needed: KeyUse) -> bool {
-        let covers =
-            |it: &KeyPattern| it.allowed.contains(needed) && glob::matches(&it.pattern, key);
+        let covers = |it: &KeyPattern| it.allowed.contains(needed) && it.matches(key);
         self.keys.as_ref().is_none_or(|patterns| patterns.iter().any(covers))
     }
 
@@ -140,7 +156,7 @@ impl Selector {
         }
         match patterns.iter_mut().find(|known| known.pattern == pattern) {
             Some(known) => known.allowed |= allowed,
-            None => patterns.push(KeyPattern { pattern: pattern.to_vec(), allowed }),
+            None => patterns.push(KeyPattern::new(pattern, allowed)),
         }
         Ok(())
     }

@@ -12,6 +12,14 @@ pub(crate) enum Address {
 }
 
 impl Address {
+    /// The host, without a port.
+    pub(crate) fn host(&self) -> String {
+        match self {
+            Self::Tcp(address) => address.ip().to_canonical().to_string(),
+            Self::Unix(_) => "localhost".to_owned(),
+        }
+    }
+
     /// Whether it is a Unix socket or a loopback address.
     pub(crate) fn is_local(&self) -> bool {
         match self {

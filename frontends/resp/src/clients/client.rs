@@ -63,6 +63,10 @@ bitflags! {
         const NO_TOUCH = 1 << 10;
         /// Blocked with a timeout.
         const TIMED = 1 << 11;
+        /// A replica of this server.
+        const REPLICA = 1 << 12;
+        /// The link to this server's primary.
+        const PRIMARY = 1 << 13;
     }
 }
 
@@ -284,7 +288,16 @@ impl Client {
 
     /// The class whose output limits apply. A monitor is a normal client.
     pub(crate) fn class(&self) -> Class {
-        if self.is(ClientFlags::PUBSUB) { Class::PubSub } else { Class::Normal }
+        match self.flags() {
+            flags if flags.contains(ClientFlags::PUBSUB) => Class::PubSub,
+            flags if flags.contains(ClientFlags::REPLICA) => Class::Replica,
+            _ => Class::Normal,
+        }
+    }
+
+    /// Its type in CLIENT LIST and CLIENT KILL. `None` for the primary.
+    pub(crate) fn listed_class(&self) -> Option<Class> {
+        (!self.is(ClientFlags::PRIMARY)).then(|| self.class())
     }
 
     /// The most unsent output that the client may have.

@@ -15,6 +15,8 @@ const REPLY_PIECE_BYTES: usize = 16 << 10;
 /// The letters of the `flags` field, in the order they are shown.
 const LETTERS: &[(ClientFlags, char)] = &[
     (ClientFlags::MONITOR, 'O'),
+    (ClientFlags::REPLICA, 'S'),
+    (ClientFlags::PRIMARY, 'M'),
     (ClientFlags::PUBSUB, 'P'),
     (ClientFlags::MULTI, 'x'),
     (ClientFlags::BLOCKED, 'b'),

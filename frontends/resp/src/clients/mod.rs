@@ -39,7 +39,7 @@ pub(crate) struct Clients {
     pub(crate) pubsub: Arc<PubSub>,
     pub(crate) tracking: Arc<Tracking>,
     pub(crate) key_events: Arc<KeyEvents>,
-    pub(crate) pause: Pause,
+    pub(crate) pause: Arc<Pause>,
     pub(crate) monitors: Monitors,
 }
 
@@ -55,7 +55,7 @@ impl Clients {
             pubsub,
             tracking,
             key_events,
-            pause: Pause::default(),
+            pause: Arc::default(),
             monitors: Monitors::default(),
         }
     }

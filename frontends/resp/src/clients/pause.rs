@@ -21,6 +21,8 @@ pub(crate) enum Paused {
 pub(crate) struct Pause {
     /// Which commands, and until when on the monotonic clock.
     state: Mutex<Option<(Paused, Duration)>>,
+    /// Writes wait for a change of the server's role. Changed under the lock.
+    holds_writes: AtomicBool,
     /// Changed under the lock, and read without it by every command.
     may_be_on: AtomicBool,
     ended: Notify,
@@ -48,9 +50,22 @@ impl Pause {
     pub(crate) fn end(&self) {
         let mut state = lock(&self.state);
         *state = None;
-        self.may_be_on.store(false, Ordering::SeqCst);
+        self.may_be_on.store(self.holds_writes(), Ordering::SeqCst);
         drop(state);
         self.ended.notify_waiters();
+    }
+
+    /// Delays writes, or ends that. It has no time limit, and CLIENT UNPAUSE does not end it.
+    pub(crate) fn hold_writes(&self, holds: bool) {
+        let state = lock(&self.state);
+        self.holds_writes.store(holds, Ordering::SeqCst);
+        self.may_be_on.store(holds || state.is_some(), Ordering::SeqCst);
+        drop(state);
+        self.ended.notify_waiters();
+    }
+
+    fn holds_writes(&self) -> bool {
+        self.holds_writes.load(Ordering::SeqCst)
     }
 
     /// Which commands are paused.
@@ -59,9 +74,9 @@ impl Pause {
         let current = state.filter(|(_, until)| *until > now);
         if current.is_none() {
             *state = None;
-            self.may_be_on.store(false, Ordering::SeqCst);
+            self.may_be_on.store(self.holds_writes(), Ordering::SeqCst);
         }
-        current.map(|(what, _)| what)
+        current.map(|(what, _)| what).or(self.holds_writes().then_some(Paused::Writes))
     }
 
     /// Which commands are paused, and until when.
@@ -72,10 +87,10 @@ impl Pause {
     /// Waits until there may be no pause any more.
     pub(crate) async fn over(&self, now: Duration) {
         let ended = self.ended.notified();
-        let Some((_, until)) = self.current(now) else { return };
-        tokio::select! {
-            () = ended => {}
-            () = tokio::time::sleep(until.saturating_sub(now)) => {}
+        match self.current(now) {
+            Some((_, until)) => _ = tokio::time::timeout(until.saturating_sub(now), ended).await,
+            None if self.holds_writes() => ended.await,
+            None => {}
         }
     }
 }

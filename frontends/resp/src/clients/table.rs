@@ -64,11 +64,21 @@ impl ClientTable {
             self.count_down();
             return None;
         }
+        Some(self.insert(worker, ends, now))
+    }
+
+    /// Adds the link to the primary, as a connection of the first worker.
+    pub(crate) fn connect_beyond_limit(&self, ends: Endpoints, now: u64) -> Arc<Client> {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        self.insert(0, ends, now)
+    }
+
+    fn insert(&self, worker: usize, ends: Endpoints, now: u64) -> Arc<Client> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
         let client =
             Arc::new(Client::new(id, ends, now, Arc::clone(&self.settings), self.output_bound));
         lock(&self.shards[worker]).insert(id, Arc::clone(&client));
-        Some(client)
+        client
     }
 
     pub(crate) fn disconnect(&self, worker: usize, client: &Client) {

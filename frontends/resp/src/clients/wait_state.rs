@@ -10,6 +10,8 @@ pub(crate) enum Unblocking {
     Timeout = 2,
     /// With an error.
     Error = 3,
+    /// With the error that the server has become a replica.
+    Demotion = 4,
 }
 
 const IDLE: u8 = 0;
@@ -34,8 +36,17 @@ impl WaitState {
         self.0.load(Ordering::Acquire) > WAITING
     }
 
-    /// Clears the state. Returns whether the command is answered with an error.
-    pub(crate) fn end(&self) -> bool {
-        self.0.swap(IDLE, Ordering::AcqRel) == Unblocking::Error as u8
+    /// Clears the state. Returns the error with which the command is answered, if any.
+    pub(crate) fn end(&self) -> Option<&'static str> {
+        match self.0.swap(IDLE, Ordering::AcqRel) {
+            how if how == Unblocking::Error as u8 => {
+                Some("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+            }
+            how if how == Unblocking::Demotion as u8 => Some(
+                "UNBLOCKED force unblock from blocking operation, instance state changed (master \
+                 -> replica?)",
+            ),
+            _ => None,
+        }
     }
 }

@@ -52,6 +52,9 @@ pub(super) fn admit(
     session: &Session,
     request: Request<'_>,
 ) -> Result<Admitted, Rejection> {
+    if session.modes.contains(Modes::APPLIES) {
+        return check_applied(request).map(|()| Admitted(())).map_err(Rejection::from);
+    }
     check_access(session, request)?;
     match request.origin {
         Origin::Client | Origin::Run if is_usual(services, session) => {}
@@ -61,6 +64,25 @@ pub(super) fn admit(
         Origin::Exec | Origin::Retry => {}
     }
     Ok(Admitted(()))
+}
+
+/// A primary, or a file, may change the data. It may not administer this server, or make it connect.
+#[cold]
+fn check_applied(request: Request<'_>) -> Outcome {
+    let entry = request.entry;
+    let is_of_stream = entry.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE)
+        || entry.categories.intersects(Categories::TRANSACTION | Categories::SCRIPTING)
+        || entry.treatment.contains(Treatment::SELECTS_DATABASE);
+    let fits = if request.origin.is_script() {
+        !entry.flags.contains(Flags::NOSCRIPT)
+    } else {
+        is_of_stream
+    };
+    if !fits || entry.flags.contains(Flags::ADMIN) || entry.treatment.contains(Treatment::CONNECTS)
+    {
+        return Err(Refusal::text("ERR this command is no change of the data"));
+    }
+    Ok(())
 }
 
 /// Whether this client may run the request at all.
@@ -83,6 +105,7 @@ fn is_usual(services: &Services, session: &Session) -> bool {
         && !services.persistence.is_loading()
         && !services.persistence.saves().has_failed()
         && !services.scripts.running.has_busy()
+        && !services.replication.may_refuse()
 }
 
 /// Whether the state of the server and of the session allow a client's request.
@@ -94,6 +117,12 @@ fn check_state(services: &Services, session: &Session, request: Request<'_>) -> 
             || entry.treatment.contains(Treatment::REPORTS_FAILED_SAVE))
     {
         return Err(UNSAVED);
+    }
+    let replication = &services.replication;
+    if replication.may_refuse()
+        && flags_with_queue(services, session, request).contains(Flags::WRITE)
+    {
+        replication.check_write()?;
     }
     // In RESP2 a subscriber could not tell other replies from messages.
     if session.modes.contains(Modes::SUBSCRIBED)
@@ -109,7 +138,12 @@ fn check_state(services: &Services, session: &Session, request: Request<'_>) -> 
     }
     let needs_data =
         !entry.flags.contains(Flags::LOADING) || entry.treatment.contains(Treatment::NEEDS_DATA);
-    if needs_data && services.persistence.is_loading() {
+    if replication.may_refuse() && needs_fresh_data(services, session, request) {
+        replication.check_freshness()?;
+    }
+    let lacks_data =
+        replication.role.is_loading() && !entry.treatment.contains(Treatment::DURING_SYNC);
+    if needs_data && (services.persistence.is_loading() || lacks_data) {
         return Err(Refusal::text("LOADING Redis is loading the dataset in memory"));
     }
     if !entry.flags.contains(Flags::ALLOW_BUSY)
@@ -129,10 +163,16 @@ fn check_script(services: &Services, entry: &CommandEntry, script: ScriptState) 
     if script.is_read_only && has(Flags::WRITE | Flags::MAY_REPLICATE) {
         return Err(Refusal::text("ERR Write commands are not allowed from read-only scripts."));
     }
+    if !has(Flags::STALE) && services.replication.check_freshness().is_err() {
+        return Err(Refusal::text("ERR Can not execute the command on a stale replica"));
+    }
     // A script that has begun to write is not cut off in the middle.
     if !script.has_written {
         if has(Flags::WRITE) && services.persistence.stops_writes() {
             return Err(UNSAVED);
+        }
+        if has(Flags::WRITE) {
+            services.replication.check_write()?;
         }
         if has(Flags::DENYOOM) && script.lacks_memory {
             return Err(OUT_OF_MEMORY);
@@ -202,10 +242,21 @@ fn flags_with_queue(services: &Services, session: &Session, request: Request<'_>
     flags_of(services, request) | queue.map_or(Flags::empty(), |queue| queue.flags)
 }
 
+fn needs_fresh_data(services: &Services, session: &Session, request: Request<'_>) -> bool {
+    let runs_queue = request.entry.treatment.contains(Treatment::RUNS_QUEUE);
+    !flags_of(services, request).contains(Flags::STALE)
+        || runs_queue && session.queue().is_some_and(|queue| queue.needs_fresh_data)
+}
+
 /// The flags of a request. What a script declares replaces what its command assumes.
 pub(super) fn flags_of(services: &Services, request: Request<'_>) -> Flags {
-    let flags = request.entry.flags;
-    let Some(declared) = declared_flags(services, request) else { return flags };
+    let mut flags = request.entry.flags;
+    if request.entry.script.is_none() {
+        return flags;
+    }
+    let declared = declared_flags(services, request);
+    flags.set(Flags::STALE, declared.is_some_and(ScriptFlags::allows_stale));
+    let Some(declared) = declared else { return flags };
     let added = match (declared.may_write(), declared.allows_oom()) {
         (false, _) => Flags::empty(),
         (true, true) => Flags::WRITE,

@@ -13,16 +13,39 @@ use ferrokit_protocol::{OwnedCommand, Reply};
 use ferrokit_redis::Waiter;
 
 use crate::clients::client::{Client, ClientFlags};
+use crate::replication::replicas::{Quorum, Replicas};
 
-/// The reply of a command whose timeout has passed.
+/// The reply of a command whose wait has ended without a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeferredReply {
     /// A command that waits for keys: a null array.
     Nothing,
     /// WAIT: the number of replicas that have the writes.
-    Replicas(i64),
+    Replicas(Quorum),
     /// WAITAOF: the number of logs that have the writes, of this server and of replicas.
-    Logs { local: i64, replicas: i64 },
+    Logs { local: i64, replicas: Quorum },
+}
+
+impl DeferredReply {
+    /// The replicas whose acknowledgements end the wait.
+    pub(crate) fn quorum(self) -> Option<Quorum> {
+        match self {
+            Self::Nothing => None,
+            Self::Replicas(quorum) | Self::Logs { replicas: quorum, .. } => Some(quorum),
+        }
+    }
+
+    pub(crate) fn write(self, replicas: &Replicas, reply: &mut Reply) {
+        match self {
+            Self::Nothing => reply.null_array(),
+            Self::Replicas(quorum) => reply.count(replicas.count_having(quorum)),
+            Self::Logs { local, replicas: quorum } => {
+                reply.array(2);
+                reply.integer(local);
+                reply.count(replicas.count_having(quorum));
+            }
+        }
+    }
 }
 
 /// A command that waits.
@@ -71,25 +94,21 @@ impl<'c> Waiting<'c> {
     }
 
     /// Answers the command. Returns the error, if the reply is one.
-    pub(crate) fn answer(&self, blocked: &Blocked, reply: &mut Reply) -> Option<&'static str> {
-        let is_error = self.0.waits.end();
+    pub(crate) fn answer(
+        &self,
+        blocked: &Blocked,
+        replicas: &Replicas,
+        reply: &mut Reply,
+    ) -> Option<&'static str> {
+        let error = self.0.waits.end();
         if !blocked.is_answered {
             return None;
         }
-        if is_error {
-            reply.error(UNBLOCKED);
-            return Some(UNBLOCKED);
+        match error {
+            Some(error) => reply.error(error),
+            None => blocked.reply.write(replicas, reply),
         }
-        match blocked.reply {
-            DeferredReply::Nothing => reply.null_array(),
-            DeferredReply::Replicas(count) => reply.integer(count),
-            DeferredReply::Logs { local, replicas } => {
-                reply.array(2);
-                reply.integer(local);
-                reply.integer(replicas);
-            }
-        }
-        None
+        error
     }
 }
 
@@ -99,5 +118,3 @@ impl Drop for Waiting<'_> {
         self.0.remove_flags(ClientFlags::BLOCKED | ClientFlags::TIMED);
     }
 }
-
-const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";

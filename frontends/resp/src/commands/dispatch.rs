@@ -149,6 +149,7 @@ fn reject(
         session.audit_missing_login(services, entry.name);
     }
     services.persistence.note_refusal(&refusal);
+    session.note_failure(&refusal.to_string());
     if entry.is_some_and(|entry| entry.treatment.contains(Treatment::RUNS_QUEUE)) {
         session.end_transaction(services);
         let text = refusal.into_text();

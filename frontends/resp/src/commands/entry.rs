@@ -107,6 +107,10 @@ bitflags! {
         const SUBSCRIBES = 1 << 12;
         /// These channels are patterns.
         const TAKES_PATTERNS = 1 << 13;
+        /// It needs the open engine, but not the data that a full sync is still bringing.
+        const DURING_SYNC = 1 << 14;
+        /// It connects to another server.
+        const CONNECTS = 1 << 15;
     }
 }
 

@@ -15,6 +15,7 @@ use super::session::Modes;
 use super::{metering, module_call, tracked_reads};
 use crate::access::audit::Event;
 use crate::clients::monitor;
+use crate::replication::READ_ONLY;
 
 /// Runs the handler, and writes its reply or its refusal.
 pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
@@ -45,7 +46,7 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
             _ => {}
         }
     }
-    metering::end(cx, began);
+    metering::end(cx, began, &outcome);
     if entry.is_audited() && cx.services.access.audit.is_on() {
         cx.record(Effect::Audit(Event::command(entry.without_secrets(cx.args), outcome.is_ok())));
     }
@@ -84,7 +85,15 @@ pub(super) fn reject(
 #[cold]
 fn fail(cx: &mut Context<'_>, mark: usize, refusal: Refusal) {
     cx.services.persistence.note_refusal(&refusal);
-    let text = refusal.into_text();
+    // The write was admitted just before the server became a replica.
+    let is_late = cx.services.store().is_replica()
+        && !cx.session.modes.contains(Modes::APPLIES)
+        && cx.entry.flags.contains(Flags::WRITE);
+    let text = if is_late { READ_ONLY } else { refusal }.into_text();
+    // A script may expect an error.
+    if !cx.origin.is_script() {
+        cx.session.note_failure(&text);
+    }
     cx.reply.rewind(mark);
     for _ in 0..cx.calls() {
         cx.reply.error(&text);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferrokit_module::Flags;
+use ferrokit_module::{Flags, Outcome};
 use ferrokit_protocol::Command;
 
 use super::context::{Context, Origin};
@@ -15,9 +15,28 @@ use crate::statistics::{SlowCommand, TimedCalls, slow_log};
 /// If the threshold of the slow log is lower than this, commands are timed one by one.
 const EXACT_MICROS: i64 = 1000;
 
-/// Called before a handler runs. Returns the time, unless the session's meter times the command.
+/// When a command began.
+#[derive(Clone, Copy)]
+pub(super) struct Began {
+    /// Absent if the session's meter times the command.
+    timed: Option<Duration>,
+    /// Present if the command gets a span.
+    #[cfg(feature = "opentelemetry")]
+    traced: Option<super::spans::Traced>,
+}
+
+/// Called before a handler runs.
 #[inline]
-pub(super) fn begin(cx: &mut Context<'_>) -> Option<Duration> {
+pub(super) fn begin(cx: &mut Context<'_>) -> Began {
+    Began {
+        timed: begin_timing(cx),
+        #[cfg(feature = "opentelemetry")]
+        traced: super::spans::begin(cx),
+    }
+}
+
+#[inline]
+fn begin_timing(cx: &mut Context<'_>) -> Option<Duration> {
     if !matches!(cx.origin, Origin::Client | Origin::Run) {
         return Some(cx.services.monotonic());
     }
@@ -29,8 +48,13 @@ pub(super) fn begin(cx: &mut Context<'_>) -> Option<Duration> {
 
 /// Called after a handler has run, with what [`begin`] has returned.
 #[inline]
-pub(super) fn end(cx: &mut Context<'_>, began: Option<Duration>) {
-    if let Some(began) = began {
+#[cfg_attr(not(feature = "opentelemetry"), expect(unused_variables, reason = "only spans need it"))]
+pub(super) fn end(cx: &mut Context<'_>, began: Began, outcome: &Outcome) {
+    #[cfg(feature = "opentelemetry")]
+    if let Some(traced) = began.traced {
+        super::spans::end(cx, traced, outcome);
+    }
+    if let Some(began) = began.timed {
         return end_timed(cx, cx.services.monotonic().saturating_sub(began));
     }
     let calls = u32::try_from(cx.calls()).unwrap_or(u32::MAX);

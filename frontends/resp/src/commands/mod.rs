@@ -28,6 +28,8 @@ mod declaring;
 mod dispatch;
 mod effects;
 mod entry;
+mod first_load;
+pub(crate) mod importing;
 mod invocation;
 pub(crate) mod metering;
 mod module_call;
@@ -41,11 +43,13 @@ mod scratch;
 mod services;
 mod session;
 mod sharing;
+#[cfg(feature = "opentelemetry")]
+mod spans;
 mod tracked_reads;
 mod transacting;
 
 pub(crate) use admission::is_paused;
-pub(crate) use builtin::names;
+pub(crate) use builtin::{InfoFields, names};
 pub(crate) use dispatch::Caller;
 pub(crate) use registry::{Lookup, NotFound};
 pub(crate) use run::Run;

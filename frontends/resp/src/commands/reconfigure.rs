@@ -27,6 +27,7 @@ pub(super) fn apply(services: &Services, subsystem: Subsystem) -> Result<(), Pro
         Subsystem::Durability | Subsystem::DataLimit if persistence.is_loading() => {}
         Subsystem::Durability => persistence.apply_durability().map_err(|it| it.to_string())?,
         Subsystem::DataLimit => persistence.apply_data_limit()?,
+        Subsystem::Archive => persistence.apply_archive_options().map_err(|it| it.to_string())?,
         Subsystem::StringLimit => persistence.apply_string_limit(),
         Subsystem::EncodingLimits => persistence.apply_encoding_limits(),
         // Checkpoints go there from now on. The engine's files stay where they are.

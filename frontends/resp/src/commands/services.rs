@@ -18,6 +18,7 @@ use crate::configuration::settings::Settings;
 use crate::network::listening::Listening;
 use crate::persistence::Persistence;
 use crate::persistence::opening::Opening;
+use crate::replication::Replication;
 use crate::scripts::{self, Scripts};
 use crate::statistics::Statistics;
 use crate::system::Instance;
@@ -30,11 +31,15 @@ pub(crate) struct Services {
     pub(crate) limits: Limits,
     pub(super) logs: Logs,
     pub(crate) statistics: Arc<Statistics>,
+    #[cfg(feature = "opentelemetry")]
+    pub(crate) traces: crate::statistics::traces::Traces,
     pub(crate) access: AccessControl,
     pub(crate) clients: Clients,
     pub(crate) persistence: Persistence,
     pub(crate) scripts: Scripts,
     pub(crate) listening: Listening,
+    pub(crate) replication: Replication,
+    pub(crate) idle_links: crate::network::outbound::IdleLinks,
     pub(crate) registry: Registry,
 }
 
@@ -52,26 +57,34 @@ impl Services {
         let workers = listening.workers();
         let registry = builtin::registry(modules).map_err(|why| Error::invalid("modules", why))?;
         let statistics = Arc::new(Statistics::new(workers, registry.entries().len()));
+        let clients = Clients::new(workers, &config.settings, &config.limits);
         Ok(Self {
             host: host.clone(),
             instance: Instance::new(&host.env),
             settings: Arc::clone(&config.settings),
             limits: config.limits,
             logs: config.logs.clone(),
+            #[cfg(feature = "opentelemetry")]
+            traces: crate::statistics::traces::Traces::start(&host.env, &config.settings)?,
             access: AccessControl::new(host, &config.settings, registry.catalog())?,
-            clients: Clients::new(workers, &config.settings, &config.limits),
+            replication: Replication::new(&host.env, &config.settings, &clients),
+            clients,
             persistence: Persistence::new(host, config, Arc::clone(&statistics))?,
             statistics,
-            scripts: Scripts::new(workers),
+            // The applier runs the scripts that old versions of Redis send.
+            scripts: Scripts::new(workers + 1),
             listening,
+            idle_links: Default::default(),
             registry,
         })
     }
 
     /// Opens the engine, and serves it from then on.
     pub(crate) fn open(&self, opening: Opening) -> Result<()> {
-        self.persistence.open(opening, |store| {
-            scripts::recover(&self.scripts, store, &self.host)?;
+        let fill = |store: &Store| super::first_load::run(&self.host, &self.settings, store);
+        self.persistence.open(opening, fill, |store| {
+            self.host.wait(self.replication.recover(store))?;
+            self.host.wait(scripts::reload(&self.scripts, store, &self.host))?;
             self.clients.key_events.observe(&self.settings, store);
             Ok(())
         })

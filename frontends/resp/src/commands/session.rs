@@ -16,6 +16,7 @@ use crate::access::user::{Login, User};
 use crate::clients::client::{Client, ClientFlags};
 use crate::clients::pubsub::Subscriptions;
 use crate::clients::tracking;
+use crate::replication::replicas::Introduction;
 use crate::scripts::{LibraryChange, Outbox};
 use crate::statistics::Meter;
 use crate::system::lazy_free;
@@ -45,7 +46,19 @@ bitflags! {
         const CACHING = 1 << 3;
         /// The shutdown has cut off a script, so its transaction must not commit.
         const ABANDONED = 1 << 4;
+        /// The commands have run on a primary. Neither users nor the server's state restrict them.
+        const APPLIES = 1 << 5;
     }
+}
+
+/// What only the sessions of replication need.
+#[derive(Default)]
+pub(super) struct Replicating {
+    pub(super) introduction: Introduction,
+    /// The connection leaves its worker after the current reply.
+    pub(super) is_taken_over: bool,
+    /// The first error of the applier's commands.
+    failure: Option<String>,
 }
 
 /// The state of a client's session.
@@ -77,6 +90,8 @@ pub(crate) struct Session {
     pub(super) library_change: Option<Box<LibraryChange>>,
     /// The last eviction for this client left the data over its limit.
     pub(super) found_no_room: bool,
+    /// Present once the client has sent a command of replication, and in the applier's session.
+    pub(super) replicating: Option<Box<Replicating>>,
 
     /// Measures how long its commands take.
     pub(crate) meter: Meter,
@@ -105,10 +120,45 @@ impl Session {
             outbox: None,
             library_change: None,
             found_no_room: false,
+            replicating: None,
 
             meter: Meter::default(),
             is_closing: false,
         }
+    }
+
+    /// The session in which the commands of a primary run.
+    pub(crate) fn of_applier(
+        services: &Services,
+        client: Arc<Client>,
+        keyspace: KeyspaceId,
+    ) -> Self {
+        let session = Self::new(services, client, services.statistics.applier_index());
+        Self { keyspace, is_authenticated: true, modes: Modes::APPLIES, ..session }
+    }
+
+    /// Keeps an error for [`take_failure`](Self::take_failure), which the reply of EXEC would hide.
+    pub(super) fn note_failure(&mut self, error: &str) {
+        if self.modes.contains(Modes::APPLIES) {
+            self.replicating
+                .get_or_insert_default()
+                .failure
+                .get_or_insert_with(|| error.to_owned());
+        }
+    }
+
+    pub(crate) fn take_failure(&mut self) -> Option<String> {
+        self.replicating.as_mut()?.failure.take()
+    }
+
+    /// What the client has said of itself, if it has asked for this server's data.
+    pub(crate) fn takeover(&self) -> Option<Introduction> {
+        self.replicating.as_ref().filter(|it| it.is_taken_over).map(|it| it.introduction.clone())
+    }
+
+    /// Whether the client has sent MULTI, and no EXEC yet.
+    pub(crate) fn is_queueing(&self) -> bool {
+        self.queue().is_some()
     }
 
     pub(super) fn log_in(&mut self, user: Arc<User>) {

@@ -39,6 +39,8 @@ pub(super) struct Queue {
     bytes: usize,
     /// The flags of all queued commands.
     pub(super) flags: Flags,
+    /// One of them lacks the flag `STALE`.
+    pub(super) needs_fresh_data: bool,
     /// A command was refused, so EXEC runs none.
     pub(super) is_spoiled: bool,
 }
@@ -55,6 +57,7 @@ impl Queue {
         }
         self.requests.push((number, request));
         self.flags |= flags;
+        self.needs_fresh_data |= !flags.contains(Flags::STALE);
         Ok(())
     }
 }

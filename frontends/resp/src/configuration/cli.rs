@@ -118,12 +118,16 @@ pub fn command() -> Command {
     let mut command = Command::new("ferrokit-server")
         .version(env!("CARGO_PKG_VERSION"))
         .about("A Redis-compatible server over any ferrokit engine")
-        .override_usage("ferrokit-server [FILE] [--NAME VALUE...]... [-]")
+        .override_usage(
+            "ferrokit-server [FILE] [--NAME VALUE...]... [-]\n       ferrokit-server TOOL ARGUMENT...",
+        )
         .after_help(
             "Each parameter can also be set in a configuration file (the syntax of redis.conf, or \
              TOML if its name ends in .toml) and in the environment (FERROKIT_ and its name). The \
              command line counts for more than the environment, and that for more than the file. \
-             A - at the end reads lines in the syntax of redis.conf from standard input.",
+             A - at the end reads lines in the syntax of redis.conf from standard input. \
+             --help lists the tools, such as import and export. Write ./NAME for a file that has \
+             the name of a tool.",
         )
         .disable_version_flag(true)
         .arg(Arg::new("FILE").help("A configuration file").value_hint(clap::ValueHint::FilePath))

@@ -12,6 +12,7 @@
 pub(crate) mod incoming;
 pub(crate) mod input;
 pub(crate) mod listening;
+pub(crate) mod outbound;
 pub(crate) mod outgoing;
 #[expect(unsafe_code, reason = "the descriptor of a ring is polled by the runtime")]
 pub(crate) mod polled_ring;

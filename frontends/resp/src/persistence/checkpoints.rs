@@ -21,8 +21,7 @@ const MARK_TEXT: &[u8] =
 /// marker file is beside it and protects `name.new` from the start.
 const UNFINISHED_NAME: &str = "data";
 
-/// The first bytes of an RDB file.
-const REDIS_DUMP_START: &[u8] = b"REDIS";
+const FROZEN_PREFIX: &str = "checkpoint-for-client-";
 
 /// The paths of checkpoints.
 pub(crate) struct CheckpointPaths {
@@ -37,10 +36,33 @@ pub(crate) struct CheckpointPaths {
 
 impl CheckpointPaths {
     pub(crate) fn new(settings: &Settings) -> Self {
+        Self::named(settings, &settings.dbfilename.to_text())
+    }
+
+    /// Those of a checkpoint that is [only read once](super::frozen), and never gets its name.
+    pub(super) fn of_frozen(settings: &Settings, client: u64) -> Self {
+        Self::named(settings, &format!("{FROZEN_PREFIX}{client}"))
+    }
+
+    /// Removes those that a crash has left.
+    pub(super) fn discard_frozen(settings: &Settings, fs: &dyn Fs, engine: Option<&Path>) {
+        let client_of =
+            |name: &str| name.strip_prefix(FROZEN_PREFIX)?.strip_suffix(".new")?.parse().ok();
+        let entries = fs.list(&settings.dir.to_text()).unwrap_or_default();
+        for client in entries.iter().filter_map(|entry| client_of(&entry.name)) {
+            Self::of_frozen(settings, client).discard_unfinished(fs, engine);
+        }
+    }
+
+    fn named(settings: &Settings, name: &str) -> Self {
         let directory = settings.dir.to_text();
-        let name = settings.dbfilename.to_text();
         let at = |suffix| join(&directory, &format!("{name}{suffix}"));
         Self { path: at(""), new: at(".new"), old: at(".old"), directory }
+    }
+
+    /// The directory around the checkpoint that is being written.
+    pub(super) fn unfinished(&self) -> &str {
+        &self.new
     }
 
     /// Refuses paths that are not apart from the engine's directory `engine`.
@@ -76,12 +98,6 @@ impl CheckpointPaths {
         fs.rename(&self.old, &self.path)?;
         tracing::warn!(path = self.path, "the last checkpoint has its name again");
         fs.sync_dir(&self.directory)
-    }
-
-    /// Whether an RDB file is at the path of the checkpoint.
-    pub(crate) async fn holds_redis_dump(&self, fs: &dyn Fs) -> bool {
-        let Ok(file) = fs.open(&self.path, OpenMode::Read) else { return false };
-        file.read_at(0, REDIS_DUMP_START.len()).await.is_ok_and(|start| start == REDIS_DUMP_START)
     }
 
     /// Begins a checkpoint. Returns the directory to write it to, and a lock that keeps other

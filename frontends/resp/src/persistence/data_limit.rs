@@ -148,7 +148,8 @@ impl Persistence {
     #[inline]
     pub(crate) fn is_within_data_limit(&self) -> bool {
         let limit = self.settings.maxmemory.get();
-        if limit == 0 || self.is_loading() {
+        // A replica holds what its primary holds.
+        if limit == 0 || self.is_loading() || self.store().is_replica() {
             return true;
         }
         self.data_limit.evictor.has_room(limit, self.data_bytes())

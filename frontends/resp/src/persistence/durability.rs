@@ -124,7 +124,7 @@ mod tests {
         let config = Config::default();
         config.settings.set("engine", "lsm:/data").unwrap();
         let data = Persistence::new(host, &config, Arc::new(Statistics::new(1, 0))).unwrap();
-        data.open(Opening::default(), |_| Ok(())).unwrap();
+        data.open(Opening::default(), |_| Ok(()), |_| Ok(())).unwrap();
         set(&data, "everysec").unwrap();
         data
     }

@@ -5,14 +5,18 @@
 //! | [`opening`] | opens and closes the engine |
 //! | `durability` | `appendonly` and `appendfsync` |
 //! | [`saves`], `checkpoints`, `shutdown` | saves, their directories, the save before the end |
+//! | [`frozen`] | a checkpoint for a replica, or for an RDB file |
+//! | [`archive`] | `archive-url`: recovery to a moment |
 //! | [`data_limit`] | `maxmemory` |
 //! | `device_space` | whether the device of the data is full |
 //! | `value_limits` | the longest string, and the sizes of compact encodings |
 
+pub(crate) mod archive;
 mod checkpoints;
 pub(crate) mod data_limit;
 mod device_space;
 mod durability;
+pub(crate) mod frozen;
 pub(crate) mod opening;
 pub(crate) mod saves;
 mod shutdown;
@@ -54,6 +58,7 @@ pub(crate) struct Persistence {
     pub(crate) data_limit: DataLimit,
     pub(crate) device_space: DeviceSpace,
     shutdowns: Shutdowns,
+    archiver: OnceLock<ferrokit_archive::Archiver>,
     /// The workers have ended, and the engine is to be closed.
     is_stopped: AtomicBool,
     is_closed: AtomicBool,
@@ -79,6 +84,7 @@ impl Persistence {
             data_limit: DataLimit::default(),
             device_space: DeviceSpace::default(),
             shutdowns: Shutdowns::default(),
+            archiver: OnceLock::new(),
             is_stopped: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
         })
@@ -98,7 +104,7 @@ impl Persistence {
     /// The engine; a placeholder while the server is loading.
     #[inline]
     pub(crate) fn engine(&self) -> &Arc<dyn KvEngine> {
-        self.store().engine()
+        self.store().own_engine()
     }
 
     /// Redis' data model on the engine.

@@ -9,10 +9,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ferrokit_engine::{Durability, EngineUrl, Error, KvEngine, Result};
+use ferrokit_engine::{
+    Durability, EngineUrl, Env, Error, ErrorKind, KvEngine, Result, StoppableClock,
+};
+use ferrokit_engines::read_only_view;
 use ferrokit_module::StoreSetup;
 use ferrokit_redis::{Refusal, Store};
-use ferrokit_storage::Host;
+use ferrokit_storage::{Host, holding_logs};
 
 use super::Persistence;
 use super::checkpoints::{CheckpointPaths, canonical};
@@ -58,10 +61,13 @@ impl OpenEngine {
 }
 
 impl Persistence {
-    /// Opens the engine, and serves it from then on. `prepare` runs last before loading ends.
+    /// Opens the engine, and serves it from then on. `fill` may take long, and CONFIG SET works
+    /// meanwhile. `prepare` runs last before loading ends, and must make the store a primary or a
+    /// replica.
     pub(crate) fn open(
         &self,
         opening: Opening,
+        fill: impl FnOnce(&Store) -> Result<()>,
         prepare: impl FnOnce(&Store) -> Result<()>,
     ) -> Result<()> {
         let fs = self.host.fs.as_ref();
@@ -70,15 +76,39 @@ impl Persistence {
         let directory = directory_of(&url);
         let paths = CheckpointPaths::new(&self.settings);
         paths.discard_unfinished(fs, directory.as_deref());
+        CheckpointPaths::discard_frozen(&self.settings, fs, directory.as_deref());
         if let Err(error) = paths.restore_name(fs, directory.as_deref()) {
             tracing::warn!(%error, "the last checkpoint does not get its name back");
         }
-        let mut engine = ferrokit_engines::open(&self.host, &url)?;
+        self.check_archive()?;
+        // Until `prepare` has chosen the role. A key must not expire in a replica, nor unnoticed by
+        // the replicas of a primary.
+        let clock = Arc::new(StoppableClock::stopped(Arc::clone(&self.host.env.clock)));
+        let env = Env { clock: Arc::clone(&clock) as _, ..self.host.env.clone() };
+        let open = || ferrokit_engines::open(&Host { env: env.clone(), ..self.host.clone() }, &url);
+        // Until `prepare` has taken what replicas and the archive still need.
+        let (opened, held_logs) = holding_logs(open);
+        let (mut engine, _held_logs) = match opened {
+            // A server must start on a full device, so that clients can free space.
+            Err(error) if error.kind() == ErrorKind::OutOfSpace => {
+                drop(held_logs);
+                (open()?, None)
+            }
+            opened => (opened?, Some(held_logs)),
+        };
         if let Some(wrap) = opening.wrap {
             engine = wrap(engine);
         }
+        let install = || self.install(&engine, clock, opening.setups);
+        let installed =
+            self.start_archiver(&engine).and_then(|()| self.settings.while_unchanged(install));
+        let filled = installed.and_then(|()| fill(self.store()));
         let installed = self.settings.while_unchanged(|| {
-            self.install(&engine, opening.setups)?;
+            filled?;
+            self.apply_archive_options()?;
+            self.resolve_durability(&engine)?;
+            self.apply_durability()?;
+            self.apply_data_limit().map_err(|why| Error::invalid("--maxmemory", why))?;
             prepare(self.store())?;
             self.is_loading.store(false, Ordering::SeqCst);
             Ok(())
@@ -93,10 +123,17 @@ impl Persistence {
     }
 
     /// Makes the server use this engine.
-    fn install(&self, engine: &Arc<dyn KvEngine>, setups: Vec<(&str, StoreSetup)>) -> Result<()> {
-        self.resolve_durability(engine)?;
+    fn install(
+        &self,
+        engine: &Arc<dyn KvEngine>,
+        clock: Arc<StoppableClock>,
+        setups: Vec<(&str, StoreSetup)>,
+    ) -> Result<()> {
+        self.settings.appendfsync.get().durability_on(engine.capabilities())?;
         let saves = self.saves_of(engine);
         let mut opened = OpenEngine::new(Arc::clone(engine), saves, &self.host, &self.settings);
+        let view = read_only_view(Arc::clone(engine), Arc::clone(&self.host.env.clock));
+        opened.store = opened.store.replicable(clock, view);
         self.host.wait(opened.store.finish_interrupted_commit())?;
         for (module, setup) in setups {
             self.host.wait(setup(&mut opened.store)).map_err(|refusal| match refusal {
@@ -108,10 +145,9 @@ impl Persistence {
         }
         let is_first = self.opened.set(opened).is_ok();
         debug_assert!(is_first, "a server opens one engine");
-        self.apply_durability()?;
         self.apply_string_limit();
         self.apply_encoding_limits();
-        self.apply_data_limit().map_err(|why| Error::invalid("--maxmemory", why))
+        Ok(())
     }
 
     /// The saves of an engine.
@@ -120,11 +156,6 @@ impl Persistence {
         let has_files = engine.capabilities().strongest_durability > Durability::Memory;
         let directory = directory_of(&self.settings.engine.to_text()).filter(|_| has_files);
         let saves = Saves::new(Arc::clone(engine), directory, &self.host);
-        let paths = CheckpointPaths::new(&self.settings);
-        if self.host.wait(paths.holds_redis_dump(self.host.fs.as_ref())) {
-            let file = self.settings.dbfilename.to_text();
-            tracing::warn!(file, "dbfilename is a dump of Redis, which is not read");
-        }
         if engine.as_checkpoint().is_some()
             && let Err(error) = saves.check_paths(&self.settings)
         {
@@ -160,6 +191,7 @@ impl Persistence {
         if self.is_loading() || self.is_closed.swap(true, Ordering::SeqCst) {
             return Ok(());
         }
+        self.stop_archiver();
         self.saves().unmark_if_changed(self.statistics.changes());
         self.host.wait(self.engine().close())
     }

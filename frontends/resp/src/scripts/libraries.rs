@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_engine::{Clock, Error};
+use ferrokit_engine::Clock;
 use ferrokit_lua::{Function, Host, LogLevel, Protocol, Stop};
 use ferrokit_redis::{Refusal, Result, Store};
 use tokio::sync::OwnedMutexGuard;
@@ -134,26 +134,26 @@ impl Libraries {
     }
 }
 
-/// Loads the libraries that the engine holds, when the server starts.
-pub(crate) fn recover(
+/// Loads the libraries that the engine holds: when the server starts, and when a primary has changed
+/// them.
+pub(crate) async fn reload(
     scripts: &Scripts,
     store: &Store,
     host: &ferrokit_storage::Host,
 ) -> ferrokit_engine::Result<()> {
-    let recovered = host.wait(async {
+    let load = async {
         let mut libraries = Libraries::default();
         for text in store.libraries().await? {
-            libraries
-                .load(&text, Existing::Refuse, Loader { clock: &*host.env.clock, deadline: None })
-                .await?;
+            let loader = Loader { clock: &*host.env.clock, deadline: None };
+            libraries.load(&text, Existing::Refuse, loader).await?;
         }
-        scripts.libraries.store(Arc::new(libraries));
-        Ok(())
-    });
-    recovered.map_err(|refusal| match refusal {
-        Refusal::Engine(error) => error,
-        Refusal::Text(text) => Error::invalid("functions.load", text.into_owned()),
-    })
+        Ok(libraries)
+    };
+    let mut change = LibraryChange::begin(scripts).await;
+    let libraries = load.await.map_err(|refusal: Refusal| refusal.into_error("functions.load"))?;
+    change.libraries = Arc::new(libraries);
+    change.publish(scripts);
+    Ok(())
 }
 
 /// The host of a library's code, which can run no commands.

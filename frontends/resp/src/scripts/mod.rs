@@ -19,7 +19,7 @@ use ferrokit_redis::Refusal;
 
 pub(crate) use cache::Script;
 pub(crate) use libraries::{
-    Existing, LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, log, recover,
+    Existing, LIBRARIES_BYTES_MAX, Libraries, Library, LibraryChange, Loader, log, reload,
 };
 pub(crate) use outbox::Outbox;
 pub(crate) use watchdog::{Kind, SHUTDOWN, Watchdog};

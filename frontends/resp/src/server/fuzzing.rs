@@ -1,4 +1,4 @@
-//! Commands without a connection, for fuzz targets.
+//! The server without connections, for fuzz targets.
 
 use std::sync::Arc;
 
@@ -8,10 +8,15 @@ use ferrokit_redis::Tally;
 use ferrokit_storage::sim::SimMachine;
 
 use crate::clients::client::{Client, Endpoints};
+use crate::commands::importing::Import;
 use crate::commands::{self, Caller, Scratch, Services, Session, Sharing, metering};
 use crate::configuration::config::Config;
+use crate::links::append_only::{self, Replay};
 use crate::network::listening::Listening;
 use crate::persistence::opening;
+use crate::replication::framing::Deframer;
+use crate::replication::message::{FROM_PRIMARY_BYTES_MAX, FromPrimary, FromReplica};
+use ferrokit_redis::replica::Applier;
 
 /// The longest string.
 const STRING_BYTES_MAX: &str = "1mb";
@@ -49,6 +54,48 @@ impl Commands {
             reply: Reply::default(),
             scratch: Scratch::default(),
         })
+    }
+
+    /// Imports an append-only file.
+    ///
+    /// # Errors
+    /// Those of `ferrokit-server import`.
+    pub fn replay(&mut self, mut file: &[u8]) -> Result<()> {
+        let services = &self.services;
+        let store = services.store();
+        let import = Import { host: &services.host, store, name: "file", skips_unsupported: false };
+        // Any bytes must do as a manifest, too.
+        let _names = append_only::files_in_manifest(file);
+        Replay::begin(services)?.file(&import, &mut file, &mut |_| {})
+    }
+
+    /// Takes the stream of a ferrokit primary, and applies its changes. Bytes without valid checksums
+    /// count as one message, so that a fuzzer gets past them.
+    ///
+    /// # Errors
+    /// Those that would end the link.
+    pub fn follow(&mut self, stream: &[u8]) -> Result<()> {
+        let mut deframer = Deframer::new(FROM_PRIMARY_BYTES_MAX)?;
+        let mut input = stream;
+        let framed = std::iter::from_fn(|| deframer.next(&mut input).ok()?);
+        let Services { host, persistence, .. } = &*self.services;
+        let store = persistence.store();
+        let _applier = Applier::begin();
+        host.wait(store.become_replica());
+        let apply = |message: Vec<u8>| {
+            let _as_an_answer = FromReplica::decode(&message);
+            let applied = match FromPrimary::decode(&message)? {
+                FromPrimary::Entries(puts) => host.wait(store.load_entries(puts)).map(drop),
+                FromPrimary::Changes { batches, .. } => {
+                    host.wait(store.apply_batches(batches, &|_| Vec::new())).map(drop)
+                }
+                _ => Ok(()),
+            };
+            applied.map_err(|refusal| refusal.into_error("replication"))
+        };
+        let followed = framed.chain([stream.to_vec()]).try_for_each(apply);
+        host.wait(store.become_primary());
+        followed
     }
 
     /// The names of all commands; those of subcommands with `|` in between.

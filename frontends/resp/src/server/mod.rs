@@ -5,6 +5,7 @@ pub mod fuzzing;
 mod metrics;
 mod program;
 pub mod supervisor;
+mod tools;
 
 pub use program::run;
 
@@ -22,6 +23,7 @@ use self::metrics::{MetricsServer, MetricsSocket};
 use crate::commands::Services;
 use crate::configuration::config::{AppendFsync, Config};
 use crate::configuration::settings::paths::absolute;
+use crate::links;
 use crate::network::listening::Listening;
 use crate::persistence::opening::{Opening, Wrap};
 use crate::system::allocator;
@@ -53,6 +55,7 @@ pub struct Server {
     services: Arc<Services>,
     /// Each worker, with what stops it.
     workers: Vec<(JoinHandle<()>, Arc<Notify>)>,
+    replicating: Option<JoinHandle<()>>,
     metrics: Option<MetricsServer>,
     /// Receives the outcome of opening the engine.
     opened: Mutex<Option<oneshot::Receiver<Result<()>>>>,
@@ -119,8 +122,13 @@ impl Server {
         settings.resolve("io-threads", &workers.to_string())?;
         let opening = Opening { wrap, setups: modules.iter_mut().flat_map(take_setups).collect() };
         let services = Arc::new(Services::new(host, config, listening, modules)?);
-        let mut server =
-            Self { services, workers: Vec::new(), metrics: None, opened: Mutex::default() };
+        let mut server = Self {
+            services,
+            workers: Vec::new(),
+            replicating: None,
+            metrics: None,
+            opened: Mutex::default(),
+        };
         let (placement, arrivals) = Placement::new(workers);
         let placement = Arc::new(placement);
         // If this fails the server is dropped, which stops the workers it has.
@@ -136,7 +144,9 @@ impl Server {
         }
         server.metrics =
             metrics.map(|socket| metrics::serve(socket, &server.services)).transpose()?;
-        server.opened = Mutex::new(Some(begin_opening(&server.services, opening)?));
+        let (thread, opened) = begin_opening(&server.services, opening)?;
+        server.replicating = Some(thread);
+        server.opened = Mutex::new(Some(opened));
         Ok(server)
     }
 
@@ -220,15 +230,24 @@ impl Server {
     }
 
     fn stop_workers(&mut self) {
+        self.services.replication.role.stop();
         self.workers.iter().for_each(|(_, stop)| stop.notify_one());
         for (thread, _) in self.workers.drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a worker panicked");
             }
         }
+        // An opening may take long, and is not waited for.
+        let replicating =
+            self.replicating.take().filter(|_| !self.services.persistence.is_loading());
+        if replicating.is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("the thread of replication panicked");
+        }
         if let Some(metrics) = self.metrics.take() {
             metrics.stop();
         }
+        #[cfg(feature = "opentelemetry")]
+        self.services.traces.stop();
     }
 }
 
@@ -260,18 +279,25 @@ fn take_setups(module: &mut Module) -> impl Iterator<Item = (&'static str, Store
     module.setups.drain(..).map(move |setup| (name, setup))
 }
 
-/// Begins to open the engine on a thread of its own. The receiver gets the outcome.
+/// Begins to open the engine on a thread of its own, which then is the thread of replication. The
+/// receiver gets the outcome of the opening.
 fn begin_opening(
     services: &Arc<Services>,
     opening: Opening,
-) -> Result<oneshot::Receiver<Result<()>>> {
+) -> Result<(JoinHandle<()>, oneshot::Receiver<Result<()>>)> {
     let (sender, receiver) = oneshot::channel();
     let spawner = &services.host.env.spawner;
     let services = Arc::clone(services);
     let body = Box::new(move || {
+        let hold = links::seed(&services);
+        let opened = services.open(opening);
+        let is_open = opened.is_ok();
         // The server may have been dropped.
-        let _ = sender.send(services.open(opening));
+        let _ = sender.send(opened);
+        if is_open {
+            links::run(&services, hold);
+        }
     });
-    spawner.spawn("ferrokit-open", body).map_err(|error| Error::io("server.start", error))?;
-    Ok(receiver)
+    let thread = spawner.spawn("ferrokit-data", body);
+    Ok((thread.map_err(|error| Error::io("server.start", error))?, receiver))
 }

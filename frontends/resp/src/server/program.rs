@@ -13,8 +13,9 @@ use ferrokit_service::signals::{Signals, Stop};
 use ferrokit_storage::Host;
 
 use super::supervisor::Supervisor;
-use super::{Server, StopSignal, background};
+use super::{Server, StopSignal, background, tools};
 use crate::configuration::cli::{self, Invocation};
+use crate::configuration::config::Config;
 use crate::configuration::logs::Logs;
 use crate::configuration::start_up;
 
@@ -25,14 +26,12 @@ const LOG_OPENING_AFTER: Duration = Duration::from_secs(1);
 /// program calls it through [`main!`](crate::main).
 pub fn run(modules: Vec<Module>) -> ExitCode {
     let arguments: Vec<Vec<u8>> = std::env::args_os().skip(1).map(OsStringExt::into_vec).collect();
-    let outcome = cli::parse(&arguments).and_then(|invocation| match invocation {
-        Invocation::Help => show(&cli::command().render_long_help().to_string()),
-        Invocation::Version => show(&format!("ferrokit-server {}\n", env!("CARGO_PKG_VERSION"))),
-        Invocation::Engines => show(&list_engines()),
-        Invocation::Serve(line) => serve(&line, modules),
-    });
+    let outcome = match tools::named_by(&arguments) {
+        Some((tool, rest)) => tool.start(rest, modules),
+        None => run_server(&arguments, modules).map(|()| ExitCode::SUCCESS),
+    };
     match outcome {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             // If standard error is closed, the exit code still tells.
             let _ = writeln!(std::io::stderr(), "ferrokit-server: {error}");
@@ -41,8 +40,19 @@ pub fn run(modules: Vec<Module>) -> ExitCode {
     }
 }
 
+fn run_server(arguments: &[Vec<u8>], modules: Vec<Module>) -> Result<()> {
+    match cli::parse(arguments)? {
+        Invocation::Help => {
+            show(&format!("{}\n{}", cli::command().render_long_help(), tools::list()))
+        }
+        Invocation::Version => show(&format!("ferrokit-server {}\n", env!("CARGO_PKG_VERSION"))),
+        Invocation::Engines => show(&list_engines()),
+        Invocation::Serve(line) => serve(&line, modules),
+    }
+}
+
 /// Writes to standard output. The reader may close it early, as `--help | head` does.
-fn show(text: &str) -> Result<()> {
+pub(super) fn show(text: &str) -> Result<()> {
     let mut output = std::io::stdout().lock();
     match output.write_all(text.as_bytes()).and_then(|()| output.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -59,18 +69,29 @@ fn list_engines() -> String {
     ferrokit_engines::engines().map(line).collect()
 }
 
-fn serve(line: &cli::CommandLine, modules: Vec<Module>) -> Result<()> {
+/// Reads standard input, if the command line says that it has parameters.
+pub(super) fn parameters_on_input(line: &cli::CommandLine) -> Result<Vec<u8>> {
     let mut input = Vec::new();
     if line.reads_input {
         std::io::stdin()
             .read_to_end(&mut input)
             .map_err(|error| Error::io("standard input", error))?;
     }
+    Ok(input)
+}
+
+/// Reads all parameters, and enters `dir`.
+pub(super) fn configure(line: &cli::CommandLine, input: &[u8]) -> Result<Config> {
     // A variable that is not UTF-8 is no parameter.
     let variables = std::env::vars_os()
         .filter_map(|(name, it)| Some((name.into_string().ok()?, it.into_string().ok()?)));
+    start_up::configure_with(line, input, variables)
+}
+
+fn serve(line: &cli::CommandLine, modules: Vec<Module>) -> Result<()> {
+    let input = parameters_on_input(line)?;
     let directory = std::env::current_dir().ok();
-    let config = start_up::configure_with(line, &input, variables)?;
+    let config = configure(line, &input)?;
     if background::enter(&config, directory, &input)? {
         return Ok(());
     }

@@ -13,6 +13,8 @@ mod histogram;
 mod latency;
 mod meter;
 pub(crate) mod slow_log;
+#[cfg(feature = "opentelemetry")]
+pub(crate) mod traces;
 
 use self::counters::WorkerStats;
 
@@ -23,6 +25,7 @@ pub(crate) use slow_log::{SlowCommand, SlowLog};
 
 /// The statistics of a server.
 pub(crate) struct Statistics {
+    /// One for each worker, and a last one for the thread that applies a primary's changes.
     pub(crate) workers: Box<[WorkerStats]>,
     pub(crate) slow_log: SlowLog,
     pub(crate) latency: LatencyMonitor,
@@ -32,10 +35,18 @@ impl Statistics {
     /// Counters at zero, for this many workers and commands.
     pub(crate) fn new(workers: usize, commands: usize) -> Self {
         Self {
-            workers: (0..workers).map(|_| WorkerStats::new(commands)).collect(),
+            workers: (0..=workers).map(|_| WorkerStats::new(commands)).collect(),
             slow_log: SlowLog::default(),
             latency: LatencyMonitor::default(),
         }
+    }
+
+    pub(crate) fn applier_index(&self) -> usize {
+        self.workers.len() - 1
+    }
+
+    pub(crate) fn of_applier(&self) -> &WorkerStats {
+        &self.workers[self.applier_index()]
     }
 
     /// Keys changed since the server started.

@@ -1,12 +1,10 @@
 //! [`Instance`]: one run of a server, from its start to the request that it stop.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ferrokit_engine::Env;
 use tokio::sync::Notify;
 
-use super::lock;
 use super::micros_clock::MicrosClock;
 
 /// The identity, the age and the switches of a running server.
@@ -14,7 +12,6 @@ pub(crate) struct Instance {
     env: Env,
     /// 40 hexadecimal digits, new at each start.
     pub(crate) run_id: String,
-    replication_id: Mutex<String>,
     /// Seconds since the start, as of the last tick.
     pub(crate) uptime_secs: AtomicU64,
     micros: MicrosClock,
@@ -32,21 +29,12 @@ impl Instance {
         Self {
             env: env.clone(),
             run_id: random_id(env),
-            replication_id: Mutex::new(random_id(env)),
             uptime_secs: AtomicU64::new(0),
             micros: MicrosClock::default(),
             expires_actively: AtomicBool::new(true),
             pauses_jobs: AtomicBool::new(false),
             shutdown_requested: Notify::new(),
         }
-    }
-
-    pub(crate) fn replication_id(&self) -> String {
-        lock(&self.replication_id).clone()
-    }
-
-    pub(crate) fn change_replication_id(&self) {
-        *lock(&self.replication_id) = random_id(&self.env);
     }
 
     /// The Unix time in microseconds.

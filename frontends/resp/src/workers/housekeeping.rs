@@ -8,6 +8,7 @@ use ferrokit_redis::Tally;
 
 use super::Worker;
 use crate::clients::client::{ClientFlags, Ending};
+use crate::replication::Replication;
 
 /// Entries of each database that one step of the expiry cycle examines.
 const EXPIRY_BUDGET: usize = 500;
@@ -42,6 +43,7 @@ pub(super) async fn run_housekeeping(worker: Rc<Worker>) {
             end_stalled_clients(&worker, services.instance.uptime());
         }
         if worker.index == 0 {
+            services.replication.counts.tick();
             services.persistence.sync_if_due().await;
             services.persistence.probe_device_space().await;
             if !is_paused && !services.persistence.is_loading() {
@@ -54,8 +56,8 @@ pub(super) async fn run_housekeeping(worker: Rc<Worker>) {
     }
 }
 
-/// Runs ten times a second on one worker: the expiry cycle, measuring the data, and eviction of
-/// what exceeds `maxmemory`.
+/// Runs ten times a second on one worker: the expiry cycle, measuring the data, eviction of what
+/// exceeds `maxmemory`, and the upkeep of the log for replicas.
 pub(super) async fn run_expiry(worker: Rc<Worker>) {
     if worker.index != 0 {
         return;
@@ -76,6 +78,11 @@ pub(super) async fn run_expiry(worker: Rc<Worker>) {
             let mut tally = Tally::default();
             services.persistence.evict_surplus(&mut tally).await;
             worker.stats().add(&tally);
+            let Replication { stream, replicas, .. } = &services.replication;
+            let upkeep = stream.upkeep(services.store(), &services.settings, replicas.count() > 0);
+            if let Err(error) = upkeep.await {
+                tracing::debug!(%error, "the log for replicas moves on later");
+            }
         }
     }
 }
@@ -94,8 +101,8 @@ fn end_stalled_clients(worker: &Worker, now: u64) {
         if client.is_over_soft_limit(now) {
             client.end_over_limit();
         }
-        let is_exempt =
-            client.is(ClientFlags::PUBSUB | ClientFlags::MONITOR | ClientFlags::BLOCKED);
+        let waits = ClientFlags::PUBSUB | ClientFlags::MONITOR | ClientFlags::BLOCKED;
+        let is_exempt = client.is(waits | ClientFlags::REPLICA | ClientFlags::PRIMARY);
         let idle = now.saturating_sub(client.last_active_at.load(Ordering::Relaxed));
         if !is_exempt && idle_secs_max > 0 && idle > idle_secs_max {
             client.end(Ending::Finish);

@@ -95,7 +95,7 @@ fn clients_are_killed_by_address_and_by_what_they_are() {
         ("CLIENT KILL USER nobody", "-ERR No such user 'nobody'\r\n"),
         ("CLIENT KILL SKIPME maybe", "-ERR syntax error\r\n"),
         ("CLIENT KILL ID 1 ADDR", "-ERR syntax error\r\n"),
-        ("CLIENT KILL MAXAGE 1", "-ERR syntax error\r\n"),
+        ("CLIENT KILL MAXAGE 0", "-ERR maxage should be greater than 0\r\n"),
         ("CLIENT KILL TYPE master", ":0\r\n"),
         ("CLIENT KILL SKIPME yes", ":0\r\n"),
         ("CLIENT UNBLOCK 1", ":0\r\n"),

@@ -341,10 +341,7 @@ fn the_server_reports_that_it_is_standalone() {
         ("REPLICAOF NO ONE", OK),
         ("SLAVEOF no one", OK),
         ("REPLICAOF host x", "-ERR Invalid master port\r\n"),
-        (
-            "REPLICAOF host 1",
-            "-ERR this server cannot be a replica: only REPLICAOF NO ONE is supported\r\n",
-        ),
+        ("REPLICAOF a,b 1", "-ERR Invalid master host\r\n"),
         ("WAIT 0 0", ":0\r\n"),
         ("WAIT 1 10", ":0\r\n"),
         ("WAIT 1 -1", "-ERR timeout is negative\r\n"),
@@ -374,9 +371,9 @@ fn the_server_reports_that_it_is_standalone() {
     let strings = client.ask("ACL CAT string");
     assert!(strings.array().iter().any(|name| name.text() == "getrange"));
     for (words, version) in [
-        ("LOLWUT", "7.2"),
-        ("LOLWUT x y", "7.2"),
-        ("LOLWUT version", "7.2"),
+        ("LOLWUT", "7.4"),
+        ("LOLWUT x y", "7.4"),
+        ("LOLWUT version", "7.4"),
         ("LOLWUT VERSION 7 x", "7.0.0"),
         ("LOLWUT version 5 20 2 2", "5.0.0"),
         ("LOLWUT VERSION 6 2000000 0", "6.0.0"),

@@ -4,6 +4,7 @@
 mod support;
 
 mod appendonly;
+mod archive;
 mod atomic_exec;
 mod auth;
 mod blocking;
@@ -21,14 +22,20 @@ mod lifecycle;
 mod linearizability;
 mod loading;
 mod modules;
+mod monitoring;
+mod moving;
+mod newer_commands;
 mod operations;
 mod pipelining;
 mod pubsub;
+mod replication;
 mod rooms;
 mod saves;
 mod scripts;
 mod settings;
 mod strings_as_structures;
+mod tls_handshakes;
+mod traces;
 mod tracking;
 mod transactions;
 mod transports;

@@ -52,6 +52,8 @@ fn metrics_count_what_the_server_did() {
     // Every figure is described once, before its value.
     for line in body.lines().filter(|line| !line.starts_with('#')) {
         let name = line.split(['{', ' ']).next().unwrap();
+        let histogram = "ferrokit_command_duration_seconds";
+        let name = if name.starts_with(histogram) { histogram } else { name };
         let described = body.matches(&format!("# TYPE {name} ")).count();
         assert_eq!(described, 1, "{name}");
         assert!(body.find(&format!("# TYPE {name} ")) < body.find(line), "{name}");

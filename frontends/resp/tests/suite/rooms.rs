@@ -14,7 +14,9 @@ const ROOMS: &[&str] = &[
     "persistence",
     "scripts",
     "network",
+    "replication",
     "commands",
+    "links",
     "workers",
     "server",
 ];

@@ -77,7 +77,7 @@ fn config_set_refuses_in_the_words_of_redis() {
             "'latency-tracking-info-percentiles') - Invalid latency-tracking-info-percentiles \
              parameters",
         ),
-        ("rdbcompression no", "'rdbcompression') - there are no RDB files"),
+        ("cluster-port 1", "'cluster-port') - there is no cluster"),
         ("timeout 1 timeout 2", "'timeout') - duplicate parameter"),
         ("replicaof x", "'replicaof') - can't set immutable config"),
     ] {
@@ -250,7 +250,7 @@ fn what_cannot_be_understood_stops_the_start_with_a_line() {
         ("timeout 1 2", "line 1: timeout '1 2': wrong number of arguments"),
         ("timeout x", "line 1: timeout 'x': argument couldn't be parsed into an integer"),
         ("logfile \"a", "line 1: a quote is not closed"),
-        ("tls-port 6380", "tls-port needs a tls-cert-file"),
+        ("tls-port 6380", "TLS needs a tls-cert-file"),
         ("user alice onn", "line 1: user: Syntax error"),
         ("user a\nuser a", "line 2: user: Duplicate user"),
         ("rename-command FLUSHALL ''", "line 1: rename-command: commands keep their names"),
@@ -339,13 +339,16 @@ fn configuration_files_are_read_in_any_encoding_with_ascii_in_it() {
 
 /// Tools ask for these parameters on any server.
 #[test]
-fn parameters_without_effect_are_shown_and_take_no_other_value() {
+fn parameters_without_effect_are_shown_and_only_those_that_tune_take_another_value() {
     let (_server, mut client) = on_memory();
     assert_eq!(value(&mut client, "list-compress-depth"), "0");
     assert_eq!(value(&mut client, "unixsocket"), "");
     client.check("CONFIG SET list-compress-depth 0 timeout 3", OK);
-    let Value::Error(error) = client.ask("CONFIG SET list-compress-depth 1") else { panic!() };
-    assert!(error.ends_with(" - compression is the engine's task"), "{error}");
+    client.check("CONFIG SET list-compress-depth 1 hz 50 timeout 4", OK);
+    assert_eq!(value(&mut client, "timeout"), "4");
+    assert_eq!(value(&mut client, "hz"), "10");
+    let Value::Error(error) = client.ask("CONFIG SET replica-read-only no") else { panic!() };
+    assert!(error.contains(" - a replica has the data of its primary"), "{error}");
 }
 
 #[test]

@@ -93,7 +93,8 @@ impl Table {
         self.pick(collection, LongValues::Read).await
     }
 
-    async fn pick<'a>(
+    /// Like [`random`](Self::random), but it may skip a long value.
+    pub(crate) async fn pick<'a>(
         self,
         collection: &'a mut Collection<'_>,
         values: LongValues,

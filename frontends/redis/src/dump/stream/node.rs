@@ -73,21 +73,36 @@ fn copy(item: Item<'_>, budget: &mut Budget) -> Result<Vec<u8>, DumpError> {
     Ok(text.to_vec())
 }
 
-/// Divides entries into nodes, none of them empty.
-pub(super) fn split(mut entries: &[StreamEntry]) -> Vec<&[StreamEntry]> {
-    let mut nodes = Vec::new();
-    while !entries.is_empty() {
-        let mut bytes = 0;
-        let fitting = entries.iter().take(ENTRIES_MAX).take_while(|entry| {
-            bytes +=
-                entry.fields.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
-            bytes <= BYTES_MAX
-        });
-        let (node, rest) = entries.split_at(fitting.count().max(1));
-        nodes.push(node);
-        entries = rest;
+/// Decides, entry by entry, where nodes begin.
+#[derive(Default)]
+pub(crate) struct Divider {
+    entries: usize,
+    bytes: usize,
+}
+
+impl Divider {
+    /// Counts the next entry, whose fields have so many bytes. Returns whether it begins a node.
+    pub(crate) fn begins_node(&mut self, bytes: usize) -> bool {
+        let fits = (1..ENTRIES_MAX).contains(&self.entries) && self.bytes + bytes <= BYTES_MAX;
+        if !fits {
+            *self = Self::default();
+        }
+        self.entries += 1;
+        self.bytes += bytes;
+        !fits
     }
-    nodes
+}
+
+/// Divides entries into nodes, none of them empty.
+pub(super) fn split(entries: &[StreamEntry]) -> Vec<&[StreamEntry]> {
+    let bytes_of = |entry: &StreamEntry| -> usize {
+        entry.fields.iter().map(|(name, value)| name.len() + value.len()).sum()
+    };
+    let mut divider = Divider::default();
+    if let Some(first) = entries.first() {
+        divider.begins_node(bytes_of(first));
+    }
+    entries.chunk_by(|_, next| !divider.begins_node(bytes_of(next))).collect()
 }
 
 /// Returns a node whose first entry gives the base id and the shared names. `None` if it is too

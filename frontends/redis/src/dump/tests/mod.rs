@@ -6,7 +6,6 @@ use proptest::prelude::*;
 
 use super::*;
 
-const FOOTER_BYTES: usize = 10;
 const BYTES_MAX: usize = 512 << 20;
 
 fn bytes(hex: &str) -> Vec<u8> {
@@ -65,8 +64,11 @@ fn a_wrong_footer_is_distinguished_from_wrong_content() {
         assert_eq!(read_string(&valid[..at], BYTES_MAX), Err(DumpError::VersionOrChecksum));
     }
     let body = &valid[..valid.len() - FOOTER_BYTES];
-    assert_eq!(read_string(&sealed(body, 12), BYTES_MAX), Err(DumpError::VersionOrChecksum));
-    for version in 1..=11 {
+    for version in [15, 79, 81] {
+        let payload = sealed(body, version);
+        assert_eq!(read_string(&payload, BYTES_MAX), Err(DumpError::VersionOrChecksum));
+    }
+    for version in (1..=14).chain([80]) {
         assert_eq!(read_string(&sealed(body, version), BYTES_MAX).as_deref(), Ok(&b"abc"[..]));
     }
     for kind in 1..=255 {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod crashes;
+mod field_expiry;
 mod format;
 mod full_device;
 mod history;

@@ -19,7 +19,7 @@ mod subscriptions;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use ferrokit_redis::glob;
 
@@ -128,6 +128,11 @@ impl Channels {
 /// The patterns that have subscribers, by their text.
 type Patterns = BTreeMap<Arc<[u8]>, Arc<Channel>>;
 
+/// Takes each published message to other servers.
+pub(crate) trait Relay: Send + Sync {
+    fn relay(&self, kind: Kind, channel: &[u8], text: &[u8]);
+}
+
 /// The subscriptions of a server.
 #[derive(Default)]
 pub(crate) struct PubSub {
@@ -137,6 +142,7 @@ pub(crate) struct PubSub {
     /// The estimated size of all subscriptions.
     bytes: AtomicUsize,
     limit_bytes: usize,
+    relay: OnceLock<Arc<dyn Relay>>,
 }
 
 impl PubSub {
@@ -144,9 +150,21 @@ impl PubSub {
         Self { limit_bytes, ..Self::default() }
     }
 
+    /// Sets the one relay.
+    pub(crate) fn relay_to(&self, relay: Arc<dyn Relay>) {
+        self.relay.get_or_init(|| relay);
+    }
+
+    fn relay(&self, kind: Kind, name: &[u8], message: &[u8]) {
+        if let Some(relay) = self.relay.get() {
+            relay.relay(kind, name, message);
+        }
+    }
+
     /// Sends a message to the subscribers of a channel and of matching patterns. Returns how many
     /// there are.
     pub(crate) fn publish(&self, name: &[u8], message: &[u8]) -> usize {
+        self.relay(Kind::Channel, name, message);
         let mut receivers = self
             .channels
             .get(name)
@@ -162,6 +180,7 @@ impl PubSub {
 
     /// Sends a message to the subscribers of a shard channel. Returns how many there are.
     pub(crate) fn publish_to_shard(&self, name: &[u8], message: &[u8]) -> usize {
+        self.relay(Kind::ShardChannel, name, message);
         self.shard_channels
             .get(name)
             .map_or(0, |channel| channel.send(&Push::of(&[b"smessage", name, message])))

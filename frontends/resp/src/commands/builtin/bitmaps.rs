@@ -4,7 +4,9 @@ use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::Command;
 use ferrokit_redis::Refusal;
-use ferrokit_redis::bits::{self, BitOperation, BitRange, BitsError, FieldProgram, RangeUnit};
+use ferrokit_redis::bits::{
+    self, BitOperation, BitRange, BitSelection, BitsError, FieldProgram, RangeUnit,
+};
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -51,7 +53,10 @@ pub(super) fn declare(commands: &mut Commands) {
         .keys(Keys::at(2, Access::WRITTEN))
         .keys(Keys::rest(3, Access::READ))
         .summary("Combines strings bit by bit and stores the outcome under another key.")
-        .arguments("operation(and=AND|or=OR|xor=XOR|not=NOT) destkey:key key:key#1...")
+        .arguments(
+            "operation(and=AND|or=OR|xor=XOR|not=NOT|diff=DIFF@8.2.0|diff1=DIFF1@8.2.0|\
+                 andor=ANDOR@8.2.0|one=ONE@8.2.0) destkey:key key:key#1...",
+        )
         .complexity("O(N)")
         .since("2.6.0");
     group
@@ -145,8 +150,13 @@ async fn bit_pos(cx: &mut Context<'_>) -> Outcome {
 
 async fn bit_op(cx: &mut Context<'_>) -> Outcome {
     let sources: Vec<&[u8]> = cx.args.from(3).collect();
-    let operation = BitOperation::parse(cx.args.at(1), sources.len())?;
-    let len = cx.db.bit_op(operation, cx.args.at(2), &sources).await?;
+    let len = match BitSelection::parse(cx.args.at(1), sources.len())? {
+        Some(selection) => cx.db.bit_select(selection, cx.args.at(2), &sources).await?,
+        None => {
+            let operation = BitOperation::parse(cx.args.at(1), sources.len())?;
+            cx.db.bit_op(operation, cx.args.at(2), &sources).await?
+        }
+    };
     cx.reply.count(len);
     Ok(())
 }

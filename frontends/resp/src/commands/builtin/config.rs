@@ -1,5 +1,5 @@
 //! CONFIG: shows and changes parameters. CONFIG GET shows the values that the server really uses,
-//! and a value that CONFIG SET accepts takes effect.
+//! and a value that CONFIG SET accepts takes effect, unless it only tunes the internals of Redis.
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Categories, Flags, Outcome};
@@ -11,6 +11,7 @@ use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 use crate::commands::reconfigure;
 use crate::configuration::settings::change::{Change, Subsystem};
+use crate::configuration::settings::unsupported::Weight;
 use crate::configuration::settings::{Added, ROWS as PARAMETERS, Refused, Row, row, unsupported};
 
 pub(super) fn declare(commands: &mut Commands) {
@@ -108,11 +109,17 @@ async fn set(cx: &mut Context<'_>) -> Outcome {
     }
 
     let mut changes: Vec<(&Row, &[u8])> = Vec::new();
+    let mut without_effect = Vec::new();
     for index in (2..cx.args.len()).step_by(2) {
         let name = cx.args.at(index);
         let value = cx.args.at(index + 1);
         if unsupported::shown_value(name).is_some_and(|shown| shown.as_bytes() == value) {
             // The parameter has this value already, and no effect.
+            continue;
+        }
+        if let Some(tuning) = unsupported::find(name).filter(|it| it.weight == Weight::Tuning) {
+            // Tools set these, and would stop at an error.
+            without_effect.push((shown(name), tuning.why));
             continue;
         }
         let row = changeable(cx, name)?;
@@ -125,6 +132,9 @@ async fn set(cx: &mut Context<'_>) -> Outcome {
         .settings
         .change(&changes, &|subsystem| reconfigure::apply(cx.services, subsystem))
         .map_err(|Refused { name, problem }| failed(&name, &problem))?;
+    for (parameter, why) in without_effect {
+        tracing::warn!(parameter, why, "CONFIG SET has no effect");
+    }
     // A lower limit is enforced at once. Not inside EXEC, which may hold the locks of the victims.
     if !cx.origin.is_in_transaction()
         && changes.iter().any(|(row, _)| row.change == Change::Applied(Subsystem::DataLimit))
@@ -141,6 +151,8 @@ fn is_secret(args: Command<'_>, index: usize) -> bool {
         "requirepass",
         "masterauth",
         "masteruser",
+        "primaryauth",
+        "primaryuser",
         "tls-key-file-pass",
         "tls-client-key-file-pass",
     ];

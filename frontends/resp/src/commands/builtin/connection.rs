@@ -216,7 +216,8 @@ fn hello(cx: &mut Context<'_>) -> Outcome {
         reply.bulk(key.as_bytes());
         reply.integer(value);
     }
-    for (key, value) in [("mode", "standalone"), ("role", "master")] {
+    let role = if cx.services.replication.role.is_replica() { "replica" } else { "master" };
+    for (key, value) in [("mode", "standalone"), ("role", role)] {
         reply.bulk(key.as_bytes());
         reply.bulk(value.as_bytes());
     }

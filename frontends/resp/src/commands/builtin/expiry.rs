@@ -144,7 +144,7 @@ fn conditions(cx: &Context<'_>) -> Result<ExpireConditions, Refusal> {
 
 async fn set_expiry(cx: &mut Context<'_>, unit: Unit) -> Outcome {
     let conditions = conditions(cx)?;
-    let at = expire_time::any(cx.args.integer(2)?, unit, cx.db.now(), cx.entry.name)?;
+    let at = expire_time::any(cx.args.integer(2)?, unit, cx.db.timestamp(), cx.entry.name)?;
     let is_set = cx.db.expire(cx.args.at(1), at, conditions).await?;
     cx.reply.integer(i64::from(is_set));
     Ok(())

@@ -27,6 +27,7 @@ mod latency;
 mod lcs;
 mod lists;
 mod memory;
+mod migrate;
 mod modules;
 mod monitor;
 mod object;
@@ -45,6 +46,8 @@ mod streams;
 mod strings;
 mod transactions;
 mod waiting;
+
+pub(crate) use info::fields::InfoFields;
 
 use ferrokit_module::Module;
 
@@ -73,6 +76,7 @@ const GROUPS: &[fn(&mut Commands)] = &[
     lcs::declare,
     lists::declare,
     memory::declare,
+    migrate::declare,
     modules::declare,
     monitor::declare,
     object::declare,

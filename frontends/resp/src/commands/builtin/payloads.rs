@@ -103,7 +103,7 @@ async fn restore(cx: &mut Context<'_>) -> Outcome {
     let millis = u64::try_from(cx.args.integer(2)?)
         .map_err(|_| Refusal::text("ERR Invalid TTL value, must be >= 0"))?;
     options.expire_at = (millis > 0).then(|| {
-        let since = if is_absolute { 0 } else { cx.db.now().0 };
+        let since = if is_absolute { 0 } else { cx.db.timestamp().0 };
         UnixMillis(since.saturating_add(millis))
     });
     if !cx.db.restore(key, cx.args.at(3), &options).await? {

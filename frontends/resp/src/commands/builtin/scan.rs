@@ -38,6 +38,13 @@ struct ScanOptions<'c> {
     budget: usize,
     /// The name of the type of values.
     kind: Option<&'c [u8]>,
+    has_values: bool,
+}
+
+impl Default for ScanOptions<'_> {
+    fn default() -> Self {
+        Self { pattern: None, budget: COUNT, kind: None, has_values: true }
+    }
 }
 
 impl ScanOptions<'_> {
@@ -54,16 +61,22 @@ impl ScanOptions<'_> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scanned {
     Keys,
-    Elements,
+    Elements(Type),
 }
 
 fn parse<'c>(cx: &Context<'c>, scanned: Scanned) -> Result<ScanOptions<'c>, Refusal> {
-    let first = if scanned == Scanned::Keys { 2 } else { 3 };
-    let mut options = ScanOptions { pattern: None, budget: COUNT, kind: None };
-    for index in (first..cx.args.len()).step_by(2) {
-        let (option, Some(value)) = (cx.args.at(index), cx.args.get(index + 1)) else {
-            return Err(Refusal::SYNTAX);
-        };
+    let mut index = if scanned == Scanned::Keys { 2 } else { 3 };
+    let mut options = ScanOptions::default();
+    while let Some(option) = cx.args.get(index) {
+        if option.eq_ignore_ascii_case(b"novalues") {
+            if scanned != Scanned::Elements(Type::Hash) {
+                return Err(Refusal::text("ERR NOVALUES option can only be used in HSCAN"));
+            }
+            options.has_values = false;
+            index += 1;
+            continue;
+        }
+        let value = cx.args.get(index + 1).ok_or(Refusal::SYNTAX)?;
         if option.eq_ignore_ascii_case(b"count") {
             let count = cx.args.integer(index + 1)?;
             if count < 1 {
@@ -77,6 +90,7 @@ fn parse<'c>(cx: &Context<'c>, scanned: Scanned) -> Result<ScanOptions<'c>, Refu
         } else {
             return Err(Refusal::SYNTAX);
         }
+        index += 2;
     }
     Ok(options)
 }
@@ -162,6 +176,8 @@ async fn list(cx: &mut Context<'_>, from: u64, options: &ScanOptions<'_>) -> Res
 pub(super) struct ElementScan<'c> {
     pub(super) cursor: u64,
     pub(super) count: usize,
+    /// `false` with NOVALUES.
+    pub(super) has_values: bool,
     pattern: Option<&'c [u8]>,
     /// Where the reply begins, and how many strings it has.
     mark: usize,
@@ -171,15 +187,16 @@ pub(super) struct ElementScan<'c> {
 impl<'c> ElementScan<'c> {
     pub(super) async fn parse(cx: &mut Context<'c>, kind: Type) -> Result<Self, Refusal> {
         let cursor = cursor_number(cx.args.at(2)).ok_or(INVALID_CURSOR)?;
-        let (pattern, count) = match parse(cx, Scanned::Elements) {
-            Ok(options) => (options.pattern, options.budget),
+        let options = match parse(cx, Scanned::Elements(kind)) {
+            Ok(options) => options,
             // As in Redis, an absent key and a wrong type go before wrong options.
             Err(refusal) => match cx.db.key_info(cx.args.at(1)).await? {
                 Some(info) if info.kind == Some(kind) => return Err(refusal),
-                _ => (None, COUNT),
+                _ => ScanOptions::default(),
             },
         };
-        Ok(Self { cursor, count, pattern, mark: cx.reply.mark(), written: 0 })
+        let ScanOptions { pattern, budget: count, has_values, .. } = options;
+        Ok(Self { cursor, count, has_values, pattern, mark: cx.reply.mark(), written: 0 })
     }
 
     /// Returns a function that tells whether a name matches the pattern.

@@ -29,6 +29,7 @@ pub(crate) enum Subsystem {
     Durability,
     Directory,
     DataLimit,
+    Archive,
     StringLimit,
     EncodingLimits,
     LogLevel,

@@ -69,6 +69,12 @@ alternatives! {
         Yes = "yes",
         Optional = "optional",
     }
+    /// `repl-compression`.
+    Compressing {
+        Auto = "auto",
+        Yes = "yes",
+        No = "no",
+    }
     /// `log-format`.
     LogFormat {
         Text = "text",

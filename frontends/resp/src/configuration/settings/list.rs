@@ -29,7 +29,7 @@ impl<T: ListValue> List<T> {
     }
 
     /// Sets a value that does not come from words.
-    pub(super) fn put(&self, value: Arc<T>) {
+    pub(crate) fn put(&self, value: Arc<T>) {
         self.0.store(value);
     }
 }

@@ -8,7 +8,7 @@
 use ferrokit_engine::Result;
 use ferrokit_service::{config_file, encoding, toml};
 
-use super::unsupported::{self, Unsupported};
+use super::unsupported::{self, Unsupported, Weight};
 use super::words::split_line;
 use super::{Row, Settings, includes, row, user_lines};
 
@@ -164,7 +164,7 @@ impl<'s> Loader<'s> {
             return Ok(());
         }
         match unsupported::find(name) {
-            Some(Unsupported { is_harmless: true, why, .. }) => {
+            Some(Unsupported { weight: Weight::Tuning | Weight::Behaviour, why, .. }) => {
                 self.without_effect.push(format!("{shown} ({why})"));
                 Ok(())
             }

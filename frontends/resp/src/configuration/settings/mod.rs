@@ -11,7 +11,7 @@
 //! | [`value`] | a value: read from words, shown, loaded without a lock |
 //! | [`list`] | values of several words |
 //! | [`choices`] | values that are one of a few names |
-//! | [`output_limits`], [`shutdown_flags`], [`paths`] | values with a syntax of their own |
+//! | [`output_limits`], [`shutdown_flags`], [`paths`], [`primary`] | values with a syntax of their own |
 //! | [`user_lines`] | the lines that declare users |
 //! | [`unsupported`] | parameters of Redis that have no meaning here |
 //! | [`change`] | how a value takes effect in a running server |
@@ -29,10 +29,12 @@ pub(crate) mod load;
 pub(crate) mod output_limits;
 mod parameters;
 pub(crate) mod paths;
+pub(crate) mod primary;
 #[cfg(test)]
 mod reference;
 pub(crate) mod rewrite;
 pub(crate) mod shutdown_flags;
+pub(crate) mod traces;
 pub(crate) mod units;
 pub(crate) mod unsupported;
 pub(crate) mod user_lines;

@@ -4,9 +4,12 @@
 use ferrokit_redis::{EncodingLimit, EvictionPolicy};
 
 use super::change::{Change, Subsystem};
-use super::choices::{Access, ChannelDefault, ClientAuth, Io, LogFormat, LogLevel, Supervised};
+use super::choices::{
+    Access, ChannelDefault, ClientAuth, Compressing, Io, LogFormat, LogLevel, Supervised,
+};
 use super::list::{Bind, KeyEvents, List, Percentiles, SavePoints};
 use super::output_limits::OutputLimits;
+use super::primary::ReplicaOf;
 use super::shutdown_flags::ShutdownFlags;
 use super::value::{Choice, Constant, Memory, MemoryOrPercent, Mode, Number, Switch, Text};
 use super::{Row, Settings, paths};
@@ -137,6 +140,22 @@ settings! {
     /// Refuse writes after a checkpoint that failed, if there is a time for them, until one succeeds.
     "stop-writes-on-bgsave-error" Change::AtOnce, stop_writes_on_bgsave_error: Switch =
         Switch::new(true);
+    /// The directory or object store for checkpoints and the log, to restore any moment; empty: none.
+    "archive-url" Change::AtStart, archive_url: Text = Text::utf8("", "URL");
+    /// A file of 32 bytes, the key that the archive is encrypted with; empty: it is not.
+    "archive-key-file" Change::AtStart, archive_key_file: Text = Text::utf8("", "FILE");
+    /// Milliseconds between two uploads of new writes.
+    "archive-interval" Change::Applied(Subsystem::Archive), archive_interval: Number =
+        Number::new(1000, 1, INT);
+    /// Seconds between two checkpoints in the archive.
+    "archive-checkpoint-interval" Change::Applied(Subsystem::Archive), archive_checkpoint_interval: Number =
+        Number::new(6 * 3600, 1, INT);
+    /// Seconds for which a moment stays restorable.
+    "archive-retention" Change::Applied(Subsystem::Archive), archive_retention: Number =
+        Number::new(48 * 3600, 1, INT);
+    /// The most log that is kept for an archive that fails; beyond it the archive gets a gap.
+    "archive-backlog-size" Change::Applied(Subsystem::Archive), archive_backlog_size: Memory =
+        Memory::new(1 << 30, 1 << 20, u64::MAX);
     /// What is done at SIGTERM: by default, a checkpoint if there is a time for them.
     "shutdown-on-sigterm" Change::AtOnce, shutdown_on_sigterm: List<ShutdownFlags> =
         List::new(ShutdownFlags::default());
@@ -145,6 +164,47 @@ settings! {
         List::new(ShutdownFlags::default());
     /// Seconds connections get to end when the server stops.
     "shutdown-timeout" Change::AtOnce, shutdown_timeout: Number = Number::new(10, 0, INT);
+
+    /// The server to follow: ferrokit, Redis or Valkey; empty: none. REPLICAOF changes it.
+    "replicaof" / "slaveof" Change::AtStart, replicaof: List<ReplicaOf> = List::new(ReplicaOf(None));
+    /// The password with which a replica logs in; empty: none.
+    "masterauth" / "primaryauth" Change::AtOnce, masterauth: Text = Text::new("", "PASSWORD");
+    /// Its user, who needs psync, replconf and ping; empty: the default user.
+    "masteruser" / "primaryuser" Change::AtOnce, masteruser: Text = Text::new("", "NAME");
+    /// A replica connects by TLS, and takes a primary that tls-ca-cert-file vouches for.
+    "tls-replication" Change::Applied(Subsystem::Tls), tls_replication: Switch = Switch::new(false);
+    /// The certificate that a replica shows; empty: tls-cert-file.
+    "tls-client-cert-file" Change::Applied(Subsystem::Tls), tls_client_cert_file: Text = Text::utf8("", "FILE");
+    /// Its key; empty: tls-key-file.
+    "tls-client-key-file" Change::Applied(Subsystem::Tls), tls_client_key_file: Text = Text::utf8("", "FILE");
+    /// Whether a replica asks for a compressed stream; auto: from a round trip of 5 ms on.
+    "repl-compression" Change::AtOnce, repl_compression: Choice<Compressing> = Choice::new(0);
+    /// Seconds of silence after which either side ends a link.
+    "repl-timeout" Change::AtOnce, repl_timeout: Number = Number::new(60, 1, INT);
+    /// The log that is kept on disk for replicas that come back.
+    "repl-backlog-size" Change::AtOnce, repl_backlog_size: Memory = Memory::new(256 << 20, 1, EVER as u64);
+    /// Seconds without a replica after which that log is let go; 0: never.
+    "repl-backlog-ttl" Change::AtOnce, repl_backlog_ttl: Number = Number::new(3600, 0, INT);
+    /// The most log that a connected replica may be behind. Beyond it, it is disconnected.
+    "repl-log-limit" Change::AtOnce, repl_log_limit: Memory = Memory::new(4 << 30, 1 << 20, EVER as u64);
+    /// Whether a replica answers reads while its link is down.
+    "replica-serve-stale-data" / "slave-serve-stale-data" Change::AtOnce, replica_serve_stale_data: Switch =
+        Switch::new(true);
+    /// Sentinel promotes the replica with the lowest number; 0: never this one.
+    "replica-priority" / "slave-priority" Change::AtOnce, replica_priority: Number = Number::new(100, 0, INT);
+    /// Whether Sentinel names this replica to clients.
+    "replica-announced" Change::AtOnce, replica_announced: Switch = Switch::new(true);
+    /// The host under which the primary lists this replica; empty: the address that it connects from.
+    "replica-announce-ip" / "slave-announce-ip" Change::AtOnce, replica_announce_ip: Text = Text::utf8("", "HOST");
+    /// The port under which it lists it; 0: its own.
+    "replica-announce-port" / "slave-announce-port" Change::AtOnce, replica_announce_port: Number =
+        Number::new(0, 0, 65535);
+    /// Writes are refused with fewer replicas than these.
+    "min-replicas-to-write" / "min-slaves-to-write" Change::AtOnce, min_replicas_to_write: Number =
+        Number::new(0, 0, INT);
+    /// Only replicas count that were heard within so many seconds; 0 turns the rule off.
+    "min-replicas-max-lag" / "min-slaves-max-lag" Change::AtOnce, min_replicas_max_lag: Number =
+        Number::new(10, 0, INT);
 
     /// The most that data may take, in memory and on disk; 0: no limit.
     "maxmemory" Change::Applied(Subsystem::DataLimit), maxmemory: Memory = Memory::new(0, 0, u64::MAX);
@@ -219,9 +279,13 @@ settings! {
     "latency-tracking-info-percentiles" Change::AtOnce, latency_percentiles: List<Percentiles> =
         List::new(Percentiles(vec![50.0, 99.0, 99.9]));
 
-    /// Where /metrics and /health are served over HTTP, as address:port; empty: nowhere.
+    /// Where /metrics, /health and /ready are served over HTTP, as address:port; empty: nowhere.
     "metrics-addr" Change::AtStart, metrics_addr: Text =
         Text::checked("", "ADDR:PORT", paths::check_socket_address);
+    /// The OpenTelemetry collector that gets traces over HTTP, in a build with that feature; empty: as OTEL_* says.
+    "otel-endpoint" Change::AtStart, otel_endpoint: Text = Text::checked("", "URL", super::traces::check_endpoint);
+    /// The share of commands that are traced, from 0 to 1; empty: as OTEL_TRACES_SAMPLER says, or 0.001.
+    "otel-sample-ratio" Change::AtStart, otel_sample_ratio: Text = Text::checked("", "RATIO", super::traces::check_ratio);
     /// Whether systemd is told of readiness: where it asks for it, always, or never.
     "supervised" Change::AtStart, supervised: Choice<Supervised> = Choice::new(0);
     /// The file that holds the number of the process while it serves; empty: none.
@@ -243,8 +307,6 @@ settings! {
     "daemonize" Change::AtStart, daemonize: Switch = Switch::new(false);
     /// There is no cluster.
     "cluster-enabled" Change::AtStart, cluster_enabled: Constant = Constant("no");
-    /// The server is no replica.
-    "replicaof" / "slaveof" Change::AtStart, replicaof: Constant = Constant("");
     /// The log goes to a file or to standard error.
     "syslog-enabled" Change::AtStart, syslog_enabled: Constant = Constant("no");
 }

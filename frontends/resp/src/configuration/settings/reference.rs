@@ -2,6 +2,7 @@
 
 use super::change::Change;
 use super::unsupported::UNSUPPORTED;
+use super::unsupported::Weight;
 use super::value::Hint;
 use super::{ROWS, Row, Settings};
 use crate::system::generated_page::{self, code};
@@ -19,10 +20,10 @@ Each parameter can be set by a flag, a variable or a [configuration file](../ser
 const HEAD_OF_UNSUPPORTED: &str = "
 ## Parameters of Redis that have no meaning here
 
-`CONFIG SET` accepts only the value that `CONFIG GET` shows. At the start, those marked *warning* are ignored with a warning. The others stop the start, unless they
-are turned off.
+`CONFIG GET` shows their defaults in Redis, and `CONFIG SET` always accepts those. Another value is ignored with a warning in the log, or is an error. A parameter that is turned off
+never stops the start.
 
-| parameters | at the start | why |
+| parameters | another value | why |
 |---|---|---|
 ";
 
@@ -48,7 +49,11 @@ fn the_page_is_current() {
     page.extend(ROWS.iter().map(|it| row(&defaults, it)));
     page += HEAD_OF_UNSUPPORTED;
     for unsupported in UNSUPPORTED {
-        let start = if unsupported.is_harmless { "warning" } else { "error" };
+        let start = match unsupported.weight {
+            Weight::Tuning => "warning",
+            Weight::Behaviour => "warning at the start, error in `CONFIG SET`",
+            Weight::Safety => "error",
+        };
         page += &format!("| {} | {start} | {} |\n", listed(unsupported.names()), unsupported.why);
     }
     generated_page::check("parameters.md", &page);

@@ -1,16 +1,23 @@
 //! [`Unsupported`]: parameters of Redis that have no meaning in this server.
 //!
-//! CONFIG GET shows their default values of Redis. CONFIG SET accepts that value, and refuses any
-//! other with the reason. In a configuration file or on the command line, parameters that only tune
-//! something are named in a warning. Parameters that affect security or the place of data stop the
-//! start, unless they are turned off.
+//! CONFIG GET shows their default values of Redis. What another value does depends on the [`Weight`].
+
+/// What is lost if a parameter is ignored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Weight {
+    /// It only tunes the internals of Redis. Any value is accepted, and named in a warning.
+    Tuning,
+    /// Clients could tell. A start only warns, but CONFIG SET refuses.
+    Behaviour,
+    /// It affects security or the place of data. It stops the start, unless it is turned off.
+    Safety,
+}
 
 /// Parameters that are unsupported for the same reason.
 pub(crate) struct Unsupported {
     /// The names. Where CONFIG GET shows a value, it follows the name.
     names: &'static [&'static str],
-    /// Ignoring the parameter does no harm.
-    pub(crate) is_harmless: bool,
+    pub(crate) weight: Weight,
     pub(crate) why: &'static str,
 }
 
@@ -26,8 +33,9 @@ impl Unsupported {
     }
 }
 
-const TUNING: Unsupported = Unsupported { names: &[], is_harmless: true, why: "" };
-const REFUSED: Unsupported = Unsupported { names: &[], is_harmless: false, why: "" };
+const TUNING: Unsupported = Unsupported { names: &[], weight: Weight::Tuning, why: "" };
+const UNCHANGEABLE: Unsupported = Unsupported { names: &[], weight: Weight::Behaviour, why: "" };
+const REFUSED: Unsupported = Unsupported { names: &[], weight: Weight::Safety, why: "" };
 
 /// The name without the default value.
 fn name_of(named: &'static str) -> &'static str {
@@ -65,7 +73,7 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
             "key-load-delay",
             "loading-process-events-interval-bytes",
         ],
-        why: "there are no RDB files",
+        why: "a save is a checkpoint of the engine, and payloads are always checked",
         ..TUNING
     },
     Unsupported {
@@ -86,8 +94,6 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
     },
     Unsupported {
         names: &[
-            "repl-backlog-size 1048576",
-            "repl-backlog-ttl 3600",
             "repl-disable-tcp-nodelay no",
             "repl-diskless-load disabled",
             "repl-diskless-sync yes",
@@ -96,34 +102,26 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
             "repl-diskless-sync-period",
             "repl-ping-replica-period 10",
             "repl-ping-slave-period 10",
-            "repl-timeout 60",
-            "replica-announced yes",
-            "replica-announce-ip ",
-            "replica-announce-port 0",
-            "slave-announce-ip ",
-            "slave-announce-port 0",
-            "replica-ignore-disk-write-errors no",
-            "replica-ignore-maxmemory yes",
-            "slave-ignore-maxmemory yes",
+            "repl-rdb-channel",
+            "dual-channel-replication-enabled",
+            "replica-full-sync-buffer-limit",
             "replica-lazy-flush no",
             "slave-lazy-flush no",
-            "replica-priority 100",
-            "slave-priority 100",
-            "replica-read-only yes",
-            "slave-read-only yes",
-            "replica-serve-stale-data yes",
-            "slave-serve-stale-data yes",
-            "min-replicas-max-lag 10",
-            "min-slaves-max-lag 10",
-            "propagation-error-behavior ignore",
         ],
-        why: "there is no replication",
+        why: "a full sync is always streamed, and both sides send a heartbeat twice a second",
         ..TUNING
     },
     Unsupported {
-        names: &["masterauth ", "masteruser ", "min-replicas-to-write 0", "min-slaves-to-write 0"],
-        why: "there is no replication",
-        ..REFUSED
+        names: &[
+            "replica-read-only yes",
+            "slave-read-only yes",
+            "replica-ignore-maxmemory yes",
+            "slave-ignore-maxmemory yes",
+            "replica-ignore-disk-write-errors no",
+            "propagation-error-behavior ignore",
+        ],
+        why: "a replica has the data of its primary, and stops following if it cannot",
+        ..UNCHANGEABLE
     },
     Unsupported {
         names: &[
@@ -150,12 +148,7 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
             "cluster-require-full-coverage yes",
         ],
         why: "there is no cluster",
-        ..TUNING
-    },
-    Unsupported {
-        names: &["tls-replication no", "tls-client-cert-file ", "tls-client-key-file "],
-        why: "there is no replication",
-        ..REFUSED
+        ..UNCHANGEABLE
     },
     Unsupported { names: &["tls-cluster no"], why: "there is no cluster", ..REFUSED },
     Unsupported {
@@ -210,7 +203,16 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
         ..TUNING
     },
     Unsupported {
-        names: &["hz 10", "dynamic-hz yes", "active-expire-effort 1", "io-threads-do-reads no"],
+        names: &[
+            "hz 10",
+            "dynamic-hz yes",
+            "active-expire-effort 1",
+            "io-threads-do-reads no",
+            "max-new-connections-per-cycle",
+            "max-new-tls-connections-per-cycle",
+            "prefetch-batch-max-size",
+            "lookahead",
+        ],
         why: "work is scheduled by events, not by a timer",
         ..TUNING
     },
@@ -254,11 +256,14 @@ pub(super) static UNSUPPORTED: &[Unsupported] = &[
             "watchdog-period 0",
             "syslog-ident redis",
             "syslog-facility local0",
-            "socket-mark-id 0",
-            "bind-source-addr ",
         ],
         why: "there is nothing it would act on",
         ..TUNING
+    },
+    Unsupported {
+        names: &["socket-mark-id 0", "bind-source-addr "],
+        why: "the system chooses the route of a connection",
+        ..UNCHANGEABLE
     },
 ];
 

@@ -18,7 +18,7 @@ use arc_swap::ArcSwapOption;
 use ferrokit_service::config_file;
 use ferrokit_tls::server::{ClientCertificates, ServerTls};
 use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache};
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 use tokio::net::TcpStream;
 
 use self::stream::TlsStream;
@@ -39,6 +39,9 @@ impl Tls {
     /// # Errors
     /// What is wrong, in words. The earlier certificates stay in use.
     pub(crate) fn load(&self, settings: &Settings) -> Result<(), String> {
+        if settings.tls_replication.get() {
+            client_config(settings)?;
+        }
         if settings.tls_port.get() != 0 {
             self.0.store(Some(Arc::new(config(settings)?)));
         }
@@ -55,6 +58,35 @@ impl Tls {
         let connection = ServerConnection::new(config).map_err(io::Error::other)?;
         Ok(Box::new(TlsStream::new(socket, connection, Arc::clone(audit))))
     }
+}
+
+/// Begins TLS on a connection to a primary. The files are read for each one.
+///
+/// # Errors
+/// What is wrong, in words.
+pub(crate) fn connect(settings: &Settings, host: &str) -> Result<ClientConnection, String> {
+    let name = host.to_owned().try_into().map_err(|_| format!("'{host}' is no name for TLS"))?;
+    ClientConnection::new(Arc::new(client_config(settings)?), name).map_err(|it| it.to_string())
+}
+
+fn client_config(settings: &Settings) -> Result<ClientConfig, String> {
+    if settings.tls_ca_cert_file.is_empty() && settings.tls_ca_cert_dir.is_empty() {
+        return Err("tls-replication needs a tls-ca-cert-file or a tls-ca-cert-dir".to_owned());
+    }
+    let files = if settings.tls_client_cert_file.is_empty() {
+        [("tls-cert-file", &settings.tls_cert_file), ("tls-key-file", &settings.tls_key_file)]
+    } else {
+        [
+            ("tls-client-cert-file", &settings.tls_client_cert_file),
+            ("tls-client-key-file", &settings.tls_client_key_file),
+        ]
+    };
+    let has_certificate = !files[0].1.is_empty();
+    let [certificate, key] = files.map(|(parameter, path)| read(parameter, &path.to_text()));
+    let own = if has_certificate { Some((certificate?, key?)) } else { None };
+    let own = own.as_ref().map(|(certificate, key)| (certificate.as_slice(), key.as_slice()));
+    let versions = ciphers::versions(&settings.tls_protocols.to_text())?;
+    ferrokit_tls::client::config(&authorities(settings)?, own, &versions)
 }
 
 fn config(settings: &Settings) -> Result<ServerConfig, String> {
@@ -112,7 +144,7 @@ fn read_directory(directory: &Path) -> io::Result<Vec<Vec<u8>>> {
 
 fn read(parameter: &str, path: &str) -> Result<Vec<u8>, String> {
     if path.is_empty() {
-        return Err(format!("tls-port needs a {parameter}"));
+        return Err(format!("TLS needs a {parameter}"));
     }
     config_file::read(path).map_err(|error| format!("{parameter} '{path}': {error}"))
 }

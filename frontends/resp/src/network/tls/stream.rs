@@ -7,11 +7,13 @@ use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use ferrokit_tls::with_advice;
 use rustls::ServerConnection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::{Sleep, sleep};
 
 use crate::access::audit::{Actor, AuditLog, Event};
 use crate::network::transport::{Detached, PlainSocket, Transport};
@@ -19,6 +21,8 @@ use crate::network::transport::{Detached, PlainSocket, Transport};
 /// The most reads of the socket for one read of the stream, so that records without data cannot
 /// keep a worker.
 const RECEIVES_MAX: usize = 32;
+/// How long a handshake may take. Until then a stranger holds one of `maxclients`.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct TlsStream<S = TcpStream> {
     socket: S,
@@ -26,6 +30,8 @@ pub(super) struct TlsStream<S = TcpStream> {
     /// Bytes of the current write that are encrypted, but may not have left.
     uncounted: usize,
     audit: Arc<AuditLog>,
+    /// Present during the handshake. A connection moves only after a request, and so without it.
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl TlsStream {
@@ -34,7 +40,20 @@ impl TlsStream {
         connection: ServerConnection,
         audit: Arc<AuditLog>,
     ) -> Self {
-        Self { socket, connection, uncounted: 0, audit }
+        let deadline = Some(Box::pin(sleep(HANDSHAKE_TIME)));
+        Self { socket, connection, uncounted: 0, audit, deadline }
+    }
+
+    /// Fails if the handshake has taken too long. Otherwise the task is woken when it has.
+    fn check_deadline(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let Some(deadline) = &mut self.deadline else { return Ok(()) };
+        if !self.connection.is_handshaking() {
+            self.deadline = None;
+        } else if deadline.as_mut().poll(cx).is_ready() {
+            self.report("the handshake has taken too long");
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        Ok(())
     }
 
     /// Sends all that rustls has encrypted.
@@ -58,11 +77,12 @@ impl TlsStream {
 
     /// Reads from the socket once, and decrypts. Returns the number of bytes read.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        self.check_deadline(cx)?;
         self.send_without_waiting(cx)?;
         let received = self.connection.read_tls(&mut Polled { socket: &mut self.socket, cx });
         let bytes = ready!(as_poll(received))?;
         if let Err(error) = self.connection.process_new_packets() {
-            self.report(&error);
+            self.report(&with_advice(&error));
             // The alert tells the client why.
             let _ = self.poll_send(cx);
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, error)));
@@ -71,12 +91,11 @@ impl TlsStream {
     }
 
     #[cold]
-    fn report(&self, error: &rustls::Error) {
+    fn report(&self, error: &str) {
         let Ok(client) = self.socket.peer_addr() else { return };
-        let error = with_advice(error);
         tracing::info!(%client, error, "disconnected: TLS has failed");
         let actor = Actor { address: &client, id: None, user: None };
-        self.audit.write(&actor, || Event::refusal("tls", &error));
+        self.audit.write(&actor, || Event::refusal("tls", error));
     }
 
     /// Whether a read would yield bytes, the end, or an error without the socket.
@@ -156,6 +175,7 @@ impl AsyncWrite for TlsStream {
 
 impl Transport for TlsStream {
     fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check_deadline(cx)?;
         self.send_without_waiting(cx)?;
         if self.has_input() { Poll::Ready(Ok(())) } else { self.socket.poll_read_ready(cx) }
     }
@@ -165,20 +185,17 @@ impl Transport for TlsStream {
     }
 
     fn detach(self: Box<Self>) -> io::Result<Box<dyn Detached>> {
-        let Self { socket, connection, uncounted, audit } = *self;
-        Ok(Box::new(TlsStream { socket: socket.into_std()?, connection, uncounted, audit }))
+        let Self { socket, connection, uncounted, audit, deadline: _ } = *self;
+        let socket = socket.into_std()?;
+        Ok(Box::new(TlsStream { socket, connection, uncounted, audit, deadline: None }))
     }
 }
 
 impl Detached for TlsStream<std::net::TcpStream> {
     fn attach(self: Box<Self>) -> io::Result<Box<dyn Transport>> {
-        let Self { socket, connection, uncounted, audit } = *self;
-        Ok(Box::new(TlsStream {
-            socket: TcpStream::from_std(socket)?,
-            connection,
-            uncounted,
-            audit,
-        }))
+        let Self { socket, connection, uncounted, audit, deadline: _ } = *self;
+        let socket = TcpStream::from_std(socket)?;
+        Ok(Box::new(TlsStream { socket, connection, uncounted, audit, deadline: None }))
     }
 }
 

@@ -42,10 +42,12 @@ use super::batch::{Batch, BatchEnd};
 use super::fair_share::Turn;
 use super::workspace::Workspace;
 use crate::clients::client::{ClientFlags, Ending};
+use crate::links;
 use crate::network::incoming::{self, Receipt};
 use crate::network::outgoing;
 use crate::network::socket::Socket;
 use crate::network::transport::{Detached, Transport};
+use crate::replication::replicas::Introduction;
 use crate::system::lazy_free;
 
 /// Bytes that are read and discarded after an error, so that the client gets to read the error.
@@ -115,7 +117,10 @@ pub(crate) fn spawn(
     spawn_local(async move {
         match connection.run().await {
             Exit::Cut => {}
-            Exit::Finish => connection.finish().await,
+            Exit::Finish => match connection.state.session.takeover() {
+                Some(introduction) => return Box::pin(connection.hand_over(introduction)).await,
+                None => connection.finish().await,
+            },
             Exit::Move(destination) => return connection.move_to(destination),
         }
         connection.note_end();
@@ -261,6 +266,28 @@ impl Connection {
         match socket.transport.into_inner().detach() {
             Ok(transport) => {
                 self.worker.placement.send(destination, Migrant { transport, state: self.state });
+            }
+            Err(error) => tracing::warn!(%error, "disconnected: its socket cannot be moved"),
+        }
+    }
+
+    /// Sends the last replies, and gives the connection to a thread that sends this server's data.
+    async fn hand_over(mut self, introduction: Introduction) {
+        self.state.session.end_pushes(&self.worker.services);
+        if self.exchange(Purpose::Drain, 0).await == Exchanged::Cut {
+            return;
+        }
+        let client = Arc::clone(&self.state.session.client);
+        let socket = Rc::into_inner(self.socket).expect("a settled socket is not in the queue");
+        match socket.transport.into_inner().detach() {
+            Ok(transport) => {
+                links::take_over(
+                    &self.worker.services,
+                    transport,
+                    client,
+                    introduction,
+                    self.state,
+                );
             }
             Err(error) => tracing::warn!(%error, "disconnected: its socket cannot be moved"),
         }

@@ -34,6 +34,14 @@ impl Connection {
         let client = Arc::clone(&self.state.session.client);
         let waiting = Waiting::begin(&client, &blocked);
         let mut over = pin!(waiting.over(blocked.timeout));
+        let replicas = &services.replication.replicas;
+        let quorum = blocked.reply.quorum();
+        let mut acknowledged = pin!(async {
+            match quorum {
+                Some(quorum) => replicas.reached(quorum).await,
+                None => std::future::pending().await,
+            }
+        });
         loop {
             let turn = async {
                 match &mut blocked.retry {
@@ -46,6 +54,7 @@ impl Connection {
                 biased;
                 outcome = self.exchange(Purpose::Watch, 0) => return outcome,
                 () = &mut over => break,
+                () = &mut acknowledged => break,
                 turn = turn => turn,
             };
             if self.use_turn(turn, &mut blocked).await {
@@ -53,7 +62,7 @@ impl Connection {
             }
         }
         if let Some(workspace) = &mut self.workspace
-            && let Some(error) = waiting.answer(&blocked, &mut workspace.reply)
+            && let Some(error) = waiting.answer(&blocked, replicas, &mut workspace.reply)
         {
             self.worker.stats().count_errors(error, 1);
             if let Some(number) = client.last_command() {

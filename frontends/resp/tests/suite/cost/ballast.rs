@@ -22,7 +22,7 @@ pub(super) const ORIGINALS: usize = 15;
 /// The keys that rows may change.
 pub(super) const KEYS: &[&str] = &[
     "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset", "zset2",
-    "words", "later", "geo", "stream", "event",
+    "words", "later", "geo", "stream", "event", "session",
 ];
 /// The keys that are absent at the start of each row.
 pub(super) const ABSENT_KEYS: &[&str] = &["new", "queue", "ranking"];
@@ -116,6 +116,7 @@ impl Ballast {
         let large = |item: fn(usize, &str) -> String| self.repeat(Self::Large, item);
         let members = large(|_, name| format!(" {name}"));
         let fields = large(|_, name| format!(" {name} 1"));
+        let field_count = 3 + if self == Self::Large { MANY } else { 0 };
         let scored = large(|number, name| format!(" {} {name}", 100 + number));
         let unscored = large(|_, name| format!(" 0 {name}"));
         let places = large(|number, name| format!(" -100 {} {name}", number as f64 / 100.0));
@@ -132,6 +133,7 @@ impl Ballast {
              RPUSH list a b c {long}{members} x y z
              RPUSH job {long}
              HSET hash a 1 b 2 long {long}{fields}
+             HSETEX session EX 5000 FIELDS {field_count} a 1 b 2 long {long}{fields}
              SADD set a b c {long}{members}
              SADD set2 a b x
              ZADD zset 1 a 2 b 3 c 50 {long}{scored} 9001 y 9002 z

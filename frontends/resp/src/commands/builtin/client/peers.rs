@@ -40,7 +40,8 @@ pub(super) fn declare(commands: &mut Commands) {
                  new-format([client-id:integer=ID@2.8.12]|[client-type=TYPE(normal=normal|\
                  master=master@3.2.0|slave=slave|replica=replica@5.0.0|pubsub=pubsub)@2.8.12]|\
                  [username:string=USER]|[addr:string=ADDR\"ip:port\"]|\
-                 [laddr:string=LADDR\"ip:port\"@6.2.0]|[skipme=SKIPME(yes=YES|no=NO)])...)",
+                 [laddr:string=LADDR\"ip:port\"@6.2.0]|[skipme=SKIPME(yes=YES|no=NO)]|\
+                 [maxage:integer=MAXAGE@7.4.0])...)",
         )
         .complexity("O(N) where N is the number of client connections")
         .since("2.4.0")
@@ -48,7 +49,8 @@ pub(super) fn declare(commands: &mut Commands) {
         .changed("2.8.12", "`ID` filters by client.")
         .changed("3.2.0", "`TYPE` knows `master`.")
         .changed("5.0.0", "`TYPE` knows `replica`, another word for `slave`.")
-        .changed("6.2.0", "`LADDR` filters by the server's address.");
+        .changed("6.2.0", "`LADDR` filters by the server's address.")
+        .changed("7.4.0", "`MAXAGE` filters by the age of the connection.");
     group
         .treated(Treatment::KEEPS_CACHING)
         .immediate("client|list", AtLeast(2), list)
@@ -113,7 +115,7 @@ fn info(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// Parses a type of clients. It is a class of clients, or `MASTER`, of which there are none.
+/// Parses a type of clients. It is a class of clients, or `None` for `MASTER`.
 fn client_type(name: &[u8]) -> Result<Option<Class>, Refusal> {
     if name.eq_ignore_ascii_case(b"master") {
         return Ok(None);
@@ -147,7 +149,7 @@ fn list(cx: &mut Context<'_>) -> Outcome {
     let mut lines = String::new();
     for client in live(cx.services) {
         let is_asked = ids.as_ref().is_none_or(|ids| ids.contains(&client.id))
-            && class.is_none_or(|class| class == Some(client.class()));
+            && class.is_none_or(|class| class == client.listed_class());
         if is_asked {
             describe(cx, &client, &mut lines);
         }
@@ -169,6 +171,8 @@ struct Filter<'f> {
     peer: Option<&'f [u8]>,
     local: Option<&'f [u8]>,
     user: Option<Arc<User>>,
+    /// The latest uptime at which a client has connected. `Some(None)` is before the start.
+    connected_by: Option<Option<u64>>,
     spares_self: bool,
 }
 
@@ -193,6 +197,14 @@ impl<'f> Filter<'f> {
                         || Refusal::Text(format!("ERR No such user '{}'", shown(value)).into());
                     filter.user = Some(cx.services.access.users.get(value).ok_or_else(unknown)?);
                 }
+                b"maxage" => {
+                    let invalid = Refusal::text("ERR maxage is not an integer or out of range");
+                    cx.args.integer(index + 1).map_err(|_| invalid)?;
+                    let age =
+                        cx.args.at_least(index + 1, 1, "ERR maxage should be greater than 0")?;
+                    filter.connected_by =
+                        Some(cx.services.instance.uptime().checked_sub(age as u64));
+                }
                 b"skipme" => {
                     filter.spares_self = match value.to_ascii_lowercase().as_slice() {
                         b"yes" => true,
@@ -209,15 +221,16 @@ impl<'f> Filter<'f> {
 
     fn admits(&self, client: &Client, own_id: u64) -> bool {
         self.id.is_none_or(|id| id == client.id)
-            && self.class.is_none_or(|class| class == Some(client.class()))
+            && self.class.is_none_or(|class| class == client.listed_class())
             && self.peer.is_none_or(|peer| client.peer.to_string().as_bytes() == peer)
             && self.local.is_none_or(|local| client.local.to_string().as_bytes() == local)
             && self.user.as_ref().is_none_or(|user| client.belongs_to(user))
+            && self.connected_by.is_none_or(|latest| Some(client.connected_at) <= latest)
             && !(self.spares_self && client.id == own_id)
     }
 }
 
-/// CLIENT KILL address, or by options: ID, TYPE, USER, ADDR, LADDR, SKIPME.
+/// CLIENT KILL address, or by options: ID, TYPE, USER, ADDR, LADDR, SKIPME, MAXAGE.
 fn kill(cx: &mut Context<'_>) -> Outcome {
     let is_old_form = cx.args.len() == 3;
     let filter = if is_old_form {

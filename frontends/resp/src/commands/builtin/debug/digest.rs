@@ -30,8 +30,8 @@ pub(super) async fn databases(cx: &mut Context<'_>) -> Outcome {
 pub(super) async fn values(cx: &mut Context<'_>) -> Outcome {
     cx.reply.array(cx.args.len() - 2);
     for key in cx.args.from(2) {
-        let contents = cx.db.peek_any_contents(key).await?;
-        cx.reply.status(&contents.as_ref().map_or(Digest::NONE, of_value).hex());
+        let digest = of_key(&mut cx.db, key).await?;
+        cx.reply.status(&digest.unwrap_or(Digest::NONE).hex());
     }
     Ok(())
 }
@@ -50,8 +50,8 @@ async fn of_database(db: &mut Db<'_>) -> Result<Digest, Refusal> {
         };
         let swept = db.sweep(&cursor, KEYS_PER_SWEEP, &mut visit).await?;
         for (key, expires) in keys {
-            if let Some(contents) = db.peek_any_contents(&key).await? {
-                sum = sum.join(Digest::of((db.keyspace().0, &key, expires, of_value(&contents))));
+            if let Some(digest) = of_key(db, &key).await? {
+                sum = sum.join(Digest::of((db.keyspace().0, &key, expires, digest)));
             }
             db.store().pause().await;
         }
@@ -60,11 +60,15 @@ async fn of_database(db: &mut Db<'_>) -> Result<Digest, Refusal> {
     }
 }
 
-fn of_value(contents: &AnyContents) -> Digest {
-    match contents {
-        AnyContents::Builtin(contents) => of_contents(contents),
-        AnyContents::Module(contents) => Digest::of(contents),
-    }
+/// As of a key, only the fact that a field expires counts, and not the time.
+async fn of_key(db: &mut Db<'_>, key: &[u8]) -> Result<Option<Digest>, Refusal> {
+    let digest = match db.peek_any_contents(key).await? {
+        None => return Ok(None),
+        Some(AnyContents::Builtin(contents)) => of_contents(&contents),
+        Some(AnyContents::Module(contents)) => Digest::of(contents),
+    };
+    let expiring = db.peek_expiring_fields(key).await?;
+    Ok(Some(digest.join(Digest::of_unordered(expiring.iter()))))
 }
 
 fn of_contents(contents: &Contents) -> Digest {

@@ -1,4 +1,4 @@
-//! INFO about the engine and its data: persistence, replication, engine, keyspace.
+//! INFO about the engine and its data: persistence, engine, keyspace.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ pub(super) fn persistence(cx: &Context<'_>, out: &mut Text) {
     let services = cx.services;
     let saves = &cx.services.persistence.saves();
     out.section("Persistence");
-    out.field("loading", u8::from(services.persistence.is_loading()));
+    let is_loading = services.persistence.is_loading() || services.replication.role.is_loading();
+    out.field("loading", u8::from(is_loading));
     out.field("async_loading", 0);
     if services.persistence.is_loading() {
         // An engine does not report the progress of its opening.
@@ -71,21 +72,9 @@ pub(super) fn persistence(cx: &Context<'_>, out: &mut Text) {
         out.field("aof_delayed_fsync", 0);
     }
     out.field("appendfsync", services.settings.appendfsync.name());
-}
-
-pub(super) fn replication(cx: &Context<'_>, out: &mut Text) {
-    out.section("Replication");
-    out.field("role", "master");
-    out.field("connected_slaves", 0);
-    out.field("master_failover_state", "no-failover");
-    out.field("master_replid", cx.services.instance.replication_id());
-    out.field("master_replid2", "0".repeat(40));
-    out.field("master_repl_offset", 0);
-    out.field("second_repl_offset", -1);
-    out.field("repl_backlog_active", 0);
-    out.field("repl_backlog_size", 0);
-    out.field("repl_backlog_first_byte_offset", 0);
-    out.field("repl_backlog_histlen", 0);
+    for (name, value) in services.persistence.archive_fields() {
+        out.field(name, value);
+    }
 }
 
 pub(super) fn engine(cx: &Context<'_>, out: &mut Text) {

@@ -2,7 +2,9 @@
 //! Unknown figures are left out.
 
 mod engine;
+pub(super) mod fields;
 mod process;
+mod replication;
 mod statistics;
 
 use std::fmt::{Display, Write};
@@ -78,7 +80,7 @@ async fn info(cx: &mut Context<'_>) -> Outcome {
             "memory" => process::memory(cx, &mut out),
             "persistence" => engine::persistence(cx, &mut out),
             "stats" => statistics::stats(cx, &mut out),
-            "replication" => engine::replication(cx, &mut out),
+            "replication" => replication::replication(cx, &mut out),
             "cpu" => process::cpu(&mut out),
             "modules" => process::modules(cx, &mut out),
             "engine" => engine::engine(cx, &mut out),

@@ -27,7 +27,7 @@ pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     out.field("monotonic_clock", "POSIX clock_gettime");
     out.field("multiplexing_api", "epoll");
     out.field("io_backend", services.host.fs.backend());
-    out.field("worker_threads", services.statistics.workers.len());
+    out.field("worker_threads", services.listening.workers());
     out.field("process_id", std::process::id());
     out.field("process_supervised", if is_supervised { "systemd" } else { "no" });
     out.field("run_id", &services.instance.run_id);
@@ -42,7 +42,7 @@ pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     out.field("lru_clock", (services.host.env.clock.now().0 / 1000) & 0x00FF_FFFF);
     out.field("executable", executable.display());
     out.field("config_file", services.settings.file().unwrap_or_default());
-    out.field("io_threads_active", u8::from(services.statistics.workers.len() > 1));
+    out.field("io_threads_active", u8::from(services.listening.workers() > 1));
 }
 
 pub(super) fn clients(cx: &Context<'_>, out: &mut Text) {

@@ -1,6 +1,7 @@
 //! INFO about past work: counters, commands, errors, latencies.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::{Text, sum};
 use crate::access::denials::Reason;
@@ -20,6 +21,7 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
     let output = sum(cx, |it| &it.output_bytes_per_second);
     let tracking = &cx.services.clients.tracking;
     let subscribed = |kind: Kind| cx.services.clients.pubsub.count(kind) as u64;
+    let syncs = &cx.services.replication.counts;
     out.section("Stats");
     for (name, value) in [
         ("total_connections_received", sum(cx, |it| &it.connections)),
@@ -27,20 +29,25 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
         ("instantaneous_ops_per_sec", sum(cx, |it| &it.commands_per_second)),
         ("total_net_input_bytes", sum(cx, |it| &it.input_bytes)),
         ("total_net_output_bytes", sum(cx, |it| &it.output_bytes)),
-        ("total_net_repl_input_bytes", 0),
-        ("total_net_repl_output_bytes", 0),
+        ("total_net_repl_input_bytes", syncs.input_bytes.load(Relaxed)),
+        ("total_net_repl_output_bytes", syncs.output_bytes.load(Relaxed)),
     ] {
         out.field(name, value);
     }
     out.field("instantaneous_input_kbps", per_second(input));
     out.field("instantaneous_output_kbps", per_second(output));
-    out.field("instantaneous_input_repl_kbps", "0.00");
-    out.field("instantaneous_output_repl_kbps", "0.00");
+    out.field("instantaneous_input_repl_kbps", per_second(syncs.input_rate.get()));
+    out.field("instantaneous_output_repl_kbps", per_second(syncs.output_rate.get()));
     for (name, value) in [
         ("rejected_connections", sum(cx, |it| &it.rejected_connections)),
-        ("sync_full", 0),
-        ("sync_partial_ok", 0),
-        ("sync_partial_err", 0),
+        ("sync_full", syncs.full_syncs.load(Relaxed)),
+        ("sync_partial_ok", syncs.resumptions.load(Relaxed)),
+        ("sync_partial_err", syncs.refused_resumptions.load(Relaxed)),
+        ("sync_divergences", syncs.divergences.load(Relaxed)),
+        (
+            "repl_dropped_publications",
+            cx.services.replication.replicas.dropped_publications.load(Relaxed),
+        ),
         ("expired_keys", expired_keys(cx)),
         ("expired_time_cap_reached_count", 0),
         ("evicted_keys", cx.services.persistence.data_limit.evicted()),
@@ -54,7 +61,7 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
         ("pubsubshard_channels", subscribed(Kind::ShardChannel)),
         ("latest_fork_usec", 0),
         ("total_forks", 0),
-        ("migrate_cached_sockets", 0),
+        ("migrate_cached_sockets", cx.services.idle_links.count() as u64),
         ("slave_expires_tracked_keys", 0),
         ("active_defrag_hits", 0),
         ("active_defrag_misses", 0),

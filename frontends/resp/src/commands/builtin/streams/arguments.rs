@@ -1,6 +1,6 @@
 //! Ids, counts and keys in the arguments of the commands on streams.
 
-use ferrokit_redis::streams::StreamId;
+use ferrokit_redis::streams::{References, StreamId};
 use ferrokit_redis::{Refusal, RefusalKind, Result};
 use smallvec::SmallVec;
 
@@ -41,6 +41,16 @@ pub(super) fn range_end(text: &[u8]) -> Result<StreamId> {
 /// Whether argument `index` is this word, and another argument follows.
 pub(super) fn is_option(cx: &Context<'_>, index: usize, word: &str) -> bool {
     index + 1 < cx.args.len() && cx.args.is(index, word)
+}
+
+/// Argument `index` as KEEPREF, DELREF or ACKED.
+pub(super) fn references(cx: &Context<'_>, index: usize) -> Option<References> {
+    let named = [
+        ("keepref", References::Keep),
+        ("delref", References::Remove),
+        ("acked", References::Respect),
+    ];
+    named.into_iter().find(|(name, _)| cx.args.is(index, name)).map(|(_, references)| references)
 }
 
 /// Argument `index` as a count. `None` if it is negative.

@@ -2,7 +2,9 @@
 
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
-use ferrokit_redis::streams::{AddOptions, EntryRef, NewId, Threshold, Trim, check_max_deleted_id};
+use ferrokit_redis::streams::{
+    AddOptions, EntryRef, NewId, References, Threshold, Trim, check_max_deleted_id,
+};
 use ferrokit_redis::{End, Refusal, Result};
 
 use super::arguments::{
@@ -23,7 +25,9 @@ pub(super) fn declare(commands: &mut Commands) {
         .tips(&["nondeterministic_output"])
         .summary("Adds an entry to the end of a stream, and can trim the stream.")
         .arguments(
-            "key:key [nomkstream=NOMKSTREAM@6.2.0] [trim{strategy(maxlen=MAXLEN|\
+            "key:key [nomkstream=NOMKSTREAM@6.2.0] \
+                 [condition(keepref=KEEPREF|delref=DELREF|acked=ACKED)@8.2.0] \
+                 [trim{strategy(maxlen=MAXLEN|\
                  minid=MINID@6.2.0) [operator(equal==|approximately=~)] threshold:string \
                  [count:integer=LIMIT@6.2.0]}] id-selector(auto-id=*|id:string) \
                  data{field:string value:string}...",
@@ -83,7 +87,8 @@ pub(super) fn declare(commands: &mut Commands) {
         .summary("Removes the oldest entries of a stream.")
         .arguments(
             "key:key trim{strategy(maxlen=MAXLEN|minid=MINID@6.2.0) [operator(equal==|\
-                 approximately=~)] threshold:string [count:integer=LIMIT@6.2.0]}",
+                 approximately=~)] threshold:string [count:integer=LIMIT@6.2.0]} \
+                 [condition(keepref=KEEPREF|delref=DELREF|acked=ACKED)@8.2.0]",
         )
         .complexity("O(log N + M) for M removed entries")
         .since("5.0.0");
@@ -105,12 +110,13 @@ async fn add(cx: &mut Context<'_>) -> Outcome {
     if let Some(id) = args.get(next) {
         options.id = NewId::parse(id).ok_or(INVALID_ID)?;
     }
+    let references = trimming.references.unwrap_or_default();
     options.trim = trimming.finish()?;
     if args.len().saturating_sub(next + 1) % 2 == 1 {
         return Err(Refusal::wrong_arity(cx.entry.name));
     }
     let fields = cx.pairs(next + 1);
-    match cx.db.stream_add(args.at(1), &fields, options).await? {
+    match cx.db.stream_add_with(args.at(1), &fields, options, references).await? {
         Some(id) => cx.reply.stream_id(id),
         None => cx.reply.null(),
     }
@@ -165,10 +171,11 @@ async fn trim(cx: &mut Context<'_>) -> Outcome {
         // For `LIMIT 0` alone, Redis misses the strategy and not the `~`.
         trimming.limit = trimming.limit.filter(|limit| *limit > 0);
     }
+    let references = trimming.references.unwrap_or_default();
     let trim = trimming
         .finish()?
         .ok_or_else(|| syntax("XTRIM must be called with a trimming strategy"))?;
-    let removed = cx.db.stream_trim(cx.args.at(1), trim).await?;
+    let removed = cx.db.stream_trim_with(cx.args.at(1), trim, references).await?;
     cx.reply.count(removed);
     Ok(())
 }
@@ -201,6 +208,7 @@ struct Trimming {
     threshold: Option<Threshold>,
     is_approximate: bool,
     limit: Option<usize>,
+    references: Option<References>,
 }
 
 impl Trimming {
@@ -223,6 +231,12 @@ impl Trimming {
                 });
             } else if is_option(cx, next, "limit") {
                 self.limit = Some(not_negative(cx, next + 1, "LIMIT")?);
+            } else if self.references.is_none()
+                && let Some(references) = arguments::references(cx, next)
+            {
+                self.references = Some(references);
+                next += 1;
+                continue;
             } else {
                 return Ok(next);
             }

@@ -9,6 +9,7 @@ mod groups;
 mod info;
 mod pending;
 mod read;
+mod removal;
 mod replies;
 
 use crate::commands::declaring::Commands;
@@ -19,4 +20,5 @@ pub(super) fn declare(commands: &mut Commands) {
     info::declare(commands);
     pending::declare(commands);
     read::declare(commands);
+    removal::declare(commands);
 }

@@ -97,7 +97,7 @@ async fn list(cx: &mut Context<'_>) -> Outcome {
     let filter = PendingFilter { ids, idle_ms_min: u64::try_from(idle_ms).unwrap_or(0), count };
     let consumer = cx.args.get(start + 3);
     let found = cx.db.stream_pending(cx.args.at(1), cx.args.at(2), consumer, filter).await?;
-    let now = cx.db.now().0;
+    let now = cx.db.timestamp().0;
     cx.reply.array(found.len());
     for PendingEntry { consumer, delivery } in found {
         cx.reply.array(4);
@@ -199,7 +199,7 @@ fn claim_options(cx: &Context<'_>, mut next: usize) -> Result<ClaimOptions> {
             continue;
         } else if is_option(cx, next, "idle") {
             let idle_ms = number(cx, value, "IDLE option")?;
-            let now = cx.db.now().0;
+            let now = cx.db.timestamp().0;
             options.delivered_at = idle_ms.and_then(|idle_ms| now.checked_sub(idle_ms));
         } else if is_option(cx, next, "time") {
             options.delivered_at = number(cx, value, "TIME option")?;

@@ -3,7 +3,9 @@
 use ferrokit_module::Arity::AtLeast;
 use ferrokit_module::{Access, Categories, Flags, Keys, Outcome};
 use ferrokit_protocol::{Command, OwnedCommand, Protocol, Reply, shown};
-use ferrokit_redis::streams::{ConsumerName, GroupRead, GroupRefusal, ReadItem, StreamId};
+use ferrokit_redis::streams::{
+    ConsumerName, GroupRead, GroupRefusal, ReadItem, ReadStart, StreamId,
+};
 use ferrokit_redis::{Db, Refusal, Result};
 use smallvec::SmallVec;
 
@@ -14,11 +16,6 @@ use crate::commands::builtin::waiting::{self, Timeout};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
 
-const MISPLACED_DOLLAR: Refusal = Refusal::text(
-    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of \
-     this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would \
-     just return an empty result set.",
-);
 const MISPLACED_ARROW: Refusal = Refusal::text(
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> \
      <consumer> option.",
@@ -36,7 +33,8 @@ pub(super) fn declare(commands: &mut Commands) {
                  id:string...}",
         )
         .complexity("O(log N + M) for M returned entries")
-        .since("5.0.0");
+        .since("5.0.0")
+        .changed("7.4.0", "The id `+` reads the last entry.");
     group
         .command("xreadgroup", AtLeast(7), in_group)
         .flags(Flags::WRITE | Flags::BLOCKING)
@@ -66,8 +64,8 @@ fn keys_in_group(args: Command<'_>) -> Vec<(usize, Access)> {
     (index + 1..).take(count).map(|index| (index, Access::READ)).collect()
 }
 
-/// For each key the id after which it is read. `None` is `$` or `>`.
-type Positions = SmallVec<[Option<StreamId>; 2]>;
+/// Where each key is read. In a group, the end is `>`.
+type Positions = SmallVec<[ReadStart; 2]>;
 
 async fn plain(cx: &mut Context<'_>) -> Outcome {
     let request = Request::parse(cx, Reader::Alone)?;
@@ -75,10 +73,11 @@ async fn plain(cx: &mut Context<'_>) -> Outcome {
     let mark = cx.reply.mark();
     let mut stream_mark = mark;
     let mut write = |item: ReadItem<'_>| write_item(cx.reply, &mut stream_mark, item);
-    let streams = cx.db.stream_read(&request.keys, &mut after, request.count, &mut write).await?;
+    let streams =
+        cx.db.stream_read_from(&request.keys, &mut after, request.count, &mut write).await?;
     if let (0, Some(timeout)) = (streams, request.block) {
         // A retry must not take `$` for the id of the entry that has woken it.
-        let after: Vec<StreamId> = after.into_iter().flatten().collect();
+        let after: Vec<StreamId> = after.into_iter().filter_map(ReadStart::id).collect();
         let ids: Vec<String> = after.iter().map(StreamId::to_string).collect();
         let mut words: Vec<&[u8]> = cx.args.from(0).take(cx.args.len() - ids.len()).collect();
         words.extend(ids.iter().map(String::as_bytes));
@@ -94,7 +93,8 @@ async fn plain(cx: &mut Context<'_>) -> Outcome {
 async fn in_group(cx: &mut Context<'_>) -> Outcome {
     let request = Request::parse(cx, Reader::InGroup)?;
     let name = request.name.ok_or(Refusal::text("ERR Missing GROUP option for XREADGROUP"))?;
-    let after = request.positions(cx).await?;
+    let after: SmallVec<[_; 2]> =
+        request.positions(cx).await?.into_iter().map(ReadStart::id).collect();
     let mark = cx.reply.mark();
     let can_wait = request.block.is_some() && after.iter().all(Option::is_none);
     let read = GroupRead {
@@ -182,12 +182,15 @@ impl<'c> Request<'c> {
         let mut positions = Positions::new();
         for text in cx.args.from(cx.args.len() - self.keys.len()) {
             let position = match (text, self.name) {
-                (b"$", None) | (b">", Some(_)) => Ok(None),
-                (b"$", Some(_)) => Err(MISPLACED_DOLLAR),
+                (b"$", None) | (b">", Some(_)) => Ok(ReadStart::End),
+                (b"+", None) => Ok(ReadStart::LastEntry),
+                (b"$" | b"+", Some(_)) => Err(meaningless_in_group(text)),
                 (b">", None) => Err(MISPLACED_ARROW),
-                (_, None) => arguments::id(text).map(Some),
+                (_, None) => arguments::id(text).map(ReadStart::After),
                 // Redis takes the highest id for `>`.
-                (_, Some(_)) => arguments::id(text).map(|id| (id != StreamId::MAX).then_some(id)),
+                (_, Some(_)) => arguments::id(text).map(|id| {
+                    if id == StreamId::MAX { ReadStart::End } else { ReadStart::After(id) }
+                }),
             };
             if position.is_err() {
                 self.check_keys(cx, positions.len() + 1).await?;
@@ -206,6 +209,16 @@ impl<'c> Request<'c> {
         }
         Ok(())
     }
+}
+
+fn meaningless_in_group(id: &[u8]) -> Refusal {
+    let id = shown(id);
+    let text = format!(
+        "ERR The {id} ID is meaningless in the context of XREADGROUP: you want to read the history \
+         of this consumer by specifying a proper ID, or use the > ID to get new messages. The {id} \
+         ID would just return an empty result set."
+    );
+    Refusal::Text(text.into())
 }
 
 fn timeout(cx: &Context<'_>, index: usize) -> Result<Timeout> {

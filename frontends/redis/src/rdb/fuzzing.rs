@@ -1,0 +1,25 @@
+//! The body of the fuzz target `rdb_file`.
+
+use super::{Format, LoadOptions, RdbError, SaveOptions, begin_load, load, save};
+use crate::store::Store;
+
+/// Loads any bytes in place of a store's data. Returns whether they were a valid file.
+///
+/// # Panics
+/// If the store fails; or if it cannot save what it has loaded, or load what it has saved.
+pub async fn load_anything(store: &Store, mut bytes: &[u8]) -> bool {
+    begin_load(store).await.expect("the store can be cleared");
+    match load(store, &mut bytes, LoadOptions::default(), &mut |_| {}).await {
+        Ok(_) => {}
+        Err(RdbError::Store(refusal)) => panic!("the store has failed: {refusal}"),
+        Err(_) => return false,
+    }
+    let mut file = Vec::new();
+    let options = SaveOptions { format: Format::Valkey, ..SaveOptions::default() };
+    let saved = save(store, &[], &mut file, options, &mut |_| {}).await.expect("it can be saved");
+    begin_load(store).await.expect("the store can be cleared");
+    let again = load(store, &mut file.as_slice(), LoadOptions::default(), &mut |_| {}).await;
+    let again = again.expect("what was saved can be loaded");
+    assert_eq!(again.keys + again.expired_keys, saved.keys);
+    true
+}

@@ -1,0 +1,313 @@
+//! [`ValueLoader`]: reads the value of a key from a file, and stores it or reads past it.
+
+use ferrokit_engine::ErrorKind;
+
+use super::file_input::FileInput;
+use super::key_writer::{KeyWriter, Target};
+use super::load_stream;
+use super::report::{PROGRESS_BYTES, Progress, SkipReason};
+use crate::collection::{ADDED_AT_ONCE, Collection};
+use crate::db::Tally;
+use crate::dump::budget::Budget;
+use crate::dump::elements::{CollectionReader, Elements};
+use crate::dump::filling::add_elements;
+use crate::dump::source::{STRING_BYTES_MAX, Source};
+use crate::dump::stream::Revision;
+use crate::dump::type_bytes::{MODULE, STREAM_3, STRING, redis, valkey};
+use crate::dump::{Dialect, DumpError, PayloadWriter, module, require};
+use crate::dump_commands::RestoreOptions;
+use crate::hashes::has_field_expiries;
+use crate::refusal::Refusal;
+use crate::store::Store;
+use crate::value::{ESCAPED, FIRST_MARK, Type};
+
+/// The elements of a collection are added once they have so many bytes.
+const CHUNK_BYTES: usize = 256 << 10;
+/// A buffer that has grown beyond this is not used again.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+
+/// What has become of a key.
+pub(super) enum Outcome {
+    Stored,
+    /// It has expired, or has no elements.
+    Expired,
+    Skipped(SkipReason),
+}
+
+/// Why the load ends.
+pub(super) enum Failure {
+    /// The bytes break a rule, or cannot be read. The input knows which.
+    Malformed,
+    UnknownType(u8),
+    Store(Refusal),
+}
+
+impl From<DumpError> for Failure {
+    fn from(_: DumpError) -> Self {
+        Self::Malformed
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Store(refusal)
+    }
+}
+
+pub(super) struct ValueLoader<'a> {
+    pub(super) store: &'a Store,
+    pub(super) input: FileInput<'a>,
+    pub(super) dialect: Dialect,
+    pub(super) writer: KeyWriter<'a>,
+    /// Its bytes are those at the last call of `progress`.
+    pub(super) done: Progress,
+    progress: &'a mut (dyn FnMut(&Progress) + Send),
+    elements: Elements,
+    /// The stored form of the last value.
+    stored: Vec<u8>,
+}
+
+impl<'a> ValueLoader<'a> {
+    pub(super) fn new(
+        store: &'a Store,
+        writer: KeyWriter<'a>,
+        input: FileInput<'a>,
+        dialect: Dialect,
+        progress: &'a mut (dyn FnMut(&Progress) + Send),
+    ) -> Self {
+        Self {
+            store,
+            input,
+            dialect,
+            writer,
+            done: Progress::default(),
+            progress,
+            elements: Elements::default(),
+            stored: Vec::new(),
+        }
+    }
+
+    /// Tells of the progress, if so many bytes were read since the last time.
+    #[inline]
+    pub(super) fn tell_progress(&mut self, after_bytes: u64) {
+        if self.input.offset() >= self.done.bytes + after_bytes {
+            self.done.bytes = self.input.offset();
+            (self.progress)(&self.done);
+        }
+    }
+
+    /// Fails unless the end of such a value can be found.
+    #[inline]
+    pub(super) fn check_type(&self, type_byte: u8) -> Result<(), Failure> {
+        match (type_byte, self.dialect) {
+            // 6 is a module's value without the opcodes of its items, and 8 was never used.
+            (6 | 8, _) => Err(Failure::UnknownType(type_byte)),
+            (..=STREAM_3, _)
+            | (..=redis::ARRAY, Dialect::Redis)
+            | (valkey::EXPIRING_HASH, Dialect::Valkey) => Ok(()),
+            _ => Err(Failure::UnknownType(type_byte)),
+        }
+    }
+
+    pub(super) async fn load(
+        &mut self,
+        type_byte: u8,
+        target: Target<'_>,
+    ) -> Result<Outcome, Failure> {
+        if type_byte == STRING {
+            return self.load_string(target).await;
+        }
+        if let Some(reader) = CollectionReader::begin(&mut self.input, type_byte, self.dialect)? {
+            return self.load_collection(reader, target).await;
+        }
+        match (type_byte, Revision::of(type_byte, self.dialect)) {
+            (_, Some(revision)) => Box::pin(self.load_stream(revision, target)).await,
+            (MODULE, _) => Box::pin(self.load_module_value(target)).await,
+            _ => self.skip(type_byte).map(|()| Outcome::Skipped(SkipReason::Array)),
+        }
+    }
+
+    /// Reads past a value.
+    pub(super) fn skip(&mut self, type_byte: u8) -> Result<(), Failure> {
+        let input = &mut self.input;
+        if let Some(mut reader) = CollectionReader::begin(input, type_byte, self.dialect)? {
+            return self.skip_elements(&mut reader);
+        }
+        match (type_byte, Revision::of(type_byte, self.dialect)) {
+            (_, Some(revision)) => load_stream::skip(input, revision)?,
+            (STRING, _) => input.skip_string()?,
+            (MODULE, _) => {
+                module::read_id(input)?;
+                module::read_items(input, None)?;
+            }
+            (redis::ARRAY, _) => skip_array(input)?,
+            _ => return Err(Failure::UnknownType(type_byte)),
+        }
+        Ok(())
+    }
+
+    async fn load_string(&mut self, target: Target<'_>) -> Result<Outcome, Failure> {
+        let bytes_max = self.store.string_bytes_max();
+        self.stored.clear();
+        self.stored.shrink_to(KEPT_BYTES_MAX);
+        if !self.input.append_string_unless_longer(&mut self.stored, bytes_max)? {
+            return Ok(Outcome::Skipped(SkipReason::ValueTooLong(bytes_max)));
+        }
+        if self.stored.first().is_some_and(|first| *first >= FIRST_MARK) {
+            self.stored.insert(0, ESCAPED);
+        }
+        let mut tally = Tally::default();
+        let mut db = self.writer.db(target.database, &mut tally);
+        if self.writer.add(&db, target, &self.stored) {
+            return Ok(Outcome::Stored);
+        }
+        let put = Box::pin(db.put_stored(target.key, &self.stored, target.expire_at)).await;
+        self.outcome_of(put.map(drop), tally).await
+    }
+
+    async fn load_collection(
+        &mut self,
+        mut reader: CollectionReader,
+        target: Target<'_>,
+    ) -> Result<Outcome, Failure> {
+        let bytes_max = self.store.string_bytes_max();
+        let mut tally = Tally::default();
+        let mut db = self.writer.db(target.database, &mut tally);
+        let mut collection = db.begin_loading(target.key, reader.kind.into());
+        while !reader.is_done() {
+            self.read_chunk(&mut reader)?;
+            let strings = &self.elements.strings;
+            if strings.total_bytes() > bytes_max && strings.iter().any(|it| it.len() > bytes_max) {
+                self.skip_elements(&mut reader)?;
+                return Ok(Outcome::Skipped(SkipReason::ValueTooLong(bytes_max)));
+            }
+            // Less than a chunk is never written ahead. The expiry cycle must not look for fields
+            // before the commit.
+            if !reader.is_done() || is_chunk(&self.elements) || self.elements.has_expiries() {
+                collection.lock_for_pages().await;
+            }
+            match add_elements(&mut collection, &self.elements).await {
+                Ok(are_new) => require(are_new)?,
+                Err(refusal) => {
+                    let outcome = skipped_for(refusal)?;
+                    return self.skip_elements(&mut reader).map(|()| outcome);
+                }
+            }
+            self.tell_progress(PROGRESS_BYTES);
+        }
+        if collection.is_empty() {
+            return Ok(Outcome::Expired);
+        }
+        let committed = self.commit(collection, target).await;
+        self.outcome_of(committed, tally).await
+    }
+
+    async fn load_stream(
+        &mut self,
+        revision: Revision,
+        target: Target<'_>,
+    ) -> Result<Outcome, Failure> {
+        let mut tally = Tally::default();
+        let mut db = self.writer.db(target.database, &mut tally);
+        let mut stream = db.begin_loading(target.key, Type::Stream.into());
+        stream.lock_for_pages().await;
+        if let Some(reason) = load_stream::fill(self, &mut stream, revision).await? {
+            return Ok(Outcome::Skipped(reason));
+        }
+        let committed = self.commit(stream, target).await;
+        self.outcome_of(committed, tally).await
+    }
+
+    async fn load_module_value(&mut self, target: Target<'_>) -> Result<Outcome, Failure> {
+        let (name, version) = module::read_id(&mut self.input)?;
+        if !self.store.type_names().any(|known| known == name) {
+            module::read_items(&mut self.input, None)?;
+            return Ok(Outcome::Skipped(SkipReason::Module(name)));
+        }
+        let mut payload = PayloadWriter::new(name, version);
+        module::read_items(&mut self.input, Some(&mut payload))?;
+        let options =
+            RestoreOptions { expire_at: target.expire_at, replaces: true, ..Default::default() };
+        let mut tally = Tally::default();
+        let mut db = self.writer.db(target.database, &mut tally);
+        let restored = db.restore(target.key, &payload.finish(), &options).await;
+        self.outcome_of(restored.map(drop), tally).await
+    }
+
+    /// Adds a small collection to the batch, and writes any other.
+    async fn commit(
+        &mut self,
+        mut collection: Collection<'_>,
+        target: Target<'_>,
+    ) -> Result<(), Refusal> {
+        if !has_field_expiries(&collection)
+            && collection.encode_if_small(&mut self.stored)
+            && self.writer.add(collection.db(), target, &self.stored)
+        {
+            return Ok(());
+        }
+        collection.lock_for_pages().await;
+        collection.expire_at = target.expire_at;
+        Box::pin(collection.commit()).await
+    }
+
+    /// The outcome of a key's own write.
+    async fn outcome_of(
+        &mut self,
+        written: Result<(), Refusal>,
+        tally: Tally,
+    ) -> Result<Outcome, Failure> {
+        self.store.committed(tally.ticket).await.map_err(Refusal::from)?;
+        written.map_or_else(skipped_for, |()| Ok(Outcome::Stored))
+    }
+
+    fn read_chunk(&mut self, reader: &mut CollectionReader) -> Result<(), DumpError> {
+        let mut budget = Budget::without_total(STRING_BYTES_MAX);
+        self.elements.clear();
+        while !reader.is_done() && !is_chunk(&self.elements) {
+            reader.read_part(&mut self.input, &mut budget, &mut self.elements)?;
+        }
+        Ok(())
+    }
+
+    fn skip_elements(&mut self, reader: &mut CollectionReader) -> Result<(), Failure> {
+        while !reader.is_done() {
+            self.read_chunk(reader)?;
+            self.tell_progress(PROGRESS_BYTES);
+        }
+        Ok(())
+    }
+}
+
+fn is_chunk(elements: &Elements) -> bool {
+    elements.strings.len() >= ADDED_AT_ONCE || elements.strings.total_bytes() >= CHUNK_BYTES
+}
+
+/// A value beyond a limit is skipped. Any other failure of the engine ends the load.
+fn skipped_for(refusal: Refusal) -> Result<Outcome, Failure> {
+    match refusal {
+        Refusal::Engine(error) if error.kind() != ErrorKind::InvalidArgument => {
+            Err(Failure::Store(error.into()))
+        }
+        refusal => Ok(Outcome::Skipped(SkipReason::Refused(refusal.to_string()))),
+    }
+}
+
+/// Reads past an array of Redis 8.8: a count, a cursor if it has one, and elements with their index.
+fn skip_array(input: &mut FileInput<'_>) -> Result<(), DumpError> {
+    let count = input.number()?;
+    if input.number()? != 0 {
+        let _cursor = input.number()?;
+    }
+    for _ in 0..count {
+        let _index = input.number()?;
+        match input.number()? {
+            // A long and a short string.
+            0 | 3 => input.skip_string()?,
+            // An integer and a floating-point number.
+            1 | 2 => input.skip(8)?,
+            _ => return Err(DumpError::Format),
+        }
+    }
+    Ok(())
+}

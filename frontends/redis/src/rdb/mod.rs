@@ -1,0 +1,34 @@
+//! The RDB files of Redis and Valkey: [`load()`] fills a store from one, and [`save()`] writes one.
+//!
+//! ```text
+//! file   = magic record* 0xFF checksum (8)        magic = "REDIS0011", or "VALKEY080"
+//! record = opcode arguments | type key value      values as in the payloads of DUMP
+//! ```
+//!
+//! Both directions stream. They hold one batch of small keys, or a part of one collection. Only a
+//! string, an element, or the value of a module is whole in memory.
+//!
+//! A load takes many writes. Put it between [`begin_load`] and [`finish_load`], so that a failure or
+//! a crash leaves no half store.
+
+mod file_input;
+mod file_output;
+mod fuzzing;
+mod key_writer;
+mod load;
+mod load_stream;
+mod load_value;
+mod marker;
+mod opcodes;
+mod report;
+mod save;
+mod save_value;
+mod writing_thread;
+
+#[doc(hidden)]
+pub use self::fuzzing::load_anything;
+pub use self::load::{LoadOptions, Loaded, load};
+pub use self::marker::{begin_load, discard_unfinished_load, finish_load};
+pub use self::marker::{has_unfinished_load, is_empty, is_used, mark_used};
+pub use self::report::{Progress, RdbError, SkipReason, Skipped, SkippedKey};
+pub use self::save::{Format, SaveOptions, Saved, save};

@@ -1,0 +1,227 @@
+//! [`save()`]: writes the records of a file.
+
+use std::io::Write;
+
+use ferrokit_engine::{Entry, KeyspaceId, SweepCursor, UnixMillis};
+
+use super::file_output::FileOutput;
+use super::report::{LISTED_MAX, Progress, RdbError, Skipped};
+use super::save_value::{begin_key, write_collection};
+use super::{marker, opcodes as op};
+use crate::collection::Peeked;
+use crate::db::Tally;
+use crate::dump::type_bytes::STRING;
+use crate::dump::{Compression, Dialect, push_number, push_string};
+use crate::events::ClientId;
+use crate::store::Store;
+use crate::value::Value;
+
+const SWEPT_AT_ONCE: usize = 512;
+/// A longer string is read again after the step of the sweep, so that a step holds little.
+const SWEPT_STRING_BYTES_MAX: usize = 8 << 10;
+
+/// The format of a saved file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum Format {
+    /// RDB 11, which Redis 7.2 and later, and every Valkey load. It has no field expiries.
+    #[default]
+    Common,
+    /// RDB 12, which Redis 7.4 and later load.
+    Redis,
+    /// `VALKEY080`, which Valkey 9 and later load.
+    Valkey,
+}
+
+impl Format {
+    /// The form of hashes with field expiries, if it has one.
+    pub(super) fn dialect(self) -> Option<Dialect> {
+        match self {
+            Self::Common => None,
+            Self::Redis => Some(Dialect::Redis),
+            Self::Valkey => Some(Dialect::Valkey),
+        }
+    }
+
+    fn magic(self) -> &'static [u8] {
+        match self {
+            Self::Common => b"REDIS0011",
+            Self::Redis => b"REDIS0012",
+            Self::Valkey => b"VALKEY080",
+        }
+    }
+
+    /// The auxiliary field that names the first release with this format.
+    fn release(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Common => ("redis-ver", "7.2.0"),
+            Self::Redis => ("redis-ver", "7.4.0"),
+            Self::Valkey => ("valkey-ver", "9.0.0"),
+        }
+    }
+}
+
+/// The options of [`save()`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SaveOptions {
+    /// The format of the file.
+    pub format: Format,
+    /// In a format without field expiries, such fields are written as if they had none.
+    pub drops_field_expiries: bool,
+    /// The values of modules are written. Only a server with these modules loads the file.
+    pub keeps_module_values: bool,
+    /// Keys that the file cannot hold are left out. Otherwise they make the save fail.
+    pub skips_unsupported: bool,
+    /// Further auxiliary fields, such as `repl-id`.
+    pub aux_fields: Vec<(String, String)>,
+}
+
+/// What a file holds.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Saved {
+    /// The length of the file.
+    pub bytes: u64,
+    /// The keys in the file.
+    pub keys: u64,
+    /// The keys that were left out.
+    pub skipped: Skipped,
+}
+
+/// Writes all keys of a store that nobody writes meanwhile, and these libraries, as an RDB file. That
+/// includes the databases beyond the store's [limit](Store::limited_to).
+///
+/// It blocks its thread while `output` does. `progress` is called after each MiB and at the end.
+///
+/// # Errors
+/// [`RdbError::Io`], [`RdbError::Store`] and [`RdbError::Unsupported`]. The output then lacks the end
+/// of the file, so that no server loads it.
+pub async fn save(
+    store: &Store,
+    libraries: &[&[u8]],
+    output: &mut (dyn Write + Send),
+    options: SaveOptions,
+    progress: &mut (dyn FnMut(&Progress) + Send),
+) -> Result<Saved, RdbError> {
+    let output = FileOutput::new(output, progress);
+    let mut saver = Saver { store, output, options, skipped: Skipped::default() };
+    saver.write_start(libraries);
+    for database in marker::databases(store) {
+        if !marker::is_surely_empty(store, database).await? {
+            saver.write_database(database).await?;
+        }
+    }
+    let Saver { mut output, options, skipped, .. } = saver;
+    if skipped.count > 0 && !options.skips_unsupported {
+        return Err(RdbError::Unsupported(skipped));
+    }
+    output.buffer.push(op::END);
+    let Progress { bytes, keys } = output.finish()?;
+    Ok(Saved { bytes, keys, skipped })
+}
+
+struct Saver<'a> {
+    store: &'a Store,
+    output: FileOutput<'a>,
+    options: SaveOptions,
+    skipped: Skipped,
+}
+
+impl Saver<'_> {
+    fn write_start(&mut self, libraries: &[&[u8]]) {
+        let output = &mut self.output;
+        output.buffer.extend_from_slice(self.options.format.magic());
+        let created_at = (self.store.now().0 / 1000).to_string();
+        let own = [
+            self.options.format.release(),
+            ("ferrokit-ver", env!("CARGO_PKG_VERSION")),
+            ("redis-bits", "64"),
+            ("ctime", &created_at),
+        ];
+        let given = self.options.aux_fields.iter().map(|(name, it)| (name.as_str(), it.as_str()));
+        for (name, value) in own.into_iter().chain(given) {
+            output.buffer.push(op::AUX);
+            output.string(name.as_bytes());
+            output.string(value.as_bytes());
+        }
+        for source in libraries {
+            output.buffer.push(op::LIBRARY);
+            output.string(source);
+        }
+    }
+
+    /// Without writes, a sweep visits each key once.
+    async fn write_database(&mut self, database: KeyspaceId) -> Result<(), RdbError> {
+        let mut start = self.start_of(database).await?;
+        let mut tally = Tally::default();
+        let mut db = self.store.db(database, ClientId::default(), &mut tally).unnoticed();
+        let mut next = Some(SweepCursor::start());
+        while let Some(cursor) = next {
+            let output = &mut self.output;
+            let mut others = Vec::new();
+            // The engine may hold locks, so the visitor only fills the buffer.
+            let mut visit = |key: &[u8], entry: Entry<'_>| {
+                // A server with fewer databases refuses a file that only selects one that it lacks.
+                output.buffer.append(&mut start);
+                match Value::decode(entry.value).as_string() {
+                    Some(string) if string.len() <= SWEPT_STRING_BYTES_MAX => {
+                        begin_key(output, STRING, key, entry.expire_at);
+                        push_string(&mut output.buffer, string, Compression::of_element(string));
+                    }
+                    _ => others.push((key.to_vec(), entry.expire_at)),
+                }
+            };
+            next = db.sweep(&cursor, SWEPT_AT_ONCE, &mut visit).await?.next;
+            self.output.pass_on_if_full();
+            for (key, expire_at) in others {
+                self.output.check()?;
+                if let Some(value) = db.peek_any(&key).await? {
+                    self.write_key(database, &key, value, expire_at).await?;
+                }
+            }
+            self.output.check()?;
+        }
+        Ok(())
+    }
+
+    /// The records before the first key of a database.
+    async fn start_of(&self, database: KeyspaceId) -> Result<Vec<u8>, RdbError> {
+        let engine = self.store.engine();
+        let mut start = vec![op::DATABASE];
+        push_number(&mut start, database.0.into());
+        if engine.capabilities().exact_len {
+            start.push(op::DATABASE_SIZE);
+            push_number(&mut start, engine.keyspace_len(database).await?.entries);
+            // The count of expiries is unknown. Both only size the tables of the reader.
+            push_number(&mut start, 0);
+        }
+        Ok(start)
+    }
+
+    async fn write_key(
+        &mut self,
+        database: KeyspaceId,
+        key: &[u8],
+        value: Peeked<'_>,
+        expire_at: Option<UnixMillis>,
+    ) -> Result<(), RdbError> {
+        let output = &mut self.output;
+        match value {
+            Peeked::String(string) => {
+                begin_key(output, STRING, key, expire_at);
+                output.string(&string);
+            }
+            Peeked::Collection(collection) => {
+                let refused = write_collection(output, key, collection, &self.options).await?;
+                if let Some(reason) = refused {
+                    self.skipped.add(database.0.into(), key, reason, LISTED_MAX);
+                    if !self.options.skips_unsupported {
+                        // The sweep goes on, to name the other keys too.
+                        output.abandon();
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

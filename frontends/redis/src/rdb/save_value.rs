@@ -1,0 +1,215 @@
+//! Writes a collection to a file while its pages are read, in the plain encodings.
+
+use std::ops::ControlFlow;
+
+use ferrokit_engine::UnixMillis;
+
+use super::file_output::FileOutput;
+use super::opcodes::EXPIRY_MILLIS;
+use super::report::SkipReason;
+use super::save::SaveOptions;
+use crate::collection::{Collection, Deque, Element, End, Kind};
+use crate::dump::expiring_fields::FieldWriter;
+use crate::dump::stream::node::Divider;
+use crate::dump::stream::{group, push_counters, push_node, raw_id};
+use crate::dump::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3};
+use crate::dump::{Compression, FOOTER_BYTES, push_len, push_string};
+use crate::dump_commands::TOO_LARGE;
+use crate::hashes::transfer::LiveFields;
+use crate::refusal::{Refusal, Result};
+use crate::streams::transfer::{self, Counters, Holder};
+use crate::streams::{Delivery, EntryRef, StreamEntry};
+use crate::types::{self, TypeName};
+use crate::value::Type;
+use crate::{hashes, sets, sorted_sets};
+
+/// Appends all that precedes the value of a key. It passes nothing on.
+pub(super) fn begin_key(
+    output: &mut FileOutput<'_>,
+    type_byte: u8,
+    key: &[u8],
+    expire_at: Option<UnixMillis>,
+) {
+    let out = &mut output.buffer;
+    if let Some(UnixMillis(millis)) = expire_at {
+        out.push(EXPIRY_MILLIS);
+        out.extend_from_slice(&i64::try_from(millis).unwrap_or(i64::MAX).to_le_bytes());
+    }
+    out.push(type_byte);
+    push_string(out, key, Compression::of_element(key));
+    output.done.keys += 1;
+}
+
+/// Writes a key with its collection. If the file cannot hold it, writes nothing and returns why.
+pub(super) async fn write_collection(
+    output: &mut FileOutput<'_>,
+    key: &[u8],
+    mut collection: Collection<'_>,
+    options: &SaveOptions,
+) -> Result<Option<SkipReason>> {
+    let expire_at = collection.expire_at;
+    let kind = match collection.kind() {
+        Kind::Module(name) if options.keeps_module_values => {
+            return write_module_value(output, key, collection, name).await;
+        }
+        Kind::Module(name) => return Ok(Some(SkipReason::Module(name))),
+        Kind::Builtin(kind) => kind,
+    };
+    let collection = &mut collection;
+    match kind {
+        Type::Hash => return write_hash(output, key, collection, options).await,
+        _ if output.is_abandoned() => {}
+        Type::String => return Err(Refusal::WRONG_TYPE),
+        Type::List => {
+            let len = Deque::len(collection);
+            begin_key(output, LIST, key, expire_at);
+            push_len(&mut output.buffer, len);
+            let mut write = |element: Element<'_>| {
+                output.string(element.value);
+                ControlFlow::Continue(())
+            };
+            Deque::visit(collection, 0..len, End::Front, &mut write).await?;
+        }
+        Type::Set => {
+            begin_key(output, SET, key, expire_at);
+            push_len(&mut output.buffer, sets::MEMBERS.len(collection));
+            sets::MEMBERS.for_each(collection, &mut |member| output.string(member.key)).await?;
+        }
+        Type::SortedSet => {
+            begin_key(output, SORTED_SET, key, expire_at);
+            push_len(&mut output.buffer, sorted_sets::len(collection));
+            let mut write = |member: &[u8], score: f64| {
+                output.string(member);
+                output.buffer.extend_from_slice(&score.to_le_bytes());
+            };
+            sorted_sets::for_each(collection, &mut write).await?;
+        }
+        Type::Stream => {
+            begin_key(output, STREAM_3, key, expire_at);
+            write_entries(output, collection).await?;
+            write_groups(output, collection).await?;
+        }
+    }
+    Ok(None)
+}
+
+async fn write_hash(
+    output: &mut FileOutput<'_>,
+    key: &[u8],
+    hash: &mut Collection<'_>,
+    options: &SaveOptions,
+) -> Result<Option<SkipReason>> {
+    match (LiveFields::of(hash).await?, options.format.dialect()) {
+        (Some(fields), _) if fields.len == 0 => {}
+        (Some(_), None) if !options.drops_field_expiries => {
+            return Ok(Some(SkipReason::FieldExpiries));
+        }
+        _ if output.is_abandoned() => {}
+        (Some(fields), Some(dialect)) => {
+            let writer = FieldWriter { dialect, fields };
+            begin_key(output, writer.type_byte(), key, hash.expire_at);
+            writer.push_start(&mut output.buffer);
+            let mut write = |field: &[u8], value: &[u8], expire_at| {
+                writer.push_field(&mut output.buffer, field, value, expire_at);
+                output.pass_on_if_full();
+            };
+            fields.for_each(hash, &mut write).await?;
+        }
+        (live, _) => {
+            begin_key(output, HASH, key, hash.expire_at);
+            push_len(&mut output.buffer, live.map_or(hashes::FIELDS.len(hash), |it| it.len));
+            let mut write = |field: &[u8], value: &[u8], _| {
+                output.string(field);
+                output.string(value);
+            };
+            match live {
+                Some(fields) => fields.for_each(hash, &mut write).await?,
+                None => hashes::for_each_expiring(hash, &mut write).await?,
+            }
+        }
+    }
+    Ok(None)
+}
+
+async fn write_module_value(
+    output: &mut FileOutput<'_>,
+    key: &[u8],
+    value: Collection<'_>,
+    name: TypeName,
+) -> Result<Option<SkipReason>> {
+    let expire_at = value.expire_at;
+    let payload = match types::dump(value, name).await {
+        Ok(payload) => payload,
+        Err(Refusal::Text(text)) => return Ok(Some(SkipReason::Refused(text.into_owned()))),
+        Err(failure) => return Err(failure),
+    };
+    begin_key(output, MODULE, key, expire_at);
+    output.buffer.extend_from_slice(&payload[1..payload.len() - FOOTER_BYTES]);
+    output.pass_on_if_full();
+    Ok(None)
+}
+
+/// The count of the nodes comes first, so the entries are read twice.
+async fn write_entries(output: &mut FileOutput<'_>, stream: &mut Collection<'_>) -> Result<()> {
+    let bytes_of = |entry: EntryRef<'_>| -> usize {
+        entry.fields().map(|(name, value)| name.len() + value.len()).sum()
+    };
+    let mut divider = Divider::default();
+    let mut nodes = 0;
+    let mut count =
+        |entry: EntryRef<'_>| nodes += usize::from(divider.begins_node(bytes_of(entry)));
+    transfer::for_each_entry(stream, &mut count).await?;
+    push_len(&mut output.buffer, nodes);
+    let mut divider = Divider::default();
+    let mut node = Vec::new();
+    let mut all_fit = true;
+    let mut write_node = |node: &mut Vec<StreamEntry>| {
+        if !node.is_empty() {
+            all_fit &= push_node(&mut output.buffer, node).is_some();
+            output.pass_on_if_full();
+            node.clear();
+        }
+    };
+    let mut collect = |entry: EntryRef<'_>| {
+        if divider.begins_node(bytes_of(entry)) {
+            write_node(&mut node);
+        }
+        node.push(entry.into());
+    };
+    transfer::for_each_entry(stream, &mut collect).await?;
+    write_node(&mut node);
+    push_counters(&mut output.buffer, &Counters::of(stream)?);
+    if all_fit { Ok(()) } else { Err(TOO_LARGE) }
+}
+
+async fn write_groups(output: &mut FileOutput<'_>, stream: &mut Collection<'_>) -> Result<()> {
+    let groups = Holder::groups(stream).await?;
+    push_len(&mut output.buffer, groups.len());
+    for (contents, group) in groups {
+        group::push_start(&mut output.buffer, &contents);
+        write_pending(output, stream, group, group::push_delivery).await?;
+        let consumers = group.consumers(stream).await?;
+        push_len(&mut output.buffer, consumers.len());
+        for (contents, consumer) in consumers {
+            group::push_consumer_start(&mut output.buffer, &contents);
+            write_pending(output, stream, consumer, |out, it| out.extend(raw_id(it.id))).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the count of the pending entries, and what `push` makes of each.
+async fn write_pending(
+    output: &mut FileOutput<'_>,
+    stream: &mut Collection<'_>,
+    holder: Holder,
+    push: fn(&mut Vec<u8>, &Delivery),
+) -> Result<()> {
+    push_len(&mut output.buffer, holder.pending_count(stream).await?);
+    output.pass_on_if_full();
+    let mut write = |delivery: Delivery| {
+        push(&mut output.buffer, &delivery);
+        output.pass_on_if_full();
+    };
+    holder.for_each_pending(stream, &mut write).await
+}

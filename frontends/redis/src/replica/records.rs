@@ -1,0 +1,117 @@
+//! What a store keeps about replication, and which changes it passes on.
+
+use ferrokit_engine::{
+    Change, CommitTicket, Delta, Durability, Error, KeyspaceId, KvEngineExt, Result, WriteOptions,
+    shrinking,
+};
+
+use crate::keyspaces::{LAST, METADATA, REPLICATION, SCAN_CURSORS, SPOOL};
+use crate::overlay::INTENT_KEY;
+use crate::store::Store;
+
+/// The record that a replica writes with each batch of its primary.
+pub const POSITION_KEY: &[u8] = b"position";
+
+/// Whether a keyspace is the same in a primary and its replicas.
+fn is_shared(keyspace: KeyspaceId) -> bool {
+    keyspace <= LAST && ![SCAN_CURSORS, REPLICATION, SPOOL].contains(&keyspace)
+}
+
+/// The keyspaces that a full sync copies.
+pub fn replicated_keyspaces(store: &Store) -> impl Iterator<Item = KeyspaceId> + '_ {
+    (0..=LAST.0).map(KeyspaceId).filter(|it| is_shared(*it) && store.has_keyspace(*it))
+}
+
+/// Whether replicas get a delta.
+#[inline]
+pub fn is_replicated(delta: &Delta<'_>) -> bool {
+    match *delta {
+        Delta::Change(Change::Swap { a, b }) => is_shared(a) && is_shared(b),
+        Delta::Change(Change::Clear { keyspace } | Change::DeleteRange { keyspace, .. }) => {
+            is_shared(keyspace)
+        }
+        _ => delta.key().is_some_and(|(keyspace, _)| is_shared(keyspace)),
+    }
+}
+
+/// Whether a commit of several batches is unfinished after `delta`, given whether one was before.
+/// A replica must get such a commit in one piece.
+#[inline]
+pub fn is_within_commit(was_within: bool, delta: &Delta<'_>) -> bool {
+    match delta.key() {
+        Some((METADATA, INTENT_KEY)) => matches!(delta, Delta::Change(Change::Put { .. })),
+        _ => was_within,
+    }
+}
+
+impl Store {
+    /// Checks that the engine can hold the records of replication.
+    ///
+    /// # Errors
+    /// `Unsupported` if it has too few keyspaces.
+    pub fn check_replicable(&self) -> Result<()> {
+        if self.has_keyspace(SPOOL) {
+            return Ok(());
+        }
+        let why = format!("it needs an engine with more than {} keyspaces", SPOOL.0);
+        Err(Error::unsupported("replication", why))
+    }
+
+    /// Returns a record about replication. Such records stay in their store.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn replication_record(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        if !self.has_keyspace(REPLICATION) {
+            return Ok(None);
+        }
+        self.own_engine().get(REPLICATION, key).await
+    }
+
+    /// Writes such records in one batch, at `least` or at the store's durability. `None` deletes.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn set_replication_records(
+        &self,
+        records: &[(&[u8], Option<&[u8]>)],
+        least: Durability,
+    ) -> Result<CommitTicket> {
+        let keyspace = REPLICATION;
+        let delta = |&(key, value)| match value {
+            Some(value) => Delta::Change(Change::Put { keyspace, key, value, expire_at: None }),
+            None => Delta::Change(Change::Delete { keyspace, key }),
+        };
+        let deltas: Vec<_> = records.iter().map(delta).collect();
+        let least = least.min(self.own_engine().capabilities().strongest_durability);
+        let options = WriteOptions::with_durability(self.durability().max(least)).applied();
+        // A full device must not stop the full sync or the failover that relieves it.
+        shrinking(true, self.commit_deltas(&deltas, &options)).await
+    }
+
+    /// Keeps bytes that a replica cannot apply yet. They need not survive a crash.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn spool(&self, number: u64, bytes: &[u8]) -> Result<()> {
+        let key = &number.to_be_bytes();
+        let put = Change::Put { keyspace: SPOOL, key, value: bytes, expire_at: None };
+        self.commit_unlogged(put).await
+    }
+
+    /// Takes such bytes back.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn unspool(&self, number: u64) -> Result<Option<Vec<u8>>> {
+        let key = &number.to_be_bytes();
+        let bytes = self.own_engine().get(SPOOL, key).await?;
+        self.commit_unlogged(Change::Delete { keyspace: SPOOL, key }).await?;
+        Ok(bytes)
+    }
+
+    async fn commit_unlogged(&self, change: Change<'_>) -> Result<()> {
+        let options = WriteOptions::with_durability(Durability::Memory).applied();
+        self.commit_deltas(&[Delta::Change(change)], &options).await.map(drop)
+    }
+}

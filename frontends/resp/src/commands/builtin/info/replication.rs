@@ -1,0 +1,97 @@
+//! INFO about replication. Sentinel and other tools read these fields.
+
+use std::sync::atomic::Ordering;
+
+use super::Text;
+use crate::commands::context::Context;
+use crate::configuration::settings::primary::Primary;
+use crate::replication::records::Id;
+use crate::replication::role::{LinkStatus, Phase};
+
+pub(super) fn replication(cx: &Context<'_>, out: &mut Text) {
+    let services = cx.services;
+    let replication = &services.replication;
+    let order = replication.role.order();
+    let link = replication.role.link();
+    let stream = replication.stream.status();
+    let own_offset = replication.stream.offset(services.store());
+    out.section("Replication");
+    out.field("role", if order.primary.is_some() { "slave" } else { "master" });
+    if let Some(primary) = &order.primary {
+        of_replica(cx, primary, &link, out);
+    }
+    of_replicas(cx, own_offset, out);
+    let failover = match (&order.failover, &order.primary) {
+        (None, _) => "no-failover",
+        (Some(_), None) => "waiting-for-sync",
+        (Some(_), Some(_)) => "failover-in-progress",
+    };
+    out.field("master_failover_state", failover);
+    let followed = link.stream.filter(|_| order.primary.is_some());
+    let left_at = stream.own.promotion.filter(|_| order.primary.is_none()).map(|it| it.left_at);
+    out.field("master_replid", followed.unwrap_or(stream.own.id));
+    out.field("master_replid2", left_at.map_or(Id::default(), |it| it.stream));
+    out.field("master_repl_offset", if order.primary.is_some() { link.offset } else { own_offset });
+    out.field("second_repl_offset", left_at.map_or(-1, |it| i128::from(it.offset) + 1));
+    out.field("repl_backlog_active", u8::from(stream.kept_from.is_some()));
+    out.field("repl_backlog_size", services.settings.repl_backlog_size.get());
+    out.field("repl_backlog_first_byte_offset", stream.kept_from.unwrap_or(0));
+    out.field("repl_backlog_histlen", own_offset.saturating_sub(stream.kept_from.unwrap_or(0)));
+}
+
+fn of_replica(cx: &Context<'_>, primary: &Primary, link: &LinkStatus, out: &mut Text) {
+    let services = cx.services;
+    let secs_since = |time| services.monotonic().saturating_sub(time).as_secs().cast_signed();
+    let is_up = link.phase == Phase::Connected;
+    out.field("master_host", &primary.host);
+    out.field("master_port", primary.port);
+    out.field("master_link_status", if is_up { "up" } else { "down" });
+    out.field("master_last_io_seconds_ago", if is_up { secs_since(link.heard_at) } else { -1 });
+    out.field("master_sync_in_progress", u8::from(link.phase == Phase::Sync));
+    out.field("slave_read_repl_offset", link.offset);
+    out.field("slave_repl_offset", link.offset);
+    if link.phase == Phase::Sync {
+        out.field("master_sync_read_bytes", link.synced_bytes);
+        out.field("master_sync_last_io_seconds_ago", secs_since(link.heard_at));
+    }
+    if !is_up {
+        out.field("master_link_down_since_seconds", link.down_since.map_or(-1, secs_since));
+    }
+    if let Some(error) = &link.error {
+        out.field("master_link_error", error);
+    }
+    // Sentinel must not promote a part of the data.
+    let is_whole = !services.replication.role.is_loading();
+    out.field(
+        "slave_priority",
+        if is_whole { services.settings.replica_priority.get() } else { 0 },
+    );
+    out.field("slave_read_only", 1);
+    out.field("replica_announced", u8::from(services.settings.replica_announced.get()));
+}
+
+fn of_replicas(cx: &Context<'_>, own_offset: u64, out: &mut Text) {
+    let replication = &cx.services.replication;
+    let replicas = replication.replicas.all();
+    out.field("connected_slaves", replicas.len());
+    if let Some(good) = replication.good_replicas() {
+        out.field("min_slaves_good_slaves", good);
+    }
+    for (index, replica) in replicas.iter().enumerate() {
+        let ack = replica.ack();
+        let state = if ack.is_some() { "online" } else { "send_bulk" };
+        let offset = ack.map_or(0, |ack| ack.root_offset);
+        let lag = replication.replicas.silence_of(replica).as_secs();
+        let lag_bytes = ack.map_or(0, |ack| own_offset.saturating_sub(ack.offset));
+        let is_compressed = u8::from(replica.is_compressed.load(Ordering::Relaxed));
+        let host = &replica.host;
+        let port = replica.port;
+        out.field(
+            &format!("slave{index}"),
+            format_args!(
+                "ip={host},port={port},state={state},offset={offset},lag={lag},\
+                 lag_bytes={lag_bytes},compressed={is_compressed}"
+            ),
+        );
+    }
+}

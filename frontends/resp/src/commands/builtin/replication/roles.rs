@@ -1,0 +1,134 @@
+//! ROLE, REPLICAOF and FAILOVER.
+
+use std::time::Duration;
+
+use ferrokit_module::Outcome;
+use ferrokit_redis::Refusal;
+
+use crate::commands::context::Context;
+use crate::configuration::settings::list::ListValue;
+use crate::configuration::settings::primary::{Primary, ReplicaOf};
+use crate::replication::role::{Failover, Order, Phase};
+
+pub(super) fn role(cx: &mut Context<'_>) -> Outcome {
+    let replication = &cx.services.replication;
+    let reply = &mut *cx.reply;
+    if let Some(primary) = replication.role.order().primary {
+        let link = replication.role.link();
+        reply.array(5);
+        reply.bulk(b"slave");
+        reply.bulk(primary.host.as_bytes());
+        reply.integer(primary.port.into());
+        reply.bulk(match link.phase {
+            Phase::Connect => b"connect",
+            Phase::Connecting => b"connecting",
+            Phase::Sync => b"sync",
+            Phase::Connected => b"connected",
+        });
+        reply.integer(if link.phase == Phase::Connected { link.offset.cast_signed() } else { -1 });
+        return Ok(());
+    }
+    let replicas = replication.replicas.all();
+    let online: Vec<_> = replicas.iter().filter_map(|it| Some((it, it.ack()?))).collect();
+    reply.array(3);
+    reply.bulk(b"master");
+    reply.integer(replication.stream.offset(cx.services.store()).cast_signed());
+    reply.array(online.len());
+    for (replica, ack) in online {
+        reply.array(3);
+        reply.bulk(replica.host.as_bytes());
+        reply.bulk(replica.port.to_string().as_bytes());
+        reply.bulk(ack.root_offset.to_string().as_bytes());
+    }
+    Ok(())
+}
+
+fn error(why: &str) -> Refusal {
+    Refusal::Text(format!("ERR {why}").into())
+}
+
+/// REPLICAOF host port, or NO ONE.
+pub(super) fn replica_of(cx: &mut Context<'_>) -> Outcome {
+    let role = &cx.services.replication.role;
+    if role.order().failover.is_some() {
+        return Err(Refusal::text("ERR REPLICAOF not allowed while failing over."));
+    }
+    let ReplicaOf(primary) =
+        ReplicaOf::parse(&[cx.args.at(1), cx.args.at(2)]).map_err(|why| error(&why))?;
+    let follows = primary.is_some();
+    if follows {
+        cx.services.store().check_replicable()?;
+    }
+    match role.follow(primary) {
+        false if follows => cx.reply.status("OK Already connected to specified master"),
+        _ => cx.reply.ok(),
+    }
+    Ok(())
+}
+
+/// `FAILOVER [TO host port [FORCE]] [TIMEOUT milliseconds]`, or `FAILOVER ABORT`.
+pub(super) fn failover(cx: &mut Context<'_>) -> Outcome {
+    let replication = &cx.services.replication;
+    let order = replication.role.order();
+    if cx.args.len() == 2 && cx.args.is(1, "abort") {
+        order.failover.as_ref().ok_or(Refusal::text("ERR No failover in progress."))?;
+        replication.role.replace(&order, Order::default());
+        cx.reply.ok();
+        return Ok(());
+    }
+    let failover = parse_failover(cx)?;
+    let replicas = replication.replicas.all();
+    let is_target = |target: &Primary| {
+        replicas
+            .iter()
+            .find(|it| it.host.eq_ignore_ascii_case(&target.host) && it.port == target.port)
+    };
+    let obstacle = match failover.target.as_ref().map(is_target) {
+        _ if order.failover.is_some() => Some("FAILOVER already in progress."),
+        _ if order.primary.is_some() => Some("FAILOVER is not valid when server is a replica."),
+        _ if replicas.is_empty() => Some("FAILOVER requires connected replicas."),
+        _ if failover.is_forced && (failover.deadline.is_none() || failover.target.is_none()) => {
+            Some("FAILOVER with force option requires both a timeout and target HOST and IP.")
+        }
+        Some(None) => Some("FAILOVER target HOST and PORT is not a replica."),
+        Some(Some(target)) if target.ack().is_none() => {
+            Some("FAILOVER target replica is not online.")
+        }
+        _ => None,
+    };
+    obstacle.map_or(Ok(()), |why| Err(error(why)))?;
+    let named = failover.target.as_ref().and_then(is_target);
+    let target = named.map(|replica| Primary { host: replica.host.clone(), port: replica.port });
+    if !replication.role.begin_failover(Failover { target, ..failover }) {
+        return Err(error("FAILOVER already in progress."));
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+fn parse_failover(cx: &Context<'_>) -> Result<Failover, Refusal> {
+    let args = cx.args;
+    let mut failover = Failover { target: None, deadline: None, is_forced: false };
+    let mut index = 1;
+    while index < args.len() {
+        let following = args.len() - index - 1;
+        if args.is(index, "timeout") && following >= 1 && failover.deadline.is_none() {
+            let millis = u64::try_from(args.integer(index + 1)?).ok().filter(|millis| *millis > 0);
+            let millis = millis.ok_or_else(|| error("FAILOVER timeout must be greater than 0"))?;
+            failover.deadline = Some(cx.services.monotonic() + Duration::from_millis(millis));
+            index += 2;
+        } else if args.is(index, "to") && following >= 2 && failover.target.is_none() {
+            args.integer(index + 2)?;
+            let target = Primary::parse(args.at(index + 1), args.at(index + 2));
+            let unknown = |_| error("FAILOVER target HOST and PORT is not a replica.");
+            failover.target = Some(target.map_err(unknown)?);
+            index += 3;
+        } else if args.is(index, "force") && !failover.is_forced {
+            failover.is_forced = true;
+            index += 1;
+        } else {
+            return Err(Refusal::SYNTAX);
+        }
+    }
+    Ok(failover)
+}

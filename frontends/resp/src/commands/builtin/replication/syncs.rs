@@ -1,0 +1,109 @@
+//! REPLCONF, PSYNC and SYNC: how a connection asks for this server's data.
+
+use ferrokit_module::Outcome;
+use ferrokit_protocol::shown;
+use ferrokit_redis::Refusal;
+
+use crate::commands::context::Context;
+use crate::configuration::settings::primary::parse_host;
+use crate::replication::message::{CAPABILITY, GREETING};
+use crate::replication::records::Id;
+use crate::replication::replicas::Introduction;
+use crate::replication::role::Phase;
+use crate::replication::stream::{changes_of, checkpoint_kind};
+
+const ONLY_FERROKIT: Refusal = Refusal::text(
+    "ERR only a ferrokit server can be a replica of this one; to move the data to Redis or Valkey, \
+     use 'ferrokit-server export' or 'redis-cli --rdb'",
+);
+
+fn introduction<'c>(cx: &'c mut Context<'_>) -> &'c mut Introduction {
+    &mut cx.session.replicating.get_or_insert_default().introduction
+}
+
+/// `REPLCONF [option value ...]`.
+pub(super) fn replconf(cx: &mut Context<'_>) -> Outcome {
+    let args = cx.args;
+    if args.len().is_multiple_of(2) {
+        return Err(Refusal::SYNTAX);
+    }
+    let own_kind = checkpoint_kind(&cx.services.settings);
+    let said = introduction(cx);
+    for index in (1..args.len()).step_by(2) {
+        let value = args.at(index + 1);
+        match args.at(index).to_ascii_lowercase().as_slice() {
+            b"listening-port" => {
+                let port = args.integer(index + 1)?.try_into();
+                said.port = port.map_err(|_| Refusal::text("ERR value is out of range"))?;
+            }
+            b"ip-address" => {
+                let invalid = Refusal::text("ERR REPLCONF ip-address is no name or address");
+                said.host = Some(parse_host(value).ok_or(invalid)?);
+            }
+            b"capa" => said.is_ferrokit |= args.is(index + 1, CAPABILITY),
+            b"rdb-only" => said.wants_file = args.integer(index + 1)? == 1,
+            b"rdb-filter-only" if value.is_empty() || args.is(index + 1, "functions") => {
+                said.wants_only_functions = true;
+            }
+            b"checkpoint" if own_kind.as_ref().is_some_and(|kind| kind.as_bytes() == value) => {
+                said.wants_checkpoint = true;
+            }
+            b"checkpoint" => return Err(Refusal::text("ERR this server has another engine")),
+            b"version" => {}
+            // Only the link of a replica sends these, and gets no answer.
+            b"ack" | b"getack" => return Ok(()),
+            _ => {
+                let option = shown(args.at(index));
+                return Err(Refusal::Text(
+                    format!("ERR Unrecognized REPLCONF option: {option}").into(),
+                ));
+            }
+        }
+    }
+    cx.reply.ok();
+    Ok(())
+}
+
+/// `PSYNC id offset [FAILOVER]`. The replica names its position later, in a message.
+pub(super) fn psync(cx: &mut Context<'_>) -> Outcome {
+    let said = introduction(cx);
+    if !said.is_ferrokit || said.wants_file {
+        return Err(ONLY_FERROKIT);
+    }
+    cx.services.store().check_replicable()?;
+    changes_of(cx.services.store())?;
+    let role = &cx.services.replication.role;
+    if cx.args.is(3, "failover") {
+        if !role.is_replica() {
+            return Err(Refusal::text("ERR PSYNC FAILOVER can't be sent to a master."));
+        }
+        if Id::parse(cx.args.at(1)).is_none_or(|id| role.link().stream != Some(id)) {
+            return Err(Refusal::text("ERR PSYNC FAILOVER replid must match my replid."));
+        }
+        tracing::info!("the primary has asked this server to take over");
+        role.follow(None);
+    }
+    if role.order().failover.is_some() {
+        return Err(Refusal::text("NOMASTERLINK Can't SYNC while failing over"));
+    }
+    if role.is_replica() && role.link().phase != Phase::Connected {
+        return Err(Refusal::text("NOMASTERLINK Can't SYNC while not connected with my master"));
+    }
+    cx.reply.status(GREETING);
+    take_over(cx);
+    Ok(())
+}
+
+/// SYNC, after `REPLCONF rdb-only 1`.
+pub(super) fn sync(cx: &mut Context<'_>) -> Outcome {
+    if !introduction(cx).wants_file {
+        return Err(ONLY_FERROKIT);
+    }
+    take_over(cx);
+    Ok(())
+}
+
+fn take_over(cx: &mut Context<'_>) {
+    cx.session.replicating.get_or_insert_default().is_taken_over = true;
+    cx.session.is_closing = true;
+}

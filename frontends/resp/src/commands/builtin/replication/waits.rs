@@ -1,0 +1,82 @@
+//! WAIT and WAITAOF. Both wait for all writes so far, which include those of their client.
+
+use std::time::Duration;
+
+use ferrokit_engine::Durability;
+use ferrokit_module::Outcome;
+use ferrokit_protocol::parse_integer;
+use ferrokit_redis::Refusal;
+
+use crate::commands::blocked::{Blocked, DeferredReply};
+use crate::commands::builtin::waiting;
+use crate::commands::context::Context;
+use crate::commands::services::Services;
+use crate::configuration::config::AppendFsync;
+use crate::replication::replicas::Quorum;
+use crate::replication::stream::changes_of;
+
+/// WAIT numreplicas timeout.
+pub(super) async fn wait(cx: &mut Context<'_>) -> Outcome {
+    if cx.services.replication.role.is_replica() {
+        return Err(Refusal::text(
+            "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 \
+             if a replica is configured to be writable (which is not the default) writes to \
+             replicas are just local and are not propagated.",
+        ));
+    }
+    let quorum = quorum(cx, cx.args.integer(1)?);
+    let timeout = waiting::millis(cx, 2)?;
+    let Services { persistence, replication, settings, .. } = &**cx.services;
+    // A primary that lost these writes in a power failure would come back and take them from its
+    // replicas too.
+    let is_worth_a_sync = quorum.replicas > 0 && replication.stream.status().kept_from.is_some();
+    if is_worth_a_sync && persistence.is_durable() && settings.appendfsync.get() != AppendFsync::No
+    {
+        persistence.engine().sync(Durability::Synced).await?;
+    }
+    answer_or_block(cx, timeout, DeferredReply::Replicas(quorum));
+    Ok(())
+}
+
+/// WAITAOF numlocal numreplicas timeout. Syncs the own log at once.
+pub(super) async fn wait_aof(cx: &mut Context<'_>) -> Outcome {
+    let range = |index: usize| parse_integer(cx.args.at(index)).filter(|number| *number >= 0);
+    let local = range(1)
+        .filter(|local| *local <= 1)
+        .ok_or(Refusal::text("ERR value is out of range, must be between 0 and 1"))?;
+    let replicas = range(2).ok_or(Refusal::text("ERR value is out of range, must be positive"))?;
+    let timeout = waiting::millis(cx, 3)?;
+    if cx.services.replication.role.is_replica() {
+        return Err(Refusal::text(
+            "ERR WAITAOF cannot be used with replica instances. Please also note that writes to \
+             replicas are just local and are not propagated.",
+        ));
+    }
+    let is_durable = cx.services.persistence.is_durable();
+    if local == 1 && !is_durable {
+        return Err(Refusal::text(
+            "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
+        ));
+    }
+    let replicas = Quorum { is_synced: true, ..quorum(cx, replicas) };
+    if is_durable {
+        cx.services.persistence.engine().sync(Durability::Synced).await?;
+    }
+    answer_or_block(cx, timeout, DeferredReply::Logs { local: is_durable.into(), replicas });
+    Ok(())
+}
+
+fn quorum(cx: &Context<'_>, replicas: i64) -> Quorum {
+    let offset = changes_of(cx.services.store()).map_or(0, |changes| changes.position().0);
+    Quorum { replicas: replicas.try_into().unwrap_or(0), offset, is_synced: false }
+}
+
+/// Inside EXEC no command waits.
+fn answer_or_block(cx: &mut Context<'_>, timeout: Option<Duration>, reply: DeferredReply) {
+    let replicas = &cx.services.replication.replicas;
+    let is_reached = reply.quorum().is_none_or(|it| replicas.count_having(it) >= it.replicas);
+    if is_reached || !waiting::may_wait(cx) {
+        return reply.write(replicas, cx.reply);
+    }
+    cx.session.blocked = Some(Box::new(Blocked { timeout, reply, is_answered: true, retry: None }));
+}

@@ -1,0 +1,128 @@
+//! The thread of replication: it carries out one [`Order`] after the other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_redis::replica::Applier;
+
+use super::fault::Result;
+use super::handshake::{self, Answer};
+use super::link::Link;
+use super::seeding::LogHold;
+use super::{from_ferrokit, from_redis, promotion};
+use crate::commands::Services;
+use crate::configuration::settings::primary::Primary;
+use crate::replication::role::{Failover, Order, Phase};
+
+/// The pause after a broken link. It doubles with each attempt that fails.
+const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
+/// The same after a full sync that has failed, which has cost the primary much more.
+const RETRY_SYNC_AFTER_MAX: Duration = Duration::from_secs(30);
+const CATCH_UP_POLL_TIME: Duration = Duration::from_millis(2);
+
+/// Runs until the server stops. The engine must be open.
+pub(crate) fn run(services: &Arc<Services>, mut hold: Option<LogHold>) {
+    let _applier = Applier::begin();
+    let role = &services.replication.role;
+    while !role.is_stopping() {
+        let order = role.order();
+        let hold = hold.take().filter(|_| order.primary.is_some());
+        match (&order.primary, &order.failover) {
+            (Some(primary), _) => follow(services, &order, primary, hold),
+            (None, Some(failover)) => hand_over(services, &order, failover),
+            (None, None) => lead(services, &order),
+        }
+    }
+}
+
+fn lead(services: &Services, order: &Order) {
+    let role = &services.replication.role;
+    match services.host.wait(promotion::promote(services)) {
+        Ok(()) => {
+            role.note_fulfilled(order);
+            role.wait_for_next(order, Duration::MAX);
+        }
+        Err(error) => {
+            tracing::error!(%error, "the server cannot become a primary yet");
+            // Writes then fail, which tells more than a wait.
+            role.note_fulfilled(order);
+            role.wait_for_next(order, RETRY_AFTER_MAX);
+        }
+    }
+}
+
+/// The first half of a failover: waits until a replica has every change, and then follows it.
+fn hand_over(services: &Services, order: &Order, failover: &Failover) {
+    let replication = &services.replication;
+    services.host.wait(services.store().become_replica());
+    let offset = replication.stream.offset(services.store());
+    while !replication.role.is_outdated(order) {
+        let replicas = replication.replicas.all();
+        let complete = replicas.iter().filter(|it| it.ack().is_some_and(|it| it.offset >= offset));
+        let mut target = complete
+            .map(|replica| Primary { host: replica.host.clone(), port: replica.port })
+            .find(|address| failover.target.as_ref().is_none_or(|target| target == address));
+        let is_late = failover.deadline.is_some_and(|deadline| services.monotonic() >= deadline);
+        if is_late && failover.is_forced {
+            target.clone_from(&failover.target);
+        }
+        if let Some(primary) = target {
+            tracing::info!(%primary, "failover: the replica is asked to take over");
+            let next = Order { primary: Some(primary), is_confirmed: true, ..order.clone() };
+            return replication.role.replace(order, next);
+        }
+        if is_late {
+            tracing::warn!("failover aborted: no replica has caught up in time");
+            return replication.role.replace(order, Order::default());
+        }
+        replication.role.wait_for_next(order, CATCH_UP_POLL_TIME);
+    }
+}
+
+fn follow(services: &Arc<Services>, order: &Order, primary: &Primary, mut hold: Option<LogHold>) {
+    let role = &services.replication.role;
+    services.host.wait(promotion::demote(services));
+    let mut pause = RETRY_AFTER_MIN;
+    while !role.is_outdated(order) {
+        // An attempt may have used up the confirmation, or ended the failover.
+        let order = &Order { number: order.number, ..role.order() };
+        let Err(fault) = attempt(services, order, primary, hold.take());
+        let current = role.order();
+        if current.failover.is_some() && !role.is_outdated(order) {
+            tracing::warn!(%primary, %fault, "failover aborted: the replica has not taken over");
+            return role.replace(order, Order::default());
+        }
+        let phase = role.link().phase;
+        if role.note_broken(order, &fault.to_string()) {
+            tracing::warn!(%primary, %fault, "the link to the primary is down");
+        }
+        if fault.is_final {
+            tracing::error!(%primary, "replication has stopped until the next REPLICAOF");
+            return role.wait_for_next(order, Duration::MAX);
+        }
+        pause = match phase {
+            Phase::Connected => RETRY_AFTER_MIN,
+            Phase::Sync => (pause * 2).min(RETRY_SYNC_AFTER_MAX),
+            Phase::Connect | Phase::Connecting => (pause * 2).min(RETRY_AFTER_MAX),
+        };
+        role.wait_for_next(order, pause);
+    }
+}
+
+/// Connects, and follows until something goes wrong.
+fn attempt(
+    services: &Arc<Services>,
+    order: &Order,
+    primary: &Primary,
+    hold: Option<LogHold>,
+) -> Result<std::convert::Infallible> {
+    services.store().check_replicable()?;
+    let stored = services.host.wait(handshake::Stored::load(services, order, primary))?;
+    services.replication.role.change_link(order, |link| link.phase = Phase::Connecting);
+    let mut link = Link::connect(services, order, primary)?;
+    match handshake::shake(&mut link, &stored)? {
+        Answer::Ferrokit { round_trip } => from_ferrokit::follow(link, &stored, round_trip, hold),
+        Answer::Redis(start) => from_redis::follow(link, start),
+    }
+}

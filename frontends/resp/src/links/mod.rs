@@ -1,0 +1,38 @@
+//! What carries data between servers.
+//!
+//! One thread carries out the [orders](crate::replication::role::Order) of REPLICAOF and FAILOVER.
+//! On a replica it is the store's [`Applier`](ferrokit_redis::replica::Applier). A primary has one
+//! more thread for each replica.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `control`, `promotion` | the thread of replication; how a store changes its role |
+//! | `link`, `handshake` | a replica's connection, and its first commands |
+//! | `from_ferrokit`, `channel`, `spool` | follows a ferrokit server |
+//! | `seeding`, `checkpoint_sender` | the full sync of a new replica, by the files of a checkpoint |
+//! | `from_redis`, `runner` | follows Redis or Valkey, and runs their commands |
+//! | `sender`, `outlet`, `sweep`, `watch` | serves a replica; its changes; any other full sync; its limits |
+//! | `rdb_sender`, [`append_only`] | answers `redis-cli --rdb`; replays the append-only files of Redis |
+
+pub(crate) mod append_only;
+mod channel;
+mod checkpoint_sender;
+mod control;
+mod fault;
+mod from_ferrokit;
+mod from_redis;
+mod handshake;
+mod link;
+mod outlet;
+mod promotion;
+mod rdb_sender;
+mod runner;
+mod seeding;
+mod sender;
+mod spool;
+mod sweep;
+mod watch;
+
+pub(crate) use control::run;
+pub(crate) use seeding::seed;
+pub(crate) use sender::take_over;

@@ -1,0 +1,260 @@
+//! Positions in streams of changes, and the records that a store keeps of them.
+//!
+//! | key | exists | fields |
+//! |---|---|---|
+//! | `stream` | while every write is logged for replicas | [`OwnStream`] |
+//! | `dataset` | once there was a replica, or a primary | [`Dataset`] |
+//! | `primary` | on a replica, after its first sync | the address that the data came from |
+//! | `position` | on a replica | [`Progress`] |
+//! | `syncing` | during a full sync | none |
+//!
+//! Each record begins with a format number, 0.
+
+use std::fmt::{self, Display};
+
+use ferrokit_engine::{Error, ErrorKind, Random, Result};
+use ferrokit_redis::Store;
+use ferrokit_redis::replica::POSITION_KEY;
+
+use super::fields::{FieldReader, FieldWriter};
+
+pub(crate) const PRIMARY_KEY: &[u8] = b"primary";
+pub(crate) const SYNCING_KEY: &[u8] = b"syncing";
+/// Present if a stream has begun on data that the log lacks.
+pub(crate) const UNLOGGED_KEY: &[u8] = b"unlogged";
+const FORMAT: u8 = 0;
+
+/// A random name, shown as 40 hexadecimal digits like a replication id of Redis.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Id([u8; 20]);
+
+impl Id {
+    pub(crate) fn random(random: &dyn Random) -> Self {
+        Self(std::array::from_fn(|_| random.next_u64() as u8))
+    }
+
+    pub(crate) fn parse(digits: &[u8]) -> Option<Self> {
+        let (pairs, []) = digits.as_chunks::<2>() else { return None };
+        let digit = |byte: u8| char::from(byte).to_digit(16).map(|it| it as u8);
+        let bytes = pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?));
+        bytes.collect::<Option<Vec<u8>>>()?.try_into().ok().map(Self)
+    }
+
+    pub(super) fn write(self, out: &mut FieldWriter) {
+        out.raw(&self.0);
+    }
+
+    pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        fields.array().map(Self)
+    }
+}
+
+impl Display for Id {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(out, "{byte:02x}"))
+    }
+}
+
+/// A place between two batches of a ferrokit server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub(crate) stream: Id,
+    /// The id of the history of that server's log; 0 if its engine has none.
+    pub(crate) history: u64,
+    /// The position in that log.
+    pub(crate) offset: u64,
+}
+
+impl Position {
+    pub(super) fn write(self, out: &mut FieldWriter) {
+        self.stream.write(out);
+        out.number(self.history).number(self.offset);
+    }
+
+    pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        let stream = Id::read(fields)?;
+        Some(Self { stream, history: fields.number()?, offset: fields.number()? })
+    }
+}
+
+/// Where a replica has left its primary's stream, when it was promoted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Promotion {
+    pub(crate) left_at: Position,
+    /// The offset of the same data in its own stream.
+    pub(crate) own_offset: u64,
+}
+
+impl Promotion {
+    pub(super) fn write(self, out: &mut FieldWriter) {
+        self.left_at.write(out);
+        out.number(self.own_offset);
+    }
+
+    pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
+        Some(Self { left_at: Position::read(fields)?, own_offset: fields.number()? })
+    }
+}
+
+/// The changes of this server, for as long as its log has every one of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct OwnStream {
+    pub(crate) id: Id,
+    pub(crate) promotion: Option<Promotion>,
+}
+
+/// The data that a primary and its replicas share. It keeps its id through all failovers, so a
+/// primary with another one has lost its data, or has been replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Dataset {
+    pub(crate) id: Id,
+    /// Whether it came here by a full sync.
+    pub(crate) is_copy: bool,
+}
+
+/// How far a replica has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// The data are those of no known position.
+    Unknown,
+    /// `root_offset` is the offset of the same data at the first primary of a chain.
+    /// `upstream` is their position at the primary's own primary.
+    Ferrokit { position: Position, root_offset: u64, upstream: Option<Position> },
+    /// The bytes of Redis' stream that have run, and the database that it has selected.
+    Redis { stream: Id, offset: u64, database: u32 },
+}
+
+/// A value that has its own key among the records.
+pub(crate) trait Record: Sized {
+    const KEY: &[u8];
+
+    fn encode(&self) -> Vec<u8>;
+
+    /// `None` for damaged bytes.
+    fn decode(bytes: &[u8]) -> Option<Self>;
+}
+
+/// Reads a record.
+///
+/// # Errors
+/// `VersionTooNew`, `Corruption`; the engine's errors.
+pub(crate) async fn load<R: Record>(store: &Store) -> Result<Option<R>> {
+    let Some(bytes) = store.replication_record(R::KEY).await? else { return Ok(None) };
+    let fault = |kind, why| Error::new(kind, "replication", why).with_key(R::KEY);
+    if bytes.first().is_some_and(|format| *format > FORMAT) {
+        return Err(fault(ErrorKind::VersionTooNew, "a newer version has written this record"));
+    }
+    R::decode(&bytes).map(Some).ok_or_else(|| fault(ErrorKind::Corruption, "a record is damaged"))
+}
+
+fn writer() -> FieldWriter {
+    FieldWriter(vec![FORMAT])
+}
+
+fn reader(bytes: &[u8]) -> Option<FieldReader<'_>> {
+    bytes.strip_prefix(&[FORMAT]).map(FieldReader)
+}
+
+impl Record for OwnStream {
+    const KEY: &[u8] = b"stream";
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = writer();
+        self.id.write(&mut out);
+        out.optional(self.promotion, Promotion::write);
+        out.0
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut reader(bytes)?;
+        Some(Self { id: Id::read(fields)?, promotion: fields.optional(Promotion::read)? })
+    }
+}
+
+impl Record for Dataset {
+    const KEY: &[u8] = b"dataset";
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = writer();
+        self.id.write(&mut out);
+        out.flag(self.is_copy);
+        out.0
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut reader(bytes)?;
+        Some(Self { id: Id::read(fields)?, is_copy: fields.flag()? })
+    }
+}
+
+impl Record for Progress {
+    const KEY: &[u8] = POSITION_KEY;
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = writer();
+        match *self {
+            Self::Unknown => _ = out.raw(&[0]),
+            Self::Ferrokit { position, root_offset, upstream } => {
+                position.write(out.raw(&[1]));
+                out.number(root_offset).optional(upstream, Position::write);
+            }
+            Self::Redis { stream, offset, database } => {
+                stream.write(out.raw(&[2]));
+                out.number(offset).number(database.into());
+            }
+        }
+        out.0
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let fields = &mut reader(bytes)?;
+        Some(match fields.array()? {
+            [0] => Self::Unknown,
+            [1] => Self::Ferrokit {
+                position: Position::read(fields)?,
+                root_offset: fields.number()?,
+                upstream: fields.optional(Position::read)?,
+            },
+            [2] => Self::Redis {
+                stream: Id::read(fields)?,
+                offset: fields.number()?,
+                database: fields.number()?.try_into().ok()?,
+            },
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check<R: Record + PartialEq + fmt::Debug>(record: R, parts: &[&[u8]]) {
+        let stored = parts.concat();
+        assert_eq!(record.encode(), stored);
+        assert_eq!(R::decode(&stored), Some(record));
+        assert!((0..stored.len()).all(|len| R::decode(&stored[..len]).is_none()));
+    }
+
+    #[test]
+    fn the_records_are_those_that_stores_have() {
+        let id = Id::parse(&b"ab".repeat(20)).unwrap();
+        assert_eq!(id.to_string(), "ab".repeat(20));
+        let name = &[0xAB; 20];
+        let [one, two, three] = [1, 2, 3].map(u64::to_le_bytes);
+        let position = Position { stream: id, history: 1, offset: 2 };
+        let promotion = Some(Promotion { left_at: position, own_offset: 3 });
+        check(OwnStream { id, promotion: None }, &[&[0], name, &[0]]);
+        check(OwnStream { id, promotion }, &[&[0], name, &[1], name, &one, &two, &three]);
+        check(Dataset { id, is_copy: true }, &[&[0], name, &[1]]);
+        check(Progress::Unknown, &[&[0, 0]]);
+        check(
+            Progress::Ferrokit { position, root_offset: 3, upstream: Some(position) },
+            &[&[0, 1], name, &one, &two, &three, &[1], name, &one, &two],
+        );
+        check(
+            Progress::Redis { stream: id, offset: 2, database: 3 },
+            &[&[0, 2], name, &two, &three],
+        );
+    }
+}

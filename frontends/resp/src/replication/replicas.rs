@@ -1,0 +1,225 @@
+//! [`Replicas`]: the replicas that are connected, and what they have acknowledged.
+//!
+//! Lock order: the locks here are leaves.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use ferrokit_engine::Clock;
+use tokio::sync::Notify;
+
+use super::message::{Ack, FromPrimary};
+use crate::clients::client::Client;
+use crate::clients::pubsub::{Kind, Relay};
+use crate::system::lock;
+
+/// The publications that may wait for one replica. Later ones do not reach it.
+const PUBLICATIONS_BYTES_MAX: usize = 32 << 20;
+
+/// What a connection has said in REPLCONF.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Introduction {
+    pub(crate) host: Option<String>,
+    pub(crate) port: u16,
+    pub(crate) is_ferrokit: bool,
+    /// It has no store yet, and wants the files of a checkpoint.
+    pub(crate) wants_checkpoint: bool,
+    /// It wants an RDB file and no changes.
+    pub(crate) wants_file: bool,
+    pub(crate) wants_only_functions: bool,
+}
+
+/// A connected replica.
+pub(crate) struct Replica {
+    pub(crate) client: Arc<Client>,
+    /// Where clients reach it.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    /// The offset up to which it was sent the log.
+    pub(crate) sent_offset: AtomicU64,
+    pub(crate) is_compressed: AtomicBool,
+    pub(crate) is_sweeping: AtomicBool,
+    /// `None` until it has the data.
+    ack: Mutex<Option<Ack>>,
+    heard_at_ms: AtomicU64,
+    publications: Mutex<Publications>,
+    wants_sync: AtomicBool,
+    /// Notified when there is more to send than changes, or when a client waits.
+    pub(crate) is_urgent: Notify,
+}
+
+/// Encoded messages.
+#[derive(Default)]
+struct Publications {
+    messages: Vec<Arc<[u8]>>,
+    bytes: usize,
+}
+
+impl Replica {
+    pub(crate) fn ack(&self) -> Option<Ack> {
+        *lock(&self.ack)
+    }
+
+    pub(crate) fn take_publications(&self) -> Vec<Arc<[u8]>> {
+        std::mem::take(&mut *lock(&self.publications)).messages
+    }
+
+    /// Whether a client has begun to wait for the replica's device since the last call.
+    pub(crate) fn take_sync_request(&self) -> bool {
+        self.wants_sync.swap(false, Ordering::AcqRel)
+    }
+}
+
+/// What WAIT or WAITAOF waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Quorum {
+    pub(crate) replicas: usize,
+    pub(crate) offset: u64,
+    /// Whether their devices must have it.
+    pub(crate) is_synced: bool,
+}
+
+/// All connected replicas.
+pub(crate) struct Replicas {
+    list: ArcSwap<Vec<Arc<Replica>>>,
+    /// The length of the list, which every PUBLISH reads.
+    count: AtomicUsize,
+    changing: Mutex<()>,
+    acknowledged: Notify,
+    pub(crate) dropped_publications: AtomicU64,
+    clock: Arc<dyn Clock>,
+}
+
+/// Keeps a replica in the list.
+pub(crate) struct Membership<'r> {
+    all: &'r Replicas,
+    pub(crate) replica: Arc<Replica>,
+}
+
+impl Drop for Membership<'_> {
+    fn drop(&mut self) {
+        self.all.change(|list| list.retain(|other| !Arc::ptr_eq(other, &self.replica)));
+    }
+}
+
+impl Replicas {
+    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self {
+            list: ArcSwap::default(),
+            count: AtomicUsize::new(0),
+            changing: Mutex::default(),
+            acknowledged: Notify::new(),
+            dropped_publications: AtomicU64::new(0),
+            clock,
+        }
+    }
+
+    pub(crate) fn add(&self, client: Arc<Client>, introduction: &Introduction) -> Membership<'_> {
+        let replica = Arc::new(Replica {
+            host: introduction.host.clone().unwrap_or_else(|| client.peer.host()),
+            port: introduction.port,
+            client,
+            sent_offset: AtomicU64::new(u64::MAX),
+            is_sweeping: AtomicBool::default(),
+            is_compressed: AtomicBool::new(false),
+            ack: Mutex::default(),
+            heard_at_ms: AtomicU64::new(self.now_ms()),
+            publications: Mutex::default(),
+            wants_sync: AtomicBool::new(false),
+            is_urgent: Notify::new(),
+        });
+        self.change(|list| list.push(Arc::clone(&replica)));
+        Membership { all: self, replica }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Vec<Arc<Replica>>)) {
+        let _changing = lock(&self.changing);
+        let mut list = Vec::clone(&self.list.load());
+        change(&mut list);
+        self.count.store(list.len(), Ordering::Release);
+        self.list.store(Arc::new(list));
+    }
+
+    pub(crate) fn all(&self) -> Arc<Vec<Arc<Replica>>> {
+        self.list.load_full()
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.count.load(Ordering::Acquire)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.clock.monotonic().as_millis() as u64
+    }
+
+    /// Records a message of a replica.
+    pub(crate) fn note_heard(&self, replica: &Replica, ack: Option<Ack>) {
+        replica.heard_at_ms.store(self.now_ms(), Ordering::Relaxed);
+        *lock(&replica.ack) = ack;
+        self.acknowledged.notify_waiters();
+    }
+
+    /// How long ago a replica was last heard.
+    pub(crate) fn silence_of(&self, replica: &Replica) -> Duration {
+        let heard_at = replica.heard_at_ms.load(Ordering::Relaxed);
+        Duration::from_millis(self.now_ms().saturating_sub(heard_at))
+    }
+
+    /// The replicas that have the data, and were heard within so many whole seconds.
+    pub(super) fn count_heard_within(&self, secs: u64) -> usize {
+        let is_good = |it: &Replica| it.ack().is_some() && self.silence_of(it).as_secs() <= secs;
+        self.list.load().iter().filter(|replica| is_good(replica)).count()
+    }
+
+    /// The replicas that have what a quorum asks for.
+    pub(crate) fn count_having(&self, quorum: Quorum) -> usize {
+        let list = self.list.load();
+        let offset = |ack: Ack| if quorum.is_synced { ack.synced_offset } else { ack.offset };
+        list.iter().filter_map(|it| it.ack()).filter(|ack| offset(*ack) >= quorum.offset).count()
+    }
+
+    /// Completes when enough replicas have it.
+    pub(crate) async fn reached(&self, quorum: Quorum) {
+        // By their clients' ids. A replica may connect while this waits.
+        let mut urged = Vec::new();
+        loop {
+            let acknowledged = self.acknowledged.notified();
+            if self.count_having(quorum) >= quorum.replicas {
+                return;
+            }
+            let list = self.all();
+            for replica in list.iter().filter(|it| !urged.contains(&it.client.id)) {
+                replica.wants_sync.fetch_or(quorum.is_synced, Ordering::AcqRel);
+                replica.is_urgent.notify_one();
+            }
+            urged = list.iter().map(|replica| replica.client.id).collect();
+            acknowledged.await;
+        }
+    }
+}
+
+impl Relay for Replicas {
+    fn relay(&self, kind: Kind, channel: &[u8], text: &[u8]) {
+        if self.count() == 0 {
+            return;
+        }
+        let mut message = Vec::new();
+        let is_sharded = kind == Kind::ShardChannel;
+        FromPrimary::Publication { is_sharded, channel, text }.encode(&mut message);
+        let message: Arc<[u8]> = message.into();
+        for replica in self.list.load().iter() {
+            let mut waiting = lock(&replica.publications);
+            if waiting.bytes > PUBLICATIONS_BYTES_MAX {
+                self.dropped_publications.fetch_add(1, Ordering::Relaxed);
+                continue;
+            }
+            waiting.bytes += message.len();
+            waiting.messages.push(Arc::clone(&message));
+            if waiting.messages.len() == 1 {
+                replica.is_urgent.notify_one();
+            }
+        }
+    }
+}

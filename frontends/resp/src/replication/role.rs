@@ -1,0 +1,239 @@
+//! [`Role`]: whether the operator has made this server a primary or a replica, and how its link is.
+//!
+//! A command only gives an [`Order`], because it may hold locks that the change needs. The thread of
+//! replication carries it out. Until it has, writes are refused, or held if the order is to lead.
+//!
+//! Lock order: `state`, then the pause.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ferrokit_engine::Clock;
+
+use super::records::Id;
+use crate::clients::pause::Pause;
+use crate::configuration::settings::Settings;
+use crate::configuration::settings::primary::{Primary, ReplicaOf};
+use crate::system::lock;
+
+/// What the server is to be.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Order {
+    /// Each order has a higher one.
+    pub(crate) number: u64,
+    pub(crate) primary: Option<Primary>,
+    /// The operator has named the primary since the last sync, so its data may replace any others.
+    pub(crate) is_confirmed: bool,
+    pub(crate) failover: Option<Failover>,
+}
+
+/// A planned exchange of roles with a replica.
+#[derive(Debug, Clone)]
+pub(crate) struct Failover {
+    /// `None` takes the first replica that has all changes.
+    pub(crate) target: Option<Primary>,
+    /// On the monotonic clock.
+    pub(crate) deadline: Option<Duration>,
+    /// At the deadline the target takes over, even if it lacks changes.
+    pub(crate) is_forced: bool,
+}
+
+/// The states of a link, by their names in ROLE.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Phase {
+    #[default]
+    Connect,
+    Connecting,
+    Sync,
+    Connected,
+}
+
+/// The link to the primary. Times are those of the monotonic clock.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LinkStatus {
+    pub(crate) phase: Phase,
+    /// `None` if it never was up.
+    pub(crate) down_since: Option<Duration>,
+    pub(crate) heard_at: Duration,
+    pub(crate) stream: Option<Id>,
+    /// The offset of the data at the first primary of the chain.
+    pub(crate) offset: u64,
+    pub(crate) synced_bytes: u64,
+    /// Why it is down.
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Default)]
+struct State {
+    order: Order,
+    link: LinkStatus,
+    is_stopping: bool,
+}
+
+pub(crate) struct Role {
+    state: Mutex<State>,
+    changed: Condvar,
+    /// Copies for those who must not wait.
+    number: AtomicU64,
+    is_replica: AtomicBool,
+    /// The store has only a part of a full sync.
+    is_loading: AtomicBool,
+    settings: Arc<Settings>,
+    pause: Arc<Pause>,
+    clock: Arc<dyn Clock>,
+}
+
+impl Role {
+    pub(super) fn new(settings: &Arc<Settings>, pause: Arc<Pause>, clock: Arc<dyn Clock>) -> Self {
+        let primary = settings.replicaof.get().0.clone();
+        Self {
+            is_replica: AtomicBool::new(primary.is_some()),
+            state: Mutex::new(State {
+                order: Order { primary, ..Order::default() },
+                ..State::default()
+            }),
+            changed: Condvar::new(),
+            number: AtomicU64::new(0),
+            is_loading: AtomicBool::new(false),
+            settings: Arc::clone(settings),
+            pause,
+            clock,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_replica(&self) -> bool {
+        self.is_replica.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(crate) fn is_loading(&self) -> bool {
+        self.is_loading.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_loading(&self, is_loading: bool) {
+        self.is_loading.store(is_loading, Ordering::SeqCst);
+    }
+
+    pub(crate) fn order(&self) -> Order {
+        lock(&self.state).order.clone()
+    }
+
+    /// Whether there is a later order, or the server stops.
+    pub(crate) fn is_outdated(&self, order: &Order) -> bool {
+        self.number.load(Ordering::Acquire) != order.number
+    }
+
+    /// REPLICAOF. Returns false if the server follows this primary already, and its link has no
+    /// error; or if it leads already.
+    pub(crate) fn follow(&self, primary: Option<Primary>) -> bool {
+        let mut state = lock(&self.state);
+        let is_same = state.order.primary == primary && state.order.failover.is_none();
+        if is_same && (primary.is_none() || state.link.error.is_none()) {
+            return false;
+        }
+        self.give(&mut state, Order { primary, is_confirmed: true, ..Order::default() });
+        true
+    }
+
+    /// Begins a failover, unless the server is a replica or one is under way.
+    pub(crate) fn begin_failover(&self, failover: Failover) -> bool {
+        let mut state = lock(&self.state);
+        let is_free = state.order.primary.is_none() && state.order.failover.is_none();
+        if is_free {
+            self.give(&mut state, Order { failover: Some(failover), ..Order::default() });
+        }
+        is_free
+    }
+
+    /// Gives the next order, unless `current` is outdated.
+    pub(crate) fn replace(&self, current: &Order, next: Order) {
+        let mut state = lock(&self.state);
+        if !self.is_outdated(current) {
+            self.give(&mut state, next);
+        }
+    }
+
+    fn give(&self, state: &mut State, order: Order) {
+        let holds_writes = order.primary.is_none() || order.failover.is_some();
+        if holds_writes {
+            self.pause.hold_writes(true);
+        }
+        self.is_replica.store(order.primary.is_some(), Ordering::SeqCst);
+        if !holds_writes {
+            self.pause.hold_writes(false);
+        }
+        self.settings.replicaof.put(Arc::new(ReplicaOf(order.primary.clone())));
+        state.link = LinkStatus {
+            stream: state.link.stream,
+            offset: state.link.offset,
+            ..LinkStatus::default()
+        };
+        state.order = Order { number: self.number.fetch_add(1, Ordering::SeqCst) + 1, ..order };
+        self.changed.notify_all();
+    }
+
+    /// Records that an order is carried out: the store leads, or the primary has accepted this
+    /// replica. Writes are then no longer held.
+    pub(crate) fn note_fulfilled(&self, order: &Order) {
+        let mut state = lock(&self.state);
+        if !self.is_outdated(order) {
+            state.order.failover = None;
+            self.pause.hold_writes(false);
+        }
+    }
+
+    /// Makes every order outdated.
+    pub(crate) fn stop(&self) {
+        let mut state = lock(&self.state);
+        state.is_stopping = true;
+        self.number.fetch_add(1, Ordering::SeqCst);
+        self.changed.notify_all();
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        lock(&self.state).is_stopping
+    }
+
+    /// Blocks until `order` is outdated, or for at most `limit`.
+    pub(crate) fn wait_for_next(&self, order: &Order, limit: Duration) {
+        let is_current = |state: &mut State| !self.is_outdated(order) && !state.is_stopping;
+        let waited = self.changed.wait_timeout_while(lock(&self.state), limit, is_current);
+        drop(waited.unwrap_or_else(PoisonError::into_inner));
+    }
+
+    pub(crate) fn link(&self) -> LinkStatus {
+        lock(&self.state).link.clone()
+    }
+
+    /// Changes the status of the link, unless its order is outdated.
+    pub(crate) fn change_link(&self, order: &Order, change: impl FnOnce(&mut LinkStatus)) {
+        if let Some(mut state) = self.state_of(order) {
+            change(&mut state.link);
+        }
+    }
+
+    /// Records that the replica has its primary's data, and gets its changes.
+    pub(crate) fn note_connected(&self, order: &Order) {
+        if let Some(mut state) = self.state_of(order) {
+            state.order.is_confirmed = false;
+            state.link.phase = Phase::Connected;
+            state.link.error = None;
+        }
+    }
+
+    /// Records why the link is down. Returns whether that is news.
+    pub(crate) fn note_broken(&self, order: &Order, error: &str) -> bool {
+        let Some(mut state) = self.state_of(order) else { return false };
+        let link = &mut state.link;
+        if std::mem::take(&mut link.phase) == Phase::Connected {
+            link.down_since = Some(self.clock.monotonic());
+        }
+        link.error.replace(error.to_owned()).is_none_or(|before| before != error)
+    }
+
+    fn state_of(&self, order: &Order) -> Option<MutexGuard<'_, State>> {
+        Some(lock(&self.state)).filter(|_| !self.is_outdated(order))
+    }
+}

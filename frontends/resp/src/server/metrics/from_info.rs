@@ -1,0 +1,154 @@
+//! The metrics that are fields of INFO. A field that is absent gives no metric.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use ferrokit_service::metrics::head;
+
+use self::Reading::{Is, Number};
+use crate::commands::InfoFields;
+
+/// The sections that have the fields below.
+pub(super) const SECTIONS: &[&str] = &["clients", "memory", "stats", "replication", "cpu"];
+
+/// How the text of a field becomes a value.
+#[derive(Clone, Copy)]
+enum Reading {
+    /// As it is. INFO says -1 for "never", which gives no metric.
+    Number,
+    /// 1 for this word, and 0 for any other.
+    Is(&'static str),
+}
+
+/// A metric, its field, the reading, and the description. The name of a counter ends in `_total`.
+type Row = (&'static str, &'static str, Reading, &'static str);
+
+#[rustfmt::skip]
+const ROWS: &[Row] = &[
+    ("blocked_clients", "blocked_clients", Number, "Clients that wait in a blocking command"),
+    ("memory_used_bytes", "used_memory", Number, "The memory that maxmemory is compared with"),
+    ("memory_resident_bytes", "used_memory_rss", Number, "Resident memory of the process"),
+    ("maxmemory_bytes", "maxmemory", Number, "The limit of the data, or 0"),
+    ("maxmemory_refuses_writes", "maxmemory_policy", Is("noeviction"), "Whether nothing is evicted at the limit"),
+    ("cpu_user_seconds_total", "used_cpu_user", Number, "Processor time in the program"),
+    ("cpu_system_seconds_total", "used_cpu_sys", Number, "Processor time in the kernel"),
+    ("expired_keys_total", "expired_keys", Number, "Keys that have expired"),
+    ("evicted_keys_total", "evicted_keys", Number, "Keys evicted at maxmemory"),
+    ("failed_logins_total", "acl_access_denied_auth", Number, "Logins with a wrong name or password"),
+    ("denied_commands_total", "acl_access_denied_cmd", Number, "Requests denied for their command"),
+    ("denied_keys_total", "acl_access_denied_key", Number, "Requests denied for a key"),
+    ("denied_channels_total", "acl_access_denied_channel", Number, "Requests denied for a channel"),
+    ("audit_lost_lines_total", "audit_log_lost_lines", Number, "Lines that the audit log's file has refused"),
+
+    ("is_replica", "role", Is("slave"), "Whether the server follows a primary"),
+    ("connected_replicas", "connected_slaves", Number, "Replicas of this server"),
+    ("replication_offset_bytes", "master_repl_offset", Number, "The position in the stream of replication"),
+    ("primary_link_up", "master_link_status", Is("up"), "Whether the replica gets its primary's writes"),
+    ("primary_link_down_seconds", "master_link_down_since_seconds", Number, "Time since the link to the primary broke"),
+    ("primary_last_io_seconds", "master_last_io_seconds_ago", Number, "Time since the primary was last heard"),
+    ("primary_sync_in_progress", "master_sync_in_progress", Number, "Whether the replica receives a full copy"),
+    ("full_syncs_total", "sync_full", Number, "Full copies begun for replicas"),
+    ("partial_syncs_total", "sync_partial_ok", Number, "Replicas that resumed from the log"),
+    ("refused_partial_syncs_total", "sync_partial_err", Number, "Replicas that could not resume from the log"),
+];
+
+pub(super) fn write(out: &mut String, info: &InfoFields) {
+    for &(name, field, reading, help) in ROWS {
+        let value = info.get(field).and_then(|text| match reading {
+            Number => text.parse::<f64>().ok().filter(|number| *number >= 0.0),
+            Is(word) => Some(f64::from(text == word)),
+        });
+        if let Some(value) = value {
+            head(out, name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
+            // Writing to a string cannot fail.
+            let _ = writeln!(out, "ferrokit_{name} {value}");
+        }
+    }
+    write_replicas(out, info);
+}
+
+/// A line `slaveN` of INFO.
+struct Replica {
+    is_online: bool,
+    lag_bytes: u64,
+    lag_seconds: u64,
+}
+
+/// A metric of each replica: its name, its description and its value.
+type OfReplica = (&'static str, &'static str, fn(&Replica) -> u64);
+
+const OF_REPLICAS: &[OfReplica] = &[
+    ("replica_online", "Whether a replica has its full copy", |it| it.is_online.into()),
+    ("replica_lag_bytes", "Writes that a replica has not acknowledged", |it| it.lag_bytes),
+    ("replica_lag_seconds", "Time since a replica last acknowledged", |it| it.lag_seconds),
+];
+
+fn write_replicas(out: &mut String, info: &InfoFields) {
+    let lines = info.iter().filter(|(name, _)| {
+        name.strip_prefix("slave").is_some_and(|number| number.parse::<u32>().is_ok())
+    });
+    // A replica that has reconnected can be listed twice, but a series must not be. The later counts.
+    let replicas: BTreeMap<_, _> = lines.filter_map(|(_, line)| replica(line)).collect();
+    if replicas.is_empty() {
+        return;
+    }
+    for (name, help, value) in OF_REPLICAS {
+        head(out, name, "gauge", help);
+        for (address, replica) in &replicas {
+            let _ = writeln!(out, "ferrokit_{name}{{replica=\"{address}\"}} {}", value(replica));
+        }
+    }
+}
+
+/// The label and the figures of a replica.
+fn replica(line: &str) -> Option<(String, Replica)> {
+    let part = |name: &str| line.split(',').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+    let number = |name: &str| part(name)?.parse::<u64>().ok();
+    // A replica announces any name it likes.
+    let host = part("ip")?.replace(|it: char| !it.is_ascii_graphic() || "\"\\".contains(it), "_");
+    let replica = Replica {
+        is_online: part("state")? == "online",
+        lag_bytes: number("lag_bytes")?,
+        lag_seconds: number("lag")?,
+    };
+    Some((format!("{host}:{}", number("port")?), replica))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn samples(info: &str) -> Vec<String> {
+        let mut out = String::new();
+        write(&mut out, &InfoFields(info.replace(' ', "\r\n")));
+        let samples = out.lines().filter_map(|line| line.strip_prefix("ferrokit_"));
+        samples.map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn each_replica_has_one_series_of_its_lag() {
+        let info = "role:master slave_priority:100 \
+            slave0:ip=::1,port=1,state=online,lag=70,lag_bytes=990 \
+            slave1:ip=a\"b,port=2,state=send_bulk,lag=0,lag_bytes=1000 \
+            slave2:ip=::1,port=1,state=online,lag_bytes=100,lag=1 master_repl_offset:1000";
+        let expected = [
+            "is_replica 0",
+            "replication_offset_bytes 1000",
+            "replica_online{replica=\"::1:1\"} 1",
+            "replica_online{replica=\"a_b:2\"} 0",
+            "replica_lag_bytes{replica=\"::1:1\"} 100",
+            "replica_lag_bytes{replica=\"a_b:2\"} 1000",
+            "replica_lag_seconds{replica=\"::1:1\"} 1",
+            "replica_lag_seconds{replica=\"a_b:2\"} 0",
+        ];
+        assert_eq!(samples(info), expected);
+    }
+
+    #[test]
+    fn words_become_numbers_and_never_is_left_out() {
+        let info = "role:slave master_link_status:down master_last_io_seconds_ago:-1 \
+            master_link_down_since_seconds:7";
+        let expected = ["is_replica 1", "primary_link_up 0", "primary_link_down_seconds 7"];
+        assert_eq!(samples(info), expected);
+    }
+}

@@ -1,0 +1,169 @@
+//! `ferrokit-server export`: writes a store that no server has open as an RDB file.
+
+#![expect(clippy::disallowed_methods, reason = "the operator's file, which may be a pipe")]
+
+use std::fs::File;
+use std::io::{IsTerminal, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use ferrokit_engine::{EngineUrl, Error, ErrorKind, Result};
+use ferrokit_module::Module;
+use ferrokit_redis::Store;
+use ferrokit_redis::rdb::{self, Format, RdbError, SaveOptions, Saved, SkipReason, Skipped};
+use ferrokit_storage::Host;
+
+use super::progress::{Ticker, tell};
+use super::{Arguments, Tool};
+use crate::commands::importing::{error_of, file_error};
+use crate::server::take_setups;
+
+pub(super) const TOOL: Tool = Tool {
+    name: "export",
+    usage: "FILE [CONFIGURATION] [OPTION]... [--NAME VALUE...]...",
+    summary: "Writes a store as an RDB file for Redis or Valkey",
+    details: "\
+FILE may be - for standard output. The other arguments name the store as they do for the server.
+The store is only read, and no server may have it open. A checkpoint is a store too.
+
+  --format common        RDB 11, for Redis 7.2 and later and for Valkey (the default)
+  --format redis         RDB 12, for Redis 7.4 and later; it has the expiries of hash fields
+  --format valkey        VALKEY080, for Valkey 9 and later; it has them too
+  --drop-field-expiries  In RDB 11, writes such fields as if they had no expiry
+  --keep-module-values   Writes the values of modules, for a server with the same modules
+  --skip-unsupported     Leaves out the keys that the file cannot hold
+",
+    run,
+};
+
+fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
+    let options = take_options(&mut arguments)?;
+    let path = arguments.file()?;
+    if path.is_none() && std::io::stdout().is_terminal() {
+        return Err(arguments.refused("standard output is a terminal"));
+    }
+    let config = arguments.configure()?;
+    let host = Host::system(config.settings.io_backend())?;
+    let mut store = open_read_only(&host, &config.settings.engine.to_text())?;
+    if options.keeps_module_values {
+        for (_, setup) in modules.iter_mut().flat_map(take_setups) {
+            host.wait(setup(&mut store)).map_err(error_of)?;
+        }
+    }
+    let libraries = host.wait(store.libraries()).map_err(error_of)?;
+    let libraries: Vec<&[u8]> = libraries.iter().map(Vec::as_slice).collect();
+    let name = path.as_ref().map_or("standard output".into(), |path| path.display().to_string());
+    let mut ticker = Ticker::new(&*host.env.clock);
+    let save = |output: &mut (dyn Write + Send)| {
+        let mut progress = |done: &_| ticker.tell_of_file(done, None);
+        let saving = rdb::save(&store, &libraries, output, options, &mut progress);
+        host.wait(saving).map_err(|error| match error {
+            RdbError::Unsupported(skipped) => unsupported(&skipped),
+            error => file_error(TOOL.name, &name, error),
+        })
+    };
+    let saved = match &path {
+        None => save(&mut std::io::stdout())?,
+        Some(path) => write_file(path, save)?,
+    };
+    host.wait(store.engine().close())?;
+    if saved.skipped.count > 0 {
+        tell(&format!("left out {}", saved.skipped));
+    }
+    tell(&format!(
+        "exported {} keys and {} libraries as {} bytes in {:.2} s",
+        saved.keys,
+        libraries.len(),
+        saved.bytes,
+        ticker.seconds(),
+    ));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn take_options(arguments: &mut Arguments) -> Result<SaveOptions> {
+    let format = match arguments.value("--format")?.as_deref() {
+        None | Some("common") => Format::Common,
+        Some("redis") => Format::Redis,
+        Some("valkey") => Format::Valkey,
+        Some(_) => return Err(arguments.refused("--format is common, redis or valkey")),
+    };
+    let drops_field_expiries = arguments.flag("--drop-field-expiries");
+    if drops_field_expiries && format != Format::Common {
+        return Err(arguments.refused("--drop-field-expiries needs --format common"));
+    }
+    Ok(SaveOptions {
+        format,
+        drops_field_expiries,
+        keeps_module_values: arguments.flag("--keep-module-values"),
+        skips_unsupported: arguments.flag("--skip-unsupported"),
+        aux_fields: Vec::new(),
+    })
+}
+
+fn open_read_only(host: &Host, url: &str) -> Result<Store> {
+    let url = match EngineUrl::parse(url)?.take_bool("read_only")? {
+        Some(true) => url.to_owned(),
+        Some(false) => return Err(Error::invalid(TOOL.name, "the URL has read_only=false")),
+        None if url.contains('?') => format!("{url}&read_only=true"),
+        None => format!("{url}?read_only=true"),
+    };
+    let engine = ferrokit_engines::open(host, &url).map_err(|error| match error.kind() {
+        ErrorKind::Locked => {
+            let advice = "stop the server, or let it SAVE and name the checkpoint with --engine";
+            Error::new(ErrorKind::Locked, TOOL.name, advice).with_source(error)
+        }
+        _ => error,
+    })?;
+    let store = Store::without_accesses(engine, &host.env);
+    host.wait(store.finish_interrupted_commit())?;
+    if host.wait(rdb::has_unfinished_load(&store)).map_err(error_of)? {
+        return Err(Error::invalid(TOOL.name, "the store has only a part of an import"));
+    }
+    Ok(store)
+}
+
+fn unsupported(skipped: &Skipped) -> Error {
+    let mut message = format!("the file cannot hold {skipped}\n");
+    let has = |is_it: fn(&SkipReason) -> bool| skipped.listed.iter().any(|key| is_it(&key.reason));
+    if has(|reason| *reason == SkipReason::FieldExpiries) {
+        message += "--format redis and --format valkey keep field expiries, ";
+        message += "and --drop-field-expiries drops them\n";
+    }
+    if has(|reason| matches!(reason, SkipReason::Module(_))) {
+        message += "--keep-module-values writes values that only these modules read\n";
+    }
+    Error::unsupported(TOOL.name, message + "--skip-unsupported leaves these keys out")
+}
+
+/// The file gets its name once it is complete and durable. A pipe or a device is written directly.
+fn write_file(
+    path: &Path,
+    save: impl FnOnce(&mut (dyn Write + Send)) -> Result<Saved>,
+) -> Result<Saved> {
+    let failed = |error| Error::io(TOOL.name, error).with_file(&path.display().to_string());
+    let old = path.metadata().ok();
+    if old.as_ref().is_some_and(|old| !old.is_file()) {
+        return save(&mut File::options().write(true).open(path).map_err(failed)?);
+    }
+    // A link stays one, and its target is replaced.
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let mut temporary = path.clone().into_os_string();
+    temporary.push(format!(".{}.tmp", std::process::id()));
+    let mut file = File::create_new(&temporary).map_err(failed)?;
+    let written = (|| {
+        if let Some(old) = old {
+            file.set_permissions(old.permissions()).map_err(failed)?;
+        }
+        let saved = save(&mut file)?;
+        file.sync_all().map_err(failed)?;
+        std::fs::rename(&temporary, &path).map_err(failed)?;
+        let directory = File::open(path.parent().unwrap_or(&path)).map_err(failed)?;
+        directory.sync_all().map_err(failed)?;
+        Ok(saved)
+    })();
+    if written.is_err() {
+        // The first error is the one to report.
+        let _ = std::fs::remove_file(&temporary);
+    }
+    written
+}

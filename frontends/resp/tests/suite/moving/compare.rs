@@ -1,0 +1,95 @@
+//! `compare` finds each kind of difference, and waits for a server that lags.
+
+use std::process::Stdio;
+
+use super::{add_library, assert_equal, comparison, filled, printed, run_all};
+use crate::support::{TestServer, command, info_field, until};
+
+/// Commands for the second server, and what is reported.
+const CHANGES: &[(&str, &str)] = &[
+    ("SET text hallo", "text\": the strings differ"),
+    ("SETRANGE paged 139999 x", "paged\": the strings differ"),
+    ("APPEND small 0", "small\": the lengths are 2 and 3"),
+    ("DEL medium", "medium\": missing on 127.0.0.1:SECOND"),
+    ("SET extra 1", "extra\": missing on 127.0.0.1:FIRST"),
+    ("DEL large;SADD large 1", "large\": the types are string and set"),
+    ("PEXPIRE huge 100000", "huge\": the times to live are none and "),
+    ("PEXPIREAT expiring 4000000099000", "expiring\": the times to live are "),
+    ("LSET list 1 2", "list\": the elements differ"),
+    ("LSET list:long -1 0", "list:long\": the elements differ"),
+    ("SREM set a;SADD set z", "set\": the members differ"),
+    ("SREM set:long m9;SADD set:long z", "set:long\": the members differ"),
+    ("ZADD ranking 0.10000000000000002 d", "ranking\": members or scores differ"),
+    ("HSET hash name bob", "hash\": the fields differ"),
+    ("HSET hash:long f77 0", "hash:long\": the fields differ"),
+    ("HSET more b 2", "more\": the lengths are 1 and 2"),
+    ("HSET only a 1", "only\": missing on 127.0.0.1:FIRST"),
+    ("HPERSIST session FIELDS 1 c", "session\": the expiries of fields differ"),
+    ("HEXPIRE session:long 999 FIELDS 1 f200", "session:long\": the expiries of fields differ"),
+    (
+        "XCLAIM stream readers bob 0 3-1",
+        "stream\": the pending entries of the group \"readers\" differ",
+    ),
+    ("XSETID stream:gaps 9-0", "stream:gaps\": last-generated-id of the stream differs"),
+    ("XGROUP CREATECONSUMER stream:empty nobody c", "stream:empty\": the consumers of the group"),
+    ("XADD late 301-1 a 2", "late\": the entries differ"),
+    ("SELECT 4;SET far 1", "far\": missing on 127.0.0.1:FIRST"),
+];
+
+#[test]
+fn each_difference_is_named() {
+    let servers = [filled("memory:", 7.4), filled("lsm:{}", 7.4)];
+    let [first, second] = servers.each_ref().map(|it| it.server.port());
+    let mut clients = servers.each_ref().map(TestServer::client);
+    for client in &mut clients {
+        run_all(client, (1..=300).map(|it| format!("XADD late {it}-1 a 1")));
+        client.ask("HSET more a 1");
+    }
+    // It only fills the cache in the header.
+    clients[0].ask("PFCOUNT sketch");
+    assert_equal(first, second);
+
+    clients[0].ask("XADD late 301-1 a 1");
+    add_library(&mut clients[0]);
+    run_all(&mut clients[1], CHANGES.iter().flat_map(|(it, _)| it.split(';')).map(String::from));
+    let text = printed(&comparison(first, second, &["--pause", "1"]), 1);
+    for (_, report) in CHANGES {
+        let report =
+            report.replace("FIRST", &first.to_string()).replace("SECOND", &second.to_string());
+        assert!(text.contains(&format!(", key \"{report}")), "{report} is not in {text}");
+    }
+    assert!(text.contains("library \"tools\": missing on"), "{text}");
+    assert!(text.contains(&format!("different: {} differences", CHANGES.len() + 1)), "{text}");
+    let text = printed(&comparison(first, second, &["--rechecks=0", "--limit", "2"]), 1);
+    assert!(text.contains("stopped after 2 differences"), "{text}");
+}
+
+#[test]
+fn a_key_that_arrives_late_is_no_difference() {
+    let servers = [TestServer::on("memory:"), TestServer::on("memory:")];
+    let [first, second] = servers.each_ref().map(|it| it.server.port());
+    servers[0].client().check("SET key 1", "+OK\r\n");
+    std::thread::scope(|scope| {
+        let running =
+            scope.spawn(|| comparison(first, second, &["--pause", "20", "--rechecks", "999"]));
+        let mut lagging = servers[1].client();
+        until("the key is missed", || {
+            info_field(&mut lagging, "keyspace_misses").parse::<u32>().unwrap() > 3
+        });
+        lagging.check("SET key 1", "+OK\r\n");
+        assert_eq!(printed(&running.join().unwrap(), 0).lines().next(), Some("equal: 1 keys"));
+    });
+}
+
+#[test]
+fn a_reading_user_suffices_and_no_password_is_shown() {
+    let server = filled("memory:", 7.4);
+    let rules = "on >s3:cr@t ~* +@read +select +info +function|list";
+    server.client().check(&format!("ACL SETUSER ann {rules}"), "+OK\r\n");
+    for (password, code) in [("s3%3Acr@t", 0), ("s3wrong", 2)] {
+        let address = format!("redis://ann:{password}@127.0.0.1:{}", server.server.port());
+        let output = command(&["compare", &address, &address]).stdout(Stdio::piped()).output();
+        let text = printed(&output.unwrap(), code);
+        assert!(!text.contains("s3") && text.contains("WRONGPASS") == (code == 2), "{text}");
+    }
+}

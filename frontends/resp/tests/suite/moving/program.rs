@@ -1,0 +1,154 @@
+//! `import`, `export`, and the file that is loaded at the start.
+
+use std::io::Write;
+use std::process::{Command, Output, Stdio};
+
+use super::{add_library, assert_equal, filled, fixture, printed};
+use crate::support::{ChildServer, Directory, command, until};
+
+/// A working directory, whose store has the default name.
+pub(super) struct Place(Directory);
+
+impl Place {
+    pub(super) fn with(files: &[(&str, &[u8])]) -> Self {
+        let place = Self(Directory::new());
+        std::fs::create_dir_all(place.0.path()).unwrap();
+        files.iter().for_each(|(name, bytes)| std::fs::write(place.path(name), bytes).unwrap());
+        place
+    }
+
+    pub(super) fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.0.path())
+    }
+
+    fn has(&self, name: &str) -> bool {
+        std::fs::exists(self.path(name)).unwrap()
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = command(&line.split_whitespace().collect::<Vec<_>>());
+        command.current_dir(self.0.path()).stdout(Stdio::piped());
+        command
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.command(line).output().unwrap()
+    }
+
+    #[track_caller]
+    pub(super) fn expect(&self, line: &str, code: i32, part: &str) {
+        let text = printed(&self.run(line), code);
+        assert!(text.contains(part), "{text}");
+    }
+
+    pub(super) fn serve(&self, options: &str) -> ChildServer {
+        ChildServer::of(self.command(&format!("{options} --port 0 --workers 1")))
+    }
+}
+
+#[test]
+fn what_is_imported_is_served_and_exported() {
+    let expected = filled("memory:", 7.4);
+    add_library(&mut expected.client());
+    let place =
+        Place::with(&[("in.rdb", &fixture("valkey-9.1")), ("import", b"engine lsm:second")]);
+    place.expect("import in.rdb", 0, "imported 28 keys and 1 libraries");
+    place.expect("import in.rdb", 1, "the store has keys");
+    let server = place.serve("");
+    assert_equal(expected.server.port(), server.port);
+    server.client().check("FCALL answer 0", ":42\r\n");
+    place.expect("export out.rdb", 1, "stop the server");
+    server.kill();
+
+    std::fs::write(place.path("out.rdb"), "earlier").unwrap();
+    place.expect("export out.rdb", 1, "key \"session\": fields of the hash have expiries");
+    assert_eq!(std::fs::read(place.path("out.rdb")).unwrap(), b"earlier");
+    assert_eq!(std::fs::read_dir(place.0.path()).unwrap().count(), 4, "a file is left over");
+    place.expect("export out.rdb --skip-unsupported", 0, "left out 2 keys");
+    assert!(std::fs::read(place.path("out.rdb")).unwrap().starts_with(b"REDIS0011"));
+
+    let mut export = place.command("export - --format redis").spawn().unwrap();
+    let mut import = place.command("import - ./import");
+    printed(&import.stdin(export.stdout.take().unwrap()).output().unwrap(), 0);
+    assert!(export.wait().unwrap().success());
+    assert_equal(expected.server.port(), place.serve("./import").port);
+}
+
+#[test]
+fn a_failed_import_leaves_an_empty_store() {
+    let mut damaged = fixture("redis-7.2");
+    *damaged.last_mut().unwrap() ^= 1;
+    let library = b"REDIS0011\xF5\x0F#!lua name=bad\n\x00\x01k\x01v\xFF\0\0\0\0\0\0\0\0";
+    let extras = fixture("redis-8.8-extras");
+    let place = Place::with(&[("damaged", &damaged), ("extras", &extras), ("library", library)]);
+    place.expect("import absent", 1, "absent");
+    assert!(!place.has("ferrokit-data"));
+    place.expect(
+        "import damaged",
+        1,
+        &format!("damaged at offset {}: the checksum", damaged.len() - 8),
+    );
+    place.expect("import extras", 1, "database 0, key \"array\": it is an array");
+    place.expect("import library", 1, "the library \"#!lua name=bad\" does not load");
+    place.expect("import extras --engine memory:", 1, "keeps nothing");
+    place.expect("export out.rdb", 0, "exported 0 keys and 0 libraries");
+    place.expect("import extras --skip-unsupported", 0, "left out 3 keys");
+}
+
+#[test]
+fn a_killed_import_is_undone_by_the_next_start() {
+    let place = Place::with(&[]);
+    let mut import = place.command("import -").stdin(Stdio::piped()).spawn().unwrap();
+    let mut input = import.stdin.take().unwrap();
+    input.write_all(b"REDIS0011").unwrap();
+    // Far more than the pipe and a batch hold, so most keys are in the store.
+    for number in 0..20_000 {
+        input.write_all(format!("\0\x08{number:08}\x3F{:63}", "").as_bytes()).unwrap();
+    }
+    import.kill().unwrap();
+    import.wait().unwrap();
+    place.expect("export out.rdb", 1, "only a part of an import");
+    let server = place.serve("");
+    assert!(server.log.contains("a load was interrupted"), "{}", server.log);
+    assert_eq!(server.client().scan(""), [""; 0]);
+}
+
+#[test]
+fn a_dump_beside_a_new_store_is_loaded_once() {
+    let place = Place::with(&[("dump.rdb", &fixture("redis-7.2"))]);
+    let server = place.serve("");
+    let mut client = server.client();
+    client.check("GET text", "$5\r\nhello\r\n");
+    client.check("FCALL answer 0", ":42\r\n");
+    client.check("FUNCTION FLUSH", "+OK\r\n");
+    client.check("FLUSHALL", "+OK\r\n");
+    server.kill();
+    assert!(place.has("dump.rdb"));
+    place.serve("").client().check("EXISTS text", ":0\r\n");
+
+    let server = place.serve("--engine lsm:other --dbfilename dump.rdb");
+    server.client().check("EXISTS text", ":1\r\n");
+    server.client().check("SAVE", "+OK\r\n");
+    assert_eq!(std::fs::read(place.path("dump.rdb.loaded")).unwrap(), fixture("redis-7.2"));
+}
+
+#[test]
+fn a_dump_is_not_loaded_into_a_store_that_has_had_data() {
+    let place = Place::with(&[]);
+    place.serve("").client().check("SET own 1", "+OK\r\n");
+    std::fs::write(place.path("dump.rdb"), fixture("redis-7.2")).unwrap();
+    let server = place.serve("");
+    assert_eq!(server.client().scan(""), ["own"]);
+    server.client().check("FLUSHALL", "+OK\r\n");
+    server.kill();
+    assert_eq!(place.serve("").client().scan(""), [""; 0]);
+}
+
+#[test]
+fn a_damaged_dump_ends_the_server() {
+    let place = Place::with(&[("dump.rdb", &fixture("redis-7.2")[..5000])]);
+    let mut server = place.command("--port 0").spawn().unwrap();
+    until("the server ends", || server.try_wait().unwrap().is_some());
+    let text = printed(&server.wait_with_output().unwrap(), 1);
+    assert!(text.contains("dump.rdb: the file is cut off at offset 5000"), "{text}");
+}

@@ -1,0 +1,156 @@
+//! Replicas of ferrokit servers. `scripts/redis-replication` tests with Redis, Valkey and Sentinel.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
+mod chaos;
+mod failover;
+mod following;
+mod limits;
+mod load;
+mod proxy;
+mod syncing;
+
+use ferrokit_engine::Env;
+use ferrokit_server::{Config, Server};
+use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_storage::{Host, IoBackend};
+
+use crate::support::{Client, Value, info_field, sleep};
+
+const HYBRIDLOG: &str = "hybridlog:/data?memory=8MiB&page=64KiB&segment=1MiB&log_segment=256KiB";
+const LSM: &str = "lsm:/data?memory=8MiB";
+
+/// A server with a real clock. Its disk is simulated, unless it has the parameter `dir`.
+struct Node {
+    machine: SimMachine,
+    server: Option<Server>,
+    parameters: Vec<(String, String)>,
+}
+
+impl Node {
+    fn on(engine: &str) -> Self {
+        Self::with(engine, &[])
+    }
+
+    fn with(engine: &str, parameters: &[(&str, &str)]) -> Self {
+        let appendfsync = if engine.contains("/data") { "always" } else { "no" };
+        let usual = [
+            ("port", "0"),
+            ("engine", engine),
+            ("workers", "1"),
+            ("appendfsync", appendfsync),
+            ("enable-debug-command", "yes"),
+        ];
+        let all = usual.iter().chain(parameters);
+        let parameters = all.map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let mut node = Self { machine: SimMachine::new(1), server: None, parameters };
+        node.start();
+        node
+    }
+
+    fn replica_of(port: u16, engine: &str) -> Self {
+        let mut replica = Self::on(engine);
+        replica.follow(Some(port));
+        replica.wait_for("master_link_status", "up");
+        replica
+    }
+
+    fn start(&mut self) {
+        let mut config = Config::default();
+        self.parameters.iter().for_each(|(name, value)| _ = config.set(name, value).unwrap());
+        let mut host = Host { env: Env::system(), ..self.machine.threaded_host() };
+        if self.parameters.iter().any(|(name, _)| name == "dir") {
+            host = Host::system(IoBackend::Auto).unwrap();
+        }
+        self.server = Some(Server::start(&host, &config).unwrap());
+    }
+
+    fn crash(&mut self, mode: CrashMode) {
+        let after = self.machine.crash(mode);
+        // The replicas must not get the orderly end of a server that is dropped.
+        self.client().ask("CLIENT KILL TYPE replica");
+        self.server = None;
+        self.machine = after;
+    }
+
+    fn stop(&mut self) {
+        self.server.take().unwrap().shutdown().unwrap();
+    }
+
+    /// Sends REPLICAOF, and keeps that for the next start.
+    fn follow(&mut self, port: Option<u16>) {
+        let primary = port.map_or("no one".to_owned(), |port| format!("127.0.0.1 {port}"));
+        assert!(self.ask(&format!("REPLICAOF {primary}")).text().starts_with("OK"));
+        self.parameters.push(("replicaof".to_owned(), primary));
+    }
+
+    fn port(&self) -> u16 {
+        self.server.as_ref().unwrap().port()
+    }
+
+    fn client(&self) -> Client {
+        Client::connect(self.port())
+    }
+
+    fn ask(&self, words: &str) -> Value {
+        self.client().ask(words)
+    }
+
+    fn info(&self, field: &str) -> String {
+        info_field(&mut self.client(), field)
+    }
+
+    #[track_caller]
+    fn wait_until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+        for _ in 0..4000 {
+            if is_so() {
+                return;
+            }
+            sleep(5);
+        }
+        panic!("in vain: {what}\n{}", self.ask("INFO replication").text());
+    }
+
+    /// Waits until a field of INFO has this text.
+    #[track_caller]
+    fn wait_for(&self, field: &str, text: &str) {
+        let mut client = self.client();
+        let has = |line: &str| {
+            line.split_once(':').is_some_and(|(name, it)| name == field && it.contains(text))
+        };
+        self.wait_until(&format!("{field}:{text}"), || client.ask("INFO").text().lines().any(has));
+    }
+
+    /// Waits until this replica has all that the first primary of its chain has, and compares them.
+    #[track_caller]
+    fn expect_same_as(&self, primary: &Self) {
+        let mut own = self.client();
+        let mut theirs = primary.client();
+        self.wait_for("master_link_status", "up");
+        let mut digests = Vec::new();
+        // A digest may meet an expiry, or a link that has not noticed its end yet.
+        for _ in 0..30 {
+            self.wait_until("equal offsets", || {
+                let offset = |client: &mut Client| info_field(client, "master_repl_offset");
+                offset(&mut own) == offset(&mut theirs)
+            });
+            digests = vec![own.ask("DEBUG DIGEST"), theirs.ask("DEBUG DIGEST")];
+            if digests[0] == digests[1] {
+                assert_eq!(digests[0].text().len(), 40);
+                return assert_eq!(self.info("sync_divergences"), "0");
+            }
+            sleep(100);
+        }
+        panic!("the data differ: {digests:?}");
+    }
+
+    /// The full syncs and the resumptions that it has served since its start.
+    fn syncs(&self) -> [u64; 2] {
+        ["sync_full", "sync_partial_ok"].map(|field| self.info(field).parse().unwrap())
+    }
+}
+
+#[track_caller]
+fn expect_error(reply: Value, start: &str) {
+    assert!(matches!(&reply, Value::Error(text) if text.starts_with(start)), "{reply:?}");
+}

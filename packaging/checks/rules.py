@@ -1,0 +1,30 @@
+"""The alert rules and the dashboard's queries, by promtool."""
+
+import json
+from pathlib import Path
+
+from .common import ROOT, expect, passed, run
+
+MONITORING = ROOT / "packaging/monitoring"
+
+
+def check_groups(groups: object, work: Path) -> None:
+    file = work / "rules.json"
+    file.write_text(json.dumps({"groups": groups}))
+    run("promtool", "check", "rules", file)
+
+
+def check(work: Path) -> None:
+    run("promtool", "check", "rules", MONITORING / "alerts.yaml")
+    run("promtool", "test", "rules", MONITORING / "alerts-test.yaml")
+    passed("the alert rules and their tests")
+
+    panels = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
+    queries = [target["expr"] for panel in panels for target in panel.get("targets", [])]
+    expect(queries, "the dashboard has no queries")
+    rules = [
+        {"record": f"query{number}", "expr": query.replace("$__rate_interval", "1m")}
+        for number, query in enumerate(queries)
+    ]
+    check_groups([{"name": "dashboard", "rules": rules}], work)
+    passed(f"the syntax of the dashboard's {len(queries)} queries")

@@ -1,0 +1,152 @@
+{{- include "ferrokit.check" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "ferrokit.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "ferrokit.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ include "ferrokit.name" . }}-headless
+  replicas: {{ add1 .Values.replicas }}
+  # A new replica is not ready before its primary runs, which may have a higher number.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "ferrokit.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "ferrokit.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      annotations:
+        # The pods are restarted when this changes.
+        checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      # A service named ferrokit would set FERROKIT_PORT, which the server reads.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      securityContext:
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      {{- range $name := list "nodeSelector" "priorityClassName" "tolerations" "topologySpreadConstraints" "affinity" }}
+      {{- with get $.Values $name }}
+      {{- dict $name . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      {{- if not .Values.affinity }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "ferrokit.selector" . | nindent 20 }}
+      {{- end }}
+      containers:
+        - name: server
+          {{- $repository := required "image.repository is required: build packaging/Dockerfile, and push it" .Values.image.repository }}
+          image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/bin/sh, /etc/ferrokit/config/start]
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            # The image sets these two, and a variable takes precedence over the file.
+            - name: FERROKIT_DIR
+              value: /var/lib/ferrokit
+            - name: FERROKIT_ENGINE
+              value: {{ .Values.engine | quote }}
+            {{- if .Values.auth.enabled }}
+            - name: FERROKIT_REQUIREPASS
+              valueFrom:
+                secretKeyRef:
+                  name: {{ include "ferrokit.secret" . | quote }}
+                  key: password
+            - name: FERROKIT_MASTERAUTH
+              valueFrom:
+                secretKeyRef:
+                  name: {{ include "ferrokit.secret" . | quote }}
+                  key: {{ .Values.auth.replicationPasswordKey | quote }}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - name: redis
+              containerPort: {{ int .Values.port }}
+            - name: metrics
+              containerPort: {{ int .Values.metrics.port }}
+          # The server listens while it answers -LOADING, so a long recovery is not cut short.
+          livenessProbe:
+            tcpSocket:
+              port: redis
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Not /health: a server with a full disk must stay reachable for reads and deletions.
+          readinessProbe:
+            httpGet:
+              path: /ready
+              port: metrics
+            periodSeconds: 2
+            timeoutSeconds: 5
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - name: data
+              mountPath: /var/lib/ferrokit
+            - name: config
+              mountPath: /etc/ferrokit/config
+              readOnly: true
+            {{- range $name, $secret := dict "acl" .Values.auth.aclSecret "tls" .Values.tls.existingSecret }}
+            {{- if $secret }}
+            - name: {{ $name }}
+              mountPath: /etc/ferrokit/{{ $name }}
+              readOnly: true
+            {{- end }}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap:
+            name: {{ include "ferrokit.name" . }}
+        {{- range $name, $secret := dict "acl" .Values.auth.aclSecret "tls" .Values.tls.existingSecret }}
+        {{- if $secret }}
+        - name: {{ $name }}
+          secret:
+            secretName: {{ quote $secret }}
+        {{- end }}
+        {{- end }}
+  {{- if not .Values.persistence.enabled }}
+        - name: data
+          emptyDir: {}
+  {{- else }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}
+  {{- end }}

@@ -1,0 +1,106 @@
+# promtool test rules packaging/monitoring/alerts-test.yaml
+rule_files: [alerts.yaml]
+tests:
+  - name: only a server's own target counts as down
+    interval: 1m
+    input_series:
+      - { series: 'up{job="ferrokit", instance="a"}', values: 1 0x5 }
+      - { series: 'up{job="other", instance="b"}', values: 0x6 }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: FerrokitDown }
+      - eval_time: 3m
+        alertname: FerrokitDown
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, severity: critical }
+            exp_annotations: { summary: a does not answer scrapes. }
+
+  - name: a cache at its limit and a server without one are well
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_memory_used_bytes{job="ferrokit", instance="store"}', values: 95x9 }
+      - { series: 'ferrokit_maxmemory_bytes{job="ferrokit", instance="store"}', values: 100x9 }
+      - { series: 'ferrokit_maxmemory_refuses_writes{job="ferrokit", instance="store"}', values: 1x9 }
+      - { series: 'ferrokit_memory_used_bytes{job="ferrokit", instance="cache"}', values: 100x9 }
+      - { series: 'ferrokit_maxmemory_bytes{job="ferrokit", instance="cache"}', values: 100x9 }
+      - { series: 'ferrokit_maxmemory_refuses_writes{job="ferrokit", instance="cache"}', values: 0x9 }
+      - { series: 'ferrokit_memory_used_bytes{job="ferrokit", instance="free"}', values: 100x9 }
+      - { series: 'ferrokit_maxmemory_bytes{job="ferrokit", instance="free"}', values: 0x9 }
+      - { series: 'ferrokit_maxmemory_refuses_writes{job="ferrokit", instance="free"}', values: 1x9 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: FerrokitNearMaxmemory
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: store, severity: warning }
+            exp_annotations: { summary: "store is at 95% of maxmemory, where it refuses writes." }
+
+  - name: a full copy is no broken link, but must end
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_primary_link_up{job="ferrokit", instance="cut"}', values: 0x70 }
+      - { series: 'ferrokit_primary_sync_in_progress{job="ferrokit", instance="cut"}', values: 0x70 }
+      - { series: 'ferrokit_primary_link_up{job="ferrokit", instance="new"}', values: 0x70 }
+      - { series: 'ferrokit_primary_sync_in_progress{job="ferrokit", instance="new"}', values: 1x30 0 1x38 }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: FerrokitPrimaryLinkDown
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: cut, severity: critical }
+            exp_annotations: { summary: The replica cut has no link to its primary. }
+      - eval_time: 61m
+        alertname: FerrokitReplicaSyncLong
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: new, severity: warning }
+            exp_annotations: { summary: The replica new has been copying its primary for an hour. }
+
+  - name: only a replica that has its copy can be behind
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_replica_lag_bytes{job="ferrokit", instance="p", replica="slow"}', values: 134217728x9 }
+      - { series: 'ferrokit_replica_online{job="ferrokit", instance="p", replica="slow"}', values: 1x9 }
+      - { series: 'ferrokit_replica_lag_bytes{job="ferrokit", instance="p", replica="new"}', values: 134217728x9 }
+      - { series: 'ferrokit_replica_online{job="ferrokit", instance="p", replica="new"}', values: 0x9 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: FerrokitReplicaBehind
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: p, replica: slow, severity: warning }
+            exp_annotations: { summary: slow is 128MiB behind p. }
+
+  - name: a replica that leaves is missed, and one that visits is not
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_connected_replicas{job="ferrokit", instance="left"}', values: 2x30 1x20 }
+      - { series: 'ferrokit_connected_replicas{job="ferrokit", instance="visited"}', values: 2x27 3x2 2x20 }
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: FerrokitReplicaLost
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: left, severity: warning }
+            exp_annotations: { summary: "left has fewer replicas than usual: 1." }
+
+  - name: each replica may take one full copy
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_full_syncs_total{job="ferrokit", instance="grown"}', values: 0x9 5x60 }
+      - { series: 'ferrokit_connected_replicas{job="ferrokit", instance="grown"}', values: 0x9 5x60 }
+      - { series: 'ferrokit_full_syncs_total{job="ferrokit", instance="looping"}', values: 0+1x70 }
+      - { series: 'ferrokit_connected_replicas{job="ferrokit", instance="looping"}', values: 1x70 }
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: FerrokitFullSyncsRepeat
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: looping, severity: warning }
+            exp_annotations: { summary: The replicas of looping need full copies again and again. }
+
+  - name: an archive that stands still falls behind
+    interval: 1m
+    input_series:
+      - { series: 'ferrokit_archive_lag_seconds{job="ferrokit", instance="a"}', values: 0+60x30 }
+      - { series: 'ferrokit_archive_enabled{job="ferrokit", instance="a"}', values: 1x30 }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: FerrokitArchiveBehind }
+      - eval_time: 25m
+        alertname: FerrokitArchiveBehind
+        exp_alerts:
+          - exp_labels: { job: ferrokit, instance: a, severity: critical }
+            exp_annotations: { summary: The archive of a lacks the writes of the last 25m 0s. }

@@ -1,0 +1,173 @@
+# Alert rules for ferrokit-server; docs/monitoring.md says what to do about each.
+# Every metric has the same selector, so that one replacement adapts the file. The Helm chart does that.
+groups:
+  - name: ferrokit-server
+    rules:
+      - alert: FerrokitDown
+        expr: up{job=~".*ferrokit.*"} == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes."
+      - alert: FerrokitRestarting
+        expr: resets(ferrokit_uptime_seconds{job=~".*ferrokit.*"}[30m]) >= 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in half an hour."
+      - alert: FerrokitLoadingLong
+        expr: ferrokit_loading{job=~".*ferrokit.*"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has answered -LOADING for 15 minutes."
+      - alert: FerrokitLogNotSynced
+        expr: ferrokit_sync_failing{job=~".*ferrokit.*"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot sync its log, so writes are not durable."
+      - alert: FerrokitDiskFull
+        expr: ferrokit_engine_device_full{job=~".*ferrokit.*"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full, and writes are refused."
+      - alert: FerrokitCheckpointFailed
+        expr: ferrokit_last_save_failed{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last checkpoint of {{ $labels.instance }} has failed."
+      - alert: FerrokitNearMaxmemory
+        expr: |-
+          ferrokit_memory_used_bytes{job=~".*ferrokit.*"} / (ferrokit_maxmemory_bytes{job=~".*ferrokit.*"} > 0) > 0.9
+          and ferrokit_maxmemory_refuses_writes{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of maxmemory, where it refuses writes."
+      - alert: FerrokitNearMaxclients
+        expr: ferrokit_connected_clients{job=~".*ferrokit.*"} / ferrokit_maxclients{job=~".*ferrokit.*"} > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of maxclients."
+      - alert: FerrokitConnectionsRefused
+        expr: increase(ferrokit_rejected_connections_total{job=~".*ferrokit.*"}[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refuses connections."
+      - alert: FerrokitSlowCommands
+        expr: |-
+          histogram_quantile(0.99, rate(ferrokit_command_duration_seconds_bucket{job=~".*ferrokit.*"}[5m])) > 0.05
+          and rate(ferrokit_command_duration_seconds_count{job=~".*ferrokit.*"}[5m]) > 10
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "One in a hundred commands of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more."
+      - alert: FerrokitFailedLogins
+        expr: rate(ferrokit_failed_logins_total{job=~".*ferrokit.*"}[5m]) > 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Logins to {{ $labels.instance }} fail more than once a second."
+      - alert: FerrokitAuditLinesLost
+        expr: increase(ferrokit_audit_lost_lines_total{job=~".*ferrokit.*"}[10m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log."
+
+  - name: ferrokit-replication
+    rules:
+      - alert: FerrokitPrimaryLinkDown
+        expr: |-
+          ferrokit_primary_link_up{job=~".*ferrokit.*"} == 0
+          unless ferrokit_primary_sync_in_progress{job=~".*ferrokit.*"} == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The replica {{ $labels.instance }} has no link to its primary."
+      - alert: FerrokitReplicaSyncLong
+        expr: |-
+          ferrokit_primary_link_up{job=~".*ferrokit.*"} == 0
+          and max_over_time(ferrokit_primary_sync_in_progress{job=~".*ferrokit.*"}[5m]) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The replica {{ $labels.instance }} has been copying its primary for an hour."
+      - alert: FerrokitReplicaLost
+        expr: |-
+          ferrokit_connected_replicas{job=~".*ferrokit.*"}
+          < quantile_over_time(0.5, ferrokit_connected_replicas{job=~".*ferrokit.*"}[2h])
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has fewer replicas than usual: {{ $value }}."
+      - alert: FerrokitReplicaBehind
+        expr: |-
+          ferrokit_replica_lag_bytes{job=~".*ferrokit.*"} > 64 * 1024 * 1024
+          and ferrokit_replica_online{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.replica }} is {{ $value | humanize1024 }}B behind {{ $labels.instance }}."
+      - alert: FerrokitReplicaSilent
+        expr: |-
+          ferrokit_replica_lag_seconds{job=~".*ferrokit.*"} > 10
+          and ferrokit_replica_online{job=~".*ferrokit.*"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.replica }} has not answered {{ $labels.instance }} for {{ $value }} s."
+      - alert: FerrokitFullSyncsRepeat
+        expr: |-
+          increase(ferrokit_full_syncs_total{job=~".*ferrokit.*"}[1h])
+          > 2 + max_over_time(ferrokit_connected_replicas{job=~".*ferrokit.*"}[1h])
+        labels:
+          severity: warning
+        annotations:
+          summary: "The replicas of {{ $labels.instance }} need full copies again and again."
+
+  - name: ferrokit-archive
+    rules:
+      - alert: FerrokitArchiveFailing
+        expr: |-
+          ferrokit_archive_last_status{job=~".*ferrokit.*"} == 0
+          and ferrokit_archive_enabled{job=~".*ferrokit.*"} == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its archive."
+      - alert: FerrokitArchiveBehind
+        expr: |-
+          ferrokit_archive_lag_seconds{job=~".*ferrokit.*"} > 900
+          and ferrokit_archive_enabled{job=~".*ferrokit.*"} == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The archive of {{ $labels.instance }} lacks the writes of the last {{ $value | humanizeDuration }}."
+      - alert: FerrokitArchiveGap
+        expr: increase(ferrokit_archive_gaps_total{job=~".*ferrokit.*"}[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has a gap, whose moments cannot be restored."
