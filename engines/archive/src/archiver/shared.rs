@@ -36,7 +36,7 @@ pub(super) struct Shared {
     /// It keeps the unread log, and makes the engine log every write. So it is only ever replaced,
     /// until the archiver is dropped. The lock is never held during a request to the destination.
     pub(super) feed: Mutex<Option<Box<dyn DeltaFeed>>>,
-    /// Held while the archive is listed for the retention, and by whoever would disturb that.
+    /// Held while the archive is listed for the retention, and by the shipper, whose work would disturb that.
     pub(super) listing: Mutex<()>,
     pub(super) state: Mutex<State>,
     /// Notified after each step of a task, and by each wake.

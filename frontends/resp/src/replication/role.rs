@@ -74,7 +74,7 @@ struct State {
 pub(crate) struct Role {
     state: Mutex<State>,
     changed: Condvar,
-    /// Copies for those who must not wait.
+    /// Copies for the threads that must not wait.
     number: AtomicU64,
     is_replica: AtomicBool,
     /// The store has only a part of a full sync.
@@ -175,7 +175,7 @@ impl Role {
     }
 
     /// Records that an order is carried out: the store leads, or the primary has accepted this
-    /// replica. Writes are then no longer held.
+    /// replica. That releases the held writes.
     pub(crate) fn note_fulfilled(&self, order: &Order) {
         let mut state = lock(&self.state);
         if !self.is_outdated(order) {

@@ -169,7 +169,7 @@ settings! {
     "replicaof" / "slaveof" Change::AtStart, replicaof: List<ReplicaOf> = List::new(ReplicaOf(None));
     /// The password with which a replica logs in; empty: none.
     "masterauth" / "primaryauth" Change::AtOnce, masterauth: Text = Text::new("", "PASSWORD");
-    /// Its user, who needs psync, replconf and ping; empty: the default user.
+    /// Its user, with the commands psync, replconf and ping; empty: the default user.
     "masteruser" / "primaryuser" Change::AtOnce, masteruser: Text = Text::new("", "NAME");
     /// A replica connects by TLS, and takes a primary that tls-ca-cert-file vouches for.
     "tls-replication" Change::Applied(Subsystem::Tls), tls_replication: Switch = Switch::new(false);
