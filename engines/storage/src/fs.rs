@@ -82,6 +82,11 @@ pub trait Fs: Send + Sync {
     /// Returns the backend's name: `uring`, `threads` or `sim`.
     fn backend(&self) -> &'static str;
 
+    /// Returns whether `std::fs` reaches the same files.
+    fn is_of_this_machine(&self) -> bool {
+        matches!(self.backend(), "uring" | "threads")
+    }
+
     /// Returns the id of the current boot.
     fn boot_id(&self) -> BootId {
         BootId::default()

@@ -53,6 +53,8 @@ pub struct Builder {
     host: Option<Host>,
     env: Option<Env>,
     string_bytes_max: Option<usize>,
+    #[cfg(feature = "modules")]
+    index_memory: Option<u64>,
     directory: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
     archive: ArchiveSettings,
@@ -112,6 +114,8 @@ impl Builder {
             host: None,
             env: None,
             string_bytes_max: None,
+            #[cfg(feature = "modules")]
+            index_memory: None,
             directory: None,
             checkpoint: None,
             archive: ArchiveSettings::default(),
@@ -227,6 +231,13 @@ impl Builder {
         self
     }
 
+    /// The memory that the search indexes may take, and as much again for the vector sets.
+    #[cfg(feature = "modules")]
+    pub fn index_memory(mut self, bytes: u64) -> Self {
+        self.index_memory = Some(bytes);
+        self
+    }
+
     /// Fills the engine's directory, which must be absent or empty, with the data of a moment in an
     /// [archive](crate::archive) before the engine is opened. The URL must name the engine of the
     /// archived store. If the restore fails, nothing is left behind.
@@ -292,6 +303,9 @@ impl Builder {
             return Err(EngineError::invalid("open", message).into());
         }
         let mut archiving = None;
+        #[cfg(feature = "modules")]
+        let mut modules =
+            crate::modules::ModuleOptions { site: None, index_memory: self.index_memory };
         let (engine, env, host, may_evict) = match self.engine {
             Engine::Opened(engine) => {
                 let has_files = self.directory.is_some() || self.checkpoint.is_some();
@@ -331,6 +345,10 @@ impl Builder {
                     None => ferrokit_engines::open_parsed(&host, &parsed)?,
                 };
                 archiving = self.archive.after_opening(&host, &parsed, &engine)?;
+                #[cfg(feature = "modules")]
+                if host.fs.is_of_this_machine() && !ferrokit_engines::is_read_only(&*engine) {
+                    modules.site = ferrokit_module::Site::of(&*engine, &parsed);
+                }
                 // The limits of `mvcc+` also hold for the transactions of this store.
                 self.mvcc = self.mvcc.with_url(&parsed)?;
                 self.views = self.views.with_url(&parsed)?;
@@ -353,7 +371,17 @@ impl Builder {
             store.set_string_bytes_max(bytes);
         }
         let retry_policy = self.retry_policy;
-        Ok(Unchecked { store, mvcc, retry_policy, age_max, host, may_evict, archiving })
+        Ok(Unchecked {
+            store,
+            mvcc,
+            retry_policy,
+            age_max,
+            host,
+            may_evict,
+            archiving,
+            #[cfg(feature = "modules")]
+            modules,
+        })
     }
 }
 
@@ -383,6 +411,8 @@ struct Unchecked {
     host: Option<Host>,
     may_evict: bool,
     archiving: Option<Archiving>,
+    #[cfg(feature = "modules")]
+    modules: crate::modules::ModuleOptions,
 }
 
 impl Unchecked {
@@ -414,14 +444,22 @@ impl Unchecked {
             Some(host) => host.background,
             None => Arc::new(ThreadBackground::new(self.store.env())),
         };
+        #[cfg(feature = "modules")]
+        let mut store = self.store;
+        #[cfg(not(feature = "modules"))]
+        let store = self.store;
+        #[cfg(feature = "modules")]
+        let jobs = self.modules.install(&mut store)?;
         let kv = Ferrokit::over(
-            self.store,
+            store,
             self.mvcc,
             self.retry_policy,
             self.age_max,
             background,
             self.archiving,
         );
+        #[cfg(feature = "modules")]
+        kv.shared.module_jobs.start(&kv.shared.store, jobs)?;
         if is_read_only {
             // It could delete nothing. Once stopped, it does not start again.
             kv.shared.upkeep.stop();

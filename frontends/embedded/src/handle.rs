@@ -21,6 +21,9 @@ use crate::watch::Watches;
 
 /// The state that all handles of a store share.
 pub(crate) struct OpenStore {
+    /// The first field: the jobs end before anything that they use.
+    #[cfg(feature = "modules")]
+    pub(crate) module_jobs: crate::modules::ModuleJobs,
     pub(crate) store: Arc<Store>,
     /// The engine of `store`.
     pub(crate) mvcc: Arc<Mvcc>,
@@ -82,6 +85,8 @@ impl Ferrokit {
         // The store is new, so it has no other observer.
         let _only_one = store.set_observer(Arc::clone(&watches) as _);
         let shared = Arc::new(OpenStore {
+            #[cfg(feature = "modules")]
+            module_jobs: crate::modules::ModuleJobs::default(),
             store,
             mvcc,
             retry_policy,
@@ -268,6 +273,8 @@ impl Ferrokit {
     pub async fn close(&self) -> Result<()> {
         _ = self.shared.closed.set(()).await;
         let put_back = self.put_back_all().await;
+        #[cfg(feature = "modules")]
+        self.shared.module_jobs.stop(&self.shared.store).await;
         self.shared.upkeep.stop();
         let archived = self.finish_archiving().await;
         let closed = self.engine().close().await;

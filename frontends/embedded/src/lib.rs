@@ -68,6 +68,8 @@ pub mod collections;
 pub mod error;
 pub mod handle;
 mod keys;
+#[cfg(feature = "modules")]
+mod modules;
 mod oneshot;
 mod operations;
 pub mod optimistic;

@@ -51,6 +51,12 @@ bitflags! {
         /// Its handler is atomic by itself, usually because it makes one call of the database. So
         /// the server need not run it in a transaction, which saves time.
         const LOCKS_ITSELF = 1 << 20;
+        /// Its handler asks the [`Frontend`](crate::Frontend) whether the user may use the keys that
+        /// the request does not name. Otherwise `UNDECLARED_KEYS` needs a user with all keys.
+        const CHECKS_ACCESS = 1 << 21;
+        /// In a cluster it is about the data of all shards; see [`Reach`](crate::Reach). With several
+        /// shards, transactions and scripts cannot run it.
+        const ALL_SHARDS = 1 << 22;
     }
 
     /// The ACL categories, in the order of COMMAND INFO.
@@ -98,6 +104,14 @@ bitflags! {
         const TRANSACTION = 1 << 19;
         /// Scripts and functions.
         const SCRIPTING = 1 << 20;
+        /// JSON documents.
+        const JSON = 1 << 21;
+        /// Secondary indexes and their queries.
+        const SEARCH = 1 << 22;
+        /// Time series.
+        const TIMESERIES = 1 << 23;
+        /// Vector sets.
+        const VECTORSET = 1 << 24;
     }
 
     /// How a command uses a key: one of the first four, and any of the others.
@@ -129,7 +143,9 @@ bitflags! {
 impl Flags {
     /// The names that COMMAND INFO shows.
     pub fn names(self) -> impl Iterator<Item = String> {
-        let shown = self - Self::MAY_REPLICATE - Self::UNDECLARED_KEYS - Self::LOCKS_ITSELF;
+        let own =
+            Self::UNDECLARED_KEYS | Self::LOCKS_ITSELF | Self::CHECKS_ACCESS | Self::ALL_SHARDS;
+        let shown = self - Self::MAY_REPLICATE - own;
         shown.iter_names().map(|(name, _)| name.to_ascii_lowercase())
     }
 }

@@ -5,6 +5,8 @@ use std::pin::Pin;
 use ferrokit_protocol::{Command, Reply};
 use ferrokit_redis::{Db, Refusal};
 
+use crate::frontend::{Frontend, Gather, NoFrontend, Reach};
+
 /// The outcome of a command: its reply is written, or it is refused. A refusal replaces whatever
 /// the handler has written.
 pub type Outcome = Result<(), Refusal>;
@@ -21,12 +23,36 @@ pub struct Call<'c> {
     pub db: Db<'c>,
     /// Takes exactly one reply, which may be an array. It is sent when the writes are durable.
     pub reply: &'c mut Reply,
+    /// The server: permissions, parameters, and the keys of other shards.
+    pub frontend: &'c dyn Frontend,
+    /// Which data the call is about.
+    pub reach: Reach,
+    /// What [`scatter`](Self::scatter) has left for the server.
+    pub gather: Option<Gather>,
 }
 
 impl<'c> Call<'c> {
     /// A call, as the server or a test makes it.
     pub fn new(args: Command<'c>, db: Db<'c>, reply: &'c mut Reply) -> Self {
-        Self { args, db, reply }
+        Self { args, db, reply, frontend: &NoFrontend, reach: Reach::Whole, gather: None }
+    }
+
+    /// This call, within a server.
+    #[must_use]
+    pub fn served_by(self, frontend: &'c dyn Frontend, reach: Reach) -> Self {
+        Self { frontend, reach, ..self }
+    }
+
+    /// With [`Reach::Scattered`]: has the primary of each shard run this request as a
+    /// [part](Reach::Part), after the handler has returned. `gather` gets their answers, and writes
+    /// the reply. If a part fails, its error is the reply.
+    ///
+    /// The answers to a read cover each slot once. A write reaches every shard that can be reached.
+    pub fn scatter(
+        &mut self,
+        gather: impl AsyncFnOnce(Vec<Vec<u8>>, &mut Reply) -> Outcome + Send + 'static,
+    ) {
+        self.gather = Some(Box::new(move |answers, reply| Box::pin(gather(answers, reply))));
     }
 }
 

@@ -11,17 +11,25 @@
 
 mod declaration;
 mod flags;
+mod frontend;
 mod handler;
+mod job;
 mod keys;
 mod module;
+mod site;
 pub mod syntax;
 
 pub use declaration::{Arity, Declaration, FindKeys, IsSecret};
+/// The engine contract: clocks, times and errors.
+pub use ferrokit_engine as engine;
 pub use ferrokit_protocol::{Command, Protocol, Reply, shown};
 /// Redis' data model: what a [`Db`] can do.
 pub use ferrokit_redis as redis;
 pub use ferrokit_redis::{Db, End, Refusal, Result, commit, types};
 pub use flags::{Access, Categories, Flags};
+pub use frontend::{Frontend, Gather, Reach};
 pub use handler::{Call, Handler, Outcome, Running};
+pub use job::{Job, JobBody, Jobs};
 pub use keys::{KeyPlace, Keys};
-pub use module::{Module, StoreSetup};
+pub use module::{Configure, Module, Report, StoreSetup};
+pub use site::Site;

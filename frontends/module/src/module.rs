@@ -8,11 +8,18 @@ use ferrokit_redis::{Refusal, Result, Store};
 
 use crate::declaration::{Arity, Declaration};
 use crate::handler::{Call, Handler, Outcome};
+use crate::job::{Job, JobBody};
 
 /// Prepares a store that has been opened and does not serve yet.
 pub type StoreSetup = Box<dyn for<'s> FnOnce(&'s mut Store) -> Preparing<'s> + Send>;
 
 type Preparing<'s> = Pin<Box<dyn Future<Output = Result<()>> + 's>>;
+
+/// Takes over parameters. It gets a function that returns their values as CONFIG GET shows them.
+pub type Configure = Box<dyn Fn(&dyn Fn(&str) -> Option<String>) + Send + Sync>;
+
+/// Returns fields for the section `modules` of INFO.
+pub type Report = fn(&Store) -> Vec<(&'static str, u64)>;
 
 /// The commands and value types of a crate.
 #[non_exhaustive]
@@ -25,12 +32,26 @@ pub struct Module {
     pub commands: Vec<(Declaration, Option<Box<dyn Handler>>)>,
     /// What registers its value types and hooks.
     pub setups: Vec<StoreSetup>,
+    /// Its jobs, each with the name of its thread.
+    pub jobs: Vec<(&'static str, JobBody)>,
+    /// The server calls it at its start, and when a parameter of modules has changed.
+    pub configure: Option<Configure>,
+    /// Its figures in INFO.
+    pub report: Option<Report>,
 }
 
 impl Module {
     /// A module that adds nothing yet.
     pub fn new(name: &'static str, version: u32) -> Self {
-        Self { name, version, commands: Vec::new(), setups: Vec::new() }
+        Self {
+            name,
+            version,
+            commands: Vec::new(),
+            setups: Vec::new(),
+            jobs: Vec::new(),
+            configure: None,
+            report: None,
+        }
     }
 
     /// Adds a command, or with a name like `container|subcommand` a subcommand. The caller
@@ -63,6 +84,17 @@ impl Module {
         self.setups.push(Box::new(move |store| {
             Box::pin(async move { store.register_hook(hook).await.map(drop) })
         }));
+    }
+
+    /// Adds code that runs when the store has been opened, and does not serve yet. It may
+    /// [attach](Store::attach) the module's state.
+    pub fn setup(&mut self, setup: impl AsyncFnOnce(&mut Store) -> Result<()> + Send + 'static) {
+        self.setups.push(Box::new(move |store| Box::pin(setup(store))));
+    }
+
+    /// Adds work that runs on a thread of this name while the store is open.
+    pub fn job(&mut self, name: &'static str, body: impl AsyncFnOnce(Job<'_>) + Send + 'static) {
+        self.jobs.push((name, Box::new(move |job| Box::pin(body(job)))));
     }
 
     fn add(

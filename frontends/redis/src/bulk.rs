@@ -15,8 +15,10 @@ impl Store {
         if self.flusher().is_some() { unlogged } else { self.logged(&unlogged) }
     }
 
-    /// Makes the writes of a bulk load as durable as logged ones.
+    /// Makes the writes of a bulk load as durable as logged ones, and tells the followers.
     pub fn flush_bulk_load(&self) -> Op<'_, ()> {
+        self.followers.note_gap(None);
+        self.note_changed_records();
         self.flusher().map_or(Op::Ready(Ok(())), Checkpoint::flush)
     }
 }

@@ -72,10 +72,11 @@ impl Db<'_> {
             }
             overlay.note_flush(told);
             self.tally.changes += databases.len() as u64;
-            return Ok(());
+            return self.flush_records(databases).await;
         }
         let mut scope = self.begin(KeySet::all()).await;
         let mut db = self.within(&mut scope);
+        db.flush_records(databases).await?;
         if let Some(overlay) = db.overlay.as_deref_mut()
             && overlay.can_defer_flush(db.store, databases).await?
         {

@@ -175,7 +175,8 @@ impl<'s> Db<'s> {
     }
 
     /// This view, but no client can tell that it reads.
-    pub(crate) fn unnoticed(self) -> Self {
+    #[must_use]
+    pub fn unnoticed(self) -> Self {
         Self { notes_accesses: false, tells_of_misses: false, ..self }
     }
 

@@ -34,7 +34,8 @@ pub const PAGES: KeyspaceId = KeyspaceId(16);
 pub const OWNERS: KeyspaceId = KeyspaceId(17);
 /// The cursors of scans that may continue after a restart.
 pub const SCAN_CURSORS: KeyspaceId = KeyspaceId(18);
-/// The libraries of functions, the intent record of a commit, and the allotments.
+/// The libraries of functions, the intent record of a commit, the allotments, and the
+/// [records](crate::records).
 pub const METADATA: KeyspaceId = KeyspaceId(19);
 /// Which slots of a cluster the store holds.
 pub const SHARD: KeyspaceId = KeyspaceId(20);

@@ -6,6 +6,8 @@
 //! | [`store`] | [`Store`]: an engine with databases, locks, watches and an observer |
 //! | [`db`] | [`Db`]: one caller's view of one database, and the basic operations |
 //! | [`commit`] | the one write path, and [`CommitHook`](commit::CommitHook) for secondary indexes |
+//! | [`follow`] | [`Follower`](follow::Follower): the changed keys, for an index that is derived from them |
+//! | [`records`], `attached` | what a module keeps in a store beside keys, and in memory |
 //! | [`keyspaces`] | what each keyspace of the engine holds |
 //! | [`strings`], [`compared`], `set_many`, [`keys`], `bitmaps`, `hyperloglog_commands`, `dump_commands`, `databases` | the commands, as methods of [`Db`] |
 //! | [`lists`], [`hashes`], [`sets`], [`sorted_sets`], [`geo`], [`streams`], [`sort`] | the commands on collections |
@@ -45,6 +47,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+mod attached;
 mod bitmaps;
 pub mod bits;
 mod bulk;
@@ -61,6 +64,7 @@ mod encoding_limits;
 pub mod events;
 pub mod eviction;
 pub mod expiry;
+pub mod follow;
 pub mod geo;
 pub mod glob;
 pub mod hashes;
@@ -81,6 +85,7 @@ mod parts;
 pub mod rdb;
 pub mod read_ahead;
 mod read_many;
+pub mod records;
 pub mod refusal;
 pub mod replica;
 pub mod rewrite;

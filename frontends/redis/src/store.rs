@@ -18,6 +18,7 @@ use crate::db::{Db, Tally};
 use crate::encoding_limits::EncodingLimits;
 use crate::events::{ClientId, Event, Interest, Observer};
 use crate::expiry::ExpirySchedule;
+use crate::follow::Followers;
 pub use crate::keyspaces::DATABASES;
 use crate::pace;
 use crate::paged_strings::StringPaging;
@@ -56,6 +57,9 @@ pub struct Store {
     pub(crate) victims: VictimSearch,
     pub(crate) types: TypeRegistry,
     pub(crate) hooks: Hooks,
+    pub(crate) followers: Arc<Followers>,
+    pub(crate) records_version: AtomicU64,
+    pub(crate) attached: Vec<Box<dyn std::any::Any + Send + Sync>>,
     pub(crate) reservations: Arc<Reservations>,
     /// Counts the flushes and swaps of databases.
     pub(crate) flushes: AtomicU64,
@@ -77,6 +81,12 @@ pub struct Store {
 /// field.
 fn longest_string(value_bytes_max: usize) -> usize {
     STRING_BYTES_MAX.min(value_bytes_max.saturating_sub(VALUE_SPARE_BYTES))
+}
+
+impl AsRef<Self> for Store {
+    fn as_ref(&self) -> &Self {
+        self
+    }
 }
 
 impl Store {
@@ -104,6 +114,9 @@ impl Store {
             victims: VictimSearch::default(),
             types: TypeRegistry::default(),
             hooks: Hooks::default(),
+            followers: Arc::default(),
+            records_version: AtomicU64::new(0),
+            attached: Vec::new(),
             reservations: Arc::default(),
             flushes: AtomicU64::new(0),
             engine,
@@ -368,6 +381,7 @@ impl Store {
     /// Like [`tell_edited`](Self::tell_edited), for a write that can serve no waiter.
     #[inline]
     pub(crate) fn tell_observer(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
+        self.followers.note(keyspace, key);
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()
         {
@@ -377,6 +391,7 @@ impl Store {
 
     pub(crate) fn tell_flushed(&self, keyspace: Option<KeyspaceId>, client: ClientId) {
         self.flushes.fetch_add(1, Ordering::SeqCst);
+        self.followers.note_gap(keyspace);
         self.waiters.signal_all(keyspace, client);
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()

@@ -120,8 +120,13 @@ impl<'s> Transaction<'s> {
             self.check_locks()?;
         }
         let options = self.store.write_options(self.durability);
-        self.overlay.add_last_entry();
-        self.overlay.write_out(self.store, &options, client, tally).await
+        let has_records = self.overlay.records.is_some();
+        self.overlay.add_last_entries();
+        let written = self.overlay.write_out(self.store, &options, client, tally).await;
+        if has_records {
+            self.store.note_changed_records();
+        }
+        written
     }
 
     /// A write of a key that is not locked could undo another one, or damage a collection.

@@ -26,7 +26,9 @@ use crate::commit::Write;
 use crate::db::Tally;
 use crate::events::{ClientId, Event};
 use crate::key_name::{KeyName, NameHasher};
+use crate::keyspaces::METADATA;
 use crate::pace::give_way;
+use crate::records::RECORDS_KEY;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
@@ -133,6 +135,8 @@ pub struct Overlay {
     pub(crate) checks_locks: bool,
     /// An entry outside the databases, with its new value. Only the last batch has it.
     pub(crate) last_entry: Option<(KeyName, Option<Vec<u8>>)>,
+    /// The new [records](crate::records), encoded. Only the last batch has them.
+    pub(crate) records: Option<Vec<u8>>,
 }
 
 impl Overlay {
@@ -313,9 +317,12 @@ impl Overlay {
         self.events.push((event, keyspace, key.into()));
     }
 
-    /// Turns [`last_entry`](Self::last_entry) into a write.
-    pub(crate) fn add_last_entry(&mut self) {
-        if let Some((name, value)) = self.last_entry.take() {
+    /// Turns [`last_entry`](Self::last_entry) and the records into writes.
+    pub(crate) fn add_last_entries(&mut self) {
+        let records = self.records.take().map(|entry| {
+            (KeyName::new(METADATA, RECORDS_KEY), Some(entry).filter(|it| !it.is_empty()))
+        });
+        for (name, value) in self.last_entry.take().into_iter().chain(records) {
             let pending = self.write_at(name.keyspace, &name.key);
             pending.value = value;
             pending.is_untold = true;

@@ -21,6 +21,7 @@ use crate::events::ClientId;
 use crate::key_name::KeyName;
 use crate::keyspaces::{ALLOTMENTS_KEY, METADATA, OWNERS, REPLICATION, SPOOL, is_database};
 use crate::overlay::MARKER;
+use crate::records::RECORDS_KEY;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
@@ -134,6 +135,9 @@ impl Store {
         for name in claim.keys() {
             self.tell_edited(name.keyspace, &name.key, ClientId::default());
         }
+        if deltas.iter().any(|it| it.key() == Some((METADATA, RECORDS_KEY))) {
+            self.note_changed_records();
+        }
         Ok(ticket)
     }
 
@@ -168,6 +172,7 @@ impl Store {
         drop((swapping, under_way));
         databases.for_each(|database| self.expiry_schedule.forget_round(database));
         self.tell_flushed(None, ClientId::default());
+        self.note_changed_records();
         Ok(written?)
     }
 

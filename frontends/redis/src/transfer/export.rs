@@ -11,8 +11,9 @@ use super::{DATABASE, PAYLOADS, Selection, VisibleFeed};
 use crate::collection::{CollectionId, Header, PageCursor, id_of};
 use crate::db::Tally;
 use crate::events::ClientId;
-use crate::keyspaces::{OWNERS, PAGES};
+use crate::keyspaces::{METADATA, OWNERS, PAGES};
 use crate::overlay::MARKER;
+use crate::records::{self, RECORDS_KEY, Records};
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
@@ -54,6 +55,8 @@ pub struct Export {
     changed_pages: BTreeSet<Key>,
     round: Round,
     reservation: Option<Reservation>,
+    /// The records as they were last sent.
+    records: Records,
 }
 
 /// What is to be read, and what has been read of it.
@@ -82,6 +85,7 @@ impl Export {
             changed_pages: BTreeSet::new(),
             round: Round { cursor: Some(SweepCursor::start()), ..Round::default() },
             reservation: None,
+            records: Records::new(),
         })
     }
 
@@ -101,6 +105,9 @@ impl Export {
     /// # Errors
     /// If the database was flushed or swapped; the engine's errors.
     pub async fn next(&mut self, store: &Store) -> Result<(Vec<u8>, Unread)> {
+        if let Some(chunk) = self.changed_records(store).await? {
+            return Ok((chunk, Unread::Round));
+        }
         self.note_changes(store).await?;
         if self.round.is_done() || self.changed_keys.len() + self.changed_pages.len() > CHANGED_MAX
         {
@@ -122,6 +129,22 @@ impl Export {
             encode_batch_end(&mut chunk, ChangePosition::default());
         }
         Ok((chunk, if round.is_done() { Unread::Changes } else { Unread::Round }))
+    }
+
+    /// A chunk with the records, if they differ from those that were sent.
+    async fn changed_records(&mut self, store: &Store) -> Result<Option<Vec<u8>>> {
+        let records =
+            store.db(DATABASE, ClientId::default(), &mut Tally::default()).records().await?;
+        if records == self.records {
+            return Ok(None);
+        }
+        let value = &records::encode(&records);
+        let put = Change::Put { keyspace: METADATA, key: RECORDS_KEY, value, expire_at: None };
+        let mut chunk = Vec::new();
+        encode_delta(&mut chunk, &Delta::Change(put));
+        encode_batch_end(&mut chunk, ChangePosition::default());
+        self.records = records;
+        Ok(Some(chunk))
     }
 
     async fn note_changes(&mut self, store: &Store) -> Result<()> {

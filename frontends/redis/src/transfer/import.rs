@@ -14,8 +14,9 @@ use crate::db::Tally;
 use crate::dump_commands::RestoreOptions;
 use crate::events::ClientId;
 use crate::hashes::HAS_FIELD_EXPIRIES;
-use crate::keyspaces::{OWNERS, PAGES};
+use crate::keyspaces::{METADATA, OWNERS, PAGES};
 use crate::paged_strings::{HAS_PAGED_STRINGS, StringHead};
+use crate::records::{self, RECORDS_KEY};
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
 
@@ -31,6 +32,7 @@ pub struct Import {
     collections: HashSet<CollectionId>,
     /// The keys of [`OWNERS`] that tell what a store has ever had.
     marks: Vec<&'static [u8]>,
+    takes_records: bool,
     _reservation: Reservation,
 }
 
@@ -43,7 +45,27 @@ impl Import {
             flushes: store.flushes.load(Ordering::SeqCst),
             collections: HashSet::new(),
             marks: Vec::new(),
+            takes_records: false,
         }
+    }
+
+    /// Replaces the [records](crate::records) by those of the sender, for a store that has had no
+    /// keys to serve, and so has missed their changes.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn take_records(&mut self, store: &Store, tally: &mut Tally) -> Result<()> {
+        self.takes_records = true;
+        self.put_records(store, &[], tally).await
+    }
+
+    async fn put_records(&self, store: &Store, entry: &[u8], tally: &mut Tally) -> Result<()> {
+        let records = records::decode(entry)?;
+        let mut db = store.db(DATABASE, ClientId::default(), tally);
+        if self.takes_records && db.records().await? != records {
+            Box::pin(db.set_records(&records)).await?;
+        }
+        Ok(())
     }
 
     /// Stores a chunk. The writes are logged.
@@ -60,6 +82,11 @@ impl Import {
         decode_batch(&mut chunk, &mut deltas)?;
         for delta in deltas {
             match delta {
+                Delta::Change(Change::Put {
+                    keyspace: METADATA, key: RECORDS_KEY, value, ..
+                }) => {
+                    self.put_records(store, value, tally).await?;
+                }
                 Delta::Change(Change::Put { keyspace, key, value, expire_at }) => {
                     self.put(store, (keyspace, key), (value, expire_at), tally).await?;
                 }
@@ -149,6 +176,11 @@ impl Import {
 
 async fn write<'a>(store: &'a Store, write: Write<'a>, tally: &mut Tally) -> Result<()> {
     let options = store.logged(&WriteOptions::with_durability(Durability::Memory));
+    let changed = match write {
+        Write::Key(keyspace, key, _) => Some((keyspace, key)),
+        _ => None,
+    };
     tally.join(store.commit(write, &options).await?.ticket);
+    changed.into_iter().for_each(|(keyspace, key)| store.followers.note(keyspace, key));
     Ok(())
 }

@@ -105,6 +105,15 @@ impl Selector {
         self.keys.as_ref().is_none_or(|patterns| patterns.iter().any(covers))
     }
 
+    /// Whether one pattern allows all keys that begin with `prefix`.
+    pub(crate) fn allows_prefix(&self, prefix: &[u8], needed: KeyUse) -> bool {
+        // What follows a match of a pattern that ends with a star matches that star.
+        let is_open = |it: &KeyPattern| it.pattern.ends_with(b"*") && !it.pattern.ends_with(b"\\*");
+        let covers =
+            |it: &KeyPattern| it.allowed.contains(needed) && is_open(it) && it.matches(prefix);
+        self.keys.as_ref().is_none_or(|patterns| patterns.iter().any(covers))
+    }
+
     pub(crate) fn allows_topic(&self, topic: Topic<'_>) -> bool {
         let covers = |pattern: &Vec<u8>| match topic {
             Topic::Channel(name) => glob::matches(pattern, name),

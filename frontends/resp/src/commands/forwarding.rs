@@ -1,8 +1,9 @@
 //! `cluster-forwarding`: makes an [`Errand`] of a request that would be redirected.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 
-use ferrokit_module::{Flags, KeyPlace, Outcome};
+use ferrokit_module::{Flags, Gather, KeyPlace, Outcome};
 use ferrokit_protocol::Command;
 use ferrokit_redis::Refusal;
 use ferrokit_slots::{Slot, slot_of};
@@ -49,7 +50,8 @@ pub(super) fn forward(cx: &mut Context<'_>, redirection: Refusal) -> Outcome {
         }
     };
     let writes = flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE);
-    send(cx, Errand { parts, merge, writes, may_block: cx.entry.flags.contains(Flags::BLOCKING) });
+    let may_block = cx.entry.flags.contains(Flags::BLOCKING);
+    send(cx, Errand { may_block, ..Errand::new(parts, merge, writes) });
     Ok(())
 }
 
@@ -68,8 +70,15 @@ pub(super) fn forward_wait(cx: &mut Context<'_>) -> Result<bool, Refusal> {
     servers.extend(routing.pass.as_ref().filter(|_| routing.has_unawaited()).map(|pass| pass.node));
     let parts =
         servers.into_iter().map(|node| Part::new(Target::Server(node)).with(cx.args.from(0)));
-    send(cx, Errand { parts: parts.collect(), merge, writes: false, may_block: true });
+    send(cx, Errand { may_block: true, ..Errand::new(parts.collect(), merge, false) });
     Ok(true)
+}
+
+/// Has the connection send the current request to every shard.
+pub(super) fn scatter(cx: &mut Context<'_>, gather: Gather) {
+    let part = Part::new(Target::Shard(0)).with(cx.args.from(0));
+    let errand = Errand::new(vec![part], Merge::Any, cx.entry.flags.contains(Flags::WRITE));
+    send(cx, Errand { gather: Mutex::new(Some(gather)), ..errand });
 }
 
 fn send(cx: &mut Context<'_>, errand: Errand) {

@@ -24,6 +24,7 @@
 mod admission;
 pub(crate) mod blocked;
 mod builtin;
+mod bundled;
 mod context;
 mod declaring;
 mod dispatch;
@@ -35,6 +36,7 @@ pub(crate) mod importing;
 mod invocation;
 pub(crate) mod metering;
 mod module_call;
+mod module_frontend;
 mod permission;
 mod reconfigure;
 #[cfg(test)]
@@ -53,6 +55,7 @@ mod transacting;
 
 pub(crate) use admission::is_paused;
 pub(crate) use builtin::{InfoFields, names};
+pub(crate) use bundled::with_bundled;
 pub(crate) use dispatch::Caller;
 pub(crate) use registry::{Lookup, NotFound};
 pub(crate) use routing::is_undecided;

@@ -40,16 +40,26 @@ pub(super) fn check(
 
 /// Whether the session may run the request, and read any key with it.
 pub(super) fn may_read_any_key(session: &Session, entry: &CommandEntry, args: Command<'_>) -> bool {
-    let allows = |selector: &Selector| {
-        selector.allows_every_key(KeyUse::READ) && lack_of(selector, entry, args).is_none()
-    };
+    may_also(session, entry, args, |selector| selector.allows_every_key(KeyUse::READ))
+}
+
+/// Whether one of the selectors that allow the request allows something more.
+pub(super) fn may_also(
+    session: &Session,
+    entry: &CommandEntry,
+    args: Command<'_>,
+    more: impl Fn(&Selector) -> bool,
+) -> bool {
+    let allows = |selector: &Selector| more(selector) && lack_of(selector, entry, args).is_none();
     session.login.restrictions().is_none_or(|it| it.selectors().iter().any(allows))
 }
 
 #[inline]
 fn lack_of(selector: &Selector, entry: &CommandEntry, args: Command<'_>) -> Option<Lack> {
     // Nothing tells which keys such a command of a module uses.
-    let hides_keys = entry.module.is_some() && entry.flags.contains(Flags::UNDECLARED_KEYS);
+    let hides_keys = entry.module.is_some()
+        && entry.flags.contains(Flags::UNDECLARED_KEYS)
+        && !entry.flags.contains(Flags::CHECKS_ACCESS);
     let is_allowed = selector.allows_command(entry.number, args.get(1))
         && (!hides_keys || selector.allows_every_key(KeyUse::all()));
     if !is_allowed && !entry.flags.contains(Flags::NO_AUTH) {

@@ -35,6 +35,7 @@ pub(super) fn apply(services: &Services, subsystem: Subsystem) -> Result<(), Pro
             assign(settings, "dir", &absolute_directory(&settings.dir.to_text())?)?;
         }
         Subsystem::Cluster => services.announce(),
+        Subsystem::Modules => services.registry.configure_modules(settings),
         Subsystem::LogLevel => services.logs.set_level(settings.loglevel.get()),
     }
     if matches!(subsystem, Subsystem::Port | Subsystem::TlsPort) {

@@ -1,19 +1,28 @@
 //! [`Registry`]: all commands of a server. It is built at the start, and does not change.
 
-use ferrokit_module::{Arity, Declaration, Module};
+use ferrokit_module::{Arity, Configure, Declaration, Module, Report};
 use ferrokit_protocol::Command;
 
 use super::declaring::Commands;
 use super::entry::{CommandEntry, Handler, Immediate};
 use crate::access::catalog::{Catalog, Listed};
+use crate::configuration::settings::Settings;
 
 /// The commands by number and by name.
 pub(crate) struct Registry {
     /// Sorted by name, with the subcommands after their container.
     entries: Box<[CommandEntry]>,
     index: Index,
-    /// The name and version of each module that a program has added.
-    pub(super) modules: Vec<(&'static str, u32)>,
+    /// The modules of MODULE LIST.
+    pub(super) modules: Vec<ListedModule>,
+}
+
+/// What remains of a module beside its commands.
+pub(super) struct ListedModule {
+    pub(super) name: &'static str,
+    pub(super) version: u32,
+    configure: Option<Configure>,
+    pub(super) report: Option<Report>,
 }
 
 /// The command of a request.
@@ -37,30 +46,37 @@ impl Registry {
     /// The first faulty declaration, in words.
     pub(super) fn new(
         commands: Commands,
-        bundled: Vec<Module>,
+        unlisted: Vec<Module>,
         added: Vec<Module>,
         help: Immediate,
     ) -> Result<Self, String> {
         let mut entries = commands.entries;
-        entries.extend(bundled.into_iter().flat_map(|module| entries_of(module, help)));
-        let mut modules = Vec::new();
-        for module in added {
+        entries.extend(unlisted.into_iter().flat_map(|mut module| entries_of(&mut module, help)));
+        let mut modules: Vec<ListedModule> = Vec::new();
+        for mut module in added {
             let name = module.name;
             if name.is_empty() || !name.bytes().all(|it| it.is_ascii_graphic() && it != b',') {
                 return Err(format!("the name of the module {name:?} is not one printable word"));
             }
-            if modules.iter().any(|(known, _)| *known == name) {
+            if modules.iter().any(|known| known.name == name) {
                 return Err(format!("the module '{name}' is added twice"));
             }
-            modules.push((name, module.version));
-            for mut entry in entries_of(module, help) {
+            for mut entry in entries_of(&mut module, help) {
                 entry.module = Some(name);
                 entries.push(entry);
             }
+            let Module { version, configure, report, .. } = module;
+            modules.push(ListedModule { name, version, configure, report });
         }
         entries.sort_by(|one, other| one.name.split('|').cmp(other.name.split('|')));
         number(&mut entries)?;
         Ok(Self { index: Index::new(&entries), entries: entries.into(), modules })
+    }
+
+    /// Gives the modules the current values of their parameters.
+    pub(super) fn configure_modules(&self, settings: &Settings) {
+        let configures = self.modules.iter().filter_map(|module| module.configure.as_ref());
+        configures.for_each(|configure| configure(&|name| settings.of_modules(name)));
     }
 
     /// All commands and subcommands.
@@ -139,7 +155,7 @@ impl Registry {
     }
 }
 
-fn entries_of(module: Module, help: Immediate) -> Vec<CommandEntry> {
+fn entries_of(module: &mut Module, help: Immediate) -> Vec<CommandEntry> {
     let mut entries = Vec::new();
     for (container, _) in module.commands.iter().filter(|(_, handler)| handler.is_none()) {
         let name = format!("{}|help", container.name);
@@ -150,7 +166,7 @@ fn entries_of(module: Module, help: Immediate) -> Vec<CommandEntry> {
             entries.push(CommandEntry::new(declaration, Handler::Immediate(help)));
         }
     }
-    for (declaration, handler) in module.commands {
+    for (declaration, handler) in module.commands.drain(..) {
         let handler = handler.map_or(Handler::Container, Handler::Module);
         entries.push(CommandEntry::new(declaration, handler));
     }

@@ -29,8 +29,8 @@ const SEVERAL_SLOTS: Refusal =
 pub(super) struct Demand {
     slot: Option<Slot>,
     has_several_slots: bool,
-    /// It may change any key, as FLUSHALL does.
-    writes_any: bool,
+    /// It may change any key, as FLUSHALL does, or answers for all keys of the shard.
+    uses_any: bool,
 }
 
 impl Demand {
@@ -39,6 +39,11 @@ impl Demand {
     pub(super) fn of(services: &Services, session: &Session, request: Request<'_>) -> Self {
         let mut demand = Self::default();
         demand.add(request.entry, request.args);
+        if request.entry.flags.contains(Flags::ALL_SHARDS) {
+            // A request that is scattered uses no data here.
+            let is_whole = session.routing.pass.as_ref().is_some_and(|it| it.foreign.is_empty());
+            demand.uses_any = is_whole || session.routing.is_forwarded;
+        }
         if request.entry.treatment.contains(Treatment::RUNS_QUEUE) {
             for (number, queued) in session.queue().iter().flat_map(|queue| &queue.requests) {
                 demand.add(services.registry.by_number(*number), queued.as_command());
@@ -53,7 +58,7 @@ impl Demand {
 
     #[inline]
     fn add(&mut self, entry: &CommandEntry, args: Command<'_>) {
-        self.writes_any |= entry.keys.is_empty() && entry.flags.contains(Flags::WRITE);
+        self.uses_any |= entry.keys.is_empty() && entry.flags.contains(Flags::WRITE);
         let mut add_key = |index: usize| {
             let slot = slot_of(args.at(index));
             self.has_several_slots |= *self.slot.get_or_insert(slot) != slot;
@@ -93,7 +98,7 @@ impl<'r> Router<'r> {
     #[inline]
     fn route(&self, request: Request<'_>, demand: Demand) -> Option<Route<'r>> {
         let gate = &self.cluster.gate;
-        let of_any = demand.writes_any.then(|| gate.route_any(self.pass, self.now));
+        let of_any = demand.uses_any.then(|| gate.route_any(self.pass, self.now));
         let Some(slot) = demand.slot else { return of_any };
         match gate.route(self.pass, slot, Intent::Primary, self.now) {
             Route::Here if self.pass.is_covered => of_any.or(Some(Route::Here)),
@@ -160,6 +165,10 @@ impl<'r> Router<'r> {
     fn check(&self, request: Request<'_>, demand: Demand) -> Outcome {
         match self.route(request, demand) {
             Some(Route::Here) => self.session.routing.note_served(self.pass),
+            // Only the primary answers for a shard.
+            Some(Route::OnCopy) if demand.uses_any && self.session.routing.is_forwarded => {
+                return Err(TRY_AGAIN);
+            }
             None | Some(Route::OnCopy) => {}
             Some(route) => return Err(self.refusal(route, demand.slot)),
         }

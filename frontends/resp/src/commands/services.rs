@@ -48,6 +48,12 @@ pub(crate) struct Services {
     pub(crate) registry: Registry,
 }
 
+impl AsRef<Store> for Services {
+    fn as_ref(&self) -> &Store {
+        self.store()
+    }
+}
+
 impl Services {
     /// The rooms of a server whose engine is not open yet. It gets the commands of `modules`.
     ///
@@ -61,6 +67,7 @@ impl Services {
     ) -> Result<Self> {
         let workers = listening.workers();
         let registry = builtin::registry(modules).map_err(|why| Error::invalid("modules", why))?;
+        registry.configure_modules(&config.settings);
         let statistics = Arc::new(Statistics::new(workers, registry.entries().len()));
         let clients = Clients::new(workers, &config.settings, &config.limits);
         Ok(Self {

@@ -13,7 +13,7 @@ use ferrokit_engine::{
     Durability, EngineUrl, Env, Error, ErrorKind, KvEngine, Result, StoppableClock,
 };
 use ferrokit_engines::read_only_view;
-use ferrokit_module::StoreSetup;
+use ferrokit_module::{Site, StoreSetup};
 use ferrokit_redis::{Refusal, Store};
 use ferrokit_storage::{Host, holding_logs};
 
@@ -135,6 +135,13 @@ impl Persistence {
         let view = read_only_view(Arc::clone(engine), Arc::clone(&self.host.env.clock));
         opened.store = opened.store.replicable(clock, view);
         self.host.wait(opened.store.finish_interrupted_commit())?;
+        if self.host.fs.is_of_this_machine()
+            && !ferrokit_engines::is_read_only(&**engine)
+            && let Some(site) =
+                Site::of(&**engine, &EngineUrl::parse(&self.settings.engine.to_text())?)
+        {
+            opened.store.attach(site);
+        }
         for (module, setup) in setups {
             self.host.wait(setup(&mut opened.store)).map_err(|refusal| match refusal {
                 Refusal::Engine(error) => error,

@@ -14,13 +14,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use ferrokit_engine::{Error, KvEngine, Result};
-use ferrokit_module::{Module, StoreSetup};
+use ferrokit_module::{JobBody, Jobs, Module, StoreSetup};
 use ferrokit_redis::Store;
 use ferrokit_storage::Host;
 use tokio::sync::{Notify, oneshot, watch};
 
 use self::metrics::{MetricsServer, MetricsSocket};
-use crate::commands::Services;
+use crate::commands::{Services, with_bundled};
 use crate::configuration::config::{AppendFsync, Config};
 use crate::configuration::settings::paths::absolute;
 use crate::links;
@@ -110,9 +110,11 @@ impl Server {
     fn begin_with(
         host: &Host,
         config: &Config,
-        mut modules: Vec<Module>,
+        modules: Vec<Module>,
         wrap: Option<Wrap>,
     ) -> Result<Self> {
+        let mut modules = with_bundled(modules);
+        let jobs = modules.iter_mut().flat_map(|module| module.jobs.drain(..)).collect();
         allocator::configure();
         let settings = &config.settings;
         let has_free_port = takes_free_port(settings);
@@ -158,7 +160,7 @@ impl Server {
         }
         server.metrics =
             metrics.map(|socket| metrics::serve(socket, &server.services)).transpose()?;
-        let (thread, mut opened) = begin_opening(&server.services, opening)?;
+        let (thread, mut opened) = begin_opening(&server.services, opening, jobs)?;
         server.replicating = Some(thread);
         if let Some(preparation) = cluster {
             opened = server.begin_clustering(preparation, opened)?;
@@ -343,17 +345,23 @@ fn take_setups(module: &mut Module) -> impl Iterator<Item = (&'static str, Store
 fn begin_opening(
     services: &Arc<Services>,
     opening: Opening,
+    jobs: Vec<(&'static str, JobBody)>,
 ) -> Result<(JoinHandle<()>, oneshot::Receiver<Result<()>>)> {
     let (sender, receiver) = oneshot::channel();
     let spawner = &services.host.env.spawner;
     let services = Arc::clone(services);
     let body = Box::new(move || {
         let hold = links::seed(&services);
-        let opened = services.open(opening);
-        let is_open = opened.is_ok();
+        let started =
+            services.open(opening).and_then(|()| Jobs::start(Arc::clone(&services) as _, jobs));
+        // They run until this thread ends, which the closing of the engine waits for.
+        let (opened, jobs) = match started {
+            Ok(jobs) => (Ok(()), Some(jobs)),
+            Err(error) => (Err(error), None),
+        };
         // The server may have been dropped.
         let _ = sender.send(opened);
-        if is_open {
+        if jobs.is_some() {
             links::run(&services, hold);
         }
     });

@@ -1,7 +1,8 @@
 //! [`Errand`]: a request in parts, and how their replies become one.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use ferrokit_module::Gather;
 use ferrokit_protocol::{Reply, parse_integer};
 use ferrokit_slots::{NodeId, Slot};
 
@@ -15,6 +16,8 @@ pub(crate) struct Errand {
     pub(crate) writes: bool,
     /// It may wait for as long as its client does.
     pub(crate) may_block: bool,
+    /// Present if the one part goes to every shard. It then makes the reply.
+    pub(crate) gather: Mutex<Option<Gather>>,
 }
 
 /// The commands for one server. The reply of the last one counts.
@@ -32,6 +35,7 @@ pub(crate) struct Part {
 pub(crate) enum Target {
     Slot(Slot),
     Server(NodeId),
+    Shard(u64),
 }
 
 /// How the replies of the parts become one. An error among them is the reply in any case.
@@ -55,6 +59,11 @@ impl Part {
         Self { target, requests: Vec::new(), count: 0, scripts: Vec::new(), places: Vec::new() }
     }
 
+    /// The same requests for another target.
+    pub(super) fn sent_to(&self, target: Target) -> Self {
+        Self { requests: self.requests.clone(), count: self.count, ..Self::new(target) }
+    }
+
     pub(crate) fn with<'w>(mut self, words: impl IntoIterator<Item = &'w [u8]>) -> Self {
         push_request(&mut self.requests, &words.into_iter().collect::<Vec<_>>());
         self.count += 1;
@@ -63,17 +72,25 @@ impl Part {
 }
 
 /// Takes a line from the front, and returns the number behind its first byte.
-fn take_header(bytes: &mut &[u8]) -> Option<i64> {
+pub(super) fn take_header(bytes: &mut &[u8]) -> Option<i64> {
     let line = bytes.split_off(..=bytes.iter().position(|byte| *byte == b'\n')?)?;
     parse_integer(line.get(1..)?.trim_ascii_end())
 }
 
-fn take_string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+pub(super) fn take_string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
     let len = usize::try_from(take_header(bytes)?).ok()?;
     bytes.split_off(..len.checked_add(2)?)?.get(..len)
 }
 
 impl Errand {
+    pub(crate) fn new(parts: Vec<Part>, merge: Merge, writes: bool) -> Self {
+        Self { parts, merge, writes, may_block: false, gather: Mutex::default() }
+    }
+
+    pub(super) fn take_gather(&self) -> Option<Gather> {
+        self.gather.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
     /// Whether it is a WAIT that has got the replicas that it asks for.
     pub(super) fn confirms_writes(&self, replies: &[Vec<u8>]) -> bool {
         let Merge::Wait(wanted) = self.merge else { return false };

@@ -7,9 +7,11 @@
 //! |---|---|
 //! | [`errand`] | a request in parts, and how their replies become one |
 //! | `link` | a connection to another server |
+//! | [`scatter`] | a request for every shard |
 
 pub(crate) mod errand;
 mod link;
+pub(crate) mod scatter;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use self::errand::{Errand, Merge, Part, Target};
 use self::link::{Link, Login};
-use super::routing::{DOWN, UNASSIGNED};
+use super::routing::{DOWN, TRY_AGAIN, UNASSIGNED};
 use crate::configuration::settings::Settings;
 
 /// What a server that forwards gets instead of a redirection. A script that has run may answer with
@@ -102,6 +104,11 @@ impl Forwarder {
         errand: &Errand,
         reply: &mut Reply,
     ) -> Result<()> {
+        if let Some(gather) = errand.take_gather() {
+            let answers = self.scatter(origin, errand).await?;
+            let mark = reply.mark();
+            return gather(answers, reply).await.inspect_err(|_| reply.rewind(mark));
+        }
         let outcome = self.collect(origin, errand).await;
         if errand.merge == Merge::Exec {
             self.unwatch();
@@ -236,6 +243,7 @@ fn group(
         let node = match part.target {
             Target::Slot(slot) => view.owner(slot).ok_or(UNASSIGNED)?.primary,
             Target::Server(node) => node,
+            Target::Shard(id) => view.map.shards.get(&id).ok_or(TRY_AGAIN)?.primary,
         };
         groups.entry(node).or_default().push(index);
     }

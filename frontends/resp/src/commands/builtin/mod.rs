@@ -108,6 +108,7 @@ pub(super) fn registry(modules: Vec<Module>) -> Result<Registry, String> {
 
 /// The names of the commands and subcommands that every server has.
 pub(crate) fn names() -> Vec<&'static str> {
-    let registry = registry(Vec::new()).expect("the server's own declarations are sound");
+    let registry =
+        registry(super::with_bundled(Vec::new())).expect("the server's own declarations are sound");
     registry.entries().iter().map(|entry| entry.name).collect()
 }

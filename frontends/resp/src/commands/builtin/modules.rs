@@ -8,7 +8,7 @@ use ferrokit_redis::Refusal;
 use super::help;
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
-use crate::commands::registry::Registry;
+use crate::commands::registry::{ListedModule, Registry};
 
 pub(super) fn declare(commands: &mut Commands) {
     let mut group = commands.group("server", Categories::empty());
@@ -53,10 +53,10 @@ fn list(cx: &mut Context<'_>) -> Outcome {
     Ok(())
 }
 
-/// The modules that a program has added, as MODULE LIST and HELLO show them.
+/// The modules, as MODULE LIST and HELLO show them.
 pub(super) fn write_list(reply: &mut Reply, registry: &Registry) {
     reply.array(registry.modules.len());
-    for (name, version) in &registry.modules {
+    for ListedModule { name, version, .. } in &registry.modules {
         reply.map(4);
         reply.bulk(b"name");
         reply.bulk(name.as_bytes());

@@ -34,4 +34,5 @@ pub(crate) enum Subsystem {
     StringLimit,
     EncodingLimits,
     LogLevel,
+    Modules,
 }

@@ -34,6 +34,7 @@ pub(crate) mod primary;
 #[cfg(test)]
 mod reference;
 pub(crate) mod rewrite;
+mod search;
 pub(crate) mod shutdown_flags;
 pub(crate) mod traces;
 pub(crate) mod units;
@@ -275,6 +276,13 @@ impl Settings {
     /// The value as CONFIG GET shows it.
     pub(crate) fn show(&self, row: &Row) -> Vec<u8> {
         (row.value)(self).show()
+    }
+
+    /// The value of a parameter that modules may know.
+    pub(crate) fn of_modules(&self, name: &str) -> Option<String> {
+        let row =
+            row(name.as_bytes()).filter(|it| it.change == Change::Applied(Subsystem::Modules))?;
+        String::from_utf8(self.show(row)).ok()
     }
 
     /// Changes parameters in a running server: all of them or none.

@@ -335,6 +335,28 @@ settings! {
     /// The file that holds the number of the process while it serves; empty: none.
     "pidfile" Change::AtStart, pidfile: Text = Text::utf8("", "FILE");
 
+    /// Milliseconds after which a search ends, unless it has a TIMEOUT of its own; 0: never.
+    "search-timeout" Change::Applied(Subsystem::Modules), search_timeout: Number = Number::new(500, 0, INT);
+    /// What such a search answers: an error, or what it has found so far.
+    "search-on-timeout" Change::Applied(Subsystem::Modules), search_on_timeout: Text =
+        Text::checked("fail", "fail|return", super::search::check_on_timeout);
+    /// The dialect of a query that names none.
+    "search-default-dialect" Change::Applied(Subsystem::Modules), search_default_dialect: Number = Number::new(1, 1, 4);
+    /// The most results of FT.SEARCH, with those that LIMIT skips.
+    "search-max-search-results" Change::Applied(Subsystem::Modules), search_max_search_results: Number = Number::new(1_000_000, 0, INT);
+    /// The most rows that FT.AGGREGATE holds.
+    "search-max-aggregate-results" Change::Applied(Subsystem::Modules), search_max_aggregate_results: Number = Number::new(10_000_000, 0, INT);
+    /// The most terms for which a prefix, a wildcard or a fuzzy term stands.
+    "search-max-prefix-expansions" Change::Applied(Subsystem::Modules), search_max_prefix_expansions: Number = Number::new(200, 1, INT);
+    /// The fewest characters of a prefix in a query.
+    "search-min-prefix" Change::Applied(Subsystem::Modules), search_min_prefix: Number = Number::new(2, 1, INT);
+    /// Milliseconds after which an unused cursor of FT.AGGREGATE is removed.
+    "search-cursor-max-idle" Change::Applied(Subsystem::Modules), search_cursor_max_idle: Number = Number::new(300_000, 1, EVER);
+    /// The memory of all search indexes. What does not fit lies in mapped files.
+    "search-max-memory" Change::Applied(Subsystem::Modules), search_max_memory: Memory = Memory::new(1 << 30, 1 << 20, u64::MAX);
+    /// The memory that caches the graphs of vector sets.
+    "vset-max-memory" Change::Applied(Subsystem::Modules), vset_max_memory: Memory = Memory::new(1 << 30, 1 << 20, u64::MAX);
+
     /// What is logged.
     "loglevel" Change::Applied(Subsystem::LogLevel), loglevel: Choice<LogLevel> = Choice::new(2);
     /// The file of the log, opened again at SIGHUP; empty: standard error.

@@ -133,9 +133,13 @@ pub(super) async fn arrive(services: &Arc<Services>, slots: &SlotSet) -> Result<
     let store = services.store();
     purge(services, slots).await?;
     change(services, |held, _| *held = &*held | slots).await?;
+    let mut import = Import::begin(store, selection(slots));
+    if clustering(services).gate.view().shard().is_none_or(|shard| shard.slots().is_empty()) {
+        import.take_records(store, &mut Tally::default()).await.map_err(error_of)?;
+    }
     Ok(Box::new(Arriving {
         services: Arc::clone(services),
-        import: Import::begin(store, selection(slots)),
+        import,
         unsynced_bytes: 0,
         syncing: JoinSet::new(),
     }))

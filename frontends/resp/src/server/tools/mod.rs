@@ -39,7 +39,7 @@ impl Tool {
             show(&format!("{summary}\n\nUsage: ferrokit-server {name} {usage}\n\n{details}"))?;
             return Ok(ExitCode::SUCCESS);
         }
-        run(Arguments::new(name, words), modules)
+        run(Arguments::new(name, words), crate::commands::with_bundled(modules))
     }
 }
 

@@ -413,6 +413,8 @@ impl Connection {
         let has_pushes = batch.has_pushes;
         let has_followed = batch.has_followed;
         drop(batch);
+        let delay =
+            (tally.changes > 0).then(|| worker.services.store().take_write_delay()).flatten();
         self.state.session.routing.end();
         workspace.input.consume(offset);
         let session = &self.state.session;
@@ -428,6 +430,10 @@ impl Connection {
             let now = worker.services.monotonic();
             self.state.session.meter.start(now);
             self.turn.skip_to(now);
+        }
+        if let Some(delay) = delay {
+            // Boxed, since it would make every connection larger.
+            Box::pin(tokio::time::sleep(delay)).await;
         }
         if let Err(error) = worker.services.persistence.committed(tally.ticket).await {
             // No reply may be shown: each request gets the failure instead.

@@ -148,7 +148,12 @@ fn scripts(cx: &Context<'_>, out: &mut Text) {
 
 pub(super) fn modules(cx: &Context<'_>, out: &mut Text) {
     out.section("Modules");
-    for (name, version) in &cx.services.registry.modules {
-        out.field("module", format_args!("name={name},ver={version}"));
+    let modules = &cx.services.registry.modules;
+    for module in modules {
+        out.field("module", format_args!("name={},ver={}", module.name, module.version));
+    }
+    let reports = modules.iter().filter_map(|module| module.report);
+    for (name, value) in reports.flat_map(|report| report(cx.services.store())) {
+        out.field(name, value);
     }
 }

@@ -1,0 +1,286 @@
+//! [`Follower`]: collects the keys that have changed, for an index that is derived from them.
+//!
+//! A write notes its key after it has taken effect, and before it is acknowledged. So an index that
+//! has read all noted keys again has every acknowledged write. That holds on a replica too, and for
+//! keys that are loaded or moved in. Unlike a [hook](crate::commit::CommitHook), a follower adds
+//! nothing to a commit. So it knows nothing of the time before it began.
+//!
+//! Expiry is no write: an index must keep the [deadline](crate::Db::deadline) of each key.
+
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
+
+use event_listener::Event;
+use ferrokit_engine::{ChangePosition, Error, KeyspaceId, UnixMillis};
+
+use crate::collection::Header;
+use crate::db::Db;
+use crate::refusal::Result;
+use crate::store::Store;
+
+/// A follower that is further behind forgets its keys, and must compare all.
+const PENDING_BYTES_MAX: usize = 64 << 20;
+const KEY_OVERHEAD_BYTES: usize = 48;
+/// For each so many pending keys, a writer is delayed by a millisecond.
+const KEYS_PER_DELAY: usize = 4096;
+const DELAY_MS_MAX: usize = 100;
+
+thread_local! {
+    static DELAY_MS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// The changed keys of one database that have one of some prefixes. Dropping it ends the collecting.
+pub struct Follower {
+    queue: Arc<Queue>,
+    followers: Arc<Followers>,
+}
+
+struct Queue {
+    database: KeyspaceId,
+    prefixes: Vec<Box<[u8]>>,
+    pending: Mutex<Pending>,
+}
+
+#[derive(Default)]
+struct Pending {
+    keys: HashSet<Box<[u8]>>,
+    bytes: usize,
+    has_gap: bool,
+}
+
+/// The followers of a store.
+#[derive(Default)]
+pub(crate) struct Followers {
+    has_any: AtomicBool,
+    queues: RwLock<Vec<Arc<Queue>>>,
+    wake_ups: AtomicU64,
+    bell: Event,
+}
+
+/// Identifies the logged contents of a store, across restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Version {
+    /// The history of the engine's log.
+    pub history: u64,
+    /// The end of the log.
+    pub position: u64,
+}
+
+impl Follower {
+    /// Whether a key has one of the prefixes.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        self.queue.covers(key)
+    }
+
+    /// Takes up to `count` keys. The caller must read them afterwards, or [put them back](Self::note).
+    pub fn take(&self, count: usize) -> Vec<Box<[u8]>> {
+        let mut pending = self.queue.lock();
+        if pending.keys.len() <= count {
+            pending.bytes = 0;
+            return std::mem::take(&mut pending.keys).into_iter().collect();
+        }
+        let keys: Vec<_> = pending.keys.extract_if(|_| true).take(count).collect();
+        pending.bytes -= keys.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum::<usize>();
+        keys
+    }
+
+    /// Whether any key may have changed since the last call, without being noted: by a flush, a
+    /// swap or a load, or because too many keys were pending.
+    pub fn take_gap(&self) -> bool {
+        std::mem::take(&mut self.queue.lock().has_gap)
+    }
+
+    /// The number of keys that wait to be taken.
+    pub fn pending(&self) -> usize {
+        self.queue.lock().keys.len()
+    }
+
+    /// Whether no key and no gap waits to be taken.
+    pub fn is_idle(&self) -> bool {
+        let pending = self.queue.lock();
+        pending.keys.is_empty() && !pending.has_gap
+    }
+
+    /// Treats a key as changed.
+    pub fn note(&self, key: &[u8]) {
+        if self.queue.add(key) == 1 {
+            self.followers.wake();
+        }
+    }
+
+    /// Treats all keys as changed.
+    pub fn note_gap(&self) {
+        *self.queue.lock() = Pending::gap();
+        self.followers.wake();
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        let mut queues = self.followers.queues.write().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|queue| !Arc::ptr_eq(queue, &self.queue));
+        self.followers.has_any.store(!queues.is_empty(), Ordering::SeqCst);
+    }
+}
+
+impl Pending {
+    fn gap() -> Self {
+        Self { has_gap: true, ..Self::default() }
+    }
+}
+
+impl Queue {
+    fn lock(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn covers(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Returns the number of pending keys if the key is a new one, and otherwise 0.
+    fn add(&self, key: &[u8]) -> usize {
+        let mut pending = self.lock();
+        if pending.bytes > PENDING_BYTES_MAX {
+            *pending = Pending::gap();
+        }
+        if !pending.keys.insert(key.into()) {
+            return 0;
+        }
+        pending.bytes += key.len() + KEY_OVERHEAD_BYTES;
+        pending.keys.len()
+    }
+}
+
+impl Followers {
+    #[inline]
+    pub(crate) fn note(&self, database: KeyspaceId, key: &[u8]) {
+        if self.has_any.load(Ordering::SeqCst) {
+            self.note_followed(database, key);
+        }
+    }
+
+    #[inline(never)]
+    fn note_followed(&self, database: KeyspaceId, key: &[u8]) {
+        let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
+        for queue in queues.iter().filter(|it| it.database == database && it.covers(key)) {
+            match queue.add(key) {
+                1 => self.wake(),
+                pending => DELAY_MS.set(DELAY_MS.get().max(pending / KEYS_PER_DELAY)),
+            }
+        }
+    }
+
+    /// `None` stands for all databases.
+    pub(crate) fn note_gap(&self, database: Option<KeyspaceId>) {
+        let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
+        for queue in queues.iter().filter(|it| database.is_none_or(|only| only == it.database)) {
+            *queue.lock() = Pending::gap();
+        }
+        self.wake();
+    }
+
+    pub(crate) fn wake(&self) {
+        self.wake_ups.fetch_add(1, Ordering::SeqCst);
+        self.bell.notify(usize::MAX);
+    }
+}
+
+impl Store {
+    /// Begins to collect the changed keys that have one of these prefixes. A sweep that begins
+    /// afterwards finds all other keys.
+    ///
+    /// # Errors
+    /// `Unsupported` if the engine evicts entries by itself.
+    pub fn follow(&self, database: KeyspaceId, prefixes: Vec<Box<[u8]>>) -> Result<Follower> {
+        if self.evicts_by_itself() {
+            let why = "an engine with a data_limit evicts keys unnoticed: use maxmemory";
+            return Err(Error::unsupported("index", why).into());
+        }
+        let queue = Arc::new(Queue { database, prefixes, pending: Mutex::default() });
+        let followers = Arc::clone(&self.followers);
+        let mut queues = self.followers.queues.write().unwrap_or_else(PoisonError::into_inner);
+        queues.push(Arc::clone(&queue));
+        followers.has_any.store(true, Ordering::SeqCst);
+        Ok(Follower { queue, followers })
+    }
+
+    /// How long the writes of this thread since the last call should be delayed, so that the
+    /// followers keep up.
+    #[inline]
+    pub fn take_write_delay(&self) -> Option<Duration> {
+        let delay_ms = DELAY_MS.take().min(DELAY_MS_MAX);
+        (delay_ms > 0).then(|| Duration::from_millis(delay_ms as u64))
+    }
+
+    /// Ends each [`woken`](Self::woken). A follower does so at its first pending key and at a gap,
+    /// and so does a change of the [records](crate::records).
+    pub fn wake_jobs(&self) {
+        self.followers.wake();
+    }
+
+    /// Waits until the number of [wake-ups](Self::wake_jobs) differs from `seen`, and returns it.
+    pub async fn woken(&self, seen: u64) -> u64 {
+        loop {
+            let rung = self.followers.bell.listen();
+            let wake_ups = self.followers.wake_ups.load(Ordering::SeqCst);
+            if wake_ups != seen {
+                return wake_ups;
+            }
+            rung.await;
+        }
+    }
+
+    /// The version of the contents, if the engine has a log that outlasts it. A write without
+    /// durability may leave it as it is.
+    pub fn version(&self) -> Option<Version> {
+        let changes = self.own_engine().as_changes()?;
+        let ChangePosition(position) = changes.position();
+        Some(Version { history: changes.history()?.id, position })
+    }
+
+    /// Whether the store has had that version, and no logged write since.
+    pub fn has_version(&self, version: Version) -> bool {
+        let position = ChangePosition(version.position);
+        self.own_engine().as_changes().is_some_and(|changes| {
+            let is_ours = |it: ferrokit_engine::LogHistory| it.contains(version.history, position);
+            changes.position() == position && changes.history().is_some_and(is_ours)
+        })
+    }
+}
+
+impl Db<'_> {
+    /// The earliest time at which a key may change without a write: it expires, or a field of its
+    /// hash does. The read counts as no access.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn deadline(&mut self, key: &[u8]) -> Result<Option<UnixMillis>> {
+        let mut deadline = None;
+        let mut visit = |entry: ferrokit_engine::Entry<'_>| {
+            let of_fields = Header::of(entry.value).and_then(|header| header.deadline);
+            deadline = entry.expire_at.into_iter().chain(of_fields).min();
+        };
+        self.peek_entry(key, &mut visit).await?;
+        Ok(deadline)
+    }
+
+    /// Whether this view is inside a transaction.
+    pub fn is_in_transaction(&self) -> bool {
+        self.overlay.is_some()
+    }
+
+    /// The keys of this database that the transaction has written. No follower knows of them yet.
+    pub fn uncommitted_keys(&self) -> Vec<Box<[u8]>> {
+        let written = self.overlay.iter().flat_map(|overlay| overlay.written_keys());
+        written.filter(|(database, _)| *database == self.keyspace).map(|it| it.1.into()).collect()
+    }
+
+    /// Whether the transaction has flushed or swapped this database, without writing each key.
+    pub fn has_uncommitted_gap(&self) -> bool {
+        self.place() != self.keyspace
+    }
+}

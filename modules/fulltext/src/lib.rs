@@ -1,0 +1,1 @@
+//! A full-text index on tantivy that shows each change at once.

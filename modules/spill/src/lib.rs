@@ -1,0 +1,1 @@
+//! Arrays that move from memory to a file beyond a budget.

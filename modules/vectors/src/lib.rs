@@ -1,0 +1,1 @@
+//! Flat and HNSW indexes of vectors.
