@@ -220,7 +220,7 @@ impl<'a> ValueLoader<'a> {
 
     async fn load_module_value(&mut self, target: Target<'_>) -> Result<Outcome, Failure> {
         let (name, version) = module::read_id(&mut self.input)?;
-        if !self.store.type_names().any(|known| known == name) {
+        if !self.store.types.knows(name, version) {
             module::read_items(&mut self.input, None)?;
             return Ok(Outcome::Skipped(SkipReason::Module(name)));
         }

@@ -76,6 +76,9 @@ pub trait ValueType: Send + Sync + 'static {
     /// later one. Stored values have no version, unless the type keeps one in their state.
     const PAYLOAD_VERSION: u16 = 0;
 
+    /// RESTORE refuses an earlier version, and the import of a file treats it as an unknown type.
+    const OLDEST_PAYLOAD_VERSION: u16 = 0;
+
     /// DUMP: writes a value as the items of a payload.
     fn dump(
         &self,

@@ -1,6 +1,7 @@
 //! [`TypeRegistry`]: the types of modules that a store knows.
 
 use std::any::TypeId;
+use std::sync::Arc;
 
 use super::{PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter};
 use crate::db::Boxed;
@@ -28,9 +29,17 @@ impl Store {
         self.types.add(Registered {
             name: T::NAME,
             payload_version: T::PAYLOAD_VERSION,
+            oldest_payload_version: T::OLDEST_PAYLOAD_VERSION,
             rust_type: TypeId::of::<T>(),
-            methods: Box::new(value_type),
+            methods: Arc::new(value_type),
         })
+    }
+
+    /// This store, with the types of another one instead of its own.
+    #[must_use]
+    pub fn with_types_of(mut self, other: &Self) -> Self {
+        self.types = other.types.clone();
+        self
     }
 
     /// The names of the registered types.
@@ -40,15 +49,17 @@ impl Store {
 }
 
 /// The registered types. They are few, and do not change while the store is shared.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(crate) struct TypeRegistry(Vec<Registered>);
 
 /// A registered type.
+#[derive(Clone)]
 pub(crate) struct Registered {
     pub(super) name: TypeName,
     pub(super) payload_version: u16,
+    oldest_payload_version: u16,
     rust_type: TypeId,
-    pub(super) methods: Box<dyn Methods>,
+    pub(super) methods: Arc<dyn Methods>,
 }
 
 impl TypeRegistry {
@@ -65,7 +76,19 @@ impl TypeRegistry {
             let why = format!("ERR a later version of the type '{name}' has written this payload");
             return Err(Refusal::Text(why.into()));
         }
+        if !self.knows(registered.name, payload.version()) {
+            let name = registered.name;
+            let why = format!(
+                "ERR the payload has a format of the type '{name}' that this server cannot read"
+            );
+            return Err(Refusal::Text(why.into()));
+        }
         Ok(registered)
+    }
+
+    /// Whether a type is registered, and its payloads of that version are not another program's.
+    pub(crate) fn knows(&self, name: TypeName, version: u16) -> bool {
+        self.0.iter().any(|it| it.name == name && version >= it.oldest_payload_version)
     }
 
     /// Fails unless `T` itself is registered. Another type of its name would misread the values.

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use ferrokit_engine::KeyspaceId;
+use ferrokit_redis::records::Records;
 use ferrokit_redis::transfer::{Export, Import, Selection, Unread};
 use ferrokit_redis::{Result, Tally};
 use ferrokit_storage::sim::SimMachine;
@@ -72,6 +73,37 @@ fn the_hook_of_the_new_owner_sees_every_change_of_a_moving_key() {
             let context = format!("{url}, step {number}");
             assert!(dumps(&target) == dumps(&source), "{context}");
             assert_index_agrees(&target, &context);
+        }
+    }
+}
+
+#[test]
+fn a_follower_of_the_new_owner_learns_of_moved_keys() {
+    let source = Case::open(LSM, SimMachine::new(1));
+    let target = Case::open(LSM, SimMachine::new(2));
+    let follower = target.store.follow(KeyspaceId::DEFAULT, vec![Box::default()]).unwrap();
+    source.run(async |db| db.set(b"key", b"1", None).await).unwrap();
+    Move::begin(&source, &target, all_keys()).catch_up().unwrap();
+    assert_eq!(follower.take(9), [Box::from(*b"key")]);
+}
+
+#[test]
+fn records_move_only_to_a_store_that_asks_for_them() {
+    let named = |name: &str| Records::from([(name.into(), Vec::new())]);
+    for asks in [false, true] {
+        let source = Case::open(LSM, SimMachine::new(1));
+        let target = Case::open(LSM, SimMachine::new(2));
+        target.run(async |db| db.set_records(&named("own")).await).unwrap();
+        let mut moving = Move::begin(&source, &target, all_keys());
+        if asks {
+            let mut tally = Tally::default();
+            target.host.wait(moving.import.take_records(&target.store, &mut tally)).unwrap();
+        }
+        for sent in [Records::new(), named("first"), named("second"), Records::new()] {
+            source.run(async |db| db.set_records(&sent).await).unwrap();
+            moving.catch_up().unwrap();
+            let expected = if asks { sent } else { named("own") };
+            assert_eq!(target.run(async |db| db.records().await).unwrap(), expected);
         }
     }
 }

@@ -78,7 +78,7 @@ fn make_file(services: &Services, client: u64, has_only_functions: bool) -> Resu
     let frozen = Frozen::begin(&services.persistence, client)?;
     let store = match has_only_functions {
         true => Store::without_accesses(ferrokit_engines::open(host, PLACEHOLDER_URL)?, &host.env),
-        false => frozen.take_store()?,
+        false => frozen.take_store()?.with_types_of(services.store()),
     };
     let source = if has_only_functions { services.store() } else { &store };
     let libraries = host.wait(source.libraries()).map_err(|it| it.into_error(OPERATION))?;
@@ -94,7 +94,7 @@ fn make_file(services: &Services, client: u64, has_only_functions: bool) -> Resu
             .truncate(true)
             .open(&path)
             .map_err(failed)?;
-        let options = SaveOptions { format, ..SaveOptions::default() };
+        let options = SaveOptions { format, keeps_module_values: true, ..SaveOptions::default() };
         host.wait(rdb::save(store, &libraries, &mut file, options, &mut |_| {}))?;
         Ok(file)
     };

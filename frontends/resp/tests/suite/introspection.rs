@@ -159,10 +159,18 @@ fn info_has_the_fields_that_dashboards_read() {
 }
 
 #[test]
-fn there_are_no_modules() {
+fn the_bundled_modules_are_listed_and_no_other_is_loaded() {
     let server = TestServer::on("memory:");
     let mut client = server.client();
-    client.check("MODULE LIST", "*0\r\n");
+    let modules = client.ask("MODULE LIST");
+    let names: Vec<&str> = modules.array().iter().map(|module| module.array()[1].text()).collect();
+    let bundled = [
+        ("ReJSON", cfg!(feature = "json")),
+        ("search", cfg!(feature = "search")),
+        ("timeseries", cfg!(feature = "timeseries")),
+        ("vectorset", cfg!(feature = "vector-sets")),
+    ];
+    assert_eq!(names, Vec::from_iter(bundled.iter().filter(|it| it.1).map(|it| it.0)));
     for command in ["MODULE LOAD /x.so", "MODULE LOADEX /x.so ARGS a", "MODULE UNLOAD x"] {
         let Value::Error(error) = client.ask(command) else { panic!("{command}") };
         assert!(error.starts_with("ERR MODULE command not allowed. "), "{error}");

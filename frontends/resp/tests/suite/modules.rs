@@ -272,3 +272,14 @@ fn a_hook_sees_the_commits_of_clients_and_shares_state_with_a_subcommand() {
     client.check("SEEN COUNT", ":4\r\n");
     assert_eq!(client.ask("SEEN HELP").array()[1].text(), "COUNT");
 }
+
+#[test]
+#[cfg(feature = "json")]
+fn a_module_of_the_program_replaces_a_bundled_one_with_the_same_command() {
+    let mut module = Module::new("documents", 1);
+    module.command("json.get", Exactly(1), nothing).summary("Answers OK.");
+    let server = try_start(&SimMachine::new(6), vec![module]).unwrap();
+    let mut client = Client::connect(server.port());
+    client.check("JSON.GET", "+OK\r\n");
+    client.check("COMMAND INFO json.set", "*1\r\n$-1\r\n");
+}
