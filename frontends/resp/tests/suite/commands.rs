@@ -402,8 +402,9 @@ fn hello_and_the_protocols() {
         "HELLO 3 AUTH default x SETNAME me",
         "%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n\
          $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n\
-         $7\r\nmodules\r\n*0\r\n",
+         $7\r\nmodules\r\n",
     );
+    assert_eq!(client.read_value(), client.ask("MODULE LIST"));
     client.check("CLIENT GETNAME", "$2\r\nme\r\n");
     client.check("GET none", "_\r\n");
     client.check("SET k v XX", "_\r\n");

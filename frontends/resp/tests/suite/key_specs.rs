@@ -47,9 +47,12 @@ fn line(spec: &Value) -> String {
     format!("{} {place}", access.join(","))
 }
 
-/// The key specifications of a command and its subcommands.
+/// The key specifications of a command and its subcommands, unless it is a module's.
 fn collect(command: &Value, found: &mut Vec<(String, String)>) {
     let fields = command.array();
+    if fields[2].array().iter().any(|flag| flag.text() == "module") {
+        return;
+    }
     let lines: Vec<String> = fields[8].array().iter().map(line).collect();
     if !lines.is_empty() {
         found.push((fields[0].text().to_owned(), lines.join("; ")));
