@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from foreign_suites import installed
 from redis_cluster import Cluster, Member, tags, wait_until
 from redis_peers import ENVIRONMENT, ROOT, Failed
 
-from .common import FILES, Trial, installed, npm_ci, reshard
+from .common import CACHE, FILES, Trial, npm_ci, reshard
 
 MOVES = ["migrateslots", "reshard"]
 # The lowest of all, because those are the ones that redis-cli takes from a shard.
@@ -22,7 +23,7 @@ END_SECS = 90
 
 def install() -> Path:
     pins = [ROOT / "tests/redis-programs/bullmq" / name for name in ("package.json", "package-lock.json")]
-    return installed("bullmq", pins, npm_ci())
+    return installed(CACHE / "bullmq", pins, npm_ci())
 
 
 def completed_jobs(owner: Member) -> list[int]:

@@ -49,23 +49,6 @@ class Trial:
             yield cluster
 
 
-def installed(name: str, pins: Sequence[Path], *commands: Sequence[str]) -> Path:
-    """The folder in which the commands have installed what the files `pins` list."""
-    folder = CACHE / name
-    stamp = folder / "installed"
-    wanted = "".join(pin.read_text() for pin in pins)
-    if not stamp.exists() or stamp.read_text() != wanted:
-        print(f"installing into {folder.relative_to(ROOT)}", flush=True)
-        shutil.rmtree(folder, ignore_errors=True)
-        folder.mkdir(parents=True)
-        for pin in pins:
-            shutil.copy(pin, folder)
-        for command in commands:
-            subprocess.run(command, cwd=folder, check=True)
-        stamp.write_text(wanted)
-    return folder
-
-
 def npm_ci() -> list[str]:
     if not shutil.which("npm"):
         raise Failed("needs Node.js 20 or later, with npm")

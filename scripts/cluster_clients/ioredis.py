@@ -5,6 +5,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
+from foreign_suites import installed, results_in
 from redis_peers import ENVIRONMENT, Failed
 
 from . import common, outcomes
@@ -19,8 +20,8 @@ SUITE_SECS = 600
 
 def install(repository: str) -> Path:
     # The package on npm has no tests.
-    return common.installed(
-        "ioredis",
+    return installed(
+        common.CACHE / "ioredis",
         [COMMIT],
         ["git", "clone", "--quiet", "--no-checkout", "--", repository, "source"],
         ["git", "-C", "source", "checkout", "--quiet", COMMIT.read_text().strip(), "--", *NEEDED],
@@ -49,4 +50,4 @@ class Suite:
             )
         if not report.exists():
             raise Failed(f"mocha has written no report; see {log}")
-        outcomes.judge("ioredis", outcomes.results_in(report, name_of), log, is_whole=True)
+        outcomes.judge("ioredis", results_in(report, name_of), log, is_whole=True)

@@ -1,0 +1,22 @@
+"""A plugin of pytest. It ends the run when the server no longer answers, as every further test would wait for it."""
+
+import os
+import socket
+
+import pytest
+
+PATIENCE_SECS = 20
+
+
+def answers() -> bool:
+    try:
+        with socket.create_connection(("127.0.0.1", int(os.environ["SERVER_PORT"])), PATIENCE_SECS) as connection:
+            connection.sendall(b"DBSIZE\r\n")
+            return bool(connection.recv(1))
+    except OSError:
+        return False
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    if report.failed and not answers():
+        pytest.exit(f"the server does not answer after {report.nodeid}")
