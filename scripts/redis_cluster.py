@@ -65,6 +65,16 @@ def wait_until(holds: Callable[[], object], what: str, seconds: float = PATIENCE
         time.sleep(pause)
 
 
+def encode(requests: Iterable[Request]) -> bytes:
+    parts = []
+    for words in requests:
+        parts.append(b"*%d\r\n" % len(words))
+        for word in words:
+            encoded = word if isinstance(word, bytes) else str(word).encode()
+            parts.append(b"$%d\r\n%b\r\n" % (len(encoded), encoded))
+    return b"".join(parts)
+
+
 class Connection:
     """Unlike `redis_peers.Server` it reaches any address, pipelines, and tells errors from a lost connection."""
 
@@ -78,13 +88,7 @@ class Connection:
         self.socket.close()
 
     def send(self, requests: Iterable[Request]) -> None:
-        parts = []
-        for words in requests:
-            parts.append(b"*%d\r\n" % len(words))
-            for word in words:
-                encoded = word if isinstance(word, bytes) else str(word).encode()
-                parts.append(b"$%d\r\n%b\r\n" % (len(encoded), encoded))
-        self.socket.sendall(b"".join(parts))
+        self.socket.sendall(encode(requests))
 
     def read(self) -> object:
         """Bytes (numbers too), a list, None, or a `Refused`."""

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 DATA = ROOT / "frontends/resp/tests/suite/moving/data.txt"
 LIBRARY = "#!lua name=tools\nredis.register_function('answer', function() return 42 end)"
 PATIENCE_SECS = 30
