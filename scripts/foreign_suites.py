@@ -35,15 +35,24 @@ def installed(folder: Path, pins: Sequence[Path], *commands: Sequence[str]) -> P
         fcntl.flock(lock, fcntl.LOCK_EX)
         if stamp.exists() and stamp.read_text() == wanted:
             return folder
+        for tool in {command[0] for command in commands if "/" not in command[0]}:
+            if not shutil.which(tool):
+                raise Failed(f"needs {tool}")
         print(f"installing into {folder}", flush=True)
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
         for pin in pins:
             shutil.copy(pin, folder)
         for command in commands:
-            subprocess.run(command, cwd=folder, check=True)
+            if subprocess.run(command, cwd=folder, check=False).returncode != 0:
+                raise Failed(f"{' '.join(command)} has failed")
         stamp.write_text(wanted)
     return folder
+
+
+def conda_creation(prefix: Path, pin: Path) -> list[str]:
+    """The command that installs packages of conda-forge."""
+    return ["micromamba", "create", "-y", "-q", "-p", str(prefix), "-c", "conda-forge", "--file", pin.name]
 
 
 def unpacking(package: str, pin: Path) -> list[list[str]]:

@@ -84,7 +84,8 @@ class Graph(abc.ABC):
         """A request, and its reply."""
 
     @abc.abstractmethod
-    def searching(self, vector: bytes, group: int | None, ef: int) -> Request: ...
+    def searching(self, vector: bytes, group: int | None, ef: int | None) -> Request:
+        """Without a group there is no filter, and without an EF the server takes its default."""
 
     @abc.abstractmethod
     def found(self, reply: object) -> list[int]: ...
@@ -101,7 +102,7 @@ class Graph(abc.ABC):
     def insert(self, vectors: Vectors, rounds: int, number: int) -> float:
         return self.store(range(len(vectors) * number // rounds, len(vectors) * (number + 1) // rounds), vectors, is_new=True)
 
-    def recall(self, queries: Sequence[Query], ef: int) -> float:
+    def recall(self, queries: Sequence[Query], ef: int | None) -> float:
         replies = self.server.load([self.searching(query.vector, query.group, ef) for query in queries])
         return self.recall_of(queries, replies)
 
@@ -136,9 +137,10 @@ class VectorSet(Graph):
     def storing(self, number: int, vector: bytes, is_new: bool) -> tuple[Request, bytes]:
         return ("VADD", "set", "FP32", vector, number, "SETATTR", f'{{"group":{number % GROUPS}}}'), b"%d" % is_new
 
-    def searching(self, vector: bytes, group: int | None, ef: int) -> Request:
+    def searching(self, vector: bytes, group: int | None, ef: int | None) -> Request:
         condition = () if group is None else ("FILTER", f".group == {group}")
-        return "VSIM", "set", "FP32", vector, "COUNT", NEIGHBOURS, "EF", ef, *condition, *self.search_options
+        width = () if ef is None else ("EF", ef)
+        return "VSIM", "set", "FP32", vector, "COUNT", NEIGHBOURS, *width, *condition, *self.search_options
 
     def found(self, reply: object) -> list[int]:
         return [int(as_bytes(name)) for name in as_list(reply)]
@@ -155,9 +157,10 @@ class Index(Graph):
     def storing(self, number: int, vector: bytes, is_new: bool) -> tuple[Request, bytes]:
         return ("HSET", f"v:{number}", "vector", vector, "group", number % GROUPS), b"2" if is_new else b"0"
 
-    def searching(self, vector: bytes, group: int | None, ef: int) -> Request:
+    def searching(self, vector: bytes, group: int | None, ef: int | None) -> Request:
         condition = "*" if group is None else f"(@group:{{{group}}})"
-        query = f"{condition}=>[KNN {NEIGHBOURS} @vector $probe EF_RUNTIME {ef}]"
+        width = "" if ef is None else f" EF_RUNTIME {ef}"
+        query = f"{condition}=>[KNN {NEIGHBOURS} @vector $probe{width}]"
         return "FT.SEARCH", "vectors", query, "PARAMS", 2, "probe", vector, "NOCONTENT", "TIMEOUT", 0, "DIALECT", 2
 
     def found(self, reply: object) -> list[int]:
@@ -222,4 +225,5 @@ def rows(setting: Setting) -> Iterator[Row]:
         graph.store(replaced, vectors, is_new=False)
     later = solve(vectors, probes, is_filtered=False)
     yield from contest.amounts("the recall after half were replaced", lambda graph: graph.recall(later, graph.ef), RECALL)
+    yield from contest.amounts("the same with the default EF", lambda graph: graph.recall(later, None), RECALL)
     yield from contest.amounts(f"the least EF for {RECALL} after that", lambda graph: graph.least_ef(later))
