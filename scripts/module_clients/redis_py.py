@@ -31,12 +31,12 @@ PARTS = {
 
 
 def install(cache: Path) -> Path:
-    numpy = FILES / "numpy.txt"
+    needs = FILES / "redis-py-needs.txt"
     return installed(
-        cache / "redis-py",
-        [PYTEST, numpy, PACKAGE],
+        cache / "redis-py-suite",
+        [PYTEST, needs, PACKAGE],
         [sys.executable, "-m", "venv", "."],
-        [*PIP, "install", "--requirement", PYTEST.name, "--requirement", numpy.name],
+        [*PIP, "install", "--requirement", PYTEST.name, "--requirement", needs.name],
         *unpacking("redis", PACKAGE),
     )
 

@@ -39,3 +39,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             node.own_markers[:] = [mark for mark in node.own_markers if not is_closed_gate(mark)]
     if config.getoption("--only-yardstick"):
         items[:] = yardstick
+
+
+@pytest.fixture(autouse=True)
+def protocol_of_fixed_clients(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """These tests choose their protocol themselves. With `--protocol 3` some would fail against Redis, too."""
+    if request.node.get_closest_marker("fixed_client"):
+        monkeypatch.setattr(request.config.option, "protocol", "")

@@ -19,4 +19,6 @@ def answers() -> bool:
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     if report.failed and not answers():
-        pytest.exit(f"the server does not answer after {report.nodeid}")
+        print(f"\nthe server does not answer after {report.nodeid}", flush=True)
+        # With pytest.exit, the fixtures would ask it once more, and their errors would hide this one.
+        os._exit(pytest.ExitCode.INTERRUPTED)
