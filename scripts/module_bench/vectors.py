@@ -225,5 +225,5 @@ def rows(setting: Setting) -> Iterator[Row]:
         graph.store(replaced, vectors, is_new=False)
     later = solve(vectors, probes, is_filtered=False)
     yield from contest.amounts("the recall after half were replaced", lambda graph: graph.recall(later, graph.ef), RECALL)
-    yield from contest.amounts("the same with the default EF", lambda graph: graph.recall(later, None), RECALL)
+    yield from contest.amounts("the same with the default EF", lambda graph: graph.recall(later, None))
     yield from contest.amounts(f"the least EF for {RECALL} after that", lambda graph: graph.least_ef(later))
