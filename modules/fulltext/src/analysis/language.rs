@@ -1,0 +1,67 @@
+//! Languages and their Snowball stemmers, which are those of tantivy.
+
+use std::borrow::Cow;
+
+use frostem::{Algorithm, Stemmer};
+
+/// The language of a document or a query. It selects the stemmer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Language {
+    name: &'static str,
+    stemmer: Option<Algorithm>,
+}
+
+const LANGUAGES: &[Language] = &[
+    Language::stemmed("arabic", Algorithm::Arabic),
+    Language::CHINESE,
+    Language::stemmed("danish", Algorithm::Danish),
+    Language::stemmed("dutch", Algorithm::Dutch),
+    Language::ENGLISH,
+    Language::stemmed("finnish", Algorithm::Finnish),
+    Language::stemmed("french", Algorithm::French),
+    Language::stemmed("german", Algorithm::German),
+    Language::stemmed("greek", Algorithm::Greek),
+    Language::stemmed("hungarian", Algorithm::Hungarian),
+    Language::stemmed("italian", Algorithm::Italian),
+    Language::stemmed("norwegian", Algorithm::Norwegian),
+    Language::stemmed("portuguese", Algorithm::Portuguese),
+    Language::stemmed("romanian", Algorithm::Romanian),
+    Language::stemmed("russian", Algorithm::Russian),
+    Language::stemmed("spanish", Algorithm::Spanish),
+    Language::stemmed("swedish", Algorithm::Swedish),
+    Language::stemmed("tamil", Algorithm::Tamil),
+    Language::stemmed("turkish", Algorithm::Turkish),
+];
+
+impl Language {
+    /// The default.
+    pub const ENGLISH: Self = Self::stemmed("english", Algorithm::English);
+    /// Each ideograph is a word, and nothing is stemmed.
+    pub const CHINESE: Self = Self { name: "chinese", stemmer: None };
+
+    const fn stemmed(name: &'static str, algorithm: Algorithm) -> Self {
+        Self { name, stemmer: Some(algorithm) }
+    }
+
+    /// The language with this English name, in any case.
+    pub fn named(name: &str) -> Option<Self> {
+        LANGUAGES.iter().copied().find(|language| language.name.eq_ignore_ascii_case(name))
+    }
+
+    /// The English name, in lower case.
+    pub fn name(self) -> &'static str {
+        self.name
+    }
+
+    /// The stem of a word in lower case.
+    pub(crate) fn stem(self, word: &str) -> Cow<'_, str> {
+        let stem = self.stemmer.map(|algorithm| Stemmer::new(algorithm).stem(word));
+        stem.filter(|stem| !stem.is_empty()).unwrap_or(Cow::Borrowed(word))
+    }
+}
+
+impl Default for Language {
+    fn default() -> Self {
+        Self::ENGLISH
+    }
+}

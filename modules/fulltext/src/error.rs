@@ -1,0 +1,30 @@
+//! What can go wrong.
+
+use std::io;
+
+/// The result of an operation on an index.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// Why an operation on an index failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The query is nested too deeply, or has too many words or too long a pattern.
+    #[error("the text query is too complex")]
+    TooComplex,
+    /// What was saved cannot be used. The index must be built again.
+    #[error("the saved text index is damaged: {0}")]
+    Damaged(&'static str),
+    /// An index without a directory cannot be saved.
+    #[error("the text index has no directory")]
+    NoDirectory,
+    /// A file could not be read or written.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl Error {
+    pub(crate) fn other(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Self::Io(io::Error::other(error))
+    }
+}

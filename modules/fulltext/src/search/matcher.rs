@@ -1,0 +1,231 @@
+//! Matches the tree of a query against the documents of a part, in rising order.
+//!
+//! Neither of its two questions loops over documents. So the walk can pause at any document, also
+//! while nothing matches.
+
+use std::ops::Range;
+
+use super::cursor::Cursor;
+use super::proximity::{self, Span};
+use super::scoring::Scoring;
+use crate::part::{Doc, END, Row};
+use crate::query::{Node, Plan, Proximity};
+
+/// What a clause has to find out besides its score.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    Score,
+    /// It is the root, and the distance between its clauses lowers the score.
+    Distance,
+    /// It leaves the places of its matches on the stack of spans, sorted.
+    Spans,
+}
+
+pub(super) struct Matcher<'a> {
+    scoring: &'a Scoring,
+    root: &'a Node,
+    /// One for each term, in the current part.
+    pub(super) cursors: Vec<Cursor<'a>>,
+    /// A stack of the matches of the clauses that are being looked at.
+    spans: Vec<Span>,
+    /// A stack of the ranges of `spans` that belong to each clause.
+    clauses: Vec<Range<usize>>,
+    places: Vec<Span>,
+    positions: Vec<u32>,
+    work: usize,
+}
+
+impl<'a> Matcher<'a> {
+    pub(super) fn new(scoring: &'a Scoring, root: &'a Node) -> Self {
+        Self {
+            scoring,
+            root,
+            cursors: Vec::new(),
+            spans: Vec::new(),
+            clauses: Vec::new(),
+            places: Vec::new(),
+            positions: Vec::new(),
+            work: 0,
+        }
+    }
+
+    /// The work since the last call.
+    #[inline]
+    pub(super) fn take_work(&mut self) -> usize {
+        1 + std::mem::take(&mut self.work)
+    }
+
+    /// The first document from `target` on that may match.
+    #[inline]
+    pub(super) fn candidate(&mut self, target: Doc) -> Doc {
+        self.skip(self.root, target)
+    }
+
+    /// The score of a document, if it matches.
+    #[inline]
+    pub(super) fn score(&mut self, doc: Doc, row: &Row) -> Option<f64> {
+        let need = if self.scoring.penalizes_distance() { Need::Distance } else { Need::Score };
+        let sum = self.evaluate(self.root, doc, row, need)?;
+        Some(self.scoring.of_document(sum, row))
+    }
+
+    /// Terms are most of the nodes, and take no call.
+    #[inline(always)]
+    fn skip(&mut self, node: &Node, target: Doc) -> Doc {
+        match node {
+            Node::Term(term) => self.cursors[*term].seek(target),
+            _ => self.skip_branch(node, target),
+        }
+    }
+
+    fn skip_branch(&mut self, node: &Node, target: Doc) -> Doc {
+        match node {
+            Node::And(nodes, _) => {
+                self.work += nodes.len();
+                nodes.iter().fold(target, |target, node| self.skip(node, target))
+            }
+            Node::Or(nodes) => {
+                self.work += nodes.len();
+                nodes.iter().map(|node| self.skip(node, target)).min().unwrap_or(END)
+            }
+            Node::Weight(_, node) => self.skip(node, target),
+            _ => target,
+        }
+    }
+
+    /// Leaves no spans if the node does not match.
+    #[inline(always)]
+    fn evaluate(&mut self, node: &Node, doc: Doc, row: &Row, need: Need) -> Option<f64> {
+        let Node::Term(term) = *node else { return self.evaluate_branch(node, doc, row, need) };
+        let cursor = &mut self.cursors[term];
+        if cursor.seek(doc) != doc {
+            return None;
+        }
+        self.work += cursor.width() / 2;
+        if need == Need::Spans {
+            cursor.positions(&mut self.positions);
+            self.spans.extend(self.positions.iter().map(|&at| Span { first: at, last: at }));
+            self.work += 3 + self.positions.len();
+        }
+        Some(self.scoring.of_term(term, cursor.frequency(), row))
+    }
+
+    fn evaluate_branch(&mut self, node: &Node, doc: Doc, row: &Row, need: Need) -> Option<f64> {
+        self.work += 1;
+        match node {
+            Node::Term(_) => self.evaluate(node, doc, row, need),
+            Node::All => Some(0.0),
+            Node::Ids(ids) => ids.contains(row.id).then_some(0.0),
+            Node::And(nodes, None) if need == Need::Score => {
+                self.work += nodes.len();
+                nodes.iter().map(|node| self.evaluate(node, doc, row, need)).sum()
+            }
+            Node::And(nodes, proximity) => self.all_placed(nodes, *proximity, doc, row, need),
+            Node::Or(nodes) => self.any(nodes, doc, row, need),
+            Node::Not(node) => self.evaluate(node, doc, row, Need::Score).is_none().then_some(0.0),
+            Node::Optional(node) => Some(self.evaluate(node, doc, row, need).unwrap_or(0.0)),
+            Node::Weight(weight, node) => Some(weight * self.evaluate(node, doc, row, need)?),
+        }
+    }
+
+    fn any(&mut self, nodes: &[Node], doc: Doc, row: &Row, need: Need) -> Option<f64> {
+        self.work += nodes.len();
+        let need = if need == Need::Spans { Need::Spans } else { Need::Score };
+        let scoring = self.scoring;
+        let first_span = self.spans.len();
+        let scores = nodes.iter().filter_map(|node| self.evaluate(node, doc, row, need));
+        let score = scores.reduce(|left, right| scoring.of_alternatives(left, right));
+        self.spans[first_span..].sort_unstable();
+        score
+    }
+
+    /// A conjunction in which the positions matter.
+    fn all_placed(
+        &mut self,
+        nodes: &[Node],
+        proximity: Option<Proximity>,
+        doc: Doc,
+        row: &Row,
+        need: Need,
+    ) -> Option<f64> {
+        // Positions cost more than documents.
+        self.work += nodes.len();
+        if !nodes.iter().all(|node| self.skip(node, doc) == doc) {
+            return None;
+        }
+        let first_span = self.spans.len();
+        let first_clause = self.clauses.len();
+        let mut score = self.push_clauses(nodes, proximity.is_some(), doc, row);
+        if need == Need::Distance {
+            let distance = proximity::distance(&self.spans, &self.clauses[first_clause..]);
+            score = score.map(|score| score / distance);
+        }
+        if let Some(proximity) = proximity
+            && self.clauses.len() > first_clause
+        {
+            score = score.filter(|_| self.find_places(proximity, first_clause, need));
+            self.spans.truncate(first_span);
+            self.spans.append(&mut self.places);
+        }
+        self.clauses.truncate(first_clause);
+        if score.is_some() && need == Need::Spans {
+            self.spans[first_span..].sort_unstable();
+        } else {
+            self.spans.truncate(first_span);
+        }
+        score
+    }
+
+    /// Evaluates the clauses, and puts those that have words on the stacks.
+    fn push_clauses(&mut self, nodes: &[Node], strict: bool, doc: Doc, row: &Row) -> Option<f64> {
+        let mut sum = 0.0;
+        for node in nodes {
+            // An optional clause must not make a match fail by being far away.
+            let need = if strict && is_optional(node) { Need::Score } else { Need::Spans };
+            let start = self.spans.len();
+            sum += self.evaluate(node, doc, row, need)?;
+            if self.spans.len() > start {
+                self.clauses.push(start..self.spans.len());
+            }
+        }
+        Some(sum)
+    }
+
+    /// Puts the places into `places`, or only the first unless all are needed.
+    fn find_places(&mut self, proximity: Proximity, first_clause: usize, need: Need) -> bool {
+        let clauses = &mut self.clauses[first_clause..];
+        self.work += clauses.len() * self.spans.len() / 8;
+        proximity::find(proximity, &self.spans, clauses, |place| {
+            self.places.push(place);
+            need == Need::Spans
+        });
+        !self.places.is_empty()
+    }
+}
+
+fn is_optional(node: &Node) -> bool {
+    match node {
+        Node::Optional(_) => true,
+        Node::Weight(_, node) => is_optional(node),
+        _ => false,
+    }
+}
+
+/// For each term, whether its positions may be read.
+pub(super) fn positional_terms(plan: &Plan, all: bool) -> Vec<bool> {
+    fn mark(node: &Node, placed: bool, marks: &mut [bool]) {
+        match node {
+            Node::Term(term) => marks[*term] = placed,
+            Node::All | Node::Ids(_) => {}
+            Node::And(nodes, proximity) => {
+                nodes.iter().for_each(|node| mark(node, placed || proximity.is_some(), marks));
+            }
+            Node::Or(nodes) => nodes.iter().for_each(|node| mark(node, placed, marks)),
+            Node::Not(node) => mark(node, false, marks),
+            Node::Optional(node) | Node::Weight(_, node) => mark(node, placed, marks),
+        }
+    }
+    let mut marks = vec![false; plan.terms.len()];
+    plan.root.iter().for_each(|root| mark(root, all, &mut marks));
+    marks
+}
