@@ -29,7 +29,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { buffer_documents: 256, buffer_bytes: 512 << 10, memory_segment_bytes: 1 << 20 }
+        Self { buffer_documents: 512, buffer_bytes: 1 << 20, memory_segment_bytes: 1 << 20 }
     }
 }
 

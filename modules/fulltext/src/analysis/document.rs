@@ -10,6 +10,7 @@ use crate::key::{self, FieldId, Kind};
 #[derive(Clone, Debug)]
 pub struct Document {
     keys: Box<[u8]>,
+    /// The last one only marks the end.
     entries: Box<[Entry]>,
     positions: Box<[u32]>,
     pub(crate) fingerprint: Fingerprint,
@@ -20,15 +21,16 @@ pub struct Document {
     pub(crate) score: f32,
 }
 
+/// Where a key and its positions begin. They end where those of the next entry begin.
 #[derive(Clone, Debug)]
 struct Entry {
-    key: Range<usize>,
-    positions: Range<usize>,
+    key: usize,
+    positions: usize,
 }
 
 impl Document {
     pub(crate) fn key_count(&self) -> usize {
-        self.entries.len()
+        self.entries.len() - 1
     }
 
     pub(crate) fn position_count(&self) -> usize {
@@ -37,13 +39,22 @@ impl Document {
 
     /// The key at this index, and its positions.
     pub(crate) fn entry(&self, index: usize) -> Option<(&[u8], &[u32])> {
-        let entry = self.entries.get(index)?;
-        Some((&self.keys[entry.key.clone()], &self.positions[entry.positions.clone()]))
+        let [entry, next] = self.entries.get(index..)?.first_chunk()?;
+        Some((&self.keys[entry.key..next.key], &self.positions[entry.positions..next.positions]))
     }
 
     /// The entries in order, from the first whose key is not below `key`.
     pub(crate) fn entries_from(&self, key: &[u8]) -> impl Iterator<Item = (&[u8], &[u32])> {
-        let first = self.entries.partition_point(|entry| self.keys[entry.key.clone()] < *key);
+        let mut first = 0;
+        let mut end = self.key_count();
+        while first < end {
+            let middle = first.midpoint(end);
+            if self.entry(middle).is_some_and(|(found, _)| found < key) {
+                first = middle + 1;
+            } else {
+                end = middle;
+            }
+        }
         (first..).map_while(|index| self.entry(index))
     }
 
@@ -116,17 +127,17 @@ impl Occurrences {
         self.found.sort_by(|left, right| key_at(&left.0).cmp(key_at(&right.0)));
 
         let mut keys = Vec::with_capacity(self.keys.len());
-        let mut entries = Vec::with_capacity(self.found.len());
+        let mut entries = Vec::with_capacity(self.found.len() + 1);
         let mut fingerprint = Fingerprint::default();
-        let mut first = 0;
+        let mut positions = 0;
         for run in self.found.chunk_by(|left, right| key_at(&left.0) == key_at(&right.0)) {
             let key = key_at(&run[0].0);
-            let positions = first..first + run.len();
-            first = positions.end;
-            entries.push(Entry { key: keys.len()..keys.len() + key.len(), positions });
+            entries.push(Entry { key: keys.len(), positions });
+            positions += run.len();
             keys.extend_from_slice(key);
             fingerprint.insert(Fingerprint::hash(key));
         }
+        entries.push(Entry { key: keys.len(), positions });
         let mut document = Document {
             keys: keys.into(),
             entries: entries.into(),

@@ -52,7 +52,7 @@ impl Postings<'_> {
     }
 
     /// Moves to the first document from `target` on, which is not behind the cursor.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn seek(&mut self, target: Doc) -> Doc {
         match self {
             Self::Buffer(rest) => {

@@ -23,6 +23,7 @@ pub(crate) enum Node {
     Term(usize),
     All,
     Ids(Arc<RoaringBitmap>),
+    /// Of at least two nodes.
     And(Vec<Node>, Option<Proximity>),
     Or(Vec<Node>),
     Not(Box<Node>),
@@ -30,14 +31,14 @@ pub(crate) enum Node {
     Weight(f64, Box<Node>),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Proximity {
     pub(crate) slop: u32,
     pub(crate) in_order: bool,
 }
 
 impl Proximity {
-    const PHRASE: Self = Self { slop: 0, in_order: true };
+    pub(crate) const PHRASE: Self = Self { slop: 0, in_order: true };
 }
 
 /// Keys that are scored as one word.

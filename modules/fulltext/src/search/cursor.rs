@@ -41,7 +41,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves to the first document from `target` on, unless it is there or further.
-    #[inline]
+    #[inline(always)]
     pub(super) fn seek(&mut self, target: Doc) -> Doc {
         if self.doc < target {
             match &mut self.lists[..] {

@@ -74,16 +74,16 @@ impl Snapshot {
         let lists = Lists::find(state, &plan.terms, options.max_expansions, &mut pacer).await?;
         let scoring = Scoring::new(state, options.scorer, &plan.terms, &lists, &mut pacer).await?;
         let positional = matcher::positional_terms(&plan, scoring.penalizes_distance());
-        let mut matcher = Matcher::new(&scoring, root);
         for (index, part) in state.parts.iter().enumerate() {
             if !may_match(root, &|term| !lists.of(term, index).is_empty()) {
                 continue;
             }
-            matcher.cursors.clear();
+            let mut cursors = Vec::with_capacity(positional.len());
             for (term, &with_positions) in positional.iter().enumerate() {
                 let lists = lists.of(term, index);
-                matcher.cursors.push(Cursor::open(lists, with_positions, &mut pacer).await?);
+                cursors.push(Cursor::open(lists, with_positions, &mut pacer).await?);
             }
+            let mut matcher = Matcher::new(&scoring, root, part, cursors);
             walk(part, &mut matcher, filter, &mut collector, &mut pacer).await;
             collector.end_part();
         }
@@ -119,17 +119,18 @@ async fn walk(
             break;
         }
         target = doc + 1;
-        let row = part.row(doc);
+        // Most candidates of a phrase fail before their row is read.
+        let id = || part.row(doc).id;
         if let Some(ids) = filter
-            && !ids.contains(row.id)
+            && !ids.contains(id())
         {
             if filter_leads {
-                target = ids.range(row.id..).next().map_or(end, |id| part.first_from(id));
+                target = ids.range(id()..).next().map_or(end, |next| part.first_from(next));
             }
         } else if !part.deleted.contains(doc)
-            && let Some(score) = matcher.score(doc, &row)
+            && let Some(score) = matcher.score(doc)
         {
-            collector.add(Hit { id: row.id, score });
+            collector.add(Hit { id: id(), score });
         }
     }
 }

@@ -17,6 +17,17 @@ impl Span {
     }
 }
 
+/// Keeps the positions that come right after one of `earlier`. Returns whether there are any.
+#[inline]
+pub(super) fn keep_followers(positions: &mut Vec<u32>, mut earlier: &[u32]) -> bool {
+    positions.retain(|&position| {
+        let wanted = position.saturating_sub(1);
+        earlier = &earlier[earlier.iter().take_while(|&&other| other < wanted).count()..];
+        earlier.first() == Some(&wanted)
+    });
+    !positions.is_empty()
+}
+
 /// Finds the places at which all clauses are close enough.
 ///
 /// Each of `clauses` is a range of `spans` that is sorted and not empty. The ranges are used up.
@@ -46,10 +57,7 @@ fn next_in_order(spans: &[Span], clauses: &mut [Range<usize>]) -> Option<(Span, 
         clause.start +=
             spans[clause.clone()].iter().take_while(|it| it.first <= whole.first).count();
         let rest = &spans[clause.clone()];
-        let skipped = match rest.first()?.first > whole.last {
-            true => 0,
-            false => rest.partition_point(|span| span.first <= whole.last),
-        };
+        let skipped = rest.partition_point(|span| span.first <= whole.last);
         let Some(span) = rest.get(skipped) else { return Some((whole, u64::MAX)) };
         between += u64::from(span.first - whole.last - 1);
         whole.last = span.last;

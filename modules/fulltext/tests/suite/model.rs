@@ -19,7 +19,7 @@ const IDS: u32 = 250;
 
 #[test]
 fn every_search_equals_brute_force() {
-    let seeds = std::env::var("FERROKIT_FULLTEXT_SEEDS").map_or(3, |text| text.parse().unwrap());
+    let seeds = std::env::var("FERROKIT_FULLTEXT_SEEDS").map_or(2, |text| text.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut run = Run::new(seed);

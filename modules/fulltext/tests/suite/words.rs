@@ -112,12 +112,12 @@ fn fuzzy_words_are_found_in_a_large_dictionary() {
 
 #[test]
 fn a_field_can_be_added() {
-    let mut index = index_of(&["old"; 300]);
+    let mut index = index_of(&["old"; 600]);
     merge_all(&mut index);
     index.set_schema(schema(2));
     index.insert(5, index.schema().analyze([(1, "old")], Language::ENGLISH, 1.0));
     assert_eq!(found(&index, &Query::Fields(vec![1], word("old").into())), [5]);
-    assert_eq!(found(&index, &word("old")).len(), 300);
+    assert_eq!(found(&index, &word("old")).len(), 600);
 }
 
 #[test]
