@@ -13,6 +13,9 @@ pub struct Language {
 
 const LANGUAGES: &[Language] = &[
     Language::stemmed("arabic", Algorithm::Arabic),
+    Language::stemmed("armenian", Algorithm::Armenian),
+    Language::stemmed("basque", Algorithm::Basque),
+    Language::stemmed("catalan", Algorithm::Catalan),
     Language::CHINESE,
     Language::stemmed("danish", Algorithm::Danish),
     Language::stemmed("dutch", Algorithm::Dutch),
@@ -21,16 +24,23 @@ const LANGUAGES: &[Language] = &[
     Language::stemmed("french", Algorithm::French),
     Language::stemmed("german", Algorithm::German),
     Language::stemmed("greek", Algorithm::Greek),
+    Language::stemmed("hindi", Algorithm::Hindi),
     Language::stemmed("hungarian", Algorithm::Hungarian),
+    Language::stemmed("indonesian", Algorithm::Indonesian),
+    Language::stemmed("irish", Algorithm::Irish),
     Language::stemmed("italian", Algorithm::Italian),
+    Language::stemmed("lithuanian", Algorithm::Lithuanian),
+    Language::stemmed("nepali", Algorithm::Nepali),
     Language::stemmed("norwegian", Algorithm::Norwegian),
     Language::stemmed("portuguese", Algorithm::Portuguese),
     Language::stemmed("romanian", Algorithm::Romanian),
     Language::stemmed("russian", Algorithm::Russian),
+    Language::stemmed("serbian", Algorithm::Serbian),
     Language::stemmed("spanish", Algorithm::Spanish),
     Language::stemmed("swedish", Algorithm::Swedish),
     Language::stemmed("tamil", Algorithm::Tamil),
     Language::stemmed("turkish", Algorithm::Turkish),
+    Language::stemmed("yiddish", Algorithm::Yiddish),
 ];
 
 impl Language {

@@ -53,6 +53,7 @@ fn the_language_selects_the_stems_and_splits_chinese() {
         ("french", "Les chevaux courent", "cheval"),
         ("spanish", "Nosotros hablamos mucho", "hablar"),
         ("greek", "Οι άνθρωποι περπατούν", "άνθρωπος"),
+        ("indonesian", "mereka membaca buku", "baca"),
         ("chinese", "我喜欢编程", "编程"),
     ];
     for (name, text, query) in cases {
