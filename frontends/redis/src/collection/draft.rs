@@ -24,6 +24,8 @@ const KEPT_HEAD_BYTES_MAX: usize = 64 << 10;
 const KEPT_PAGE_BYTES_MAX: usize = 8 << 10;
 /// Equal bytes between two changes are written along, up to what another splice would cost.
 const GAP_BYTES_MAX: usize = 3;
+/// A shorter range is logged whole if its length changes.
+const COMPARED_BYTES_MIN: usize = 128;
 
 thread_local! {
     static SPARE: Cell<Option<Box<Draft>>> = const { Cell::new(None) };
@@ -62,11 +64,23 @@ impl Buffer {
         (is_edit && splices.as_bytes().len() < self.bytes.len()).then_some(splices)
     }
 
-    /// Replaces a range. Only the bytes that differ enter the edit, if the length stays.
+    /// Replaces a range. Only the bytes that differ enter the edit, if the length stays or a long
+    /// range grows or shrinks in one place.
     pub(super) fn splice(&mut self, range: Range<usize>, inserted: &[u8]) {
         if range.len() == inserted.len() {
             return self.overwrite(range.start, inserted);
         }
+        let shorter = range.len().min(inserted.len());
+        if shorter < COMPARED_BYTES_MIN || self.change == Change::Replaced {
+            return self.resize(range, inserted);
+        }
+        let kept = common_suffix_len(&self.bytes[range.clone()], inserted);
+        let (front, gained) = inserted[..inserted.len() - kept].split_at(shorter - kept);
+        self.overwrite(range.start, front);
+        self.resize(range.start + front.len()..range.end - kept, gained);
+    }
+
+    fn resize(&mut self, range: Range<usize>, inserted: &[u8]) {
         self.record(range.clone(), inserted);
         let len = self.bytes.len();
         let end = range.start + inserted.len();
@@ -103,6 +117,14 @@ impl Buffer {
             self.change = if is_short { Change::Edited } else { Change::Replaced };
         }
     }
+}
+
+/// Returns the number of equal bytes at the ends of two slices.
+fn common_suffix_len(old: &[u8], new: &[u8]) -> usize {
+    let words = old.as_rchunks::<8>().1.iter().rev().zip(new.as_rchunks::<8>().1.iter().rev());
+    let equal = 8 * words.take_while(|(old, new)| old == new).count();
+    let bytes = old.iter().rev().zip(new.iter().rev()).skip(equal);
+    equal + bytes.take_while(|(old, new)| old == new).count()
 }
 
 /// Returns the index of the first byte in which two slices of one length differ.

@@ -20,16 +20,27 @@ pub struct ValueWriter<'c> {
     /// The changes that have begun and not succeeded. Such a change may leave a structure half
     /// updated, so it forbids the commit.
     incomplete_changes: usize,
+    is_marked_modified: bool,
 }
 
 impl<'c> ValueWriter<'c> {
     pub(super) fn new(mut collection: Collection<'c>) -> Self {
         // Only a table of this encoding leaves the head when it grows.
         collection.set_encoding(Encoding::Large);
-        Self { reader: ValueReader::new(collection), incomplete_changes: 0 }
+        Self {
+            reader: ValueReader::new(collection),
+            incomplete_changes: 0,
+            is_marked_modified: false,
+        }
     }
 
-    /// Replaces the state. If its length stays, only the bytes that differ are logged.
+    /// Makes the commit count as a change even if no byte differs, as a SET of the same value does.
+    pub fn mark_modified(&mut self) {
+        self.is_marked_modified = true;
+    }
+
+    /// Replaces the state. Only the bytes that differ are logged, if its length stays or it grows
+    /// or shrinks in one place.
     pub fn set_state(&mut self, state: &[u8]) {
         self.reader.collection.set_note(STATE, state);
     }
@@ -104,9 +115,10 @@ impl<'c> ValueWriter<'c> {
     /// # Errors
     /// An earlier change has failed or was cancelled; the engine's errors.
     pub async fn commit(self, event: &'static str) -> Result<()> {
+        let is_marked_modified = self.is_marked_modified;
         let mut collection = self.into_collection()?;
         // An event would count as a change, and touch the key's watches.
-        if collection.is_changed() || collection.is_empty() {
+        if is_marked_modified || collection.is_changed() || collection.is_empty() {
             collection.notify(Event::new(EventClass::MODULE, event));
         }
         collection.commit().await
