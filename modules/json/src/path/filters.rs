@@ -1,0 +1,137 @@
+//! The parser of filters.
+//!
+//! ```text
+//! filter  = all ("||" all)*
+//! all     = test ("&&" test)*
+//! test    = "!" test | "(" filter ")" | operand [("==" | "!=" | "<" | "<=" | ">" | ">=" | "=~") operand]
+//! operand = ("@" | "$") segment* | string | json
+//! ```
+
+use ferrokit_module::{Refusal, Result};
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::parser::PathParser;
+use super::{Comparison, Filter, Operand, Query};
+use crate::limits::{
+    FILTER_DEPTH_MAX, FILTER_TOO_DEEP, PATH_BYTES_MAX, PATTERN_BYTES_MAX, PATTERNS_MAX,
+    TOO_MANY_PATTERNS,
+};
+use crate::value::packed::{self, tag};
+use crate::value::{Parser, as_text};
+
+/// An operator stands before those that it begins with.
+const COMPARISONS: [(&[u8], Comparison); 5] = [
+    (b"==", Comparison::Equal),
+    (b"<=", Comparison::LessOrEqual),
+    (b">=", Comparison::GreaterOrEqual),
+    (b"<", Comparison::Less),
+    (b">", Comparison::Greater),
+];
+
+impl PathParser<'_> {
+    /// Parses one level deeper. All recursion passes here.
+    pub(super) fn nested(&mut self, parse: fn(&mut Self) -> Result<Filter>) -> Result<Filter> {
+        if self.depth == FILTER_DEPTH_MAX {
+            return Err(FILTER_TOO_DEEP);
+        }
+        self.depth += 1;
+        let filter = parse(self);
+        self.depth -= 1;
+        filter
+    }
+
+    pub(super) fn filter(&mut self) -> Result<Filter> {
+        self.joined(b"||", Filter::Any, |parser| parser.joined(b"&&", Filter::All, Self::test))
+    }
+
+    fn joined(
+        &mut self,
+        operator: &[u8],
+        join: fn(Vec<Filter>) -> Filter,
+        parse: fn(&mut Self) -> Result<Filter>,
+    ) -> Result<Filter> {
+        let mut filters = vec![parse(self)?];
+        while self.take_token(operator) {
+            filters.push(parse(self)?);
+        }
+        Ok(if filters.len() == 1 { filters.remove(0) } else { join(filters) })
+    }
+
+    fn test(&mut self) -> Result<Filter> {
+        if self.take_token(b"!") {
+            return Ok(Filter::Not(Box::new(self.nested(Self::test)?)));
+        }
+        if self.take_token(b"(") {
+            let filter = self.nested(Self::filter)?;
+            return if self.take_token(b")") {
+                Ok(filter)
+            } else {
+                Err(self.refusal("expected `)`"))
+            };
+        }
+        let left = self.operand()?;
+        if self.take_token(b"=~") {
+            return self.pattern_test(left);
+        }
+        if self.take_token(b"!=") {
+            let equal = Filter::Compare(left, Comparison::Equal, self.operand()?);
+            return Ok(Filter::Not(Box::new(equal)));
+        }
+        match COMPARISONS.into_iter().find(|(operator, _)| self.take_token(operator)) {
+            Some((_, comparison)) => Ok(Filter::Compare(left, comparison, self.operand()?)),
+            None if matches!(left, Operand::Literal(_)) => {
+                Err(self.refusal("expected a comparison"))
+            }
+            None => Ok(Filter::Exists(left)),
+        }
+    }
+
+    fn pattern_test(&mut self, subject: Operand) -> Result<Filter> {
+        self.patterns += 1;
+        if self.patterns > PATTERNS_MAX {
+            return Err(TOO_MANY_PATTERNS);
+        }
+        match self.operand()? {
+            Operand::Literal(pattern) if packed::tag_of(&pattern) == tag::STRING => {
+                Ok(Filter::Matches(subject, compile_pattern(packed::contents(&pattern))?))
+            }
+            pattern => Ok(Filter::MatchesOperand(subject, pattern)),
+        }
+    }
+
+    fn operand(&mut self) -> Result<Operand> {
+        let mut query = Query::default();
+        if self.take_token(b"@") {
+            self.segments(&mut query)?;
+            return Ok(Operand::Relative(query));
+        }
+        if self.take_token(b"$") {
+            self.segments(&mut query)?;
+            self.absolute_operands += 1;
+            return Ok(Operand::Absolute(self.absolute_operands, query));
+        }
+        if let Some(string) = self.string()? {
+            return Ok(Operand::Literal(packed::assemble(tag::STRING, &[&string]).into()));
+        }
+        let mut parser = Parser::new(self.scanner.rest(), None);
+        parser.advance(usize::MAX).map_err(|_| self.refusal("expected a path or a value"))?;
+        let (value, len) = parser.finish_prefix();
+        self.scanner.position += len;
+        Ok(Operand::literal(&value))
+    }
+}
+
+/// Compiles a regular expression. It matches in linear time.
+pub(crate) fn compile_pattern(pattern: &[u8]) -> Result<Regex> {
+    if pattern.len() > PATH_BYTES_MAX {
+        return Err(Refusal::text("ERR invalid regular expression: it is too long"));
+    }
+    let mut builder = RegexBuilder::new(as_text(pattern));
+    builder.size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
+    builder.build().map_err(|error| {
+        // The lines before the last one repeat the pattern.
+        let error = error.to_string();
+        let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        Refusal::Text(format!("ERR invalid regular expression: {why}").into())
+    })
+}

@@ -1,0 +1,109 @@
+//! A document in the state and the tree of a module's value. `docs/design.md` has the reasons.
+//!
+//! A *stored value* is a packed value of at most [`INLINE_BYTES_MAX`]. A string, an array or an
+//! object that would be longer is *long*: a few bytes stand for it, and its contents are entries of
+//! the tree. The state has the stored value of the root.
+//!
+//! The functions here take stored values, and those that change one return the new one. They never
+//! free a child that they remove, because the caller may have reused its entries.
+
+pub(crate) mod arrays;
+mod editor;
+mod entries;
+pub(crate) mod objects;
+mod state;
+pub(crate) mod strings;
+mod whole;
+
+use bytes::Bytes;
+use ferrokit_module::types::{
+    PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter,
+};
+use ferrokit_module::{Refusal, Result};
+
+pub(crate) use self::editor::{Editor, Spot};
+pub(crate) use self::state::State;
+pub(crate) use self::whole::{is_self_contained, load, load_into};
+use crate::path::{Step, resolve_index};
+use crate::value::packed::{self, Values, tag};
+use crate::value::{Kind, Layout, Value, print_paced};
+
+/// A change of a value copies up to this much for each level above it.
+const INLINE_BYTES_MAX: usize = 4096;
+
+const DAMAGED: Refusal = Refusal::text("ERR the stored JSON document is damaged");
+const OLD_PAYLOAD: Refusal =
+    Refusal::text("ERR this payload is from RedisJSON 1; only those from version 2 on can be read");
+
+/// The type of JSON documents.
+#[derive(Debug, Clone, Copy)]
+pub struct Json;
+
+impl ValueType for Json {
+    const NAME: TypeName = TypeName::new("ReJSON-RL");
+    /// As in RedisJSON 2 and valkey-json, the payload is the document's text.
+    const PAYLOAD_VERSION: u16 = 3;
+
+    async fn dump(&self, value: &mut ValueReader<'_>, payload: &mut PayloadWriter) -> Result<()> {
+        let root = State::parse(value.state())?.ok_or(DAMAGED)?.root.to_vec();
+        let document = load(value, &root).await?;
+        payload.bytes(&print_paced(&document.0, Layout::default()).await?);
+        Ok(())
+    }
+
+    async fn restore(
+        &self,
+        payload: &mut PayloadReader<'_>,
+        value: &mut ValueWriter<'_>,
+    ) -> Result<()> {
+        if payload.version() != Self::PAYLOAD_VERSION {
+            return Err(OLD_PAYLOAD);
+        }
+        let document = Value::parse_paced(&payload.bytes()?, None).await?;
+        let mut editor = Editor::new(value)?;
+        editor.set_root(&document.0).await?;
+        editor.finish()
+    }
+}
+
+/// Returns a child of a stored value, if it has that child.
+#[inline]
+pub(crate) async fn child(
+    reader: &mut ValueReader<'_>,
+    parent: &Bytes,
+    step: &Step,
+) -> Result<Option<Bytes>> {
+    match (packed::tag_of(parent), step) {
+        (tag::LONG_OBJECT, Step::Name(name)) => objects::long_member(reader, parent, name).await,
+        (tag::LONG_ARRAY, Step::Index(index)) => match resolve_index(*index, arrays::len(parent)) {
+            Some(index) => Box::pin(arrays::element(reader, parent, index)).await.map(Some),
+            None => Ok(None),
+        },
+        _ => Ok(inline_child(parent, step).map(|child| parent.slice_ref(child))),
+    }
+}
+
+/// Returns a child of a value that is not long.
+#[inline]
+pub(crate) fn inline_child<'a>(parent: &'a [u8], step: &Step) -> Option<&'a [u8]> {
+    match (packed::tag_of(parent), step) {
+        (tag::OBJECT, Step::Name(name)) => {
+            packed::find_member(packed::contents(parent), name).map(|(_, value)| value)
+        }
+        (tag::ARRAY, Step::Index(index)) => {
+            let from_end = || resolve_index(*index, arrays::len(parent));
+            Values(packed::contents(parent)).nth(usize::try_from(*index).ok().or_else(from_end)?)
+        }
+        _ => None,
+    }
+}
+
+/// The bytes of a string, the elements of an array or the members of an object. 0 for the others.
+pub(crate) fn len(value: &[u8]) -> usize {
+    match Kind::of(value) {
+        Kind::String => strings::len(value),
+        Kind::Array => arrays::len(value),
+        Kind::Object => objects::len(value),
+        _ => 0,
+    }
+}
