@@ -89,8 +89,13 @@ pub async fn lengths(
     kind: Kind,
 ) -> Result<Option<Outcomes<usize>>> {
     let Some((_, values)) = open(db, key, path).await? else { return Ok(None) };
-    let len = |value: &Bytes| require(kind, value).map(|()| stored::len(value));
-    Ok(Some(values.iter().map(len).collect()))
+    let mut pacer = Pacer::default();
+    let mut outcomes = Vec::with_capacity(values.len());
+    for value in values {
+        outcomes.push(require(kind, &value).map(|()| stored::len(&value)));
+        pacer.step(value.len()).await;
+    }
+    Ok(Some(outcomes))
 }
 
 /// JSON.DEBUG MEMORY: the bytes that each value takes in its packed form.

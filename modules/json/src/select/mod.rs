@@ -174,6 +174,8 @@ impl<'s, 'c> Selection<'s, 'c> {
         let found = stored::child(self.reader, &parent.value, step).await?;
         let is_copy = packed::tag_of(&parent.value) >= tag::LONG_STRING;
         self.spend(found.as_ref().filter(|_| is_copy).map_or(0, Bytes::len)).await?;
+        // The search within a short parent is bounded, so it counts only for the pauses.
+        self.pacer.step(parent.value.len() / 4).await;
         let normalized = || match step {
             Step::Index(index @ ..0) => Step::Index(from_start(*index, arrays::len(&parent.value))),
             _ => step.clone(),

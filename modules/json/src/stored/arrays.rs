@@ -23,6 +23,8 @@ use crate::value::packed::{self, HEADER_BYTES_MAX, Values, tag};
 
 /// Only a leaf of one element is longer. A node fits into a page of the value's tree.
 const NODE_BYTES_MAX: usize = 2000;
+/// New nodes have some room, so that the first element that grows does not split them.
+const NEW_NODE_BYTES: usize = NODE_BYTES_MAX * 9 / 10;
 /// A shorter node is merged with a neighbour.
 const NODE_BYTES_MIN: usize = NODE_BYTES_MAX / 4;
 /// The root lies in the array's parent, which should stay short.
@@ -287,7 +289,7 @@ fn first_node_len(height: u8, items: &[u8]) -> Result<usize> {
     if items.len() <= NODE_BYTES_MAX {
         return Ok(items.len());
     }
-    let even_share = items.len().div_ceil(items.len().div_ceil(NODE_BYTES_MAX));
+    let even_share = items.len().div_ceil(items.len().div_ceil(NEW_NODE_BYTES));
     if height > 0 {
         return Ok(even_share.next_multiple_of(PART_BYTES));
     }
