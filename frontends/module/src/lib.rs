@@ -22,7 +22,7 @@ pub mod syntax;
 pub use declaration::{Arity, Declaration, FindKeys, IsSecret};
 /// The engine contract: clocks, times and errors.
 pub use ferrokit_engine as engine;
-pub use ferrokit_protocol::{Command, Protocol, Reply, shown};
+pub use ferrokit_protocol::{Command, OwnedCommand, Protocol, Reply, shown};
 /// Redis' data model: what a [`Db`] can do.
 pub use ferrokit_redis as redis;
 pub use ferrokit_redis::{Db, End, Refusal, Result, commit, types};

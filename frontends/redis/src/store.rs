@@ -382,6 +382,12 @@ impl Store {
     #[inline]
     pub(crate) fn tell_observer(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
         self.followers.note(keyspace, key);
+        self.tell_observer_only(keyspace, key, client);
+    }
+
+    /// Like [`tell_observer`](Self::tell_observer), for a write that concerns no follower.
+    #[inline]
+    pub(crate) fn tell_observer_only(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
         if self.interest().includes(Interest::MODIFICATIONS)
             && let Some(observer) = self.observer.get()
         {

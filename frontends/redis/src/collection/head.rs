@@ -9,6 +9,7 @@ use ferrokit_engine::{Edit, Entry, Parts, Span, Update};
 
 use super::Sharing;
 use super::header::Header;
+use super::kind::Kind;
 use crate::db::Db;
 use crate::events::{EventClass, Interest};
 use crate::refusal::Result;
@@ -50,6 +51,14 @@ impl Db<'_> {
         Ok(is_done)
     }
 
+    /// Whether a write whose event has this class may do without a claim.
+    #[inline]
+    pub(super) fn may_edit_head(&self, class: EventClass) -> bool {
+        // Only a claim sends the events of several writers in the order of their writes.
+        let has_event = self.store.interest().includes(Interest::in_events(class));
+        !has_event && self.overlay.is_none() && !matches!(self.sharing, Sharing::Combined(_))
+    }
+
     /// Edits the head of a collection, unless it has another type or `change` returns `None`.
     pub(super) async fn edit_head<T: Send>(
         &mut self,
@@ -58,9 +67,7 @@ impl Db<'_> {
         span: Span,
         change: impl Fn(Head<'_>, &mut Edit) -> Option<T> + Sync,
     ) -> Result<Option<T>> {
-        // Only a claim sends the events of several writers in the order of their writes.
-        let has_event = self.store.interest().includes(Interest::in_events(class));
-        if has_event || self.overlay.is_some() || matches!(self.sharing, Sharing::Combined(_)) {
+        if !self.may_edit_head(class) {
             return Ok(None);
         }
         let mut outcome = None;
@@ -98,8 +105,8 @@ impl Db<'_> {
 impl<'a> Head<'a> {
     /// Returns `None` for another type, and for a damaged head.
     #[inline]
-    fn parse(bytes: &'a [u8], value_len: usize, kind: Type) -> Option<Self> {
-        let mut contents = bytes.strip_prefix(&[kind.mark()])?;
+    pub(super) fn parse(bytes: &'a [u8], value_len: usize, kind: impl Into<Kind>) -> Option<Self> {
+        let mut contents = kind.into().strip_from(bytes)?;
         let header = Header::take(&mut contents)?;
         let header_len = bytes.len() - contents.len();
         (header_len + header.contents_len() == value_len).then_some(Self {

@@ -52,6 +52,7 @@ pub(crate) use self::registry::TypeRegistry;
 pub(crate) use self::structure::export;
 pub use self::structure::{AnyContents, ModuleContents};
 pub use self::writer::ValueWriter;
+pub use crate::collection::StateEdit;
 pub use crate::dump::{DumpError, PayloadReader, PayloadWriter};
 use crate::refusal::Result;
 
@@ -71,6 +72,10 @@ pub(crate) mod layout {
 pub trait ValueType: Send + Sync + 'static {
     /// What TYPE answers. Stored values and payloads name their type by it, so it must not change.
     const NAME: TypeName;
+
+    /// Whether [followers](crate::follow) learn of an [`edit_state`](crate::Db::edit_state). A type
+    /// whose indexes do not depend on its state can spare them that.
+    const IS_STATE_FOLLOWED: bool = true;
 
     /// The version of the payloads that [`dump`](Self::dump) writes, up to 1023. RESTORE refuses a
     /// later one. Stored values have no version, unless the type keeps one in their state.

@@ -69,7 +69,7 @@ impl TypeRegistry {
     }
 
     /// Fails unless `T` itself is registered. Another type of its name would misread the values.
-    pub(super) fn require<T: ValueType>(&self) -> Result<()> {
+    pub(crate) fn require<T: ValueType>(&self) -> Result<()> {
         let is_registered = self.0.iter().any(|it| it.rust_type == TypeId::of::<T>());
         if is_registered { Ok(()) } else { Err(not_registered(T::NAME)) }
     }

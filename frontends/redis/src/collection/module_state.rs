@@ -1,0 +1,87 @@
+//! [`StateEdit`]: overwrites bytes of the state of a module's value, in its [head](super::head).
+
+use ferrokit_engine::{Edit, Parts, Span, Update};
+
+use super::head::{Head, splice_difference};
+use super::kind::Kind;
+use crate::db::Db;
+use crate::events::EventClass;
+use crate::refusal::Result;
+use crate::types::ValueType;
+use crate::types::layout::STATE;
+
+/// The state of a value during [`Db::edit_state`].
+pub struct StateEdit<'a> {
+    state: &'a [u8],
+    /// The offset of the state in the head.
+    start: usize,
+    edit: &'a mut Edit,
+}
+
+impl<'a> StateEdit<'a> {
+    /// The state, without the writes of this edit.
+    #[inline]
+    pub fn state(&self) -> &'a [u8] {
+        self.state
+    }
+
+    /// Overwrites bytes that no earlier write of this edit has covered. Those at both ends that stay
+    /// the same are not logged.
+    ///
+    /// # Panics
+    /// If they do not lie within the state.
+    #[inline]
+    pub fn write(&mut self, offset: usize, bytes: &[u8]) {
+        let old = &self.state[offset..][..bytes.len()];
+        splice_difference(self.start + offset, old, bytes, self.edit);
+    }
+}
+
+impl Db<'_> {
+    /// Overwrites bytes of a value's state atomically, and returns what `change` returns. That is one
+    /// edit of the engine, and much cheaper than [`write_value`](Self::write_value). `change` may be
+    /// called more than once, and must not block.
+    ///
+    /// `None` means that nothing was done, and the caller should use `write_value`: `change` has
+    /// returned `None`, the key holds no such value, this view is inside a transaction, or the
+    /// keyspace events of modules are on.
+    ///
+    /// # Errors
+    /// `T` is not registered; the engine's errors.
+    #[inline]
+    pub async fn edit_state<T: ValueType, R: Send>(
+        &mut self,
+        key: &[u8],
+        change: impl Fn(&mut StateEdit<'_>) -> Option<R> + Sync,
+    ) -> Result<Option<R>> {
+        self.store.types.require::<T>()?;
+        if !self.may_edit_head(EventClass::MODULE) {
+            return Ok(None);
+        }
+        let mut outcome = None;
+        let mut if_possible = |current: Option<Parts<'_>>, edit: &mut Edit| {
+            outcome = current.and_then(|parts| {
+                let bytes = parts.span(Span::ALL)?;
+                let head = Head::parse(bytes, bytes.len(), Kind::Module(T::NAME))?;
+                let state = head.elements_of(STATE)?;
+                change(&mut StateEdit { state, start: head.start_of(STATE), edit })
+            });
+            match outcome {
+                Some(_) => Update::Put { expire_at: current.and_then(|parts| parts.expire_at) },
+                None => Update::Keep,
+            }
+        };
+        // An attempt that fails must not count as a second access.
+        let mut db = self.at(self.keyspace).without_touching();
+        db.edit_entry(key, &[Span::ALL], &mut if_possible).await?;
+        if outcome.is_some() {
+            self.touch(key);
+            self.tally.changes += 1;
+            match T::IS_STATE_FOLLOWED {
+                true => self.store.tell_observer(self.keyspace, key, self.client),
+                false => self.store.tell_observer_only(self.keyspace, key, self.client),
+            }
+        }
+        Ok(outcome)
+    }
+}
