@@ -148,7 +148,7 @@ impl<'a> Head<'a> {
     }
 
     /// Adds the splice that writes the header. It must be the last one.
-    pub(super) fn write_header(&self, kind: Type, edit: &mut Edit) {
+    pub(super) fn write_header(&self, kind: impl Into<Kind>, edit: &mut Edit) {
         splice_difference(
             0,
             &self.bytes[..self.header_len],

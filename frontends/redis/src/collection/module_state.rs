@@ -1,5 +1,7 @@
 //! [`StateEdit`]: overwrites bytes of the state of a module's value, in its [head](super::head).
 
+use std::ops::Range;
+
 use ferrokit_engine::{Edit, Parts, Span, Update};
 
 use super::head::{Head, splice_difference};
@@ -15,6 +17,8 @@ pub struct StateEdit<'a> {
     state: &'a [u8],
     /// The offset of the state in the head.
     start: usize,
+    /// The length of the state after the edit.
+    len: usize,
     edit: &'a mut Edit,
 }
 
@@ -35,10 +39,22 @@ impl<'a> StateEdit<'a> {
         let old = &self.state[offset..][..bytes.len()];
         splice_difference(self.start + offset, old, bytes, self.edit);
     }
+
+    /// Replaces a range by bytes of any length. Later writes of this edit must lie before it.
+    ///
+    /// # Panics
+    /// If the range does not lie within the state, or the state would become empty.
+    #[inline]
+    pub fn splice(&mut self, range: Range<usize>, bytes: &[u8]) {
+        let old = &self.state[range.clone()];
+        self.len = self.len - old.len() + bytes.len();
+        assert!(self.len > 0, "an edit cannot remove the state");
+        splice_difference(self.start + range.start, old, bytes, self.edit);
+    }
 }
 
 impl Db<'_> {
-    /// Overwrites bytes of a value's state atomically, and returns what `change` returns. That is one
+    /// Changes bytes of a value's state atomically, and returns what `change` returns. That is one
     /// edit of the engine, and much cheaper than [`write_value`](Self::write_value). `change` may be
     /// called more than once, and must not block.
     ///
@@ -62,9 +78,16 @@ impl Db<'_> {
         let mut if_possible = |current: Option<Parts<'_>>, edit: &mut Edit| {
             outcome = current.and_then(|parts| {
                 let bytes = parts.span(Span::ALL)?;
-                let head = Head::parse(bytes, bytes.len(), Kind::Module(T::NAME))?;
+                let mut head = Head::parse(bytes, bytes.len(), Kind::Module(T::NAME))?;
                 let state = head.elements_of(STATE)?;
-                change(&mut StateEdit { state, start: head.start_of(STATE), edit })
+                let mut state_edit =
+                    StateEdit { state, start: head.start_of(STATE), len: state.len(), edit };
+                let outcome = change(&mut state_edit)?;
+                if state_edit.len != state.len() {
+                    head.header.sections[STATE].len = state_edit.len;
+                    head.write_header(Kind::Module(T::NAME), edit);
+                }
+                Some(outcome)
             });
             match outcome {
                 Some(_) => Update::Put { expire_at: current.and_then(|parts| parts.expire_at) },
