@@ -5,14 +5,14 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use ferrokit_module::redis::Condition;
-use ferrokit_module::types::ValueWriter;
+use ferrokit_module::types::{StateEdit, ValueWriter};
 use ferrokit_module::{Db, Refusal, Result};
 
 use super::locations::{self, check_depth};
 use super::{NO_DOCUMENT, no_such_path};
 use crate::pacer::Pacer;
 use crate::path::Step;
-use crate::stored::{self, Editor, Spot};
+use crate::stored::{self, Editor, Spot, replace_in_place};
 use crate::value::packed::{self, Pairs, tag};
 use crate::{Json, Kind, Number, Path, Value};
 
@@ -27,6 +27,23 @@ const EMPTY_OBJECT: &[u8] = &[tag::OBJECT, 0];
 ///
 /// The key keeps its expiry. A new key needs the root as its path.
 pub async fn set(
+    db: &mut Db<'_>,
+    key: &[u8],
+    path: &Path,
+    value: &Value,
+    condition: Condition,
+) -> Result<bool> {
+    if path.is_definite() && !path.is_root() && condition != Condition::IfAbsent {
+        let replace =
+            |state: &mut StateEdit<'_>| replace_in_place(state, &path.query.steps, &value.0);
+        if db.edit_state::<Json, _>(key, replace).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Box::pin(open_and_set(db, key, path, value, condition)).await
+}
+
+async fn open_and_set(
     db: &mut Db<'_>,
     key: &[u8],
     path: &Path,

@@ -10,6 +10,7 @@
 pub(crate) mod arrays;
 mod editor;
 mod entries;
+mod in_place;
 pub(crate) mod objects;
 mod state;
 pub(crate) mod strings;
@@ -22,6 +23,7 @@ use ferrokit_module::types::{
 use ferrokit_module::{Refusal, Result};
 
 pub(crate) use self::editor::{Editor, Spot};
+pub(crate) use self::in_place::replace_in_place;
 pub(crate) use self::state::State;
 pub(crate) use self::whole::{is_self_contained, load, load_into};
 use crate::path::{Step, resolve_index};

@@ -13,6 +13,8 @@
 
 use std::ops::Range;
 
+use smallvec::{SmallVec, smallvec};
+
 /// The first byte of a value. The stored form depends on these.
 pub(crate) mod tag {
     pub(crate) const NULL: u8 = 0;
@@ -136,13 +138,18 @@ pub(crate) fn is_deeper_than(value: &[u8], levels: usize) -> bool {
     }
 }
 
+/// Returns the bytes that follow the tag of a value with contents of this length.
+pub(crate) fn encode_len(len: usize) -> SmallVec<[u8; 8]> {
+    let [a, b, c, d] = (len as u32).to_le_bytes();
+    if len < WIDE.into() { smallvec![a] } else { smallvec![WIDE, a, b, c, d] }
+}
+
 #[inline]
 fn push_len(out: &mut Vec<u8>, len: usize) {
     if len < WIDE.into() {
         out.push(len as u8);
     } else {
-        out.push(WIDE);
-        out.extend_from_slice(&(len as u32).to_le_bytes());
+        out.extend_from_slice(&encode_len(len));
     }
 }
 

@@ -63,6 +63,18 @@ fn insertions_and_removals_in_the_middle_of_an_array_log_little() {
 }
 
 #[test]
+fn a_field_grows_and_shrinks_through_all_forms() {
+    let case = Case::with(r#"{"a":[0,{"b":"","c":1}],"d":2}"#);
+    let lengths = (220..270).chain(4040..4110);
+    for len in lengths.clone().chain(lengths.rev()) {
+        let text = format!("\"{}\"", "t".repeat(len));
+        case.set("$.a[1].b", &text).unwrap();
+        assert_eq!(case.get(".").unwrap(), format!(r#"{{"a":[0,{{"b":{text},"c":1}}],"d":2}}"#));
+    }
+    assert_eq!(case.entries(), 0);
+}
+
+#[test]
 fn a_document_that_shrinks_is_one_entry_again() {
     let case = Case::with(&object_of(1000, |number| format!("{number}")));
     assert_eq!(case.entries(), 1000);
