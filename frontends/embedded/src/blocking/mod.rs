@@ -13,6 +13,8 @@
 //! ```
 
 mod collections;
+#[cfg(feature = "json")]
+mod json;
 mod optimistic;
 
 use std::path::Path;
@@ -23,6 +25,8 @@ use ferrokit_engine::{CheckpointInfo, Durability, KeyspaceLen, block_on};
 use ferrokit_redis::Type;
 
 pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream};
+#[cfg(feature = "json")]
+pub use self::json::Document;
 pub use self::optimistic::OptimisticTransaction;
 use crate::error::Result;
 use crate::{Batch, Builder, IntoKeyRange};

@@ -76,6 +76,8 @@ mod consumer;
 mod elements;
 mod group;
 mod hash;
+#[cfg(feature = "json")]
+pub mod json;
 mod list;
 mod set;
 mod sorted_ranges;

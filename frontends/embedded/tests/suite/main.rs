@@ -11,6 +11,8 @@ mod durability;
 mod examples;
 mod executors;
 mod fairness;
+#[cfg(feature = "json")]
+mod json;
 mod keys;
 mod layers;
 mod model;

@@ -1,0 +1,65 @@
+//! The handle of a [JSON document](crate::json), blocking.
+
+use ferrokit_engine::block_on;
+
+use super::{Ferrokit, OptimisticTransaction, blocking};
+use crate::Result;
+use crate::json::{self, Arithmetic, Condition, Kind, Number, Outcomes, Value};
+
+/// [`json::Document`], blocking.
+#[derive(Debug, Clone)]
+pub struct Document<'a>(json::Document<'a>);
+
+impl Ferrokit {
+    /// A handle of the JSON document under a key.
+    pub fn json(&self, key: impl AsRef<[u8]>) -> Document<'static> {
+        self.as_async().json(key).blocking()
+    }
+}
+
+impl OptimisticTransaction {
+    /// A handle of the JSON document under a key, inside this transaction.
+    pub fn json(&self, key: impl AsRef<[u8]>) -> Document<'static> {
+        self.as_async().json(key).blocking()
+    }
+}
+
+impl<'a> json::Document<'a> {
+    /// The handle without futures, in the same store or transaction.
+    pub fn blocking(self) -> Document<'a> {
+        Document(self)
+    }
+}
+
+impl<'a> Document<'a> {
+    /// The handle with futures.
+    pub fn as_async(&self) -> &json::Document<'a> {
+        &self.0
+    }
+
+    blocking! { crate::json::Document:
+        get(path: &str) -> Option<Value>;
+        select(path: &str) -> Vec<Value>;
+        kinds(path: &str) -> Vec<Kind>;
+        lengths(path: &str, kind: Kind) -> Outcomes<usize>;
+        names(path: &str) -> Outcomes<Vec<String>>;
+        position(path: &str, value: &str) -> Outcomes<Option<usize>>;
+        set(path: &str, value: &str) -> bool;
+        set_if(path: &str, value: &str, condition: Condition) -> bool;
+        merge(path: &str, patch: &str) -> bool;
+        remove(path: &str) -> usize;
+        clear(path: &str) -> usize;
+        incr_by(path: &str, delta: impl Into<Number> + Send) -> Outcomes<Number>;
+        calculate(
+            path: &str,
+            arithmetic: Arithmetic,
+            operand: impl Into<Number> + Send
+        ) -> Outcomes<Number>;
+        toggle(path: &str) -> Outcomes<bool>;
+        append(path: &str, suffix: &str) -> Outcomes<usize>;
+        push(path: &str, value: &str) -> Outcomes<usize>;
+        insert(path: &str, index: i64, value: &str) -> Outcomes<usize>;
+        pop(path: &str, index: i64) -> Outcomes<Option<Value>>;
+        trim(path: &str, first: i64, last: i64) -> Outcomes<usize>;
+    }
+}
