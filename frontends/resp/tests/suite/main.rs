@@ -18,6 +18,8 @@ mod faults;
 mod hostile;
 mod hot_keys;
 mod introspection;
+#[cfg(feature = "json")]
+mod json;
 mod key_specs;
 mod lifecycle;
 mod linearizability;

@@ -4,6 +4,8 @@
 
 mod failover;
 mod forwarding;
+#[cfg(feature = "json")]
+mod json;
 mod membership;
 mod moves;
 mod routing;

@@ -22,7 +22,7 @@ pub(super) const ORIGINALS: usize = 15;
 /// The keys that rows may change.
 pub(super) const KEYS: &[&str] = &[
     "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset", "zset2",
-    "words", "later", "geo", "stream", "event", "session",
+    "words", "later", "geo", "stream", "event", "session", "document",
 ];
 /// The keys that are absent at the start of each row.
 pub(super) const ABSENT_KEYS: &[&str] = &["new", "queue", "ranking"];
@@ -159,6 +159,7 @@ impl Ballast {
         .trim_end()
         .to_owned();
         let mut add = |line: &str| write!(lines, "\n{line}").unwrap();
+        add(&format!("JSON.SET document $ {}", self.document()));
         match self {
             Self::Expiry | Self::HugeExpiry => {
                 KEYS.iter().for_each(|key| add(&format!("EXPIRE {key} 5")))
@@ -177,6 +178,16 @@ impl Ballast {
             _ => {}
         }
         lines
+    }
+
+    /// Returns a JSON text whose string, array and object grow with the ballast.
+    fn document(self) -> String {
+        let long = "m".repeat(self.element_bytes());
+        let elements = self.repeat(Self::Large, |_, name| format!(r#","{name}""#));
+        let members = self.repeat(Self::Large, |_, name| format!(r#","{name}":1"#));
+        let array = format!(r#"[1,2,3,"{long}"{elements},8,9]"#);
+        let object = format!(r#"{{"n":1,"flag":true,"inner":[1],"long":"{long}"{members}}}"#);
+        format!(r#"{{"n":1,"text":"{long}","array":{array},"object":{object}}}"#)
     }
 
     /// Returns the requests of the clients that wait. No row adds an entry after 9000-0.
