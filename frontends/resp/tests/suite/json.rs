@@ -74,7 +74,8 @@ fn documents_survive_a_kill_and_are_in_a_checkpoint() {
 
 #[test]
 fn documents_are_evicted() {
-    let server = TestServer::on("memory:");
+    // With this engine the limit is about the whole process.
+    let server = ChildServer::start(&["--engine", "memory:"]);
     let mut client = server.client();
     let limit = info_field(&mut client, "used_memory").parse::<u64>().unwrap() + 600_000;
     client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"), OK);
