@@ -1,0 +1,192 @@
+//! The handlers of the commands that write.
+
+use ferrokit_module::{Access, Call, Frontend, Outcome, Refusal, Result};
+
+use super::replies::unsigned;
+use super::words::{Words, aggregator};
+use crate::aggregate::Buckets;
+use crate::errors::{self, refusals, require};
+use crate::labels::Labels;
+use crate::options::{DuplicatePolicy, Encoding, Ignore, Options};
+use crate::write::{self, Change, Write};
+
+refusals! {
+    UNKNOWN_ENCODING = "unknown ENCODING parameter";
+    UNKNOWN_POLICY = "Unknown DUPLICATE_POLICY";
+}
+
+const CROSS_SLOT: Refusal = Refusal::text("CROSSSLOT Keys in request don't hash to the same slot");
+const FORBIDDEN: Refusal =
+    Refusal::text("NOPERM No permissions to access the destination of a compaction rule");
+
+pub(super) async fn create(call: &mut Call<'_>) -> Outcome {
+    let options = options(&mut Words::new(call.args, 2), |_| Ok(false))?;
+    write::create(&mut call.db, call.args.at(1), &options).await?;
+    call.reply.ok();
+    Ok(())
+}
+
+pub(super) async fn alter(call: &mut Call<'_>) -> Outcome {
+    let options = options(&mut Words::new(call.args, 2), |_| Ok(false))?;
+    write::alter(&mut call.db, call.args.at(1), &options).await?;
+    call.reply.ok();
+    Ok(())
+}
+
+pub(super) async fn add(call: &mut Call<'_>) -> Outcome {
+    let mut words = Words::new(call.args, 2);
+    let timestamp = words.timestamp()?;
+    let value = words.value()?;
+    let mut on_duplicate = None;
+    let options = options(&mut words, |words| {
+        let is_next = words.take("ON_DUPLICATE");
+        if is_next {
+            on_duplicate = Some(policy(words)?);
+        }
+        Ok(is_next)
+    })?;
+    apply(call, Change::Add { timestamp, value, on_duplicate }, Some(&options)).await
+}
+
+pub(super) async fn increment(call: &mut Call<'_>, is_decrement: bool) -> Outcome {
+    let mut words = Words::new(call.args, 2);
+    let amount = words.value()?;
+    let mut timestamp = None;
+    let options = options(&mut words, |words| {
+        let is_next = words.take("TIMESTAMP");
+        if is_next {
+            timestamp = words.timestamp()?;
+        }
+        Ok(is_next)
+    })?;
+    let change = match is_decrement {
+        true => Change::Decrement { timestamp, subtrahend: amount },
+        false => Change::Increment { timestamp, addend: amount },
+    };
+    apply(call, change, Some(&options)).await
+}
+
+pub(super) async fn delete(call: &mut Call<'_>) -> Outcome {
+    let mut words = Words::new(call.args, 2);
+    let change = Change::Delete { from: words.start_of_range()?, to: words.end_of_range()? };
+    apply(call, change, None).await
+}
+
+#[inline]
+async fn apply(call: &mut Call<'_>, change: Change, if_absent: Option<&Options>) -> Outcome {
+    let frontend = call.frontend;
+    let admit = |source: &[u8], destination: &[u8]| admit(frontend, source, destination);
+    let write = Write { key: call.args.at(1), change, if_absent };
+    let result = write::apply(&mut call.db, write, &admit).await?;
+    unsigned(call.reply, result);
+    Ok(())
+}
+
+pub(super) async fn add_many(call: &mut Call<'_>) -> Outcome {
+    if call.args.len() % 3 != 1 {
+        return Err(Refusal::wrong_arity("ts.madd"));
+    }
+    let parse = |index| {
+        let mut words = Words::new(call.args, index + 1);
+        let change = Change::Add {
+            timestamp: words.timestamp()?,
+            value: words.value()?,
+            on_duplicate: None,
+        };
+        Ok(Write { key: call.args.at(index), change, if_absent: None })
+    };
+    let parsed: Vec<Result<Write<'_>>> = (1..call.args.len()).step_by(3).map(parse).collect();
+    let writes: Vec<_> = parsed.iter().flatten().copied().collect();
+    let frontend = call.frontend;
+    let admit = |source: &[u8], destination: &[u8]| admit(frontend, source, destination);
+    let mut results = write::apply_all(&mut call.db, &writes, &admit).await?.into_iter();
+    call.reply.array(parsed.len());
+    for result in parsed.into_iter().filter_map(|it| it.err().map(Err).or_else(|| results.next())) {
+        match result {
+            Ok(timestamp) => unsigned(call.reply, timestamp),
+            Err(refusal) => call.reply.error(&refusal.into_text()),
+        }
+    }
+    Ok(())
+}
+
+/// A rule across slots can only come from a server without a cluster. It ends, because its
+/// destination may move to another shard at any time.
+fn admit(frontend: &dyn Frontend, source: &[u8], destination: &[u8]) -> Result<bool> {
+    require(frontend.may_use(destination, Access::CHANGED), FORBIDDEN)?;
+    Ok(!frontend.separates(source, destination))
+}
+
+pub(super) async fn create_rule(call: &mut Call<'_>) -> Outcome {
+    let source = call.args.at(1);
+    let destination = call.args.at(2);
+    let mut words = Words::new(call.args, 3);
+    if !words.take("AGGREGATION") {
+        return Err(words.unknown());
+    }
+    let aggregator = aggregator(words.word()?)?;
+    let duration = words.unsigned(errors::BAD_DURATION)?;
+    let alignment =
+        if words.peek().is_some() { words.unsigned(errors::BAD_TIMESTAMP)? } else { 0 };
+    words.end()?;
+    require(!call.frontend.separates(source, destination), CROSS_SLOT)?;
+    let buckets = Buckets::new(duration, alignment)?;
+    write::create_rule(&mut call.db, source, destination, aggregator, buckets).await?;
+    call.reply.ok();
+    Ok(())
+}
+
+pub(super) async fn delete_rule(call: &mut Call<'_>) -> Outcome {
+    write::delete_rule(&mut call.db, call.args.at(1), call.args.at(2)).await?;
+    call.reply.ok();
+    Ok(())
+}
+
+/// Takes all remaining words. `take_own` returns whether it has taken an option of its command.
+#[inline]
+pub(super) fn options(
+    words: &mut Words<'_>,
+    mut take_own: impl FnMut(&mut Words<'_>) -> Result<bool>,
+) -> Result<Options> {
+    let mut options = Options::NONE;
+    while words.peek().is_some() {
+        if !take_own(words)? {
+            take_option(words, &mut options)?;
+        }
+    }
+    Ok(options)
+}
+
+fn take_option(words: &mut Words<'_>, options: &mut Options) -> Result<()> {
+    if words.take("RETENTION") {
+        options.retention = Some(words.unsigned(errors::BAD_RETENTION)?);
+    } else if words.take("ENCODING") {
+        options.encoding = Some(words.choice(&Encoding::ALL, Encoding::name, UNKNOWN_ENCODING)?);
+    } else if words.take("UNCOMPRESSED") {
+        // Older clients send the encoding without its keyword.
+        options.encoding = Some(Encoding::Uncompressed);
+    } else if words.take("COMPRESSED") {
+        options.encoding = Some(Encoding::Compressed);
+    } else if words.take("CHUNK_SIZE") {
+        let size = words.unsigned(errors::BAD_CHUNK_SIZE)?;
+        options.chunk_size = Some(size.try_into().map_err(|_| errors::BAD_CHUNK_SIZE)?);
+    } else if words.take("DUPLICATE_POLICY") {
+        options.duplicate_policy = Some(policy(words)?);
+    } else if words.take("IGNORE") {
+        let max_time_diff = words.unsigned(errors::BAD_IGNORE)?;
+        let max_value_diff = words.number(errors::BAD_IGNORE)?;
+        options.ignore = Some(Ignore { max_time_diff, max_value_diff });
+    } else if words.take("LABELS") {
+        let rest = words.until(&[]);
+        let (pairs, odd) = rest.as_chunks();
+        require(odd.is_empty(), errors::BAD_LABELS)?;
+        options.labels = Some(Labels::new(pairs.iter().map(|[name, value]| (name, value)))?);
+    } else {
+        return Err(words.unknown());
+    }
+    Ok(())
+}
+
+fn policy(words: &mut Words<'_>) -> Result<DuplicatePolicy> {
+    words.choice(&DuplicatePolicy::ALL, DuplicatePolicy::name, UNKNOWN_POLICY)
+}
