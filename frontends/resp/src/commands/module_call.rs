@@ -33,10 +33,14 @@ pub(super) async fn run(cx: &mut Context<'_>, handler: &dyn Handler) -> Outcome 
         }
         return Ok(());
     };
-    let mut scope = cx.db.begin(keys).await;
-    let call = Call::new(args, cx.db.within(&mut scope), cx.reply);
-    run_checked(entry, handler, call.served_by(&frontend, reach)).await?;
-    cx.db.commit(scope).await
+    // Boxed, because each call would otherwise copy a future with room for a transaction.
+    Box::pin(async {
+        let mut scope = cx.db.begin(keys).await;
+        let call = Call::new(args, cx.db.within(&mut scope), cx.reply);
+        run_checked(entry, handler, call.served_by(&frontend, reach)).await?;
+        cx.db.commit(scope).await
+    })
+    .await
 }
 
 fn reach_of(cx: &Context<'_>) -> Result<Reach, Refusal> {
