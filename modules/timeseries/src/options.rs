@@ -98,8 +98,8 @@ pub struct Settings {
     pub encoding: Encoding,
     /// The most bytes of samples in a chunk. No chunk has more than 480.
     pub chunk_size: u32,
-    /// What a sample does to one that has its timestamp.
-    pub duplicate_policy: DuplicatePolicy,
+    /// What a sample does to one that has its timestamp. If none was set, it is refused.
+    pub duplicate_policy: Option<DuplicatePolicy>,
     /// Which samples are dropped.
     pub ignore: Ignore,
 }
@@ -110,7 +110,7 @@ impl Default for Settings {
             retention: 0,
             encoding: Encoding::default(),
             chunk_size: 4096,
-            duplicate_policy: DuplicatePolicy::default(),
+            duplicate_policy: None,
             ignore: Ignore::default(),
         }
     }
@@ -163,7 +163,7 @@ impl Options {
             retention: self.retention.unwrap_or(old.retention),
             encoding: self.encoding.unwrap_or(old.encoding),
             chunk_size: self.chunk_size.unwrap_or(old.chunk_size),
-            duplicate_policy: self.duplicate_policy.unwrap_or(old.duplicate_policy),
+            duplicate_policy: self.duplicate_policy.or(old.duplicate_policy),
             ignore: self.ignore.unwrap_or(old.ignore),
         };
         settings.check().map(|()| settings)

@@ -103,8 +103,8 @@ fn declare_settings(module: &mut Module) {
 
 fn declare_changes(module: &mut Module) {
     module
-        .command("ts.add", AtLeast(4), writes::add)
-        .flags(ADDS_SAMPLES)
+        .command("ts.add", AtLeast(4), writes::changing(writes::add))
+        .flags(ADDS_SAMPLES | Flags::FAST)
         .keys(Keys::at(1, Access::CHANGED))
         .summary("Adds a sample to a time series, which it makes if needed.")
         .arguments(arguments!(
@@ -125,10 +125,12 @@ fn declare_changes(module: &mut Module) {
         ("ts.decrby", true, "Adds a sample that is the newest one minus a number."),
     ] {
         module
-            .command(name, AtLeast(3), async move |call| {
-                writes::increment(call, is_decrement).await
-            })
-            .flags(ADDS_SAMPLES)
+            .command(
+                name,
+                AtLeast(3),
+                writes::changing(move |it| writes::increment(it, is_decrement)),
+            )
+            .flags(ADDS_SAMPLES | Flags::FAST)
             .keys(Keys::at(1, Access::CHANGED))
             .summary(summary)
             .arguments(arguments!(
@@ -137,7 +139,7 @@ fn declare_changes(module: &mut Module) {
             .complexity("O(R) for R rules");
     }
     module
-        .command("ts.del", Exactly(4), writes::delete)
+        .command("ts.del", Exactly(4), writes::changing(writes::delete))
         .flags(CHANGES_SAMPLES)
         .keys(Keys::at(1, Access::RW | Access::DELETE))
         .summary("Removes the samples between two timestamps.")

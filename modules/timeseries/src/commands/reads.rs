@@ -108,7 +108,10 @@ fn write_info(reply: &mut Reply, info: &Info) {
     field(reply, "chunkCount").count(info.chunks);
     field(reply, "chunkSize").integer(settings.chunk_size.into());
     field(reply, "chunkType").status(settings.encoding.name());
-    field(reply, "duplicatePolicy").status(settings.duplicate_policy.name());
+    match settings.duplicate_policy {
+        Some(policy) => field(reply, "duplicatePolicy").status(policy.name()),
+        None => field(reply, "duplicatePolicy").null(),
+    }
     let labels: Vec<_> = info.labels.iter().map(|(name, value)| (name, Some(value))).collect();
     replies::labels(field(reply, "labels"), &labels);
     field(reply, "sourceKey").bulk_or_null(info.source.as_deref());

@@ -101,7 +101,7 @@ impl<'a> Words<'a> {
     #[inline]
     pub(super) fn value(&mut self) -> Result<f64> {
         let word = self.word()?;
-        match parse_score(word) {
+        match short_decimal(word).or_else(|| parse_score(word)) {
             Some(value) if value.is_finite() => Ok(value),
             _ if ["nan", "+nan", "-nan"].iter().any(|it| is(word, it)) => Ok(f64::NAN),
             _ => Err(errors::BAD_VALUE),
@@ -119,6 +119,29 @@ impl<'a> Words<'a> {
     }
 }
 
+/// Parses digits with at most one point. Up to 15 digits and their power of ten are exact doubles,
+/// so their quotient is rounded correctly.
+#[inline]
+fn short_decimal(word: &[u8]) -> Option<f64> {
+    if word.len() > 15 || !word.first()?.is_ascii_digit() {
+        return None;
+    }
+    let mut digits = 0_i64;
+    // 0 before the point.
+    let mut power = 0_i64;
+    for byte in word {
+        match byte {
+            b'0'..=b'9' => {
+                digits = 10 * digits + i64::from(byte - b'0');
+                power *= 10;
+            }
+            b'.' if power == 0 => power = 1,
+            _ => return None,
+        }
+    }
+    Some(digits as f64 / power.max(1) as f64)
+}
+
 pub(super) fn is(word: &[u8], keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword.as_bytes())
 }
@@ -129,4 +152,17 @@ pub(super) fn unsigned(word: &[u8]) -> Option<u64> {
 
 pub(super) fn aggregator(word: &[u8]) -> Result<Aggregator> {
     Aggregator::ALL.into_iter().find(|it| is(word, it.name())).ok_or(UNKNOWN_AGGREGATOR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn a_short_decimal_is_parsed_as_any_other(text in "[0-9]{1,9}(\\.[0-9]{0,9}){0,2}") {
+            let expected = parse_score(text.as_bytes()).filter(|_| text.len() <= 15);
+            proptest::prop_assert_eq!(short_decimal(text.as_bytes()), expected);
+        }
+    }
 }

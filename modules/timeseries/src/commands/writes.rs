@@ -1,6 +1,6 @@
 //! The handlers of the commands that write.
 
-use ferrokit_module::{Access, Call, Frontend, Outcome, Refusal, Result};
+use ferrokit_module::{Access, Call, Command, Frontend, Outcome, Refusal, Result};
 
 use super::replies::unsigned;
 use super::words::{Words, aggregator};
@@ -33,8 +33,15 @@ pub(super) async fn alter(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-pub(super) async fn add(call: &mut Call<'_>) -> Outcome {
-    let mut words = Words::new(call.args, 2);
+/// The arguments of a command that changes one series.
+pub(super) struct Request {
+    change: Change,
+    if_absent: Option<Options>,
+}
+
+#[inline]
+pub(super) fn add(args: Command<'_>) -> Result<Request> {
+    let mut words = Words::new(args, 2);
     let timestamp = words.timestamp()?;
     let value = words.value()?;
     let mut on_duplicate = None;
@@ -45,11 +52,11 @@ pub(super) async fn add(call: &mut Call<'_>) -> Outcome {
         }
         Ok(is_next)
     })?;
-    apply(call, Change::Add { timestamp, value, on_duplicate }, Some(&options)).await
+    Ok(Request { change: Change::Add { timestamp, value, on_duplicate }, if_absent: Some(options) })
 }
 
-pub(super) async fn increment(call: &mut Call<'_>, is_decrement: bool) -> Outcome {
-    let mut words = Words::new(call.args, 2);
+pub(super) fn increment(args: Command<'_>, is_decrement: bool) -> Result<Request> {
+    let mut words = Words::new(args, 2);
     let amount = words.value()?;
     let mut timestamp = None;
     let options = options(&mut words, |words| {
@@ -63,23 +70,28 @@ pub(super) async fn increment(call: &mut Call<'_>, is_decrement: bool) -> Outcom
         true => Change::Decrement { timestamp, subtrahend: amount },
         false => Change::Increment { timestamp, addend: amount },
     };
-    apply(call, change, Some(&options)).await
+    Ok(Request { change, if_absent: Some(options) })
 }
 
-pub(super) async fn delete(call: &mut Call<'_>) -> Outcome {
-    let mut words = Words::new(call.args, 2);
+pub(super) fn delete(args: Command<'_>) -> Result<Request> {
+    let mut words = Words::new(args, 2);
     let change = Change::Delete { from: words.start_of_range()?, to: words.end_of_range()? };
-    apply(call, change, None).await
+    Ok(Request { change, if_absent: None })
 }
 
-#[inline]
-async fn apply(call: &mut Call<'_>, change: Change, if_absent: Option<&Options>) -> Outcome {
-    let frontend = call.frontend;
-    let admit = |source: &[u8], destination: &[u8]| admit(frontend, source, destination);
-    let write = Write { key: call.args.at(1), change, if_absent };
-    let result = write::apply(&mut call.db, write, &admit).await?;
-    unsigned(call.reply, result);
-    Ok(())
+/// The handler of a command that changes one series.
+pub(super) fn changing(
+    parse: impl Fn(Command<'_>) -> Result<Request> + Send + Sync + 'static,
+) -> impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static {
+    async move |call| {
+        let Request { change, if_absent } = &parse(call.args)?;
+        let frontend = call.frontend;
+        let admit = |source: &[u8], destination: &[u8]| admit(frontend, source, destination);
+        let write = Write { key: call.args.at(1), change: *change, if_absent: if_absent.as_ref() };
+        let result = write::apply(&mut call.db, write, &admit).await?;
+        unsigned(call.reply, result);
+        Ok(())
+    }
 }
 
 pub(super) async fn add_many(call: &mut Call<'_>) -> Outcome {

@@ -7,7 +7,7 @@ use crate::chunk::Chunk;
 use crate::labels::Labels;
 use crate::options::Settings;
 use crate::stored::{
-    Selection, Series, State, TimeSeries, drop_stale_links, labels_of, visit_chunks,
+    Selection, Series, State, TimeSeries, drop_stale_links, labels_of, starts_up_to, visit_chunks,
 };
 
 /// What TS.INFO shows.
@@ -103,7 +103,7 @@ pub async fn info(db: &mut Db<'_>, key: &[u8]) -> Result<Info> {
     Ok(info)
 }
 
-/// Only the first sealed chunk and the open one can have expired samples.
+/// Chunks are freed whole, so the earliest ones may have samples that have expired.
 async fn count_expired(series: &mut Series<'_, '_>) -> Result<u64> {
     let header = &series.state.header;
     if header.cutoff() == 0 {
@@ -111,7 +111,8 @@ async fn count_expired(series: &mut Series<'_, '_>) -> Result<u64> {
     }
     let mut samples = series.state.open_samples()?;
     let mut decode = |it: Chunk<'_>| it.decode(header.settings.encoding, &mut samples).map(drop);
-    visit_chunks(series.value, 0..1, &mut decode).await?;
+    let sealed = starts_up_to(series.value, header.cutoff()).await?;
+    visit_chunks(series.value, 0..sealed, &mut decode).await?;
     Ok(samples.iter().filter(|sample| sample.timestamp < header.cutoff()).count() as u64)
 }
 

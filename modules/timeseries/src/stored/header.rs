@@ -6,6 +6,7 @@ use crate::options::{DuplicatePolicy, Encoding, Ignore, Settings};
 use crate::sample::Sample;
 
 const FORMAT: u8 = 1;
+const NO_POLICY: u8 = 255;
 
 /// The fields that each sample changes come last, so that one short edit covers them.
 #[derive(Clone, Copy)]
@@ -64,7 +65,10 @@ impl Header {
         fields.u8().filter(|format| *format == FORMAT)?;
         let settings = Settings {
             encoding: fields.choice(&Encoding::ALL)?,
-            duplicate_policy: fields.choice(&DuplicatePolicy::ALL)?,
+            duplicate_policy: match fields.u8()? {
+                NO_POLICY => None,
+                number => Some(*DuplicatePolicy::ALL.get(usize::from(number))?),
+            },
             chunk_size: fields.u32()?,
             retention: fields.u64()?,
             ignore: Ignore { max_time_diff: fields.u64()?, max_value_diff: fields.f64()? },
@@ -81,7 +85,7 @@ impl Header {
 
     pub(crate) fn put(&self, out: &mut impl Put) {
         let Settings { retention, encoding, chunk_size, duplicate_policy, ignore } = self.settings;
-        out.put(&[FORMAT, encoding as u8, duplicate_policy as u8]);
+        out.put(&[FORMAT, encoding as u8, duplicate_policy.map_or(NO_POLICY, |it| it as u8)]);
         out.put(&chunk_size.to_le_bytes());
         out.put_u64(retention);
         out.put_u64(ignore.max_time_diff);

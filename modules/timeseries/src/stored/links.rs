@@ -124,6 +124,7 @@ impl Links {
     /// Each write of the series reads them.
     pub(crate) const BYTES_MAX: usize = 32 << 10;
 
+    #[inline]
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes);
         let mut links = Self::default();

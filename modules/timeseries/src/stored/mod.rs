@@ -22,7 +22,7 @@ pub(crate) use self::cursor::{Cursor, Selection, Series};
 pub(crate) use self::header::{Header, StateParts};
 pub(crate) use self::links::{Link, Links, Rule};
 pub(crate) use self::state::State;
-pub(crate) use self::tree::visit_chunks;
+pub(crate) use self::tree::{starts_up_to, visit_chunks};
 pub use self::value_type::TimeSeries;
 pub(crate) use self::writer::{Upsert, Writer};
 use crate::labels::Labels;

@@ -180,7 +180,7 @@ async fn attempt(
     let downsampled = performance.downsampled;
     let rules = if downsampled.is_empty() { Vec::new() } else { writer.state.links.rules.clone() };
     writer.commit(write.change.event()).await?;
-    for changes in downsampled.chunk_by(is_of_one_rule).collect::<Vec<_>>() {
+    for changes in downsampled.chunk_by(is_of_one_rule) {
         let key = &rules[changes[0].0].destination.key;
         let written = Box::pin(change_destination(db, key, changes)).await;
         written.inspect_err(|failure| db.spoil_transaction(failure))?;
@@ -198,7 +198,12 @@ async fn change_destination(
     changes: &[(usize, Downsampled)],
 ) -> Result<()> {
     let store = db.store();
-    let mut writer = Writer::open(db.write_value::<TimeSeries>(key).await?)?;
+    let value = db.write_value::<TimeSeries>(key).await?;
+    if !value.exists() {
+        // It has expired since its rule was checked.
+        return Ok(());
+    }
+    let mut writer = Writer::open(value)?;
     for (_, change) in changes {
         let header = &writer.state.header;
         let step = match change {

@@ -91,7 +91,7 @@ impl Change {
     ) -> Result<Step> {
         let (sample, policy) = match self {
             Self::Add { timestamp, value, on_duplicate } => {
-                let policy = on_duplicate.unwrap_or(header.settings.duplicate_policy);
+                let policy = on_duplicate.or(header.settings.duplicate_policy).unwrap_or_default();
                 (Sample::new(timestamp.unwrap_or_else(now), value), policy)
             }
             Self::Increment { timestamp, addend } => {
@@ -167,7 +167,7 @@ fn sum(header: &Header, timestamp: u64, addend: f64) -> Result<Sample> {
 fn is_repetition(header: &Header, newest: Sample, sample: Sample) -> bool {
     let ignore = header.settings.ignore;
     let elapsed = sample.timestamp.checked_sub(newest.timestamp);
-    header.settings.duplicate_policy == DuplicatePolicy::Last
+    header.settings.duplicate_policy == Some(DuplicatePolicy::Last)
         && elapsed.is_some_and(|elapsed| elapsed <= ignore.max_time_diff)
         && (sample.value - newest.value).abs() <= ignore.max_value_diff
 }

@@ -1,0 +1,11 @@
+//! Time series on a store, without a server.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
+mod case;
+mod format;
+mod labels;
+mod model;
+mod reference;
+mod rules;
+mod space;
