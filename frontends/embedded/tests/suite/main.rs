@@ -24,5 +24,7 @@ mod ranges;
 mod several_keys;
 mod strings;
 mod strings_in_transactions;
+#[cfg(feature = "timeseries")]
+mod timeseries;
 mod waiting;
 mod watches;
