@@ -24,6 +24,7 @@ refusals! {
     BAD_LABELS = "Couldn't parse LABELS";
     LONG_LABELS = "the labels of a series may have at most 64 KiB";
     BAD_FILTER = "failed parsing labels";
+    LONG_FILTER = "a filter may have at most 1024 expressions";
     NO_MATCHER = "please provide at least one matcher";
     BAD_DURATION = "bucketDuration must be greater than zero";
     BAD_AGGREGATORS = "an aggregation takes 1 to 16 aggregators";

@@ -11,6 +11,9 @@ use ferrokit_module::Result;
 use crate::errors::{self, require};
 use crate::labels::Labels;
 
+/// All are tried on a series without a pause.
+const MATCHERS_MAX: usize = 1024;
+
 /// Conditions that must all hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Filter(Vec<Matcher>);
@@ -31,10 +34,12 @@ impl Filter {
     /// and `room!=` (it is present).
     ///
     /// # Errors
-    /// An expression is malformed; none has the form `name=value` or `name=(value,...)`.
+    /// An expression is malformed; there are more than 1,024; none has the form `name=value` or
+    /// `name=(value,...)`.
     pub fn parse(expressions: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<Self> {
         let matchers = expressions.into_iter().map(|it| Matcher::parse(it.as_ref()));
         let filter = Self(matchers.collect::<Option<_>>().ok_or(errors::BAD_FILTER)?);
+        require(filter.len() <= MATCHERS_MAX, errors::LONG_FILTER)?;
         require(filter.selective().next().is_some(), errors::NO_MATCHER)?;
         Ok(filter)
     }
@@ -124,5 +129,6 @@ mod tests {
         for text in ["a", "=1", "!=1", "a=(1", "a=(1,)", "a=('1)", "a=('1'2)", "a!=1", "a="] {
             assert!(Filter::parse([text]).is_err(), "{text}");
         }
+        assert!(Filter::parse(["a=1"; MATCHERS_MAX + 1]).is_err());
     }
 }

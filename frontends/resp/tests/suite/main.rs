@@ -35,6 +35,8 @@ mod saves;
 mod scripts;
 mod settings;
 mod strings_as_structures;
+#[cfg(feature = "timeseries")]
+mod timeseries;
 mod tls_handshakes;
 mod traces;
 mod tracking;

@@ -7,6 +7,8 @@ mod forwarding;
 mod membership;
 mod moves;
 mod routing;
+#[cfg(feature = "timeseries")]
+mod timeseries;
 
 use std::collections::HashMap;
 

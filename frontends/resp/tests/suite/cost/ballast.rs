@@ -21,8 +21,8 @@ const SMALL_SETS: usize = 200;
 pub(super) const ORIGINALS: usize = 15;
 /// The keys that rows may change.
 pub(super) const KEYS: &[&str] = &[
-    "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset", "zset2",
-    "words", "later", "geo", "stream", "event", "session",
+    "series", "peaks", "gauge", "string", "blank", "number", "sketch", "list", "job", "hash",
+    "set", "set2", "zset", "zset2", "words", "later", "geo", "stream", "event", "session",
 ];
 /// The keys that are absent at the start of each row.
 pub(super) const ABSENT_KEYS: &[&str] = &["new", "queue", "ranking"];
@@ -158,6 +158,7 @@ impl Ballast {
         )
         .trim_end()
         .to_owned();
+        lines += &self.time_series();
         let mut add = |line: &str| write!(lines, "\n{line}").unwrap();
         match self {
             Self::Expiry | Self::HugeExpiry => {
@@ -194,6 +195,27 @@ impl Ballast {
             _ => Vec::new(),
         };
         (0..WAITERS).flat_map(requests).collect()
+    }
+
+    /// Returns the requests that make time series. Database 6 has those for queries by labels,
+    /// because the job of its index reads each key that is written there.
+    fn time_series(self) -> String {
+        let long = "m".repeat(self.element_bytes().min(60 << 10));
+        let samples = self.repeat(Self::Large, |number, _| {
+            format!(" series {} 1 series {} 2", 100 + 2 * number, 101 + 2 * number)
+        });
+        let others = self.repeat(Self::Keys, |_, name| format!("\nTS.CREATE {name} LABELS a b"));
+        format!(
+            "
+             TS.CREATE series ENCODING UNCOMPRESSED DUPLICATE_POLICY LAST LABELS long {long}
+             TS.MADD series 1 1 series 3 1{samples} series 9001 1 series 9002 1
+             TS.CREATE peaks
+             TS.ADD gauge 1 1
+             SELECT 6
+             TS.ADD wanted 1 1 LABELS a b name wanted{others}
+             TS.QUERYINDEX name=wanted
+             SELECT {ORIGINALS}"
+        )
     }
 
     /// Joins many items, each made of a number and a name, if this is the ballast `only`.
