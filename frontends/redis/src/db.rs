@@ -476,6 +476,9 @@ impl<'s> Db<'s> {
             return Box::pin(self.remove_paged(key)).await;
         }
         let existed = self.remove_value(key).await?;
+        if existed && self.overlay.is_none() {
+            self.store.followers.note_value(self.keyspace, key, None);
+        }
         self.suspect(id);
         Ok(existed)
     }

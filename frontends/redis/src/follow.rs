@@ -20,6 +20,7 @@ use crate::collection::Header;
 use crate::db::Db;
 use crate::refusal::Result;
 use crate::store::Store;
+use crate::types::TypeName;
 
 /// A follower that is further behind forgets its keys, and must compare all.
 const PENDING_BYTES_MAX: usize = 64 << 20;
@@ -41,6 +42,8 @@ pub struct Follower {
 struct Queue {
     database: KeyspaceId,
     prefixes: Vec<Box<[u8]>>,
+    /// A follower of a type has no prefixes.
+    value_type: Option<TypeName>,
     pending: Mutex<Pending>,
 }
 
@@ -54,7 +57,9 @@ struct Pending {
 /// The followers of a store.
 #[derive(Default)]
 pub(crate) struct Followers {
+    /// Whether any follows prefixes, and whether any follows a type.
     has_any: AtomicBool,
+    has_typed: AtomicBool,
     queues: RwLock<Vec<Arc<Queue>>>,
     wake_ups: AtomicU64,
     bell: Event,
@@ -122,7 +127,7 @@ impl Drop for Follower {
     fn drop(&mut self) {
         let mut queues = self.followers.queues.write().unwrap_or_else(PoisonError::into_inner);
         queues.retain(|queue| !Arc::ptr_eq(queue, &self.queue));
-        self.followers.has_any.store(!queues.is_empty(), Ordering::SeqCst);
+        self.followers.note_kinds(&queues);
     }
 }
 
@@ -174,6 +179,28 @@ impl Followers {
         }
     }
 
+    /// Tells the followers of a type. `None` is for a write whose type is not known.
+    #[inline]
+    pub(crate) fn note_value(&self, database: KeyspaceId, key: &[u8], name: Option<TypeName>) {
+        if !self.has_typed.load(Ordering::SeqCst) {
+            return;
+        }
+        let is_concerned = |it: &&Arc<Queue>| {
+            it.database == database && it.value_type.is_some_and(|own| name.unwrap_or(own) == own)
+        };
+        let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
+        for queue in queues.iter().filter(is_concerned) {
+            if queue.add(key) == 1 {
+                self.wake();
+            }
+        }
+    }
+
+    fn note_kinds(&self, queues: &[Arc<Queue>]) {
+        self.has_any.store(queues.iter().any(|it| it.value_type.is_none()), Ordering::SeqCst);
+        self.has_typed.store(queues.iter().any(|it| it.value_type.is_some()), Ordering::SeqCst);
+    }
+
     /// `None` stands for all databases.
     pub(crate) fn note_gap(&self, database: Option<KeyspaceId>) {
         let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
@@ -196,15 +223,32 @@ impl Store {
     /// # Errors
     /// `Unsupported` if the engine evicts entries by itself.
     pub fn follow(&self, database: KeyspaceId, prefixes: Vec<Box<[u8]>>) -> Result<Follower> {
+        self.add_follower(Queue { database, prefixes, value_type: None, pending: Mutex::default() })
+    }
+
+    /// Like [`follow`](Self::follow), for the keys that get or change a value of a module's type.
+    /// It costs the writes of other types almost nothing, and delays no writer.
+    ///
+    /// It notes DEL, but may miss that a value is evicted, or overwritten by another type. So a query
+    /// must read the keys that it finds.
+    ///
+    /// # Errors
+    /// Those of [`follow`](Self::follow).
+    pub fn follow_type(&self, database: KeyspaceId, name: TypeName) -> Result<Follower> {
+        let pending = Mutex::default();
+        self.add_follower(Queue { database, prefixes: Vec::new(), value_type: Some(name), pending })
+    }
+
+    fn add_follower(&self, queue: Queue) -> Result<Follower> {
         if self.evicts_by_itself() {
             let why = "an engine with a data_limit evicts keys unnoticed: use maxmemory";
             return Err(Error::unsupported("index", why).into());
         }
-        let queue = Arc::new(Queue { database, prefixes, pending: Mutex::default() });
+        let queue = Arc::new(queue);
         let followers = Arc::clone(&self.followers);
         let mut queues = self.followers.queues.write().unwrap_or_else(PoisonError::into_inner);
         queues.push(Arc::clone(&queue));
-        followers.has_any.store(true, Ordering::SeqCst);
+        followers.note_kinds(&queues);
         Ok(Follower { queue, followers })
     }
 

@@ -346,6 +346,7 @@ impl Drop for CommitGuard<'_> {
         self.set.collections().for_each(|id| reclaimer.note_pages(id));
         self.set.suspects.iter().for_each(|id| reclaimer.suspect(*id));
         for (name, expiry) in self.set.keys() {
+            self.store.followers.note_value(name.keyspace, &name.key, None);
             self.store.tell_modified(name.keyspace, &name.key, ClientId::default());
             if let Expiry::At(at) = *expiry {
                 self.store.note_expiry(name.keyspace, &name.key, at);

@@ -70,6 +70,9 @@ impl Collection<'_> {
             self.db.note_pending_write(key);
         } else {
             self.write_directly(pages).await?;
+            if let Kind::Module(name) = self.kind {
+                store.followers.note_value(self.db.keyspace, key, Some(name));
+            }
             self.db.tell_edited(key);
         }
         self.db.tally.changes += 1;

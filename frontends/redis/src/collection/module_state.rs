@@ -4,8 +4,10 @@ use ferrokit_engine::{Edit, Parts, Span, Update};
 
 use super::head::{Head, splice_difference};
 use super::kind::Kind;
-use crate::db::Db;
+use crate::commit::Write;
+use crate::db::{Db, Decision};
 use crate::events::EventClass;
+use crate::key_name::KeyHash;
 use crate::refusal::Result;
 use crate::types::ValueType;
 use crate::types::layout::STATE;
@@ -71,16 +73,31 @@ impl Db<'_> {
                 None => Update::Keep,
             }
         };
-        // An attempt that fails must not count as a second access.
-        let mut db = self.at(self.keyspace).without_touching();
-        db.edit_entry(key, &[Span::ALL], &mut if_possible).await?;
+        let store = self.store;
+        let keyspace = self.keyspace;
+        let hash = KeyHash::of(keyspace, key);
+        let mut write = store.stripes.write(keyspace, key, hash).await;
+        if store.is_too_long(key) || self.is_hooked(key) {
+            write.abandon();
+            return Ok(None);
+        }
+        let mut update = Update::Keep;
+        let mut noting = |current: Option<Parts<'_>>, edit: &mut Edit| {
+            update = if_possible(current, edit);
+            update
+        };
+        let options = self.write_options();
+        let edited = store.commit(Write::edit(keyspace, key, &[Span::ALL], &mut noting), &options);
+        self.tally.join(write.answer(edited).await?.ticket);
+        self.finish_write(write, key, Decision { existed: outcome.is_some(), update });
         if outcome.is_some() {
-            self.touch(key);
+            self.touch_hashed(hash);
             self.tally.changes += 1;
-            match T::IS_STATE_FOLLOWED {
-                true => self.store.tell_observer(self.keyspace, key, self.client),
-                false => self.store.tell_observer_only(self.keyspace, key, self.client),
+            if T::IS_STATE_FOLLOWED {
+                store.followers.note(keyspace, key);
+                store.followers.note_value(keyspace, key, Some(T::NAME));
             }
+            store.tell_observer_only(keyspace, key, self.client);
         }
         Ok(outcome)
     }

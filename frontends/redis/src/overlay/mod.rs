@@ -31,6 +31,7 @@ use crate::pace::give_way;
 use crate::records::RECORDS_KEY;
 use crate::refusal::{Refusal, Result};
 use crate::store::Store;
+use crate::types::KeyType;
 
 /// The pages of new collections are written ahead in batches of this size.
 pub(crate) const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
@@ -364,6 +365,13 @@ impl Overlay {
         for entry in self.written().filter(|it| it.collection().is_none() && !it.is_untold) {
             let Some(keyspace) = self.places.database_at(entry.name.keyspace) else { continue };
             let key = &entry.name.key;
+            match entry.value.as_deref().map(KeyType::of) {
+                Some(KeyType::Module(name)) => {
+                    store.followers.note_value(keyspace, key, Some(name))
+                }
+                Some(_) => {}
+                None => store.followers.note_value(keyspace, key, None),
+            }
             match entry.edit.is_some() && entry.expire_at.is_none() {
                 _ if self.is_told_by_caller => {}
                 true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),

@@ -133,6 +133,7 @@ impl Store {
         drop((under_way, latches));
         self.note_expiries(deltas);
         for name in claim.keys() {
+            self.followers.note_value(name.keyspace, &name.key, None);
             self.tell_edited(name.keyspace, &name.key, ClientId::default());
         }
         if deltas.iter().any(|it| it.key() == Some((METADATA, RECORDS_KEY))) {

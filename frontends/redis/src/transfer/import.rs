@@ -181,6 +181,9 @@ async fn write<'a>(store: &'a Store, write: Write<'a>, tally: &mut Tally) -> Res
         _ => None,
     };
     tally.join(store.commit(write, &options).await?.ticket);
-    changed.into_iter().for_each(|(keyspace, key)| store.followers.note(keyspace, key));
+    if let Some((keyspace, key)) = changed {
+        store.followers.note(keyspace, key);
+        store.followers.note_value(keyspace, key, None);
+    }
     Ok(())
 }
