@@ -151,12 +151,11 @@ fn evicted_series_leave_the_index() {
     let server = TestServer::on("memory:");
     let client = &mut server.client();
     check(client, "TS.QUERYINDEX a=b", "[]");
-    client.check("CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lru", OK);
+    let limit = info_field(client, "used_memory").parse::<u64>().unwrap() + (2 << 20);
+    client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"), OK);
+    let long = "x".repeat(20_000);
     for number in 0..300 {
-        client.check(
-            &format!("TS.ADD {number} 1 1 LABELS a b long {}", "x".repeat(20_000)),
-            ":1\r\n",
-        );
+        assert_eq!(client.ask(&format!("TS.ADD {number} 1 1 LABELS a b long {long}")).integer(), 1);
     }
     assert_ne!(info_field(client, "evicted_keys"), "0");
     until("the index has the keys that are left", || {
@@ -172,13 +171,13 @@ fn transactions_and_scripts_see_their_own_writes() {
     let client = &mut server.client();
     fill(client);
     check_filled(client);
-    client.check("MULTI", OK);
+    client.check_in_multi("MULTI", OK);
     for words in
         ["TS.ADD new 1 1 LABELS unit watt", "TS.ADD raw 3000 1", "TS.GET counts", "DEL raw"]
     {
-        client.check(words, "+QUEUED\r\n");
+        client.check_in_multi(words, "+QUEUED\r\n");
     }
-    client.check("TS.QUERYINDEX unit=watt", "+QUEUED\r\n");
+    client.check_in_multi("TS.QUERYINDEX unit=watt", "+QUEUED\r\n");
     check(client, "EXEC", "[1 3000 [2000 501] 1 [new]]");
     let script = "redis.call('flushdb') redis.call('ts.create','last','labels','unit','watt')
         return redis.call('ts.queryindex','unit=watt')";
@@ -188,7 +187,7 @@ fn transactions_and_scripts_see_their_own_writes() {
     client.check("TS.ADD last 2 1", ":2\r\n");
     client.check("WATCH last", OK);
     server.client().check("TS.ADD last 3 1", ":3\r\n");
-    client.check("MULTI", OK);
+    client.check_in_multi("MULTI", OK);
     client.check("EXEC", "*-1\r\n");
 }
 
@@ -198,7 +197,7 @@ fn a_user_reaches_only_the_keys_of_its_patterns() {
     let admin = &mut server.client();
     fill(admin);
     admin.check("TS.CREATE secret LABELS unit watt owner boss", OK);
-    admin.check("ACL SETUSER meter on nopass ~raw +@timeseries", OK);
+    admin.check("ACL SETUSER meter on nopass ~raw +@timeseries +echo", OK);
     let client = &mut server.client();
     client.check("AUTH meter any", OK);
     refused(client, "GET raw", "NOPERM");

@@ -1,6 +1,6 @@
 //! [`Index`]: the postings of one database, and how they follow its keys.
 //!
-//! The postings have every series, and may have keys that have expired. All progress lies in the
+//! The postings have every series, and may have keys that hold none any more. All progress lies in the
 //! index, so a query that is cancelled loses nothing.
 
 use ferrokit_module::engine::{Entry, KeyspaceId, SweepCursor};
@@ -15,8 +15,8 @@ use crate::stored::{TimeSeries, labels_of, open_if_series};
 
 const SERIES: KeyType = KeyType::Module(TimeSeries::NAME);
 const SWEPT_AT_ONCE: usize = 256;
-/// Expiry is no write, so no follower notes it. For each new series, so many older ones are read
-/// again. Then expired keys cannot pile up.
+/// The follower misses a series that expires, is evicted or is overwritten. For each new series, so
+/// many older ones are read again. Then such keys cannot pile up.
 const AUDITS_PER_SERIES: usize = 2;
 
 pub(super) struct Index {
@@ -36,7 +36,7 @@ impl Index {
     pub(super) fn new(store: &Store, database: KeyspaceId) -> Result<Self> {
         Ok(Self {
             database,
-            follower: store.follow(database, vec![Box::default()])?,
+            follower: store.follow_type(database, TimeSeries::NAME)?,
             postings: Postings::default(),
             sweep: Some(SweepCursor::start()),
             unread: Vec::new(),

@@ -87,7 +87,7 @@ pub(crate) async fn candidates(db: &mut Db<'_>, filter: &Filter) -> Result<BTree
     Ok(keys)
 }
 
-/// Has a candidate that did not pass read again. It has probably expired.
+/// Has a candidate that did not pass read again. Its series is probably gone.
 pub(crate) fn doubt(db: &Db<'_>, key: &[u8]) {
     let index = slot_of(db).and_then(|slot| slot.index.try_lock());
     if let Some(Some(index)) = index.as_deref() {

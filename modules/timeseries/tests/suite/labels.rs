@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use ferrokit_module::engine::{KeyspaceId, UnixMillis};
 use ferrokit_module::redis::KeySet;
+use ferrokit_module::types::ValueType;
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::sim::SimMachine;
-use ferrokit_timeseries::{self as series, Filter, Labels, Options};
+use ferrokit_timeseries::{self as series, Filter, Labels, Options, TimeSeries};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
@@ -35,7 +36,11 @@ async fn change_keys(db: &mut Db<'_>, random: &mut SmallRng) -> Result<()> {
         31..35 => db.copy(&key, (elsewhere, &other), true).await.map(drop),
         35..39 => db.move_to(&key, elsewhere).await.map(drop),
         39..42 => db.delete(&[&key]).await.map(drop),
-        42..44 => db.hash_set(&key, &[(b"a", b"1")]).await.map(drop),
+        42 => db.hash_set(&key, &[(b"a", b"1")]).await.map(drop),
+        43 => match db.dump(&key).await? {
+            Some(payload) => db.restore(&other, &payload, &Default::default()).await.map(drop),
+            None => Ok(()),
+        },
         44..47 => db.expire(&key, soon, Default::default()).await.map(drop),
         47..49 => db.swap(KeyspaceId(0), KeyspaceId(1)).await,
         _ => db.flush().await,
@@ -105,4 +110,19 @@ fn series_that_expire_unseen_do_not_pile_up() {
         assert_eq!(case.run(async |db| series::find(db, &Filter::ALL).await).unwrap(), []);
     }
     assert_eq!(Vec::from_iter(figures()), [0, 0]);
+}
+
+#[test]
+fn a_follower_of_the_type_hears_of_no_other_write_and_of_no_plain_sample() {
+    let case = Case::in_memory();
+    let follower = case.store.follow_type(KeyspaceId(0), TimeSeries::NAME).unwrap();
+    case.create("series", &Options::NONE);
+    (1..=2).for_each(|at| case.add("series", at, 1.0));
+    assert_eq!(follower.take(9), [Box::from(&b"series"[..])]);
+    case.add("series", 3, 1.0);
+    case.run(async |db| db.hash_set(b"hash", &[(b"a", b"1")]).await).unwrap();
+    case.run(async |db| db.copy(b"hash", (KeyspaceId(0), b"copy"), false).await).unwrap();
+    assert!(follower.is_idle());
+    case.run(async |db| db.delete(&[b"series"]).await).unwrap();
+    assert_eq!(follower.pending(), 1);
 }

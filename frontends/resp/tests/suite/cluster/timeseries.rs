@@ -28,16 +28,16 @@ fn a_query_finds_each_series_once_before_and_after_a_slot_move() {
     };
     check();
     low.give(&format!("{0} {0}", LOW.1), &high);
-    await_whole_of(&low, &high);
+    await_same_epoch(&low, &high);
     check();
     assert_eq!(high.ask("TS.ADD {b}raw 5000 1"), Value::Integer(5000));
     assert_eq!(high.ask("TS.GET {b}sums").array(), [Value::Integer(0), text("3000")]);
     high.give(&format!("{0} {0}", LOW.1), &low);
-    await_whole_of(&low, &high);
+    await_same_epoch(&low, &high);
     check();
 }
 
-fn await_whole_of(one: &Member, other: &Member) {
+fn await_same_epoch(one: &Member, other: &Member) {
     let epoch = |member: &Member| member.info("cluster_current_epoch");
     until("both know of the move", || epoch(one) == epoch(other));
 }

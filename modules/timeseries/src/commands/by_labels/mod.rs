@@ -56,7 +56,12 @@ async fn read(
 ) -> Result<Option<Found>> {
     let is_readable = call.frontend.may_use(key, Access::READ);
     let is_listing = matches!(request.wanted(), Wanted::Labels);
-    if call.frontend.hides(key) || is_listing && !is_readable {
+    if call.frontend.hides(key) {
+        // Its slot has probably moved away.
+        doubt(&call.db, key);
+        return Ok(None);
+    }
+    if is_listing && !is_readable {
         return Ok(None);
     }
     let wanted = if is_readable { request.wanted() } else { Wanted::Labels };
