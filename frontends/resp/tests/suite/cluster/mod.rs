@@ -9,6 +9,8 @@ mod json;
 mod membership;
 mod moves;
 mod routing;
+#[cfg(feature = "timeseries")]
+mod timeseries;
 
 use std::collections::HashMap;
 
