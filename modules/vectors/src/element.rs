@@ -1,0 +1,82 @@
+//! The types of a vector's numbers.
+
+use numkong::{bf16, f16};
+
+/// The type of the numbers of a vector. As bytes they are little-endian.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Element {
+    /// IEEE 754 single precision.
+    F32,
+    /// IEEE 754 double precision.
+    F64,
+    /// IEEE 754 half precision.
+    F16,
+    /// The upper half of an `F32`.
+    Bf16,
+    /// Integers from -128 to 127.
+    I8,
+    /// Integers from 0 to 255.
+    U8,
+}
+
+impl Element {
+    /// The bytes of one number.
+    pub fn size(self) -> usize {
+        match self {
+            Self::F64 => 8,
+            Self::F32 => 4,
+            Self::F16 | Self::Bf16 => 2,
+            Self::I8 | Self::U8 => 1,
+        }
+    }
+
+    pub(crate) fn read(self, bytes: &[u8]) -> Vec<f64> {
+        fn each<const N: usize, T: Into<f64>>(
+            bytes: &[u8],
+            read: impl Fn([u8; N]) -> T,
+        ) -> Vec<f64> {
+            bytes.as_chunks().0.iter().map(|&number| read(number).into()).collect()
+        }
+        match self {
+            Self::F32 => each(bytes, f32::from_le_bytes),
+            Self::F64 => each(bytes, f64::from_le_bytes),
+            Self::F16 => each(bytes, |number| f16(u16::from_le_bytes(number)).to_f32()),
+            Self::Bf16 => each(bytes, |number| bf16(u16::from_le_bytes(number)).to_f32()),
+            Self::I8 => each(bytes, i8::from_le_bytes),
+            Self::U8 => each(bytes, u8::from_le_bytes),
+        }
+    }
+
+    /// Whether a number, once rounded, is in the range of the type.
+    pub(crate) fn holds(self, number: f64) -> bool {
+        match self {
+            Self::F64 => number.is_finite(),
+            Self::F32 => (number as f32).is_finite(),
+            Self::F16 => number.abs() < 65520.0,
+            Self::Bf16 => number.abs() < 3.39e38,
+            Self::I8 => (-128.0..=127.0).contains(&number.round()),
+            Self::U8 => (0.0..=255.0).contains(&number.round()),
+        }
+    }
+
+    pub(crate) fn write(self, numbers: &[f64], bytes: &mut [u8]) {
+        fn each<const N: usize>(numbers: &[f64], bytes: &mut [u8], write: impl Fn(f64) -> [u8; N]) {
+            for (place, &number) in bytes.as_chunks_mut().0.iter_mut().zip(numbers) {
+                *place = write(number);
+            }
+        }
+        match self {
+            Self::F32 => each(numbers, bytes, |n| (n as f32).to_le_bytes()),
+            Self::F64 => each(numbers, bytes, f64::to_le_bytes),
+            Self::F16 => each(numbers, bytes, |n| f16::from_f32(n as f32).0.to_le_bytes()),
+            Self::Bf16 => each(numbers, bytes, |n| bf16::from_f32(n as f32).0.to_le_bytes()),
+            Self::I8 => each(numbers, bytes, |n| (rounded(n) as i8).to_le_bytes()),
+            Self::U8 => each(numbers, bytes, |n| [rounded(n) as u8]),
+        }
+    }
+}
+
+/// `f64::round` is a call of the C library on x86-64.
+fn rounded(number: f64) -> i32 {
+    (number + 0.5f64.copysign(number)) as i32
+}
