@@ -2,9 +2,9 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Poll, Waker};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ pub struct Job<'j> {
     /// The store. It is closed after the job has returned.
     pub store: &'j Store,
     is_stopping: &'j AtomicBool,
+    on_stop: &'j Mutex<Waker>,
     wake_ups: u64,
 }
 
@@ -45,13 +46,25 @@ impl Job<'_> {
         })
         .await;
     }
+
+    /// Waits for a future, or returns `None` at the stop. Unlike [`idle`](Self::idle), this sleeps
+    /// through the wake-ups that are meant for other jobs.
+    pub async fn wait_for<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
+        let mut future = pin!(future);
+        poll_fn(|cx| {
+            self.on_stop.lock().unwrap_or_else(PoisonError::into_inner).clone_from(cx.waker());
+            if self.is_stopping() { Poll::Ready(None) } else { future.as_mut().poll(cx).map(Some) }
+        })
+        .await
+    }
 }
 
 /// The running jobs of a store. Dropping this stops them, and waits for them.
 pub struct Jobs {
     owner: Arc<dyn AsRef<Store> + Send + Sync>,
     is_stopping: Arc<AtomicBool>,
-    threads: Vec<JoinHandle<()>>,
+    /// Each with the waker of its [`Job::wait_for`].
+    threads: Vec<(JoinHandle<()>, Arc<Mutex<Waker>>)>,
 }
 
 impl Jobs {
@@ -67,12 +80,15 @@ impl Jobs {
         for (name, body) in bodies {
             let owner = Arc::clone(&jobs.owner);
             let is_stopping = Arc::clone(&jobs.is_stopping);
+            let waker = Arc::new(Mutex::new(Waker::noop().clone()));
+            let on_stop = Arc::clone(&waker);
             let run = move || {
                 let store = (*owner).as_ref();
-                block_on(body(Job { store, is_stopping: &is_stopping, wake_ups: 0 }));
+                let job = Job { store, is_stopping: &is_stopping, on_stop: &on_stop, wake_ups: 0 };
+                block_on(body(job));
             };
             let thread = jobs.store().env().spawner.spawn(name, Box::new(run));
-            jobs.threads.push(thread.map_err(|error| Error::io("modules", error))?);
+            jobs.threads.push((thread.map_err(|error| Error::io("modules", error))?, waker));
         }
         Ok(jobs)
     }
@@ -86,7 +102,10 @@ impl Drop for Jobs {
     fn drop(&mut self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.store().wake_jobs();
+        for (_, waker) in &self.threads {
+            waker.lock().unwrap_or_else(PoisonError::into_inner).wake_by_ref();
+        }
         // A panic has been printed by its thread.
-        self.threads.drain(..).for_each(|thread| _ = thread.join());
+        self.threads.drain(..).for_each(|(thread, _)| _ = thread.join());
     }
 }

@@ -42,6 +42,11 @@ impl<'c> ValueReader<'c> {
         self.collection.now()
     }
 
+    /// A random number from the store's environment.
+    pub fn random(&self) -> u64 {
+        self.collection.random()
+    }
+
     /// The bytes that the value takes in the engine, without the keys of its pages.
     pub fn stored_bytes(&self) -> usize {
         self.collection.stored_bytes()
