@@ -1,0 +1,164 @@
+//! VADD, VREM and VSETATTR.
+
+use ferrokit_module::{Db, Refusal, Result};
+use ferrokit_vectors::{MAX_DIMENSIONS, Quantization, Shape};
+
+use super::{MAX_WIDTH, widened};
+use crate::projection::project;
+use crate::refusals::{
+    INVALID_DEGREE, INVALID_VECTOR, INVALID_WIDTH, dimension_mismatch, projection_mismatch,
+};
+use crate::session::{Address, IfAhead, Session};
+use crate::stored::{Attributes, Header, Point, Record, VectorSetType, node_of};
+
+const MIN_DEGREE: usize = 4;
+
+/// How to [`add`] a vector. The first vector of a set fixes `reduce`, `quantization` and `degree`,
+/// and all others must name the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AddOptions<'a> {
+    /// REDUCE: projects vectors to this many dimensions.
+    pub reduce: Option<usize>,
+    /// NOQUANT, Q8 (the default) or BIN.
+    pub quantization: Quantization,
+    /// M: the links of a new element, from 4 to 4,096. The default is 16.
+    pub degree: usize,
+    /// EF: the width of the search for its neighbours. The default is 200.
+    pub width: usize,
+    /// SETATTR: replaces the element's attributes. Empty ones are none.
+    pub attributes: Option<&'a [u8]>,
+}
+
+impl Default for AddOptions<'_> {
+    fn default() -> Self {
+        let quantization = Quantization::Q8;
+        Self { reduce: None, quantization, degree: 16, width: 200, attributes: None }
+    }
+}
+
+impl AddOptions<'_> {
+    fn check(&self, dimensions: usize) -> Result<()> {
+        if !(MIN_DEGREE..=Shape::MAX_DEGREE).contains(&self.degree) {
+            return Err(INVALID_DEGREE);
+        }
+        if !(1..=MAX_WIDTH).contains(&self.width) {
+            return Err(INVALID_WIDTH);
+        }
+        let stored = self.reduce.unwrap_or(dimensions);
+        if dimensions > MAX_DIMENSIONS || !(1..=dimensions).contains(&stored) {
+            return Err(INVALID_VECTOR);
+        }
+        Ok(())
+    }
+
+    fn new_header(&self, dimensions: usize, id: u64) -> Result<Header> {
+        let stored = self.reduce.unwrap_or(dimensions);
+        let header = Header::new(stored, self.quantization, self.degree, id)?;
+        Ok(Header { input_dimensions: self.reduce.and(Some(dimensions)), ..header })
+    }
+
+    fn check_against(&self, header: &Header, dimensions: usize) -> Result<()> {
+        if self.quantization != header.codec.quantization() {
+            return Err(Refusal::text("ERR asked quantization mismatch with existing vector set"));
+        }
+        if self.degree != header.degree {
+            return Err(Refusal::text("ERR asked M value mismatch with existing vector set"));
+        }
+        let stored = header.codec.dimensions();
+        match (self.reduce, header.input_dimensions) {
+            (None, None) if dimensions == stored => Ok(()),
+            (Some(reduce), Some(input)) if reduce == stored && input == dimensions => Ok(()),
+            (Some(reduce), Some(input)) if reduce == stored => {
+                Err(projection_mismatch(dimensions, input))
+            }
+            (Some(_), None) => {
+                Err(Refusal::text("ERR cannot add projection to existing set without projection"))
+            }
+            _ => Err(dimension_mismatch(dimensions, stored)),
+        }
+    }
+}
+
+/// VADD: adds an element or replaces its vector, and returns whether it is new.
+///
+/// # Errors
+/// A number is not finite; the dimensions or the options do not fit the set.
+pub async fn add(
+    db: &mut Db<'_>,
+    key: &[u8],
+    name: &[u8],
+    vector: &[f32],
+    options: AddOptions<'_>,
+) -> Result<bool> {
+    options.check(vector.len())?;
+    let address = Address::new(db, key);
+    let mut value = db.write_value::<VectorSetType>(key).await?;
+    let header = match Header::read(&value)? {
+        Some(header) => header,
+        None => options.new_header(vector.len(), value.random())?,
+    };
+    options.check_against(&header, vector.len())?;
+    let numbers = match options.reduce {
+        Some(dimensions) => project(widened(vector), dimensions),
+        None => widened(vector),
+    };
+    let point = Point::new(&header.codec, &numbers, name)?;
+    let width = options.width.max(header.degree);
+
+    let mut session = Session::open(address, &mut value, header, IfAhead::Rewind).await?;
+    let known = node_of(&mut value, name).await?;
+    let node = match known {
+        Some(node) => node,
+        None => session.allocate(&mut value).await?,
+    };
+    if known.is_none() {
+        session.link(&mut value, node, point, Attributes::of(b""), width).await?;
+        value.tree_put(name, &node.to_le_bytes()).await?;
+    } else if Record::Point.get(&mut value, node).await? != point.encode() {
+        let attributes = session.unlink(&mut value, node).await?;
+        session.link(&mut value, node, point, attributes, width).await?;
+    }
+    if let Some(text) = options.attributes {
+        session.set_attributes(&mut value, node, text).await?;
+    }
+    session.commit(value, "vadd").await?;
+    Ok(known.is_none())
+}
+
+/// VREM: removes an element, and returns whether it existed. The last one takes the key with it.
+pub async fn remove(db: &mut Db<'_>, key: &[u8], name: &[u8]) -> Result<bool> {
+    let address = Address::new(db, key);
+    let mut value = db.write_value::<VectorSetType>(key).await?;
+    let (Some(header), Some(node)) = (Header::read(&value)?, node_of(&mut value, name).await?)
+    else {
+        return Ok(false);
+    };
+    if value.tree_len() == 1 {
+        return value.delete("vrem").await.map(|()| true);
+    }
+    let mut session = Session::open(address, &mut value, header, IfAhead::Rewind).await?;
+    session.set_attributes(&mut value, node, b"").await?;
+    session.unlink(&mut value, node).await?;
+    session.free(&mut value, node).await?;
+    value.tree_remove(name).await?;
+    session.commit(value, "vrem").await.map(|()| true)
+}
+
+/// VSETATTR: replaces the attributes of an element, and returns whether it exists. Empty
+/// attributes are none. A [`Filter`](crate::Filter) reads them as a JSON object.
+pub async fn set_attributes(
+    db: &mut Db<'_>,
+    key: &[u8],
+    name: &[u8],
+    attributes: &[u8],
+) -> Result<bool> {
+    let address = Address::new(db, key);
+    let mut value = db.write_value::<VectorSetType>(key).await?;
+    let (Some(header), Some(node)) = (Header::read(&value)?, node_of(&mut value, name).await?)
+    else {
+        return Ok(false);
+    };
+    let mut session = Session::open(address, &mut value, header, IfAhead::Rewind).await?;
+    session.set_attributes(&mut value, node, attributes).await?;
+    session.commit(value, "vsetattr").await.map(|()| true)
+}

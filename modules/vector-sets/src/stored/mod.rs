@@ -1,0 +1,125 @@
+//! The stored form of a set. Numbers are little-endian. `docs/design.md` has the bytes.
+//!
+//! | part of the value | holds |
+//! |---|---|
+//! | state | the [`Header`] |
+//! | tree | the node of each name |
+//! | table | the [records](Record) of each node |
+//! | deque | the [journal] |
+
+mod header;
+pub(crate) mod journal;
+mod node;
+mod restore;
+
+use ferrokit_module::Result;
+use ferrokit_module::types::{PayloadReader, TypeName, ValueReader, ValueType, ValueWriter};
+
+pub(crate) use self::header::{Header, Version};
+pub(crate) use self::node::{Attributes, Links, Node, Point};
+use crate::refusals::damaged;
+
+/// No node.
+pub(crate) const NONE: u32 = u32::MAX;
+
+/// The type of the values.
+#[derive(Debug)]
+pub struct VectorSetType;
+
+impl ValueType for VectorSetType {
+    const NAME: TypeName = TypeName::new("vectorset");
+    const PAYLOAD_VERSION: u16 = 1000;
+    const OLDEST_PAYLOAD_VERSION: u16 = 1000;
+
+    async fn restore(
+        &self,
+        payload: &mut PayloadReader<'_>,
+        value: &mut ValueWriter<'_>,
+    ) -> Result<()> {
+        value.restore_parts(payload).await?;
+        restore::check(value).await?;
+        self.copy(value).await
+    }
+
+    /// Gives the copy an identity of its own, so that it shares no cache with the original.
+    async fn copy(&self, copy: &mut ValueWriter<'_>) -> Result<()> {
+        let mut header = Header::read(copy)?.ok_or_else(damaged)?;
+        header.id = copy.random();
+        header.version = Version { number: 0, stamp: copy.random() };
+        copy.set_state(&header.encode());
+        copy.deque_remove_range(0..copy.deque_len()).await
+    }
+}
+
+/// What the table has for a node.
+#[derive(Clone, Copy)]
+pub(crate) enum Record {
+    /// Its [`Point`].
+    Point = b'p' as isize,
+    /// Its [`Links`].
+    Links = b'l' as isize,
+    /// Its attributes, if they are [long](Attributes::Long).
+    Attributes = b'a' as isize,
+    /// The next free node, if it is free.
+    Free = b'f' as isize,
+}
+
+impl Record {
+    pub(crate) fn key(self, node: u32) -> [u8; 5] {
+        let mut key = [self as u8; 5];
+        key[1..].copy_from_slice(&node.to_le_bytes());
+        key
+    }
+
+    /// Reads a record that must exist.
+    pub(crate) async fn get<'v>(
+        self,
+        value: &'v mut ValueReader<'_>,
+        node: u32,
+    ) -> Result<&'v [u8]> {
+        value.table_get(&self.key(node)).await?.ok_or_else(damaged)
+    }
+}
+
+/// The node of a name.
+pub(crate) async fn node_of(value: &mut ValueReader<'_>, name: &[u8]) -> Result<Option<u32>> {
+    value.tree_get(name).await?.map(node_in).transpose()
+}
+
+/// Reads a value of the tree, or a [`Record::Free`].
+pub(crate) fn node_in(bytes: &[u8]) -> Result<u32> {
+    bytes.try_into().map(u32::from_le_bytes).map_err(|_| damaged())
+}
+
+/// Takes fields from the front of a record.
+struct Fields<'b>(&'b [u8]);
+
+impl<'b> Fields<'b> {
+    fn bytes(&mut self, count: usize) -> Option<&'b [u8]> {
+        self.0.split_off(..count)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.bytes(N)?.try_into().ok()
+    }
+
+    fn u8(&mut self) -> Option<u8> {
+        self.array().map(u8::from_le_bytes)
+    }
+
+    fn u16(&mut self) -> Option<u16> {
+        self.array().map(u16::from_le_bytes)
+    }
+
+    fn u32(&mut self) -> Option<u32> {
+        self.array().map(u32::from_le_bytes)
+    }
+
+    fn u64(&mut self) -> Option<u64> {
+        self.array().map(u64::from_le_bytes)
+    }
+}
+
+fn nodes_in(bytes: &[u8]) -> impl Iterator<Item = u32> {
+    bytes.as_chunks().0.iter().map(|&node| u32::from_le_bytes(node))
+}
