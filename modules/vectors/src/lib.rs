@@ -37,11 +37,3 @@ pub use graph::{Neighbor, Shape};
 pub use index::{Algorithm, Index, Plan, Query, Saving, Search};
 
 const _: () = assert!(cfg!(target_endian = "little"), "vectors are stored as they lie in memory");
-
-pub(crate) fn tune(at: usize, default: usize) -> usize {
-    let v = TUNE[at].load(std::sync::atomic::Ordering::Relaxed);
-    if v == usize::MAX { default } else { v }
-}
-#[doc(hidden)]
-pub static TUNE: [std::sync::atomic::AtomicUsize; 16] =
-    [const { std::sync::atomic::AtomicUsize::new(usize::MAX) }; 16];

@@ -68,6 +68,11 @@ impl<'n, N: Nodes> Draft<'n, N> {
         ranked
     }
 
+    /// Adds a node without links, which is not stored yet.
+    pub(super) fn add(&mut self, node: u32) {
+        self.changed.insert(node, Vec::new());
+    }
+
     /// Links two nodes that have room.
     pub(super) fn connect(&mut self, a: u32, b: u32) {
         for (from, to) in [(a, b), (b, a)] {

@@ -4,23 +4,36 @@ use super::draft::{ChangedList, Draft};
 use super::neighbor::{Neighbor, Ranked};
 use super::{Nodes, Shape};
 
-/// Returns the lists that change when a node joins the graph, its own among them.
-///
-/// `candidates` are those of a [walk](super::Walk::for_node) for its vector.
+/// How a node joins the graph.
+#[derive(Debug, Default)]
+pub struct Linking {
+    /// Its highest level.
+    pub level: usize,
+    /// The lists that change, its own among them.
+    pub changes: Vec<ChangedList>,
+}
+
+/// Links a node up to a level, by the `candidates` of a [walk](super::Walk::for_node) for it.
 pub fn link(
     nodes: &impl Nodes,
     shape: Shape,
     node: u32,
     vector: &[u64],
+    level: usize,
     candidates: &[Vec<Neighbor>],
-) -> Vec<ChangedList> {
+) -> Linking {
+    // Copies of one vector would fill the narrow beams of the upper levels, and lead nowhere.
+    let nearest = candidates.first().and_then(|ground| ground.first());
+    let is_copy = nearest.is_some_and(|nearest| nodes.vector(nearest.id) == Some(vector));
+    let level = if is_copy { 0 } else { level };
     let mut changes = Vec::new();
-    for (level, candidates) in candidates.iter().enumerate() {
+    for (level, candidates) in candidates.iter().enumerate().take(level + 1) {
         let mut joining = Joining { draft: Draft::new(nodes, shape, level), node, vector };
+        joining.draft.add(node);
         joining.choose(candidates, shape.degree());
         changes.extend(joining.draft.finish());
     }
-    changes
+    Linking { level, changes }
 }
 
 struct Joining<'n, N> {
@@ -38,8 +51,10 @@ impl<N: Nodes> Joining<'_, N> {
             if chosen.len() >= wanted {
                 break;
             }
-            let vector = self.draft.vector(candidate.id).filter(|_| candidate.id != self.node);
-            let Some(vector) = vector else { continue };
+            if candidate.id == self.node {
+                continue;
+            }
+            let Some(vector) = self.draft.vector(candidate.id) else { continue };
             let is_shadowed = chosen.iter().any(|nearer| self.shadows(nearer, vector, candidate));
             if !is_shadowed && self.make_room(candidate, vector) {
                 self.draft.connect(self.node, candidate.id);
@@ -74,33 +89,17 @@ impl<N: Nodes> Joining<'_, N> {
         true
     }
 
-    /// The longest of a node's links that a walk can do without.
+    /// The longest of a node's links that has a detour through a nearer neighbour. Dropping that
+    /// cuts nothing off, and keeps the few links between clusters. Failing that, the longest.
     fn least_useful(&self, links: &[Ranked], new_distance: f32) -> Option<u32> {
-        let can_spare = |link: Ranked| self.draft.degree(link.id()) > self.draft.floor;
-        let mode = crate::tune(3, 0);
-        for (at, &link) in links.iter().enumerate().rev() {
-            if mode & 4 != 0 && link.distance() < new_distance {
-                break;
-            }
-            if !can_spare(link) {
-                continue;
-            }
-            let Some(far) = self.draft.vector(link.id()) else { continue };
-            let theirs = self.draft.links(link.id());
-            let ok = links[..at].iter().any(|nearer| {
-                (mode & 1 != 0 || theirs.contains(&nearer.id()))
-                    && (mode & 2 != 0
-                        || self
-                            .draft
-                            .vector(nearer.id())
-                            .is_some_and(|v| self.shadows(v, far, link.neighbor())))
-            });
-            if ok {
-                return Some(link.id());
-            }
-        }
-        let longest = links.iter().rev().find(|&&link| can_spare(link))?;
-        (longest.distance() > new_distance).then_some(longest.id())
+        let can_spare = |at: &usize| self.draft.degree(links[*at].id()) > self.draft.floor;
+        let has_detour = |at: &usize| {
+            let theirs = self.draft.links(links[*at].id());
+            links[..*at].iter().any(|nearer| theirs.contains(&nearer.id()))
+        };
+        let mut spare = (0..links.len()).rev().filter(can_spare).peekable();
+        let longest = spare.peek().copied().filter(|&at| links[at].distance() > new_distance);
+        spare.find(has_detour).or(longest).map(|at| links[at].id())
     }
 
     /// Links a candidate in any case. If it can drop no link, the new node takes a place in the

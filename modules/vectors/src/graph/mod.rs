@@ -13,7 +13,7 @@ mod visited;
 mod walk;
 
 pub use self::draft::ChangedList;
-pub use self::link::link;
+pub use self::link::{Linking, link};
 pub use self::neighbor::{Nearest, Neighbor};
 pub use self::unlink::{successor, unlink};
 pub use self::walk::{Progress, Walk};

@@ -3,7 +3,7 @@
 use super::draft::{ChangedList, Draft};
 use super::{Entry, MAX_LEVEL, Nodes, Shape};
 
-/// Each former neighbour looks for a partner among this many others. That bounds the work for
+/// Each former neighbour looks for a partner among at most this many others. That bounds the work for
 /// graphs of a high degree.
 const MAX_PARTNERS: usize = 48;
 
@@ -11,10 +11,11 @@ const MAX_PARTNERS: usize = 48;
 pub fn unlink(nodes: &impl Nodes, shape: Shape, node: u32) -> Vec<ChangedList> {
     let mut changes = Vec::new();
     for level in 0..=MAX_LEVEL {
-        let Some(links) = nodes.links(node, level) else { break };
+        let Some(vector) = nodes.links(node, level).and(nodes.vector(node)) else { break };
         let mut draft = Draft::new(nodes, shape, level);
-        let others = links.iter().filter(|&&link| link != node);
-        let ring: Vec<_> = others.filter_map(|&link| Some((link, draft.vector(link)?))).collect();
+        let ranked = draft.ranked_links(node, vector).into_iter().map(|link| link.id());
+        let others = ranked.filter(|&link| link != node);
+        let ring: Vec<_> = others.filter_map(|link| Some((link, draft.vector(link)?))).collect();
         for &(neighbor, _) in &ring {
             draft.drop_link(neighbor, node);
         }
@@ -33,27 +34,22 @@ pub fn successor(nodes: &impl Nodes, entry: Entry) -> Option<Entry> {
     })
 }
 
-/// Gives the former neighbours new links among each other, the shortest first.
+/// Gives the former neighbours new links among each other, the shortest first. The ring is in
+/// the order of their distance from the node that leaves.
 fn mend<N: Nodes>(draft: &mut Draft<'_, N>, ring: &[(u32, &[u64])]) {
-    let pairs = unlinked_pairs(draft, ring);
+    let pairs = pairs(draft, ring);
     let mut is_mended = vec![false; ring.len()];
-    let mode = crate::tune(4, 0);
     // First pairs of which both lack a link, and then a partner for those that are left over.
     for lacking in [2, 1] {
         for &(_, a, b) in &pairs {
-            let lacks = |at: usize| {
-                usize::from(
-                    !is_mended[at]
-                        && (mode & 1 == 0
-                            || lacking == 2
-                            || draft.degree(ring[at].0) < 2 * draft.floor),
-                )
-            };
-            if lacks(a) + lacks(b) >= lacking
-                && draft.has_room(ring[a].0)
-                && draft.has_room(ring[b].0)
+            let [one, other] = [ring[a].0, ring[b].0];
+            if usize::from(!is_mended[a]) + usize::from(!is_mended[b]) >= lacking
+                && draft.has_room(one)
+                && draft.has_room(other)
+                && one != other
+                && !draft.are_linked(one, other)
             {
-                draft.connect(ring[a].0, ring[b].0);
+                draft.connect(one, other);
                 is_mended[a] = true;
                 is_mended[b] = true;
             }
@@ -61,19 +57,14 @@ fn mend<N: Nodes>(draft: &mut Draft<'_, N>, ring: &[(u32, &[u64])]) {
     }
 }
 
-/// Distances with two places in the ring, in ascending order.
-fn unlinked_pairs<N: Nodes>(
-    draft: &Draft<'_, N>,
-    ring: &[(u32, &[u64])],
-) -> Vec<(f32, usize, usize)> {
+/// Distances with two places in the ring, in ascending order. One of the two is in its nearer
+/// half. Two far ones would replace long links by a short one, and the clusters would drift apart.
+fn pairs<N: Nodes>(draft: &Draft<'_, N>, ring: &[(u32, &[u64])]) -> Vec<(f32, usize, usize)> {
+    let step = ring.len().div_ceil(MAX_PARTNERS).max(1);
     let mut pairs = Vec::new();
-    for (a, &(node, vector)) in ring.iter().enumerate() {
-        let links = draft.links(node);
-        for (b, &(other, other_vector)) in ring.iter().enumerate().skip(a + 1).take(MAX_PARTNERS) {
-            if other != node && !links.contains(&other) {
-                pairs.push((draft.distance(vector, other_vector), a, b));
-            }
-        }
+    for a in 0..ring.len().div_ceil(2) {
+        let partners = (a + 1..ring.len()).step_by(step);
+        pairs.extend(partners.map(|b| (draft.distance(ring[a].1, ring[b].1), a, b)));
     }
     pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     pairs

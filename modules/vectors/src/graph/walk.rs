@@ -10,6 +10,10 @@ use crate::codec::Vector;
 
 /// How many vectors are on their way from memory while one is measured.
 const PREFETCHED: usize = 4;
+/// With the usual width of one on the upper levels, a walk often ends in the wrong one of many
+/// distant clusters.
+const MIN_UPPER_WIDTH: usize = 6;
+const MAX_UPPER_WIDTH: usize = 32;
 
 /// Why [`Walk::advance`] has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,8 +141,7 @@ impl Walk {
         if self.level <= self.top_wanted {
             return self.width;
         }
-        // With a width of one, the walk often ends in the wrong one of many distant clusters.
-        (self.width / crate::tune(0, 4)).clamp(crate::tune(1, 2), crate::tune(2, 32))
+        (self.width / 8).clamp(MIN_UPPER_WIDTH, MAX_UPPER_WIDTH)
     }
 
     /// A node must be at least as near as this to be in the beam.

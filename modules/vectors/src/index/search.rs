@@ -133,7 +133,6 @@ impl Search {
         if !is_enough {
             return Stage::Scanning(0);
         }
-        crate::TUNE[15].fetch_add(walk.measured(), std::sync::atomic::Ordering::Relaxed);
         let mut wanted = self.query.limit;
         for id in passing {
             if self.offered.insert(id) {

@@ -4,7 +4,7 @@ use std::io;
 
 use super::{Graph, Index};
 use crate::codec::Vector;
-use crate::graph::{self, ChangedList, Entry, Progress, Walk};
+use crate::graph::{self, ChangedList, Entry, Linking, Progress, Walk};
 
 /// How one vector joins or leaves the graph of an [`Index`].
 #[derive(Debug)]
@@ -77,12 +77,14 @@ impl Index {
         let nodes = self.nodes(graph);
         let vector = Vector::from(self.slots.vector(slot)?);
         let level = graph.shape.level_for(graph.version);
-        let mut changes = Vec::new();
+        let mut candidates = Vec::new();
         if let Some(entry) = graph.entry {
             let mut walk = Walk::for_node(vector.clone(), level, entry, graph.shape.build_width());
             while walk.advance(&nodes, usize::MAX) != Progress::Done {}
-            changes = graph::link(&nodes, graph.shape, slot, &vector, &walk.candidates());
+            candidates = walk.candidates();
         }
+        let Linking { level, changes } =
+            graph::link(&nodes, graph.shape, slot, &vector, level, &candidates);
         Some(Plan { version: graph.version, slot, step: Step::Link { vector, level }, changes })
     }
 
