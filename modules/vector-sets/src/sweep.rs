@@ -49,7 +49,7 @@ impl Sweep<'_> {
             // A set that cannot be read needs no cache.
             match self.follow_set(&cache, if_ahead).await.unwrap_or(None) {
                 Some(stored) if stored == cache.read().version() => {}
-                None if is_stuck => self.caches.remove(cache.id),
+                None if is_stuck => _ = self.caches.remove(cache),
                 _ => _ = self.astray.insert(cache.id, version),
             }
         }

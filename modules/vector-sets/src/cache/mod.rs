@@ -102,10 +102,13 @@ impl Caches {
         cache
     }
 
-    pub(crate) fn remove(&self, id: u64) {
-        let removed = self.registry_mut().by_id.remove(&id);
-        // Freeing a large cache takes long, so the lock is released first.
-        drop(removed);
+    /// Removes a cache, unless a command uses it: that would go on filling it, and nothing could
+    /// evict. Returns whether it is gone.
+    pub(crate) fn remove(&self, cache: Arc<Cache>) -> bool {
+        let mut registry = self.registry_mut();
+        let is_unused = Arc::strong_count(&cache) == 2
+            && registry.by_id.get(&cache.id).is_some_and(|known| Arc::ptr_eq(known, &cache));
+        is_unused && registry.by_id.remove(&cache.id).is_some()
     }
 
     /// The first cache from an id on.
@@ -134,8 +137,8 @@ impl Caches {
             let now = self.evictions.fetch_add(1, Relaxed);
             let Some(victim) = self.victim(now) else { break };
             let has_nodes = victim.write().evict(BYTES_PER_EVICTION, now);
-            if !has_nodes {
-                self.remove(victim.id);
+            if !has_nodes && !self.remove(victim) {
+                break;
             }
         }
     }

@@ -73,16 +73,16 @@ pub(super) async fn embedding(call: &mut Call<'_>) -> Outcome {
         None => reply.null(),
         Some(embedding) if call.args.len() == 3 => {
             reply.array(embedding.numbers.len());
-            embedding.numbers.iter().for_each(|&number| reply.double(number.into()));
+            embedding.numbers.iter().for_each(|&number| reply.score(number.into()));
         }
         Some(embedding) => {
             let has_range = embedding.quantization == Quantization::Q8;
             reply.array(3 + usize::from(has_range));
             reply.status(name_of(embedding.quantization));
             reply.bulk(&embedding.raw);
-            reply.double(embedding.norm.into());
+            reply.score(embedding.norm.into());
             if has_range {
-                reply.double(embedding.range.into());
+                reply.score(embedding.range.into());
             }
         }
     }
@@ -201,7 +201,7 @@ fn write_matches(reply: &mut Reply, matches: &[Match], with_scores: bool, with_a
             reply.array(2);
         }
         if with_scores {
-            reply.double(found.score);
+            reply.score(found.score);
         }
         if with_attributes {
             reply.bulk_or_null(found.attributes.as_deref());

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use ferrokit_module::types::{ValueReader, ValueWriter};
 use ferrokit_module::{End, Refusal, Result};
-use ferrokit_vectors::graph::{self, ChangedList, Entry, Walk};
+use ferrokit_vectors::graph::{self, ChangedList, Entry, Linking, Walk};
 
 use super::{Session, View};
 use crate::refusals::damaged;
@@ -49,16 +49,16 @@ impl Session<'_> {
     ) -> Result<()> {
         let shape = self.header.shape();
         let level = shape.level_for(self.header.added);
-        let mut changes = Vec::new();
+        let mut candidates = Vec::new();
         if let Some(entry) = self.header.entry {
             let mut walk = Walk::for_node(point.vector.clone(), level, entry, width);
             self.walk(value, &mut walk).await?;
-            let mut candidates = walk.candidates();
+            candidates = walk.candidates();
             candidates.iter_mut().for_each(|it| it.truncate(MAX_CANDIDATES.max(shape.capacity(0))));
-            let vector = &point.vector;
-            let link = |view: &View<'_>| graph::link(view, shape, node, vector, &candidates);
-            changes = self.look(value, link).await?;
         }
+        let vector = &point.vector;
+        let link = |view: &View<'_>| graph::link(view, shape, node, vector, level, &candidates);
+        let Linking { level, changes } = self.look(value, link).await?;
         value.table_put(&Record::Point.key(node), &point.encode()).await?;
         let links = Links { lists: vec![Vec::new(); level + 1], attributes };
         self.own.insert(node, Some(Node { vector: point.vector, name: point.name, links }));
