@@ -12,7 +12,7 @@ use std::ops::Deref;
 
 use bytemuck::{cast_slice, cast_slice_mut};
 
-use crate::element::Element;
+use crate::element::{Element, largest_magnitude};
 use crate::simd;
 
 /// The most numbers in a vector. Up to here, sums of products of bytes fit into 32 bits.
@@ -166,7 +166,7 @@ impl Codec {
         if numbers.len() != self.dimensions {
             return Err(VectorError::Length { expected: self.dimensions, found: numbers.len() });
         }
-        if !numbers.iter().all(|&number| self.element.holds(number)) {
+        if !self.element.holds(numbers) {
             return Err(VectorError::Range);
         }
         let mut words = vec![0; self.words()].into_boxed_slice();
@@ -214,20 +214,26 @@ impl Codec {
     }
 
     /// The distance of two vectors of this codec. It is never NaN.
-    #[inline]
+    #[inline(always)]
     pub fn distance(&self, a: &[u64], b: &[u64]) -> f32 {
-        let number = |vector: &[u64], at: usize| f64::from_bits(vector[self.number_words + at]);
-        let product = || self.dot(a, b) * (number(a, 0) * number(b, 0));
-        let distance = match self.metric {
-            // Rounding the cosine first makes the distance of equal vectors exactly 0.
-            Metric::Cosine => (1.0 - product() as f32).clamp(0.0, 2.0),
-            Metric::InnerProduct => (1.0 - product()) as f32,
-            Metric::L2 if self.stores_norm() => {
-                (number(a, 1) + number(b, 1) - 2.0 * product()).abs() as f32
-            }
-            Metric::L2 => simd::squared_distance(self.element, a, b, self.dimensions) as f32,
+        let distance = if self.metric == Metric::L2 && !self.stores_norm() {
+            simd::squared_distance(self.element, a, b, self.dimensions) as f32
+        } else {
+            self.distance_by_product(a, b)
         };
         if distance.is_nan() { f32::INFINITY } else { distance }
+    }
+
+    #[inline(always)]
+    fn distance_by_product(&self, a: &[u64], b: &[u64]) -> f32 {
+        let number = |vector: &[u64], at: usize| f64::from_bits(vector[self.number_words + at]);
+        let product = self.dot(a, b) * (number(a, 0) * number(b, 0));
+        match self.metric {
+            // Rounding the cosine first makes the distance of equal vectors exactly 0.
+            Metric::Cosine => (1.0 - product as f32).clamp(0.0, 2.0),
+            Metric::InnerProduct => (1.0 - product) as f32,
+            Metric::L2 => (number(a, 1) + number(b, 1) - 2.0 * product).abs() as f32,
+        }
     }
 
     #[inline]
@@ -236,11 +242,11 @@ impl Codec {
     }
 
     /// The dot product of the stored numbers.
-    #[inline]
+    #[inline(always)]
     fn dot(&self, a: &[u64], b: &[u64]) -> f64 {
         match self.quantization {
             Quantization::None => simd::dot(self.element, a, b, self.dimensions),
-            Quantization::Q8 => simd::dot(Element::I8, a, b, self.dimensions),
+            Quantization::Q8 => simd::dot_of_bytes(a, b, self.dimensions),
             Quantization::Binary => {
                 let words = self.number_words;
                 self.dimensions as f64 - 2.0 * simd::differing_bits(&a[..words], &b[..words])
@@ -256,7 +262,7 @@ impl Codec {
                 1.0
             }
             Quantization::Q8 => {
-                let largest = numbers.iter().fold(0.0, |largest, n| n.abs().max(largest));
+                let largest = largest_magnitude(numbers);
                 let steps = if largest > 0.0 { 127.0 / largest } else { 0.0 };
                 let scaled: Vec<f64> = numbers.iter().map(|number| number * steps).collect();
                 Element::I8.write(&scaled, cast_slice_mut(words));

@@ -47,16 +47,18 @@ impl Element {
         }
     }
 
-    /// Whether a number, once rounded, is in the range of the type.
-    pub(crate) fn holds(self, number: f64) -> bool {
-        match self {
-            Self::F64 => number.is_finite(),
-            Self::F32 => (number as f32).is_finite(),
-            Self::F16 => number.abs() < 65520.0,
-            Self::Bf16 => number.abs() < 3.39e38,
-            Self::I8 => (-128.0..=127.0).contains(&number.round()),
-            Self::U8 => (0.0..=255.0).contains(&number.round()),
-        }
+    /// Whether all numbers, once rounded, are in the range of the type.
+    pub(crate) fn holds(self, numbers: &[f64]) -> bool {
+        let (below, above) = match self {
+            Self::F64 => (f64::NEG_INFINITY, f64::INFINITY),
+            Self::F32 => (f64::from(f32::MIN).next_down(), f64::from(f32::MAX).next_up()),
+            Self::F16 => (-65520.0, 65520.0),
+            Self::Bf16 => (-3.39e38, 3.39e38),
+            Self::I8 => (-128.5, 127.5),
+            Self::U8 => (-0.5, 255.5),
+        };
+        // Without a branch, the loop becomes SIMD code.
+        numbers.iter().fold(true, |holds, &number| holds & (below < number) & (number < above))
     }
 
     pub(crate) fn write(self, numbers: &[f64], bytes: &mut [u8]) {
@@ -70,13 +72,20 @@ impl Element {
             Self::F64 => each(numbers, bytes, f64::to_le_bytes),
             Self::F16 => each(numbers, bytes, |n| f16::from_f32(n as f32).0.to_le_bytes()),
             Self::Bf16 => each(numbers, bytes, |n| bf16::from_f32(n as f32).0.to_le_bytes()),
-            Self::I8 => each(numbers, bytes, |n| (rounded(n) as i8).to_le_bytes()),
-            Self::U8 => each(numbers, bytes, |n| [rounded(n) as u8]),
+            Self::I8 | Self::U8 => each(numbers, bytes, |n| [rounded_byte(n)]),
         }
     }
 }
 
-/// `f64::round` is a call of the C library on x86-64.
-fn rounded(number: f64) -> i32 {
-    (number + 0.5f64.copysign(number)) as i32
+/// The bits of floats without a sign sort as the floats do, and are faster to compare.
+pub(crate) fn largest_magnitude(numbers: &[f64]) -> f64 {
+    f64::from_bits(numbers.iter().map(|number| number.abs().to_bits()).max().unwrap_or(0))
+}
+
+/// The lowest byte of the nearest integer. `f64::round` is a call of the C library on x86-64.
+fn rounded_byte(number: f64) -> u8 {
+    /// The floats around this are integers, and their mantissas end in zeros here.
+    const SHIFT: f64 = (3u64 << 51) as f64;
+
+    (number + SHIFT).to_bits() as u8
 }

@@ -27,6 +27,11 @@ pub(crate) fn dot(element: Element, a: &[u64], b: &[u64], count: usize) -> f64 {
 }
 
 #[inline]
+pub(crate) fn dot_of_bytes(a: &[u64], b: &[u64], count: usize) -> f64 {
+    Dot::dot(first::<i8>(a, count), first(b, count)).map_or(f64::NAN, f64::from)
+}
+
+#[inline]
 pub(crate) fn squared_distance(element: Element, a: &[u64], b: &[u64], count: usize) -> f64 {
     for_element!(element, Euclidean::sqeuclidean, a, b, count)
 }

@@ -4,6 +4,7 @@ use std::io;
 
 use ferrokit_spill::{Array, Budget};
 use ferrokit_vectors::Vector;
+use ferrokit_vectors::graph::prefetch;
 
 use crate::stored::{Attributes, Header, Links, NONE, Node};
 
@@ -30,16 +31,15 @@ pub(crate) struct Details {
     pub(crate) since: u64,
     pub(crate) name: Box<[u8]>,
     pub(crate) attributes: Attributes,
-    upper: Box<[Vec<u32>]>,
+    /// For each level from 1 up a count, and so many links.
+    upper: Box<[u32]>,
 }
 
 impl Details {
     fn boxed_bytes(&self) -> usize {
         let allocation = |bytes: usize| bytes.next_multiple_of(16);
-        let upper = self.upper.iter().map(|list| allocation(4 * list.capacity()));
         let attributes = self.attributes.short().map_or(0, <[u8]>::len);
-        let lists = size_of_val(&*self.upper) + upper.sum::<usize>();
-        allocation(self.name.len()) + allocation(attributes) + lists
+        allocation(self.name.len()) + allocation(attributes) + allocation(4 * self.upper.len())
     }
 }
 
@@ -81,11 +81,29 @@ impl Rows {
 
     #[inline]
     pub(crate) fn links(&self, row: usize, level: usize) -> Option<&[u32]> {
+        let mut lists = &self.ground[row * self.ground_size..];
         if level > 0 {
-            return self.details[row].upper.get(level - 1).map(Vec::as_slice);
+            lists = &self.details[row].upper;
+            for _ in 1..level {
+                lists = &lists[1 + *lists.first()? as usize..];
+            }
         }
-        let (&count, links) = self.ground[row * self.ground_size..].split_first()?;
+        let (&count, links) = lists.split_first()?;
         Some(&links[..count as usize])
+    }
+
+    #[inline]
+    pub(crate) fn prefetch_links(&self, row: usize, level: usize) {
+        if level == 0 {
+            prefetch(&self.ground[row * self.ground_size..][..self.ground_size]);
+        } else {
+            self.prefetch_details(row);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn prefetch_details(&self, row: usize) {
+        prefetch(&self.details[row..=row]);
     }
 
     #[inline]
@@ -108,7 +126,8 @@ impl Rows {
         let Node { vector, name, links: Links { lists, attributes } } = node;
         let mut lists = lists.into_iter();
         let ground = lists.next().unwrap_or_default();
-        let details = Details { node: number, since, name, attributes, upper: lists.collect() };
+        let upper = lists.flat_map(|links| [links.len() as u32].into_iter().chain(links)).collect();
+        let details = Details { node: number, since, name, attributes, upper };
         let boxed_bytes = details.boxed_bytes();
         let row = match self.row_of(number) {
             Some(row) => {

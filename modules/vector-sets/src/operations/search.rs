@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use ferrokit_module::types::ValueReader;
 use ferrokit_module::{Db, Refusal, Result};
-use ferrokit_vectors::graph::{Nearest, Nodes, Walk, prefetch};
+use ferrokit_vectors::graph::{Nearest, Nodes, Walk};
 use ferrokit_vectors::{Neighbor, Vector};
 
 use super::{MAX_WIDTH, widened};
@@ -143,7 +143,10 @@ pub(super) async fn describe(
             let attributes = view.attributes(node.id).filter(|_| with_attributes).cloned();
             Some((*node, view.name(node.id)?.to_vec(), attributes))
         };
-        let labels = |view: &View<'_>| nodes.iter().filter_map(|it| label(view, it)).collect();
+        let labels = |view: &View<'_>| {
+            view.prefetch_labels(nodes);
+            nodes.iter().filter_map(|it| label(view, it)).collect()
+        };
         let labels: Vec<_> = session.look(value, labels).await?;
         for (node, name, attributes) in labels {
             let attributes = match attributes {
@@ -252,10 +255,9 @@ impl Search<'_, '_, '_> {
         let mut passed = 0;
         for nodes in nodes.chunks((NODES_PER_STEP / filter.weight()).max(1)) {
             let judge = |view: &View<'_>| -> Vec<Option<bool>> {
-                let texts: Vec<_> =
-                    nodes.iter().map(|it| view.attributes(it.id)?.short()).collect();
-                texts.iter().flatten().for_each(|text| prefetch(text));
-                texts.into_iter().map(|text| Some(filter.accepts(text?))).collect()
+                view.prefetch_labels(nodes);
+                let texts = nodes.iter().map(|node| view.attributes(node.id)?.short());
+                texts.map(|text| Some(filter.accepts(text?))).collect()
             };
             for (&node, verdict) in nodes.iter().zip(self.session.look(self.value, judge).await?) {
                 let passes = match verdict {

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
-use ferrokit_vectors::Codec;
-use ferrokit_vectors::graph::{Nodes, scramble};
+use ferrokit_vectors::graph::{Nodes, prefetch, scramble};
+use ferrokit_vectors::{Codec, Neighbor};
 
 use crate::cache::Rows;
 use crate::stored::{Attributes, Node};
@@ -60,6 +60,17 @@ impl<'v> View<'v> {
         }
     }
 
+    /// Says that the names or attributes of nodes will soon be read.
+    pub(crate) fn prefetch_labels(&self, nodes: &[Neighbor]) {
+        let Some(rows) = self.cached else { return };
+        let cached = || nodes.iter().filter_map(|node| rows.row_of(node.id));
+        cached().for_each(|row| rows.prefetch_details(row));
+        for details in cached().map(|row| rows.details(row)) {
+            prefetch(&details.name);
+            prefetch(details.attributes.short().unwrap_or_default());
+        }
+    }
+
     /// A copy of a node that only the cache has.
     pub(super) fn copy_of_cached(&self, node: u32) -> Option<Node> {
         match self.find(node) {
@@ -68,7 +79,7 @@ impl<'v> View<'v> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn find(&self, node: u32) -> Found<'v> {
         if self.own.is_empty()
             && let Some(found) = self.find_cached(node)
@@ -104,7 +115,7 @@ impl Nodes for View<'_> {
         &self.codec
     }
 
-    #[inline]
+    #[inline(always)]
     fn vector(&self, node: u32) -> Option<&[u64]> {
         match self.find(node) {
             Found::Own(node) => Some(&node.vector),
@@ -119,6 +130,15 @@ impl Nodes for View<'_> {
             Found::Own(node) => node.links.lists.get(level).map(Vec::as_slice),
             Found::Cached(rows, row) => rows.links(row, level),
             Found::Free | Found::Missing => None,
+        }
+    }
+
+    #[inline]
+    fn prefetch_links(&self, node: u32, level: usize) {
+        if let Some(rows) = self.cached
+            && let Some(row) = rows.row_of(node)
+        {
+            rows.prefetch_links(row, level);
         }
     }
 

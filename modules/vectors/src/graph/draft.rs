@@ -32,7 +32,8 @@ impl<'n, N: Nodes> Draft<'n, N> {
 
     /// The vector of a node that is on this level.
     pub(super) fn vector(&self, node: u32) -> Option<&'n [u64]> {
-        self.nodes.links(node, self.level).and(self.nodes.vector(node))
+        let is_on_level = self.level == 0 || self.nodes.links(node, self.level).is_some();
+        self.nodes.vector(node).filter(|_| is_on_level)
     }
 
     pub(super) fn distance(&self, a: &[u64], b: &[u64]) -> f32 {
@@ -62,6 +63,7 @@ impl<'n, N: Nodes> Draft<'n, N> {
     pub(super) fn ranked_links(&self, node: u32, from: &[u64]) -> Vec<Ranked> {
         let links = self.links(node);
         links.iter().filter_map(|&link| self.nodes.vector(link)).for_each(prefetch);
+        links.iter().for_each(|&link| self.nodes.prefetch_links(link, self.level));
         let rank = |&link| Some(Ranked::new(link, self.distance(from, self.nodes.vector(link)?)));
         let mut ranked: Vec<Ranked> = links.iter().filter_map(rank).collect();
         ranked.sort_unstable();

@@ -34,6 +34,9 @@ pub trait Nodes {
     /// The links of a node, or `None` if there is no such node on that level.
     fn links(&self, node: u32, level: usize) -> Option<&[u32]>;
 
+    /// Says that the links of a node will soon be read. It should not wait for memory.
+    fn prefetch_links(&self, node: u32, level: usize);
+
     /// Whether a node is at hand or known to be absent. If not, a walk stops, so that its caller
     /// can load it.
     fn is_ready(&self, _node: u32) -> bool {

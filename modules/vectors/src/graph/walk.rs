@@ -14,6 +14,13 @@ const PREFETCHED: usize = 4;
 /// distant clusters.
 const MIN_UPPER_WIDTH: usize = 6;
 const MAX_UPPER_WIDTH: usize = 32;
+/// A walk mostly waits for memory. So a step expands nodes until it has this many new vectors,
+/// whose loads overlap.
+const MIN_BATCH: usize = 12;
+const MAX_EXPANDED: usize = 8;
+
+/// Nodes to measure, with their vectors.
+type Batch<'n> = Vec<(u32, &'n [u64])>;
 
 /// Why [`Walk::advance`] has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +55,8 @@ pub struct Walk {
     frontier: BinaryHeap<Reverse<Ranked>>,
     /// The other nodes whose links on this level are not yet followed.
     deferred: Vec<Ranked>,
+    /// The nodes that the current step has taken from the frontier.
+    expanded: Vec<Reverse<Ranked>>,
 }
 
 impl Walk {
@@ -70,6 +79,7 @@ impl Walk {
             beam: BinaryHeap::with_capacity(256),
             frontier: BinaryHeap::with_capacity(512),
             deferred: Vec::with_capacity(1024),
+            expanded: Vec::with_capacity(MAX_EXPANDED),
         }
     }
 
@@ -90,29 +100,29 @@ impl Walk {
 
     /// Goes on for about `work` distances.
     pub fn advance(&mut self, nodes: &impl Nodes, work: usize) -> Progress {
+        let mut batch = Vec::with_capacity(64);
         if let Some(start) = self.start {
-            if !self.measure(nodes, &[start]) {
+            self.visited.extend(&[start]);
+            if !self.measure(nodes, 0, &mut batch) {
+                self.visited.truncate(0);
                 return Progress::Blocked;
             }
             self.start = None;
         }
         let mut done = 0;
         loop {
-            let Some(next) = self.next_in_beam() else {
+            if self.next_in_beam().is_none() {
                 if self.level == 0 {
                     return Progress::Done;
                 }
-                self.descend();
-                continue;
-            };
-            if done >= work.max(1) {
+                self.descend(nodes);
+            } else if done >= work.max(1) {
                 return Progress::Paused;
-            }
-            let before = self.measured.len();
-            if !self.expand(nodes, next) {
+            } else if self.expand(nodes, &mut batch) {
+                done += 1 + batch.len();
+            } else {
                 return Progress::Blocked;
             }
-            done += 1 + self.measured.len() - before;
         }
     }
 
@@ -137,11 +147,12 @@ impl Walk {
         self.refill_beam();
     }
 
+    #[inline]
     fn level_width(&self) -> usize {
         if self.level <= self.top_wanted {
             return self.width;
         }
-        (self.width / 8).clamp(MIN_UPPER_WIDTH, MAX_UPPER_WIDTH)
+        (self.width / 24).clamp(MIN_UPPER_WIDTH, MAX_UPPER_WIDTH)
     }
 
     /// A node must be at least as near as this to be in the beam.
@@ -150,60 +161,72 @@ impl Walk {
         self.beam.peek().copied().filter(|_| self.beam.len() >= width).unwrap_or(Ranked::FARTHEST)
     }
 
+    #[inline]
     fn next_in_beam(&self) -> Option<Ranked> {
         let &Reverse(next) = self.frontier.peek()?;
         (next <= self.bound(self.level_width())).then_some(next)
     }
 
-    /// Follows the links of the first node of the frontier. Returns false if it is blocked.
-    fn expand(&mut self, nodes: &impl Nodes, next: Ranked) -> bool {
-        if !nodes.is_ready(next.id()) {
-            return false;
-        }
-        self.frontier.pop();
-        if let Some(Reverse(after)) = self.frontier.peek() {
-            prefetch(nodes.links(after.id(), self.level).unwrap_or_default());
-        }
-        let is_done = self.measure(nodes, nodes.links(next.id(), self.level).unwrap_or_default());
-        if !is_done {
-            self.frontier.push(Reverse(next));
-        }
-        is_done
-    }
-
-    /// Measures those of some nodes that are new: all, or none if one is not ready.
-    #[inline]
-    fn measure(&mut self, nodes: &impl Nodes, links: &[u32]) -> bool {
+    /// Follows the links of the first nodes of the frontier. If it is blocked, it changes nothing
+    /// and returns false.
+    fn expand<'n>(&mut self, nodes: &'n impl Nodes, batch: &mut Batch<'n>) -> bool {
         let known = self.visited.len();
-        self.visited.extend(links);
-        let new = self.visited.since(known);
-        // Asks for each, so that the caller can load them together.
-        if new.iter().filter(|&&node| !nodes.is_ready(node)).count() > 0 {
-            self.visited.truncate(known);
-            return false;
-        }
-        let first = self.measured.len();
-        let fetch = |&node: &u32| prefetch(nodes.vector(node).unwrap_or_default());
-        new.iter().take(PREFETCHED).for_each(fetch);
-        for (at, &node) in new.iter().enumerate() {
-            new.get(at + PREFETCHED).into_iter().for_each(fetch);
-            if let Some(vector) = nodes.vector(node) {
-                self.measured.push(Ranked::new(node, nodes.codec().distance(&self.query, vector)));
+        let mut is_ready = true;
+        self.expanded.clear();
+        while let Some(next) = self.next_in_beam()
+            && self.visited.len() - known < MIN_BATCH
+            && self.expanded.len() < MAX_EXPANDED
+        {
+            self.expanded.extend(self.frontier.pop());
+            match nodes.links(next.id(), self.level) {
+                Some(links) => self.visited.extend(links),
+                None => is_ready &= nodes.is_ready(next.id()),
             }
         }
+        if is_ready && self.measure(nodes, known, batch) {
+            return true;
+        }
+        self.visited.truncate(known);
+        self.frontier.extend(&self.expanded);
+        false
+    }
+
+    /// Measures the nodes that were visited since there were `known`: all, or none if one is not
+    /// ready.
+    fn measure<'n>(&mut self, nodes: &'n impl Nodes, known: usize, batch: &mut Batch<'n>) -> bool {
+        let mut is_ready = true;
+        batch.clear();
+        for &node in self.visited.since(known) {
+            match nodes.vector(node) {
+                Some(vector) => batch.push((node, vector)),
+                // It goes on, so that the caller can load all that are missing together.
+                None => is_ready &= nodes.is_ready(node),
+            }
+        }
+        if !is_ready {
+            return false;
+        }
+        let codec = *nodes.codec();
         let width = self.level_width();
-        for at in first..self.measured.len() {
-            self.admit(self.measured[at], width);
+        batch.iter().take(PREFETCHED).for_each(|(_, vector)| prefetch(vector));
+        for (at, &(node, vector)) in batch.iter().enumerate() {
+            if let Some((_, later)) = batch.get(at + PREFETCHED) {
+                prefetch(later);
+            }
+            let ranked = Ranked::new(node, codec.distance(&self.query, vector));
+            self.measured.push(ranked);
+            if ranked > self.bound(width) {
+                self.deferred.push(ranked);
+            } else {
+                nodes.prefetch_links(node, self.level);
+                self.admit(ranked, width);
+            }
         }
         true
     }
 
     #[inline]
     fn admit(&mut self, node: Ranked, width: usize) {
-        if node > self.bound(width) {
-            self.deferred.push(node);
-            return;
-        }
         self.frontier.push(Reverse(node));
         if self.beam.len() < width {
             self.beam.push(node);
@@ -213,13 +236,14 @@ impl Walk {
     }
 
     /// Every node that is measured is also on the next level, so none is measured again.
-    fn descend(&mut self) {
+    fn descend(&mut self, nodes: &impl Nodes) {
         if self.level <= self.top_wanted {
             self.upper_beams.push(self.nearest());
         }
         self.level -= 1;
         self.refill_beam();
         let (near, far) = self.measured.split_at(self.beam.len());
+        near.iter().for_each(|node| nodes.prefetch_links(node.id(), self.level));
         self.frontier.clear();
         self.frontier.extend(near.iter().copied().map(Reverse));
         self.deferred.clear();

@@ -11,7 +11,7 @@ use std::io;
 use ferrokit_spill::{Array, Budget};
 
 use super::NONE;
-use crate::graph::Shape;
+use crate::graph::{Shape, prefetch};
 
 const COUNT: usize = 0;
 const ABOVE: usize = 1;
@@ -68,6 +68,12 @@ impl Lists {
     pub(super) fn get(&self, node: u32, level: usize) -> Option<&[u32]> {
         let block = self.blocks(level).get(self.locate(node, level)?)?;
         block[LINKS..].get(..block[COUNT] as usize)
+    }
+
+    /// The way to all lists of a node begins with its block of level 0.
+    #[inline]
+    pub(super) fn prefetch(&self, node: u32) {
+        prefetch(self.ground.get(node).unwrap_or_default());
     }
 
     /// The number of levels that a node is on.

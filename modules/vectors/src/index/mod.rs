@@ -199,4 +199,9 @@ impl Nodes for IndexNodes<'_> {
     fn links(&self, node: u32, level: usize) -> Option<&[u32]> {
         self.lists.get(node, level)
     }
+
+    #[inline]
+    fn prefetch_links(&self, node: u32, _level: usize) {
+        self.lists.prefetch(node);
+    }
 }
