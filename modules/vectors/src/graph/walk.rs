@@ -9,7 +9,7 @@ use super::{Entry, Nodes, prefetch};
 use crate::codec::Vector;
 
 /// How many vectors are on their way from memory while one is measured.
-const PREFETCHED: usize = 4;
+const PREFETCHED: usize = 8;
 /// With the usual width of one on the upper levels, a walk often ends in the wrong one of many
 /// distant clusters.
 const MIN_UPPER_WIDTH: usize = 6;
