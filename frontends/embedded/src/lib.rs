@@ -87,6 +87,8 @@ pub mod watch;
 
 pub use batch::Batch;
 pub use builder::Builder;
+#[cfg(feature = "vector-sets")]
+pub use collections::vector_sets;
 pub use collections::{
     Consumer, Elements, End, Group, GroupStart, Hash, List, Set, SortedSet, Stream, StreamEntry,
     StreamId,

@@ -14,6 +14,8 @@
 
 mod collections;
 mod optimistic;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;
 
 use std::path::Path;
 use std::time::Duration;
@@ -24,6 +26,8 @@ use ferrokit_redis::Type;
 
 pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream};
 pub use self::optimistic::OptimisticTransaction;
+#[cfg(feature = "vector-sets")]
+pub use self::vector_sets::VectorSet;
 use crate::error::Result;
 use crate::{Batch, Builder, IntoKeyRange};
 

@@ -82,6 +82,8 @@ mod sorted_ranges;
 mod sorted_set;
 mod stream;
 mod target;
+#[cfg(feature = "vector-sets")]
+pub mod vector_sets;
 mod wait;
 
 pub use ferrokit_redis::End;

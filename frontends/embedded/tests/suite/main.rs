@@ -24,5 +24,7 @@ mod ranges;
 mod several_keys;
 mod strings;
 mod strings_in_transactions;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;
 mod waiting;
 mod watches;

@@ -41,3 +41,5 @@ mod tracking;
 mod transactions;
 mod transports;
 mod users;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;

@@ -7,6 +7,8 @@ mod forwarding;
 mod membership;
 mod moves;
 mod routing;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;
 
 use std::collections::HashMap;
 

@@ -21,8 +21,8 @@ const SMALL_SETS: usize = 200;
 pub(super) const ORIGINALS: usize = 15;
 /// The keys that rows may change.
 pub(super) const KEYS: &[&str] = &[
-    "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset", "zset2",
-    "words", "later", "geo", "stream", "event", "session",
+    "vectors", "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset",
+    "zset2", "words", "later", "geo", "stream", "event", "session",
 ];
 /// The keys that are absent at the start of each row.
 pub(super) const ABSENT_KEYS: &[&str] = &["new", "queue", "ranking"];
@@ -158,6 +158,7 @@ impl Ballast {
         )
         .trim_end()
         .to_owned();
+        self.vectors().for_each(|line| write!(lines, "\n{line}").unwrap());
         let mut add = |line: &str| write!(lines, "\n{line}").unwrap();
         match self {
             Self::Expiry | Self::HugeExpiry => {
@@ -194,6 +195,18 @@ impl Ballast {
             _ => Vec::new(),
         };
         (0..WAITERS).flat_map(requests).collect()
+    }
+
+    /// Returns the requests that make a vector set. A large one has fewer elements than other
+    /// collections, because each takes a search.
+    fn vectors(self) -> impl Iterator<Item = String> {
+        let count = 4 + if self == Self::Large { MANY / 3 } else { 0 };
+        (0..count).map(move |number| {
+            let (x, y) = (number as f64).sin_cos();
+            let text = "m".repeat(if number == 3 { self.element_bytes() } else { 1 });
+            let options = format!(r#"NOQUANT M 4 EF 4 SETATTR {{"n":{number},"text":"{text}"}}"#);
+            format!("VADD vectors VALUES 2 {x} {y} e{number} {options}")
+        })
     }
 
     /// Joins many items, each made of a number and a name, if this is the ballast `only`.
