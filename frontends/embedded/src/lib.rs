@@ -87,6 +87,8 @@ pub mod watch;
 
 pub use batch::Batch;
 pub use builder::Builder;
+#[cfg(feature = "json")]
+pub use collections::json;
 #[cfg(feature = "vector-sets")]
 pub use collections::vector_sets;
 pub use collections::{

@@ -13,6 +13,8 @@
 //! ```
 
 mod collections;
+#[cfg(feature = "json")]
+mod json;
 mod optimistic;
 #[cfg(feature = "vector-sets")]
 mod vector_sets;
@@ -25,6 +27,8 @@ use ferrokit_engine::{CheckpointInfo, Durability, KeyspaceLen, block_on};
 use ferrokit_redis::Type;
 
 pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream};
+#[cfg(feature = "json")]
+pub use self::json::Document;
 pub use self::optimistic::OptimisticTransaction;
 #[cfg(feature = "vector-sets")]
 pub use self::vector_sets::VectorSet;
