@@ -209,9 +209,9 @@ impl Ballast {
     }
 
     /// Returns the requests that make a vector set. A large one has fewer elements than other
-    /// collections, because each takes a search.
+    /// collections, because each takes a search, and two reads.
     fn vectors(self) -> impl Iterator<Item = String> {
-        let count = 4 + if self == Self::Large { MANY / 3 } else { 0 };
+        let count = 4 + if self == Self::Large { MANY / 9 } else { 0 };
         (0..count).map(move |number| {
             let (x, y) = (number as f64).sin_cos();
             let text = "m".repeat(if number == 3 { self.element_bytes() } else { 1 });
