@@ -91,6 +91,8 @@ pub use builder::Builder;
 pub use collections::json;
 #[cfg(feature = "timeseries")]
 pub use collections::timeseries;
+#[cfg(feature = "vector-sets")]
+pub use collections::vector_sets;
 pub use collections::{
     Consumer, Elements, End, Group, GroupStart, Hash, List, Set, SortedSet, Stream, StreamEntry,
     StreamId,

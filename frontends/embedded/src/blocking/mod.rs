@@ -18,6 +18,8 @@ mod json;
 mod optimistic;
 #[cfg(feature = "timeseries")]
 mod timeseries;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;
 
 use std::path::Path;
 use std::time::Duration;
@@ -32,6 +34,8 @@ pub use self::json::Document;
 pub use self::optimistic::OptimisticTransaction;
 #[cfg(feature = "timeseries")]
 pub use self::timeseries::TimeSeries;
+#[cfg(feature = "vector-sets")]
+pub use self::vector_sets::VectorSet;
 use crate::error::Result;
 use crate::{Batch, Builder, IntoKeyRange};
 

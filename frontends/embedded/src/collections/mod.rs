@@ -86,6 +86,8 @@ mod stream;
 mod target;
 #[cfg(feature = "timeseries")]
 pub mod timeseries;
+#[cfg(feature = "vector-sets")]
+pub mod vector_sets;
 mod wait;
 
 pub use ferrokit_redis::End;

@@ -28,5 +28,7 @@ mod strings;
 mod strings_in_transactions;
 #[cfg(feature = "timeseries")]
 mod timeseries;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;
 mod waiting;
 mod watches;

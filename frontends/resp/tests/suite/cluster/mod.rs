@@ -11,6 +11,8 @@ mod moves;
 mod routing;
 #[cfg(feature = "timeseries")]
 mod timeseries;
+#[cfg(feature = "vector-sets")]
+mod vector_sets;
 
 use std::collections::HashMap;
 

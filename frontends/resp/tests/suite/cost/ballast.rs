@@ -22,7 +22,7 @@ pub(super) const ORIGINALS: usize = 15;
 /// The keys that rows may change.
 pub(super) const KEYS: &[&str] = &[
     "string", "blank", "number", "sketch", "list", "job", "hash", "set", "set2", "zset", "zset2",
-    "words", "later", "geo", "stream", "event", "session", "document", "series", "peaks", "gauge",
+    "words", "later", "geo", "stream", "event", "session", "document", "series", "peaks", "gauge", "vectors",
 ];
 /// The keys that are absent at the start of each row.
 pub(super) const ABSENT_KEYS: &[&str] = &["new", "queue", "ranking"];
@@ -161,6 +161,7 @@ impl Ballast {
         lines += &self.time_series();
         let mut add = |line: &str| write!(lines, "\n{line}").unwrap();
         add(&format!("JSON.SET document $ {}", self.document()));
+        self.vectors().for_each(|line| add(&line));
         match self {
             Self::Expiry | Self::HugeExpiry => {
                 KEYS.iter().for_each(|key| add(&format!("EXPIRE {key} 5")))
@@ -227,6 +228,18 @@ impl Ballast {
              TS.QUERYINDEX name=wanted
              SELECT {ORIGINALS}"
         )
+    }
+
+    /// Returns the requests that make a vector set. A large one has fewer elements than other
+    /// collections, because each takes a search, and two reads.
+    fn vectors(self) -> impl Iterator<Item = String> {
+        let count = 4 + if self == Self::Large { MANY / 9 } else { 0 };
+        (0..count).map(move |number| {
+            let (x, y) = (number as f64).sin_cos();
+            let text = "m".repeat(if number == 3 { self.element_bytes() } else { 1 });
+            let options = format!(r#"NOQUANT M 4 EF 4 SETATTR {{"n":{number},"text":"{text}"}}"#);
+            format!("VADD vectors VALUES 2 {x} {y} e{number} {options}")
+        })
     }
 
     /// Joins many items, each made of a number and a name, if this is the ballast `only`.
