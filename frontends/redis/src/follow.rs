@@ -8,7 +8,7 @@
 //! Expiry is no write: an index must keep the [deadline](crate::Db::deadline) of each key.
 
 use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -18,6 +18,7 @@ use ferrokit_engine::{ChangePosition, Error, KeyspaceId, UnixMillis};
 
 use crate::collection::Header;
 use crate::db::Db;
+use crate::key_name::KeyHash;
 use crate::refusal::Result;
 use crate::store::Store;
 
@@ -27,6 +28,7 @@ const KEY_OVERHEAD_BYTES: usize = 48;
 /// For each so many pending keys, a writer is delayed by a millisecond.
 const KEYS_PER_DELAY: usize = 4096;
 const DELAY_MS_MAX: usize = 100;
+const RECENT_KEYS: usize = 1024;
 
 thread_local! {
     static DELAY_MS: Cell<usize> = const { Cell::new(0) };
@@ -46,7 +48,13 @@ struct Queue {
 
 #[derive(Default)]
 struct Pending {
-    keys: HashSet<Box<[u8]>>,
+    /// In the order of their first changes.
+    keys: VecDeque<Box<[u8]>>,
+    /// The number of keys that were ever added, which wraps around.
+    added: u32,
+    /// By the hash of a key, the value of `added` when the last such key came. It finds most
+    /// repetitions, and the others do no harm.
+    recent: Vec<u32>,
     bytes: usize,
     has_gap: bool,
 }
@@ -75,14 +83,15 @@ impl Follower {
         self.queue.covers(key)
     }
 
-    /// Takes up to `count` keys. The caller must read them afterwards, or [put them back](Self::note).
+    /// Takes up to `count` keys, the oldest first. A key may come twice. The caller must read them
+    /// afterwards, or [put them back](Self::note).
     pub fn take(&self, count: usize) -> Vec<Box<[u8]>> {
         let mut pending = self.queue.lock();
         if pending.keys.len() <= count {
             pending.bytes = 0;
-            return std::mem::take(&mut pending.keys).into_iter().collect();
+            return std::mem::take(&mut pending.keys).into();
         }
-        let keys: Vec<_> = pending.keys.extract_if(|_| true).take(count).collect();
+        let keys: Vec<_> = pending.keys.drain(..count).collect();
         pending.bytes -= keys.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum::<usize>();
         keys
     }
@@ -130,6 +139,21 @@ impl Pending {
     fn gap() -> Self {
         Self { has_gap: true, ..Self::default() }
     }
+
+    /// Returns `false` if the key is known to be pending.
+    fn add(&mut self, key: &[u8]) -> bool {
+        self.recent.resize(RECENT_KEYS, 0);
+        let recent = &mut self.recent[KeyHash::of(KeyspaceId::DEFAULT, key).0 as usize % RECENT_KEYS];
+        let place = self.keys.len().checked_sub(self.added.wrapping_sub(*recent) as usize);
+        if place.and_then(|place| self.keys.get(place)).is_some_and(|known| **known == *key) {
+            return false;
+        }
+        *recent = self.added;
+        self.added = self.added.wrapping_add(1);
+        self.keys.push_back(key.into());
+        self.bytes += key.len() + KEY_OVERHEAD_BYTES;
+        true
+    }
 }
 
 impl Queue {
@@ -147,11 +171,7 @@ impl Queue {
         if pending.bytes > PENDING_BYTES_MAX {
             *pending = Pending::gap();
         }
-        if !pending.keys.insert(key.into()) {
-            return 0;
-        }
-        pending.bytes += key.len() + KEY_OVERHEAD_BYTES;
-        pending.keys.len()
+        if pending.add(key) { pending.keys.len() } else { 0 }
     }
 }
 

@@ -47,7 +47,7 @@ impl Shape {
     }
 
     /// Returns the scores of up to nine cells that cover the shape.
-    pub(super) fn cover(self, center: Position) -> Vec<Range<f64>> {
+    pub fn cover(self, center: Position) -> Vec<Range<f64>> {
         let (half_width, half_height, radius) = match self {
             Self::Circle { radius_meters } => (radius_meters, radius_meters, radius_meters),
             Self::Rectangle { width_meters: width, height_meters: height } => {
