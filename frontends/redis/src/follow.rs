@@ -143,7 +143,8 @@ impl Pending {
     /// Returns `false` if the key is known to be pending.
     fn add(&mut self, key: &[u8]) -> bool {
         self.recent.resize(RECENT_KEYS, 0);
-        let recent = &mut self.recent[KeyHash::of(KeyspaceId::DEFAULT, key).0 as usize % RECENT_KEYS];
+        let recent =
+            &mut self.recent[KeyHash::of(KeyspaceId::DEFAULT, key).0 as usize % RECENT_KEYS];
         let place = self.keys.len().checked_sub(self.added.wrapping_sub(*recent) as usize);
         if place.and_then(|place| self.keys.get(place)).is_some_and(|known| **known == *key) {
             return false;

@@ -54,7 +54,7 @@ impl Language {
     }
 
     /// The stem of a word in lower case.
-    pub(crate) fn stem(self, word: &str) -> Cow<'_, str> {
+    pub fn stem(self, word: &str) -> Cow<'_, str> {
         let stem = self.stemmer.map(|algorithm| Stemmer::new(algorithm).stem(word));
         stem.filter(|stem| !stem.is_empty()).unwrap_or(Cow::Borrowed(word))
     }

@@ -1,0 +1,87 @@
+//! [`Cursors`]: the aggregations whose clients read them in batches.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ferrokit_module::engine::Env;
+use ferrokit_module::{Refusal, Result};
+
+use super::{CursorOptions, Rows};
+use crate::refusals::refusal;
+use crate::settings::Limits;
+
+const CURSORS_MAX: usize = 1024;
+const NOT_FOUND: Refusal = Refusal::text("Cursor not found");
+
+pub(crate) struct Cursor {
+    pub(crate) rows: Rows,
+    pub(crate) options: CursorOptions,
+}
+
+struct Kept {
+    cursor: Cursor,
+    bytes: usize,
+    expires_at: Duration,
+}
+
+pub(crate) struct Cursors {
+    kept: Mutex<HashMap<u64, Kept>>,
+    env: Env,
+}
+
+impl Cursors {
+    pub(crate) fn new(env: &Env) -> Self {
+        Self { kept: Mutex::default(), env: env.clone() }
+    }
+
+    /// Keeps a cursor that has more rows, under its id or a new one. Returns that id, or else 0.
+    pub(crate) fn keep(&self, id: Option<u64>, cursor: Cursor, limits: &Limits) -> Result<u64> {
+        if cursor.rows.is_finished() {
+            return Ok(0);
+        }
+        let mut kept = self.unexpired();
+        let bytes = cursor.rows.bytes();
+        let others: usize = kept.values().map(|it| it.bytes).sum();
+        if id.is_none()
+            && (kept.len() >= CURSORS_MAX || others + bytes > limits.working_bytes_max())
+        {
+            return Err(refusal!("Too many cursors allocated: read or delete some"));
+        }
+        // JavaScript can hold 53 bits.
+        let id = id.unwrap_or_else(|| (self.env.random.next_u64() >> 11).max(1));
+        let expires_at = self.env.clock.monotonic().saturating_add(cursor.options.idle_max);
+        kept.insert(id, Kept { cursor, bytes, expires_at });
+        Ok(id)
+    }
+
+    /// Removes a cursor, if `check` allows it.
+    pub(crate) fn take(
+        &self,
+        id: u64,
+        check: impl FnOnce(&Cursor) -> Result<()>,
+    ) -> Result<Cursor> {
+        let mut kept = self.unexpired();
+        check(&kept.get(&id).ok_or(NOT_FOUND)?.cursor)?;
+        kept.remove(&id).map(|it| it.cursor).ok_or(NOT_FOUND)
+    }
+
+    /// Removes the expired cursors, and returns the time until the next one expires.
+    pub(crate) fn expire(&self) -> Option<Duration> {
+        let next = self.unexpired().values().map(|it| it.expires_at).min()?;
+        Some(next.saturating_sub(self.env.clock.monotonic()))
+    }
+
+    /// Their number and their bytes.
+    pub(crate) fn size(&self) -> (usize, usize) {
+        let kept = self.unexpired();
+        (kept.len(), kept.values().map(|it| it.bytes).sum())
+    }
+
+    fn unexpired(&self) -> MutexGuard<'_, HashMap<u64, Kept>> {
+        let now = self.env.clock.monotonic();
+        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.retain(|_, it| it.expires_at > now);
+        kept
+    }
+}

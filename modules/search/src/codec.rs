@@ -1,0 +1,118 @@
+//! The binary form of definitions, of saved indexes, and of the answers of shards.
+//!
+//! An integer is in LEB128. Bytes and lists follow their length.
+
+use ferrokit_module::Result;
+
+use crate::refusals::DAMAGED;
+
+#[derive(Default)]
+pub(crate) struct Encoder(pub(crate) Vec<u8>);
+
+impl Encoder {
+    pub(crate) fn integer(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.0.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.0.push(number as u8);
+    }
+
+    pub(crate) fn count(&mut self, count: usize) {
+        self.integer(count as u64);
+    }
+
+    pub(crate) fn flag(&mut self, flag: bool) {
+        self.integer(flag.into());
+    }
+
+    /// Eight bytes, for a number whose bits are all alike.
+    pub(crate) fn word(&mut self, word: u64) {
+        self.0.extend(word.to_le_bytes());
+    }
+
+    pub(crate) fn float(&mut self, number: f64) {
+        self.word(number.to_bits());
+    }
+
+    pub(crate) fn bytes(&mut self, bytes: impl AsRef<[u8]>) {
+        self.count(bytes.as_ref().len());
+        self.0.extend_from_slice(bytes.as_ref());
+    }
+
+    pub(crate) fn list<I>(&mut self, items: I, mut write: impl FnMut(&mut Self, I::Item))
+    where
+        I: IntoIterator<IntoIter: ExactSizeIterator>,
+    {
+        let items = items.into_iter();
+        self.count(items.len());
+        items.for_each(|item| write(self, item));
+    }
+}
+
+pub(crate) struct Decoder<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Decoder<'a> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn integer(&mut self) -> Result<u64> {
+        let mut number = 0;
+        for shift in (0..u64::BITS).step_by(7) {
+            let byte = *self.0.split_off_first().ok_or(DAMAGED)?;
+            number |= u64::from(byte & 0x7F) << shift;
+            if byte < 0x80 {
+                return Ok(number);
+            }
+        }
+        Err(DAMAGED)
+    }
+
+    pub(crate) fn count<T: TryFrom<u64>>(&mut self) -> Result<T> {
+        self.integer()?.try_into().map_err(|_| DAMAGED)
+    }
+
+    pub(crate) fn flag(&mut self) -> Result<bool> {
+        Ok(self.integer()? != 0)
+    }
+
+    pub(crate) fn word(&mut self) -> Result<u64> {
+        let (word, rest) = self.0.split_first_chunk().ok_or(DAMAGED)?;
+        self.0 = rest;
+        Ok(u64::from_le_bytes(*word))
+    }
+
+    pub(crate) fn float(&mut self) -> Result<f64> {
+        self.word().map(f64::from_bits)
+    }
+
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8]> {
+        let len: usize = self.count()?;
+        self.0.split_off(..len).ok_or(DAMAGED)
+    }
+
+    pub(crate) fn vec(&mut self) -> Result<Vec<u8>> {
+        self.bytes().map(<[u8]>::to_vec)
+    }
+
+    pub(crate) fn string(&mut self) -> Result<String> {
+        String::from_utf8(self.vec()?).map_err(|_| DAMAGED)
+    }
+
+    /// A list of at most one item.
+    pub(crate) fn optional<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<Option<T>> {
+        self.flag()?.then(|| read(self)).transpose()
+    }
+
+    /// Each item must take at least one byte.
+    pub(crate) fn list<T, C: FromIterator<T>>(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T>,
+    ) -> Result<C> {
+        (0..self.integer()?).map(|_| read(self)).collect()
+    }
+}

@@ -1,0 +1,198 @@
+//! The handlers of FT.SEARCH, FT.AGGREGATE and their relatives.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_module::engine::Env;
+use ferrokit_module::{Access, Call, Outcome, Reach, Reply, Result};
+
+use super::definitions::{name_at, words_from};
+use super::results::{Profile, write_batch, write_hits};
+use super::shards;
+use crate::aggregate::{self, Aggregation, Batch, Cursor, CursorOptions, Cursors, Rows};
+use crate::catalog::{Catalog, Opened};
+use crate::codec::{Decoder, Encoder};
+use crate::pace::Pace;
+use crate::query::{self, Plan};
+use crate::refusals::refusal;
+use crate::schema::check_access;
+use crate::search::{self, Hits, Search};
+use crate::settings::Limits;
+use crate::words::Words;
+
+fn limits_of(call: &Call<'_>) -> Result<Limits> {
+    Ok(Catalog::of(call.db.store())?.limits())
+}
+
+fn unhurried(env: &Env) -> Pace {
+    Pace::new(&env.clock, Duration::ZERO)
+}
+
+pub(super) async fn search(call: &mut Call<'_>) -> Outcome {
+    let words = words_from(call, 2);
+    run_search(call, Words::new(&words), false).await
+}
+
+pub(super) async fn aggregate(call: &mut Call<'_>) -> Outcome {
+    let words = words_from(call, 2);
+    run_aggregation(call, Words::new(&words), false).await
+}
+
+pub(super) async fn profile(call: &mut Call<'_>) -> Outcome {
+    let words = words_from(call, 2);
+    let mut words = Words::new(&words);
+    let is_search = words.take("SEARCH");
+    if !is_search && !words.take("AGGREGATE") {
+        return Err(refusal!("No `SEARCH` or `AGGREGATE` provided"));
+    }
+    // The profile is always short.
+    words.take("LIMITED");
+    if !words.take("QUERY") {
+        return Err(refusal!("The QUERY keyword is expected"));
+    }
+    if is_search {
+        run_search(call, words, true).await
+    } else {
+        run_aggregation(call, words, true).await
+    }
+}
+
+async fn run_search(call: &mut Call<'_>, words: Words<'_>, is_profiled: bool) -> Outcome {
+    let name = name_at(call, 1)?;
+    let env = call.db.store().env();
+    let limits = limits_of(call)?;
+    let prepared = search::Prepared::new(Search::parse(words, &limits)?, limits)?;
+    let profile = is_profiled.then(|| Profile::begin(&prepared.tree, env));
+    let mut pace = unhurried(env);
+    match call.reach {
+        Reach::Whole => {
+            let hits = prepared.run(&mut call.db, call.frontend, name).await?;
+            write_hits(&prepared.search, &hits, profile, call.reply, &mut pace).await?;
+        }
+        Reach::Part => {
+            let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
+            shards::send(call.reply, |out| out.list(&parts, |out, hits| hits.encode(out)));
+        }
+        Reach::Scattered => call.scatter(async move |answers, reply| {
+            let parts = shards::receive(&answers, |input| input.list::<_, Vec<_>>(Hits::decode))?;
+            let hits = prepared.merge(parts.into_iter().flatten().collect(), &mut pace).await?;
+            write_hits(&prepared.search, &hits, profile, reply, &mut pace).await
+        }),
+    }
+    Ok(())
+}
+
+/// Writes a batch, and keeps the rest for a cursor.
+struct Delivery {
+    cursors: Arc<Cursors>,
+    options: Option<CursorOptions>,
+    cursor_id: Option<u64>,
+    profile: Option<Profile>,
+    limits: Limits,
+    pace: Pace,
+}
+
+impl Delivery {
+    fn new(call: &Call<'_>, options: Option<CursorOptions>) -> Result<Self> {
+        let store = call.db.store();
+        let limits = limits_of(call)?;
+        let cursors =
+            store.attached::<Arc<Cursors>>().ok_or_else(|| refusal!("Cursor not found"))?;
+        let pace = unhurried(store.env());
+        Ok(Self {
+            cursors: Arc::clone(cursors),
+            options,
+            cursor_id: None,
+            profile: None,
+            limits,
+            pace,
+        })
+    }
+
+    fn count(&self) -> usize {
+        self.options.map_or(usize::MAX, |options| options.count)
+    }
+
+    async fn write(mut self, batch: Batch, rows: Rows, reply: &mut Reply) -> Outcome {
+        let keep =
+            |options| self.cursors.keep(self.cursor_id, Cursor { rows, options }, &self.limits);
+        let cursor_id = self.options.map(keep).transpose()?;
+        write_batch(&batch, cursor_id, self.profile, reply, &mut self.pace).await
+    }
+}
+
+async fn run_aggregation(call: &mut Call<'_>, words: Words<'_>, is_profiled: bool) -> Outcome {
+    let name = name_at(call, 1)?;
+    let store = call.db.store();
+    let limits = limits_of(call)?;
+    let (aggregation, options) = Aggregation::parse(words, &limits)?;
+    let prepared = aggregate::Prepared::new(aggregation, limits, store.env())?;
+    let profile = is_profiled.then(|| Profile::begin(&prepared.tree, store.env()));
+    let delivery = Delivery { profile, ..Delivery::new(call, options)? };
+    match call.reach {
+        Reach::Whole => {
+            let (mut rows, mut pace) = prepared.start(&mut call.db, call.frontend, name).await?;
+            let batch = rows.read(&mut call.db, delivery.count(), &mut pace).await?;
+            delivery.write(batch, rows, call.reply).await?;
+        }
+        Reach::Part => {
+            let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
+            shards::send(call.reply, |out| out.list(parts, Encoder::bytes));
+        }
+        Reach::Scattered => call.scatter(async move |answers, reply| {
+            let parts = shards::receive(&answers, |input| input.list::<_, Vec<_>>(Decoder::vec))?;
+            let mut rows = prepared.merge(&Vec::from_iter(parts.into_iter().flatten())).await?;
+            let batch = rows.take(delivery.count());
+            delivery.write(batch, rows, reply).await
+        }),
+    }
+    if options.is_some() {
+        // The job expires cursors.
+        store.wake_jobs();
+    }
+    Ok(())
+}
+
+fn take_cursor(call: &Call<'_>, id: u64) -> Result<Cursor> {
+    let check = |cursor: &Cursor| check_access(call.frontend, &cursor.rows.prefixes, Access::READ);
+    Delivery::new(call, None)?.cursors.take(id, check)
+}
+
+pub(super) async fn read_cursor(call: &mut Call<'_>) -> Outcome {
+    let words = words_from(call, 3);
+    let mut words = Words::new(&words);
+    let id = words.integer()?;
+    let count = words.take("COUNT").then(|| words.integer::<usize>()).transpose()?;
+    words.end()?;
+    let Cursor { mut rows, options } = take_cursor(call, id)?;
+    let count = count.filter(|count| *count > 0).unwrap_or(options.count);
+    let mut pace = rows.pace(call.db.store().env());
+    let batch = rows.read(&mut call.db, count, &mut pace).await?;
+    let delivery = Delivery { cursor_id: Some(id), ..Delivery::new(call, Some(options))? };
+    delivery.write(batch, rows, call.reply).await
+}
+
+pub(super) async fn delete_cursor(call: &mut Call<'_>) -> Outcome {
+    take_cursor(call, Words::new(&words_from(call, 3)).integer()?)?;
+    call.reply.ok();
+    Ok(())
+}
+
+pub(super) async fn explain(call: &mut Call<'_>, as_lines: bool) -> Outcome {
+    let name = name_at(call, 1)?;
+    let limits = limits_of(call)?;
+    let query = Search::parse(Words::new(&words_from(call, 2)), &limits)?.query;
+    let ask = async |call: &mut Call<'_>| {
+        let record = Opened::find(&mut call.db, call.frontend, name).await?.record;
+        let tree = query.tree()?;
+        Ok(query::explain(&tree, &Plan::new(&record, &query, &tree, limits)?, &record.schema))
+    };
+    let write = move |text: String, reply: &mut Reply| {
+        if !as_lines {
+            return reply.bulk(text.as_bytes());
+        }
+        reply.array(text.split('\n').count());
+        text.split('\n').for_each(|line| reply.bulk(line.as_bytes()));
+    };
+    shards::answer(call, ask, write).await
+}

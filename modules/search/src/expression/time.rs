@@ -1,0 +1,168 @@
+//! Dates in UTC, with the patterns of C's `strftime` and `strptime`.
+
+use std::fmt::Write;
+use std::ops::RangeInclusive;
+
+const SECONDS_PER_DAY: i64 = 86_400;
+const TIMESTAMP_MAX: f64 = 1e15;
+const PATTERN_BYTES_MAX: usize = 1024;
+const DAYS: [&str; 7] =
+    ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
+const MONTHS: [&str; 12] = [
+    "January",
+    "February",
+    "March",
+    "April",
+    "May",
+    "June",
+    "July",
+    "August",
+    "September",
+    "October",
+    "November",
+    "December",
+];
+
+#[derive(Clone, Copy)]
+pub(super) struct Date {
+    pub(super) year: i64,
+    /// From 1.
+    pub(super) month: i64,
+    /// From 1.
+    pub(super) day: i64,
+    /// Of the day.
+    pub(super) second: i64,
+}
+
+impl Date {
+    const EPOCH: Self = Self { year: 1970, month: 1, day: 1, second: 0 };
+
+    pub(super) fn at(timestamp: f64) -> Option<Self> {
+        let timestamp = (timestamp.abs() < TIMESTAMP_MAX).then(|| timestamp.floor() as i64)?;
+        let days = timestamp.div_euclid(SECONDS_PER_DAY);
+        // The estimate is wrong by a year at most.
+        let estimate = 1970 + (days as f64 / 365.2425).floor() as i64;
+        let years = (estimate - 1..=estimate + 1).rev().map(|year| Self { year, ..Self::EPOCH });
+        let months = |year| (1..=12).rev().map(move |month| Self { month, ..year });
+        let month = years.flat_map(months).find(|first| first.days() <= days)?;
+        let second = timestamp.rem_euclid(SECONDS_PER_DAY);
+        Some(Self { day: 1 + days - month.days(), second, ..month })
+    }
+
+    /// The days since 1970. Years are counted from March, so that a leap day ends one.
+    fn days(self) -> i64 {
+        let year = self.year - i64::from(self.month < 3);
+        let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+        let since_march = (153 * ((self.month + 9) % 12) + 2) / 5 + self.day - 1;
+        year * 365 + leap_days + since_march - 719_468
+    }
+
+    pub(super) fn timestamp(self) -> i64 {
+        self.days() * SECONDS_PER_DAY + self.second
+    }
+
+    /// Sunday is 0.
+    pub(super) fn day_of_week(self) -> i64 {
+        (self.days() + 4).rem_euclid(7)
+    }
+
+    /// From 0.
+    pub(super) fn day_of_year(self) -> i64 {
+        self.days() - Self { month: 1, day: 1, ..self }.days()
+    }
+}
+
+/// Replaces the conversions that stand for several others.
+fn expanded(pattern: &str) -> Option<String> {
+    let short = [("%F", "%Y-%m-%d"), ("%T", "%H:%M:%S"), ("%R", "%H:%M"), ("%D", "%m/%d/%y")];
+    let expand =
+        |part: &str| short.iter().fold(part.to_owned(), |text, (from, to)| text.replace(from, to));
+    let parts = pattern.split("%%").map(expand);
+    (pattern.len() <= PATTERN_BYTES_MAX).then(|| parts.collect::<Vec<_>>().join("%%"))
+}
+
+/// `None` for an unknown conversion.
+pub(super) fn format(date: Date, pattern: &str) -> Option<String> {
+    let pattern = expanded(pattern)?;
+    let mut pattern = pattern.chars();
+    let hour = date.second / 3600;
+    let day = DAYS[date.day_of_week() as usize];
+    let month = MONTHS[date.month as usize - 1];
+    let mut text = String::new();
+    while let Some(character) = pattern.next() {
+        if character != '%' {
+            text.push(character);
+            continue;
+        }
+        let written = match pattern.next()? {
+            'Y' => write!(text, "{}", date.year),
+            'y' => write!(text, "{:02}", date.year.rem_euclid(100)),
+            'm' => write!(text, "{:02}", date.month),
+            'd' => write!(text, "{:02}", date.day),
+            'e' => write!(text, "{:2}", date.day),
+            'j' => write!(text, "{:03}", date.day_of_year() + 1),
+            'H' => write!(text, "{hour:02}"),
+            'I' => write!(text, "{:02}", (hour + 11) % 12 + 1),
+            'M' => write!(text, "{:02}", date.second / 60 % 60),
+            'S' => write!(text, "{:02}", date.second % 60),
+            's' => write!(text, "{}", date.timestamp()),
+            'w' => write!(text, "{}", date.day_of_week()),
+            'u' => write!(text, "{}", (date.day_of_week() + 6) % 7 + 1),
+            'p' => text.write_str(if hour < 12 { "AM" } else { "PM" }),
+            'A' => text.write_str(day),
+            'a' => text.write_str(&day[..3]),
+            'B' => text.write_str(month),
+            'b' | 'h' => text.write_str(&month[..3]),
+            'Z' => text.write_str("GMT"),
+            'z' => text.write_str("+0000"),
+            '%' => text.write_char('%'),
+            _ => return None,
+        };
+        written.ok()?;
+    }
+    Some(text)
+}
+
+/// The timestamp of a text. `None` if the text does not fit the pattern.
+pub(super) fn parse(mut text: &str, pattern: &str) -> Option<i64> {
+    let pattern = expanded(pattern)?;
+    let mut pattern = pattern.chars();
+    let mut date = Date::EPOCH;
+    let text = &mut text;
+    while let Some(character) = pattern.next() {
+        match character {
+            '%' => match pattern.next()? {
+                'Y' => date.year = take_number(text, 4, 0..=9999)?,
+                'y' => date.year = 1969 + (take_number(text, 2, 0..=99)? + 31) % 100,
+                'm' => date.month = take_number(text, 2, 1..=12)?,
+                'd' | 'e' => date.day = take_number(text, 2, 1..=31)?,
+                'H' => date.second += 3600 * take_number(text, 2, 0..=23)?,
+                'M' => date.second += 60 * take_number(text, 2, 0..=59)?,
+                'S' => date.second += take_number(text, 2, 0..=60)?,
+                'B' | 'b' | 'h' => date.month = 1 + take_name(text, &MONTHS)?,
+                'A' | 'a' => _ = take_name(text, &DAYS)?,
+                '%' => *text = text.strip_prefix('%')?,
+                _ => return None,
+            },
+            ' ' => *text = text.trim_start(),
+            _ => *text = text.strip_prefix(character)?,
+        }
+    }
+    Some(date.timestamp())
+}
+
+fn take_number(text: &mut &str, digits_max: usize, range: RangeInclusive<i64>) -> Option<i64> {
+    let trimmed = text.trim_start();
+    let len = trimmed.bytes().take(digits_max).take_while(u8::is_ascii_digit).count();
+    *text = &trimmed[len..];
+    trimmed[..len].parse().ok().filter(|number| range.contains(number))
+}
+
+/// Takes one of the names, or its first three letters, and returns its index.
+fn take_name(text: &mut &str, names: &[&str]) -> Option<i64> {
+    let mut forms = names.iter().zip(0..).flat_map(|(name, at)| [(*name, at), (&name[..3], at)]);
+    let (form, index) = forms
+        .find(|(form, _)| text.get(..form.len()).is_some_and(|it| it.eq_ignore_ascii_case(form)))?;
+    *text = &text[form.len()..];
+    Some(index)
+}

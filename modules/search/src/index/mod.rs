@@ -1,0 +1,153 @@
+//! [`Index`]: the documents of one definition. It is derived from the keys, and never the only copy.
+//!
+//! Two locks guard it. Whoever holds the *upkeep* reads keys from the store and applies them, and
+//! may wait meanwhile. The *contents* are locked only for short steps, without any wait inside.
+
+mod attribute;
+mod chores;
+mod contents;
+mod document;
+mod file;
+mod ids;
+mod reader;
+mod statistics;
+mod stream;
+mod upkeep;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+
+use ferrokit_module::redis::follow::Follower;
+use ferrokit_module::{Db, Refusal, Result};
+
+pub(crate) use self::attribute::Attribute;
+pub(crate) use self::contents::{Contents, Space};
+pub(crate) use self::document::push_lowercase;
+pub(crate) use self::file::Saved;
+pub(crate) use self::ids::Lease;
+pub(crate) use self::reader::value_of_json;
+pub use self::statistics::Statistics;
+pub(crate) use self::upkeep::Start;
+use self::upkeep::Upkeep;
+use crate::columns::Ids;
+use crate::schema::Schema;
+
+/// How long a query waits for an index that is loaded or compared with the keys.
+const PATIENCE: Duration = Duration::from_secs(10);
+const INCOMPLETE: Refusal =
+    Refusal::text("LOADING the index is being compared with the data: see FT.INFO, and try again");
+
+pub(crate) struct Index {
+    contents: RwLock<Contents>,
+    upkeep: async_lock::Mutex<Upkeep>,
+    space: Space,
+    uses: AtomicU64,
+    background_error: Mutex<Option<String>>,
+}
+
+impl Index {
+    /// Without a follower, the index does not learn of later writes.
+    pub(crate) fn new(
+        schema: &Arc<Schema>,
+        space: Space,
+        follower: Option<Follower>,
+        start: Start,
+    ) -> Result<Self> {
+        Ok(Self {
+            contents: RwLock::new(Contents::new(schema, &space)?),
+            upkeep: async_lock::Mutex::new(Upkeep::new(follower, start)),
+            space,
+            uses: AtomicU64::new(0),
+            background_error: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Contents> {
+        self.contents.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Contents> {
+        self.contents.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds the fields that a later schema has.
+    pub(crate) async fn extend(&self, schema: &Arc<Schema>, start: Start) -> Result<()> {
+        let mut upkeep = self.upkeep.lock().await;
+        self.write().extend(schema, &self.space)?;
+        upkeep.restart(start);
+        Ok(())
+    }
+
+    /// The ids of all documents, which stay theirs during the lease.
+    pub(crate) fn members(&self) -> (Lease, Ids) {
+        let contents = self.read();
+        (contents.lease(), Arc::clone(&contents.members))
+    }
+
+    pub(crate) fn note_use(&self) {
+        self.uses.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn uses(&self) -> u64 {
+        self.uses.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_background_error(&self, error: Option<String>) {
+        *self.background_error.lock().unwrap_or_else(PoisonError::into_inner) = error;
+    }
+
+    /// Makes the index agree with all writes and expiries so far. Only an index that is built for
+    /// the first time may lack older keys, unless it must be `complete`.
+    pub(crate) async fn catch_up(&self, db: &mut Db<'_>, complete: bool) -> Result<()> {
+        match self.try_catch_up(db, complete, PATIENCE).await? {
+            true => Ok(()),
+            false => Err(INCOMPLETE),
+        }
+    }
+
+    /// Returns `false` if that takes longer than `patience`.
+    pub(crate) async fn try_catch_up(
+        &self,
+        db: &mut Db<'_>,
+        complete: bool,
+        patience: Duration,
+    ) -> Result<bool> {
+        let env = db.store().env();
+        let mut began = None;
+        loop {
+            let mut upkeep = self.upkeep.lock().await;
+            upkeep.apply_changes(self, db).await?;
+            if upkeep.is_ready(complete) {
+                db.tally().join(upkeep.ticket());
+                return Ok(true);
+            }
+            let now = env.clock.monotonic();
+            if now.saturating_sub(*began.get_or_insert(now)) >= patience {
+                return Ok(false);
+            }
+            if upkeep.is_loading() {
+                drop(upkeep);
+                env.timer.sleep(Duration::from_millis(2)).await;
+            } else {
+                Box::pin(upkeep.advance_scan(self, db)).await?;
+            }
+        }
+    }
+
+    pub(crate) async fn statistics(&self) -> Statistics {
+        let upkeep = self.upkeep.lock().await;
+        let mut statistics = self.read().statistics();
+        upkeep.report(&mut statistics);
+        statistics.uses = self.uses();
+        let error = self.background_error.lock().unwrap_or_else(PoisonError::into_inner);
+        statistics.background_error.clone_from(&error);
+        statistics
+    }
+
+    /// The documents, and the bytes in memory or in files.
+    pub(crate) fn size(&self) -> (u64, u64) {
+        let statistics = self.read().statistics();
+        (statistics.documents, statistics.total_bytes())
+    }
+}

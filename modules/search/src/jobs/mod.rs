@@ -1,0 +1,30 @@
+//! The two jobs of the module. One follows the keys, and one writes files, so that neither waits
+//! for the other. No query depends on them, except for loading a saved index.
+
+mod files;
+mod follow;
+
+use std::time::Duration;
+
+use ferrokit_module::Job;
+
+pub(crate) use self::files::keep_files;
+pub(crate) use self::follow::follow_keys;
+
+/// The wait after an error.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Waits for a time that no wake-up shortens, or for the stop.
+async fn rest(job: &mut Job<'_>, time: Duration) {
+    job.wait_for(job.store.env().timer.sleep(time)).await;
+}
+
+/// When a job must run again without a wake-up.
+#[derive(Default)]
+struct Alarm(Option<Duration>);
+
+impl Alarm {
+    fn within(&mut self, time: Duration) {
+        self.0 = Some(self.0.map_or(time, |earlier| earlier.min(time)));
+    }
+}

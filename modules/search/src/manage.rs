@@ -1,0 +1,290 @@
+//! Creates, changes, describes and drops indexes, on behalf of a user.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_module::redis::records::Records;
+use ferrokit_module::redis::{KeySet, Tally};
+use ferrokit_module::{Access, Db, Frontend, Result};
+
+use crate::catalog::record::{self, ALIAS, DICTIONARY, INDEX};
+use crate::catalog::{Catalog, DATABASE, Opened, Record, committed};
+use crate::codec::{Decoder, Encoder};
+use crate::index::Statistics;
+use crate::pace::Pace;
+use crate::query::visit_tags;
+use crate::refusals::{no_such_index, refusal, shown};
+use crate::schema::{Definition, Field, FieldKind, Schema, check_access};
+
+/// How long FT.INFO helps an index that queries would wait for.
+const INFO_PATIENCE: Duration = Duration::from_millis(200);
+
+/// The user of a program that has no users.
+pub(crate) struct Anyone;
+
+impl Frontend for Anyone {}
+
+/// Changes the records atomically.
+async fn change_records<T>(
+    db: &mut Db<'_>,
+    change: impl FnOnce(&mut Records) -> Result<T>,
+) -> Result<T> {
+    let store = db.store();
+    let mut scope = db.begin(KeySet::all()).await;
+    let mut inside = db.within(&mut scope);
+    let mut records = inside.records().await?;
+    let outcome = change(&mut records)?;
+    inside.set_records(&records).await?;
+    db.commit(scope).await?;
+    Catalog::of(store)?.listing(store, db.tally()).await?;
+    Ok(outcome)
+}
+
+/// The record of an index whose keys the user may read.
+fn find(records: &Records, frontend: &(impl Frontend + ?Sized), name: &str) -> Result<Record> {
+    let record = Record::find(records, name)?;
+    check_access(frontend, &record.schema.definition.prefixes, Access::READ)?;
+    Ok(record)
+}
+
+pub(crate) async fn create(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+    definition: Definition,
+) -> Result<()> {
+    if db.keyspace() != DATABASE {
+        return Err(refusal!("Cannot create index on db != 0"));
+    }
+    let access = if definition.temporary_seconds.is_some() { Access::TAKEN } else { Access::READ };
+    check_access(frontend, &definition.prefixes, access)?;
+    let store = db.store();
+    let skips_scan = definition.skips_initial_scan;
+    let schema = Arc::new(Schema::new(definition)?);
+    let id = store.env().random.next_u64();
+    let record = Record { name: name.to_owned(), id, schema, synonyms: Default::default() };
+    let add = |records: &mut Records| {
+        if record::resolve(records, name).is_ok() {
+            return Err(refusal!("Index already exists"));
+        }
+        record.store(records)?;
+        Catalog::of(store)?.announce(store, &record, true, skips_scan)
+    };
+    change_records(db, add).await
+}
+
+pub(crate) async fn alter(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+    fields: Vec<Field>,
+    skips_scan: bool,
+) -> Result<()> {
+    let store = db.store();
+    let extend = |records: &mut Records| {
+        let mut record = find(records, frontend, name)?;
+        let mut definition = record.schema.definition.clone();
+        definition.fields.extend(fields);
+        // Without a scan, the first TEXT field would leave the documents out of the text index.
+        let had_text_index = record.schema.has_text_index();
+        record.schema = Arc::new(Schema::new(definition)?);
+        let skips_scan = skips_scan && had_text_index == record.schema.has_text_index();
+        record.store(records)?;
+        Catalog::of(store)?.announce(store, &record, false, skips_scan)
+    };
+    change_records(db, extend).await
+}
+
+pub(crate) async fn drop_index(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+    deletes_documents: bool,
+) -> Result<()> {
+    let record = find(&db.records().await?, frontend, name)?;
+    // The documents go first, so that the command can be repeated after a crash.
+    if deletes_documents || record.schema.definition.temporary_seconds.is_some() {
+        check_access(frontend, &record.schema.definition.prefixes, Access::TAKEN)?;
+        delete_documents(db, frontend, name).await?;
+    }
+    let remove = |records: &mut Records| {
+        if Record::find(records, &record.name)?.id != record.id {
+            return Err(no_such_index(name));
+        }
+        records.remove(&record::key(INDEX, &record.name));
+        records.retain(|key, target| {
+            !key.starts_with(ALIAS.as_bytes()) || target != record.name.as_bytes()
+        });
+        Ok(())
+    };
+    change_records(db, remove).await
+}
+
+async fn delete_documents(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+) -> Result<()> {
+    let opened = Opened::find(db, frontend, name).await?;
+    for view in opened.views(db, true).await? {
+        let hidden: BTreeSet<&[u8]> = view.hidden_keys.iter().map(|key| &**key).collect();
+        let (_lease, members) = view.index.members();
+        for id in members.iter() {
+            let key = view.index.read().key_of(id).map(<[u8]>::to_vec);
+            if let Some(key) = key.filter(|key| !hidden.contains(&**key) && !frontend.hides(key)) {
+                db.at(DATABASE).delete(&[&key]).await?;
+            }
+            db.store().pause().await;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn list(db: &mut Db<'_>) -> Result<Vec<String>> {
+    Ok(record::all(&db.records().await?, INDEX).map(|(name, _)| name.to_owned()).collect())
+}
+
+/// An index that only a transaction has created has no statistics yet.
+pub(crate) async fn describe(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+) -> Result<(Arc<Record>, Statistics)> {
+    let Opened { record, shared } = Opened::find(db, frontend, name).await?;
+    let Some(index) = shared else { return Ok((record, Statistics::default())) };
+    let mut tally = Tally::default();
+    let caught_up =
+        index.try_catch_up(&mut committed(db.store(), &mut tally), false, INFO_PATIENCE).await;
+    db.tally().join(tally.ticket);
+    let mut statistics = index.statistics().await;
+    statistics.background_error =
+        caught_up.err().map(|it| it.to_string()).or(statistics.background_error);
+    Ok((record, statistics))
+}
+
+pub(crate) async fn tag_values(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+    field: &str,
+) -> Result<BTreeSet<Vec<u8>>> {
+    let opened = Opened::find(db, frontend, name).await?;
+    let field = match opened.record.schema.field(field) {
+        Some((number, Field { kind: FieldKind::Tag { .. }, .. })) => number,
+        Some(_) => return Err(refusal!("Not a tag field")),
+        None => return Err(refusal!("No such field")),
+    };
+    let limits = Catalog::of(db.store())?.limits();
+    let views = opened.views(db, false).await?;
+    let mut pace = Pace::new(&db.store().env().clock, limits.timeout);
+    let mut tags = BTreeSet::new();
+    for view in views {
+        let keep = |tag: &[u8]| {
+            tags.insert(tag.to_vec());
+            tags.len() <= limits.search_results_max
+        };
+        visit_tags(&view.index, field, keep, &mut pace).await?;
+    }
+    match tags.len() <= limits.search_results_max {
+        true => Ok(tags),
+        false => Err(refusal!("ERR the field has more tags than search-max-search-results")),
+    }
+}
+
+/// Makes an alias stand for an index.
+pub(crate) async fn set_alias(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    alias: &str,
+    name: &str,
+    replaces: bool,
+) -> Result<()> {
+    let set = |records: &mut Records| {
+        if find(records, frontend, name)?.name != name {
+            return Err(refusal!("Unknown index name (or name is an alias itself)"));
+        }
+        match record::resolve(records, alias) {
+            Ok(target) if target == alias => {
+                return Err(refusal!("Alias conflicts with an existing index name"));
+            }
+            Ok(_) if !replaces => return Err(refusal!("Alias already exists")),
+            Ok(_) => _ = find(records, frontend, alias)?,
+            Err(_) => {}
+        }
+        records.insert(record::key(ALIAS, alias), name.into());
+        Ok(())
+    };
+    change_records(db, set).await
+}
+
+pub(crate) async fn remove_alias(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    alias: &str,
+) -> Result<()> {
+    let remove = |records: &mut Records| {
+        let target = records.remove(&record::key(ALIAS, alias));
+        let target = target.ok_or_else(|| refusal!("Alias does not exist"))?;
+        find(records, frontend, &String::from_utf8_lossy(&target)).map(drop)
+    };
+    change_records(db, remove).await
+}
+
+pub(crate) async fn aliases(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+) -> Result<Vec<String>> {
+    let records = db.records().await?;
+    if find(&records, frontend, name)?.name != name {
+        return Err(no_such_index(name));
+    }
+    let own = record::all(&records, ALIAS).filter(|(_, target)| *target == name.as_bytes());
+    Ok(own.map(|(alias, _)| alias.to_owned()).collect())
+}
+
+/// Queries expand words to their synonyms, so the documents need not be read again.
+pub(crate) async fn add_synonyms(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+    group: &str,
+    words: &[&str],
+) -> Result<()> {
+    if group.len() > 256 {
+        return Err(refusal!("ERR the name of the group `{}` is too long", shown(group)));
+    }
+    let add = |records: &mut Records| {
+        let mut record = find(records, frontend, name)?;
+        for word in words {
+            record.synonyms.entry(word.to_lowercase()).or_default().insert(group.to_owned());
+        }
+        record.store(records)
+    };
+    change_records(db, add).await
+}
+
+pub(crate) fn dictionary(records: &Records, name: &str) -> Result<BTreeSet<Vec<u8>>> {
+    let stored = records.get(&record::key(DICTIONARY, name));
+    stored.map_or(Ok(BTreeSet::new()), |bytes| Decoder(bytes).list(Decoder::vec))
+}
+
+/// Returns how many words `change` has accepted.
+pub(crate) async fn change_dictionary(
+    db: &mut Db<'_>,
+    name: &str,
+    words: &[&[u8]],
+    change: fn(&mut BTreeSet<Vec<u8>>, &[u8]) -> bool,
+) -> Result<usize> {
+    let change_all = |records: &mut Records| {
+        let mut known = dictionary(records, name)?;
+        let changed = words.iter().filter(|word| change(&mut known, word)).count();
+        let mut out = Encoder::default();
+        out.list(&known, Encoder::bytes);
+        let key = record::key(DICTIONARY, name);
+        _ = if known.is_empty() { records.remove(&key) } else { records.insert(key, out.0) };
+        Ok(changed)
+    };
+    change_records(db, change_all).await
+}

@@ -1,0 +1,105 @@
+//! [`Pace`]: lets other clients run during a query, and ends it at its timeout.
+
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_fulltext::Task;
+use ferrokit_module::engine::Clock;
+use ferrokit_module::redis::pace;
+use ferrokit_module::{Refusal, Result};
+
+use crate::refusals::{TIMEOUT, refusal};
+
+/// The work of a step that takes about 0.1 ms. One row or one key is 1.
+pub(crate) const STEP: usize = 32;
+
+pub(crate) struct Pace {
+    clock: Arc<dyn Clock>,
+    deadline: Option<Duration>,
+    unchecked_work: usize,
+    has_timed_out: bool,
+}
+
+impl Pace {
+    /// A timeout of zero is none.
+    pub(crate) fn new(clock: &Arc<dyn Clock>, timeout: Duration) -> Self {
+        let deadline = (!timeout.is_zero()).then(|| clock.monotonic().saturating_add(timeout));
+        Self { clock: Arc::clone(clock), deadline, unchecked_work: 0, has_timed_out: false }
+    }
+
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.has_timed_out
+    }
+
+    /// Lets what remains of a query finish, after its timeout.
+    pub(crate) fn lift(&mut self) {
+        self.deadline = None;
+    }
+
+    /// Counts work that has been done.
+    pub(crate) async fn after(&mut self, work: usize) -> Result<()> {
+        self.unchecked_work += work;
+        if self.unchecked_work < STEP {
+            return Ok(());
+        }
+        pace::note_work(std::mem::take(&mut self.unchecked_work));
+        pace::pause(&*self.clock).await;
+        if self.deadline.is_some_and(|deadline| self.clock.monotonic() >= deadline) {
+            self.has_timed_out = true;
+            return Err(TIMEOUT);
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn run<T>(
+        &mut self,
+        mut task: Task<'_, ferrokit_fulltext::Result<T>>,
+    ) -> Result<T> {
+        loop {
+            match task.step() {
+                Some(outcome) => return outcome.map_err(of_text),
+                None => self.after(STEP).await?,
+            }
+        }
+    }
+}
+
+pub(crate) fn of_text(error: ferrokit_fulltext::Error) -> Refusal {
+    refusal!("ERR {error}")
+}
+
+/// Keeps the least items of those that it is offered. Unlike a sort, it can pause.
+pub(crate) struct Least<T> {
+    items: BinaryHeap<T>,
+    len_max: usize,
+}
+
+impl<T: Ord> Least<T> {
+    pub(crate) fn new(len_max: usize) -> Self {
+        Self { items: BinaryHeap::new(), len_max }
+    }
+
+    /// Returns the item that has lost its place, if any has.
+    pub(crate) fn offer(&mut self, item: T) -> Option<T> {
+        if self.items.len() < self.len_max {
+            self.items.push(item);
+            return None;
+        }
+        match self.items.peek_mut() {
+            Some(mut greatest) if item < *greatest => Some(std::mem::replace(&mut *greatest, item)),
+            _ => Some(item),
+        }
+    }
+
+    /// Takes the items, in ascending order.
+    pub(crate) async fn take(&mut self, pace: &mut Pace) -> Result<Vec<T>> {
+        let mut sorted = Vec::with_capacity(self.items.len());
+        while let Some(greatest) = self.items.pop() {
+            sorted.push(greatest);
+            pace.after(1).await?;
+        }
+        sorted.reverse();
+        Ok(sorted)
+    }
+}

@@ -1,0 +1,270 @@
+//! Finds the documents of the leaves of a plan.
+//!
+//! All leaves take their bitmaps under one lock, so they see the index at one moment. What takes
+//! longer happens before or after that, in steps: patterns, unions, distances.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ferrokit_fulltext::Snapshot;
+use ferrokit_module::Result;
+use ferrokit_module::redis::geo::{Position, Shape};
+use ferrokit_module::redis::glob;
+use ferrokit_vectors::{self as vectors, Neighbor};
+use roaring::{MultiOps, RoaringBitmap};
+
+use super::plan::{Clause, Leaf, Plan, VectorLeaf};
+use crate::catalog::View;
+use crate::columns::{Ids, Postings, code_of, number_of};
+use crate::geo::Circle;
+use crate::index::{Contents, Index, Lease};
+use crate::pace::{Pace, STEP};
+use crate::refusals::refusal;
+use crate::value::Name;
+
+/// If a required tag has no more documents than these, ranges look only at them.
+const NARROW_MAX: u64 = 512;
+const ITEMS_PER_STEP: usize = 1024;
+const BITMAPS_PER_STEP: usize = 32;
+/// About how many bytes of vectors are compared in one step.
+const VECTOR_BYTES_PER_STEP: usize = 1 << 20;
+
+pub(super) type Distances = HashMap<u32, f32>;
+
+/// What a plan needs of an index.
+pub(super) struct Gathered {
+    pub(super) lease: Lease,
+    pub(super) members: Ids,
+    /// The documents that the view hides.
+    pub(super) hidden: RoaringBitmap,
+    pub(super) text: Option<Snapshot>,
+    pub(super) leaves: Vec<Ids>,
+    pub(super) distances: Vec<(Name, Distances)>,
+}
+
+pub(super) async fn gather(view: &View, plan: &Plan, pace: &mut Pace) -> Result<Gathered> {
+    let index = &*view.index;
+    let mut expansions = Vec::new();
+    for leaf in &plan.leaves {
+        expansions.push(match leaf {
+            Leaf::Tags(field, _, patterns) if !patterns.is_empty() => {
+                Box::pin(expand(index, *field, patterns, plan.limits.expansions_max, pace)).await?
+            }
+            _ => Vec::new(),
+        });
+    }
+    let (mut gathered, parts) = take_bitmaps(view, plan, &expansions);
+    let mut bytes = 0;
+    for (leaf, parts) in plan.leaves.iter().zip(parts) {
+        let mut ids = unite(parts, pace).await?;
+        match leaf {
+            Leaf::Within(field, circle) => ids = within(index, *field, circle, &ids, pace).await?,
+            Leaf::Near(leaf) => {
+                let found = Box::pin(neighbors(index, leaf, None, pace)).await?;
+                ids = Arc::new(found.iter().map(|it| it.id).collect());
+                bytes += size_of_val(&*found);
+                gathered.distances.extend(distances(leaf, &found));
+            }
+            _ => {}
+        }
+        bytes += ids.serialized_size();
+        if bytes > plan.limits.working_bytes_max() {
+            return Err(refusal!("ERR the query needs more than half of search-max-memory"));
+        }
+        gathered.leaves.push(ids);
+    }
+    Ok(gathered)
+}
+
+/// Returns for each leaf some sets whose union is its documents, or its candidates.
+fn take_bitmaps(
+    view: &View,
+    plan: &Plan,
+    expansions: &[Vec<Vec<u8>>],
+) -> (Gathered, Vec<Vec<Ids>>) {
+    let contents = view.index.read();
+    let listed = plan.leaves.iter().zip(expansions);
+    let mut parts: Vec<Vec<Ids>> =
+        listed.map(|(leaf, more)| look_up(&contents, leaf, more)).collect();
+    let narrow =
+        narrowest(&plan.root, &plan.leaves, &parts).map(|it| it.iter().map(|ids| &**ids).union());
+    for (leaf, parts) in plan.leaves.iter().zip(&mut parts) {
+        let (field, ranges) = match leaf {
+            Leaf::Range(field, range) => (field, vec![range.clone()]),
+            Leaf::Within(field, Circle { center, radius_meters }) => {
+                let cells = Shape::Circle { radius_meters: *radius_meters }.cover(*center);
+                (field, cells.iter().map(|it| code_of(it.start)..=code_of(it.end)).collect())
+            }
+            _ => continue,
+        };
+        let Some(values) = contents.attributes[*field].ranges() else { continue };
+        for range in ranges {
+            match &narrow {
+                Some(narrow) => parts.push(values.among(narrow, &range).into()),
+                None => values.find(&range, parts),
+            }
+        }
+    }
+    let gathered = Gathered {
+        lease: contents.lease(),
+        members: Arc::clone(&contents.members),
+        hidden: view.hidden_keys.iter().filter_map(|key| contents.id_of(key)).collect(),
+        text: contents.text_snapshot(),
+        leaves: Vec::new(),
+        distances: Vec::new(),
+    };
+    (gathered, parts)
+}
+
+/// The sets of a leaf that lists its values.
+fn look_up(contents: &Contents, leaf: &Leaf, more_tags: &[Vec<u8>]) -> Vec<Ids> {
+    let mut parts = Vec::new();
+    let mut singles = RoaringBitmap::new();
+    match leaf {
+        Leaf::Tags(field, tags, _) => {
+            let known = contents.attributes[*field].tags();
+            for postings in tags.iter().chain(more_tags).filter_map(|tag| known?.find(tag)) {
+                match postings {
+                    Postings::One(id) => _ = singles.insert(id),
+                    Postings::Many(ids) => parts.push(Arc::clone(ids)),
+                }
+            }
+        }
+        Leaf::Keys(keys) => {
+            let ids = keys.iter().filter_map(|key| contents.id_of(key));
+            singles.extend(ids.filter(|id| contents.members.contains(*id)));
+        }
+        Leaf::Missing(field) => parts.extend(contents.attributes[*field].missing().cloned()),
+        Leaf::Range(..) | Leaf::Within(..) | Leaf::Near(_) => {}
+    }
+    parts.extend((!singles.is_empty()).then(|| singles.into()));
+    parts
+}
+
+/// The sets of a leaf that every match satisfies, if they are small.
+fn narrowest<'p>(clause: &Clause, leaves: &[Leaf], parts: &'p [Vec<Ids>]) -> Option<&'p [Ids]> {
+    let len = |sets: &&[Ids]| sets.iter().map(|ids| ids.len()).sum::<u64>();
+    match clause {
+        Clause::Leaf(leaf) if matches!(leaves[*leaf], Leaf::Tags(..) | Leaf::Keys(_)) => {
+            Some(&*parts[*leaf]).filter(|sets| len(sets) <= NARROW_MAX)
+        }
+        Clause::And(clauses, _) => {
+            clauses.iter().filter_map(|it| narrowest(it, leaves, parts)).min_by_key(len)
+        }
+        _ => None,
+    }
+}
+
+/// The tags that match any pattern, up to `limit` for each.
+async fn expand(
+    index: &Index,
+    field: usize,
+    patterns: &[Vec<u8>],
+    limit: usize,
+    pace: &mut Pace,
+) -> Result<Vec<Vec<u8>>> {
+    let mut all = Vec::new();
+    for pattern in patterns {
+        let mut found = Vec::new();
+        let keep = |tag: &[u8]| {
+            found.extend(glob::matches(pattern, tag).then(|| tag.to_vec()));
+            found.len() < limit
+        };
+        visit_tags(index, field, keep, pace).await?;
+        all.append(&mut found);
+    }
+    Ok(all)
+}
+
+/// Visits the tags of a field, while the visitor returns `true`.
+pub(crate) async fn visit_tags(
+    index: &Index,
+    field: usize,
+    mut visit: impl FnMut(&[u8]) -> bool,
+    pace: &mut Pace,
+) -> Result<()> {
+    for first in (0..u32::MAX).step_by(ITEMS_PER_STEP) {
+        let goes_on = index.read().attributes[field].tags().is_some_and(|tags| {
+            let names = tags.names();
+            let mut step = (first..names.end()).take(ITEMS_PER_STEP).filter_map(|id| names.get(id));
+            step.all(&mut visit) && first < names.end()
+        });
+        pace.after(STEP).await?;
+        if !goes_on {
+            break;
+        }
+    }
+    Ok(())
+}
+
+async fn unite(mut parts: Vec<Ids>, pace: &mut Pace) -> Result<Ids> {
+    if parts.len() <= 1 {
+        return Ok(parts.pop().unwrap_or_default());
+    }
+    let mut all = RoaringBitmap::new();
+    for step in parts.chunks(BITMAPS_PER_STEP) {
+        all |= step.iter().map(|ids| &**ids).union();
+        pace.after(step.len()).await?;
+    }
+    Ok(all.into())
+}
+
+/// Those of some documents that `is_kept` accepts.
+pub(super) async fn retain(
+    index: &Index,
+    ids: &RoaringBitmap,
+    is_kept: impl Fn(&Contents, u32) -> bool,
+    pace: &mut Pace,
+) -> Result<Ids> {
+    let mut kept = RoaringBitmap::new();
+    let mut ids = ids.iter();
+    while ids.len() > 0 {
+        {
+            let contents = index.read();
+            kept.extend(ids.by_ref().take(ITEMS_PER_STEP).filter(|id| is_kept(&contents, *id)));
+        }
+        pace.after(STEP).await?;
+    }
+    Ok(kept.into())
+}
+
+async fn within(
+    index: &Index,
+    field: usize,
+    circle: &Circle,
+    candidates: &RoaringBitmap,
+    pace: &mut Pace,
+) -> Result<Ids> {
+    let is_inside = |code| {
+        circle.center.meters_to(Position::from_score(number_of(code))) <= circle.radius_meters
+    };
+    let has_place = |contents: &Contents, id| {
+        contents.attributes[field].ranges().is_some_and(|it| it.column().get(id).any(is_inside))
+    };
+    retain(index, candidates, has_place, pace).await
+}
+
+pub(super) async fn neighbors(
+    index: &Index,
+    leaf: &VectorLeaf,
+    filter: Option<&RoaringBitmap>,
+    pace: &mut Pace,
+) -> Result<Vec<Neighbor>> {
+    let query = vectors::Query { filter: filter.cloned(), ..leaf.query.clone() };
+    let work = (VECTOR_BYTES_PER_STEP / size_of_val(&*query.vector).max(1)).clamp(1, 2048);
+    let search =
+        index.read().attributes[leaf.field].vectors().map(|it| vectors::Search::new(it, query));
+    let Some(mut search) = search else { return Ok(Vec::new()) };
+    loop {
+        let is_done =
+            index.read().attributes[leaf.field].vectors().is_none_or(|it| search.advance(it, work));
+        if is_done {
+            return Ok(search.finish());
+        }
+        pace.after(STEP).await?;
+    }
+}
+
+pub(super) fn distances(leaf: &VectorLeaf, found: &[Neighbor]) -> Option<(Name, Distances)> {
+    Some((leaf.distance_as.clone()?, found.iter().map(|it| (it.id, it.distance)).collect()))
+}
