@@ -13,7 +13,7 @@ mod visited;
 mod walk;
 
 pub use self::draft::ChangedList;
-pub use self::link::link;
+pub use self::link::{Linking, link};
 pub use self::neighbor::{Nearest, Neighbor};
 pub use self::unlink::{successor, unlink};
 pub use self::walk::{Progress, Walk};
@@ -33,6 +33,9 @@ pub trait Nodes {
 
     /// The links of a node, or `None` if there is no such node on that level.
     fn links(&self, node: u32, level: usize) -> Option<&[u32]>;
+
+    /// Says that the links of a node will soon be read. It should not wait for memory.
+    fn prefetch_links(&self, node: u32, level: usize);
 
     /// Whether a node is at hand or known to be absent. If not, a walk stops, so that its caller
     /// can load it.
