@@ -101,6 +101,7 @@ async fn info(cx: &mut Context<'_>) -> Outcome {
             _ => engine::keyspace(cx, &mut out).await?,
         }
     }
+    process::named_modules(cx, &mut out);
     cx.reply.verbatim(&out.0);
     Ok(())
 }

@@ -157,3 +157,16 @@ pub(super) fn modules(cx: &Context<'_>, out: &mut Text) {
         out.field(name, value);
     }
 }
+
+/// The figures of each module whose name is among the arguments, as a section of its own.
+pub(super) fn named_modules(cx: &Context<'_>, out: &mut Text) {
+    for module in &cx.services.registry.modules {
+        let is_named = (1..cx.args.len()).any(|index| cx.args.is(index, module.name));
+        if let Some(report) = module.report.filter(|_| is_named) {
+            out.section(module.name);
+            report(cx.services.store())
+                .into_iter()
+                .for_each(|(name, value)| out.field(name, value));
+        }
+    }
+}
