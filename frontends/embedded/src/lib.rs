@@ -89,6 +89,8 @@ pub use batch::Batch;
 pub use builder::Builder;
 #[cfg(feature = "json")]
 pub use collections::json;
+#[cfg(feature = "search")]
+pub use collections::search;
 pub use collections::{
     Consumer, Elements, End, Group, GroupStart, Hash, List, Set, SortedSet, Stream, StreamEntry,
     StreamId,

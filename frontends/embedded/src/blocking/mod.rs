@@ -16,6 +16,8 @@ mod collections;
 #[cfg(feature = "json")]
 mod json;
 mod optimistic;
+#[cfg(feature = "search")]
+mod search;
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,6 +30,8 @@ pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream}
 #[cfg(feature = "json")]
 pub use self::json::Document;
 pub use self::optimistic::OptimisticTransaction;
+#[cfg(feature = "search")]
+pub use self::search::Index;
 use crate::error::Result;
 use crate::{Batch, Builder, IntoKeyRange};
 

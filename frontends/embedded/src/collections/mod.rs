@@ -79,6 +79,8 @@ mod hash;
 #[cfg(feature = "json")]
 pub mod json;
 mod list;
+#[cfg(feature = "search")]
+pub mod search;
 mod set;
 mod sorted_ranges;
 mod sorted_set;

@@ -23,6 +23,8 @@ mod pages;
 mod put_backs;
 mod races;
 mod ranges;
+#[cfg(feature = "search")]
+mod search;
 mod several_keys;
 mod strings;
 mod strings_in_transactions;

@@ -35,6 +35,8 @@ mod replication;
 mod rooms;
 mod saves;
 mod scripts;
+#[cfg(feature = "search")]
+mod search;
 mod settings;
 mod strings_as_structures;
 mod tls_handshakes;

@@ -28,6 +28,14 @@ pub(crate) struct View {
     pub(crate) hidden_keys: Vec<Box<[u8]>>,
 }
 
+impl View {
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        let contents = self.index.read();
+        let is_member = contents.id_of(key).is_some_and(|id| contents.members.contains(id));
+        is_member && !self.hidden_keys.iter().any(|hidden| **hidden == *key)
+    }
+}
+
 impl Opened {
     /// Finds an index by its name or its alias, if the user may read its keys.
     pub(crate) async fn find(

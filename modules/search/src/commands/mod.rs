@@ -2,6 +2,7 @@
 
 mod config;
 mod definitions;
+mod documents;
 mod info;
 mod queries;
 mod results;
@@ -9,7 +10,7 @@ mod shape;
 mod shards;
 
 use ferrokit_module::Arity::{self, AtLeast, Exactly};
-use ferrokit_module::{Call, Categories, Declaration, Flags, Module, Outcome};
+use ferrokit_module::{Access, Call, Categories, Declaration, Flags, Keys, Module, Outcome};
 
 use crate::refusals::unsupported;
 
@@ -64,6 +65,7 @@ pub(crate) fn declare(module: &mut Module) {
     declare_aliases(module);
     declare_words(module);
     declare_queries(module);
+    declare_documents(module);
     declare_subcommands(module);
     for (name, what) in LEFT_OUT {
         local(module, name, AtLeast(1), async move |_| Err(unsupported(what)))
@@ -97,8 +99,11 @@ fn declare_indexes(module: &mut Module) {
         .arguments("index:string [delete-documents=DD]")
         .complexity("With DD, O(N) where N is the number of documents");
     read(module, "ft._list", Exactly(1), definitions::list)
+        .categories(Categories::ADMIN)
         .summary("Returns the names of all indexes.");
-    read(module, "ft.info", Exactly(2), info::info)
+    // As in Redis, it is not in the category `read`.
+    local(module, "ft.info", Exactly(2), info::info)
+        .flags(Flags::UNDECLARED_KEYS | Flags::ALL_SHARDS)
         .summary("Returns the definition of an index, its size and its progress.")
         .arguments("index:string")
         .complexity("O(N) where N is the number of fields");
@@ -196,6 +201,31 @@ fn declare_queries(module: &mut Module) {
             .arguments("index:string query:string [option:string...]")
             .complexity("O(N) where N is the length of the query");
     }
+}
+
+fn declare_documents(module: &mut Module) {
+    const PER_FIELD: &str = "O(N) where N is the size of the documents";
+    local(module, "ft.get", Exactly(3), async |call| documents::get(call, false).await)
+        .flags(Flags::READONLY | Flags::UNDECLARED_KEYS)
+        .keys(Keys::at(2, Access::READ))
+        .summary("Returns a document of an index.")
+        .arguments("index:string key:key")
+        .complexity(PER_FIELD)
+        .replaced("2.0.0", "`HGETALL`");
+    local(module, "ft.mget", AtLeast(3), async |call| documents::get(call, true).await)
+        .flags(Flags::READONLY | Flags::UNDECLARED_KEYS)
+        .keys(Keys::rest(2, Access::READ))
+        .summary("Returns documents of an index.")
+        .arguments("index:string key:key...")
+        .complexity(PER_FIELD)
+        .replaced("2.0.0", "`HGETALL`");
+    local(module, "ft.del", AtLeast(3), documents::delete)
+        .flags(Flags::WRITE | Flags::UNDECLARED_KEYS)
+        .keys(Keys::at(2, Access::RM | Access::DELETE))
+        .summary("Deletes a document of an index.")
+        .arguments("index:string key:key [delete-document=DD]")
+        .complexity("O(1)")
+        .replaced("2.0.0", "`DEL`");
 }
 
 fn declare_subcommands(module: &mut Module) {

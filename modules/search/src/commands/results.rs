@@ -102,8 +102,12 @@ fn write_value(value: &Value, reply: &mut Reply) {
     }
 }
 
-fn write_row(row: &Row, reply: &mut Reply) {
-    reply.map(row.iter().len());
+pub(super) fn write_row(row: &Row, as_map: bool, reply: &mut Reply) {
+    if as_map {
+        reply.map(row.iter().len())
+    } else {
+        reply.array(2 * row.iter().len())
+    }
     for (name, value) in row.iter() {
         reply.bulk(name);
         write_value(value, reply);
@@ -149,7 +153,7 @@ fn write_hit(search: &Search, hit: &Hit, reply: &mut Reply, name: fn(&mut Reply,
     }
     if search.content != Content::Nothing {
         name(reply, "extra_attributes");
-        write_row(&hit.properties, reply);
+        write_row(&hit.properties, true, reply);
     }
 }
 
@@ -166,7 +170,7 @@ pub(super) async fn write_batch(
     for row in &batch.rows {
         write_result(1, reply, |reply, name| {
             name(reply, "extra_attributes");
-            write_row(row, reply);
+            write_row(row, true, reply);
         });
         pace.after(1).await?;
     }

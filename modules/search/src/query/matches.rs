@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrokit_fulltext::{Highlighter, Hit, Options, Query as TextQuery, Snapshot, Top};
+use ferrokit_fulltext::{Highlighter, Hit, Options, Query as TextQuery, Scorer, Snapshot, Top};
 use ferrokit_module::{Frontend, Result};
 use roaring::{MultiOps, RoaringBitmap};
 
@@ -53,6 +53,11 @@ impl Matches {
             let ids = conjunction.ids.as_ref().unwrap_or(&gathered.members);
             conjunction.ids = Some((&**ids - &gathered.hidden).into());
         }
+        let mut options = plan.options;
+        if conjunction.text.is_none() && !plan.has_scorer {
+            // BM25 has no words to weigh.
+            options.scorer = Scorer::DocScore;
+        }
         let mut matches = Self {
             index: Arc::clone(&view.index),
             schema: Arc::clone(schema),
@@ -61,7 +66,7 @@ impl Matches {
             is_resolved: conjunction.text.is_none(),
             conjunction,
             text: gathered.text,
-            options: plan.options,
+            options,
             distances: gathered.distances,
             nearest: None,
         };

@@ -26,6 +26,8 @@ pub(crate) struct Plan {
     pub(super) leaves: Vec<Leaf>,
     pub(super) nearest: Option<VectorLeaf>,
     pub(super) options: Options,
+    /// Whether the query has named its scorer.
+    pub(super) has_scorer: bool,
     pub(super) limits: Limits,
 }
 
@@ -77,7 +79,9 @@ impl Plan {
             let query = |vector| vectors::Query::nearest(vector, nearest.count);
             planner.vector_leaf(&nearest.clause, Some(&nearest.distance_name()), query)
         });
-        Ok(Self { root, nearest: nearest.transpose()?, leaves: planner.leaves, options, limits })
+        let nearest = nearest.transpose()?;
+        let has_scorer = query.scorer.is_some();
+        Ok(Self { root, leaves: planner.leaves, nearest, options, has_scorer, limits })
     }
 
     /// The properties that get distances. That of KNN is the last.

@@ -9,6 +9,8 @@ mod json;
 mod membership;
 mod moves;
 mod routing;
+#[cfg(feature = "search")]
+mod search;
 
 use std::collections::HashMap;
 

@@ -1,0 +1,53 @@
+//! A search covers all shards, whichever server is asked, also after slots have moved.
+
+use super::{Member, await_whole, cluster};
+use crate::search::{CREATE, flat};
+use crate::support::{Value, until};
+
+fn check(member: &Member) {
+    let ask = |words: &str| flat(&member.ask(words));
+    assert_eq!(
+        ask("FT.SEARCH index shoe SORTBY price DESC LIMIT 1 2 NOCONTENT"),
+        "20 item:18 item:17"
+    );
+    // As a float, these four letters lie between those of the documents 0 and 1.
+    let nearest = "FT.SEARCH index *=>[KNN$k@vector$v] PARAMS 4 k 2 v aabA NOCONTENT DIALECT 2";
+    assert_eq!(ask(nearest), "2 item:1 item:0");
+    let groups = "FT.AGGREGATE index * GROUPBY 1 @color REDUCE SUM 1 @price AS sum SORTBY 1 @color";
+    assert_eq!(ask(groups), "2 [color blue sum 100] [color red sum 90]");
+    assert_eq!(ask("FT.TAGVALS index color"), "blue red");
+    assert_eq!(ask("FT._LIST"), "index");
+    assert!(ask("FT.INFO index").starts_with("index_name index"));
+
+    let first = member.ask("FT.AGGREGATE index * SORTBY 1 @price WITHCURSOR COUNT 19");
+    let read = format!("FT.CURSOR READ index {}", first.array()[1].integer());
+    assert_eq!(ask(&read), "[20 [price 19]] 0");
+}
+
+#[test]
+fn a_search_covers_all_shards_before_and_after_slots_move() {
+    let [low, high, replica] = cluster(&[]);
+    replica.order(&format!("{CREATE} vector VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"));
+    for number in 0..20_u8 {
+        let color = ["red", "blue"][usize::from(number % 2)];
+        let vector = format!("bb{}A", char::from(b'a' + number));
+        let words =
+            format!("HSET item:{number} name shoe color {color} price {number} vector {vector}");
+        assert!([&low, &high].iter().any(|member| member.ask(&words) == Value::Integer(4)));
+    }
+    [&low, &high, &replica].into_iter().for_each(check);
+
+    let added = Member::start(&[]);
+    added.order(&format!("CLUSTER MEET {}", low.address()));
+    let members = [low, high, replica, added];
+    await_whole(&members);
+    let [mut low, high, replica, added] = members;
+    low.give("0 3999", &added);
+    low.give("4000 4999", &high);
+    [&low, &high, &added].into_iter().for_each(check);
+
+    until("the replica has caught up", || replica.ask("DBSIZE") == low.ask("DBSIZE"));
+    low.kill();
+    until("the replica has taken over", || flat(&high.ask("FT.SEARCH index * LIMIT 0 0")) == "20");
+    check(&high);
+}

@@ -1,0 +1,232 @@
+//! Search indexes in the server. `ferrokit-search` tests what queries find, and
+//! `scripts/redis-module-clients` the usual replies.
+
+use crate::support::{
+    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, request, until,
+};
+
+const OK: &str = "+OK\r\n";
+pub(crate) const CREATE: &str =
+    "FT.CREATE index PREFIX 1 item: SCHEMA name TEXT color TAG price NUMERIC";
+
+/// A reply with spaces between its elements, and brackets around inner arrays.
+pub(crate) fn flat(reply: &Value) -> String {
+    let inner = |value: &Value| match value {
+        Value::Array(_) => format!("[{}]", flat(value)),
+        value => flat(value),
+    };
+    match reply {
+        Value::Null => "null".to_owned(),
+        Value::Integer(number) => number.to_string(),
+        Value::Text(text) | Value::Error(text) => text.clone(),
+        Value::Array(values) => values.iter().map(inner).collect::<Vec<_>>().join(" "),
+    }
+}
+
+fn found(client: &mut Client, query: &str) -> String {
+    flat(&client.ask(&format!("FT.SEARCH index {query} NOCONTENT SORTBY price DIALECT 2")))
+}
+
+#[track_caller]
+fn expect(client: &mut Client, words: &str, start: &str) {
+    let reply = flat(&client.ask(words));
+    assert!(reply.starts_with(start), "{words}: {reply}");
+}
+
+#[test]
+fn an_index_follows_copies_renames_restores_expiries_and_flushes() {
+    on_each_engine(|server| {
+        let mut client = server.client();
+        client.check("HSET other name shoe color red price 3", ":3\r\n");
+        client.check(CREATE, OK);
+        client.check("COPY other item:1", ":1\r\n");
+        assert_eq!(found(&mut client, "shoes"), "1 item:1");
+        client.check("RENAME item:1 item:2", OK);
+        client.check(
+            "EVAL return(redis.call('restore','item:3',0,redis.call('dump','other'))) 0",
+            OK,
+        );
+        client.check("HINCRBY item:2 price 5", ":8\r\n");
+        assert_eq!(found(&mut client, "@color:{red}"), "2 item:3 item:2");
+        client.check("PEXPIRE item:2 1", ":1\r\n");
+        client.check("HPEXPIRE item:3 1 FIELDS 1 color", "*1\r\n:1\r\n");
+        until("both have expired", || client.ask("HGET item:3 color") == Value::Null);
+        assert_eq!(found(&mut client, "@color:{red}"), "0");
+        assert_eq!(found(&mut client, "*"), "1 item:3");
+        client.check("FLUSHDB", OK);
+        expect(&mut client, "FT.INFO index", "Unknown index name");
+    });
+}
+
+#[test]
+fn an_index_survives_a_kill_and_a_stop_and_is_in_a_checkpoint() {
+    let directory = Directory::new();
+    let path = directory.path();
+    #[expect(clippy::disallowed_methods, reason = "an operator's directory")]
+    std::fs::create_dir_all(&path).unwrap();
+    let options = ["--engine", "lsm:data", "--dir", &path, "--appendfsync", "always"];
+    let server = ChildServer::start(&options);
+    let mut client = server.client();
+    for words in [CREATE, "HSET item:1 name shoe price 1", "SAVE", "HSET item:2 name shoe price 2"]
+    {
+        client.ask(words);
+    }
+    server.kill();
+
+    let server = ChildServer::start(&options);
+    let mut client = server.client();
+    assert_eq!(found(&mut client, "shoe"), "2 item:1 item:2");
+    client.send(&request(&["SHUTDOWN"]));
+    server.expect_success();
+
+    let server = ChildServer::start(&options);
+    assert_eq!(found(&mut server.client(), "shoe"), "2 item:1 item:2");
+    assert!(flat(&server.client().ask("FT.INFO index")).contains("texts_analyzed 0"));
+    let server = ChildServer::start(&["--engine", &format!("lsm:{path}/checkpoint")]);
+    assert_eq!(found(&mut server.client(), "shoe"), "1 item:1");
+}
+
+#[test]
+fn evicted_keys_are_not_found() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(CREATE, OK);
+    let limit = info_field(&mut client, "used_memory").parse::<u64>().unwrap() + 600_000;
+    client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"), OK);
+    let ballast = "b".repeat(20_000);
+    (0..80).for_each(|it| _ = client.ask(&format!("HSET item:{it} color red ballast {ballast}")));
+    client.check("CONFIG SET maxmemory 0", OK);
+    let left = client.ask("DBSIZE").integer();
+    assert!((1..80).contains(&left));
+    assert_eq!(flat(&client.ask("FT.SEARCH index @color:{red} LIMIT 0 0")), left.to_string());
+}
+
+#[test]
+fn transactions_and_scripts_see_their_own_writes() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.ask("HSET item:1 color red price 1");
+    client.check_in_multi("MULTI", OK);
+    for words in [
+        CREATE,
+        "HSET item:2 color red price 2",
+        "FT.SEARCH index @color:{red} SORTBY price RETURN 0",
+    ] {
+        client.check_in_multi(words, "+QUEUED\r\n");
+    }
+    assert_eq!(flat(&client.ask("EXEC")), "OK 2 [2 item:1 item:2]");
+    let script = "redis.call('hset', 'item:1', 'color', 'blue')
+                  return redis.call('ft.search', 'index', ARGV[1], 'nocontent', 'dialect', 2)";
+    let deepest = format!("{}@color:{{red}}{}", "(-x ".repeat(62), ")".repeat(62));
+    client.send(&request(&["EVAL", script, "0", &deepest]));
+    assert_eq!(flat(&client.read_value()), "1 item:2");
+}
+
+#[test]
+fn a_user_needs_the_category_and_all_keys_of_an_index() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(CREATE, OK);
+    client.check("FT.CREATE wide SCHEMA color TAG", OK);
+    client.ask("HSET item:1 color red");
+    client.ask("HSET secret color red");
+    let cursor = client.ask("FT.AGGREGATE wide * LOAD * WITHCURSOR COUNT 1").array()[1].integer();
+    client.check("ACL SETUSER reader on nopass %R~item:* +@search +echo", OK);
+    client.check("AUTH reader any", OK);
+    assert_eq!(found(&mut client, "*"), "1 item:1");
+    for words in [
+        "FT.SEARCH wide *",
+        "FT.AGGREGATE wide *",
+        "FT.INFO wide",
+        "FT.TAGVALS wide color",
+        &format!("FT.CURSOR READ index {cursor}"),
+        "FT.ALIASADD narrow wide",
+        "FT.CREATE mine PREFIX 1 ite SCHEMA color TAG",
+        "FT.CREATE mine PREFIX 1 item: TEMPORARY 1 SCHEMA color TAG",
+        "FT.DROPINDEX wide",
+        "FT.DROPINDEX index DD",
+        "FT.DEL index item:1",
+        "HGET item:1 color",
+    ] {
+        expect(&mut client, words, "NOPERM");
+    }
+}
+
+#[test]
+fn a_cursor_reads_documents_as_it_goes_and_expires() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(CREATE, OK);
+    (0..6).for_each(|it| _ = client.ask(&format!("HSET item:{it} price {it}")));
+    let first = client.ask("FT.AGGREGATE index * LOAD 1 price WITHCURSOR COUNT 2");
+    assert_eq!(flat(&first.array()[0]), "6 [price 0] [price 1]");
+    let read = format!("FT.CURSOR READ index {} COUNT 5", first.array()[1].integer());
+    client.check("DEL item:4", ":1\r\n");
+    client.ask("HSET item:new price 9");
+    assert_eq!(flat(&client.ask(&read)), "[6 [price 2] [price 3] [price 5]] 0");
+    expect(&mut client, &read, "Cursor not found");
+    client.ask("FT.AGGREGATE index * WITHCURSOR COUNT 1 MAXIDLE 1");
+    until("it has expired", || info_field(&mut client, "search_cursors") == "0");
+}
+
+#[test]
+fn dropping_documents_sends_events_and_indexing_sends_none() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let mut subscriber = server.client();
+    client.check(CREATE, OK);
+    client.check("CONFIG SET notify-keyspace-events Kgm", OK);
+    subscriber.ask("PSUBSCRIBE __keyspace@0__:*");
+    for words in
+        ["HSET item:1 price 1", "HSET item:2 price 1", "DEL item:1", "FT.DROPINDEX index DD"]
+    {
+        client.ask(words);
+    }
+    for key in ["item:1", "item:2"] {
+        assert!(flat(&subscriber.read_value()).ends_with(&format!("{key} del")));
+    }
+}
+
+#[test]
+fn options_are_honoured_and_faults_are_named() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check("FT.CREATE index PAYLOAD_FIELD load SCHEMA name TEXT price NUMERIC place GEO", OK);
+    client.check("FT.CREATE json ON JSON SCHEMA $.n[*] AS n NUMERIC", OK);
+    client.ask("HSET a name Shoes price 2.50 place 1,1 load ab");
+    client.ask("HSET b name shoe price 1 place 9,9 load aa");
+    client.ask(r#"JSON.SET j $ {"n":[1,2.5]}"#);
+    for (words, reply) in [
+        (
+            "FT.SEARCH index shoe FILTER price (1 3 HIGHLIGHT TAGS < >",
+            "1 a [name <Shoes> price 2.50 place 1,1]",
+        ),
+        ("FT.SEARCH index * GEOFILTER place 9 9 1 km RETURN 3 price AS p", "1 b [p 1]"),
+        (
+            "FT.SEARCH index * NOCONTENT WITHPAYLOADS WITHSORTKEYS SORTBY price",
+            "2 b aa #1 a ab #2.5",
+        ),
+        ("FT.SEARCH index * NOCONTENT WITHSCORES SCORER HAMMING PAYLOAD aa LIMIT 0 1", "2 b 1"),
+        ("FT.SEARCH json @n:[2] RETURN 1 n", "Syntax error"),
+        ("FT.SEARCH json @n>2 RETURN 1 n DIALECT 2", "1 j [n 1]"),
+        ("FT.SEARCH json @n>2 RETURN 1 n DIALECT 3", "1 j [n [1,2.5]]"),
+        ("FT.AGGREGATE index * LOAD 1 @__key SORTBY 1 @price MAX 1", "2 [__key b price 1]"),
+        ("FT.EXPLAIN index shoes", "UNION {\n  shoes\n  +shoe(expanded)\n}\n"),
+        ("FT.MGET index b j", "[name shoe price 1 place 9,9] null"),
+        ("FT.SEARCH index * LIMIT 0 2000000", "LIMIT exceeds maximum"),
+        ("FT.SEARCH index * SORTBY weight", "Property `weight` not loaded nor in schema"),
+        ("FT.SEARCH index @weight:a DIALECT 2", "Unknown field"),
+        ("FT.SEARCH index * RETURN 9 a", "Bad arguments for RETURN"),
+        ("FT.SEARCH index * SURPRISE", "Unknown argument `SURPRISE`"),
+        ("FT.CREATE index SCHEMA a TAG", "Index already exists"),
+        ("FT.CREATE new SCHEMA a TAG a TEXT", "Duplicate field in schema"),
+        ("FT.CREATE new SCHEMA a GEOSHAPE", "ERR GEOSHAPE is not supported"),
+        ("FT.CREATE new SCHEMA a VECTOR FLAT 2 DIM 4", "Missing mandatory parameter"),
+        ("FT.SUGADD a b 1", "ERR auto-completion is not supported"),
+        ("INFO search", "# search\r\nsearch_number_of_indexes:2"),
+        ("SELECT 1", "OK"),
+        ("FT.CREATE new SCHEMA a TAG", "Cannot create index on db != 0"),
+    ] {
+        expect(&mut client, words, reply);
+    }
+}

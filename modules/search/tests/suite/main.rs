@@ -1,0 +1,11 @@
+//! Indexes on a store. They are one program, which builds faster than many.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests")]
+
+mod brute_force;
+mod case;
+mod concurrency;
+mod files;
+mod queries;
+mod random;
+mod texts;
