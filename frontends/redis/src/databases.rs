@@ -316,7 +316,10 @@ impl Db<'_> {
     }
 
     /// Like [`sweep`](Self::sweep), but long values may be lent as empty.
-    pub(crate) async fn sweep_keys<'a>(
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn sweep_keys<'a>(
         &mut self,
         cursor: &'a SweepCursor,
         budget: usize,
