@@ -9,6 +9,8 @@ use ferrokit_module::engine::Error;
 const SHOWN_BYTES_MAX: usize = 128;
 
 pub(crate) const TIMEOUT: Refusal = Refusal::text("Timeout limit was reached");
+pub(crate) const TOO_LARGE: Refusal =
+    Refusal::text("ERR the query needs more than half of search-max-memory");
 pub(crate) const DAMAGED: Refusal = Refusal::text("ERR the data of an index is damaged");
 
 /// Makes a refusal as `format!` makes a string.

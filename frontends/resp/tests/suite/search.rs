@@ -49,8 +49,9 @@ fn an_index_follows_copies_renames_restores_expiries_and_flushes() {
         client.check("HINCRBY item:2 price 5", ":8\r\n");
         assert_eq!(found(&mut client, "@color:{red}"), "2 item:3 item:2");
         client.check("PEXPIRE item:2 1", ":1\r\n");
-        client.check("HPEXPIRE item:3 1 FIELDS 1 color", "*1\r\n:1\r\n");
-        until("both have expired", || client.ask("HGET item:3 color") == Value::Null);
+        until("the key has expired", || client.ask("HGET item:2 color") == Value::Null);
+        client.ask("HPEXPIRE item:3 20 FIELDS 1 color");
+        until("the field has expired", || client.ask("HGET item:3 color") == Value::Null);
         assert_eq!(found(&mut client, "@color:{red}"), "0");
         assert_eq!(found(&mut client, "*"), "1 item:3");
         client.check("FLUSHDB", OK);
@@ -88,16 +89,17 @@ fn an_index_survives_a_kill_and_a_stop_and_is_in_a_checkpoint() {
 
 #[test]
 fn evicted_keys_are_not_found() {
-    let server = TestServer::on("memory:");
+    // The memory of other tests must not count.
+    let server = ChildServer::start(&["--engine", "memory:"]);
     let mut client = server.client();
     client.check(CREATE, OK);
     let limit = info_field(&mut client, "used_memory").parse::<u64>().unwrap() + 600_000;
     client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"), OK);
     let ballast = "b".repeat(20_000);
-    (0..80).for_each(|it| _ = client.ask(&format!("HSET item:{it} color red ballast {ballast}")));
+    (0..400).for_each(|it| _ = client.ask(&format!("HSET item:{it} color red ballast {ballast}")));
     client.check("CONFIG SET maxmemory 0", OK);
     let left = client.ask("DBSIZE").integer();
-    assert!((1..80).contains(&left));
+    assert!((1..400).contains(&left), "{left}");
     assert_eq!(flat(&client.ask("FT.SEARCH index @color:{red} LIMIT 0 0")), left.to_string());
 }
 

@@ -13,7 +13,7 @@ use crate::codec::{Decoder, Encoder};
 use crate::expression::Expression;
 use crate::order::{SortBy, SortKey};
 use crate::pace::{Least, Pace};
-use crate::refusals::refusal;
+use crate::refusals::{TOO_LARGE, refusal};
 use crate::settings::Limits;
 use crate::syntax::Parameters;
 use crate::value::{Name, Row};
@@ -140,9 +140,17 @@ impl Pipeline {
     }
 
     pub(super) fn push(&mut self, first_stage: usize, mut row: Row) -> Result<()> {
+        let mut applied_bytes = 0;
         for stage in &mut self.stages[first_stage..] {
             match stage {
-                Stage::Apply(expression, name) => row.set(name, expression.evaluate(&row)?),
+                Stage::Apply(expression, name) => {
+                    let value = expression.evaluate(&row)?;
+                    applied_bytes += value.bytes();
+                    if applied_bytes > self.limits.working_bytes_max() {
+                        return Err(TOO_LARGE);
+                    }
+                    row.set(name, value);
+                }
                 Stage::Filter(expression) if expression.holds(&row)? => {}
                 Stage::Filter(_) => {
                     self.total = self.total.saturating_sub(1);
@@ -186,7 +194,7 @@ impl Pipeline {
             ));
         }
         if self.held_bytes > self.limits.working_bytes_max() {
-            return Err(refusal!("ERR the aggregation needs more than half of search-max-memory"));
+            return Err(TOO_LARGE);
         }
         Ok(())
     }

@@ -74,7 +74,7 @@ impl Column {
         self.lists.rebalance()
     }
 
-    fn cell(&self, id: u32) -> u64 {
+    pub(crate) fn cell(&self, id: u32) -> u64 {
         self.cells.get(id as usize).copied().unwrap_or(0)
     }
 }

@@ -48,6 +48,24 @@ impl Dictionary {
         None
     }
 
+    /// Loads what finding these strings will read, and returns their likely ids. Each loop has no
+    /// load that depends on another, so the processor runs them side by side.
+    pub(crate) fn prefetch(&self, strings: &[&[u8]]) -> Vec<u32> {
+        let hashes: Vec<u32> = strings.iter().map(|string| self.hash_of(string)).collect();
+        let first = |hash: &u32| self.chains.get(self.chain_of(*hash)).copied().unwrap_or(END);
+        let mut ids: Vec<u32> = hashes.iter().map(first).collect();
+        for _ in 0..2 {
+            for (id, hash) in ids.iter_mut().zip(&hashes) {
+                let [its_hash, next] = self.links.get(*id as usize).copied().unwrap_or([0, END]);
+                *id = std::hint::select_unpredictable(its_hash == *hash, *id, next);
+            }
+        }
+        std::hint::black_box(
+            ids.iter().map(|id| self.get(*id).map_or(0, <[u8]>::len)).sum::<usize>(),
+        );
+        ids
+    }
+
     /// Neither the id nor the string may be present.
     pub(crate) fn insert(&mut self, id: u32, string: &[u8]) -> io::Result<()> {
         if id == END {

@@ -52,6 +52,10 @@ impl Tags {
         &self.names
     }
 
+    pub(crate) fn column(&self) -> &Column {
+        &self.column
+    }
+
     pub(crate) fn of_document(&self, id: u32) -> impl Iterator<Item = &[u8]> + Clone {
         self.column.get(id).filter_map(|code| self.names.get(code as u32 - 1))
     }

@@ -11,6 +11,7 @@ use ferrokit_module::Result;
 
 use self::functions::Function;
 use crate::refusals::{refusal, shown};
+use crate::syntax::Parameters;
 use crate::value::{Row, Value};
 
 /// A formula over the properties of a row, such as `@price * 1.2 > 100`.
@@ -43,7 +44,7 @@ impl Expression {
         Self::with_parameters(text, &[])
     }
 
-    pub(crate) fn with_parameters(text: &str, parameters: &[(String, Vec<u8>)]) -> Result<Self> {
+    pub(crate) fn with_parameters(text: &str, parameters: &Parameters) -> Result<Self> {
         Ok(Self { root: parser::parse(text, parameters)? })
     }
 

@@ -7,6 +7,7 @@ use ferrokit_module::{Refusal, Result};
 use super::Operator::{And, Compare, Compute, Or};
 use super::{Node, Operator, functions};
 use crate::refusals::{refusal, shown};
+use crate::syntax::{Parameters, value_of};
 use crate::value::Value;
 use crate::words::parse_number;
 
@@ -35,11 +36,12 @@ const OPERATORS: [(&str, u8, Operator); 14] = [
     ("^", POWER, Compute(f64::powf)),
 ];
 
-pub(super) fn parse(text: &str, parameters: &[(String, Vec<u8>)]) -> Result<Node> {
+pub(super) fn parse(text: &str, parameters: &Parameters) -> Result<Node> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(refusal!("Syntax error: an expression may have {TEXT_BYTES_MAX} bytes"));
     }
-    let mut parser = Parser { rest: text, len: text.len(), parameters, depth: 0 };
+    let mut parser =
+        Parser { rest: text, len: text.len(), parameters, parameter_work: 0, depth: 0 };
     let root = parser.expression(0)?;
     if parser.rest.trim().is_empty() { Ok(root) } else { Err(parser.error()) }
 }
@@ -47,7 +49,8 @@ pub(super) fn parse(text: &str, parameters: &[(String, Vec<u8>)]) -> Result<Node
 struct Parser<'e> {
     rest: &'e str,
     len: usize,
-    parameters: &'e [(String, Vec<u8>)],
+    parameters: &'e Parameters,
+    parameter_work: usize,
     depth: usize,
 }
 
@@ -98,10 +101,8 @@ impl<'e> Parser<'e> {
             Ok(Node::Property(self.name()?.to_owned()))
         } else if self.take("$") {
             let name = self.name()?;
-            let found = self.parameters.iter().find(|(known, _)| known == name);
-            let (_, value) =
-                found.ok_or_else(|| refusal!("No such parameter `{}`", shown(name)))?;
-            Ok(Node::Constant(Value::Text(value.clone())))
+            let value = value_of(self.parameters, name.as_bytes(), &mut self.parameter_work)?;
+            Ok(Node::Constant(value.into()))
         } else if self.rest.starts_with(['"', '\'']) {
             self.string()
         } else if self.rest.starts_with(|first: char| first.is_ascii_digit() || first == '.') {

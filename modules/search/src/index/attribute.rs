@@ -13,6 +13,9 @@ use crate::columns::{Column, Ids, Ranges, Strings, Tags, number_of};
 use crate::schema::{Field, FieldKind};
 use crate::value::Value;
 
+/// Stands for the fingerprints of vectors that are not all inserted. Real ones are odd.
+const INCOMPLETE: u64 = 2;
+
 pub(crate) struct Attribute {
     lookup: Lookup,
     sort_keys: Strings,
@@ -65,6 +68,16 @@ impl Attribute {
         if let Lookup::Vectors(index, _) = &mut self.lookup { Some(index) } else { None }
     }
 
+    /// Its codes by document.
+    pub(super) fn column(&self) -> Option<&Column> {
+        match &self.lookup {
+            Lookup::Text => None,
+            Lookup::Tags(tags) => Some(tags.column()),
+            Lookup::Ranges(ranges) => Some(ranges.column()),
+            Lookup::Vectors(_, fingerprints) => Some(fingerprints),
+        }
+    }
+
     pub(crate) fn missing(&self) -> Option<&Ids> {
         self.missing.as_ref()
     }
@@ -92,8 +105,7 @@ impl Attribute {
             Lookup::Ranges(ranges) => ranges.set(id, &values.codes)?,
             Lookup::Vectors(_, fingerprints) if fingerprints.has(id, &values.codes) => false,
             Lookup::Vectors(index, fingerprints) => {
-                // Until all vectors are inserted, the fingerprint matches no document.
-                fingerprints.set(id, &[2])?;
+                fingerprints.set(id, &[INCOMPLETE])?;
                 index.remove(id);
                 values.vectors.iter().try_for_each(|vector| index.insert(id, vector))?;
                 fingerprints.set(id, &values.codes)?;
@@ -109,11 +121,8 @@ impl Attribute {
 
     pub(super) fn export(&self, id: u32, out: &mut Encoder) {
         out.flag(self.missing.as_ref().is_none_or(|missing| !missing.contains(id)));
-        let column = match &self.lookup {
-            Lookup::Ranges(ranges) => Some(ranges.column()),
-            Lookup::Vectors(_, fingerprints) => Some(&**fingerprints),
-            Lookup::Text | Lookup::Tags(_) => None,
-        };
+        // Tags are saved by their names.
+        let column = self.column().filter(|_| self.tags().is_none());
         let codes = column.into_iter().flat_map(|column| column.get(id));
         out.count(codes.clone().count());
         codes.for_each(|code| out.word(code));

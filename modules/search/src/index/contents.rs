@@ -99,6 +99,14 @@ impl Contents {
         self.keys.find(key)
     }
 
+    /// Loads what an update of these keys will read into the processor's cache.
+    pub(super) fn prefetch(&self, keys: &[&[u8]]) {
+        let ids = self.keys.prefetch(keys);
+        for column in self.attributes.iter().filter_map(Attribute::column) {
+            std::hint::black_box(ids.iter().fold(0, |all, id| all ^ column.cell(*id)));
+        }
+    }
+
     /// `None` if the document has gone.
     pub(crate) fn key_of(&self, id: u32) -> Option<&[u8]> {
         self.keys.get(id)

@@ -13,6 +13,7 @@ use ferrokit_module::redis::follow::Follower;
 use ferrokit_module::redis::pace;
 use ferrokit_module::{Db, Result};
 use roaring::RoaringBitmap;
+use smallvec::SmallVec;
 
 use super::reader::Reader;
 use super::{Index, Statistics};
@@ -21,6 +22,7 @@ use crate::refusals::of_io;
 use crate::schema::Schema;
 
 const KEYS_PER_SCAN_STEP: usize = 64;
+const PREFETCHED_KEYS: usize = 16;
 /// Queries wait for the first build in a database up to this size.
 const SMALL_DATABASE_KEYS: u64 = 10_000;
 /// While the file is loaded, more changed keys than these are forgotten for a scan.
@@ -180,14 +182,27 @@ impl Upkeep {
     async fn apply_backlog(&mut self, index: &Index, db: &mut Db<'_>) -> Result<()> {
         let schema = Arc::clone(&index.read().schema);
         let mut key = Vec::new();
-        while let Some(next) = self.backlog.front() {
+        for done in 0..self.backlog.len() {
+            if done % PREFETCHED_KEYS == 0 {
+                self.prefetch(index, db);
+            }
             key.clear();
-            key.extend_from_slice(next);
+            key.extend_from_slice(&self.backlog[0]);
             self.refresh(index, db, &schema, &key).await?;
             self.backlog.pop_front();
         }
         self.backlog.shrink_to(BACKLOG_MAX / 64);
         Ok(())
+    }
+
+    /// Lets the cache misses of the next keys overlap. They are most of what a small document costs.
+    fn prefetch(&self, index: &Index, db: &Db<'_>) {
+        let next = self.backlog.iter().take(PREFETCHED_KEYS).map(|key| &**key);
+        let keys: SmallVec<[&[u8]; PREFETCHED_KEYS]> = next.collect();
+        if keys.len() > 1 {
+            db.store().engine().prefetch(db.keyspace(), &keys);
+            index.read().prefetch(&keys);
+        }
     }
 
     async fn apply_deadlines(&mut self, index: &Index, db: &mut Db<'_>) -> Result<()> {
@@ -234,7 +249,7 @@ impl Upkeep {
         let mut keep = |key: &[u8], _: Entry<'_>| {
             self.backlog.extend(schema.covers(key).then(|| key.into()));
         };
-        let swept = db.sweep(cursor, KEYS_PER_SCAN_STEP, &mut keep).await?;
+        let swept = db.sweep_keys(cursor, KEYS_PER_SCAN_STEP, &mut keep).await?;
         scan.cursor = swept.next;
         scan.visited_keys += swept.visited as u64;
         pace::note_work(STEP);

@@ -104,6 +104,8 @@ impl Keeper<'_> {
         let index_now = Arc::downgrade(index);
         if self.files.get(&record.id).is_none_or(|file| !file.index.ptr_eq(&index_now)) {
             let saved = index.load(record.id, self.store, self.catalog.opened_at).await;
+            // The other job compares it with the keys.
+            self.store.wake_jobs();
             let next_save = self.now() + SAVE_INTERVAL_MIN;
             self.files.insert(record.id, File { index: index_now, saved, next_save });
         }

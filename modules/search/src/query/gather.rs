@@ -19,7 +19,7 @@ use crate::columns::{Ids, Postings, code_of, number_of};
 use crate::geo::Circle;
 use crate::index::{Contents, Index, Lease};
 use crate::pace::{Pace, STEP};
-use crate::refusals::refusal;
+use crate::refusals::TOO_LARGE;
 use crate::value::Name;
 
 /// If a required tag has no more documents than these, ranges look only at them.
@@ -69,7 +69,7 @@ pub(super) async fn gather(view: &View, plan: &Plan, pace: &mut Pace) -> Result<
         }
         bytes += ids.serialized_size();
         if bytes > plan.limits.working_bytes_max() {
-            return Err(refusal!("ERR the query needs more than half of search-max-memory"));
+            return Err(TOO_LARGE);
         }
         gathered.leaves.push(ids);
     }

@@ -10,6 +10,8 @@ use crate::schema::{FieldKind, Schema, Source};
 use crate::value::{Name, Row, Value};
 
 const PROPERTIES_MAX: usize = 4096;
+/// A query may name a long field under many names.
+const ROW_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) struct Projection {
     source: Source,
@@ -121,12 +123,18 @@ impl Projection {
             let fields: Vec<&[u8]> =
                 self.properties.iter().map(|it| it.identifier.as_bytes()).collect();
             let mut properties = self.properties.iter();
+            let mut loaded_bytes = 0;
             let mut keep = |bytes: Option<&[u8]>| {
+                loaded_bytes += bytes.map_or(0, <[u8]>::len);
+                let bytes = bytes.filter(|_| loaded_bytes <= ROW_BYTES_MAX);
                 if let Some((property, bytes)) = properties.next().zip(bytes) {
                     row.set(&property.name, property.form.of_bytes(bytes));
                 }
             };
             db.hash_get(key, &fields, &mut keep).await?;
+            if loaded_bytes > ROW_BYTES_MAX {
+                return Err(refusal!("ERR the properties of a row may have {ROW_BYTES_MAX} bytes"));
+            }
         }
         Ok((row.iter().len() > 0 || db.type_of(key).await?.is_some()).then_some(row))
     }

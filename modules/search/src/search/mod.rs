@@ -16,7 +16,7 @@ pub use self::request::{Content, Search};
 use crate::catalog::{DATABASE, Opened, View};
 use crate::pace::Pace;
 use crate::query::{Matches, Plan, Projection};
-use crate::refusals::refusal;
+use crate::refusals::{TOO_LARGE, refusal};
 use crate::schema::{Schema, Source};
 use crate::settings::Limits;
 use crate::syntax::Tree;
@@ -181,7 +181,7 @@ impl<'r> Run<'r> {
             }
             bytes += hit.key.len() + hit.properties.bytes();
             if bytes > self.prepared.limits.working_bytes_max() {
-                return Err(refusal!("ERR the results need more than half of search-max-memory"));
+                return Err(TOO_LARGE);
             }
             hits.hits.push(hit);
         }

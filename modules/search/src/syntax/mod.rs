@@ -11,6 +11,7 @@ mod tests;
 use std::ops::Bound;
 
 pub(crate) use self::parser::parse;
+pub(crate) use self::scanner::value_of;
 use crate::geo::Circle;
 
 /// The values of `$name` in a query.

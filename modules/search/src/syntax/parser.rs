@@ -9,11 +9,15 @@ use super::scanner::{Scanner, is_word_byte, lossy};
 use super::{Node, Parameters, Pattern, Term, Tree, brackets, tags};
 use crate::refusals::refusal;
 
+const TEXT_BYTES_MAX: usize = 8 << 20;
 const DEPTH_MAX: usize = 64;
 const OPERANDS_MAX: usize = 16_384;
 const FUZZY_DISTANCE_MAX: u8 = 3;
 
 pub(crate) fn parse(text: &[u8], parameters: &Parameters, dialect: u8) -> Result<Tree> {
+    if text.len() > TEXT_BYTES_MAX {
+        return Err(refusal!("Syntax error: a query may have {TEXT_BYTES_MAX} bytes"));
+    }
     let input = Scanner::new(text, parameters, dialect);
     let mut parser = Parser { input, depth: 0, operands: 0, is_in_fields: false };
     if parser.input.next_token().is_none() {

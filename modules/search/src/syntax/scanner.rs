@@ -7,12 +7,30 @@ use crate::refusals::{refusal, shown};
 
 const OPERATORS: &[u8] = b"@()[]{}|-~\"'%*$:;";
 const SHOWN_BYTES: usize = 24;
+/// For the bytes of the parameters that a text names, and for the search for them.
+const PARAMETER_WORK_MAX: usize = 64 << 20;
+
+/// Finds the value of a parameter. `work` adds up over one text, which may name a long value often.
+pub(crate) fn value_of<'p>(
+    parameters: &'p Parameters,
+    name: &[u8],
+    work: &mut usize,
+) -> Result<&'p [u8]> {
+    let found = parameters.iter().find(|(known, _)| known.as_bytes() == name);
+    let (_, value) = found.ok_or_else(|| refusal!("No such parameter `{}`", shown(name)))?;
+    *work += value.len() + parameters.len();
+    if *work > PARAMETER_WORK_MAX {
+        return Err(refusal!("ERR the parameters are too long for how often they are used"));
+    }
+    Ok(value)
+}
 
 #[derive(Clone, Copy)]
 pub(super) struct Scanner<'q> {
     text: &'q [u8],
     at: usize,
     parameters: &'q Parameters,
+    parameter_work: usize,
     pub(super) dialect: u8,
 }
 
@@ -35,7 +53,7 @@ pub(super) fn unescape(text: &[u8]) -> Vec<u8> {
 
 impl<'q> Scanner<'q> {
     pub(super) fn new(text: &'q [u8], parameters: &'q Parameters, dialect: u8) -> Self {
-        Self { text, at: 0, parameters, dialect }
+        Self { text, at: 0, parameters, parameter_work: 0, dialect }
     }
 
     pub(super) fn rest(&self) -> &'q [u8] {
@@ -151,11 +169,8 @@ impl<'q> Scanner<'q> {
         self.value_of(name.as_bytes()).map(Some)
     }
 
-    fn value_of(&self, name: &[u8]) -> Result<&'q [u8]> {
-        let found = self.parameters.iter().find(|(known, _)| known.as_bytes() == name);
-        found
-            .map(|(_, value)| &**value)
-            .ok_or_else(|| refusal!("No such parameter `{}`", shown(name)))
+    fn value_of(&mut self, name: &[u8]) -> Result<&'q [u8]> {
+        value_of(self.parameters, name, &mut self.parameter_work)
     }
 
     /// A parameter's value, or the bytes up to a space or a bracket.

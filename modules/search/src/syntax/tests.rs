@@ -45,6 +45,13 @@ fn conditions_take_parameters() {
 }
 
 #[test]
+fn a_long_parameter_cannot_be_multiplied() {
+    let parameters = [("p".to_owned(), vec![b'a'; 8 << 20])];
+    let text = format!("@t:{{{}a}}", "$p|".repeat(1000));
+    assert!(parse(text.as_bytes(), &parameters, 2).unwrap_err().to_string().contains("too long"));
+}
+
+#[test]
 fn mistakes_and_excess_are_syntax_errors() {
     let deep = "(".repeat(100_000);
     let negated = "-".repeat(100_000);

@@ -27,7 +27,7 @@ fn check(member: &Member) {
 #[test]
 fn a_search_covers_all_shards_before_and_after_slots_move() {
     let [low, high, replica] = cluster(&[]);
-    replica.order(&format!("{CREATE} vector VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"));
+    high.order(&format!("{CREATE} vector VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"));
     for number in 0..20_u8 {
         let color = ["red", "blue"][usize::from(number % 2)];
         let vector = format!("bb{}A", char::from(b'a' + number));

@@ -170,12 +170,13 @@ impl Ballast {
         }
         add("SELECT 4\nSET lonely 1\nSELECT 0");
         small_sets().for_each(|key| add(&format!("SADD {key} p q r")));
+        // A tenth of the further keys are hashes that an index covers.
         let items = 20 + if self == Self::Keys { MANY / 10 } else { 0 };
         (0..items).for_each(|it| add(&format!("HSET item:{it} name shoe color red price {it}")));
         let pairs = self.repeat(self, |_, name| format!(" {name} 1"));
         match self {
             Self::Large => add(&format!("RPUSH backlog{}", format!(" {:0900}", 0).repeat(MANY))),
-            Self::Keys => add(&format!("MSET{pairs}")),
+            Self::Keys => add(&format!("MSET{}", &pairs[pairs.len() / 10..])),
             Self::Database => add(&format!("SELECT 1\nMSET{pairs}\nSELECT 0")),
             _ => {}
         }
