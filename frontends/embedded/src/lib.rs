@@ -89,6 +89,8 @@ pub use batch::Batch;
 pub use builder::Builder;
 #[cfg(feature = "json")]
 pub use collections::json;
+#[cfg(feature = "search")]
+pub use collections::search;
 #[cfg(feature = "timeseries")]
 pub use collections::timeseries;
 #[cfg(feature = "vector-sets")]

@@ -16,6 +16,8 @@ mod collections;
 #[cfg(feature = "json")]
 mod json;
 mod optimistic;
+#[cfg(feature = "search")]
+mod search;
 #[cfg(feature = "timeseries")]
 mod timeseries;
 #[cfg(feature = "vector-sets")]
@@ -32,6 +34,8 @@ pub use self::collections::{Consumer, Group, Hash, List, Set, SortedSet, Stream}
 #[cfg(feature = "json")]
 pub use self::json::Document;
 pub use self::optimistic::OptimisticTransaction;
+#[cfg(feature = "search")]
+pub use self::search::Index;
 #[cfg(feature = "timeseries")]
 pub use self::timeseries::TimeSeries;
 #[cfg(feature = "vector-sets")]

@@ -24,6 +24,7 @@ impl ValueType for TimeSeries {
     const IS_STATE_FOLLOWED: bool = false;
     /// Far above the versions of RedisTimeSeries, whose payloads have another form.
     const PAYLOAD_VERSION: u16 = 1000;
+    const OLDEST_PAYLOAD_VERSION: u16 = 1000;
 
     /// Keeps the links, because RDB files are loaded this way. They hold only under the old names.
     async fn restore(

@@ -9,6 +9,8 @@ mod json;
 mod membership;
 mod moves;
 mod routing;
+#[cfg(feature = "search")]
+mod search;
 #[cfg(feature = "timeseries")]
 mod timeseries;
 #[cfg(feature = "vector-sets")]
