@@ -30,7 +30,6 @@ impl ValueType for VectorSetType {
     const NAME: TypeName = TypeName::new("vectorset");
     const PAYLOAD_VERSION: u16 = 1000;
     const OLDEST_PAYLOAD_VERSION: u16 = 1000;
-    const OLDEST_PAYLOAD_VERSION: u16 = 1000;
 
     async fn restore(
         &self,
