@@ -23,7 +23,8 @@ pub fn link(
     candidates: &[Vec<Neighbor>],
 ) -> Linking {
     // Copies of one vector would fill the narrow beams of the upper levels, and lead nowhere.
-    let nearest = candidates.first().and_then(|ground| ground.first());
+    // So a copy rises only if it gets higher than the others.
+    let nearest = candidates.get(level).and_then(|top| top.first());
     let is_copy = nearest.is_some_and(|nearest| nodes.vector(nearest.id) == Some(vector));
     let level = if is_copy { 0 } else { level };
     let mut changes = Vec::new();
