@@ -1,18 +1,16 @@
 //! [`Ranges`]: finds the documents whose codes lie in a range.
 //!
-//! The codes are divided into buckets, each with a bitmap of its documents. A query takes the buckets
+//! The codes are divided into buckets, each with the set of its documents. A query takes the buckets
 //! within its range as they are, and checks the two at its ends against the column. That is quick,
 //! because a bucket is small unless all its codes are equal.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use ferrokit_spill::{Budget, Charge};
-use roaring::RoaringBitmap;
 
-use super::{Column, Ids, bitmap_bytes};
+use super::{Column, Members, bitmap_bytes};
 
 const BUCKET_LEN_MAX: usize = if cfg!(test) { 8 } else { 512 };
 
@@ -26,7 +24,7 @@ pub(crate) struct Ranges {
 }
 
 struct Bucket {
-    ids: Ids,
+    ids: Members,
     len: usize,
     /// Its codes lie between these, but may no longer reach them.
     least: u64,
@@ -35,14 +33,17 @@ struct Bucket {
 
 impl Bucket {
     fn new() -> Self {
-        Self { ids: Ids::default(), len: 0, least: u64::MAX, most: 0 }
+        Self { ids: Members::from_iter([]), len: 0, least: u64::MAX, most: 0 }
     }
 
     /// Returns whether the id is new.
-    fn add(&mut self, id: u32, code: u64) -> bool {
+    fn add(&mut self, id: u32, code: u64, may_be_there: bool) -> bool {
         self.least = self.least.min(code);
         self.most = self.most.max(code);
-        let is_new = Arc::make_mut(&mut self.ids).insert(id);
+        if self.len >= BUCKET_LEN_MAX {
+            self.ids.map();
+        }
+        let is_new = self.ids.insert(id, may_be_there);
         self.len += usize::from(is_new);
         is_new
     }
@@ -74,27 +75,31 @@ impl Ranges {
         while let Some(code) = self.old_codes.pop() {
             self.remove(id, code);
         }
-        codes.iter().for_each(|code| self.add(id, *code));
+        codes.iter().for_each(|code| self.add(id, *code, codes.len() > 1));
         self.charge.set(bitmap_bytes(self.buckets.len(), self.members));
         Ok(true)
     }
 
     /// Adds sets whose union is the documents with a code in the range.
-    pub(crate) fn find(&self, range: &RangeInclusive<u64>, found: &mut Vec<Ids>) {
+    pub(crate) fn find(&self, range: &RangeInclusive<u64>, found: &mut Vec<Members>) {
         let overlaps = |bucket: &&Bucket| bucket.most >= *range.start();
         let below_end = self.buckets.range(..=range.end()).rev().map(|(_, bucket)| bucket);
         for bucket in below_end.take_while(overlaps).filter(|it| it.least <= *range.end()) {
             let is_inside = range.contains(&bucket.least) && range.contains(&bucket.most);
             found.push(match is_inside {
-                true => Arc::clone(&bucket.ids),
-                false => self.among(&bucket.ids, range).into(),
+                true => bucket.ids.clone(),
+                false => self.among(bucket.ids.iter(), range),
             });
         }
     }
 
     /// Those of some documents that have a code in the range.
-    pub(crate) fn among(&self, ids: &RoaringBitmap, range: &RangeInclusive<u64>) -> RoaringBitmap {
-        ids.iter().filter(|id| self.column.get(*id).any(|code| range.contains(&code))).collect()
+    pub(crate) fn among(
+        &self,
+        ids: impl Iterator<Item = u32>,
+        range: &RangeInclusive<u64>,
+    ) -> Members {
+        ids.filter(|id| self.column.get(*id).any(|code| range.contains(&code))).collect()
     }
 
     /// The lowest code.
@@ -116,7 +121,7 @@ impl Ranges {
 
     fn remove(&mut self, id: u32, code: u64) {
         let Some((&key, bucket)) = self.buckets.range_mut(..=code).next_back() else { return };
-        if Arc::make_mut(&mut bucket.ids).remove(id) {
+        if bucket.ids.remove(id) {
             bucket.len -= 1;
             self.members -= 1;
         }
@@ -125,14 +130,14 @@ impl Ranges {
         }
     }
 
-    fn add(&mut self, id: u32, code: u64) {
+    fn add(&mut self, id: u32, code: u64, has_several: bool) {
         loop {
             let Some((&key, bucket)) = self.buckets.range_mut(..=code).next_back() else {
                 self.buckets.insert(0, Bucket::new());
                 continue;
             };
             if bucket.len < BUCKET_LEN_MAX || bucket.least == code && bucket.most == code {
-                self.members += usize::from(bucket.add(id, code));
+                self.members += usize::from(bucket.add(id, code, has_several));
                 return;
             }
             self.split(key, code);
@@ -159,7 +164,7 @@ impl Ranges {
         self.members -= full.len;
         for (id, code) in entries {
             let half = self.buckets.entry(if code < median { key } else { median });
-            self.members += usize::from(half.or_insert_with(Bucket::new).add(id, code));
+            self.members += usize::from(half.or_insert_with(Bucket::new).add(id, code, true));
         }
     }
 }

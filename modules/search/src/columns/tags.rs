@@ -22,7 +22,8 @@ pub(crate) struct Tags {
     /// For each tag, its only document or its bitmap. So a unique tag needs no bitmap.
     postings: Array<u64>,
     free_tags: Array<u32>,
-    bitmaps: Vec<Option<Ids>>,
+    /// Each with its length, which a bitmap has to add up.
+    bitmaps: Vec<Option<(Ids, u32)>>,
     free_bitmaps: Vec<usize>,
     /// For each document, the numbers of its tags plus one, in ascending order.
     column: Column,
@@ -64,7 +65,9 @@ impl Tags {
         match self.postings[self.names.find(name)? as usize] {
             NONE => None,
             id @ ..MANY => Some(Postings::One(id as u32)),
-            bitmap => self.bitmaps[(bitmap - MANY) as usize].as_ref().map(Postings::Many),
+            bitmap => {
+                self.bitmaps[(bitmap - MANY) as usize].as_ref().map(|it| Postings::Many(&it.0))
+            }
         }
     }
 
@@ -126,13 +129,16 @@ impl Tags {
             other @ ..MANY => {
                 let place = self.free_bitmaps.pop().unwrap_or(self.bitmaps.len());
                 self.bitmaps.resize(self.bitmaps.len().max(place + 1), None);
-                self.bitmaps[place] = Some(Arc::new([other as u32, id].into()));
+                self.bitmaps[place] = Some((Arc::new([other as u32, id].into()), 2));
                 self.postings[tag] = MANY + place as u64;
                 self.members += 2;
             }
             bitmap => {
-                let ids = self.bitmaps[(bitmap - MANY) as usize].get_or_insert_default();
-                self.members += usize::from(Arc::make_mut(ids).insert(id));
+                let (ids, len) = self.bitmaps[(bitmap - MANY) as usize].get_or_insert_default();
+                if Arc::make_mut(ids).insert(id) {
+                    *len += 1;
+                    self.members += 1;
+                }
             }
         }
     }
@@ -143,9 +149,12 @@ impl Tags {
             self.names.remove(tag as u32);
             return self.free_tags.push(tag as u32);
         };
-        let ids = Arc::make_mut(self.bitmaps[place].get_or_insert_default());
-        self.members -= usize::from(ids.remove(id));
-        if let Some(only) = ids.min().filter(|_| ids.min() == ids.max()) {
+        let (ids, len) = self.bitmaps[place].get_or_insert_default();
+        if Arc::make_mut(ids).remove(id) {
+            *len -= 1;
+            self.members -= 1;
+        }
+        if let Some(only) = (*len == 1).then(|| ids.min()).flatten() {
             self.postings[tag] = only.into();
             self.bitmaps[place] = None;
             self.free_bitmaps.push(place);

@@ -6,8 +6,17 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn union(sets: &[Ids]) -> Vec<u32> {
-    sets.iter().fold(RoaringBitmap::new(), |all, ids| all | &**ids).iter().collect()
+fn union(sets: &[Members]) -> Vec<u32> {
+    let mut union = Union::default();
+    sets.chunks(2).for_each(|step| union.add(step));
+    union.finish().iter().collect()
+}
+
+#[test]
+fn a_union_of_many_lists_has_each_id_once() {
+    let multiples = |of: usize| Members::from_iter((0..70_000).step_by(of));
+    let expected = (0..70_000).filter(|id| [3, 5, 1001].iter().any(|of| id % of == 0));
+    assert_eq!(union(&[3, 5, 1001].map(multiples)), Vec::from_iter(expected));
 }
 
 fn having<T>(model: &BTreeMap<u32, Vec<T>>, is_wanted: impl Fn(&T) -> bool) -> Vec<u32> {

@@ -11,11 +11,11 @@ use ferrokit_module::Result;
 use ferrokit_module::redis::geo::{Position, Shape};
 use ferrokit_module::redis::glob;
 use ferrokit_vectors::{self as vectors, Neighbor};
-use roaring::{MultiOps, RoaringBitmap};
+use roaring::RoaringBitmap;
 
 use super::plan::{Clause, Leaf, Plan, VectorLeaf};
 use crate::catalog::View;
-use crate::columns::{Ids, Postings, code_of, number_of};
+use crate::columns::{Ids, Members, Postings, Union, code_of, number_of};
 use crate::geo::Circle;
 use crate::index::{Contents, Index, Lease};
 use crate::pace::{Pace, STEP};
@@ -25,7 +25,7 @@ use crate::value::Name;
 /// If a required tag has no more documents than these, ranges look only at them.
 const NARROW_MAX: u64 = 512;
 const ITEMS_PER_STEP: usize = 1024;
-const BITMAPS_PER_STEP: usize = 32;
+const SETS_PER_STEP: usize = 32;
 /// About how many bytes of vectors are compared in one step.
 const VECTOR_BYTES_PER_STEP: usize = 1 << 20;
 
@@ -81,13 +81,12 @@ fn take_bitmaps(
     view: &View,
     plan: &Plan,
     expansions: &[Vec<Vec<u8>>],
-) -> (Gathered, Vec<Vec<Ids>>) {
+) -> (Gathered, Vec<Vec<Members>>) {
     let contents = view.index.read();
     let listed = plan.leaves.iter().zip(expansions);
-    let mut parts: Vec<Vec<Ids>> =
+    let mut parts: Vec<Vec<Members>> =
         listed.map(|(leaf, more)| look_up(&contents, leaf, more)).collect();
-    let narrow =
-        narrowest(&plan.root, &plan.leaves, &parts).map(|it| it.iter().map(|ids| &**ids).union());
+    let narrow = narrowest(&plan.root, &plan.leaves, &parts).map(<[Members]>::to_vec);
     for (leaf, parts) in plan.leaves.iter().zip(&mut parts) {
         let (field, ranges) = match leaf {
             Leaf::Range(field, range) => (field, vec![range.clone()]),
@@ -100,7 +99,9 @@ fn take_bitmaps(
         let Some(values) = contents.attributes[*field].ranges() else { continue };
         for range in ranges {
             match &narrow {
-                Some(narrow) => parts.push(values.among(narrow, &range).into()),
+                Some(narrow) => {
+                    parts.push(values.among(narrow.iter().flat_map(Members::iter), &range))
+                }
                 None => values.find(&range, parts),
             }
         }
@@ -117,16 +118,16 @@ fn take_bitmaps(
 }
 
 /// The sets of a leaf that lists its values.
-fn look_up(contents: &Contents, leaf: &Leaf, more_tags: &[Vec<u8>]) -> Vec<Ids> {
+fn look_up(contents: &Contents, leaf: &Leaf, more_tags: &[Vec<u8>]) -> Vec<Members> {
     let mut parts = Vec::new();
-    let mut singles = RoaringBitmap::new();
+    let mut singles = Vec::new();
     match leaf {
         Leaf::Tags(field, tags, _) => {
             let known = contents.attributes[*field].tags();
             for postings in tags.iter().chain(more_tags).filter_map(|tag| known?.find(tag)) {
                 match postings {
-                    Postings::One(id) => _ = singles.insert(id),
-                    Postings::Many(ids) => parts.push(Arc::clone(ids)),
+                    Postings::One(id) => singles.push(id),
+                    Postings::Many(ids) => parts.push(Members::Mapped(Arc::clone(ids))),
                 }
             }
         }
@@ -134,16 +135,22 @@ fn look_up(contents: &Contents, leaf: &Leaf, more_tags: &[Vec<u8>]) -> Vec<Ids> 
             let ids = keys.iter().filter_map(|key| contents.id_of(key));
             singles.extend(ids.filter(|id| contents.members.contains(*id)));
         }
-        Leaf::Missing(field) => parts.extend(contents.attributes[*field].missing().cloned()),
+        Leaf::Missing(field) => {
+            parts.extend(contents.attributes[*field].missing().cloned().map(Members::Mapped))
+        }
         Leaf::Range(..) | Leaf::Within(..) | Leaf::Near(_) => {}
     }
-    parts.extend((!singles.is_empty()).then(|| singles.into()));
+    parts.extend((!singles.is_empty()).then(|| Members::Listed(singles.into())));
     parts
 }
 
 /// The sets of a leaf that every match satisfies, if they are small.
-fn narrowest<'p>(clause: &Clause, leaves: &[Leaf], parts: &'p [Vec<Ids>]) -> Option<&'p [Ids]> {
-    let len = |sets: &&[Ids]| sets.iter().map(|ids| ids.len()).sum::<u64>();
+fn narrowest<'p>(
+    clause: &Clause,
+    leaves: &[Leaf],
+    parts: &'p [Vec<Members>],
+) -> Option<&'p [Members]> {
+    let len = |sets: &&[Members]| sets.iter().map(Members::len).sum::<u64>();
     match clause {
         Clause::Leaf(leaf) if matches!(leaves[*leaf], Leaf::Tags(..) | Leaf::Keys(_)) => {
             Some(&*parts[*leaf]).filter(|sets| len(sets) <= NARROW_MAX)
@@ -197,16 +204,16 @@ pub(crate) async fn visit_tags(
     Ok(())
 }
 
-async fn unite(mut parts: Vec<Ids>, pace: &mut Pace) -> Result<Ids> {
-    if parts.len() <= 1 {
-        return Ok(parts.pop().unwrap_or_default());
+async fn unite(parts: Vec<Members>, pace: &mut Pace) -> Result<Ids> {
+    if let [Members::Mapped(only)] = &*parts {
+        return Ok(Arc::clone(only));
     }
-    let mut all = RoaringBitmap::new();
-    for step in parts.chunks(BITMAPS_PER_STEP) {
-        all |= step.iter().map(|ids| &**ids).union();
+    let mut all = Union::default();
+    for step in parts.chunks(SETS_PER_STEP) {
+        all.add(step);
         pace.after(step.len()).await?;
     }
-    Ok(all.into())
+    Ok(all.finish().into())
 }
 
 /// Those of some documents that `is_kept` accepts.
