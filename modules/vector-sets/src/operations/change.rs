@@ -23,7 +23,7 @@ pub struct AddOptions<'a> {
     pub quantization: Quantization,
     /// M: the links of a new element, from 4 to 4,096. The default is 16.
     pub degree: usize,
-    /// EF: the width of the search for its neighbours. The default is 128.
+    /// EF: the width of the search for its neighbours. The default is 200.
     pub width: usize,
     /// SETATTR: replaces the element's attributes. Empty ones are none.
     pub attributes: Option<&'a [u8]>,
@@ -32,7 +32,7 @@ pub struct AddOptions<'a> {
 impl Default for AddOptions<'_> {
     fn default() -> Self {
         let quantization = Quantization::Q8;
-        Self { reduce: None, quantization, degree: 16, width: 128, attributes: None }
+        Self { reduce: None, quantization, degree: 16, width: 200, attributes: None }
     }
 }
 
