@@ -89,13 +89,13 @@ fn an_index_survives_a_kill_and_a_stop_and_is_in_a_checkpoint() {
 
 #[test]
 fn evicted_keys_are_not_found() {
-    // The memory of other tests must not count.
+    // On this engine all memory of the process counts, also that of the index's threads.
     let server = ChildServer::start(&["--engine", "memory:"]);
     let mut client = server.client();
     client.check(CREATE, OK);
-    let limit = info_field(&mut client, "used_memory").parse::<u64>().unwrap() + 600_000;
+    let limit = info_field(&mut client, "used_memory").parse::<u64>().unwrap() + 6_000_000;
     client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"), OK);
-    let ballast = "b".repeat(20_000);
+    let ballast = "b".repeat(50_000);
     (0..400).for_each(|it| _ = client.ask(&format!("HSET item:{it} color red ballast {ballast}")));
     client.check("CONFIG SET maxmemory 0", OK);
     let left = client.ask("DBSIZE").integer();
