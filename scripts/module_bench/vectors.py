@@ -149,9 +149,10 @@ class VectorSet(Graph):
 class Index(Graph):
     """With the defaults: M 16, and EF 200 for inserts."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Server, *options: str) -> None:
         super().__init__(server)
-        schema = f"group TAG vector VECTOR HNSW 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE"
+        attributes = ["TYPE", "FLOAT32", "DIM", str(DIMENSIONS), "DISTANCE_METRIC", "COSINE", *options]
+        schema = f"group TAG vector VECTOR HNSW {len(attributes)} {' '.join(attributes)}"
         server.ask(f"FT.CREATE vectors ON HASH PREFIX 1 v: SCHEMA {schema}".split())
 
     def storing(self, number: int, vector: bytes, is_new: bool) -> tuple[Request, bytes]:
@@ -193,7 +194,8 @@ def graphs_of(setting: Setting) -> dict[str, Graph]:
     if setting.wants("vector-set"):
         graphs["vector set"] = VectorSet(setting.ferrokit())
     if setting.wants("vector-index"):
-        graphs["search index"] = Index(setting.ferrokit())
+        graphs["index, 8 bits"] = Index(setting.ferrokit(), "COMPRESSION", "SQ8")
+        graphs["index, float32"] = Index(setting.ferrokit())
     if setting.wants("redis"):
         # A thread for each query would cost it more CPU time.
         graphs[REDIS] = VectorSet(setting.redis(), "NOTHREAD")

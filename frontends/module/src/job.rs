@@ -1,6 +1,7 @@
 //! [`Job`]: the work of a module beside its commands, and [`Jobs`]: the threads that do it.
 
 use std::future::poll_fn;
+use std::io::ErrorKind;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -68,7 +69,8 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Starts a thread for each job, with the name beside it.
+    /// Starts a thread for each job, with the name beside it. A simulated machine that has no threads
+    /// runs no jobs, so commands must not depend on them.
     ///
     /// # Errors
     /// `Io` if a thread cannot be started.
@@ -87,8 +89,11 @@ impl Jobs {
                 let job = Job { store, is_stopping: &is_stopping, on_stop: &on_stop, wake_ups: 0 };
                 block_on(body(job));
             };
-            let thread = jobs.store().env().spawner.spawn(name, Box::new(run));
-            jobs.threads.push((thread.map_err(|error| Error::io("modules", error))?, waker));
+            match jobs.store().env().spawner.spawn(name, Box::new(run)) {
+                Ok(thread) => jobs.threads.push((thread, waker)),
+                Err(error) if error.kind() == ErrorKind::Unsupported => break,
+                Err(error) => return Err(Error::io("modules", error)),
+            }
         }
         Ok(jobs)
     }

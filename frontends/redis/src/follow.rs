@@ -5,14 +5,19 @@
 //! keys that are loaded or moved in. Unlike a [hook](crate::commit::CommitHook), a follower adds
 //! nothing to a commit. So it knows nothing of the time before it began.
 //!
+//! An index reads its keys one by one, so it may have a part of a commit. Before a query it
+//! [holds back](Follower::hold_commits) the commits of several keys, and reads the rest.
+//!
 //! Expiry is no write: an index must keep the [deadline](crate::Db::deadline) of each key.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
+use async_lock::{RwLockReadGuardArc, RwLockWriteGuardArc};
 use event_listener::Event;
 use ferrokit_engine::{ChangePosition, Error, KeyspaceId, UnixMillis};
 
@@ -47,7 +52,20 @@ struct Queue {
     /// A follower of a type has no prefixes.
     value_type: Option<TypeName>,
     pending: Mutex<Pending>,
+    /// A commit of several covered keys shares it until it has noted them. It is taken after the
+    /// claims of keys, and before the latches of pages.
+    gate: Arc<async_lock::RwLock<()>>,
+    /// The number of such commits that have begun.
+    commits: AtomicU64,
 }
+
+/// While it exists, no commit of several followed keys is under way.
+pub struct HeldCommits {
+    _gate: RwLockWriteGuardArc<()>,
+}
+
+/// Lets a commit of several keys proceed. Drop it after they are noted.
+pub(crate) type CommitPasses = Vec<RwLockReadGuardArc<()>>;
 
 #[derive(Default)]
 struct Pending {
@@ -118,6 +136,18 @@ impl Follower {
         pending.keys.is_empty() && !pending.has_gap
     }
 
+    /// The number of commits of several followed keys that have begun. If it is the same after some
+    /// reads as during an earlier [hold](Self::hold_commits), those saw no part of a commit.
+    pub fn commits(&self) -> u64 {
+        self.queue.commits.load(Ordering::SeqCst)
+    }
+
+    /// Waits until such commits have noted their keys, and holds back further ones. The caller may
+    /// read meanwhile, but must not write or lock keys.
+    pub async fn hold_commits(&self) -> HeldCommits {
+        HeldCommits { _gate: self.queue.gate.write_arc().await }
+    }
+
     /// Treats a key as changed.
     pub fn note(&self, key: &[u8]) {
         if self.queue.add(key) == 1 {
@@ -163,6 +193,17 @@ impl Pending {
 }
 
 impl Queue {
+    fn new(database: KeyspaceId, prefixes: Vec<Box<[u8]>>, value_type: Option<TypeName>) -> Self {
+        Self {
+            database,
+            prefixes,
+            value_type,
+            pending: Mutex::default(),
+            gate: Arc::default(),
+            commits: AtomicU64::new(0),
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Pending> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -198,6 +239,36 @@ impl Followers {
                 pending => DELAY_MS.set(DELAY_MS.get().max(pending / KEYS_PER_DELAY)),
             }
         }
+    }
+
+    /// Whether any follower has prefixes. Only then a commit needs [passes](Self::admit).
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::SeqCst)
+    }
+
+    /// Waits for each follower of several of a commit's keys, if it holds commits back.
+    pub(crate) fn admit<'k, K: Iterator<Item = (KeyspaceId, &'k [u8])>>(
+        &self,
+        keys: impl Fn() -> K,
+    ) -> Pin<Box<dyn Future<Output = CommitPasses> + Send>> {
+        let has_several = |queue: &&Arc<Queue>| {
+            let is_covered = |(database, key): &(KeyspaceId, &[u8])| {
+                *database == queue.database && queue.covers(key)
+            };
+            keys().filter(is_covered).nth(1).is_some()
+        };
+        let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
+        let concerned: Vec<_> = queues.iter().filter(has_several).cloned().collect();
+        Box::pin(async move {
+            let mut passes = Vec::new();
+            // All commits take them in this order.
+            for queue in concerned {
+                passes.push(queue.gate.read_arc().await);
+                queue.commits.fetch_add(1, Ordering::SeqCst);
+            }
+            passes
+        })
     }
 
     /// Tells the followers of a type. `None` is for a write whose type is not known.
@@ -244,7 +315,7 @@ impl Store {
     /// # Errors
     /// `Unsupported` if the engine evicts entries by itself.
     pub fn follow(&self, database: KeyspaceId, prefixes: Vec<Box<[u8]>>) -> Result<Follower> {
-        self.add_follower(Queue { database, prefixes, value_type: None, pending: Mutex::default() })
+        self.add_follower(Queue::new(database, prefixes, None))
     }
 
     /// Like [`follow`](Self::follow), for the keys that get or change a value of a module's type.
@@ -256,8 +327,7 @@ impl Store {
     /// # Errors
     /// Those of [`follow`](Self::follow).
     pub fn follow_type(&self, database: KeyspaceId, name: TypeName) -> Result<Follower> {
-        let pending = Mutex::default();
-        self.add_follower(Queue { database, prefixes: Vec::new(), value_type: Some(name), pending })
+        self.add_follower(Queue::new(database, Vec::new(), Some(name)))
     }
 
     fn add_follower(&self, queue: Queue) -> Result<Follower> {

@@ -26,6 +26,7 @@ use smallvec::SmallVec;
 
 use crate::claims::{Claim, Claimed};
 use crate::collection::{CollectionId, id_of};
+use crate::follow::CommitPasses;
 use crate::key_name::KeyName;
 use crate::keyspaces::OWNERS;
 use crate::overlay::Overlay;
@@ -260,6 +261,11 @@ impl WriteSet {
                 && !self.stamped.iter().any(|(name, _)| is_hooked(name)),
             "an optimistic transaction has written a key that a commit hook covers"
         );
+        let mut passes = Vec::new();
+        if store.followers.has_any() {
+            let keys = || self.keys().map(|(name, _)| (name.keyspace, &*name.key));
+            passes = store.followers.admit(keys).await;
+        }
         let mut options = store.write_options(durability);
         let mut latches = Vec::new();
         let collections: Vec<_> = self.collections().collect();
@@ -274,6 +280,7 @@ impl WriteSet {
             set: self,
             options,
             _latches: latches,
+            _passes: passes,
             _claim: claim,
             _reservation: reservation,
         }
@@ -311,6 +318,7 @@ pub struct CommitGuard<'s> {
     /// `None` if there is nothing to tell.
     under_way: Option<BatchWrite<'s>>,
     _latches: Vec<RwLockWriteGuard<'s, ()>>,
+    _passes: CommitPasses,
     _claim: Option<Claim<'s>>,
     _reservation: Option<Reservation>,
 }

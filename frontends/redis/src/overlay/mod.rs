@@ -352,6 +352,10 @@ impl Overlay {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
+        let mut _passes = Vec::new();
+        if store.followers.has_any() {
+            _passes = store.followers.admit(|| self.written_keys()).await;
+        }
         if self.written().next().is_some() || self.places.moved().next().is_some() {
             if self.uncopied.is_due(store) {
                 Box::pin(self.copy_expiring(store)).await?;

@@ -123,6 +123,8 @@ impl Store {
         let batch = [deltas, &[Delta::Change(position)]].concat();
 
         let claim = self.stripes.claim(Claimed::of(names)).await;
+        let keys = || claim.keys().iter().map(|name| (name.keyspace, &*name.key));
+        let _passes = self.followers.admit(keys).await;
         let latches = self.paging.exclude_readers_of(collections).await;
         let names = claim.keys().iter();
         let under_way =

@@ -232,3 +232,45 @@ fn options_are_honoured_and_faults_are_named() {
         expect(&mut client, words, reply);
     }
 }
+
+#[test]
+fn a_search_sees_all_of_a_transaction_or_nothing() {
+    let server = ChildServer::start(&["--engine", "memory:", "--workers", "2"]);
+    let mut writer = server.client();
+    writer.check(CREATE, OK);
+    let mut flip = move |round: usize| {
+        let script = "for n = 1, 20 do
+            redis.call('hset', 'item:' .. n, 'color', (n + ARGV[1]) % 2 == 0 and 'red' or 'blue')
+        end";
+        writer.send(&request(&["EVAL", script, "0", &round.to_string()]));
+        assert_eq!(writer.read_value(), Value::Null);
+    };
+    flip(0);
+    let mut searchers = [server.client(), server.client()];
+    std::thread::scope(|scope| {
+        let flipping = scope.spawn(move || (1..300).for_each(&mut flip));
+        while !flipping.is_finished() {
+            for searcher in &mut searchers {
+                assert_eq!(
+                    flat(&searcher.ask("FT.SEARCH index @color:{red} LIMIT 0 0 TIMEOUT 0")),
+                    "10"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn writes_keep_a_temporary_index_alive() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check("FT.CREATE index PREFIX 1 item: TEMPORARY 2 SCHEMA color TAG", OK);
+    client.check("HSET item:first color red", ":1\r\n");
+    client.check("SET clock 1 PX 4000", OK);
+    until("the index has been written to for twice its time", || {
+        client.ask("HINCRBY item:busy color 1");
+        client.ask("EXISTS clock") == Value::Integer(0)
+    });
+    client.check("EXISTS item:first", ":1\r\n");
+    until("the idle index has gone", || client.ask("DBSIZE") == Value::Integer(0));
+}

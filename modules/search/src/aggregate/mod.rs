@@ -85,7 +85,7 @@ impl Prepared {
         let (opened, plan, views) = self.open(db, frontend, name).await?;
         let mut pace = self.aggregation.query.pace(db, &self.limits);
         if let [view] = &*views {
-            let rows = self.start_view(&opened, &plan, view, frontend, &mut pace).await?;
+            let rows = self.start_view(db, &opened, &plan, view, frontend, &mut pace).await?;
             return Ok((rows, pace));
         }
         let parts = Box::pin(self.parts(db, frontend, (&opened, &plan, &views), &mut pace)).await?;
@@ -118,6 +118,7 @@ impl Prepared {
 
     async fn start_view(
         &self,
+        db: &mut Db<'_>,
         opened: &Opened,
         plan: &Plan,
         view: &View,
@@ -128,7 +129,7 @@ impl Prepared {
         let mut rows = self.rows(self.pipeline()?, schema.definition.prefixes.clone());
         let loading = Loading::new(&self.aggregation, &rows.pipeline.inputs()?, schema, plan)?;
         let documents = async {
-            let matches = Matches::find(view, schema, plan, frontend, pace).await?;
+            let matches = Matches::find(db, view, schema, plan, frontend, pace).await?;
             Documents::new(matches, &loading, pace).await
         };
         match documents.await {
@@ -150,7 +151,7 @@ impl Prepared {
     ) -> Result<Vec<Vec<u8>>> {
         let mut parts = Vec::new();
         for view in views {
-            let mut rows = self.start_view(opened, plan, view, frontend, pace).await?;
+            let mut rows = self.start_view(db, opened, plan, view, frontend, pace).await?;
             rows.pipeline = rows.pipeline.into_part(self.tree.nearest.is_some());
             rows.feed(db, usize::MAX, pace).await?;
             let mut out = Encoder::default();

@@ -8,10 +8,10 @@ use ferrokit_module::{Access, Call, Outcome, Reach, Reply, Result};
 
 use super::definitions::{name_at, words_from};
 use super::results::{Profile, write_batch, write_hits};
-use super::shards;
+use super::shards::{self, Outline};
 use crate::aggregate::{self, Aggregation, Batch, Cursor, CursorOptions, Cursors, Rows};
 use crate::catalog::{Catalog, Opened};
-use crate::codec::{Decoder, Encoder};
+use crate::codec::Encoder;
 use crate::pace::Pace;
 use crate::query::{self, Plan};
 use crate::refusals::refusal;
@@ -71,11 +71,13 @@ async fn run_search(call: &mut Call<'_>, words: Words<'_>, is_profiled: bool) ->
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            shards::send(call.reply, |out| out.list(&parts, |out, hits| hits.encode(out)));
+            Outline::of(call, name)
+                .await?
+                .send(call.reply, |out| out.list(&parts, |out, hits| hits.encode(out)));
         }
         Reach::Scattered => call.scatter(async move |answers, reply| {
-            let parts = shards::receive(&answers, |input| input.list::<_, Vec<_>>(Hits::decode))?;
-            let hits = prepared.merge(parts.into_iter().flatten().collect(), &mut pace).await?;
+            let parts = Outline::receive(&answers, Hits::decode)?;
+            let hits = prepared.merge(parts, &mut pace).await?;
             write_hits(&prepared.search, &hits, profile, reply, &mut pace).await
         }),
     }
@@ -137,11 +139,11 @@ async fn run_aggregation(call: &mut Call<'_>, words: Words<'_>, is_profiled: boo
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            shards::send(call.reply, |out| out.list(parts, Encoder::bytes));
+            Outline::of(call, name).await?.send(call.reply, |out| out.list(parts, Encoder::bytes));
         }
         Reach::Scattered => call.scatter(async move |answers, reply| {
-            let parts = shards::receive(&answers, |input| input.list::<_, Vec<_>>(Decoder::vec))?;
-            let mut rows = prepared.merge(&Vec::from_iter(parts.into_iter().flatten())).await?;
+            let parts = Outline::receive(&answers, |input| input.vec())?;
+            let mut rows = prepared.merge(&parts).await?;
             let batch = rows.take(delivery.count());
             delivery.write(batch, rows, reply).await
         }),

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use ferrokit_module::{Call, Outcome, Reach, Reply, Result};
 
+use crate::catalog::Opened;
 use crate::codec::{Decoder, Encoder};
 use crate::refusals::refusal;
+use crate::schema::Source;
 
 /// Begins the answer of a shard.
 const FORMAT: u64 = 1;
@@ -31,6 +33,47 @@ pub(super) fn receive<T>(
         }
     };
     answers.iter().map(one).collect()
+}
+
+/// What the shards must agree on, for their parts of a query to fit together: the keys of an index,
+/// and then each field. During an FT.ALTER, some have more fields.
+pub(super) struct Outline(Vec<Vec<u8>>);
+
+impl Outline {
+    pub(super) async fn of(call: &mut Call<'_>, name: &str) -> Result<Self> {
+        let schema = &Opened::find(&mut call.db, call.frontend, name).await?.record.schema;
+        let definition = &schema.definition;
+        let source = vec![u8::from(definition.source == Source::Json)];
+        let fields =
+            schema.fields().iter().map(|it| format!("{} {}", it.name, it.kind.name()).into());
+        Ok(Self([source, definition.prefixes.join(&0)].into_iter().chain(fields).collect()))
+    }
+
+    /// Writes the parts of this shard.
+    pub(super) fn send(self, reply: &mut Reply, encode: impl FnOnce(&mut Encoder)) {
+        send(reply, |out| {
+            out.list(self.0, Encoder::bytes);
+            encode(out);
+        });
+    }
+
+    /// Reads the parts of all shards.
+    pub(super) fn receive<T>(
+        answers: &[Vec<u8>],
+        decode: impl Fn(&mut Decoder<'_>) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let decode = |input: &mut Decoder<'_>| -> Result<(Vec<Vec<u8>>, Vec<T>)> {
+            Ok((input.list(Decoder::vec)?, input.list(&decode)?))
+        };
+        let (outlines, parts): (Vec<_>, Vec<_>) = receive(answers, decode)?.into_iter().unzip();
+        let longest = outlines.iter().max_by_key(|outline| outline.len());
+        if longest.is_some_and(|longest| !outlines.iter().all(|it| longest.starts_with(it))) {
+            return Err(refusal!(
+                "ERR the shards have different definitions of the index: drop it, and create it again"
+            ));
+        }
+        Ok(parts.into_iter().flatten().collect())
+    }
 }
 
 /// What a shard answers.

@@ -43,6 +43,8 @@ pub(crate) struct Index {
     upkeep: async_lock::Mutex<Upkeep>,
     space: Space,
     uses: AtomicU64,
+    /// Counts queries and changes. A temporary index lives while it grows.
+    activity: AtomicU64,
     background_error: Mutex<Option<String>>,
 }
 
@@ -59,6 +61,7 @@ impl Index {
             upkeep: async_lock::Mutex::new(Upkeep::new(follower, start)),
             space,
             uses: AtomicU64::new(0),
+            activity: AtomicU64::new(0),
             background_error: Mutex::default(),
         })
     }
@@ -87,10 +90,15 @@ impl Index {
 
     pub(crate) fn note_use(&self) {
         self.uses.fetch_add(1, Ordering::Relaxed);
+        self.note_activity();
     }
 
-    pub(crate) fn uses(&self) -> u64 {
-        self.uses.load(Ordering::Relaxed)
+    fn note_activity(&self) {
+        self.activity.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn activity(&self) -> u64 {
+        self.activity.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_background_error(&self, error: Option<String>) {
@@ -135,11 +143,25 @@ impl Index {
         }
     }
 
+    /// Calls `look` while the index has all keys of each commit or none. `db` shows what is committed.
+    pub(crate) async fn between_commits<T>(
+        &self,
+        db: &mut Db<'_>,
+        look: impl FnOnce() -> T,
+    ) -> Result<T> {
+        let mut upkeep = self.upkeep.lock().await;
+        if !upkeep.has_whole_commits() {
+            Box::pin(upkeep.complete_commits(self, db)).await?;
+        }
+        db.tally().join(upkeep.ticket());
+        Ok(look())
+    }
+
     pub(crate) async fn statistics(&self) -> Statistics {
         let upkeep = self.upkeep.lock().await;
         let mut statistics = self.read().statistics();
         upkeep.report(&mut statistics);
-        statistics.uses = self.uses();
+        statistics.uses = self.uses.load(Ordering::Relaxed);
         let error = self.background_error.lock().unwrap_or_else(PoisonError::into_inner);
         statistics.background_error.clone_from(&error);
         statistics

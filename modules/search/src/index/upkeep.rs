@@ -27,6 +27,9 @@ const PREFETCHED_KEYS: usize = 16;
 const SMALL_DATABASE_KEYS: u64 = 10_000;
 /// While the file is loaded, more changed keys than these are forgotten for a scan.
 const BACKLOG_MAX: usize = 1 << 20;
+/// Commits are held back when at most so many keys are pending, or after so many attempts at that.
+const HELD_KEYS_MAX: usize = 256;
+const ATTEMPTS_BEFORE_HOLD: usize = 4;
 
 /// How an index gets the keys that exist.
 pub(crate) enum Start {
@@ -44,6 +47,8 @@ pub(crate) enum Start {
 pub(super) struct Upkeep {
     follower: Option<Follower>,
     backlog: VecDeque<Box<[u8]>>,
+    /// The follower's count of commits when the index last had the whole of each.
+    whole_commits: u64,
     is_loading: bool,
     scan: Option<Scan>,
     /// No document has an earlier deadline.
@@ -80,6 +85,7 @@ impl Upkeep {
         let mut upkeep = Self {
             follower,
             backlog: VecDeque::new(),
+            whole_commits: 0,
             is_loading: false,
             scan: None,
             next_deadline: None,
@@ -161,6 +167,7 @@ impl Upkeep {
     pub(super) async fn apply_changes(&mut self, index: &Index, db: &mut Db<'_>) -> Result<()> {
         if let Some(follower) = self.follower.as_ref().filter(|follower| !follower.is_idle()) {
             self.backlog.extend(follower.take(usize::MAX));
+            index.note_activity();
             // A gap discards the keys before it, so it must be looked for afterwards.
             if follower.take_gap() || self.is_loading && self.backlog.len() > BACKLOG_MAX {
                 self.backlog.clear();
@@ -177,6 +184,26 @@ impl Upkeep {
             Box::pin(self.apply_deadlines(index, db)).await?;
         }
         Ok(())
+    }
+
+    /// Applies changes until the index has all keys of each commit, or none.
+    pub(super) async fn complete_commits(&mut self, index: &Index, db: &mut Db<'_>) -> Result<()> {
+        for _ in 0..ATTEMPTS_BEFORE_HOLD {
+            if self.follower.as_ref().is_none_or(|follower| follower.pending() <= HELD_KEYS_MAX) {
+                break;
+            }
+            self.apply_changes(index, db).await?;
+        }
+        let Some(follower) = &self.follower else { return Ok(()) };
+        let _held = follower.hold_commits().await;
+        let commits = follower.commits();
+        self.apply_changes(index, db).await?;
+        self.whole_commits = commits;
+        Ok(())
+    }
+
+    pub(super) fn has_whole_commits(&self) -> bool {
+        self.follower.as_ref().is_none_or(|follower| follower.commits() == self.whole_commits)
     }
 
     async fn apply_backlog(&mut self, index: &Index, db: &mut Db<'_>) -> Result<()> {

@@ -23,7 +23,7 @@ const LINK_TIME: Duration = Duration::from_millis(10);
 pub(crate) async fn follow_keys(mut job: Job<'_>) {
     let store = job.store;
     let Ok(catalog) = Catalog::of(store) else { return };
-    let mut follower = Follower { store, catalog, last_uses: HashMap::new() };
+    let mut follower = Follower { store, catalog, last_activities: HashMap::new() };
     while !job.is_stopping() {
         let mut alarm = Alarm::default();
         if follower.turn(&mut alarm).await.is_err() {
@@ -41,8 +41,8 @@ pub(crate) async fn follow_keys(mut job: Job<'_>) {
 struct Follower<'j> {
     store: &'j Store,
     catalog: &'j Catalog,
-    /// For each temporary index, its count of uses and when that was first seen.
-    last_uses: HashMap<u64, (u64, Duration)>,
+    /// For each temporary index, its count of activities and when that was first seen.
+    last_activities: HashMap<u64, (u64, Duration)>,
 }
 
 impl Follower<'_> {
@@ -54,7 +54,7 @@ impl Follower<'_> {
             self.settle_announcements(alarm).await?;
         }
         let listing = self.catalog.listing(self.store, &mut Tally::default()).await?;
-        self.last_uses.retain(|id, _| listing.entries.values().any(|it| it.record.id == *id));
+        self.last_activities.retain(|id, _| listing.entries.values().any(|it| it.record.id == *id));
         for entry in listing.entries.values() {
             let kept_up = self.keep_up(&entry.index, alarm).await;
             if let Err(refusal) = kept_up {
@@ -100,8 +100,9 @@ impl Follower<'_> {
     async fn expire_if_temporary(&mut self, Entry { record, index }: &Entry, alarm: &mut Alarm) {
         let Some(seconds) = record.schema.definition.temporary_seconds else { return };
         let now = self.store.env().clock.monotonic();
-        let (uses, since) = self.last_uses.entry(record.id).or_insert((index.uses(), now));
-        if std::mem::replace(uses, index.uses()) != *uses {
+        let (activity, since) =
+            self.last_activities.entry(record.id).or_insert((index.activity(), now));
+        if std::mem::replace(activity, index.activity()) != *activity {
             *since = now;
         }
         if now.saturating_sub(*since) >= Duration::from_secs(seconds.into()) {
@@ -114,7 +115,7 @@ impl Follower<'_> {
                 true,
             )
             .await;
-            self.last_uses.remove(&record.id);
+            self.last_activities.remove(&record.id);
         }
         alarm.within(RETRY);
     }

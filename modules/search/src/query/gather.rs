@@ -1,20 +1,20 @@
 //! Finds the documents of the leaves of a plan.
 //!
-//! All leaves take their bitmaps under one lock, so they see the index at one moment. What takes
+//! All leaves take their bitmaps under one lock, so they see the index at one moment, which lies between two commits. What takes
 //! longer happens before or after that, in steps: patterns, unions, distances.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use ferrokit_fulltext::Snapshot;
-use ferrokit_module::Result;
 use ferrokit_module::redis::geo::{Position, Shape};
-use ferrokit_module::redis::glob;
+use ferrokit_module::redis::{Tally, glob};
+use ferrokit_module::{Db, Result};
 use ferrokit_vectors::{self as vectors, Neighbor};
 use roaring::RoaringBitmap;
 
 use super::plan::{Clause, Leaf, Plan, VectorLeaf};
-use crate::catalog::View;
+use crate::catalog::{View, committed};
 use crate::columns::{Ids, Members, Postings, Union, code_of, number_of};
 use crate::geo::Circle;
 use crate::index::{Contents, Index, Lease};
@@ -42,7 +42,12 @@ pub(super) struct Gathered {
     pub(super) distances: Vec<(Name, Distances)>,
 }
 
-pub(super) async fn gather(view: &View, plan: &Plan, pace: &mut Pace) -> Result<Gathered> {
+pub(super) async fn gather(
+    db: &mut Db<'_>,
+    view: &View,
+    plan: &Plan,
+    pace: &mut Pace,
+) -> Result<Gathered> {
     let index = &*view.index;
     let mut expansions = Vec::new();
     for leaf in &plan.leaves {
@@ -53,7 +58,11 @@ pub(super) async fn gather(view: &View, plan: &Plan, pace: &mut Pace) -> Result<
             _ => Vec::new(),
         });
     }
-    let (mut gathered, parts) = take_bitmaps(view, plan, &expansions);
+    let mut tally = Tally::default();
+    let take = || take_bitmaps(view, plan, &expansions);
+    let (mut gathered, parts) =
+        index.between_commits(&mut committed(db.store(), &mut tally), take).await?;
+    db.tally().join(tally.ticket);
     let mut bytes = 0;
     for (leaf, parts) in plan.leaves.iter().zip(parts) {
         let mut ids = unite(parts, pace).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ferrokit_fulltext::{Highlighter, Hit, Options, Query as TextQuery, Scorer, Snapshot, Top};
-use ferrokit_module::{Frontend, Result};
+use ferrokit_module::{Db, Frontend, Result};
 use roaring::{MultiOps, RoaringBitmap};
 
 use super::gather::{self, Distances, Gathered};
@@ -41,13 +41,14 @@ struct Conjunction {
 
 impl Matches {
     pub(crate) async fn find(
+        db: &mut Db<'_>,
         view: &View,
         schema: &Arc<Schema>,
         plan: &Plan,
         frontend: &(impl Frontend + ?Sized),
         pace: &mut Pace,
     ) -> Result<Self> {
-        let gathered = gather::gather(view, plan, pace).await?;
+        let gathered = gather::gather(db, view, plan, pace).await?;
         let mut conjunction = gathered.fold(&plan.root);
         if !gathered.hidden.is_empty() {
             let ids = conjunction.ids.as_ref().unwrap_or(&gathered.members);

@@ -163,7 +163,7 @@ impl<'r> Run<'r> {
         pace: &mut Pace,
     ) -> Result<()> {
         let search = &self.prepared.search;
-        let mut matches = Matches::find(view, self.schema, self.plan, frontend, pace).await?;
+        let mut matches = Matches::find(db, view, self.schema, self.plan, frontend, pace).await?;
         let (total, mut ranked) = self.order.rank(db, &mut matches, page.end, pace).await?;
         hits.total = total;
         ranked.drain(..page.start.min(ranked.len()));

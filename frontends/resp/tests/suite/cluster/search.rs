@@ -51,3 +51,19 @@ fn a_search_covers_all_shards_before_and_after_slots_move() {
     until("the replica has taken over", || flat(&high.ask("FT.SEARCH index * LIMIT 0 0")) == "20");
     check(&high);
 }
+
+#[test]
+fn shards_that_differ_fail_a_query_until_the_definition_is_repeated() {
+    let [low, high, _replica] = cluster(&[]);
+    let ask = |words: &str| flat(&high.ask(words));
+    high.order(CREATE);
+    low.order("FLUSHALL");
+    assert!(ask("FT.SEARCH index *").contains("no such index"));
+    assert!(ask(CREATE).contains("already exists"));
+    assert_eq!(ask("FT.SEARCH index *"), "0");
+
+    low.order("FLUSHALL");
+    ask("FT.CREATE index PREFIX 1 item: SCHEMA name TAG");
+    assert!(ask("FT.SEARCH index *").contains("different definitions"));
+    assert!(ask("FT.AGGREGATE index *").contains("different definitions"));
+}
