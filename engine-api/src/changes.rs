@@ -97,6 +97,12 @@ pub trait Changes: Send + Sync {
         None
     }
 
+    /// Returns whether the engine can tell, without a read, that no change lies between two of its
+    /// positions. They may differ even so, because a log also records that it was closed.
+    fn has_no_change_between(&self, from: ChangePosition, to: ChangePosition) -> bool {
+        from == to
+    }
+
     /// Returns the oldest position at which a feed can be opened, if the engine knows it.
     fn oldest_position(&self) -> Option<ChangePosition> {
         None

@@ -23,6 +23,10 @@ impl Changes for HybridLogEngine {
         Some(self.store().journal()?.log().history().into())
     }
 
+    fn has_no_change_between(&self, from: ChangePosition, to: ChangePosition) -> bool {
+        LogPosition(from.0).is_followed_by_no_record_until(LogPosition(to.0))
+    }
+
     fn oldest_position(&self) -> Option<ChangePosition> {
         Some(self.store().journal()?.log().first().into())
     }

@@ -26,6 +26,10 @@ impl Changes for LsmEngine {
         Some(self.tree().core.log().history().into())
     }
 
+    fn has_no_change_between(&self, from: ChangePosition, to: ChangePosition) -> bool {
+        LogPosition(from.0).is_followed_by_no_record_until(LogPosition(to.0))
+    }
+
     fn oldest_position(&self) -> Option<ChangePosition> {
         Some(self.tree().core.log().first().into())
     }

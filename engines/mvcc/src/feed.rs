@@ -45,6 +45,10 @@ impl Changes for Feeds {
         self.inner().ok()?.history()
     }
 
+    fn has_no_change_between(&self, from: ChangePosition, to: ChangePosition) -> bool {
+        self.inner().is_ok_and(|inner| inner.has_no_change_between(from, to))
+    }
+
     fn oldest_position(&self) -> Option<ChangePosition> {
         self.inner().ok()?.oldest_position()
     }

@@ -377,13 +377,12 @@ impl Store {
         Some(Version { history: changes.history()?.id, position })
     }
 
-    /// Whether the store has had that version, and no logged write since.
-    pub fn has_version(&self, version: Version) -> bool {
-        let position = ChangePosition(version.position);
-        self.own_engine().as_changes().is_some_and(|changes| {
-            let is_ours = |it: ferrokit_engine::LogHistory| it.contains(version.history, position);
-            changes.position() == position && changes.history().is_some_and(is_ours)
-        })
+    /// Whether the store has had two versions, and certainly no logged write between them.
+    pub fn is_unchanged_between(&self, earlier: Version, later: Version) -> bool {
+        let Some(changes) = self.own_engine().as_changes() else { return false };
+        let from = ChangePosition(earlier.position);
+        changes.history().is_some_and(|history| history.contains(earlier.history, from))
+            && changes.has_no_change_between(from, ChangePosition(later.position))
     }
 }
 

@@ -9,7 +9,8 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The query is nested too deeply, or has too many words or too long a pattern.
+    /// The query is nested too deeply, has too many words or too long a pattern, or compares too
+    /// many positions in one document.
     #[error("the text query is too complex")]
     TooComplex,
     /// What was saved cannot be used. The index must be built again.

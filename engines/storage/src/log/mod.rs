@@ -155,6 +155,13 @@ pub struct Log {
     mapper: JobHandle,
 }
 
+impl LogPosition {
+    /// Returns whether there is no room for a record before `end`, but at most for a closing mark.
+    pub fn is_followed_by_no_record_until(self, end: Self) -> bool {
+        end.0.checked_sub(self.0).is_some_and(|bytes| bytes <= frame_writer::CLOSING_BYTES as u64)
+    }
+}
+
 impl Log {
     /// Opens or creates the log in `directory`. Replays every intact record that starts at or
     /// after `from`, in order, then is ready to append. Blocks.

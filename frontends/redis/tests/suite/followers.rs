@@ -147,3 +147,19 @@ fn the_stored_form_of_records_stays_readable() {
     assert!(records::decode(&stored[..stored.len() - 1]).is_err());
     assert!(records::decode(b"\x01").is_err());
 }
+
+#[test]
+fn an_orderly_close_changes_nothing_but_the_least_write_does() {
+    for url in [HYBRIDLOG, LSM, "mvcc+lsm:data"] {
+        let case = Case::open(url, SimMachine::new(1));
+        case.run(async |db| db.set(b"key", b"1", None).await).unwrap();
+        let sealed = case.store.version().unwrap();
+        case.host.wait(case.store.engine().close()).unwrap();
+
+        let case = Case::open(url, case.machine);
+        let opened = case.store.version().unwrap();
+        assert!(case.store.is_unchanged_between(sealed, opened), "{url}");
+        case.run(async |db| db.set(b"", b"", None).await).unwrap();
+        assert!(!case.store.is_unchanged_between(opened, case.store.version().unwrap()), "{url}");
+    }
+}

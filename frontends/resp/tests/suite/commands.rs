@@ -398,9 +398,9 @@ fn hello_and_the_protocols() {
          you sure your configuration is correct?\r\n",
     );
     client.check("GET none", NULL);
-    client.check(
-        "HELLO 3 AUTH default x SETNAME me",
-        "%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n\
+    client.send(b"HELLO 3 AUTH default x SETNAME me\r\n");
+    client.expect(
+        b"%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n\
          $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n\
          $7\r\nmodules\r\n",
     );

@@ -120,8 +120,8 @@ fn its_declaration_is_all_that_transactions_scripts_and_limits_need() {
 
     client.check("COMMAND GETKEYS RING.PUSH r 2 a", "*1\r\n$1\r\nr\r\n");
     assert_eq!(client.ask("COMMAND LIST FILTERBY MODULE ring").array().len(), 3);
-    assert_eq!(client.ask("MODULE LIST").array()[0].array()[1].text(), "ring");
-    assert_eq!(info_field(&mut client, "module"), "name=ring,ver=1");
+    assert_eq!(client.ask("MODULE LIST").array().last().unwrap().array()[1].text(), "ring");
+    assert!(client.ask("INFO modules").text().contains("module:name=ring,ver=1\r\n"));
     assert!(client.ask("INFO commandstats").text().contains("cmdstat_ring.push:calls=3,"));
 }
 

@@ -13,6 +13,8 @@ use crate::query::{Node, Plan, Proximity};
 
 /// How often the clauses of a root conjunction overtake each other before the walk may pause.
 const LEAPS: usize = 16;
+/// The walk cannot pause within a document. This bounds the time and the spans that one may take.
+const DOCUMENT_WORK_MAX: usize = 1 << 23;
 
 /// What a clause has to find out besides its score.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,6 +68,12 @@ impl<'a> Matcher<'a> {
     #[inline]
     pub(super) fn take_work(&mut self) -> usize {
         1 + std::mem::take(&mut self.work)
+    }
+
+    /// Whether the current document has taken too much work. Its score means nothing then.
+    #[inline]
+    pub(super) fn is_overworked(&self) -> bool {
+        self.work > DOCUMENT_WORK_MAX
     }
 
     /// The first document from `target` on that may match.
@@ -126,6 +134,9 @@ impl<'a> Matcher<'a> {
         }
         self.work += cursor.width() / 2;
         if need == Need::Spans {
+            if self.work > DOCUMENT_WORK_MAX {
+                return None;
+            }
             cursor.positions(&mut self.positions);
             self.spans.extend(self.positions.iter().map(|&at| Span { first: at, last: at }));
             self.work += 3 + self.positions.len();
@@ -178,7 +189,9 @@ impl<'a> Matcher<'a> {
             let Node::Term(term) = *node else { continue };
             self.cursors[term].positions(&mut self.positions);
             self.work += 3 + self.positions.len() / 2;
-            if index > 0 && !proximity::keep_followers(&mut self.positions, &self.phrase_ends) {
+            if self.is_overworked()
+                || index > 0 && !proximity::keep_followers(&mut self.positions, &self.phrase_ends)
+            {
                 return None;
             }
             std::mem::swap(&mut self.positions, &mut self.phrase_ends);
@@ -239,8 +252,11 @@ impl<'a> Matcher<'a> {
 
     /// Puts the places into `places`, or only the first unless all are needed.
     fn find_places(&mut self, proximity: Proximity, first_clause: usize, need: Need) -> bool {
+        self.work += (self.clauses.len() - first_clause) * self.spans.len() / 8;
+        if self.is_overworked() {
+            return false;
+        }
         let clauses = &mut self.clauses[first_clause..];
-        self.work += clauses.len() * self.spans.len() / 8;
         proximity::find(proximity, &self.spans, clauses, |place| {
             self.places.push(place);
             need == Need::Spans

@@ -84,7 +84,7 @@ impl Snapshot {
                 cursors.push(Cursor::open(lists, with_positions, &mut pacer).await?);
             }
             let mut matcher = Matcher::new(&scoring, root, part, cursors);
-            walk(part, &mut matcher, filter, &mut collector, &mut pacer).await;
+            walk(part, &mut matcher, filter, &mut collector, &mut pacer).await?;
             collector.end_part();
         }
         Ok(collector.finish())
@@ -108,7 +108,7 @@ async fn walk(
     filter: Option<&RoaringBitmap>,
     collector: &mut impl Collector,
     pacer: &mut Pacer,
-) {
+) -> Result<()> {
     let end = part.len();
     let filter_leads = filter.is_some_and(|ids| ids.len() * SPARSE_FILTER < u64::from(end));
     let mut target: Doc = 0;
@@ -132,5 +132,9 @@ async fn walk(
         {
             collector.add(Hit { id: id(), score });
         }
+        if matcher.is_overworked() {
+            return Err(crate::Error::TooComplex);
+        }
     }
+    Ok(())
 }

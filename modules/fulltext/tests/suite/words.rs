@@ -143,3 +143,13 @@ fn queries_have_limits() {
         assert!(matches!(run(query), Err(Error::TooComplex)));
     }
 }
+
+#[test]
+fn a_query_that_compares_too_many_positions_of_a_document_is_refused() {
+    let index = index_of(&[&"zz ".repeat(20_000)]);
+    let near =
+        |count| Query::Near { clauses: vec![word("zz"); count], slop: Some(5), in_order: false };
+    assert_eq!(found(&index, &near(3)), [0]);
+    let refused = index.snapshot().matches(&near(100), &Options::default(), None).finish();
+    assert!(matches!(refused, Err(Error::TooComplex)));
+}

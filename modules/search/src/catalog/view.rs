@@ -69,7 +69,9 @@ impl Opened {
         };
         shared.note_use();
         let mut tally = Tally::default();
-        shared.catch_up(&mut committed(db.store(), &mut tally), complete).await?;
+        shared
+            .catch_up(&mut committed(db.store(), &mut tally), complete, db.is_in_transaction())
+            .await?;
         db.tally().join(tally.ticket);
         let mut hidden_keys = db.uncommitted_keys();
         hidden_keys.retain(|key| self.record.schema.covers(key));

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ferrokit_fulltext as fulltext;
-use ferrokit_module::engine::ChangePosition;
 use ferrokit_module::redis::Store;
 use ferrokit_module::redis::follow::Version;
 use ferrokit_module::{Db, Result};
@@ -179,12 +178,9 @@ impl Index {
             _ = std::fs::remove_dir_all(directory);
         }
         let sealed = saved.and_then(|saved| sealed_version(directory, saved).ok());
-        let is_current = sealed.zip(opened).is_some_and(|(sealed, opened)| {
-            let history = store.own_engine().as_changes().and_then(|changes| changes.history());
-            let is_ours = history
-                .is_some_and(|it| it.contains(sealed.history, ChangePosition(sealed.position)));
-            is_ours && sealed.position == opened.position
-        });
+        let is_current = sealed
+            .zip(opened)
+            .is_some_and(|(sealed, opened)| store.is_unchanged_between(sealed, opened));
         upkeep.finish_loading(self, is_current);
         saved
     }

@@ -35,6 +35,8 @@ use crate::schema::Schema;
 
 /// How long a query waits for an index that is loaded or compared with the keys.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The same within a transaction, which holds up all writers.
+const PATIENCE_OF_TRANSACTION: Duration = Duration::from_millis(500);
 const INCOMPLETE: Refusal =
     Refusal::text("LOADING the index is being compared with the data: see FT.INFO, and try again");
 
@@ -107,8 +109,14 @@ impl Index {
 
     /// Makes the index agree with all writes and expiries so far. Only an index that is built for
     /// the first time may lack older keys, unless it must be `complete`.
-    pub(crate) async fn catch_up(&self, db: &mut Db<'_>, complete: bool) -> Result<()> {
-        match self.try_catch_up(db, complete, PATIENCE).await? {
+    pub(crate) async fn catch_up(
+        &self,
+        db: &mut Db<'_>,
+        complete: bool,
+        holds_keys: bool,
+    ) -> Result<()> {
+        let patience = if holds_keys && !complete { PATIENCE_OF_TRANSACTION } else { PATIENCE };
+        match self.try_catch_up(db, complete, patience).await? {
             true => Ok(()),
             false => Err(INCOMPLETE),
         }
