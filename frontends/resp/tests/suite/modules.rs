@@ -14,7 +14,7 @@ use ferrokit_server::resp::parse_integer;
 use ferrokit_server::{Config, Server};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 
-use crate::support::{Client, Value, info_field, request, until};
+use crate::support::{Client, Value, request, until};
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n";
 
