@@ -1,4 +1,4 @@
-"""A plugin of pytest. It ends the run when the server no longer answers, as every further test would wait for it."""
+"""A plugin of pytest. It ends the run when the server stops answering, as every further test would wait for it."""
 
 import os
 import socket

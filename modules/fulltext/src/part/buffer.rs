@@ -9,7 +9,7 @@ use crate::analysis::{Document, Fingerprint};
 pub(crate) struct Buffer {
     slots: Vec<Slot>,
     bytes: usize,
-    /// A closed buffer no longer changes, and waits for a merge.
+    /// A closed buffer is immutable, and waits for a merge.
     pub(crate) closed: bool,
 }
 

@@ -1,4 +1,4 @@
-//! A long object has an entry for each member, which is found by its name. Whoever needs the order
+//! A long object has an entry for each member, which is found by its name. A command that needs the order
 //! of the members reads all of them anyway, and sorts them by their ordinals.
 //!
 //! ```text

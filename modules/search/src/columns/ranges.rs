@@ -26,7 +26,7 @@ pub(crate) struct Ranges {
 struct Bucket {
     ids: Members,
     len: usize,
-    /// Its codes lie between these, but may no longer reach them.
+    /// Its codes lie between these, but need not reach them.
     least: u64,
     most: u64,
 }

@@ -1,6 +1,6 @@
 //! [`Index`]: the documents of one definition. It is derived from the keys, and never the only copy.
 //!
-//! Two locks guard it. Whoever holds the *upkeep* reads keys from the store and applies them, and
+//! Two locks guard it. The job or query that holds the *upkeep* reads keys from the store and applies them, and
 //! may wait meanwhile. The *contents* are locked only for short steps, without any wait inside.
 
 mod attribute;

@@ -36,7 +36,7 @@ fn key(number: usize) -> String {
 async fn define(db: &mut Db<'_>) -> Result<()> {
     for (name, source) in INDEXES {
         let path =
-            |name| if source == Source::Json { format!("$.{name}") } else { format!("{name}") };
+            |name: &str| if source == Source::Json { format!("$.{name}") } else { name.to_owned() };
         let vectors =
             if source == Source::Json { VectorOptions::flat } else { VectorOptions::hnsw };
         let mut vectors = vectors(2, Metric::L2);

@@ -153,11 +153,10 @@ impl<'a> Similarity<'a> {
     }
 }
 
+type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
 /// The bounds of VRANGE.
-pub(super) fn bounds<'a>(
-    start: &'a [u8],
-    end: &'a [u8],
-) -> Result<(Bound<&'a [u8]>, Bound<&'a [u8]>)> {
+pub(super) fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> Result<Bounds<'a>> {
     let bound = |text: &'a [u8], refusal| match text {
         b"-" | b"+" => Ok(Bound::Unbounded),
         [b'[', name @ ..] if !name.is_empty() => Ok(Bound::Included(name)),
