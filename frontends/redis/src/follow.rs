@@ -154,12 +154,6 @@ impl Follower {
             self.followers.wake();
         }
     }
-
-    /// Treats all keys as changed.
-    pub fn note_gap(&self) {
-        *self.queue.lock() = Pending::gap();
-        self.followers.wake();
-    }
 }
 
 impl Drop for Follower {

@@ -1,7 +1,5 @@
 //! Time series in the server. Their crate tests the samples, the rules and the index.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 use crate::support::{
     ChildServer, Client, Directory, TestServer, Value, info_field, request, until,
 };

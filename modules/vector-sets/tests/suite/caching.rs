@@ -98,7 +98,8 @@ fn replacing_elements_logs_little_and_takes_no_further_space() {
 #[test]
 fn names_are_ranged_and_sampled() {
     let (case, _) = filled(Case::in_memory(), 10, 2);
-    let collect = |bounds: Option<(Bound<&[u8]>, Bound<&[u8]>)>, count: i64| {
+    type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+    let collect = |bounds: Option<Bounds<'_>>, count: i64| {
         let mut names = Vec::new();
         let mut keep = |name: &[u8]| {
             names.extend_from_slice(name);
