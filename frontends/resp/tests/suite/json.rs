@@ -77,9 +77,9 @@ fn documents_are_evicted() {
     // With this engine the limit is about the whole process.
     let server = ChildServer::start(&["--engine", "memory:"]);
     let mut client = server.client();
-    let limit = info_field(&mut client, "used_memory").parse::<u64>().unwrap() + 600_000;
+    let limit = info_field(&mut client, "used_memory").parse::<u64>().unwrap() + 6_000_000;
     client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"), OK);
-    let document = large_document();
+    let document = format!(r#"{{"text":"{}","inner":{}}}"#, "t".repeat(200_000), large_document());
     (0..60).for_each(|number| set(&mut client, &format!("key{number}"), &document));
     assert_ne!(info_field(&mut client, "evicted_keys"), "0");
     let keys = client.scan("TYPE ReJSON-RL");

@@ -146,13 +146,14 @@ fn the_index_follows_copy_rename_restore_expiry_and_flushes() {
 
 #[test]
 fn evicted_series_leave_the_index() {
-    let server = TestServer::on("memory:");
+    // With this engine the limit is about the whole process.
+    let server = ChildServer::start(&["--engine", "memory:"]);
     let client = &mut server.client();
     check(client, "TS.QUERYINDEX a=b", "[]");
-    let limit = info_field(client, "used_memory").parse::<u64>().unwrap() + (2 << 20);
+    let limit = info_field(client, "used_memory").parse::<u64>().unwrap() + 6_000_000;
     client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-lru"), OK);
     let long = "x".repeat(20_000);
-    for number in 0..300 {
+    for number in 0..600 {
         assert_eq!(client.ask(&format!("TS.ADD {number} 1 1 LABELS a b long {long}")).integer(), 1);
     }
     assert_ne!(info_field(client, "evicted_keys"), "0");
