@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::sync::{OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use ferrokit_fulltext::Scorer;
 use ferrokit_spill::Budget;
 
 /// The values of the parameters at one moment.
@@ -13,6 +14,7 @@ pub(crate) struct Limits {
     pub(crate) timeout: Duration,
     pub(crate) fails_on_timeout: bool,
     pub(crate) dialect: u8,
+    pub(crate) scorer: Scorer,
     pub(crate) search_results_max: usize,
     pub(crate) aggregate_rows_max: usize,
     pub(crate) expansions_max: usize,
@@ -30,10 +32,12 @@ impl Limits {
         }
         let millis = |name, default| Duration::from_millis(value(parameters, name, default));
         let on_timeout = parameters("search-on-timeout");
+        let scorer = parameters("search-default-scorer");
         Self {
             timeout: millis("search-timeout", 500),
             fails_on_timeout: on_timeout.is_none_or(|it| !it.eq_ignore_ascii_case("return")),
             dialect: value(parameters, "search-default-dialect", 1),
+            scorer: scorer.and_then(|name| Scorer::named(&name)).unwrap_or_default(),
             search_results_max: value(parameters, "search-max-search-results", 1_000_000),
             aggregate_rows_max: value(parameters, "search-max-aggregate-results", 10_000_000),
             expansions_max: value(parameters, "search-max-prefix-expansions", 200),

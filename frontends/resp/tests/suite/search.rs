@@ -260,6 +260,80 @@ fn a_search_sees_all_of_a_transaction_or_nothing() {
     });
 }
 
+/// The profile of a query, without its times.
+pub(crate) fn profile_of(reply: &Value) -> String {
+    let text = flat(&reply.array()[1].array()[4].array()[1]);
+    let mut words = text.split(' ');
+    let mut kept = Vec::new();
+    while let Some(word) = words.next() {
+        match word {
+            "Time" => assert!(words.next().unwrap().parse::<f64>().unwrap() > 0.0, "{text}"),
+            _ => kept.push(word),
+        }
+    }
+    kept.join(" ")
+}
+
+#[test]
+fn a_profile_has_the_matches_of_each_condition() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(&format!("{CREATE} note TEXT"), OK);
+    client.ask("HSET item:1 name shoe color red price 1");
+    client.ask("HSET item:2 name shovel color red price 2");
+    client.ask("HSET item:3 name boot color blue price 3 note shop");
+    let query = "(@name:(sho*|boot))(-@color:{red})";
+    let reply = client.ask(&format!("FT.PROFILE index SEARCH QUERY {query} NOCONTENT DIALECT 2"));
+    assert_eq!(flat(&reply.array()[0]), "1 item:3");
+    assert_eq!(
+        profile_of(&reply),
+        "Type INTERSECT Counter 1 Child iterators \
+         [Type UNION Query type UNION Counter 3 Child iterators \
+         [Type UNION Query type PREFIX - sho Counter 2 Child iterators \
+         [Type TEXT Term shoe] [Type TEXT Term shovel]] \
+         [Type TEXT Term boot Counter 1]] \
+         [Type NOT Counter 1 Child iterator [Type TAG Field color Counter 2]]"
+    );
+    assert_eq!(
+        profile_of(&client.ask("FT.PROFILE index AGGREGATE LIMITED QUERY sho*")),
+        "Type UNION Query type PREFIX - sho Counter 3 Child iterators \
+         The number of iterators in the union is 3"
+    );
+    expect(&mut client, "FT.PROFILE index AGGREGATE QUERY * WITHCURSOR", "FT.PROFILE does not");
+}
+
+#[test]
+fn a_parameter_chooses_the_scorer_of_queries_that_name_none() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check("FT.CREATE index SCHEMA name TEXT WEIGHT 5", OK);
+    client.ask("HSET item name shoe");
+    let score = |client: &mut Client, words: &str| {
+        flat(&client.ask(&format!("FT.SEARCH index {words} NOCONTENT WITHSCORES")))
+    };
+    assert_eq!(score(&mut client, "shoe"), score(&mut client, "shoe SCORER BM25STD"));
+    for scorer in ["BM25", "TFIDF", "tfidf.docnorm", "DISMAX", "DOCSCORE"] {
+        client.check(&format!("CONFIG SET search-default-scorer {scorer}"), OK);
+        let named = score(&mut client, &format!("shoe SCORER {scorer}"));
+        assert_eq!(score(&mut client, "shoe"), named);
+        assert_ne!(score(&mut client, "shoe SCORER BM25STD"), named);
+    }
+    expect(&mut client, "CONFIG SET search-default-scorer best", "ERR");
+    assert_eq!(score(&mut client, "* SCORER TFIDF"), "1 item 0.2");
+}
+
+#[test]
+fn a_temporary_index_tells_its_time_to_live() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(CREATE, OK);
+    expect(&mut client, "FT.DEBUG TTL index", "Index is not temporary");
+    client.check("FT.CREATE brief TEMPORARY 1000 SCHEMA color TAG", OK);
+    until("it has been idle", || client.ask("FT.DEBUG TTL brief").integer() < 999);
+    client.ask("FT.SEARCH brief *");
+    assert!((999..=1000).contains(&client.ask("FT.DEBUG TTL brief").integer()));
+}
+
 #[test]
 fn writes_keep_a_temporary_index_alive() {
     let server = TestServer::on("memory:");

@@ -148,6 +148,9 @@ impl<'a> Matcher<'a> {
         self.work += 1;
         match node {
             Node::Term(_) => self.evaluate(node, doc, need),
+            Node::All if std::ptr::eq(node, self.root) => {
+                Some(self.scoring.of_wildcard(&self.part.row(doc)))
+            }
             Node::All => Some(0.0),
             Node::Ids(ids) => ids.contains(self.part.row(doc).id).then_some(0.0),
             Node::And(nodes, None) if need == Need::Score => {

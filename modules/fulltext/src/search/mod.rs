@@ -8,6 +8,8 @@ mod matcher;
 mod proximity;
 mod scoring;
 
+use std::collections::BTreeSet;
+
 use collect::{Best, Collector, Hits, Ids};
 pub use collect::{Hit, Top};
 use cursor::Cursor;
@@ -18,7 +20,7 @@ use scoring::Scoring;
 
 use crate::error::Result;
 use crate::part::{Doc, Part};
-use crate::query::{Node, Options, Plan, Query, Scorer};
+use crate::query::{Form, Node, Options, Plan, Query, Scorer};
 use crate::snapshot::Snapshot;
 use crate::task::{Pacer, Task};
 
@@ -58,6 +60,26 @@ impl Snapshot {
     ) -> Task<'a, Result<Top>> {
         let scorer = if count == 0 { Scorer::DocScore } else { options.scorer };
         Task::new(self.search(query, Options { scorer, ..*options }, filter, Best::new(count)))
+    }
+
+    /// The words for which the patterns and the fuzzy terms of a query stand.
+    pub fn expansions<'a>(
+        &'a self,
+        query: &'a Query,
+        options: &'a Options,
+    ) -> Task<'a, Result<BTreeSet<String>>> {
+        Task::new(async move {
+            let parts = &self.0.parts;
+            let mut pacer = Pacer::default();
+            let mut all = BTreeSet::new();
+            for term in &Plan::new(&self.0.schema, query, options)?.terms {
+                let Form::Pattern(pattern) = &term.form else { continue };
+                let words =
+                    expand::expand(parts, term, pattern, options.max_expansions, &mut pacer);
+                all.extend(words.await?.into_keys());
+            }
+            Ok(all)
+        })
     }
 
     async fn search<C: Collector>(

@@ -59,7 +59,17 @@ impl Scoring {
 
     #[inline]
     pub(super) fn of_term(&self, term: usize, frequency: f64, row: &Row) -> f64 {
-        let product = self.rarities[term] * frequency;
+        self.of_word(self.rarities[term], frequency, row)
+    }
+
+    /// A query that is only `*` counts as a word that each document has once.
+    pub(super) fn of_wildcard(&self, row: &Row) -> f64 {
+        self.of_word(1.0, 1.0, row)
+    }
+
+    #[inline]
+    fn of_word(&self, rarity: f64, frequency: f64, row: &Row) -> f64 {
+        let product = rarity * frequency;
         match self.scorer {
             Scorer::Bm25Std => {
                 let damping = K1 * (1.0 - B) + self.length_factor * f64::from(row.length);

@@ -29,7 +29,7 @@ use crate::value::Row;
 
 /// An aggregation whose query has been parsed.
 pub(crate) struct Prepared {
-    aggregation: Aggregation,
+    pub(crate) aggregation: Aggregation,
     pub(crate) tree: Tree,
     limits: Limits,
     env: Env,

@@ -5,10 +5,11 @@ use ferrokit_module::{Call, Outcome};
 
 use crate::refusals::refusal;
 
-const NAMES: [(&str, &str); 9] = [
+const NAMES: [(&str, &str); 10] = [
     ("TIMEOUT", "search-timeout"),
     ("ON_TIMEOUT", "search-on-timeout"),
     ("DEFAULT_DIALECT", "search-default-dialect"),
+    ("DEFAULT_SCORER", "search-default-scorer"),
     ("MAXSEARCHRESULTS", "search-max-search-results"),
     ("MAXAGGREGATERESULTS", "search-max-aggregate-results"),
     ("MAXEXPANSIONS", "search-max-prefix-expansions"),

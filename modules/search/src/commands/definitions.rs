@@ -1,11 +1,13 @@
 //! The handlers of the commands that change or show definitions.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ferrokit_module::{Call, Outcome, Reply, Result};
 
 use super::info::Description;
 use super::shards;
+use crate::catalog::Opened;
 use crate::manage;
 use crate::refusals::refusal;
 use crate::schema::{Definition, parse_fields};
@@ -148,4 +150,15 @@ async fn change_dictionary(
 pub(super) async fn dictionary(call: &mut Call<'_>) -> Outcome {
     let name = name_at(call, 1)?;
     shards::list(call, async |call| manage::dictionary(&call.db.records().await?, name)).await
+}
+
+pub(super) async fn time_to_live(call: &mut Call<'_>) -> Outcome {
+    let name = name_at(call, 2)?;
+    let Opened { record, shared } = Opened::find(&mut call.db, call.frontend, name).await?;
+    let seconds = record.schema.definition.temporary_seconds;
+    let seconds = seconds.ok_or_else(|| refusal!("Index is not temporary"))?;
+    let now = call.db.store().env().clock.monotonic();
+    let idle = shared.map_or(Duration::ZERO, |index| index.idle_time(now));
+    call.reply.integer(u64::from(seconds).saturating_sub(idle.as_secs()).cast_signed());
+    Ok(())
 }

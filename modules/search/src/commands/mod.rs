@@ -5,6 +5,7 @@ mod definitions;
 mod documents;
 mod info;
 mod queries;
+mod report;
 mod results;
 mod shape;
 mod shards;
@@ -189,7 +190,7 @@ fn declare_queries(module: &mut Module) {
         )
         .complexity(PER_MATCH);
     read(module, "ft.profile", AtLeast(5), queries::profile)
-        .summary("Runs a search or an aggregation, and adds how long it took.")
+        .summary("Runs a search or an aggregation, and adds what each of its conditions costs.")
         .arguments("index:string command(search=SEARCH|aggregate=AGGREGATE) [limited=LIMITED] query:string=QUERY [option:string...]")
         .complexity(PER_MATCH);
     for (name, as_lines, summary) in [
@@ -231,6 +232,7 @@ fn declare_documents(module: &mut Module) {
 fn declare_subcommands(module: &mut Module) {
     for (name, summary) in [
         ("ft.cursor", "Reads the rows of an aggregation in batches."),
+        ("ft.debug", "Shows the inner state of an index."),
         ("ft.config", "Reads and changes the parameters of the search module."),
     ] {
         module
@@ -250,6 +252,11 @@ fn declare_subcommands(module: &mut Module) {
         .summary("Removes a cursor.")
         .arguments("index:string cursor:integer")
         .complexity("O(N) where N is the number of rows that it holds");
+    local(module, "ft.debug|ttl", Exactly(3), definitions::time_to_live)
+        .flags(Flags::ADMIN)
+        .summary("Returns the seconds after which a temporary index goes, unless it is used.")
+        .arguments("index:string")
+        .complexity("O(1)");
     local(module, "ft.config|get", Exactly(3), config::get)
         .flags(Flags::ADMIN)
         .summary("Returns parameters by their old names.")

@@ -7,17 +7,19 @@ use ferrokit_module::engine::Env;
 use ferrokit_module::{Access, Call, Outcome, Reach, Reply, Result};
 
 use super::definitions::{name_at, words_from};
-use super::results::{Profile, write_batch, write_hits};
+use super::report::{Detail, Report};
+use super::results::{write_batch, write_hits};
 use super::shards::{self, Outline};
 use crate::aggregate::{self, Aggregation, Batch, Cursor, CursorOptions, Cursors, Rows};
 use crate::catalog::{Catalog, Opened};
 use crate::codec::Encoder;
 use crate::pace::Pace;
-use crate::query::{self, Plan};
+use crate::query::{self, Plan, Profile, Query};
 use crate::refusals::refusal;
 use crate::schema::check_access;
 use crate::search::{self, Hits, Search};
 use crate::settings::Limits;
+use crate::syntax::Tree;
 use crate::words::Words;
 
 fn limits_of(call: &Call<'_>) -> Result<Limits> {
@@ -30,12 +32,12 @@ fn unhurried(env: &Env) -> Pace {
 
 pub(super) async fn search(call: &mut Call<'_>) -> Outcome {
     let words = words_from(call, 2);
-    run_search(call, Words::new(&words), false).await
+    run_search(call, Words::new(&words), None).await
 }
 
 pub(super) async fn aggregate(call: &mut Call<'_>) -> Outcome {
     let words = words_from(call, 2);
-    run_aggregation(call, Words::new(&words), false).await
+    run_aggregation(call, Words::new(&words), None).await
 }
 
 pub(super) async fn profile(call: &mut Call<'_>) -> Outcome {
@@ -45,40 +47,67 @@ pub(super) async fn profile(call: &mut Call<'_>) -> Outcome {
     if !is_search && !words.take("AGGREGATE") {
         return Err(refusal!("No `SEARCH` or `AGGREGATE` provided"));
     }
-    // The profile is always short.
-    words.take("LIMITED");
+    let detail = if words.take("LIMITED") { Detail::Limited } else { Detail::Full };
     if !words.take("QUERY") {
         return Err(refusal!("The QUERY keyword is expected"));
     }
+    let profiler = Some(Profiler { detail, began: call.db.store().env().clock.monotonic() });
     if is_search {
-        run_search(call, words, true).await
+        run_search(call, words, profiler).await
     } else {
-        run_aggregation(call, words, true).await
+        run_aggregation(call, words, profiler).await
     }
 }
 
-async fn run_search(call: &mut Call<'_>, words: Words<'_>, is_profiled: bool) -> Outcome {
+/// What FT.PROFILE knows before its query runs.
+#[derive(Clone, Copy)]
+struct Profiler {
+    detail: Detail,
+    began: Duration,
+}
+
+/// Call it as soon as the query has run.
+async fn profile_of(
+    call: &mut Call<'_>,
+    profiler: Option<Profiler>,
+    query: &Query,
+) -> Result<Option<Profile>> {
+    let Some(Profiler { began, .. }) = profiler else { return Ok(None) };
+    let total = call.db.store().env().clock.monotonic().saturating_sub(began);
+    let name = name_at(call, 1)?;
+    let limits = limits_of(call)?;
+    let profile = Profile::measure(&mut call.db, call.frontend, name, query, limits, total);
+    Box::pin(profile).await.map(Some)
+}
+
+fn report_of(profiler: Option<Profiler>, profile: Option<Profile>, tree: &Tree) -> Option<Report> {
+    Some(Report::new(&profile?, tree, profiler?.detail))
+}
+
+async fn run_search(call: &mut Call<'_>, words: Words<'_>, profiler: Option<Profiler>) -> Outcome {
     let name = name_at(call, 1)?;
     let env = call.db.store().env();
     let limits = limits_of(call)?;
     let prepared = search::Prepared::new(Search::parse(words, &limits)?, limits)?;
-    let profile = is_profiled.then(|| Profile::begin(&prepared.tree, env));
     let mut pace = unhurried(env);
     match call.reach {
         Reach::Whole => {
             let hits = prepared.run(&mut call.db, call.frontend, name).await?;
-            write_hits(&prepared.search, &hits, profile, call.reply, &mut pace).await?;
+            let profile = profile_of(call, profiler, &prepared.search.query).await?;
+            let report = report_of(profiler, profile, &prepared.tree);
+            write_hits(&prepared.search, &hits, report, call.reply, &mut pace).await?;
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            Outline::of(call, name)
-                .await?
-                .send(call.reply, |out| out.list(&parts, |out, hits| hits.encode(out)));
+            let profile = profile_of(call, profiler, &prepared.search.query).await?;
+            let outline = Outline::of(call, name).await?;
+            outline.send(call.reply, profile, |out| out.list(&parts, |out, hits| hits.encode(out)));
         }
         Reach::Scattered => call.scatter(async move |answers, reply| {
-            let parts = Outline::receive(&answers, Hits::decode)?;
+            let (parts, profile) = Outline::receive(&answers, Hits::decode)?;
             let hits = prepared.merge(parts, &mut pace).await?;
-            write_hits(&prepared.search, &hits, profile, reply, &mut pace).await
+            let report = report_of(profiler, profile, &prepared.tree);
+            write_hits(&prepared.search, &hits, report, reply, &mut pace).await
         }),
     }
     Ok(())
@@ -89,7 +118,7 @@ struct Delivery {
     cursors: Arc<Cursors>,
     options: Option<CursorOptions>,
     cursor_id: Option<u64>,
-    profile: Option<Profile>,
+    report: Option<Report>,
     limits: Limits,
     pace: Pace,
 }
@@ -105,7 +134,7 @@ impl Delivery {
             cursors: Arc::clone(cursors),
             options,
             cursor_id: None,
-            profile: None,
+            report: None,
             limits,
             pace,
         })
@@ -119,32 +148,43 @@ impl Delivery {
         let keep =
             |options| self.cursors.keep(self.cursor_id, Cursor { rows, options }, &self.limits);
         let cursor_id = self.options.map(keep).transpose()?;
-        write_batch(&batch, cursor_id, self.profile, reply, &mut self.pace).await
+        write_batch(&batch, cursor_id, self.report, reply, &mut self.pace).await
     }
 }
 
-async fn run_aggregation(call: &mut Call<'_>, words: Words<'_>, is_profiled: bool) -> Outcome {
+async fn run_aggregation(
+    call: &mut Call<'_>,
+    words: Words<'_>,
+    profiler: Option<Profiler>,
+) -> Outcome {
     let name = name_at(call, 1)?;
     let store = call.db.store();
     let limits = limits_of(call)?;
     let (aggregation, options) = Aggregation::parse(words, &limits)?;
     let prepared = aggregate::Prepared::new(aggregation, limits, store.env())?;
-    let profile = is_profiled.then(|| Profile::begin(&prepared.tree, store.env()));
-    let delivery = Delivery { profile, ..Delivery::new(call, options)? };
+    if profiler.is_some() && options.is_some() {
+        return Err(refusal!("FT.PROFILE does not support cursor"));
+    }
+    let mut delivery = Delivery::new(call, options)?;
     match call.reach {
         Reach::Whole => {
             let (mut rows, mut pace) = prepared.start(&mut call.db, call.frontend, name).await?;
             let batch = rows.read(&mut call.db, delivery.count(), &mut pace).await?;
+            let profile = profile_of(call, profiler, &prepared.aggregation.query).await?;
+            delivery.report = report_of(profiler, profile, &prepared.tree);
             delivery.write(batch, rows, call.reply).await?;
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            Outline::of(call, name).await?.send(call.reply, |out| out.list(parts, Encoder::bytes));
+            let profile = profile_of(call, profiler, &prepared.aggregation.query).await?;
+            let outline = Outline::of(call, name).await?;
+            outline.send(call.reply, profile, |out| out.list(parts, Encoder::bytes));
         }
         Reach::Scattered => call.scatter(async move |answers, reply| {
-            let parts = Outline::receive(&answers, |input| input.vec())?;
+            let (parts, profile) = Outline::receive(&answers, |input| input.vec())?;
             let mut rows = prepared.merge(&parts).await?;
             let batch = rows.take(delivery.count());
+            delivery.report = report_of(profiler, profile, &prepared.tree);
             delivery.write(batch, rows, reply).await
         }),
     }

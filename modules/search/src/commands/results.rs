@@ -1,61 +1,19 @@
 //! The replies of searches and aggregations, in RESP2 and RESP3.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use ferrokit_module::engine::{Clock, Env};
 use ferrokit_module::{Outcome, Reply};
 
+use super::report::Report;
 use super::shape::{Shape, has_maps};
 use crate::aggregate::Batch;
 use crate::pace::Pace;
-use crate::query::kind_of;
 use crate::refusals::TIMEOUT;
 use crate::search::{Content, Hit, Hits, Search};
-use crate::syntax::Tree;
 use crate::value::{Row, Value};
 
-/// What FT.PROFILE adds to a reply.
-pub(super) struct Profile {
-    kind: &'static str,
-    clock: Arc<dyn Clock>,
-    began: Duration,
-}
-
-impl Profile {
-    pub(super) fn begin(tree: &Tree, env: &Env) -> Self {
-        Self { kind: kind_of(tree), clock: Arc::clone(&env.clock), began: env.clock.monotonic() }
-    }
-
-    fn write_head(&self, reply: &mut Reply) {
-        if has_maps(reply) {
-            reply.map(2);
-            reply.status("Results");
-        } else {
-            reply.array(2);
-        }
-    }
-
-    fn write_tail(&self, total: u64, reply: &mut Reply) {
-        let millis = self.clock.monotonic().saturating_sub(self.began).as_secs_f64() * 1000.0;
-        let root = Shape::Map(vec![("Type", self.kind.into()), ("Counter", total.into())]);
-        let all =
-            Shape::Map(vec![("Total profile time", millis.into()), ("Iterators profile", root)]);
-        if has_maps(reply) {
-            reply.status("Profile");
-        }
-        Shape::Map(vec![
-            ("Shards", Shape::List(vec![all])),
-            ("Coordinator", Shape::Map(Vec::new())),
-        ])
-        .write(reply);
-    }
-}
-
 /// `per_result` is the number of elements that a result has in RESP2.
-fn write_head(total: u64, results: usize, per_result: usize, reply: &mut Reply) {
+fn write_head(total: u64, results: usize, per_result: usize, has_report: bool, reply: &mut Reply) {
     if has_maps(reply) {
-        reply.map(5);
+        reply.map(5 + usize::from(has_report));
         reply.status("attributes");
         reply.array(0);
         reply.status("format");
@@ -63,17 +21,23 @@ fn write_head(total: u64, results: usize, per_result: usize, reply: &mut Reply) 
         reply.status("results");
         reply.array(results);
     } else {
+        if has_report {
+            reply.array(2);
+        }
         reply.array(1 + results * per_result);
         reply.integer(total.cast_signed());
     }
 }
 
-fn write_tail(total: u64, has_timed_out: bool, reply: &mut Reply) {
+fn write_tail(total: u64, has_timed_out: bool, report: Option<Report>, reply: &mut Reply) {
     if has_maps(reply) {
         reply.status("total_results");
         reply.integer(total.cast_signed());
         reply.status("warning");
         Shape::texts(has_timed_out.then(|| TIMEOUT.to_string())).write(reply);
+    }
+    if let Some(report) = report {
+        report.write(reply);
     }
 }
 
@@ -117,21 +81,19 @@ pub(super) fn write_row(row: &Row, as_map: bool, reply: &mut Reply) {
 pub(super) async fn write_hits(
     search: &Search,
     hits: &Hits,
-    profile: Option<Profile>,
+    report: Option<Report>,
     reply: &mut Reply,
     pace: &mut Pace,
 ) -> Outcome {
     let has_content = search.content != Content::Nothing;
     let options = [search.with_scores, search.with_payloads, search.with_sort_keys, has_content];
     let parts = 1 + options.iter().filter(|is_set| **is_set).count();
-    profile.iter().for_each(|profile| profile.write_head(reply));
-    write_head(hits.total, hits.hits.len(), parts, reply);
+    write_head(hits.total, hits.hits.len(), parts, report.is_some(), reply);
     for hit in &hits.hits {
         write_result(parts, reply, |reply, name| write_hit(search, hit, reply, name));
         pace.after(1).await?;
     }
-    write_tail(hits.total, hits.has_timed_out, reply);
-    profile.iter().for_each(|profile| profile.write_tail(hits.total, reply));
+    write_tail(hits.total, hits.has_timed_out, report, reply);
     Ok(())
 }
 
@@ -160,13 +122,12 @@ fn write_hit(search: &Search, hit: &Hit, reply: &mut Reply, name: fn(&mut Reply,
 pub(super) async fn write_batch(
     batch: &Batch,
     cursor_id: Option<u64>,
-    profile: Option<Profile>,
+    report: Option<Report>,
     reply: &mut Reply,
     pace: &mut Pace,
 ) -> Outcome {
-    profile.iter().for_each(|profile| profile.write_head(reply));
     cursor_id.iter().for_each(|_| reply.array(2));
-    write_head(batch.total, batch.rows.len(), 1, reply);
+    write_head(batch.total, batch.rows.len(), 1, report.is_some(), reply);
     for row in &batch.rows {
         write_result(1, reply, |reply, name| {
             name(reply, "extra_attributes");
@@ -174,8 +135,7 @@ pub(super) async fn write_batch(
         });
         pace.after(1).await?;
     }
-    write_tail(batch.total, batch.has_timed_out, reply);
+    write_tail(batch.total, batch.has_timed_out, report, reply);
     cursor_id.iter().for_each(|id| reply.integer(id.cast_signed()));
-    profile.iter().for_each(|profile| profile.write_tail(batch.total, reply));
     Ok(())
 }

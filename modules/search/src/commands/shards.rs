@@ -6,6 +6,7 @@ use ferrokit_module::{Call, Outcome, Reach, Reply, Result};
 
 use crate::catalog::Opened;
 use crate::codec::{Decoder, Encoder};
+use crate::query::Profile;
 use crate::refusals::refusal;
 use crate::schema::Source;
 
@@ -49,30 +50,38 @@ impl Outline {
         Ok(Self([source, definition.prefixes.join(&0)].into_iter().chain(fields).collect()))
     }
 
-    /// Writes the parts of this shard.
-    pub(super) fn send(self, reply: &mut Reply, encode: impl FnOnce(&mut Encoder)) {
+    /// Writes the profile and the parts of this shard.
+    pub(super) fn send(
+        self,
+        reply: &mut Reply,
+        profile: Option<Profile>,
+        encode: impl FnOnce(&mut Encoder),
+    ) {
         send(reply, |out| {
             out.list(self.0, Encoder::bytes);
+            out.list(&profile, |out, profile| profile.encode(out));
             encode(out);
         });
     }
 
-    /// Reads the parts of all shards.
+    /// Reads the parts of all shards, and merges their profiles.
     pub(super) fn receive<T>(
         answers: &[Vec<u8>],
         decode: impl Fn(&mut Decoder<'_>) -> Result<T>,
-    ) -> Result<Vec<T>> {
-        let decode = |input: &mut Decoder<'_>| -> Result<(Vec<Vec<u8>>, Vec<T>)> {
-            Ok((input.list(Decoder::vec)?, input.list(&decode)?))
+    ) -> Result<(Vec<T>, Option<Profile>)> {
+        let decode = |input: &mut Decoder<'_>| {
+            Ok((input.list(Decoder::vec)?, input.optional(Profile::decode)?, input.list(&decode)?))
         };
-        let (outlines, parts): (Vec<_>, Vec<_>) = receive(answers, decode)?.into_iter().unzip();
+        let (outlines, profiles, parts): (Vec<Vec<Vec<u8>>>, Vec<_>, Vec<Vec<T>>) =
+            receive(answers, decode)?.into_iter().collect();
         let longest = outlines.iter().max_by_key(|outline| outline.len());
         if longest.is_some_and(|longest| !outlines.iter().all(|it| longest.starts_with(it))) {
             return Err(refusal!(
                 "ERR the shards have different definitions of the index: drop it, and create it again"
             ));
         }
-        Ok(parts.into_iter().flatten().collect())
+        let profile = profiles.into_iter().flatten().reduce(Profile::merge);
+        Ok((parts.into_iter().flatten().collect(), profile))
     }
 }
 

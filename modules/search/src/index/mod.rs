@@ -47,6 +47,8 @@ pub(crate) struct Index {
     uses: AtomicU64,
     /// Counts queries and changes. A temporary index lives while it grows.
     activity: AtomicU64,
+    /// The count that was seen last, and when it was first seen. So no query has to read the clock.
+    seen_activity: Mutex<Option<(u64, Duration)>>,
     background_error: Mutex<Option<String>>,
 }
 
@@ -64,6 +66,7 @@ impl Index {
             space,
             uses: AtomicU64::new(0),
             activity: AtomicU64::new(0),
+            seen_activity: Mutex::default(),
             background_error: Mutex::default(),
         })
     }
@@ -99,8 +102,13 @@ impl Index {
         self.activity.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn activity(&self) -> u64 {
-        self.activity.load(Ordering::Relaxed)
+    /// For how long the calls of this method have seen no query and no change.
+    pub(crate) fn idle_time(&self, now: Duration) -> Duration {
+        let activity = self.activity.load(Ordering::Relaxed);
+        let mut seen = self.seen_activity.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.take_if(|(count, _)| *count != activity);
+        let (_, since) = *seen.get_or_insert((activity, now));
+        now.saturating_sub(since)
     }
 
     pub(crate) fn set_background_error(&self, error: Option<String>) {

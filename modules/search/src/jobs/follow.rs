@@ -1,6 +1,5 @@
 //! The job that applies changes, scans keys, links vectors, and expires cursors and indexes.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ const LINK_TIME: Duration = Duration::from_millis(10);
 pub(crate) async fn follow_keys(mut job: Job<'_>) {
     let store = job.store;
     let Ok(catalog) = Catalog::of(store) else { return };
-    let mut follower = Follower { store, catalog, last_activities: HashMap::new() };
+    let follower = Follower { store, catalog };
     while !job.is_stopping() {
         let mut alarm = Alarm::default();
         if follower.turn(&mut alarm).await.is_err() {
@@ -41,12 +40,10 @@ pub(crate) async fn follow_keys(mut job: Job<'_>) {
 struct Follower<'j> {
     store: &'j Store,
     catalog: &'j Catalog,
-    /// For each temporary index, its count of activities and when that was first seen.
-    last_activities: HashMap<u64, (u64, Duration)>,
 }
 
 impl Follower<'_> {
-    async fn turn(&mut self, alarm: &mut Alarm) -> Result<()> {
+    async fn turn(&self, alarm: &mut Alarm) -> Result<()> {
         if let Some(time) = self.store.attached::<Arc<Cursors>>().and_then(|it| it.expire()) {
             alarm.within(time);
         }
@@ -54,7 +51,6 @@ impl Follower<'_> {
             self.settle_announcements(alarm).await?;
         }
         let listing = self.catalog.listing(self.store, &mut Tally::default()).await?;
-        self.last_activities.retain(|id, _| listing.entries.values().any(|it| it.record.id == *id));
         for entry in listing.entries.values() {
             let kept_up = self.keep_up(&entry.index, alarm).await;
             if let Err(refusal) = kept_up {
@@ -97,15 +93,10 @@ impl Follower<'_> {
         Ok(())
     }
 
-    async fn expire_if_temporary(&mut self, Entry { record, index }: &Entry, alarm: &mut Alarm) {
+    async fn expire_if_temporary(&self, Entry { record, index }: &Entry, alarm: &mut Alarm) {
         let Some(seconds) = record.schema.definition.temporary_seconds else { return };
         let now = self.store.env().clock.monotonic();
-        let (activity, since) =
-            self.last_activities.entry(record.id).or_insert((index.activity(), now));
-        if std::mem::replace(activity, index.activity()) != *activity {
-            *since = now;
-        }
-        if now.saturating_sub(*since) >= Duration::from_secs(seconds.into()) {
+        if index.idle_time(now) >= Duration::from_secs(seconds.into()) {
             // A replica refuses, and gets the deletions from its primary.
             let mut tally = Tally::default();
             _ = manage::drop_index(
@@ -115,7 +106,6 @@ impl Follower<'_> {
                 true,
             )
             .await;
-            self.last_activities.remove(&record.id);
         }
         alarm.within(RETRY);
     }

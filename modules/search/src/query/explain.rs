@@ -9,16 +9,11 @@ use crate::refusals::shown;
 use crate::schema::Schema;
 use crate::syntax::{Node, Pattern, Tag, Term, Tree};
 
-/// The kind of the outermost step of a query.
-pub(crate) fn kind_of(tree: &Tree) -> &'static str {
-    if tree.nearest.is_some() { "VECTOR" } else { kind_of_node(&tree.filter) }
-}
-
-fn kind_of_node(node: &Node) -> &'static str {
+pub(crate) fn kind_of(node: &Node) -> &'static str {
     match node {
         Node::All => "WILDCARD",
         Node::Term(_) => "TEXT",
-        Node::InFields(_, node) | Node::Tuned(_, node) => kind_of_node(node),
+        Node::InFields(_, node) | Node::Tuned(_, node) => kind_of(node),
         Node::And(_) => "INTERSECT",
         Node::Or(_) => "UNION",
         Node::Not(_) => "NOT",
@@ -67,7 +62,7 @@ impl Printer<'_> {
 
     /// `fields` is like `@title:`, or empty.
     fn node(&mut self, node: &Node, fields: &str) {
-        let kind = kind_of_node(node);
+        let kind = kind_of(node);
         match node {
             Node::All => self.line("<WILDCARD>"),
             Node::Term(term) => self.term(term, fields),

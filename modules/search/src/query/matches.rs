@@ -1,5 +1,6 @@
 //! [`Matches`]: the documents of one index that a plan matches.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ferrokit_fulltext::{Highlighter, Hit, Options, Query as TextQuery, Scorer, Snapshot, Top};
@@ -142,6 +143,16 @@ impl Matches {
         let query = self.conjunction.text.as_ref().unwrap_or(const { &TextQuery::All });
         let hits = pace.run(snapshot.scores(query, &self.options, Some(ids))).await?;
         Ok(Scores { hits, otherwise })
+    }
+
+    /// The words for which the patterns and fuzzy terms stand.
+    pub(super) async fn expansions(&self, pace: &mut Pace) -> Result<BTreeSet<String>> {
+        match (&self.text, &self.conjunction.text) {
+            (Some(snapshot), Some(query)) => {
+                pace.run(snapshot.expansions(query, &self.options)).await
+            }
+            _ => Ok(BTreeSet::new()),
+        }
     }
 
     pub(crate) fn highlighter(&self) -> Result<Highlighter> {

@@ -4,6 +4,7 @@ mod explain;
 mod gather;
 mod matches;
 mod plan;
+mod profile;
 mod projection;
 
 use std::ops::Bound;
@@ -15,6 +16,7 @@ pub(crate) use self::explain::{explain, kind_of};
 pub(crate) use self::gather::visit_tags;
 pub(crate) use self::matches::{Matches, Scores};
 pub(crate) use self::plan::Plan;
+pub(crate) use self::profile::{Cost, Profile, bare, operands_of};
 pub(crate) use self::projection::Projection;
 use crate::geo::Circle;
 use crate::pace::Pace;
@@ -41,7 +43,7 @@ pub struct Query {
     pub keeps_stop_words: bool,
     /// LANGUAGE. The default is that of the index.
     pub language: Option<String>,
-    /// SCORER. The default is BM25STD.
+    /// SCORER. The default is `search-default-scorer`.
     pub scorer: Option<String>,
     /// SLOP: the most words between those of the query.
     pub slop: Option<u32>,

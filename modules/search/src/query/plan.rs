@@ -101,7 +101,7 @@ fn text_options(record: &Record, query: &Query, limits: &Limits) -> Result<Optio
         language: query.language.as_deref().map_or(Ok(record.schema.language), language_named)?,
         verbatim: query.is_verbatim,
         keep_stop_words: query.keeps_stop_words,
-        scorer: query.scorer.as_deref().map_or(Ok(Scorer::default()), named)?,
+        scorer: query.scorer.as_deref().map_or(Ok(limits.scorer), named)?,
         max_expansions: limits.expansions_max,
     })
 }

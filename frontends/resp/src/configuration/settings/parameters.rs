@@ -342,6 +342,9 @@ settings! {
         Text::checked("fail", "fail|return", super::search::check_on_timeout);
     /// The dialect of a query that names none.
     "search-default-dialect" Change::Applied(Subsystem::Modules), search_default_dialect: Number = Number::new(1, 1, 4);
+    /// The scorer of a query that names none. Before Redis 8 it was `TFIDF`.
+    "search-default-scorer" Change::Applied(Subsystem::Modules), search_default_scorer: Text =
+        Text::checked("BM25STD", "SCORER", super::search::check_scorer);
     /// The most results of FT.SEARCH, with those that LIMIT skips.
     "search-max-search-results" Change::Applied(Subsystem::Modules), search_max_search_results: Number = Number::new(1_000_000, 0, INT);
     /// The most rows that FT.AGGREGATE holds.

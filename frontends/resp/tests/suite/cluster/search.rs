@@ -1,7 +1,7 @@
 //! A search covers all shards, whichever server is asked, also after slots have moved.
 
 use super::{Member, await_whole, cluster};
-use crate::search::{CREATE, flat};
+use crate::search::{CREATE, flat, profile_of};
 use crate::support::{Value, until};
 
 fn check(member: &Member) {
@@ -15,6 +15,8 @@ fn check(member: &Member) {
     assert_eq!(ask(nearest), "2 item:1 item:0");
     let groups = "FT.AGGREGATE index * GROUPBY 1 @color REDUCE SUM 1 @price AS sum SORTBY 1 @color";
     assert_eq!(ask(groups), "2 [color blue sum 100] [color red sum 90]");
+    let profile = profile_of(&member.ask("FT.PROFILE index SEARCH QUERY @color:{red}"));
+    assert_eq!(profile, "Type TAG Field color Counter 10");
     assert_eq!(ask("FT.TAGVALS index color"), "blue red");
     assert_eq!(ask("FT._LIST"), "index");
     assert!(ask("FT.INFO index").starts_with("index_name index"));
