@@ -60,6 +60,11 @@ impl<'s> Db<'s> {
         if !is_small || has_events || self.tells_of_new_keys() || self.overlay.is_some() {
             return None;
         }
+        // Only a transaction lets an index see all of these writes or none.
+        let keys = pairs.iter().map(|(key, _)| (self.keyspace, *key));
+        if store.followers.has_any() && store.followers.follow_several(keys) {
+            return None;
+        }
         let mut writes = KeyWrites::new();
         for (key, _) in pairs {
             let hash = KeyHash::of(self.keyspace, key);

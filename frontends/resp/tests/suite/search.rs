@@ -260,6 +260,33 @@ fn a_search_sees_all_of_a_transaction_or_nothing() {
     });
 }
 
+#[test]
+fn a_search_sees_all_of_an_mset_or_del_or_nothing() {
+    let server = ChildServer::start(&["--engine", "memory:", "--workers", "2"]);
+    let mut writer = server.client();
+    writer.check(CREATE, OK);
+    let keys = |after: &str| (0..8).map(|it| format!(" item:{it}{after}")).collect::<String>();
+    let removals = [format!("MSET{}", keys(" text")), format!("DEL{}", keys(""))];
+    let restore = "for n = 0, 7 do
+        redis.call('del', 'item:' .. n)
+        redis.call('hset', 'item:' .. n, 'color', 'red')
+    end";
+    let mut searcher = server.client();
+    std::thread::scope(|scope| {
+        let writing = scope.spawn(|| {
+            for removal in removals.iter().cycle().take(600) {
+                writer.send(&request(&["EVAL", restore, "0"]));
+                assert_eq!(writer.read_value(), Value::Null);
+                writer.ask(removal);
+            }
+        });
+        while !writing.is_finished() {
+            let count = flat(&searcher.ask("FT.SEARCH index @color:{red} LIMIT 0 0 TIMEOUT 0"));
+            assert!(count == "0" || count == "8", "{count}");
+        }
+    });
+}
+
 /// The profile of a query, without its times.
 pub(crate) fn profile_of(reply: &Value) -> String {
     let text = flat(&reply.array()[1].array()[4].array()[1]);

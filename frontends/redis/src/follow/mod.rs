@@ -10,31 +10,28 @@
 //!
 //! Expiry is no write: an index must keep the [deadline](crate::Db::deadline) of each key.
 
+mod queue;
+
 use std::cell::Cell;
-use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_lock::{RwLockReadGuardArc, RwLockWriteGuardArc};
 use event_listener::Event;
 use ferrokit_engine::{ChangePosition, Error, KeyspaceId, UnixMillis};
 
+use self::queue::Queue;
 use crate::collection::Header;
 use crate::db::Db;
-use crate::key_name::KeyHash;
 use crate::refusal::Result;
 use crate::store::Store;
 use crate::types::TypeName;
 
-/// A follower that is further behind forgets its keys, and must compare all.
-const PENDING_BYTES_MAX: usize = 64 << 20;
-const KEY_OVERHEAD_BYTES: usize = 48;
 /// For each so many pending keys, a writer is delayed by a millisecond.
 const KEYS_PER_DELAY: usize = 4096;
 const DELAY_MS_MAX: usize = 100;
-const RECENT_KEYS: usize = 1024;
 
 thread_local! {
     static DELAY_MS: Cell<usize> = const { Cell::new(0) };
@@ -46,19 +43,6 @@ pub struct Follower {
     followers: Arc<Followers>,
 }
 
-struct Queue {
-    database: KeyspaceId,
-    prefixes: Vec<Box<[u8]>>,
-    /// A follower of a type has no prefixes.
-    value_type: Option<TypeName>,
-    pending: Mutex<Pending>,
-    /// A commit of several covered keys shares it until it has noted them. It is taken after the
-    /// claims of keys, and before the latches of pages.
-    gate: Arc<async_lock::RwLock<()>>,
-    /// The number of such commits that have begun.
-    commits: AtomicU64,
-}
-
 /// While it exists, no commit of several followed keys is under way.
 pub struct HeldCommits {
     _gate: RwLockWriteGuardArc<()>,
@@ -66,19 +50,6 @@ pub struct HeldCommits {
 
 /// Lets a commit of several keys proceed. Drop it after they are noted.
 pub(crate) type CommitPasses = Vec<RwLockReadGuardArc<()>>;
-
-#[derive(Default)]
-struct Pending {
-    /// In the order of their first changes.
-    keys: VecDeque<Box<[u8]>>,
-    /// The number of keys that were ever added, which wraps around.
-    added: u32,
-    /// By the hash of a key, the value of `added` when the last such key came. It finds most
-    /// repetitions, and the others do no harm.
-    recent: Vec<u32>,
-    bytes: usize,
-    has_gap: bool,
-}
 
 /// The followers of a store.
 #[derive(Default)]
@@ -109,31 +80,23 @@ impl Follower {
     /// Takes up to `count` keys, the oldest first. A key may come twice. The caller must read them
     /// afterwards, or [put them back](Self::note).
     pub fn take(&self, count: usize) -> Vec<Box<[u8]>> {
-        let mut pending = self.queue.lock();
-        if pending.keys.len() <= count {
-            pending.bytes = 0;
-            return std::mem::take(&mut pending.keys).into();
-        }
-        let keys: Vec<_> = pending.keys.drain(..count).collect();
-        pending.bytes -= keys.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum::<usize>();
-        keys
+        self.queue.take(count)
     }
 
     /// Whether any key may have changed since the last call, without being noted: by a flush, a
     /// swap or a load, or because too many keys were pending.
     pub fn take_gap(&self) -> bool {
-        std::mem::take(&mut self.queue.lock().has_gap)
+        self.queue.take_gap()
     }
 
     /// The number of keys that wait to be taken.
     pub fn pending(&self) -> usize {
-        self.queue.lock().keys.len()
+        self.queue.len()
     }
 
     /// Whether no key and no gap waits to be taken.
     pub fn is_idle(&self) -> bool {
-        let pending = self.queue.lock();
-        pending.keys.is_empty() && !pending.has_gap
+        self.queue.is_idle()
     }
 
     /// The number of commits of several followed keys that have begun. If it is the same after some
@@ -164,58 +127,6 @@ impl Drop for Follower {
     }
 }
 
-impl Pending {
-    fn gap() -> Self {
-        Self { has_gap: true, ..Self::default() }
-    }
-
-    /// Returns `false` if the key is known to be pending.
-    fn add(&mut self, key: &[u8]) -> bool {
-        self.recent.resize(RECENT_KEYS, 0);
-        let recent =
-            &mut self.recent[KeyHash::of(KeyspaceId::DEFAULT, key).0 as usize % RECENT_KEYS];
-        let place = self.keys.len().checked_sub(self.added.wrapping_sub(*recent) as usize);
-        if place.and_then(|place| self.keys.get(place)).is_some_and(|known| **known == *key) {
-            return false;
-        }
-        *recent = self.added;
-        self.added = self.added.wrapping_add(1);
-        self.keys.push_back(key.into());
-        self.bytes += key.len() + KEY_OVERHEAD_BYTES;
-        true
-    }
-}
-
-impl Queue {
-    fn new(database: KeyspaceId, prefixes: Vec<Box<[u8]>>, value_type: Option<TypeName>) -> Self {
-        Self {
-            database,
-            prefixes,
-            value_type,
-            pending: Mutex::default(),
-            gate: Arc::default(),
-            commits: AtomicU64::new(0),
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn covers(&self, key: &[u8]) -> bool {
-        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
-    }
-
-    /// Returns the number of pending keys if the key is a new one, and otherwise 0.
-    fn add(&self, key: &[u8]) -> usize {
-        let mut pending = self.lock();
-        if pending.bytes > PENDING_BYTES_MAX {
-            *pending = Pending::gap();
-        }
-        if pending.add(key) { pending.keys.len() } else { 0 }
-    }
-}
-
 impl Followers {
     #[inline]
     pub(crate) fn note(&self, database: KeyspaceId, key: &[u8]) {
@@ -241,17 +152,21 @@ impl Followers {
         self.has_any.load(Ordering::SeqCst)
     }
 
+    /// Whether a commit of these keys needs a pass.
+    pub(crate) fn follow_several<'k>(
+        &self,
+        keys: impl Iterator<Item = (KeyspaceId, &'k [u8])> + Clone,
+    ) -> bool {
+        let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
+        queues.iter().any(|queue| queue.covers_several(keys.clone()))
+    }
+
     /// Waits for each follower of several of a commit's keys, if it holds commits back.
     pub(crate) fn admit<'k, K: Iterator<Item = (KeyspaceId, &'k [u8])>>(
         &self,
         keys: impl Fn() -> K,
     ) -> Pin<Box<dyn Future<Output = CommitPasses> + Send>> {
-        let has_several = |queue: &&Arc<Queue>| {
-            let is_covered = |(database, key): &(KeyspaceId, &[u8])| {
-                *database == queue.database && queue.covers(key)
-            };
-            keys().filter(is_covered).nth(1).is_some()
-        };
+        let has_several = |queue: &&Arc<Queue>| queue.covers_several(keys());
         let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
         let concerned: Vec<_> = queues.iter().filter(has_several).cloned().collect();
         Box::pin(async move {
@@ -291,7 +206,7 @@ impl Followers {
     pub(crate) fn note_gap(&self, database: Option<KeyspaceId>) {
         let queues = self.queues.read().unwrap_or_else(PoisonError::into_inner);
         for queue in queues.iter().filter(|it| database.is_none_or(|only| only == it.database)) {
-            *queue.lock() = Pending::gap();
+            queue.note_gap();
         }
         self.wake();
     }
