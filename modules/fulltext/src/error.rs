@@ -13,6 +13,9 @@ pub enum Error {
     /// many positions in one document.
     #[error("the text query is too complex")]
     TooComplex,
+    /// Highlighting would make a text too long.
+    #[error("the tags would add more than 64 MiB to a text")]
+    TooManyTags,
     /// What was saved cannot be used. The index must be built again.
     #[error("the saved text index is damaged: {0}")]
     Damaged(&'static str),

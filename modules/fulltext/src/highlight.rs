@@ -6,9 +6,17 @@ use std::fmt;
 use std::ops::Range;
 
 use crate::analysis::{Language, Schema, Tokens};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::key::{self, FieldId, Kind};
 use crate::query::{Form, Options, Plan, Query, Term};
+use crate::task::{Pacer, Task};
+
+/// The work of splitting off a word, stemming it and looking it up.
+const WORD: usize = 30;
+/// The work of comparing a word with a pattern.
+const COMPARISON: usize = 15;
+/// The most bytes that tags may add to one text.
+const TAG_BYTES_MAX: usize = 64 << 20;
 
 /// What is put around a word that matches.
 #[derive(Clone, Copy, Debug)]
@@ -83,42 +91,58 @@ impl Highlighter {
     }
 
     /// The whole text, with tags around the words that match.
-    pub fn highlight(&self, field: FieldId, text: &str, tags: Tags<'_>) -> String {
-        let mut output = String::with_capacity(text.len());
-        write(&mut output, text, 0..text.len(), &self.words(field, text), Some(tags));
-        output
+    pub fn highlight<'a>(
+        &'a self,
+        field: FieldId,
+        text: &'a str,
+        tags: Tags<'a>,
+    ) -> Task<'a, Result<String>> {
+        Task::new(async move {
+            let words = self.words(field, text, |word| word.term.is_some()).await;
+            check_tags(&words, tags)?;
+            let mut output = String::with_capacity(text.len());
+            write(&mut output, text, 0..text.len(), &words, Some(tags));
+            Ok(output)
+        })
     }
 
     /// The fragments with the most different matches, the best first, each with the separator.
     ///
     /// A text in which nothing matches gives its beginning, as long as all fragments together.
-    pub fn summarize(
-        &self,
+    pub fn summarize<'a>(
+        &'a self,
         field: FieldId,
-        text: &str,
-        summary: Summary<'_>,
-        tags: Option<Tags<'_>>,
-    ) -> String {
-        let words = self.words(field, text);
-        let fragments = fragments(&words, text, summary);
-        if fragments.is_empty() {
-            let first_left_out = words.get(summary.fragments.saturating_mul(summary.words));
-            let beginning = first_left_out.map(|word| text[..word.span.start].trim_end());
-            return beginning.unwrap_or(text).to_owned();
-        }
-        let mut output = String::new();
-        for (fragment, span) in fragments {
-            write(&mut output, text, span, &words[fragment], tags);
-            output.push_str(summary.separator);
-        }
-        output
+        text: &'a str,
+        summary: Summary<'a>,
+        tags: Option<Tags<'a>>,
+    ) -> Task<'a, Result<String>> {
+        Task::new(async move {
+            let words = self.words(field, text, |_| true).await;
+            let fragments = fragments(&words, text, summary);
+            if fragments.is_empty() {
+                let first_left_out = words.get(summary.fragments.saturating_mul(summary.words));
+                let beginning = first_left_out.map(|word| text[..word.span.start].trim_end());
+                return Ok(beginning.unwrap_or(text).to_owned());
+            }
+            if let Some(tags) = tags {
+                check_tags(fragments.iter().flat_map(|(range, _)| &words[range.clone()]), tags)?;
+            }
+            let mut output = String::new();
+            for (fragment, span) in fragments {
+                write(&mut output, text, span, &words[fragment], tags);
+                output.push_str(summary.separator);
+            }
+            Ok(output)
+        })
     }
 
-    fn words(&self, field: FieldId, text: &str) -> Vec<Word> {
+    async fn words(&self, field: FieldId, text: &str, is_kept: fn(&Word) -> bool) -> Vec<Word> {
+        let mut pacer = Pacer::default();
         let mut words = Vec::new();
         let mut tokens = Tokens::new(text, self.language);
         while let Some((word, span)) = tokens.next_word() {
-            words.push(Word { span, term: self.term(field, word) });
+            words.extend(Some(Word { span, term: self.term(field, word) }).filter(is_kept));
+            pacer.spend(WORD + COMPARISON * self.patterns.len()).await;
         }
         words
     }
@@ -193,6 +217,12 @@ impl Cluster {
     fn rank(&self) -> Reverse<(usize, usize)> {
         Reverse((self.terms.chunk_by(usize::eq).count(), self.terms.len()))
     }
+}
+
+fn check_tags<'w>(words: impl IntoIterator<Item = &'w Word>, tags: Tags<'_>) -> Result<()> {
+    let matches = words.into_iter().filter(|word| word.term.is_some()).count();
+    let bytes = matches.saturating_mul(tags.open.len() + tags.close.len());
+    if bytes > TAG_BYTES_MAX { Err(Error::TooManyTags) } else { Ok(()) }
 }
 
 /// Appends a span of the text, which contains all the `words` that match.

@@ -4,6 +4,7 @@ use ferrokit_fulltext::{Highlighter, Summary, Tags};
 use ferrokit_module::Result;
 
 use super::Content;
+use crate::pace::Pace;
 use crate::schema::Schema;
 use crate::value::{Row, Value};
 use crate::words::Words;
@@ -81,13 +82,14 @@ impl Markup {
         }
     }
 
-    pub(super) fn apply(
+    pub(super) async fn apply(
         &self,
         highlighter: &Highlighter,
         schema: &Schema,
         content: &Content,
         row: &mut Row,
-    ) {
+        pace: &mut Pace,
+    ) -> Result<()> {
         for (name, value) in row.iter_mut() {
             let from = match content {
                 Content::Properties(all) => {
@@ -106,10 +108,11 @@ impl Markup {
             if let Some(it) = self.summarize.as_ref().filter(|it| is_chosen(&it.fields)) {
                 let summary =
                     Summary { fragments: it.fragments, words: it.words, separator: &it.separator };
-                *value = highlighter.summarize(*id, &text, summary, tags).into();
+                *value = pace.run(highlighter.summarize(*id, &text, summary, tags)).await?.into();
             } else if let Some(tags) = tags {
-                *value = highlighter.highlight(*id, &text, tags).into();
+                *value = pace.run(highlighter.highlight(*id, &text, tags)).await?.into();
             }
         }
+        Ok(())
     }
 }

@@ -177,7 +177,8 @@ impl<'r> Run<'r> {
             pace.after(1).await?;
             let Some(mut hit) = self.load(db, &matches, ranked).await? else { continue };
             if let Some(highlighter) = &highlighter {
-                search.markup.apply(highlighter, self.schema, &search.content, &mut hit.properties);
+                let row = &mut hit.properties;
+                search.markup.apply(highlighter, self.schema, &search.content, row, pace).await?;
             }
             bytes += hit.key.len() + hit.properties.bytes();
             if bytes > self.prepared.limits.working_bytes_max() {
