@@ -40,7 +40,8 @@ pub enum Query {
     Synonyms(Vec<String>),
     /// An empty value.
     Empty,
-    /// Every document. It adds nothing to the score.
+    /// Every document. As a clause it adds nothing to the score. As the whole query it counts as a
+    /// word of rarity 1 that each document has once.
     All,
     /// The documents with these ids. It adds nothing to the score.
     Ids(Arc<RoaringBitmap>),

@@ -22,6 +22,8 @@ pub(crate) enum Node {
     /// An index into the terms. Each is in the tree once.
     Term(usize),
     All,
+    /// A whole query that is [`Query::All`].
+    ScoredAll,
     Ids(Arc<RoaringBitmap>),
     /// Of at least two nodes.
     And(Vec<Node>, Option<Proximity>),
@@ -65,7 +67,10 @@ impl Plan {
     pub(crate) fn new(schema: &Schema, query: &Query, options: &Options) -> Result<Self> {
         let fields = (0..=FieldId::MAX).take(schema.fields().len()).collect();
         let mut planner = Planner { schema, options, terms: Vec::new() };
-        let root = planner.node(query, &Scope { fields, negated: false }, 1)?;
+        let root = match query {
+            Query::All => Some(Node::ScoredAll),
+            _ => planner.node(query, &Scope { fields, negated: false }, 1)?,
+        };
         Ok(Self { terms: planner.terms, root })
     }
 }

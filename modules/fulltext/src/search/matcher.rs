@@ -148,9 +148,7 @@ impl<'a> Matcher<'a> {
         self.work += 1;
         match node {
             Node::Term(_) => self.evaluate(node, doc, need),
-            Node::All if std::ptr::eq(node, self.root) => {
-                Some(self.scoring.of_wildcard(&self.part.row(doc)))
-            }
+            Node::ScoredAll => Some(self.scoring.of_all(&self.part.row(doc))),
             Node::All => Some(0.0),
             Node::Ids(ids) => ids.contains(self.part.row(doc).id).then_some(0.0),
             Node::And(nodes, None) if need == Need::Score => {
@@ -281,7 +279,7 @@ pub(super) fn positional_terms(plan: &Plan, all: bool) -> Vec<bool> {
     fn mark(node: &Node, placed: bool, marks: &mut [bool]) {
         match node {
             Node::Term(term) => marks[*term] = placed,
-            Node::All | Node::Ids(_) => {}
+            Node::All | Node::ScoredAll | Node::Ids(_) => {}
             Node::And(nodes, proximity) => {
                 nodes.iter().for_each(|node| mark(node, placed || proximity.is_some(), marks));
             }

@@ -120,7 +120,7 @@ fn may_match(node: &Node, has: &impl Fn(usize) -> bool) -> bool {
         Node::And(nodes, _) => nodes.iter().all(|node| may_match(node, has)),
         Node::Or(nodes) => nodes.iter().any(|node| may_match(node, has)),
         Node::Weight(_, node) => may_match(node, has),
-        Node::All | Node::Ids(_) | Node::Not(_) | Node::Optional(_) => true,
+        Node::All | Node::ScoredAll | Node::Ids(_) | Node::Not(_) | Node::Optional(_) => true,
     }
 }
 

@@ -63,7 +63,7 @@ impl Scoring {
     }
 
     /// A query that is only `*` counts as a word that each document has once.
-    pub(super) fn of_wildcard(&self, row: &Row) -> f64 {
+    pub(super) fn of_all(&self, row: &Row) -> f64 {
         self.of_word(1.0, 1.0, row)
     }
 

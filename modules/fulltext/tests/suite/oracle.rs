@@ -71,9 +71,12 @@ pub(crate) struct Oracle<'a> {
 impl Oracle<'_> {
     /// The matches with their BM25 scores, by id.
     pub(crate) fn search(&self, query: &Query) -> Vec<Hit> {
-        let matches = self.clause(query, &[0, 1, 2]).unwrap_or_default().into_iter();
+        let matches = match query {
+            Query::All => self.all_as_a_word(),
+            _ => self.clause(query, &[0, 1, 2]).unwrap_or_default(),
+        };
         let hit = |(id, (sum, _))| Hit { id, score: sum * f64::from(self.texts[&id].score) };
-        matches.map(hit).collect()
+        matches.into_iter().map(hit).collect()
     }
 
     /// None for a clause of stop words.
@@ -169,18 +172,32 @@ impl Oracle<'_> {
         let documents = self.texts.len() as f64;
         let count = having.len() as f64;
         let rarity = (1.0 + (documents - count + 0.5) / (count + 0.5)).ln();
-        let words: usize = self.texts.values().map(|text| text.words.len()).sum();
-        let average = words.max(1) as f64 / documents;
+        let average = self.average_length();
         let mut matches = Matches::new();
         for ((&id, text), found) in having {
             let weights = found.iter().map(|&(field, _)| FIELDS[usize::from(field)].weight);
             let frequency = f64::from(weights.sum::<f32>());
-            let damping = 1.2 * (0.25 + 0.75 * text.words.len() as f64 / average);
-            let score = rarity * frequency * 2.2 / (frequency + damping);
+            let score = rarity * saturate(frequency, text, average);
             matches.insert(id, (score, found.iter().map(|&(_, at)| at).collect()));
         }
         matches
     }
+
+    fn all_as_a_word(&self) -> Matches {
+        let average = self.average_length();
+        let scored = |(&id, text)| (id, (saturate(1.0, text, average), Vec::new()));
+        self.texts.iter().map(scored).collect()
+    }
+
+    fn average_length(&self) -> f64 {
+        let words: usize = self.texts.values().map(|text| text.words.len()).sum();
+        words.max(1) as f64 / self.texts.len() as f64
+    }
+}
+
+fn saturate(frequency: f64, text: &Text, average_length: f64) -> f64 {
+    let damping = 1.2 * (0.25 + 0.75 * text.words.len() as f64 / average_length);
+    frequency * 2.2 / (frequency + damping)
 }
 
 fn stem(word: &str) -> &'static str {
