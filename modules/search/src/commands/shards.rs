@@ -72,7 +72,7 @@ impl Outline {
         let decode = |input: &mut Decoder<'_>| {
             Ok((input.list(Decoder::vec)?, input.optional(Profile::decode)?, input.list(&decode)?))
         };
-        let (outlines, profiles, parts): (Vec<Vec<Vec<u8>>>, Vec<_>, Vec<Vec<T>>) =
+        let (outlines, profiles, parts): (Vec<Vec<_>>, Vec<_>, Vec<Vec<T>>) =
             receive(answers, decode)?.into_iter().collect();
         let longest = outlines.iter().max_by_key(|outline| outline.len());
         if longest.is_some_and(|longest| !outlines.iter().all(|it| longest.starts_with(it))) {
