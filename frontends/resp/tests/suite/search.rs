@@ -294,7 +294,10 @@ pub(crate) fn profile_of(reply: &Value) -> String {
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
         match word {
-            "Time" => assert!(words.next().unwrap().parse::<f64>().unwrap() > 0.0, "{text}"),
+            "Time" => {
+                let time = words.next().and_then(|time| time.parse::<f64>().ok());
+                assert!(time.is_some_and(|time| time > 0.0), "{text}");
+            }
             _ => kept.push(word),
         }
     }
