@@ -306,24 +306,29 @@ fn subscribers_may_leave_at_any_moment() {
 #[test]
 fn an_idle_subscriber_does_not_time_out_and_costs_little() {
     let server = ChildServer::start(&["--engine", "memory:", "--timeout", "1"]);
-    let before = server.allocated_resident_bytes();
-    let mut idle: Vec<Client> = (0..500)
-        .map(|_| {
+    let channels = ["a", "b", "c", "d", "e"];
+    let publish = |channel| server.client().ask(&format!("PUBLISH {channel} m")).integer();
+    let mut idle = Vec::new();
+    let mut bytes_each = channels.map(|channel| {
+        let before = server.allocated_resident_bytes();
+        for _ in 0..100 {
             let mut client = server.client();
-            client.ask("SUBSCRIBE c");
-            client
-        })
-        .collect();
-    let mut plain = server.client();
-    assert_eq!(server.client().ask("PUBLISH c m").integer(), 500);
-    let after = server.allocated_resident_bytes();
-    let each = after.saturating_sub(before) / 500;
-    println!("{each} bytes per idle subscriber");
-    assert!(each < 5 << 10, "{each} bytes each");
+            client.ask(&format!("SUBSCRIBE {channel}"));
+            idle.push((channel, client));
+        }
+        assert_eq!(publish(channel), 100);
+        server.allocated_resident_bytes().saturating_sub(before) / 100
+    });
+    bytes_each.sort_unstable();
+    println!("{bytes_each:?} bytes per idle subscriber");
+    // The median leaves out what the server allocates only once, such as its threads' heaps.
+    assert!(bytes_each[2] < 5 << 10, "{bytes_each:?} bytes each");
     // Others are disconnected when they are silent for too long.
+    let mut plain = server.client();
     sleep(3000);
     plain.expect_end();
-    assert_eq!(server.client().ask("PUBLISH c m").integer(), 500);
-    let message = frame('*', &["message", "c", "m"]);
-    idle.iter_mut().for_each(|client| client.expect(message.repeat(2).as_bytes()));
+    assert_eq!(channels.map(publish), [100; 5]);
+    for (channel, mut client) in idle {
+        client.expect(frame('*', &["message", channel, "m"]).repeat(2).as_bytes());
+    }
 }
