@@ -24,10 +24,18 @@ pub const LOCK_FILE_NAME: &str = "LOCK";
 /// A held lock. Released when dropped.
 #[derive(Debug)]
 pub(crate) struct FlockDirLock {
-    _file: File,
+    file: File,
 }
 
 impl DirLock for FlockDirLock {}
+
+impl Drop for FlockDirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the
+        // descriptor until it executes its program.
+        let _ = flock(&self.file, FlockOperation::Unlock);
+    }
+}
 
 impl FlockDirLock {
     /// Locks `directory`, which must exist; never waits.
@@ -52,7 +60,7 @@ impl FlockDirLock {
         // Best effort: the text is only for the message that a second opening gets.
         let _ = file.set_len(0);
         let _ = write!(file, "{}", std::process::id());
-        Ok(Self { _file: file })
+        Ok(Self { file })
     }
 
     /// Locks `directory` together with other readers; never waits, and writes nothing.
@@ -75,17 +83,17 @@ fn share(path: &str) -> Result<FlockDirLock> {
     let failed = |error: io::Error| Error::io("fs.lock_dir", error).with_file(path);
     let file = OpenOptions::new().read(true).open(path).map_err(failed)?;
     match flock(&file, FlockOperation::NonBlockingLockShared) {
-        Ok(()) => Ok(FlockDirLock { _file: file }),
+        Ok(()) => Ok(FlockDirLock { file }),
         Err(Errno::WOULDBLOCK) => Err(locked(path, holder(&file))),
         Err(errno) => Err(failed(errno.into())),
     }
 }
 
 /// Locks the directory itself. Returns `None` where that is not possible, as on NFS.
-fn exclude_readers(directory: &str) -> Result<Option<File>> {
+fn exclude_readers(directory: &str) -> Result<Option<FlockDirLock>> {
     let Ok(file) = OpenOptions::new().read(true).open(directory) else { return Ok(None) };
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(file)),
+        Ok(()) => Ok(Some(FlockDirLock { file })),
         Err(Errno::WOULDBLOCK) if is_only_read(&file) => Err(being_read(directory)),
         Err(Errno::WOULDBLOCK) => Err(locked(directory, None)),
         Err(_) => Ok(None),
@@ -121,4 +129,25 @@ fn locked(path: &str, holder: Option<u32>) -> Error {
         format!("the directory is open in {owner}; close it there, or use another directory"),
     )
     .with_file(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "a test's own scratch directory")]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let path = std::env::temp_dir().join(format!("ferrokit-lock-{}", std::process::id()));
+        std::fs::create_dir_all(&path).unwrap();
+        let directory = path.to_str().unwrap();
+        for acquire in [FlockDirLock::acquire, FlockDirLock::acquire_shared] {
+            let lock = acquire(directory).unwrap();
+            let _as_in_a_child = lock.file.try_clone().unwrap();
+            assert!(FlockDirLock::acquire(directory).is_err());
+            drop(lock);
+            FlockDirLock::acquire(directory).unwrap();
+        }
+        std::fs::remove_dir_all(path).unwrap();
+    }
 }

@@ -90,6 +90,13 @@ impl FilePmem {
     }
 }
 
+impl Drop for FilePmem {
+    fn drop(&mut self) {
+        // A child that is being started has a copy of the descriptor, which would keep the lock.
+        let _ = flock(&self.file, FlockOperation::Unlock);
+    }
+}
+
 impl Pmem for FilePmem {
     fn kind(&self) -> PmemKind {
         PmemKind::File
