@@ -26,6 +26,8 @@ mod founding;
 mod gossip;
 mod metadata;
 mod peers;
+#[doc(hidden)]
+pub mod planted;
 mod raft;
 mod store;
 mod survey;
