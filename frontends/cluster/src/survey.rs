@@ -38,7 +38,8 @@ impl Cluster {
         lost: &[NodeId],
         groups: &[GroupId],
     ) -> Result<(), CallError> {
-        let request = SurveyRequest { lost: lost.to_vec(), seize: groups.to_vec() };
+        let request =
+            SurveyRequest { lost: lost.to_vec(), seize: groups.to_vec(), ..Default::default() };
         self.ask_node(node, &request, SEIZURE_TIME).await.map(drop)
     }
 
@@ -52,7 +53,11 @@ impl Cluster {
             tracing::warn!(group, "this node becomes the only voter of a group");
             Arc::clone(&self.groups).seize(group).await?;
         }
-        Ok(Survey { replicas: self.groups.reports(), protocol_version: *VERSIONS.end() })
+        Ok(Survey {
+            replicas: self.groups.reports(),
+            protocol_version: *VERSIONS.end(),
+            ..Survey::default()
+        })
     }
 
     async fn ask_node(

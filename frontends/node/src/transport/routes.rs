@@ -55,6 +55,8 @@ methods! {
     Split = "/ferrokit.v1.Cluster/Split",
     Merge = "/ferrokit.v1.Cluster/Merge",
     Decommission = "/ferrokit.v1.Cluster/Decommission",
+    CancelDecommission = "/ferrokit.v1.Cluster/CancelDecommission",
+    SetReplicas = "/ferrokit.v1.Cluster/SetReplicas",
     Recover = "/ferrokit.v1.Cluster/Recover",
     HealthCheck = "/grpc.health.v1.Health/Check",
     HealthWatch = "/grpc.health.v1.Health/Watch",
@@ -138,6 +140,8 @@ impl Routes {
             | Method::Split
             | Method::Merge
             | Method::Decommission
+            | Method::CancelDecommission
+            | Method::SetReplicas
             | Method::Recover => &self.cluster,
             _ => &self.node,
         };
