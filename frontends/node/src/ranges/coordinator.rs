@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use ferrokit_cluster::wire::{MapChange, decode, encode};
-use ferrokit_cluster::{Cluster, MapError, MapLeader, MapSession};
+use ferrokit_cluster::{Cluster, Deposed, MapError, MapLeader, MapSession};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tonic::async_trait;
 
@@ -23,6 +23,10 @@ pub(super) struct Coordinator {
     session: Arc<MapSession>,
     /// The next timestamp, and the end of the window.
     counter: Mutex<(u64, u64)>,
+    /// How many read indexes have begun.
+    begun: AtomicU64,
+    /// The number and the outcome of the last read index that has ended. Held during the next one.
+    ended: Mutex<(u64, Result<(), Deposed>)>,
 }
 
 /// A node's access to the coordinator.
@@ -46,7 +50,20 @@ fn read_timestamp(first: u64, count: u64) -> u64 {
 impl Coordinator {
     pub(super) fn new(session: Arc<MapSession>) -> Self {
         let end = session.catalog().get(WINDOW_END_KEY).unwrap_or(1);
-        Self { session, counter: Mutex::new((end, end)) }
+        let ended = Mutex::new((0, Err(Deposed)));
+        Self { session, counter: Mutex::new((end, end)), begun: 0.into(), ended }
+    }
+
+    /// Passes a read index that begins after this call. All calls that wait for one share it.
+    async fn confirm(&self) -> Result<(), Deposed> {
+        let begun_earlier = self.begun.load(Ordering::SeqCst);
+        let (number, outcome) = &mut *self.ended.lock().await;
+        if *number <= begun_earlier {
+            let own_number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
+            *outcome = self.session.confirm().await;
+            *number = own_number;
+        }
+        *outcome
     }
 }
 
@@ -56,7 +73,7 @@ impl MapLeader for Coordinator {
         let TimestampRequest { count, after } =
             decode(request).map_err(|error| MapError::Refused(error.to_string()))?;
         // A later leader may have handed out greater timestamps.
-        self.session.confirm().await?;
+        self.confirm().await?;
         let (next, end) = &mut *self.counter.lock().await;
         let first = (*next).max(after + 1);
         let last = read_timestamp(first, count);
