@@ -30,7 +30,8 @@ pub enum ErrorKind {
     Denied,
     /// The node or its engine cannot do this.
     Unsupported,
-    /// The node's engine failed. A write may have been applied.
+    /// The node's engine failed, or has no room. A write may have been applied, unless the error
+    /// [is a refusal](Error::is_full_store).
     Storage,
 }
 
@@ -47,6 +48,12 @@ impl Error {
     /// The kind.
     pub fn kind(&self) -> ErrorKind {
         self.kind
+    }
+
+    /// Whether a cluster has refused a write for lack of room. The write had no effect.
+    pub fn is_full_store(&self) -> bool {
+        let status = self.source.as_ref().and_then(|source| source.downcast_ref::<Status>());
+        self.kind == ErrorKind::Storage && status.is_some_and(ferrokit_proto::is_full_store)
     }
 
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
@@ -118,5 +125,21 @@ impl TxnError for Error {
 
     fn after_attempts(self, attempts: u32) -> Self {
         Self { message: format!("{}; gave up after attempt {attempts}", self.message), ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_proto::full_store;
+    use ferrokit_proto::v1::Failure;
+
+    use super::*;
+
+    #[test]
+    fn a_full_store_is_a_refusal_unless_an_earlier_answer_was_lost() {
+        let through_pipeline = |status| Error::from(Status::from(Failure::from(&status)));
+        assert!(through_pipeline(full_store("full")).is_full_store());
+        assert!(!through_pipeline(full_store("full")).into_unknown().is_full_store());
+        assert!(!through_pipeline(Reason::Storage.status("failed")).is_full_store());
     }
 }

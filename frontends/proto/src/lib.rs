@@ -11,7 +11,7 @@ mod transaction_id;
 
 pub use ferrokit_tls::certificate_advice;
 pub use limits::{KEY_BYTES_MAX, TRANSACTION_BYTES_MAX, TRANSACTION_ITEMS_MAX, VALUE_BYTES_MAX};
-pub use reason::REASON_HEADER;
+pub use reason::{REASON_HEADER, full_store, is_full_store};
 pub use transaction_id::TransactionId;
 
 /// The package `ferrokit.v1`.

@@ -8,6 +8,18 @@ use crate::v1::{Failure, Reason};
 /// The metadata that names the reason of a failure.
 pub const REASON_HEADER: &str = "ferrokit-reason";
 
+/// The refusal of a write for lack of room. Its code tells it from a failure of the engine, which
+/// has the same reason but leaves the outcome unknown.
+#[cold]
+pub fn full_store(message: impl Into<String>) -> Status {
+    Reason::Storage.status_with(Code::ResourceExhausted, message)
+}
+
+/// Whether a failure is a [`full_store`].
+pub fn is_full_store(status: &Status) -> bool {
+    status.code() == Code::ResourceExhausted && Reason::of(status) == Reason::Storage
+}
+
 impl Reason {
     /// The reason of a failure. It is `Unspecified` for those of the network.
     pub fn of(status: &Status) -> Self {
@@ -18,7 +30,11 @@ impl Reason {
     /// A failure with this reason.
     #[cold]
     pub fn status(self, message: impl Into<String>) -> Status {
-        let mut status = Status::new(self.code(), message);
+        self.status_with(self.code(), message)
+    }
+
+    fn status_with(self, code: Code, message: impl Into<String>) -> Status {
+        let mut status = Status::new(code, message);
         status.metadata_mut().insert(REASON_HEADER, MetadataValue::from_static(self.as_str_name()));
         status
     }
@@ -52,6 +68,9 @@ impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
         match failure.reason() {
             Reason::Unspecified => Self::new(failure.code.into(), failure.message),
+            Reason::Storage if Code::from(failure.code) == Code::ResourceExhausted => {
+                full_store(failure.message)
+            }
             reason => reason.status(failure.message),
         }
     }

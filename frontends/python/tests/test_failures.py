@@ -9,6 +9,7 @@ from ferrokit import (
     KeyRange,
     OutcomeUnknownError,
     StorageError,
+    StoreFullError,
     TooOldError,
     UnavailableError,
     UnreachableError,
@@ -220,3 +221,14 @@ def test_a_failure_of_the_engine_makes_a_write_unknown(node, start_gateway, conn
     with pytest.raises(OutcomeUnknownError) as raised:
         count_once(client)
     assert isinstance(raised.value.__cause__, StorageError)
+
+
+def test_a_full_store_is_a_refusal(node, start_gateway, connect):
+    gateway = start_gateway(node)
+    client = connect(gateway)
+    gateway.refusals["Commit"] = [refusals.STORE_FULL]
+    with pytest.raises(StoreFullError):
+        count_once(client)
+    gateway.refusals["Commit"] = [refusals.UNKNOWN_AND_DROPPED, refusals.STORE_FULL]
+    with pytest.raises(OutcomeUnknownError):
+        count_once(client)

@@ -51,3 +51,7 @@ class UnsupportedError(FerrokitError):
 
 class StorageError(FerrokitError):
     """The node's engine failed. For a write, this is the cause of an OutcomeUnknownError."""
+
+
+class StoreFullError(StorageError):
+    """A cluster has no room for the write, which had no effect."""

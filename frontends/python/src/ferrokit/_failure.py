@@ -48,6 +48,9 @@ class Failure:
         if reason is None and message.startswith(_MESSAGES_WITHOUT_CONNECTION):
             unreachable = errors.UnreachableError(message)
             return cls(unreachable, may_have_effect=False, needs_reconnect=True)
+        if reason == "REASON_STORAGE" and rpc_error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED:
+            full = errors.StoreFullError(message)
+            return cls(full, may_have_effect=False, needs_reconnect=False)
         error_of_code = _ERROR_OF_CODE.get(rpc_error.code(), errors.UnavailableError)
         error_type = _ERROR_OF_REASON.get(reason, error_of_code)
         return cls(

@@ -85,7 +85,8 @@ impl Cli {
                 return ExitCode::SUCCESS;
             }
             let is_write = matches!(self.action, Action::Set(_) | Action::Clear(_));
-            let code = match error.downcast_ref::<ferrokit_client::Error>().map(|it| it.kind()) {
+            let of_client = error.downcast_ref::<ferrokit_client::Error>();
+            let code = match of_client.filter(|it| !it.is_full_store()).map(|it| it.kind()) {
                 Some(ErrorKind::OutcomeUnknown | ErrorKind::Storage) if is_write => OUTCOME_UNKNOWN,
                 _ => FAILED,
             };
