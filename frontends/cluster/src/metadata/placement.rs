@@ -22,6 +22,8 @@ struct Candidate {
     node: NodeId,
     zone: String,
     condition: Condition,
+    /// It has given up the role, and keeps its replicas until other nodes can take them.
+    is_former: bool,
 }
 
 impl Placement {
@@ -32,12 +34,17 @@ impl Placement {
 
     /// Like [`new`](Self::new), without a catalog.
     pub fn of(members: &[Member], replicas: usize, liveness: &Liveness, role: &str) -> Self {
-        let is_candidate =
-            |it: &&Member| it.state() == State::Active && it.roles.iter().any(|it| it == role);
+        let has_role =
+            |it: &Member| it.state() == State::Active && it.roles.iter().any(|it| it == role);
+        let had_role = |it: &Member| {
+            it.state() != State::Removed && it.former_roles.iter().any(|it| it == role)
+        };
+        let is_candidate = |it: &&Member| has_role(it) || had_role(it);
         let candidate = |member: &Member| Candidate {
             node: member.id,
             zone: member.zone.clone(),
             condition: liveness.get(&member.id).copied().unwrap_or(Condition::Alive),
+            is_former: !has_role(member),
         };
         let candidates: Vec<_> = members.iter().filter(is_candidate).map(candidate).collect();
         let mut ring = Vec::new();
@@ -75,7 +82,8 @@ impl Placement {
     }
 
     fn choose_among(&self, mut order: Vec<&Candidate>, current: &[NodeId]) -> Vec<NodeId> {
-        order.retain(|it| it.condition == Condition::Alive || current.contains(&it.node));
+        let takes_new = |it: &Candidate| it.condition == Condition::Alive && !it.is_former;
+        order.retain(|it| takes_new(it) || current.contains(&it.node));
         let mut chosen: Vec<&Candidate> = Vec::new();
         while chosen.len() < self.replicas {
             // A node without a zone is a failure domain of its own.
@@ -83,12 +91,13 @@ impl Placement {
                 chosen.iter().filter(|other| !it.zone.is_empty() && other.zone == it.zone).count()
             };
             let cost = |index: &usize| {
-                (order[*index].condition == Condition::Dead, neighbours(order[*index]))
+                let it = order[*index];
+                (it.condition == Condition::Dead, it.is_former, neighbours(it))
             };
             let Some(best) = (0..order.len()).min_by_key(cost) else { break };
             chosen.push(order.remove(best));
         }
-        chosen.sort_by_key(|candidate| candidate.condition != Condition::Alive);
+        chosen.sort_by_key(|candidate| !takes_new(candidate));
         match chosen.is_empty() {
             true => current.to_vec(),
             false => chosen.iter().map(|candidate| candidate.node).collect(),
