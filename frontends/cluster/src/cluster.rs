@@ -399,7 +399,7 @@ impl Cluster {
                     Err(MapError::Refused(why)) => Some(Response::Refusal(why)),
                     Err(MapError::Unavailable) => None,
                 };
-                encode(&MapResponse { response })
+                encode(&MapResponse { response, ..MapResponse::default() })
             }
             Service::Contacts => encode(&*self.peers.contacts.borrow()),
             Service::Gossip => {

@@ -1,11 +1,12 @@
 //! [`Catalog`]: one state of a replicated map.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeBounds};
 
 use bytes::Bytes;
 use prost::Message;
+use rpds::RedBlackTreeMapSync;
 
+use super::journal::Journal;
 use crate::NodeId;
 use crate::store::numbered;
 use crate::wire::member::State;
@@ -15,22 +16,30 @@ const MEMBER_PREFIX: &[u8] = b"cluster/member/";
 const SETTINGS_KEY: &[u8] = b"cluster/settings";
 
 /// One state of a replicated map. Keys that begin with `cluster/` belong to this crate.
+///
+/// A clone takes constant time, and shares all entries that neither side changes.
 #[derive(Debug, Clone, Default)]
 pub struct Catalog {
     /// The entry of the last change.
     pub version: LogPoint,
-    pub(super) entries: BTreeMap<Bytes, Bytes>,
+    entries: RedBlackTreeMapSync<Bytes, Bytes>,
+    journal: Journal,
+}
+
+#[cfg(any(test, feature = "planted-faults"))]
+thread_local! {
+    static VISITS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
 impl Catalog {
     /// The message under a key.
     pub fn get<M: Message + Default>(&self, key: &[u8]) -> Option<M> {
-        M::decode(self.entries.get(key)?.clone()).ok()
+        M::decode(self.value(key)?.clone()).ok()
     }
 
     /// The messages whose keys begin with `prefix`, in the order of the keys.
     pub fn list<M: Message + Default>(&self, prefix: &[u8]) -> Vec<M> {
-        let from = self.entries.range(Bytes::copy_from_slice(prefix)..);
+        let from = self.range(Bytes::copy_from_slice(prefix)..);
         let within = from.take_while(|(key, _)| key.starts_with(prefix));
         within.filter_map(|(_, value)| M::decode(value.clone()).ok()).collect()
     }
@@ -40,14 +49,19 @@ impl Catalog {
         &self,
         keys: Range<Bytes>,
     ) -> impl DoubleEndedIterator<Item = M> {
-        self.entries.range(keys).filter_map(|(_, value)| M::decode(value.clone()).ok())
+        self.range(keys).filter_map(|(_, value)| M::decode(value.clone()).ok())
     }
 
-    /// The keys that were added, changed or removed since `earlier`.
+    /// The keys that were added, changed or removed since `earlier`, in order. If this state has
+    /// recently come from that one, the cost is that of the changes.
     pub fn changed_keys<'a>(&'a self, earlier: &'a Self) -> Vec<&'a Bytes> {
+        if let Some(mut written) = self.journal.keys_since(&earlier.journal) {
+            written.retain(|key| self.value(key) != earlier.value(key));
+            return written;
+        }
         let mut changed = Vec::new();
-        let mut old = earlier.entries.iter().peekable();
-        for (key, value) in &self.entries {
+        let mut old = earlier.range(..).peekable();
+        for (key, value) in self.range(..) {
             while let Some((removed, _)) = old.next_if(|(old_key, _)| *old_key < key) {
                 changed.push(removed);
             }
@@ -84,23 +98,60 @@ impl Catalog {
         contacts
     }
 
-    pub(super) fn change(&mut self, changes: impl IntoIterator<Item = MapChange>) {
+    /// Changes this copy alone, and leaves its version as it is.
+    pub fn change(&mut self, changes: impl IntoIterator<Item = MapChange>) {
+        let mut keys = Vec::new();
         for MapChange { key, value } in changes {
+            note_visit();
+            let key = detach(&key);
             match value {
-                Some(value) => self.entries.insert(detach(&key), detach(&value)),
-                None => self.entries.remove(&key),
-            };
+                Some(value) => self.entries.insert_mut(key.clone(), detach(&value)),
+                None => _ = self.entries.remove_mut(&key),
+            }
+            keys.push(key);
         }
+        self.journal.record(keys);
     }
 
-    /// The changes that make this map of an empty one.
-    pub(super) fn whole(&self) -> Vec<MapChange> {
+    /// How many entries this thread has read or written in all catalogs. Simulations count work by it.
+    #[cfg(any(test, feature = "planted-faults"))]
+    pub fn visits() -> u64 {
+        VISITS.get()
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.entries.size()
+    }
+
+    pub(super) fn has_other_members_than(&self, earlier: &Self) -> bool {
+        self.changed_keys(earlier).iter().any(|key| key.starts_with(MEMBER_PREFIX))
+    }
+
+    /// The changes that store the entries from `start` on.
+    pub(super) fn puts_from(&self, start: Bytes) -> impl Iterator<Item = MapChange> {
         let put = |(key, value): (&Bytes, &Bytes)| MapChange {
             key: key.clone(),
             value: Some(value.clone()),
         };
-        self.entries.iter().map(put).collect()
+        self.range(start..).map(put)
     }
+
+    fn value(&self, key: &[u8]) -> Option<&Bytes> {
+        note_visit();
+        self.entries.get(key)
+    }
+
+    fn range(
+        &self,
+        keys: impl RangeBounds<Bytes>,
+    ) -> impl DoubleEndedIterator<Item = (&Bytes, &Bytes)> {
+        self.entries.range(keys).inspect(|_| note_visit())
+    }
+}
+
+fn note_visit() {
+    #[cfg(any(test, feature = "planted-faults"))]
+    VISITS.set(VISITS.get() + 1);
 }
 
 impl MapChange {
@@ -126,6 +177,7 @@ pub(crate) fn founding_changes(first: &Member, replicas: u32) -> Vec<MapChange> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::journal::KEYS_MAX;
 
     fn catalog(entries: &[(&'static str, u64)]) -> Catalog {
         let mut catalog = Catalog::default();
@@ -138,5 +190,32 @@ mod tests {
         let earlier = catalog(&[("a", 1), ("b", 1), ("d", 1), ("e", 1), ("g", 1)]);
         let later = catalog(&[("b", 1), ("c", 1), ("d", 2), ("e", 1)]);
         assert_eq!(later.changed_keys(&earlier), ["a", "c", "d", "g"]);
+    }
+
+    #[test]
+    fn a_comparison_with_a_recent_state_reads_only_the_changes() {
+        let mut earlier = Catalog::default();
+        earlier.change((0..=KEYS_MAX).map(|key| MapChange::put(key.to_string(), &1u64)));
+        let mut later = earlier.clone();
+        later.change([MapChange::remove("7"), MapChange::put("5", &1u64)]);
+        later.change([MapChange::put("3", &2u64), MapChange::remove("7")]);
+        let before = Catalog::visits();
+        assert_eq!(later.changed_keys(&earlier), ["3", "7"]);
+        assert_eq!(Catalog::visits() - before, 6);
+    }
+
+    #[test]
+    fn states_that_the_journal_does_not_connect_are_compared_whole() {
+        let origin = catalog(&[("a", 1), ("b", 1)]);
+        let mut left = origin.clone();
+        let mut right = origin.clone();
+        left.change([MapChange::remove("a")]);
+        right.change([MapChange::remove("b")]);
+        assert_eq!(left.changed_keys(&right), ["a", "b"]);
+        assert_eq!(origin.changed_keys(&right), ["b"]);
+        for _ in 0..3 {
+            left.change(vec![MapChange::put("c", &1u64); KEYS_MAX]);
+        }
+        assert_eq!(left.changed_keys(&origin), ["a", "c"]);
     }
 }

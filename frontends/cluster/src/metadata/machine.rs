@@ -1,6 +1,5 @@
 //! [`MapMachine`]: a replica of a map. It is in memory, and written through to the engine.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use tokio::sync::watch;
 use tonic::async_trait;
 
 use super::Catalog;
+use super::fetch::{History, whole};
 use super::maps::Maps;
 use super::session::MapSession;
 use crate::store::{Store, numbered};
@@ -20,18 +20,16 @@ use crate::{GroupId, Image, Leadership, Machine, NodeId, Reservation, lock};
 
 const STATE_PREFIX: &[u8] = b"map-state/";
 const ENTRY_PREFIX: &[u8] = b"map/";
-/// A node that is behind by more changes fetches the whole map.
-const HISTORY_MAX: usize = 256;
 const PAGE_ENTRIES: usize = 32;
 
 pub(super) struct MapMachine {
     pub(super) group: GroupId,
     pub(super) replica: ReplicaId,
     pub(super) catalog: watch::Sender<Arc<Catalog>>,
-    maps: Arc<Maps>,
+    pub(super) maps: Arc<Maps>,
     applied: Mutex<Option<Applied>>,
-    /// Recent changes, each with the version before it. Locked before `catalog`.
-    history: Mutex<VecDeque<(LogPoint, Vec<MapChange>)>>,
+    /// Locked before `catalog`.
+    history: Mutex<History>,
 }
 
 /// Adds the first replica of a new map to `batch`.
@@ -68,10 +66,12 @@ impl MapMachine {
     pub(super) async fn load(maps: &Arc<Maps>, group: GroupId) -> Result<Option<Self>> {
         let state: Option<MapState> = maps.store.get(&numbered(STATE_PREFIX, group)).await?;
         let Some(state) = state else { return Ok(None) };
-        let entries = maps.store.list(&numbered(ENTRY_PREFIX, group)).await?.into_iter().collect();
+        let entries = maps.store.list(&numbered(ENTRY_PREFIX, group)).await?.into_iter();
         let machine = Self::empty(Arc::clone(maps), group, state.replica.unwrap_or_default());
-        let version = state.version.unwrap_or_default();
-        machine.catalog.send_replace(Arc::new(Catalog { version, entries }));
+        let mut catalog = Catalog::default();
+        catalog.version = state.version.unwrap_or_default();
+        catalog.change(entries.map(|(key, value)| MapChange { key, value: Some(value) }));
+        machine.catalog.send_replace(Arc::new(catalog));
         *lock(&machine.applied) = state.applied;
         Ok(Some(machine))
     }
@@ -80,18 +80,10 @@ impl MapMachine {
         Arc::clone(&self.catalog.borrow())
     }
 
-    pub(super) fn changes_since(&self, version: LogPoint) -> Fetched {
+    /// `None` if they are no longer known.
+    pub(super) fn changes_since(&self, version: LogPoint) -> Option<Fetched> {
         let history = lock(&self.history);
-        let catalog = self.current();
-        let first = history.iter().position(|(before, _)| *before == version);
-        let first = first.or((version == catalog.version).then_some(history.len()));
-        let changes = match first {
-            Some(first) => {
-                history.range(first..).flat_map(|(_, changes)| changes.clone()).collect()
-            }
-            None => catalog.whole(),
-        };
-        Fetched { version: Some(catalog.version), is_whole: first.is_none(), changes }
+        history.since(version, self.current().version)
     }
 
     /// Without `applied` the replica is empty afterwards.
@@ -118,19 +110,17 @@ impl MapMachine {
         if changes.is_empty() {
             return Ok(());
         }
-        let mut after = Catalog { version, ..Catalog::clone(&before) };
+        let mut after = Catalog::clone(&before);
+        after.version = version;
         after.change(changes.clone());
         let mut history = lock(&self.history);
-        if history.len() == HISTORY_MAX {
-            history.pop_front();
-        }
-        history.push_back((before.version, changes));
+        history.push(&before, changes);
         self.catalog.send_replace(Arc::new(after));
         Ok(())
     }
 
     fn removals(&self) -> Vec<MapChange> {
-        self.current().entries.keys().cloned().map(MapChange::remove).collect()
+        self.current().puts_from(Bytes::new()).map(|put| MapChange::remove(put.key)).collect()
     }
 }
 
@@ -149,7 +139,7 @@ impl Machine for MapMachine {
     }
 
     async fn image(&self) -> Result<Image> {
-        let pages = stream::iter(self.current().whole()).chunks(PAGE_ENTRIES);
+        let pages = stream::iter(whole(&self.current()).changes).chunks(PAGE_ENTRIES);
         let pages = pages.map(|changes| Ok(encode(&MapChanges { changes }))).boxed();
         Ok(Image { applied: self.applied().unwrap_or_default(), outline: Bytes::new(), pages })
     }
@@ -163,7 +153,10 @@ impl Machine for MapMachine {
         while let Some(page) = image.pages.try_next().await? {
             changes.extend(decode::<MapChanges>(page)?.changes);
         }
-        self.change(changes, Some(image.applied)).await
+        self.change(changes, Some(image.applied)).await?;
+        // As one change, the image would reach a fetching node in one message.
+        *lock(&self.history) = History::default();
+        Ok(())
     }
 
     async fn erase(&self) -> Result<()> {

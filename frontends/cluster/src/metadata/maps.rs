@@ -9,6 +9,7 @@ use ferrokit_engine::Result;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::fetch::next_state;
 use super::machine::MapMachine;
 use super::session::{FETCH_TIME, MapLeader, MapSession};
 use super::{CONTROLLER_ROLE, Catalog, METADATA};
@@ -17,13 +18,16 @@ use crate::peers::{Lane, Peers, Service};
 use crate::store::Store;
 use crate::wire::map_request::Request;
 use crate::wire::map_response::Response;
-use crate::wire::{Fetched, MapRequest, MapResponse, Members, ReplicaId, decode, encode};
-use crate::{Deposed, GroupId, Groups, Machine, NodeId, lock};
+use crate::wire::{MapRequest, MapResponse, Members, ReplicaId, decode, encode};
+use crate::{Condition, Deposed, GroupId, Groups, Machine, NodeId, lock};
 
 /// How long a request looks for a leader. It outlasts an election.
 const ASK_TIME: Duration = Duration::from_secs(3);
 const ATTEMPT_TIME: Duration = Duration::from_millis(1500);
 const PAUSE: Duration = Duration::from_millis(20);
+/// The leader answers the fetches of all nodes, so each fetches less often in a large cluster.
+const FETCH_PAUSE_PER_NODE: Duration = Duration::from_millis(1);
+const FETCH_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often a waiting call checks whether its node still leads.
 const RECHECK_PERIOD: Duration = Duration::from_millis(100);
 
@@ -63,6 +67,8 @@ pub(crate) struct Maps {
     offices: Mutex<BTreeMap<GroupId, Office>>,
     /// The node that has last answered as each map's leader.
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
+    /// The nodes of each map, as its leader has last told them.
+    hosts: Mutex<BTreeMap<GroupId, Vec<NodeId>>>,
 }
 
 impl Maps {
@@ -85,6 +91,7 @@ impl Maps {
             officers: Mutex::default(),
             offices: Mutex::default(),
             leaders: Mutex::default(),
+            hosts: Mutex::default(),
         }
     }
 
@@ -126,12 +133,12 @@ impl Maps {
     /// Sends a request to the leader of a map, again and again until one answers.
     pub(crate) async fn ask(&self, group: GroupId, request: Request) -> Result<Bytes, MapError> {
         let deadline = Instant::now() + ASK_TIME;
-        let request = MapRequest { group, request: Some(request) };
+        let request = MapRequest { group, request: Some(request), takes_pages: true };
         let mut next = self.leader(group);
+        let mut guesses = 0;
         for attempt in 0.. {
-            let nodes = self.peers.nodes();
-            let any = nodes.get(attempt % nodes.len().max(1)).copied();
-            let node = next.take().or(any).ok_or(MapError::Unavailable)?;
+            let node = next.take().or_else(|| self.guess_leader(group, &mut guesses));
+            let node = node.ok_or(MapError::Unavailable)?;
             match self.ask_node(node, &request).await {
                 Some(Response::Answer(answer)) => {
                     lock(&self.leaders).insert(group, node);
@@ -156,8 +163,11 @@ impl Maps {
 
     pub(crate) async fn answer(&self, call: MapRequest) -> MapResponse {
         let office = lock(&self.offices).get(&call.group).cloned();
+        let hosts = office.as_ref().map(|(session, _)| session.hosts()).unwrap_or_default();
         let answer = match (office, call.request) {
-            (Some((session, leader)), Some(request)) => session.answer(&*leader, request).await,
+            (Some((session, leader)), Some(request)) => {
+                session.answer(&*leader, request, call.takes_pages).await
+            }
             (Some(_), None) => {
                 Err(MapError::Refused("the leader does not know this request".into()))
             }
@@ -170,7 +180,7 @@ impl Maps {
                 Response::Redirection(self.leader(call.group).unwrap_or(0))
             }
         };
-        MapResponse { response: Some(response) }
+        MapResponse { response: Some(response), hosts }
     }
 
     /// Keeps the catalog and the addresses up to date.
@@ -178,27 +188,28 @@ impl Maps {
         loop {
             let known = self.catalog();
             let began = Instant::now();
-            let fetched = self.ask(METADATA, Request::Fetch(known.version)).await;
-            let Some(fetched) = fetched.ok().and_then(|bytes| decode::<Fetched>(bytes).ok()) else {
+            let ask = |request| async { decode(self.ask(METADATA, request).await.ok()?).ok() };
+            let Some(catalog) = next_state(&known, ask).await else {
                 sleep(FETCH_TIME / 10).await;
                 continue;
             };
             *lock(&self.last_fetch) = Some(Instant::now());
-            let version = fetched.version.unwrap_or_default();
-            if version != known.version {
-                self.adopt(&known, fetched);
+            if catalog.version != known.version {
+                self.learn_contacts(&known, &catalog);
+                self.catalog.send_replace(Arc::new(catalog));
             }
             // Changes within this time share a fetch.
             if began.elapsed() < FETCH_TIME {
-                sleep(PAUSE).await;
+                let pause = FETCH_PAUSE_PER_NODE * self.peers.nodes().len() as u32;
+                sleep(pause.clamp(PAUSE, FETCH_PAUSE_MAX)).await;
             }
         }
     }
 
-    fn adopt(&self, known: &Catalog, fetched: Fetched) {
-        let mut catalog = if fetched.is_whole { Catalog::default() } else { known.clone() };
-        catalog.version = fetched.version.unwrap_or_default();
-        catalog.change(fetched.changes);
+    fn learn_contacts(&self, known: &Catalog, catalog: &Catalog) {
+        if !catalog.has_other_members_than(known) {
+            return;
+        }
         let mut contacts = catalog.contacts();
         // A node's own greeting has a newer address than a catalog in which that has not changed.
         let before = known.contacts().addresses;
@@ -207,7 +218,6 @@ impl Maps {
             None => !self.peers.has_greeted(*node),
         });
         self.peers.learn(contacts.addresses, &contacts.removed);
-        self.catalog.send_replace(Arc::new(catalog));
     }
 
     pub(super) async fn members_of(&self, group: GroupId) -> Result<Members, MapError> {
@@ -256,6 +266,22 @@ impl Maps {
         self.groups.leader(group).or_else(|| lock(&self.leaders).get(&group).copied())
     }
 
+    /// The map's own nodes hear of a new leader first, so every second guess is one of them. The other
+    /// guesses find a map that has moved.
+    fn guess_leader(&self, group: GroupId, guesses: &mut usize) -> Option<NodeId> {
+        let guess = std::mem::replace(guesses, *guesses + 1);
+        let hosts = lock(&self.hosts).get(&group).cloned();
+        let (mut nodes, turn) = match hosts {
+            Some(hosts) if guess.is_multiple_of(2) => (hosts, guess / 2),
+            Some(_) => (self.peers.nodes(), guess / 2),
+            None => (self.peers.nodes(), guess),
+        };
+        // A call to a dead node may take half of the time that the request has.
+        let liveness = self.gossip.liveness.borrow();
+        nodes.sort_by_key(|node| liveness.get(node) == Some(&Condition::Dead));
+        nodes.get(turn % nodes.len().max(1)).copied()
+    }
+
     async fn ask_node(&self, node: NodeId, request: &MapRequest) -> Option<Response> {
         if node == self.peers.id() {
             return timeout(ATTEMPT_TIME, self.answer(request.clone())).await.ok()?.response;
@@ -271,11 +297,15 @@ impl Maps {
                 sleep(RECHECK_PERIOD).await;
             }
         };
-        tokio::select! {
+        let answer: MapResponse = tokio::select! {
             biased;
-            answer = call => decode::<MapResponse>(answer.ok()?).ok()?.response,
-            () = change_of_leader => None,
+            answer = call => decode(answer.ok()?).ok()?,
+            () = change_of_leader => return None,
+        };
+        if !answer.hosts.is_empty() {
+            lock(&self.hosts).insert(request.group, answer.hosts);
         }
+        answer.response
     }
 }
 

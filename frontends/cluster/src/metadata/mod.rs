@@ -2,6 +2,8 @@
 //! what the program adds. Every node follows it. A program may have further maps.
 
 mod catalog;
+mod fetch;
+mod journal;
 mod machine;
 mod maps;
 mod members;

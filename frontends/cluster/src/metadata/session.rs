@@ -11,10 +11,10 @@ use tonic::async_trait;
 
 use super::machine::MapMachine;
 use super::maps::{MapError, Maps};
-use super::{Catalog, METADATA, Placement, members};
+use super::{Catalog, METADATA, Placement, fetch, members};
 use crate::wire::map_request::Request;
 use crate::wire::{MapChange, MapChanges, Members, encode};
-use crate::{Deposed, Leadership, NodeId, Placing, lock};
+use crate::{Deposed, GroupId, Leadership, NodeId, Placing, lock};
 
 /// How long a fetch waits for a change. A link that is silent for a second also sends a ping.
 pub(super) const FETCH_TIME: Duration = Duration::from_millis(950);
@@ -36,6 +36,8 @@ pub struct MapSession {
     machine: Arc<MapMachine>,
     leadership: Leadership,
     draft: Mutex<Draft>,
+    /// The nodes of the group at the last review. This one is last, as callers ask them when it fails.
+    hosts: Mutex<Vec<NodeId>>,
     has_drafted: Notify,
     /// A node has joined, or is leaving.
     wants_review: Notify,
@@ -111,6 +113,18 @@ impl MapSession {
         }
     }
 
+    /// The replicas of another map, from its leader.
+    ///
+    /// # Errors
+    /// `Unavailable` after some seconds.
+    pub async fn members_of(&self, group: GroupId) -> Result<Members, MapError> {
+        self.machine.maps.members_of(group).await
+    }
+
+    pub(super) fn hosts(&self) -> Vec<NodeId> {
+        lock(&self.hosts).clone()
+    }
+
     async fn propose_changes(&self) -> Result<Infallible, Deposed> {
         loop {
             self.has_drafted.notified().await;
@@ -133,6 +147,7 @@ impl MapSession {
             machine,
             leadership,
             draft: Mutex::new(Draft { catalog, changes: Vec::new(), decisions: 0 }),
+            hosts: Mutex::default(),
             has_drafted: Notify::new(),
             wants_review: Notify::new(),
             applied: watch::Sender::new(0),
@@ -151,13 +166,19 @@ impl MapSession {
         &self,
         leader: &dyn MapLeader,
         request: Request,
+        takes_pages: bool,
     ) -> Result<Bytes, MapError> {
         match request {
             Request::Fetch(version) => {
                 let mut catalog = self.subscribe();
                 _ = timeout(FETCH_TIME, catalog.wait_for(|it| it.version != version)).await;
-                Ok(encode(&self.machine.changes_since(version)))
+                Ok(encode(&match self.machine.changes_since(version) {
+                    Some(changes) => changes,
+                    None if takes_pages => fetch::page(&self.catalog(), Bytes::new()),
+                    None => fetch::whole(&self.catalog()),
+                }))
             }
+            Request::Page(start) => Ok(encode(&fetch::page(&self.catalog(), start))),
             Request::Members(_) => {
                 self.confirm().await?;
                 Ok(encode(&self.leadership.members()))
@@ -188,6 +209,9 @@ impl MapSession {
             self.confirm().await?;
             let catalog = if group == METADATA { self.catalog() } else { maps.catalog() };
             let members = self.leadership.members();
+            let mut hosts = members.nodes();
+            hosts.sort_by_key(|node| *node == maps.peers.id());
+            *lock(&self.hosts) = hosts;
             let placement =
                 Placement::new(&catalog, &maps.gossip.liveness.borrow(), maps.role_of(group));
             let nodes = placement.keep(group, &members.nodes());
