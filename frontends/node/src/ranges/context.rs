@@ -8,9 +8,9 @@ use ferrokit_engine::Random;
 use tokio::runtime::Handle;
 
 use super::backup::Views;
-use super::coordinator::Timestamps;
 use super::replicas::Replicas;
 use super::routes::Routes;
+use super::timestamps::Timestamps;
 use super::window::Memory;
 use crate::config::ClusterConfig;
 use crate::store::Store;

@@ -1,33 +1,42 @@
 //! The [`Controller`] keeps the range map in the cluster's metadata. Leaders report their ranges, and
 //! it writes down where each should be, and which should merge. The leaders then do that.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_cluster::wire::{MapChange, decode, encode};
-use ferrokit_cluster::{
-    Catalog, GroupId, Liveness, MapError, MapLeader, MapSession, NodeId, Placement,
-};
+use ferrokit_cluster::{Catalog, GroupId, Liveness, MapError, MapLeader, MapSession, NodeId};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::async_trait;
 
-use super::context::FIRST_RANGE;
+use super::context::{COORDINATOR, FIRST_RANGE};
+use super::duties::is_large;
+use super::planner::Planner;
 use super::span::ALL;
-use super::wire::{ControllerRequest, RangeRecord, Span};
-use crate::config::Role;
+use super::wire::{ControllerRequest, Duties, RangeRecord, Span};
+use crate::lock;
 
-const RANGE_PREFIX: &[u8] = b"range/";
-const LAST_ID_KEY: &[u8] = b"last-range";
+pub(super) const RANGE_PREFIX: &[u8] = b"range/";
+pub(super) const LAST_ID_KEY: &[u8] = b"last-range";
 /// Changes within this time share one plan.
 const GATHERING: Duration = Duration::from_millis(50);
+/// Between two steps of a long plan.
+const STEP_PAUSE: Duration = Duration::from_millis(2);
+const DUTIES_PERIOD: Duration = Duration::from_secs(1);
 
 pub(super) struct Controller {
     pub(super) session: Arc<MapSession>,
     pub(super) liveness: watch::Receiver<Liveness>,
 }
+
+/// Where the last search has found a range on each leaving node. The next one begins there, so all
+/// searches for a node together read the range map about twice.
+#[derive(Default)]
+pub(super) struct Occupancy(Mutex<BTreeMap<NodeId, Bytes>>);
 
 fn key_of(start: &[u8]) -> Vec<u8> {
     [RANGE_PREFIX, start].concat()
@@ -62,24 +71,49 @@ pub(super) fn covers_all<'a>(spans: impl IntoIterator<Item = &'a Span>) -> bool 
     end == Some(&ALL.end)
 }
 
-pub(super) fn has_data_on(catalog: &Catalog, node: NodeId) -> bool {
-    let records = records(catalog);
-    !covers_all(records.iter().map(RangeRecord::span))
-        || records
-            .iter()
-            .any(|it| it.nodes.contains(&node) || it.target.is_empty() || it.target.contains(&node))
+impl Occupancy {
+    /// Whether a range is on the node, should be, or is unknown.
+    pub(super) fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool {
+        let mut found = lock(&self.0);
+        let further = found.remove(&node).and_then(|start| first_occupied(catalog, node, start));
+        let first = further.or_else(|| first_occupied(catalog, node, ALL.start.clone()));
+        found.extend(first.map(|start| (node, start)));
+        found.contains_key(&node)
+    }
+}
+
+/// The first key from `from` on whose range may be on the node.
+fn first_occupied(catalog: &Catalog, node: NodeId, from: Bytes) -> Option<Bytes> {
+    // A merge may have removed the boundary at `from`.
+    let before = catalog.within(RANGE_PREFIX.into()..key_of(&from).into()).next_back();
+    let mut next = before.map_or(ALL.start.clone(), |it: RangeRecord| it.span().end.clone());
+    for record in catalog.within::<RangeRecord>(key_of(&from).into()..key_of(&ALL.end).into()) {
+        let is_elsewhere = !record.nodes.contains(&node) && !record.target.contains(&node);
+        if record.span().start != next || record.target.is_empty() || !is_elsewhere {
+            break;
+        }
+        next = record.span().end.clone();
+    }
+    (next < ALL.end).then_some(next)
 }
 
 fn put(record: &RangeRecord) -> MapChange {
     MapChange::put(key_of(&record.span().start), record)
 }
 
-fn note_report(catalog: &Catalog, mut report: RangeRecord, changes: &mut Vec<MapChange>) {
+pub(super) fn note_report(
+    catalog: &Catalog,
+    mut report: RangeRecord,
+    changes: &mut Vec<MapChange>,
+) {
     let before_end = catalog.within(RANGE_PREFIX.into()..key_of(&report.span().end).into());
     let overlaps = |record: &RangeRecord| record.span().overlaps(report.span());
-    let replaced: Vec<_> = before_end.rev().take_while(overlaps).collect();
-    if replaced.iter().any(|it| (it.generation, it.term) > (report.generation, report.term)) {
-        return;
+    let mut replaced = Vec::new();
+    for record in before_end.rev().take_while(overlaps) {
+        if (record.generation, record.term) > (report.generation, report.term) {
+            return;
+        }
+        replaced.push(record);
     }
     let own = replaced.iter().find(|record| record.id == report.id);
     report.target = own.map(|own| own.target.clone()).unwrap_or_default();
@@ -91,43 +125,46 @@ fn note_report(catalog: &Catalog, mut report: RangeRecord, changes: &mut Vec<Map
     changes.push(put(&report));
 }
 
-/// The positions of the ranges that should absorb the next one. The pairs of the last plan stay, as
-/// their replicas are on their way already.
-fn pairs_to_merge(records: &[RangeRecord]) -> BTreeSet<usize> {
-    let may_merge = |left: &usize| {
-        let [first, second] = [&records[*left], &records[left + 1]];
-        first.is_small
-            && second.is_small
-            && !second.is_pinned
-            && first.span().end == second.span().start
-    };
-    let candidates = (0..records.len().saturating_sub(1)).filter(may_merge);
-    let earlier = candidates.clone().filter(|left| records[*left].absorbs == records[left + 1].id);
-    let mut pairs = BTreeSet::new();
-    for left in earlier.chain(candidates) {
-        if pairs.range(left.saturating_sub(1)..=left + 1).next().is_none() {
-            pairs.insert(left);
+impl Controller {
+    async fn keep_plan(&self) -> Result<Infallible, MapError> {
+        let mut catalog = self.session.subscribe();
+        let mut liveness = self.liveness.clone();
+        let mut planner = Planner::default();
+        loop {
+            let conditions = liveness.borrow_and_update().clone();
+            let step = self.session.update(|catalog, changes| {
+                planner.step(catalog, &conditions, changes);
+                Ok(())
+            });
+            step.await?;
+            if !planner.is_done() {
+                sleep(STEP_PAUSE).await;
+                continue;
+            }
+            tokio::select! {
+                _ = catalog.changed() => {}
+                _ = liveness.changed() => {}
+            }
+            sleep(GATHERING).await;
         }
     }
-    pairs
-}
 
-/// A range that is to be absorbed goes to the nodes of the one before it.
-fn plan(catalog: &Catalog, liveness: &Liveness, changes: &mut Vec<MapChange>) {
-    let placement = Placement::new(catalog, liveness, Role::Storage.name());
-    let known = records(catalog);
-    let mut planned = known.clone();
-    for record in &mut planned {
-        record.target = placement.choose(record.id, &record.nodes);
-        record.absorbs = 0;
+    async fn keep_duties(&self) -> Result<Infallible, MapError> {
+        loop {
+            sleep(DUTIES_PERIOD).await;
+            let liveness = self.liveness.borrow().clone();
+            let mut coordinators = Vec::new();
+            if is_large(&liveness) {
+                let Ok(members) = self.session.members_of(COORDINATOR).await else { continue };
+                coordinators = members.nodes();
+            }
+            let assignment = self.session.update(|catalog, changes| {
+                changes.extend(Duties::assign(catalog, &liveness, coordinators));
+                Ok(())
+            });
+            assignment.await?;
+        }
     }
-    for left in pairs_to_merge(&known) {
-        planned[left].absorbs = planned[left + 1].id;
-        planned[left + 1].target = planned[left].target.clone();
-    }
-    changes.extend(
-        planned.iter().zip(&known).filter(|(new, old)| new != old).map(|(new, _)| put(new)),
-    );
 }
 
 #[async_trait]
@@ -150,43 +187,6 @@ impl MapLeader for Controller {
     }
 
     async fn run(&self) {
-        let mut catalog = self.session.subscribe();
-        let mut liveness = self.liveness.clone();
-        loop {
-            let conditions = liveness.borrow_and_update().clone();
-            let planned = self.session.update(|catalog, changes| {
-                plan(catalog, &conditions, changes);
-                Ok(())
-            });
-            if planned.await.is_err() {
-                return;
-            }
-            tokio::select! {
-                _ = catalog.changed() => {}
-                _ = liveness.changed() => {}
-            }
-            sleep(GATHERING).await;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_merge_does_not_shift_the_later_pairs() {
-        let small = |id: u8| RangeRecord {
-            id: id.into(),
-            span: Some(Span::new(&vec![id].into(), &vec![id + 1].into())),
-            is_small: true,
-            ..RangeRecord::default()
-        };
-        let mut records: Vec<_> = (1..=7).map(small).collect();
-        assert_eq!(pairs_to_merge(&records), [0, 2, 4].into());
-        records[1].absorbs = records[2].id;
-        assert_eq!(pairs_to_merge(&records), [1, 3, 5].into());
-        records[4].is_pinned = true;
-        assert_eq!(pairs_to_merge(&records), [1, 4].into());
+        _ = tokio::try_join!(self.keep_plan(), self.keep_duties());
     }
 }

@@ -7,7 +7,8 @@
 //! | `leader`, `versions`, `window`, `locks`, `load` | what a leader remembers |
 //! | `decide`, `draft`, `reads`, `janitor` | how it writes, reads and cleans up |
 //! | `steward`, `reshape` | how it moves, splits and merges its range |
-//! | `coordinator`, `controller` | timestamps, and the range map |
+//! | `coordinator`, `timestamps`, `duties` | timestamps, and their way to a node |
+//! | `controller`, `planner` | the range map, and where ranges should be |
 //! | `routes`, `router`, `transaction`, `backup` | a call at the node that has received it |
 //! | `admin`, `recovery`, `start`, `context` | the operator's commands, and the node as a whole |
 
@@ -19,6 +20,7 @@ mod coordinator;
 mod data;
 mod decide;
 mod draft;
+mod duties;
 mod janitor;
 mod leader;
 mod load;
@@ -26,6 +28,7 @@ mod loader;
 mod locks;
 mod machine;
 mod part;
+mod planner;
 mod reads;
 mod recovery;
 mod replicas;
@@ -38,6 +41,7 @@ mod span;
 mod span_set;
 mod start;
 mod steward;
+mod timestamps;
 mod transaction;
 mod versions;
 mod window;
@@ -115,6 +119,7 @@ impl Backend for Ranges {
             reports.iter().filter(|report| report.is_leader).count() as u64,
         );
         stats.push("cluster_version_bytes", self.0.memory.used.load(Ordering::Relaxed) as u64);
+        self.0.timestamps.add_stats(&mut stats);
         stats
     }
 

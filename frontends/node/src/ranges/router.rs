@@ -89,6 +89,7 @@ impl Context {
             Some(Call::ScanView(scan)) => {
                 return Box::pin(self.views.scan(&self.store, scan)).await;
             }
+            Some(Call::Timestamps(wanted)) => return self.timestamps.gather(*wanted).await,
             Some(Call::KeepViews(backup)) => {
                 self.views.prolong(*backup);
                 return Ok(Response::default());

@@ -20,12 +20,13 @@ use tonic::async_trait;
 
 use super::Ranges;
 use super::context::{COORDINATOR, Context, FIRST_RANGE};
-use super::controller::{Controller, has_data_on};
-use super::coordinator::{Coordinator, Timestamps, window_end};
+use super::controller::{Controller, Occupancy};
+use super::coordinator::{Coordinator, window_end};
 use super::data::{self, CLUSTER, DECISIONS};
 use super::machine::{Replica, put_state};
 use super::reshape::UNMEASURED;
 use super::span::ALL;
+use super::timestamps::Timestamps;
 use super::window::Memory;
 use super::wire::{Failure, RangeState, Response};
 use crate::config::{ClusterConfig, Config, Role};
@@ -55,7 +56,7 @@ pub(crate) struct Bound {
     pub(crate) peers: SocketAddr,
 }
 
-struct Program(Arc<Context>);
+struct Program(Arc<Context>, Occupancy);
 
 /// Breaks the circle of references when the runtime ends.
 struct Release(Arc<Context>);
@@ -180,7 +181,10 @@ impl Opened {
         let replicas = Replica::load_all(&context).await?;
         let stored =
             replicas.into_iter().map(|replica| (replica.group, replica.id, replica as _)).collect();
-        context.cluster.run(Arc::new(Program(Arc::clone(&context))), stored, incoming).await?;
+        context
+            .cluster
+            .run(Arc::new(Program(Arc::clone(&context), Occupancy::default())), stored, incoming)
+            .await?;
         Ok(Ranges(context))
     }
 
@@ -287,7 +291,7 @@ impl Application for Program {
     }
 
     fn has_data_on(&self, catalog: &Catalog, node: NodeId) -> bool {
-        has_data_on(catalog, node)
+        self.1.has_data_on(catalog, node)
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod impatient;
 pub(super) mod planted;
+mod scale;
 mod scenarios;
 mod schedule;
 #[path = "../../../tests/workload/mod.rs"]
