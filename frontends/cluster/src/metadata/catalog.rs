@@ -13,7 +13,7 @@ use crate::wire::member::State;
 use crate::wire::{Contacts, LogPoint, MapChange, Member, Settings, detach, encode};
 
 const MEMBER_PREFIX: &[u8] = b"cluster/member/";
-const SETTINGS_KEY: &[u8] = b"cluster/settings";
+pub(super) const SETTINGS_KEY: &[u8] = b"cluster/settings";
 
 /// One state of a replicated map. Keys that begin with `cluster/` belong to this crate.
 ///
