@@ -6,27 +6,32 @@ import sys
 import tempfile
 from pathlib import Path
 
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+
 PROJECT = Path(__file__).resolve().parent
 PACKAGE = PROJECT / "src/ferrokit"
 PROTO_ROOT = PROJECT.parent / "proto/proto"
-STUB_HEADER = b"# Written by generate.py from ferrokit/v1/node.proto. Do not edit.\n"
+STUB_HEADER = b"# Written by generate.py from ferrokit/v1/*.proto. Do not edit.\n"
+NODE = "ferrokit/v1/node.proto"
+CLUSTER = "ferrokit/v1/cluster.proto"
+# The rest of cluster.proto is for operators.
+CLUSTER_MESSAGES = {"Position", "Hint", "LocateRequest", "LocateResponse"}
+
+
+def protoc(*arguments: str) -> None:
+    subprocess.run([sys.executable, "-m", "grpc_tools.protoc", *arguments], check=True)
 
 
 def compile_proto() -> dict[Path, bytes]:
-    """Returns the generated files with their contents."""
+    """Returns the generated files with their contents. All messages become one module."""
     with tempfile.TemporaryDirectory() as scratch:
         descriptors = Path(scratch, "node.binpb")
         stub = Path(scratch, "ferrokit/v1/node_pb2.pyi")
-        command = [
-            sys.executable,
-            "-m",
-            "grpc_tools.protoc",
-            f"--proto_path={PROTO_ROOT}",
-            f"--descriptor_set_out={descriptors}",
-            f"--pyi_out={scratch}",
-            "ferrokit/v1/node.proto",
-        ]
-        subprocess.run(command, check=True)
+        protoc(f"--proto_path={PROTO_ROOT}", f"--descriptor_set_out={descriptors}", NODE, CLUSTER)
+        node, cluster = FileDescriptorSet.FromString(descriptors.read_bytes()).file
+        node.message_type.extend(it for it in cluster.message_type if it.name in CLUSTER_MESSAGES)
+        descriptors.write_bytes(FileDescriptorSet(file=[node]).SerializeToString())
+        protoc(f"--descriptor_set_in={descriptors}", f"--pyi_out={scratch}", NODE)
         return {
             PACKAGE / "_wire.binpb": descriptors.read_bytes(),
             PACKAGE / "_wire.pyi": STUB_HEADER + stub.read_bytes(),

@@ -40,15 +40,21 @@ def connect(
     tls: Tls | None = None,
     timeout: float = 30.0,
     request_timeout: float | None = None,
+    learns_members: bool = True,
+    members_period: float = 5.0,
 ) -> Client:
     """Connects to the first address of `cluster://host:port,host:port` that answers.
 
     `timeout` is the seconds that a call may take with its resends. `request_timeout` is the
     seconds to wait for one answer, by default a third of that.
+
+    With `learns_members`, the client asks for the nodes of the cluster, now and every
+    `members_period` seconds. It turns to them when the addresses of the URL fail.
     """
     if request_timeout is None:
         request_timeout = timeout / 3
-    pool = Pool(parse_url(url), Options(token, tls, timeout, request_timeout))
+    options = Options(token, tls, timeout, request_timeout, learns_members, members_period)
+    pool = Pool(parse_url(url), options)
     wait_for_first_node(pool)
     return Client(pool, Namespace.USER)
 
@@ -67,6 +73,10 @@ class Client:
     def namespace(self, namespace: Namespace) -> Client:
         """A handle of another namespace that shares the connections."""
         return Client(self._pool, namespace)
+
+    def members(self) -> list[str]:
+        """The addresses that the client has learned from its cluster. It makes no call."""
+        return self._pool.addresses.members()
 
     def transact(
         self,

@@ -1,4 +1,4 @@
-"""One gRPC channel to a node, with the methods of the service `Node`."""
+"""One gRPC channel to a node, with the methods that the client uses."""
 
 from collections.abc import Iterator
 from typing import Protocol, TypeVar, cast
@@ -19,6 +19,8 @@ _CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     # A retry policy from DNS could apply a single write twice.
     ("grpc.service_config_disable_resolution", 1),
     ("grpc.enable_http_proxy", 0),
+    # Older nodes send a hint for each range with the members.
+    ("grpc.max_receive_message_length", 256 << 20),
     # Pings let a watch notice that its node has gone.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 10_000),
@@ -68,6 +70,10 @@ class Connection:
     def status(self, timeout: float) -> wire.StatusResponse:
         return self.call("Status", wire.StatusRequest(), wire.StatusResponse, timeout)
 
+    def members(self, timeout: float) -> wire.LocateResponse:
+        request = wire.LocateRequest(without_hints=True)
+        return self.call("Locate", request, wire.LocateResponse, timeout)
+
     def close(self) -> None:
         self._channel.close()
 
@@ -77,7 +83,8 @@ def _serialize(request: Message) -> bytes:
 
 
 def _path(method: str) -> str:
-    return f"/ferrokit.v1.Node/{method}"
+    service = "Cluster" if method == "Locate" else "Node"
+    return f"/ferrokit.v1.{service}/{method}"
 
 
 def _open_channel(address: str, options: Options) -> grpc.Channel:

@@ -40,6 +40,8 @@ class Failure:
     error: errors.FerrokitError
     may_have_effect: bool
     needs_reconnect: bool
+    is_referral: bool = False
+    """The node has said to ask another."""
 
     @classmethod
     def of(cls, rpc_error: grpc.RpcError) -> "Failure":
@@ -57,6 +59,7 @@ class Failure:
             error_type(message),
             may_have_effect=reason in _REASONS_WITH_UNKNOWN_EFFECT,
             needs_reconnect=reason in _REASONS_TO_RECONNECT,
+            is_referral=reason == "REASON_DRAINING",
         )
 
 

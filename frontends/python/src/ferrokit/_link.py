@@ -15,7 +15,7 @@ class Link:
     """Asks the node for its status when it is made."""
 
     def __init__(self, address: str, options: Options, timeout: float) -> None:
-        self._address = address
+        self.address = address
         self._options = options
         self._lock = threading.Lock()
         self._watch_counts: dict[Connection, int] = {}
@@ -47,7 +47,7 @@ class Link:
                 if count < _WATCHES_PER_CONNECTION:
                     self._watch_counts[connection] += 1
                     return connection
-            connection = Connection(self._address, self._options)
+            connection = Connection(self.address, self._options)
             self._watch_counts[connection] = 1
             return connection
 

@@ -41,11 +41,15 @@ class Options:
     tls: Tls | None
     timeout: float
     request_timeout: float
+    learns_members: bool
+    members_period: float
 
     def __post_init__(self) -> None:
         for seconds in (self.timeout, self.request_timeout):
             if not 0 < seconds <= _LONGEST_TIMEOUT:
                 raise InvalidArgumentError("a timeout must be above 0, and finite")
+        if not 0 < self.members_period <= _LONGEST_TIMEOUT:
+            raise InvalidArgumentError("members_period must be above 0, and finite")
         if self.token is not None and not (self.token.isascii() and self.token.isprintable()):
             raise InvalidArgumentError("a token must be printable ASCII, without a line break")
 
@@ -56,12 +60,18 @@ def parse_url(url: str) -> list[str]:
     if not url.startswith(_SCHEME):
         raise malformed
     addresses = []
-    for address in url.removeprefix(_SCHEME).split(","):
-        parts = _ADDRESS.fullmatch(address)
-        if parts is None:
+    for text in url.removeprefix(_SCHEME).split(","):
+        address = parse_address(text)
+        if address is None:
             raise malformed
-        port = int(parts["port"] or _DEFAULT_PORT)
-        if not 0 < port < 2**16:
-            raise malformed
-        addresses.append(f"{parts['host']}:{port}")
+        addresses.append(address)
     return addresses
+
+
+def parse_address(text: str) -> str | None:
+    """Returns `host:port`, or None for a text that is no address."""
+    parts = _ADDRESS.fullmatch(text)
+    if parts is None:
+        return None
+    port = int(parts["port"] or _DEFAULT_PORT)
+    return f"{parts['host']}:{port}" if 0 < port < 2**16 else None

@@ -92,8 +92,7 @@ class _Call:
             raise failure.error from rpc_error
 
     def _note(self, failure: Failure, link: Link) -> None:
-        if failure.needs_reconnect:
-            self._pool.abandon(link)
+        self._pool.note_failure(link, failure)
         if isinstance(failure.error, RetryableError):
             # This holds for all copies of a commit, also for those still on their way.
             self._applied_by = None

@@ -1,4 +1,4 @@
-# Written by generate.py from ferrokit/v1/node.proto. Do not edit.
+# Written by generate.py from ferrokit/v1/*.proto. Do not edit.
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -345,3 +345,37 @@ class BackupResponse(_message.Message):
     namespace: Namespace
     entries: _containers.RepeatedCompositeFieldContainer[KeyValue]
     def __init__(self, namespace: _Optional[_Union[Namespace, str]] = ..., entries: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ...) -> None: ...
+
+class Position(_message.Message):
+    __slots__ = ("namespace", "key")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    namespace: Namespace
+    key: bytes
+    def __init__(self, namespace: _Optional[_Union[Namespace, str]] = ..., key: _Optional[bytes] = ...) -> None: ...
+
+class LocateRequest(_message.Message):
+    __slots__ = ("version", "without_hints")
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_HINTS_FIELD_NUMBER: _ClassVar[int]
+    version: int
+    without_hints: bool
+    def __init__(self, version: _Optional[int] = ..., without_hints: _Optional[bool] = ...) -> None: ...
+
+class LocateResponse(_message.Message):
+    __slots__ = ("version", "addresses", "hints")
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    HINTS_FIELD_NUMBER: _ClassVar[int]
+    version: int
+    addresses: _containers.RepeatedScalarFieldContainer[str]
+    hints: _containers.RepeatedCompositeFieldContainer[Hint]
+    def __init__(self, version: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., hints: _Optional[_Iterable[_Union[Hint, _Mapping]]] = ...) -> None: ...
+
+class Hint(_message.Message):
+    __slots__ = ("start", "address")
+    START_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    start: Position
+    address: int
+    def __init__(self, start: _Optional[_Union[Position, _Mapping]] = ..., address: _Optional[int] = ...) -> None: ...
