@@ -1,6 +1,8 @@
 //! [`Cluster`]: puts the parts of a node together.
 
+use std::collections::BTreeMap;
 use std::error::Error;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use crate::discovery::{Leads, introduce};
 use crate::founding::{CONTACTS_KEY, IDENTITY_KEY, join, refusal};
 use crate::gossip::Gossip;
 use crate::metadata::{Maps, Officers};
-use crate::peers::{self, Dialer, Handler, Peers, Service, VERSIONS};
+use crate::peers::{self, Dialer, ELECTION_TIME, Handler, Peers, Service, VERSIONS};
 use crate::raft::{Admit, directory_exists};
 use crate::store::Store;
 use crate::wire::map_request::Request;
@@ -27,8 +29,10 @@ use crate::{
 };
 
 const RUNS_KEY: &[u8] = b"runs";
-/// After so long without the metadata's leader, a node counts as cut off.
-const ISOLATION_TIME: Duration = Duration::from_secs(5);
+/// After so many election times without the metadata's leader, a node counts as cut off.
+const ISOLATION_ELECTIONS: u32 = 5;
+/// A node whose device hangs for so many failure timeouts counts as dead.
+const HANG_TIMEOUTS: u32 = 4;
 const DRAIN_PERIOD: Duration = Duration::from_millis(10);
 /// How long a node stays after its last hand-over, for the others to learn of it. A call that is cut
 /// off has an unknown outcome.
@@ -59,6 +63,29 @@ pub struct Config {
     /// The size of the Raft log, on the device and in memory. A replica that is behind by more than
     /// half of it may need an image.
     pub log_bytes: u64,
+}
+
+/// The settings that have defaults.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Options {
+    /// See [`Cluster::open_with_hints`].
+    pub hints: Vec<String>,
+    /// How long a leader is silent before its followers elect another. The time limits of links and
+    /// calls follow it. It should be ten round trips at least, and the same on all nodes.
+    pub election_time: Duration,
+}
+
+impl Options {
+    /// The election times that are allowed.
+    pub const ELECTION_TIMES: RangeInclusive<Duration> =
+        Duration::from_millis(500)..=Duration::from_secs(10);
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { hints: Vec::new(), election_time: ELECTION_TIME }
+    }
 }
 
 /// A program on a cluster.
@@ -157,6 +184,21 @@ impl Cluster {
         config: Config,
         hints: Vec<String>,
     ) -> Result<Arc<Self>> {
+        Self::open_with(host, config, Options { hints, ..Options::default() }).await
+    }
+
+    /// Like [`open`](Self::open), with further settings.
+    ///
+    /// # Errors
+    /// As `open`; `InvalidArgument` for an election time that is not allowed.
+    pub async fn open_with(host: &Host, config: Config, options: Options) -> Result<Arc<Self>> {
+        let Options { hints, election_time } = options;
+        if !Options::ELECTION_TIMES.contains(&election_time) {
+            let allowed = Options::ELECTION_TIMES;
+            return Err(refusal(format!(
+                "the election time is {election_time:?}, not in {allowed:?}"
+            )));
+        }
         let store = config.store();
         let dialer = config.dialer()?;
         let identity = match store.get(IDENTITY_KEY).await? {
@@ -179,7 +221,9 @@ impl Cluster {
             hints: if last_run.is_some() { &hints } else { &[] },
             former_address: former_address.filter(|former| *former != address),
         };
-        let peers = Arc::new(Peers::new(identity, address, contacts, dialer));
+        let mut peers = Peers::new(identity, address, contacts, dialer);
+        peers.election_time = election_time;
+        let peers = Arc::new(peers);
         introduce(&peers, leads).await?;
         // The count alone would go back with an older copy of the store, and gossip would ignore it.
         let run = (last_run.unwrap_or_default() + 1).max(host.env.clock.now().0);
@@ -255,6 +299,26 @@ impl Cluster {
         self.peers.nodes()
     }
 
+    /// The nodes that this one reaches only through others.
+    pub fn cut_links(&self) -> Vec<NodeId> {
+        self.peers.cut_links()
+    }
+
+    /// The version of the protocol that a node speaks with this one, if a link to it is open.
+    pub fn protocol_of(&self, node: NodeId) -> Option<u32> {
+        self.peers.protocol_of(node)
+    }
+
+    /// The calls that this node has made to others, by the name of the service, such as `raft`.
+    pub fn calls_sent(&self) -> BTreeMap<String, u64> {
+        self.peers.calls_sent()
+    }
+
+    /// A time limit that outlasts so many elections.
+    pub fn patience(&self, elections: u32) -> Duration {
+        self.peers.patience(elections)
+    }
+
     /// The replicas of this node.
     pub fn groups(&self) -> &Arc<Groups> {
         &self.groups
@@ -277,7 +341,8 @@ impl Cluster {
 
     /// Tells the others how this node is doing.
     pub fn set_condition(&self, condition: Condition) {
-        *lock(&self.gossip.own_condition) = condition;
+        let is_hung = self.groups.hang_time() >= Some(HANG_TIMEOUTS * self.config.failure_timeout);
+        *lock(&self.gossip.own_condition) = if is_hung { Condition::Dead } else { condition };
     }
 
     /// Whether another node has said that this one was removed.
@@ -285,18 +350,19 @@ impl Cluster {
         self.peers.removal.get().is_some()
     }
 
-    /// Why this node cannot serve: it was removed, its log has failed, or it is cut off.
+    /// Why this node cannot serve: it was removed, its log has failed or hangs, or it is cut off.
     pub fn problem(&self) -> Option<String> {
-        let is_in_touch = self.has_heard_leader_within(ISOLATION_TIME);
+        let is_in_touch = self.has_heard_leader_within(self.patience(ISOLATION_ELECTIONS));
         let failure = self.groups.failure().map(|error| error.to_string());
+        let hang = self.groups.hang_time().map(|_| "the device of the Raft log hangs".to_owned());
         let isolation = (!is_in_touch).then(|| MapError::Unavailable.to_string());
-        self.peers.removal.get().cloned().or(failure).or(isolation)
+        self.peers.removal.get().cloned().or(failure).or(hang).or(isolation)
     }
 
     /// Sends a request to the program on another node, at most once.
     ///
     /// # Errors
-    /// If there is no answer within `time`, or the link fails.
+    /// If there is no answer within `time`, or the link fails. Large messages get more time.
     pub async fn call(
         &self,
         node: NodeId,
@@ -406,7 +472,7 @@ impl Cluster {
                 self.gossip.receive(from, body);
                 Bytes::new()
             }
-            Service::Ping | Service::Application | Service::Visit => Bytes::new(),
+            Service::Ping | Service::Path | Service::Application | Service::Visit => Bytes::new(),
         })
     }
 

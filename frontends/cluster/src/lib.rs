@@ -9,7 +9,7 @@
 //! |---|---|
 //! | [`wire`] | the messages, as they are sent and stored |
 //! | `store` | the entries that a node keeps for itself |
-//! | `peers` | calls between nodes |
+//! | `peers` | calls between nodes, and detours round cut links |
 //! | `gossip` | which nodes are alive |
 //! | `raft` | replicas, their log, their heartbeat, their images |
 //! | `metadata` | replicated maps: the members, and what the program adds; the ring of placement |
@@ -35,14 +35,16 @@ pub mod wire;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub use cluster::{Application, Cluster, Config};
+pub use cluster::{Application, Cluster, Config, Options};
 pub use discovery::is_clone;
 pub use founding::{Founding, found, is_removal, visit};
 pub use gossip::{Condition, Liveness};
 pub use metadata::{
     CONTROLLER_ROLE, Catalog, METADATA, MapError, MapLeader, MapSession, Placement,
 };
-pub use peers::{CallError, Incoming, Lane, Network, PeerTls, Security, Socket, Tcp};
+pub use peers::{
+    CallError, ELECTION_TIME, Incoming, Lane, Network, PeerTls, Security, Socket, Tcp,
+};
 pub use raft::{Deposed, Groups, Image, Leadership, Machine, Placing, Reservation};
 
 /// The number of a node. The first is 1, and none is used twice.

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use ferrokit_cluster::{CONTROLLER_ROLE, PeerTls};
+use ferrokit_cluster::{CONTROLLER_ROLE, ELECTION_TIME, Options, PeerTls};
 use ferrokit_engine::{Error, Result};
 use ferrokit_proto::DEFAULT_PORT;
 
@@ -65,6 +65,9 @@ pub struct ClusterConfig {
     pub tls: Option<PeerTls>,
     /// How long a node is silent at least before its replicas are made again elsewhere.
     pub failure_timeout: Duration,
+    /// How long a leader is silent before another is elected, from half a second to ten. The time
+    /// limits of links and calls follow it.
+    pub election_time: Duration,
     /// A range splits at this size.
     pub range_bytes: u64,
     /// A range splits at so many requests a second.
@@ -116,6 +119,7 @@ impl Default for ClusterConfig {
             tokens: Vec::new(),
             tls: None,
             failure_timeout: Duration::from_secs(5),
+            election_time: ELECTION_TIME,
             range_bytes: 64 << 20,
             range_load: 50_000,
             merge_delay: Duration::from_secs(60),
@@ -131,6 +135,10 @@ impl ClusterConfig {
             self.failure_timeout,
             Duration::from_secs(1)..=Duration::from_secs(86_400),
         )?;
+        within("election_time", self.election_time, Options::ELECTION_TIMES)?;
+        if self.election_time > self.failure_timeout {
+            return Err(Error::invalid("node", "election_time is longer than failure_timeout"));
+        }
         within("range_bytes", self.range_bytes, 1 << 10..=1 << 40)?;
         within("range_load", self.range_load, 1..=1 << 40)?;
         within(

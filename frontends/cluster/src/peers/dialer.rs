@@ -12,12 +12,13 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, ServerTlsConfig};
 use tonic::{Code, Request, Status, Streaming};
 
+use super::meter::Meter;
 use super::{CallError, Network};
 use crate::wire::peer_client::PeerClient;
 use crate::wire::{Frames, Hello};
 
 /// The versions of the protocol that this program speaks. A release keeps that of the one before.
-pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
+pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=2;
 pub(super) const TOKEN_HEADER: &str = "ferrokit-token-bin";
 /// More than the largest entry of a log.
 pub(super) const MESSAGE_BYTES_MAX: usize = 128 << 20;
@@ -82,15 +83,17 @@ impl Dialer {
     /// Returns the peer's greeting, and the stream of its answers.
     pub(super) async fn dial(
         &self,
+        network: Arc<dyn Network>,
         address: &str,
         hello: Hello,
         calls: impl Stream<Item = Frames> + Send + 'static,
+        meter: Arc<Meter>,
     ) -> Result<(Hello, Streaming<Frames>), Status> {
-        let network = Arc::clone(&self.network);
         let target = address.to_owned();
         let connector = tower::service_fn(move |_| {
             let socket = network.connect(&target);
-            async move { socket.await.map(TokioIo::new) }
+            let meter = Arc::clone(&meter);
+            async move { socket.await.map(|socket| TokioIo::new(meter.attach(socket))) }
         });
         let endpoint = self.endpoint(address).map_err(Status::failed_precondition)?;
         let channel = endpoint.connect_with_connector(connector).await;

@@ -1,7 +1,7 @@
 //! [`Link`]: one connection to a node, from its opening to its failure. It sends a call at most once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,24 +10,32 @@ use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
 use super::dialer::{REMOVED, reason, refusal};
+use super::meter::{Meter, transfer_time};
 use super::outbox::Outbox;
-use super::{CallError, Dialer, Service};
+use super::{CallError, Dialer, ELECTION_TIME, Network, Service};
 use crate::lock;
 use crate::wire::{Frame, Frames, Hello, detach};
 
-const CONNECT_TIME: Duration = Duration::from_secs(2);
-/// After so long a silence the link sends a ping. It fails if several stay unanswered.
-const PING_PERIOD: Duration = Duration::from_secs(1);
+/// A link fails if so many pings stay unanswered.
 const PINGS_MAX: u32 = 2;
 /// A link without calls pings only this often, since a node may have one to every other.
 const IDLE_PING_PERIOD: Duration = Duration::from_secs(20);
 /// For so long a failed link refuses calls, so that retries do not flood a node with connections.
-const REST: Duration = Duration::from_millis(100);
+pub(super) const REST: Duration = Duration::from_millis(100);
 
 type Answer = Result<Bytes, CallError>;
 
+/// Where a link leads.
+pub(super) struct Route {
+    pub(super) network: Arc<dyn Network>,
+    pub(super) address: String,
+    /// After so long without a message the link sends a ping. Connecting may take twice as long.
+    pub(super) ping_period: Duration,
+}
+
 #[derive(Default)]
 pub(crate) struct Link {
+    meter: Arc<Meter>,
     outbox: Arc<Outbox>,
     /// Locked before the outbox.
     calls: Mutex<Calls>,
@@ -40,7 +48,11 @@ struct Calls {
     last_id: u64,
     /// The last id when the peer was last heard.
     heard_after: u64,
+    /// The meter's count after the last whole message.
+    delivered_bytes: usize,
     is_idle: bool,
+    /// It closes after its last call.
+    is_retired: bool,
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
     failure: Option<(CallError, Instant)>,
 }
@@ -56,17 +68,35 @@ impl Link {
         hello: Hello,
         removal: Arc<OnceLock<String>>,
     ) -> Arc<Self> {
+        let network = Arc::clone(&dialer.network);
+        Self::open_on(
+            dialer,
+            Route { network, address, ping_period: ELECTION_TIME },
+            hello,
+            removal,
+        )
+    }
+
+    pub(super) fn open_on(
+        dialer: &Arc<Dialer>,
+        route: Route,
+        hello: Hello,
+        removal: Arc<OnceLock<String>>,
+    ) -> Arc<Self> {
+        let Route { network, address, ping_period } = route;
         let link = Arc::new(Self::default());
         let running = Arc::clone(&link);
         let dialer = Arc::clone(dialer);
         tokio::spawn(async move {
             let calls = Arc::clone(&running.outbox).stream();
-            let dialed = timeout(CONNECT_TIME, dialer.dial(&address, hello, calls)).await;
+            let dial = dialer.dial(network, &address, hello, calls, Arc::clone(&running.meter));
+            let dialed = timeout(2 * ping_period, dial).await;
             let error = match dialed.unwrap_or_else(|_| Err(Status::unavailable("no answer"))) {
                 Ok((greeting, answers)) => {
                     running.greeting.get_or_init(|| greeting);
                     running.outbox.open();
-                    CallError::NotTaken(format!("{address}: {}", running.receive(answers).await))
+                    let why = running.receive(answers, ping_period).await;
+                    CallError::NotTaken(format!("{address}: {why}"))
                 }
                 Err(status) => {
                     if status.code() == REMOVED && removal.set(status.message().to_owned()).is_ok()
@@ -83,7 +113,8 @@ impl Link {
     }
 
     pub(crate) async fn call(&self, service: Service, body: Bytes, time: Duration) -> Answer {
-        let (sender, answer) = oneshot::channel();
+        let mut time = time.saturating_add(transfer_time(body.len()));
+        let (sender, mut answer) = oneshot::channel();
         let _waiting = {
             let mut calls = lock(&self.calls);
             if let Some((error, _)) = &calls.failure {
@@ -98,8 +129,17 @@ impl Link {
             self.outbox.push(Frame { id, service: service as u32, body, refusal: String::new() });
             Waiting(self, id)
         };
-        let answer = timeout(time, answer).await.ok().and_then(Result::ok);
-        answer.unwrap_or_else(|| Err(CallError::Lost("no answer came in time".into())))
+        let mut allowed_bytes = 0;
+        while !time.is_zero() {
+            if let Ok(answer) = timeout(time, &mut answer).await {
+                return answer.unwrap_or_else(|error| Err(CallError::Lost(error.to_string())));
+            }
+            // The message that is arriving may be the answer.
+            let arriving_bytes = self.arriving_bytes();
+            time = transfer_time(arriving_bytes.saturating_sub(allowed_bytes));
+            allowed_bytes = arriving_bytes;
+        }
+        Err(CallError::Lost("no answer came in time".into()))
     }
 
     /// What the peer said of itself. It is there once a call has been answered.
@@ -111,18 +151,43 @@ impl Link {
         self.fail(CallError::NotTaken("the link is closed".into()));
     }
 
+    /// Closes the link once its calls are answered.
+    pub(super) fn retire(&self) {
+        let mut calls = lock(&self.calls);
+        calls.is_retired = true;
+        self.close_if_done(calls);
+    }
+
+    /// It changes whenever the peer is heard.
+    pub(super) fn bytes_heard(&self) -> usize {
+        self.meter.bytes()
+    }
+
     /// Whether it is time for a new link.
     pub(super) fn is_spent(&self) -> bool {
         lock(&self.calls).failure.as_ref().is_some_and(|(_, time)| time.elapsed() >= REST)
     }
 
+    fn arriving_bytes(&self) -> usize {
+        let delivered_bytes = lock(&self.calls).delivered_bytes;
+        self.meter.bytes().wrapping_sub(delivered_bytes)
+    }
+
+    fn close_if_done(&self, calls: MutexGuard<'_, Calls>) {
+        if calls.is_retired && calls.waiting.is_empty() {
+            drop(calls);
+            self.close();
+        }
+    }
+
     /// Returns why the link has failed.
-    async fn receive(&self, mut answers: Streaming<Frames>) -> String {
+    async fn receive(&self, mut answers: Streaming<Frames>, ping_period: Duration) -> String {
         let mut pings = 0;
-        let mut patience = PING_PERIOD;
+        let mut patience = ping_period;
         loop {
-            let is_idle = patience != PING_PERIOD;
-            let patience_now = std::mem::replace(&mut patience, PING_PERIOD);
+            let is_idle = patience != ping_period;
+            let heard = self.bytes_heard();
+            let patience_now = std::mem::replace(&mut patience, ping_period);
             let answer = tokio::select! {
                 biased;
                 answer = timeout(patience_now, answers.message()) => answer,
@@ -135,6 +200,11 @@ impl Link {
                 }
                 Ok(Ok(None)) => return "the peer has closed the link".into(),
                 Ok(Err(status)) => return reason(&status),
+                // A large message is arriving. The ping tells the peer that someone still listens.
+                Err(_) if self.bytes_heard() != heard => {
+                    pings = 0;
+                    self.outbox.push(Frame::default());
+                }
                 Err(_) if pings == PINGS_MAX => return "the peer is silent".into(),
                 Err(_) if pings == 0 && !is_idle && self.become_idle() => {
                     patience = IDLE_PING_PERIOD
@@ -157,6 +227,7 @@ impl Link {
     fn deliver(&self, frames: Vec<Frame>) {
         let mut calls = lock(&self.calls);
         calls.heard_after = calls.last_id;
+        calls.delivered_bytes = self.meter.bytes();
         for Frame { id, body, refusal, .. } in frames {
             let Some(caller) = calls.waiting.remove(&id) else { continue };
             _ = caller.send(if refusal.is_empty() {
@@ -183,6 +254,12 @@ impl Link {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        lock(&self.0.calls).waiting.remove(&self.1);
+        let Self(link, id) = *self;
+        let mut calls = lock(&link.calls);
+        // Otherwise the retries of its caller would pile up before a slow link.
+        if calls.waiting.remove(&id).is_some() {
+            link.outbox.withdraw(id);
+        }
+        link.close_if_done(calls);
     }
 }

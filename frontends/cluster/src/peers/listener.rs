@@ -23,7 +23,9 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 use super::dialer::{
     FRAME_BYTES, MESSAGE_BYTES_MAX, REMOVED, TOKEN_HEADER, WINDOW_BYTES, cause, hello_in, put_hello,
 };
+use super::meter::Meter;
 use super::outbox::Outbox;
+use super::tunnel::splice;
 use super::{Incoming, Peers, Service, Socket};
 use crate::NodeId;
 use crate::wire::peer_server::{Peer, PeerServer};
@@ -32,7 +34,8 @@ use crate::wire::{Frame, Frames, Hello, detach};
 /// How long a connection may stay without an authenticated link.
 const PROBATION: Duration = Duration::from_secs(5);
 /// A live link pings much more often.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
+const RECEIPT_PERIOD: Duration = Duration::from_millis(250);
 
 pub(crate) const IS_FOREIGN: &str = "it is a node of another cluster";
 pub(crate) const WAS_REMOVED: &str = "was removed from the cluster";
@@ -40,6 +43,9 @@ pub(crate) const WAS_REMOVED: &str = "was removed from the cluster";
 /// Answers a call from a node. An error says why the call was not taken.
 pub(crate) type Handler =
     Arc<dyn Fn(NodeId, Service, Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;
+
+/// What goes back to the caller, and the work that lasts as long as the stream.
+type Exchange = (BoxStream<'static, Frames>, BoxFuture<'static, ()>);
 
 #[derive(Clone)]
 struct Listener {
@@ -50,12 +56,16 @@ struct Listener {
 /// A connection that fails after its probation, unless it carries a link.
 struct Accepted {
     socket: Box<dyn Socket>,
-    trust: Trust,
+    connection: Connection,
     probation: Pin<Box<Sleep>>,
 }
 
+/// What a socket and its stream share.
 #[derive(Clone, Default)]
-struct Trust(Arc<AtomicBool>);
+struct Connection {
+    is_trusted: Arc<AtomicBool>,
+    meter: Arc<Meter>,
+}
 
 pub(crate) fn serve(peers: Arc<Peers>, handler: Handler, incoming: Incoming) -> Result<()> {
     let mut server = Server::builder()
@@ -70,9 +80,10 @@ pub(crate) fn serve(peers: Arc<Peers>, handler: Handler, incoming: Incoming) -> 
     let service = PeerServer::new(Listener { peers, handler });
     let service = service.max_decoding_message_size(MESSAGE_BYTES_MAX);
     let incoming = incoming.map(|socket| {
+        let connection = Connection::default();
         io::Result::Ok(Accepted {
-            socket,
-            trust: Trust::default(),
+            socket: Box::new(Arc::clone(&connection.meter).attach(socket)),
+            connection,
             probation: Box::pin(sleep(PROBATION)),
         })
     });
@@ -100,22 +111,24 @@ impl Peer for Listener {
             self.peers.note_greeting(&hello);
         }
         let extensions = request.extensions();
-        let behind_tls = extensions.get::<TlsConnectInfo<Trust>>().map(TlsConnectInfo::get_ref);
-        let trust = behind_tls.or(extensions.get()).cloned().unwrap_or_default();
-        trust.0.store(true, Ordering::Relaxed);
+        let behind_tls =
+            extensions.get::<TlsConnectInfo<Connection>>().map(TlsConnectInfo::get_ref);
+        let connection = behind_tls.or(extensions.get()).cloned().unwrap_or_default();
+        let incoming = request.into_inner();
+        let (outgoing, work) = match hello.onward.is_empty() {
+            true => self.accept_link(hello.node, incoming, connection.meter),
+            false => self.accept_tunnel(&hello, incoming).await?,
+        };
+        connection.is_trusted.store(true, Ordering::Relaxed);
+        tokio::spawn(async move {
+            work.await;
+            connection.is_trusted.store(false, Ordering::Relaxed);
+        });
 
-        let outbox = Arc::new(Outbox::default());
-        outbox.open();
-        let mut response = Response::new(Arc::clone(&outbox).stream().map(Ok).boxed());
+        let mut response = Response::new(outgoing.map(Ok).boxed());
         let own = self.peers.hello(hello.node);
         let greeting = Hello { oldest_version: version, newest_version: version, ..own };
         put_hello(response.metadata_mut(), &greeting);
-        let listener = self.clone();
-        tokio::spawn(async move {
-            listener.answer(hello.node, request.into_inner(), &outbox).await;
-            trust.0.store(false, Ordering::Relaxed);
-            outbox.close();
-        });
         Ok(response)
     }
 }
@@ -160,8 +173,38 @@ impl Listener {
         tokens.is_empty() || matches.fold(Choice::from(0), |a, b| a | b).into()
     }
 
+    fn accept_link(&self, from: NodeId, calls: Streaming<Frames>, meter: Arc<Meter>) -> Exchange {
+        let outbox = Arc::new(Outbox::default());
+        outbox.open();
+        let answers = Arc::clone(&outbox).stream();
+        let listener = self.clone();
+        let work = async move {
+            tokio::select! {
+                biased;
+                () = listener.answer(from, calls, &outbox) => {}
+                () = send_receipts(&meter, &outbox) => {}
+            }
+            outbox.close();
+        };
+        (answers.boxed(), Box::pin(work))
+    }
+
+    async fn accept_tunnel(
+        &self,
+        hello: &Hello,
+        incoming: Streaming<Frames>,
+    ) -> Result<Exchange, Status> {
+        if hello.node == 0 {
+            return Err(Status::failed_precondition("the caller has not joined"));
+        }
+        let socket = self.peers.connect_along(&hello.onward).await;
+        let socket = socket.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (outgoing, outlet) = splice(socket);
+        Ok((outgoing.boxed(), Box::pin(outlet.pour(incoming))))
+    }
+
     async fn answer(&self, from: NodeId, mut calls: Streaming<Frames>, outbox: &Arc<Outbox>) {
-        while let Ok(Ok(Some(Frames { frames }))) = timeout(SILENCE_MAX, calls.message()).await
+        while let Ok(Some(Frames { frames })) = calls.message().await
             && !self.peers.is_removed(from)
         {
             for Frame { id, service, body, .. } in frames {
@@ -175,7 +218,10 @@ impl Listener {
                         outbox.push(refuse("the caller has not joined"));
                     }
                     Some(service) => {
-                        let answer = (self.handler)(from, service, detach(&body));
+                        let answer = match service {
+                            Service::Path => Box::pin(Arc::clone(&self.peers).tell_path(body)),
+                            _ => (self.handler)(from, service, detach(&body)),
+                        };
                         let outbox = Arc::clone(outbox);
                         tokio::spawn(async move {
                             outbox.push(match answer.await {
@@ -190,11 +236,25 @@ impl Listener {
     }
 }
 
-impl Connected for Accepted {
-    type ConnectInfo = Trust;
+/// Tells the caller that its bytes arrive, since its pings may wait behind a large call. It returns
+/// when the caller is silent.
+async fn send_receipts(meter: &Meter, outbox: &Outbox) {
+    loop {
+        let heard = meter.bytes();
+        match timeout(SILENCE_MAX, meter.step()).await {
+            Ok(()) => outbox.push(Frame::default()),
+            Err(_) if meter.bytes() == heard => return,
+            Err(_) => {}
+        }
+        sleep(RECEIPT_PERIOD).await;
+    }
+}
 
-    fn connect_info(&self) -> Trust {
-        self.trust.clone()
+impl Connected for Accepted {
+    type ConnectInfo = Connection;
+
+    fn connect_info(&self) -> Connection {
+        self.connection.clone()
     }
 }
 
@@ -204,8 +264,8 @@ impl AsyncRead for Accepted {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.trust.0.load(Ordering::Relaxed) && self.probation.as_mut().poll(context).is_ready()
-        {
+        let is_trusted = self.connection.is_trusted.load(Ordering::Relaxed);
+        if !is_trusted && self.probation.as_mut().poll(context).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         Pin::new(&mut self.socket).poll_read(context, buffer)

@@ -1,15 +1,19 @@
-//! [`Peers`]: calls to the other nodes. All calls to one node share a gRPC stream, so that those of
-//! one moment share a system call.
+//! [`Peers`]: calls to the other nodes. The calls of one [`Class`] to one node share a gRPC stream, so
+//! that those of one moment share a system call.
 
+mod detours;
 mod dialer;
 mod link;
 mod listener;
+mod meter;
 mod network;
 mod outbox;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -17,16 +21,26 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use self::detours::Reach;
 pub(crate) use self::dialer::{Dialer, VERSIONS};
 pub use self::dialer::{PeerTls, Security};
 pub(crate) use self::link::Link;
+use self::link::Route;
 pub(crate) use self::listener::{Handler, IS_FOREIGN, WAS_REMOVED, serve};
+pub(crate) use self::meter::transfer_time;
 pub use self::network::{Incoming, Network, Socket, Tcp};
+use self::tunnel::Tunnel;
+use crate::planted::{self, Fault};
 use crate::wire::{Contacts, Hello, Identity};
 use crate::{NodeId, lock};
 
+/// The election time unless the program sets another.
+pub const ELECTION_TIME: Duration = Duration::from_secs(1);
+/// A larger call goes with the long transfers, so that small ones do not wait for it.
+const LARGE_BYTES: usize = 256 << 10;
+
 /// What a call is for.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
     Ping = 0,
     Raft = 1,
@@ -38,6 +52,7 @@ pub(crate) enum Service {
     Application = 7,
     Visit = 8,
     Contacts = 9,
+    Path = 10,
 }
 
 /// Each lane has a connection of its own.
@@ -46,6 +61,15 @@ pub enum Lane {
     /// For calls that a client waits for.
     Main,
     /// For long transfers.
+    Bulk,
+}
+
+/// The connection that a call takes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Class {
+    /// For heartbeats and votes, which never wait behind data.
+    Control,
+    Main,
     Bulk,
 }
 
@@ -69,10 +93,14 @@ pub(crate) struct Peers {
     /// Set once a peer has said that this node was removed.
     pub(crate) removal: Arc<OnceLock<String>>,
     pub(crate) dialer: Arc<Dialer>,
+    pub(crate) election_time: Duration,
     address: String,
     /// The nodes that have told their addresses themselves in this run.
     greeted: Mutex<BTreeSet<NodeId>>,
-    links: Mutex<HashMap<(NodeId, Lane), Arc<Link>>>,
+    /// Locked before `reach`.
+    links: Mutex<HashMap<(NodeId, Class), Arc<Link>>>,
+    reach: Mutex<BTreeMap<NodeId, Reach>>,
+    calls_sent: [AtomicU64; Service::ALL.len()],
     runtime: Handle,
 }
 
@@ -90,7 +118,10 @@ impl Peers {
             address,
             dialer,
             greeted: Mutex::default(),
+            election_time: ELECTION_TIME,
             links: Mutex::default(),
+            reach: Mutex::default(),
+            calls_sent: Default::default(),
             runtime: Handle::current(),
         }
     }
@@ -109,15 +140,62 @@ impl Peers {
         Hello { cluster, node, address: self.address.clone(), target, ..Hello::default() }
     }
 
-    pub(crate) async fn call(
-        &self,
+    /// `time` is for a small call with a small answer. Large ones get more.
+    pub(crate) fn call(
+        self: &Arc<Self>,
         node: NodeId,
         lane: Lane,
         service: Service,
         body: Bytes,
         time: Duration,
+    ) -> impl Future<Output = Result<Bytes, CallError>> {
+        let class = match (service, lane) {
+            (Service::Pulse | Service::Gossip | Service::Contacts, _) => Class::Control,
+            (_, Lane::Main) => Class::for_data(body.len()),
+            (_, Lane::Bulk) => Class::Bulk,
+        };
+        self.call_in(node, class, service, body, time)
+    }
+
+    pub(crate) async fn call_in(
+        self: &Arc<Self>,
+        node: NodeId,
+        class: Class,
+        service: Service,
+        body: Bytes,
+        time: Duration,
     ) -> Result<Bytes, CallError> {
-        self.link(node, lane)?.call(service, body, time).await
+        let class = if planted::is(Fault::HeartbeatsBehindData) { Class::Main } else { class };
+        let link = self.link(node, class)?;
+        self.calls_sent[service as usize].fetch_add(1, Ordering::Relaxed);
+        let heard = link.bytes_heard();
+        let answer = link.call(service, body, time).await;
+        if answer.is_err() && link.bytes_heard() == heard {
+            self.doubt(node);
+        }
+        answer
+    }
+
+    /// A short election time does not shorten time limits, since they also cover work.
+    pub(crate) fn patience(&self, elections: u32) -> Duration {
+        elections * self.election_time.max(ELECTION_TIME)
+    }
+
+    /// By the name of the service.
+    pub(crate) fn calls_sent(&self) -> BTreeMap<String, u64> {
+        let names = Service::ALL.iter().map(|service| format!("{service:?}").to_lowercase());
+        names.zip(self.calls_sent.iter().map(|count| count.load(Ordering::Relaxed))).collect()
+    }
+
+    /// The version of the protocol on an open link to the node.
+    pub(crate) fn protocol_of(&self, node: NodeId) -> Option<u32> {
+        if node == self.id() {
+            return Some(*self.dialer.versions.end());
+        }
+        let links = lock(&self.links);
+        let own = Class::ALL.iter().filter_map(|class| links.get(&(node, *class)));
+        let greeting = own.filter(|link| !link.is_spent()).find_map(|link| link.greeting())?;
+        Some(greeting.newest_version)
     }
 
     /// Notes the address that a node has given for itself.
@@ -150,26 +228,68 @@ impl Peers {
         self.contacts.borrow().removed.binary_search(&node).is_ok()
     }
 
-    fn link(&self, node: NodeId, lane: Lane) -> Result<Arc<Link>, CallError> {
+    fn address_of(&self, node: NodeId) -> Result<String, CallError> {
+        let address = self.contacts.borrow().addresses.get(&node).cloned();
+        address.ok_or_else(|| CallError::NotTaken(format!("node {node} is unknown")))
+    }
+
+    fn link(self: &Arc<Self>, node: NodeId, class: Class) -> Result<Arc<Link>, CallError> {
         let mut links = lock(&self.links);
-        if let Some(link) = links.get(&(node, lane)).filter(|link| !link.is_spent()) {
+        if let Some(link) = links.get(&(node, class)).filter(|link| !link.is_spent()) {
             return Ok(Arc::clone(link));
         }
-        let address = self.contacts.borrow().addresses.get(&node).cloned();
-        let address =
-            address.ok_or_else(|| CallError::NotTaken(format!("node {node} is unknown")))?;
+        let link = self.open_link(node, self.path_to(node))?;
+        links.insert((node, class), Arc::clone(&link));
+        Ok(link)
+    }
+
+    fn open_link(
+        self: &Arc<Self>,
+        node: NodeId,
+        path: Vec<NodeId>,
+    ) -> Result<Arc<Link>, CallError> {
+        let network = match path.len() {
+            1 => Arc::clone(&self.dialer.network),
+            _ => Arc::new(Tunnel { peers: Arc::clone(self), path }),
+        };
+        let route =
+            Route { network, address: self.address_of(node)?, ping_period: self.patience(1) };
         // The link must outlive the runtime of a caller.
         let _context = self.runtime.enter();
-        let link = Link::open(&self.dialer, address, self.hello(node), Arc::clone(&self.removal));
-        links.insert((node, lane), Arc::clone(&link));
-        Ok(link)
+        Ok(Link::open_on(&self.dialer, route, self.hello(node), Arc::clone(&self.removal)))
+    }
+
+    fn take_links(&self, node: NodeId) -> Vec<Arc<Link>> {
+        let mut links = lock(&self.links);
+        Class::ALL.iter().filter_map(|class| links.remove(&(node, *class))).collect()
+    }
+}
+
+impl Class {
+    const ALL: [Self; 3] = [Self::Control, Self::Main, Self::Bulk];
+
+    pub(crate) fn for_data(bytes: usize) -> Self {
+        if bytes > LARGE_BYTES { Self::Bulk } else { Self::Main }
     }
 }
 
 impl Service {
+    /// In the order of their numbers.
+    const ALL: &[Self] = &[
+        Self::Ping,
+        Self::Raft,
+        Self::Pulse,
+        Self::Gossip,
+        Self::Map,
+        Self::Join,
+        Self::Survey,
+        Self::Application,
+        Self::Visit,
+        Self::Contacts,
+        Self::Path,
+    ];
+
     fn of(number: u32) -> Option<Self> {
-        use Service::{Application, Contacts, Gossip, Join, Map, Ping, Pulse, Raft, Survey, Visit};
-        let all = [Ping, Raft, Pulse, Gossip, Map, Join, Survey, Application, Visit, Contacts];
-        all.into_iter().find(|service| *service as u32 == number)
+        Self::ALL.get(number as usize).copied()
     }
 }

@@ -35,6 +35,11 @@ impl Outbox {
         });
     }
 
+    /// Takes a frame back, unless it has left.
+    pub(super) fn withdraw(&self, id: u64) {
+        lock(&self.0).frames.retain(|frame| frame.id != id);
+    }
+
     /// Lets frames leave.
     pub(super) fn open(&self) {
         self.change(|state| state.is_open = true);

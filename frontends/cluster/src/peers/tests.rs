@@ -43,7 +43,7 @@ async fn gossip(address: &str, dialer: Arc<Dialer>, hello: Hello) -> Result<u32,
 #[tokio::test]
 async fn only_members_with_a_token_are_heard() {
     let address = &listen(dialer(&["new", "old"], VERSIONS)).await;
-    assert_eq!(gossip(address, dialer(&["old"], VERSIONS), member()).await, Ok(1));
+    assert_eq!(gossip(address, dialer(&["old"], VERSIONS), member()).await, Ok(*VERSIONS.end()));
     for (tokens, hello, complaint) in [
         (&[][..], member(), "token"),
         (&["wrong", "old"], member(), "token"),

@@ -94,7 +94,7 @@ impl Groups {
         let start = LogPosition(store.get(LOG_START_KEY).await?.unwrap_or_default());
         let (log, recovered) =
             SharedLog::open(host, &join(directory, LOG_DIRECTORY), start, log_bytes)?;
-        let config = replica::config().validate();
+        let config = replica::config(peers.election_time).validate();
         Ok(Arc::new(Self {
             host: host.clone(),
             store,
@@ -139,6 +139,7 @@ impl Groups {
         }
         self.all().iter().for_each(|replica| replica.spawn(self, Election::AfterTimeout));
         let start = LogPosition(self.store.get(LOG_START_KEY).await?.unwrap_or_default());
+        tokio::spawn(Arc::clone(self).watch_device());
         tokio::spawn(compaction::run(Arc::clone(self), start, log_bytes));
         Ok(())
     }

@@ -12,13 +12,14 @@ use openraft::{ChangeMembers, EmptyNode, ReadPolicy};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::pulse::Pulse;
-use super::replica::{LEASE, Raft, Replica};
+use super::replica::{Raft, Replica};
 use super::types::{self, Command};
+use crate::peers::{ELECTION_TIME, transfer_time};
 use crate::wire::{Members, ReplicaId};
 use crate::{NodeId, lock};
 
-/// A leader that commits nothing for so long makes way for another.
-const STALL_TIME: Duration = Duration::from_secs(10);
+/// A leader that commits nothing for so many election times makes way for another.
+const STALL_ELECTIONS: u32 = 10;
 /// A learner becomes a voter when it lacks no more entries than this.
 const LAG_MAX: u64 = 64;
 
@@ -72,13 +73,13 @@ impl Leadership {
     /// knows which of its own have completed.
     ///
     /// # Errors
-    /// Within about a second, if no majority answers.
+    /// Within about an election time, if no majority answers.
     pub async fn confirm(&self) -> Result<(), Deposed> {
         let started = Instant::now();
         // Not `ensure_linearizable`: in this version of openraft it can wait for ever, for an index
         // that a later leader has cut off.
         let confirmation = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        let linearizer = timeout(2 * LEASE, confirmation).await?.map_err(|_| Deposed)?;
+        let linearizer = timeout(2 * self.lease(), confirmation).await?.map_err(|_| Deposed)?;
         if linearizer.read_log_id().committed_leader_id().term != self.0.term {
             return Err(Deposed);
         }
@@ -92,7 +93,8 @@ impl Leadership {
     /// # Errors
     /// As [`confirm`](Self::confirm).
     pub async fn wake(&self) -> Result<(), Deposed> {
-        let is_awake = lock(&self.0.last_contact).is_some_and(|time| time.elapsed() < LEASE / 2);
+        let is_awake =
+            lock(&self.0.last_contact).is_some_and(|time| time.elapsed() < self.lease() / 2);
         if is_awake { Ok(()) } else { self.confirm().await }
     }
 
@@ -104,10 +106,11 @@ impl Leadership {
     pub async fn propose(&self, command: Bytes) -> Result<(), Deposed> {
         self.wake().await?;
         let started = Instant::now();
+        let time = self.stall_time() + transfer_time(command.len());
         let (responder, applied) = ProgressResponder::complete_only();
         let write = self.0.raft.write(Command(command)).responder(responder);
         write.with_leader(CommittedLeaderId::new(self.0.term)).await.map_err(|_| Deposed)?;
-        let applied = timeout(STALL_TIME, applied).await.inspect_err(|_| self.resign())?;
+        let applied = timeout(time, applied).await.inspect_err(|_| self.resign())?;
         applied.map_err(|_| Deposed)?.map_err(|_| Deposed)?;
         self.note_contact(started);
         Ok(())
@@ -124,8 +127,12 @@ impl Leadership {
         let Some(successor) = self.members().voting().find(|voter| voter.node == node) else {
             return;
         };
-        _ = self.0.raft.trigger().transfer_leader(successor).await;
-        sleep(LEASE).await;
+        // openraft takes no orders while it waits for a device that hangs.
+        let trigger = self.0.raft.trigger();
+        _ = tokio::join!(
+            timeout(self.lease(), trigger.transfer_leader(successor)),
+            sleep(self.lease())
+        );
         // In this version of openraft, a leader whose successor fails takes no more writes.
         self.resign();
         std::future::pending().await
@@ -179,19 +186,51 @@ impl Leadership {
         }
     }
 
+    /// It stays if the others have no majority without it, since no other leader would do better.
+    pub(super) async fn hand_over_if_hung(&self) {
+        let pulse = &self.0.pulse;
+        let mut hangs_since = pulse.hangs_since.subscribe();
+        while hangs_since.wait_for(Option::is_some).await.is_ok() {
+            let members = self.members();
+            let is_fit = |node| node != self.0.replica.id.node && pulse.could_lead(node);
+            let mut successors = members.nodes();
+            successors.retain(|node| is_fit(*node) && self.can_succeed(*node));
+            if members.has_majority(is_fit) && !successors.is_empty() {
+                // The groups of this node spread over the others.
+                self.hand_over(successors[self.0.replica.group as usize % successors.len()]).await;
+            }
+            sleep(self.lease() / 4).await;
+        }
+    }
+
+    /// How long a majority's answer counts.
+    fn lease(&self) -> Duration {
+        self.0.pulse.election_time
+    }
+
+    fn stall_time(&self) -> Duration {
+        STALL_ELECTIONS * self.lease().max(ELECTION_TIME)
+    }
+
     async fn change(
         &self,
         change: ChangeMembers<ReplicaId, EmptyNode>,
     ) -> Result<Placing, Deposed> {
         self.confirm().await?;
-        let changed = timeout(STALL_TIME, self.0.raft.change_membership(change, false)).await?;
+        let changed =
+            timeout(self.stall_time(), self.0.raft.change_membership(change, false)).await?;
         let members = changed.map_err(|_| Deposed)?.membership.as_ref().map(types::members);
         tracing::debug!(group = self.0.replica.group, ?members, "the members have changed");
         // The next step must find these members.
         let is_shown = |it: &openraft::RaftMetrics<_>| {
             Some(types::members(it.membership_config.membership())) == members
         };
-        self.0.raft.wait(Some(LEASE)).metrics(is_shown, "members").await.map_err(|_| Deposed)?;
+        self.0
+            .raft
+            .wait(Some(self.lease()))
+            .metrics(is_shown, "members")
+            .await
+            .map_err(|_| Deposed)?;
         Ok(Placing::UnderWay)
     }
 

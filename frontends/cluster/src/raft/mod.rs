@@ -11,6 +11,7 @@
 //! | `thrift` | the calls that are saved |
 //! | `leadership` | what a leader can do |
 //! | `replica`, `groups` | the life of one replica, and all of a node |
+//! | `watchdog` | a device that hangs |
 
 mod compaction;
 mod groups;
@@ -24,6 +25,7 @@ mod replica;
 mod staging;
 mod thrift;
 mod types;
+mod watchdog;
 
 pub use self::groups::Groups;
 pub(crate) use self::groups::{Admit, directory_exists, prepare_directory};

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use super::machine::{Contents, Image, Machine};
 use super::thrift::{Heartbeats, without_commit_notices};
 use super::types::{self, Types, Vote, io_error};
-use crate::peers::{Lane, Peers, Service};
+use crate::peers::{Class, Peers, Service};
 use crate::wire::raft_request::Request;
 use crate::wire::raft_response::Verdict;
 use crate::wire::{
@@ -96,9 +96,10 @@ impl Outbound {
     }
 
     async fn call_once(&self, vote: Vote, request: Request) -> io::Result<RaftResponse> {
-        let (lane, time) = match request {
-            Request::Image(_) => (Lane::Bulk, INSTALLATION_TIME),
-            _ => (Lane::Main, CALL_TIME),
+        let (class, time) = match &request {
+            Request::Image(_) => (Some(Class::Bulk), INSTALLATION_TIME),
+            Request::Append(_) if !self.is_for_heartbeats => (None, CALL_TIME),
+            _ => (Some(Class::Control), CALL_TIME),
         };
         let body = encode(&RaftRequest {
             group: self.group,
@@ -106,7 +107,8 @@ impl Outbound {
             vote: Some(types::stored_vote(vote)),
             request: Some(request),
         });
-        let answer = self.peers.call(self.to.node, lane, Service::Raft, body, time).await;
+        let class = class.unwrap_or(Class::for_data(body.len()));
+        let answer = self.peers.call_in(self.to.node, class, Service::Raft, body, time).await;
         decode(answer.map_err(io::Error::other)?).map_err(io_error)
     }
 

@@ -14,15 +14,16 @@ use std::time::Duration;
 
 use ferrokit_engine::Random;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::peers::{Lane, Peers, Service};
 use crate::wire::{self, Claim, Claims, Members, PulseAnswer, ReplicaId, decode, encode};
 use crate::{GroupId, NodeId, lock};
 
+/// It does not follow the election time, so that the nodes may differ in that.
 const PERIOD: Duration = Duration::from_millis(200);
-/// After so long without a pulse, a node's claims lapse.
-pub(super) const SILENCE: Duration = Duration::from_secs(1);
+/// A node that follows no group of this one gets the pulse for so long, as leaders often return.
+const LINGER: Duration = Duration::from_secs(5);
 /// Changes within this time share a pulse.
 const GATHERING: Duration = Duration::from_millis(10);
 
@@ -36,15 +37,22 @@ pub(super) type Contact = BTreeMap<NodeId, u64>;
 pub(super) struct Pulse {
     pub(super) heard: watch::Sender<Heard>,
     pub(super) contact: watch::Sender<Contact>,
+    /// After so long without a pulse, a node's claims lapse.
+    pub(super) election_time: Duration,
+    /// Set while this node's device hangs.
+    pub(super) hangs_since: watch::Sender<Option<Instant>>,
     peers: Arc<Peers>,
+    /// All beats fall on one grid from then on, so that they share a wake-up.
+    started: Instant,
     /// The groups that this node leads, with their terms.
     led: Mutex<BTreeMap<GroupId, (u64, Members)>>,
     /// Rises when the claims may have changed. It begins at a random number, as the epoch does.
-    version: watch::Sender<u64>,
+    version: AtomicU64,
     epoch: AtomicU64,
-    /// The nodes that are about to stop. This one may be among them.
+    /// The nodes that are about to stop, or cannot lead for another reason. This one may be among them.
     pub(super) draining: Mutex<BTreeSet<NodeId>>,
-    receivers: Mutex<BTreeSet<NodeId>>,
+    /// The version of the claims for each node that has ever had one.
+    receivers: Mutex<BTreeMap<NodeId, watch::Sender<u64>>>,
     /// The version and the time of each node's last pulse. Locked before `heard`.
     arrivals: Mutex<BTreeMap<NodeId, (u64, Instant)>>,
 }
@@ -72,9 +80,12 @@ impl Pulse {
         let pulse = Arc::new(Self {
             heard: watch::Sender::default(),
             contact: watch::Sender::default(),
+            election_time: peers.election_time,
+            hangs_since: watch::Sender::default(),
             peers,
+            started: Instant::now(),
             led: Mutex::default(),
-            version: watch::Sender::new(random.next_u64() / 2 + 1),
+            version: AtomicU64::new(random.next_u64() / 2 + 1),
             epoch: random.next_u64().into(),
             draining: Mutex::default(),
             receivers: Mutex::default(),
@@ -85,18 +96,23 @@ impl Pulse {
     }
 
     pub(super) fn claim(self: &Arc<Self>, group: GroupId, term: u64, members: Members) {
-        for node in members.nodes() {
-            if node != self.peers.id() && lock(&self.receivers).insert(node) {
-                tokio::spawn(Arc::clone(self).beat(node));
+        let mut nodes = members.nodes();
+        for node in nodes.iter().copied().filter(|node| *node != self.peers.id()) {
+            if let Entry::Vacant(vacancy) = lock(&self.receivers).entry(node) {
+                let versions = vacancy.insert(watch::Sender::new(self.next_version())).subscribe();
+                tokio::spawn(Arc::clone(self).beat(node, versions));
             }
         }
-        lock(&self.led).insert(group, (term, members));
-        self.note_change();
+        let former = lock(&self.led).insert(group, (term, members));
+        nodes.extend(former.iter().flat_map(|(_, members)| members.nodes()));
+        self.note_change(&nodes);
     }
 
     pub(super) fn disclaim(&self, group: GroupId) {
-        lock(&self.led).remove(&group);
-        self.note_change();
+        let former = lock(&self.led).remove(&group);
+        if let Some((_, members)) = former {
+            self.note_change(&members.nodes());
+        }
     }
 
     /// Whether this node leads the group, and a majority of it answers.
@@ -136,12 +152,29 @@ impl Pulse {
             }
             (None, _) => {}
         }
-        let is_draining = lock(&self.draining).contains(&self.peers.id());
+        let is_draining =
+            lock(&self.draining).contains(&self.peers.id()) || self.hangs_since.borrow().is_some();
         PulseAnswer { version, epoch: self.epoch.load(Ordering::Relaxed), is_draining }
     }
 
-    fn note_change(&self) {
-        self.version.send_modify(|version| *version += 1);
+    fn next_version(&self) -> u64 {
+        self.version.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn note_change(&self, nodes: &[NodeId]) {
+        let receivers = lock(&self.receivers);
+        for version in nodes.iter().filter_map(|node| receivers.get(node)) {
+            version.send_replace(self.next_version());
+        }
+    }
+
+    /// The nodes of the groups that this node leads and `node` follows.
+    fn fellows_of(&self, node: NodeId) -> Vec<NodeId> {
+        let led = lock(&self.led);
+        let groups = led.values().map(|(_, members)| members);
+        let common = groups.filter(|members| members.replicas().any(|it| it.node == node));
+        let nodes: BTreeSet<_> = common.flat_map(Members::replicas).map(|it| it.node).collect();
+        nodes.into_iter().collect()
     }
 
     fn reaches(&self, members: &Members) -> bool {
@@ -159,29 +192,49 @@ impl Pulse {
         Claims { groups: led.iter().filter_map(claim).collect() }
     }
 
-    async fn beat(self: Arc<Self>, node: NodeId) {
-        let mut versions = self.version.subscribe();
+    async fn beat(self: Arc<Self>, node: NodeId, mut versions: watch::Receiver<u64>) {
         let mut delivered = 0;
+        // When to check whether the node still follows a group.
+        let mut review = Some(Instant::now() + LINGER);
         while !self.peers.is_removed(node) {
             let version = *versions.borrow_and_update();
-            // A node that does not answer gets no list, which would cost as much as it is long.
-            let is_due = delivered != version && self.answers(node);
-            let claims = is_due.then(|| self.claims_for(node));
-            let body = encode(&wire::Pulse { version, claims });
-            let answer = self.peers.call(node, Lane::Main, Service::Pulse, body, SILENCE).await;
-            let answer: Option<PulseAnswer> = answer.ok().and_then(|body| decode(body).ok());
-            delivered = answer.map_or(0, |answer| answer.version);
-            match answer.is_some_and(|answer| answer.is_draining) {
-                true => lock(&self.draining).insert(node),
-                false => lock(&self.draining).remove(&node),
-            };
-            self.note_contact(node, answer.map(|answer| answer.epoch));
-            if answer.is_none() || delivered == version {
-                _ = timeout(PERIOD, versions.changed()).await;
+            let answer = self.send(node, version, delivered).await;
+            delivered = answer.unwrap_or(0);
+            let is_due = review.take_if(|time| *time <= Instant::now()).is_some();
+            if is_due && self.fellows_of(node).is_empty() {
+                self.note_contact(node, None);
+                _ = versions.changed().await;
+            } else if answer.is_none_or(|delivered| delivered == version)
+                && timeout_at(self.next_beat(), versions.changed()).await.is_err()
+            {
+                continue;
             }
+            review = Some(Instant::now() + LINGER);
             sleep(GATHERING).await;
         }
         self.note_contact(node, None);
+    }
+
+    /// Returns the version that the node has now.
+    async fn send(&self, node: NodeId, version: u64, delivered: u64) -> Option<u64> {
+        // A node that does not answer gets no list, which would cost as much as it is long.
+        let is_due = delivered != version && self.answers(node);
+        let claims = is_due.then(|| self.claims_for(node));
+        let body = encode(&wire::Pulse { version, claims });
+        let call = self.peers.call(node, Lane::Main, Service::Pulse, body, self.election_time);
+        let answer: Option<PulseAnswer> = call.await.ok().and_then(|body| decode(body).ok());
+        match answer.is_some_and(|answer| answer.is_draining) {
+            true => lock(&self.draining).insert(node),
+            false => lock(&self.draining).remove(&node),
+        };
+        self.note_contact(node, answer.map(|answer| answer.epoch));
+        answer.map(|answer| answer.version)
+    }
+
+    fn next_beat(&self) -> Instant {
+        let now = Instant::now();
+        let since_last = (now - self.started).as_nanos() % PERIOD.as_nanos();
+        now + (PERIOD - Duration::from_nanos(since_last as u64))
     }
 
     fn note_contact(&self, node: NodeId, epoch: Option<u64>) {
@@ -190,16 +243,16 @@ impl Pulse {
             None => contact.remove(&node).is_some(),
         });
         if has_changed {
-            self.note_change();
+            self.note_change(&self.fellows_of(node));
         }
     }
 
     async fn expire_claims(self: Arc<Self>) {
         loop {
             let oldest = lock(&self.arrivals).values().map(|(_, time)| *time).min();
-            sleep_until(oldest.unwrap_or_else(Instant::now) + SILENCE).await;
+            sleep_until(oldest.unwrap_or_else(Instant::now) + self.election_time).await;
             let mut arrivals = lock(&self.arrivals);
-            arrivals.retain(|_, (_, time)| time.elapsed() < SILENCE);
+            arrivals.retain(|_, (_, time)| time.elapsed() < self.election_time);
             self.heard.send_if_modified(|Heard(heard)| {
                 let before = heard.len();
                 heard.retain(|node, _| arrivals.contains_key(node));

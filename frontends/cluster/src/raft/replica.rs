@@ -15,17 +15,12 @@ use super::leadership::Leadership;
 use super::log::ReplicaLog;
 use super::machine::{Machine, StateMachine};
 use super::outbound::{Followers, Outbound};
-use super::pulse::{Heard, Pulse, SILENCE};
+use super::pulse::{Heard, Pulse};
 use super::staging::{Stage, Staged};
 use super::types::{self, Types};
 use crate::wire::{ReplicaId, ReplicaReport};
 use crate::{GroupId, lock};
 
-/// How long a majority's answer counts. It also limits the wait for a vote or a read index.
-pub(super) const LEASE: Duration = SILENCE;
-/// The pause before an election is one to three times this. It grows with each one that fails.
-const ELECTION_PAUSE: Duration = Duration::from_millis(100);
-const ELECTION_PAUSE_MAX: Duration = Duration::from_millis(600);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_LEADING: Duration = Duration::from_millis(50);
 /// How often a replica without a leader asks whether it is still needed.
@@ -53,8 +48,9 @@ pub(super) struct Replica {
 /// Withdraws the claim to a group.
 struct Claimed<'a>(&'a Pulse, GroupId);
 
-pub(super) fn config() -> openraft::Config {
-    let lease_ms = LEASE.as_millis() as u64;
+/// A majority's answer counts for the election time, which also limits the wait for a vote or a read index.
+pub(super) fn config(election_time: Duration) -> openraft::Config {
+    let lease_ms = election_time.as_millis() as u64;
     openraft::Config {
         // The pulse replaces heartbeats and election timers. These times remain as limits of calls.
         enable_tick: false,
@@ -75,6 +71,12 @@ pub(super) fn config() -> openraft::Config {
         backoff: "50ms 100ms ...1s".into(),
         ..openraft::Config::default()
     }
+}
+
+/// The least pause before an election, after so many that have failed. Chance makes it up to three times that.
+fn election_pause(election_time: Duration, failures: u32) -> Duration {
+    let grown = (0..failures.min(8)).fold(election_time, |pause, _| pause * 5 / 4);
+    grown / 10
 }
 
 /// When a replica that starts stands for election.
@@ -220,15 +222,15 @@ impl Replica {
         if election == Election::AtOnce || is_alone {
             _ = raft.trigger().elect(false).await;
         }
-        let mut pause = ELECTION_PAUSE;
+        let mut failures = 0;
         loop {
             let current = metrics.borrow_watched().clone();
             let term = current.vote.leader_id().term;
             let role = async {
                 if current.state != ServerState::Leader {
-                    return self.follow(groups, raft, term, &mut pause).await;
+                    return self.follow(groups, raft, term, &mut failures).await;
                 }
-                pause = ELECTION_PAUSE;
+                failures = 0;
                 self.lead(groups, raft, term).await;
             };
             let next =
@@ -267,6 +269,7 @@ impl Replica {
         tokio::select! {
             () = work => {}
             () = self.step_down_if_alone(&groups.pulse, &leadership) => {}
+            () = leadership.hand_over_if_hung() => {}
             () = self.keep_claim(&groups.pulse, raft, &leadership) => {}
         }
     }
@@ -300,19 +303,20 @@ impl Replica {
     }
 
     /// Stands for election while no leader's pulse comes.
-    async fn follow(&self, groups: &Arc<Groups>, raft: &Raft, term: u64, pause: &mut Duration) {
+    async fn follow(&self, groups: &Arc<Groups>, raft: &Raft, term: u64, failures: &mut u32) {
         let mut heard = groups.pulse.heard.subscribe();
         let is_led = |heard: &Heard| heard.leader_of(self.group, self.id, term).is_some();
         loop {
             if is_led(&heard.borrow()) {
-                *pause = ELECTION_PAUSE;
+                *failures = 0;
                 _ = heard.wait_for(|heard| !is_led(heard)).await;
             }
             let campaign = async {
                 loop {
                     let chance = (groups.host.env.random.next_u64() % 1000) as u32;
-                    sleep(*pause + *pause * chance / 500).await;
-                    *pause = (*pause * 5 / 4).min(ELECTION_PAUSE_MAX);
+                    let pause = election_pause(groups.peers.election_time, *failures);
+                    sleep(pause + pause * chance / 500).await;
+                    *failures = failures.saturating_add(1);
                     _ = raft.trigger().elect(true).await;
                 }
             };
@@ -358,7 +362,7 @@ impl Replica {
         };
         loop {
             if is_alone() {
-                sleep(DOUBT_PERIOD).await;
+                sleep(2 * pulse.election_time).await;
                 if is_alone() {
                     self.restart.notify_waiters();
                 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ferrokit_cluster::wire::{Applied, Member, ReplicaId, decode, encode};
 use ferrokit_cluster::{
     Application, Catalog, Cluster, Condition, Founding, GroupId, Incoming, Machine, MapLeader,
-    MapSession, Network, NodeId, Security,
+    MapSession, Network, NodeId, Options, Security,
 };
 use ferrokit_engine::{Durability, Error, KeyspaceId, Result, WriteBatch};
 use ferrokit_mvcc::ViewOptions;
@@ -198,7 +198,9 @@ impl Opened {
                 "the store has data: bootstrap it as a first node, or join with an empty one",
             ));
         }
-        let cluster = Cluster::open(&self.host, config).await?;
+        let mut options = Options::default();
+        options.election_time = self.config.election_time;
+        let cluster = Cluster::open_with(&self.host, config, options).await?;
         if self.store.format == Format::Standalone {
             let mut batch = WriteBatch::new();
             self.store.mark_as_clustered(&mut batch);

@@ -45,6 +45,9 @@ pub(crate) struct ClusterOptions {
     /// How long a node is silent before its replicas are made again elsewhere [default: 5s]
     #[arg(long, value_name = "TIME")]
     failure_timeout: Option<Time>,
+    /// How long a leader is silent before another is elected, from 500ms to 10s [default: 1s]
+    #[arg(long, value_name = "TIME")]
+    election_time: Option<Time>,
     /// The size at which a range splits [default: 64MiB]
     #[arg(long, value_name = "SIZE")]
     range_bytes: Option<Size>,
@@ -80,6 +83,7 @@ impl ClusterOptions {
         }
         config.tls = self.tls()?;
         config.failure_timeout = self.failure_timeout.map_or(config.failure_timeout, |it| it.0);
+        config.election_time = self.election_time.map_or(config.election_time, |it| it.0);
         config.range_bytes = self.range_bytes.map_or(config.range_bytes, |it| it.0 as u64);
         config.range_load = self.range_load.unwrap_or(config.range_load);
         config.merge_delay = self.merge_delay.map_or(config.merge_delay, |it| it.0);

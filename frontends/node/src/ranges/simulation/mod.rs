@@ -5,7 +5,10 @@
 //! and tokio draw numbers of their own, so a failure may need a few tries to come again.
 
 mod impatient;
+mod liveness;
+mod network;
 pub(super) mod planted;
+mod progress;
 mod scale;
 mod scenarios;
 mod schedule;

@@ -1,25 +1,57 @@
 //! One random schedule: the workloads run while nodes, links, disks and clocks fail, and ranges split,
-//! merge and move. Then all is mended, and the history is checked.
+//! merge and move. Then all is mended, and the cluster must make progress. Last comes a *trial*: a fault
+//! that stays, and which the cluster must overcome by itself. In the end the history is checked.
+//!
+//! The seed chooses the trial. `FERROKIT_TRIAL=NAME` fixes it.
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use ferrokit_cluster::planted::{Fault, PLANTED};
 use ferrokit_conformance::Rng;
 use ferrokit_engine::{Clock, ErrorKind, KeyspaceId, UnixMillis};
 use ferrokit_storage::sim::CrashMode;
 use futures_util::future::join_all;
 
 use super::impatient::Impatient;
+use super::progress::Verdict;
 use super::workload::{Api, Run, key};
 use super::world::{Nodes, World, name};
-use super::{await_health, small_ranges};
+use super::{TRIES_MAX, await_health, first_seed, small_ranges, variable};
+use crate::lock;
 use crate::ranges::Boundary;
 
 const FAULTS: usize = 8;
 const CAPACITY_BYTES: u64 = 8 << 30;
 
-/// Returns the number of commits, or how the history is wrong.
+/// It begins on a healthy cluster under load, and may leave its fault for [`mend`].
+type Trial = fn(&mut World, &mut Rng) -> Verdict;
+
+pub(super) const TRIALS: &[(&str, Trial)] = &[
+    ("cut links", World::endure_cut_links),
+    ("slow links", World::endure_slow_links),
+    ("hung device", World::endure_hung_device),
+    ("replacement", World::endure_replacement),
+];
+
+/// Returns the number of commits, or which promise is broken.
 pub(super) fn run(seed: u64) -> Result<usize, String> {
+    let (trial, _) = TRIALS[seed as usize % TRIALS.len()];
+    run_with(seed, &variable("FERROKIT_TRIAL").unwrap_or(trial.to_owned()))
+}
+
+/// Puts a fault back, and runs the schedules that end in this trial until one fails.
+pub(super) fn find(fault: Fault, trial: &str) {
+    PLANTED.set(Some(fault));
+    let first = first_seed();
+    let (seed, why) = (first..first + TRIES_MAX)
+        .find_map(|seed| Some((seed, run_with(seed, trial).err()?)))
+        .expect("no schedule has found the fault");
+    println!("{fault:?} was found by schedule {}: {why:.300}", seed - first + 1);
+}
+
+fn run_with(seed: u64, trial: &str) -> Result<usize, String> {
+    let (_, endure) = TRIALS.iter().find(|(name, _)| *name == trial).expect("an unknown trial");
     let mut rng = Rng::new(seed);
     let (replicas, count) = [(3, 3), (3, 4), (3, 5), (5, 5)][rng.below(4)];
     let mut world = World::new(seed, replicas, small_ranges());
@@ -50,20 +82,33 @@ pub(super) fn run(seed: u64) -> Result<usize, String> {
         }
         world.pass(Duration::from_millis([100, 400, 1500, 2500][rng.below(4)]));
         if rng.below(4) > 0 {
-            mend(&mut world, count);
+            mend(&mut world);
         }
     }
-    // A node that was starting on a full disk needs a second try.
-    mend(&mut world, count);
-    world.pass(Duration::from_millis(300));
+    settle(&mut world).map_err(|why| format!("after the faults: {why}"))?;
+    tracing::info!(trial, time = ?world.sim.elapsed(), "a trial");
+    endure(&mut world, &mut rng).map_err(|why| format!("in the trial {trial:?}: {why}"))?;
     run.is_ending.set(true);
-    world.until(|nodes| {
-        nodes.0.borrow().iter().all(|it| it.running.is_some() || it.refusal.is_some())
-    });
-    mend(&mut world, count);
+    settle(&mut world).map_err(|why| format!("after the trial {trial:?}: {why}"))?;
     world.until(|_| clients.iter().all(|client| client.borrow().is_some()));
-    await_health(&mut world, 0);
     world.run(async move |nodes| run.check(&nodes).await.map(|()| run.commits()))
+}
+
+/// Mends all faults, and demands progress.
+fn settle(world: &mut World) -> Verdict {
+    // A node that was starting on a full disk needs a second try.
+    for _ in 0..2 {
+        mend(world);
+        world.until(|nodes| {
+            nodes
+                .0
+                .borrow()
+                .iter()
+                .all(|it| it.is_retired || it.running.is_some() || it.refusal.is_some())
+        });
+    }
+    world.demand_writes(&world.members())?;
+    world.demand_voters()
 }
 
 /// Asks a node that is cut off for new writes, while the others have new leaders and its own have not
@@ -82,7 +127,7 @@ fn strike(world: &mut World, rng: &mut Rng, count: usize) -> Option<usize> {
     let other = (node + 1 + rng.below(count - 1)) % count;
     let others = (0..count).filter(|it| *it != node);
     let machine = world.nodes.0.borrow()[node].machine.clone();
-    let kind = rng.below(14);
+    let kind = rng.below(15);
     tracing::info!(node, other, kind, time = ?world.sim.elapsed(), "a fault");
     match kind {
         0 => world.kill(node, CrashMode::ProcessKill),
@@ -99,8 +144,9 @@ fn strike(world: &mut World, rng: &mut Rng, count: usize) -> Option<usize> {
         10 => machine
             .clock()
             .set_wall(UnixMillis(machine.clock().now().0 + rng.below(1_200_000) as u64 - 600_000)),
+        11 => world.throttle(node, other, 20_000 << rng.below(5)),
         _ => {
-            let boundary = if kind < 13 { Boundary::Pinned } else { Boundary::Free };
+            let boundary = if kind < 14 { Boundary::Pinned } else { Boundary::Free };
             let key = key(["away", "bank", "count", "list", "seat"][rng.below(5)], rng.below(8));
             let nodes = world.nodes.clone();
             world.spawn(async move {
@@ -116,12 +162,14 @@ fn strike(world: &mut World, rng: &mut Rng, count: usize) -> Option<usize> {
     matches!(kind, 4 | 5).then_some(node)
 }
 
-fn mend(world: &mut World, count: usize) {
+fn mend(world: &mut World) {
+    lock(&world.rates).clear();
     let now = UnixMillis(world.run(async |nodes| nodes.now_ms()));
-    for node in 0..count {
+    for node in world.members() {
         (0..node).for_each(|other| world.sim.repair(name(node), name(other)));
         let refusal = {
-            let node = &world.nodes.0.borrow()[node];
+            let node = &mut world.nodes.0.borrow_mut()[node];
+            node.stalls_until = Duration::ZERO;
             node.machine.set_capacity_bytes(CAPACITY_BYTES);
             node.machine.clock().set_wall(now);
             node.refusal.clone()

@@ -1,26 +1,26 @@
 //! [`World`]: whole nodes on turmoil's network and clock, with simulated disks.
 
 use std::cell::RefCell;
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_cluster::{Network, Socket};
+use ferrokit_cluster::Socket;
 use ferrokit_engine::{Clock, Error};
 use ferrokit_proto::v1::node_server::Node as _;
 use ferrokit_proto::v1::{BackupRequest, CommitRequest, GetRangeRequest, GetRequest, KeyValue};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
-use futures_util::future::BoxFuture;
 use futures_util::{TryStreamExt, stream};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tonic::{Request, Result, Status};
-use turmoil::net::{TcpListener, TcpStream};
+use turmoil::net::TcpListener;
 
+use super::network::{Rates, Turmoil};
 use super::workload::Api;
 use crate::config::{ClusterConfig, Config};
+use crate::lock;
 use crate::monitor::Monitor;
 use crate::proxy::Proxy;
 use crate::ranges::{Bound, Opened, Ranges};
@@ -35,6 +35,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 pub(super) struct World {
     pub(super) sim: turmoil::Sim<'static>,
     pub(super) nodes: Nodes,
+    pub(super) rates: Rates,
     seed: u64,
     template: ClusterConfig,
     replicas: u32,
@@ -48,6 +49,9 @@ pub(super) struct Node {
     pub(super) config: ClusterConfig,
     /// Until then its disk does nothing in the background.
     pub(super) stalls_until: Duration,
+    /// It has stopped for good.
+    pub(super) is_retired: bool,
+    network: Arc<Turmoil>,
     pub(super) refusal: Option<Error>,
     pub(super) running: Option<Running>,
 }
@@ -59,17 +63,8 @@ pub(super) struct Running {
     runtime: Handle,
 }
 
-struct Turmoil;
-
 pub(super) fn name(node: usize) -> String {
     format!("n{node}")
-}
-
-impl Network for Turmoil {
-    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> {
-        let address = address.to_owned();
-        Box::pin(async move { Ok(Box::new(TcpStream::connect(address).await?) as _) })
-    }
 }
 
 impl World {
@@ -81,11 +76,20 @@ impl World {
             .tcp_capacity(1 << 14)
             .simulation_duration(Duration::MAX);
         let sim = builder.min_message_latency(Duration::ZERO).max_message_latency(3 * TICK).build();
-        Self { sim, nodes: Nodes::default(), seed, template, replicas }
+        Self { sim, nodes: Nodes::default(), rates: Rates::default(), seed, template, replicas }
     }
 
     /// Starts a node with an empty disk. The first founds the cluster.
     pub(super) fn add(&mut self, change: impl FnOnce(&mut ClusterConfig)) -> usize {
+        let index = self.launch(change);
+        self.until(|nodes| {
+            nodes.running(index).is_some() || nodes.0.borrow()[index].refusal.is_some()
+        });
+        index
+    }
+
+    /// Like [`add`](Self::add), but it does not wait for the node.
+    pub(super) fn launch(&mut self, change: impl FnOnce(&mut ClusterConfig)) -> usize {
         let index = self.nodes.0.borrow().len();
         let mut config = self.template.clone();
         config.peer_address = Some(format!("{}:{PORT}", name(index)));
@@ -96,6 +100,8 @@ impl World {
             machine,
             config,
             stalls_until: Duration::ZERO,
+            is_retired: false,
+            network: Arc::new(Turmoil { host: name(index), rates: Arc::clone(&self.rates) }),
             refusal: None,
             running: None,
         });
@@ -108,9 +114,6 @@ impl World {
                 Ok(())
             }
         });
-        self.until(|nodes| {
-            nodes.running(index).is_some() || nodes.0.borrow()[index].refusal.is_some()
-        });
         index
     }
 
@@ -121,6 +124,23 @@ impl World {
         node.machine = machine;
         node.running = None;
         node.refusal = None;
+    }
+
+    pub(super) fn retire(&mut self, node: usize) {
+        self.kill(node, CrashMode::ProcessKill);
+        self.nodes.0.borrow_mut()[node].is_retired = true;
+    }
+
+    /// The nodes that are not retired.
+    pub(super) fn members(&self) -> Vec<usize> {
+        let nodes = self.nodes.0.borrow();
+        (0..nodes.len()).filter(|node| !nodes[*node].is_retired).collect()
+    }
+
+    /// Limits each connection between two nodes to so many bytes a second.
+    pub(super) fn throttle(&mut self, node: usize, other: usize, rate: u32) {
+        lock(&self.rates).insert((name(node), name(other)), rate);
+        lock(&self.rates).insert((name(other), name(node)), rate);
     }
 
     pub(super) fn restart(&mut self, node: usize) {
@@ -205,7 +225,7 @@ impl Nodes {
             .map_err(|_| Status::unavailable("the node has crashed"))?
     }
 
-    fn print_replicas(&self) {
+    pub(super) fn print_replicas(&self) {
         for (index, node) in self.0.borrow().iter().enumerate() {
             println!("{}: refusal {:?}", name(index), node.refusal);
             for report in node.running.iter().flat_map(|it| it.ranges.0.cluster.groups().reports())
@@ -246,16 +266,17 @@ impl Nodes {
         let cluster = self.0.borrow()[index].config.clone();
         let config =
             Config { engine: ENGINE.into(), cluster: Some(cluster.clone()), ..Config::default() };
+        let network = Arc::clone(&self.0.borrow()[index].network);
         let bound = Bound { clients: config.listen[0], peers: cluster.peer_listen };
         let opened = Opened::open(&host, &config, &cluster)?;
         if cluster.join.is_empty() && !host.fs.exists("/data/raft")? {
-            opened.bootstrap(Arc::new(Turmoil), bound, replicas, 1000).await?;
+            opened.bootstrap(network.clone(), bound, replicas, 1000).await?;
         }
         let listener = TcpListener::bind(("0.0.0.0", PORT)).await.unwrap();
         let incoming = stream::unfold(listener, |listener| async {
             Some((Box::new(listener.accept().await.ok()?.0) as Box<dyn Socket>, listener))
         });
-        let ranges = opened.start(Arc::new(Turmoil), Box::pin(incoming), bound).await?;
+        let ranges = opened.start(network, Box::pin(incoming), bound).await?;
         let backend = Arc::new(ranges.clone());
         let budget = Arc::new(Budget::new(&config));
         let monitor =
@@ -302,7 +323,9 @@ impl Api for Nodes {
     async fn backup(&self, node: usize) -> Result<Vec<KeyValue>> {
         let request = Request::new(BackupRequest::default());
         let read = |it: Running| async move {
-            it.proxy.backup(request).await?.into_inner().map_ok(|it| it.entries).try_concat().await
+            let pages = it.proxy.backup(request).await?.into_inner();
+            let of_user = pages.try_filter(|page| std::future::ready(page.namespace == 0));
+            of_user.map_ok(|it| it.entries).try_concat().await
         };
         self.on(node, read).await
     }
