@@ -3,6 +3,23 @@
 use std::error::Error;
 use std::path::PathBuf;
 
+use prost_build::{Config, Service, ServiceGenerator};
+
+/// Gives the methods of `Cluster` defaults, so that a new call breaks no implementation of its trait.
+/// In the other services, defaults would change the types of the streams.
+struct Services;
+
+impl ServiceGenerator for Services {
+    fn generate(&mut self, service: Service, code: &mut String) {
+        tonic_prost_build::configure()
+            .build_transport(false)
+            .codec_path("crate::codec::Codec")
+            .generate_default_stubs(service.name == "Cluster")
+            .service_generator()
+            .generate(service, code);
+    }
+}
+
 #[expect(clippy::disallowed_methods, reason = "a build script writes real files")]
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
@@ -11,11 +28,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.include_source_info(true).open_files(files)?;
     let directory = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
     std::fs::write(directory.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
-    tonic_prost_build::configure()
-        .build_transport(false)
-        .bytes(".")
-        .btree_map(".")
-        .codec_path("crate::codec::Codec")
+    Config::new()
+        .bytes(["."])
+        .btree_map(["."])
+        .service_generator(Box::new(Services))
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

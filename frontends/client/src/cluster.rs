@@ -1,7 +1,8 @@
 //! The commands of a cluster's operator. Each may arrive twice without harm, so each is resent.
 
 use ferrokit_proto::v1::{
-    DecommissionRequest, DescribeRequest, MergeRequest, Position, RecoverRequest, SplitRequest,
+    CancelDecommissionRequest, DecommissionRequest, DescribeRequest, MergeRequest, Position,
+    RecoverRequest, RecoverResponse, SetReplicasRequest, SplitRequest,
 };
 
 use crate::client::Client;
@@ -43,16 +44,42 @@ impl Client {
     }
 
     /// Begins to move all replicas off a node. Then the node is removed for good.
+    /// It is refused if too few nodes could take the replicas.
     pub async fn decommission(&self, node: u64) -> Result<()> {
-        command!(self.pool, decommission, DecommissionRequest { node }).map(drop)
+        command!(self.pool, decommission, DecommissionRequest { node, force: false }).map(drop)
+    }
+
+    /// Like [`decommission`](Self::decommission), even if groups are left with fewer replicas.
+    pub async fn force_decommission(&self, node: u64) -> Result<()> {
+        command!(self.pool, decommission, DecommissionRequest { node, force: true }).map(drop)
+    }
+
+    /// Keeps a node that is leaving, and is not removed yet.
+    pub async fn cancel_decommission(&self, node: u64) -> Result<()> {
+        command!(self.pool, cancel_decommission, CancelDecommissionRequest { node }).map(drop)
+    }
+
+    /// Raises the replicas of each group to 3, 5 or 7, if there are nodes for them. The groups follow
+    /// in the background.
+    pub async fn set_replicas(&self, replicas: u32) -> Result<()> {
+        command!(self.pool, set_replicas, SetReplicasRequest { replicas, force: false }).map(drop)
+    }
+
+    /// Like [`set_replicas`](Self::set_replicas), also to a lower number, or with too few nodes.
+    pub async fn force_replicas(&self, replicas: u32) -> Result<()> {
+        command!(self.pool, set_replicas, SetReplicasRequest { replicas, force: true }).map(drop)
     }
 
     /// Goes on without nodes that are lost for good, although they were a majority. Returns the
     /// groups that had lost their majority. Acknowledged commits that only those nodes had are
     /// lost, and so may be parts of transactions.
     pub async fn recover(&self, lost: &[u64]) -> Result<Vec<u64>> {
-        let request = RecoverRequest { lost: lost.to_vec() };
-        Ok(command!(self.pool, recover, request)?.groups)
+        Ok(self.recover_with_report(lost).await?.groups)
+    }
+
+    /// Like [`recover`](Self::recover), and also returns the ranges that may be affected.
+    pub async fn recover_with_report(&self, lost: &[u64]) -> Result<RecoverResponse> {
+        command!(self.pool, recover, RecoverRequest { lost: lost.to_vec() })
     }
 
     fn position(&self, key: &[u8]) -> Result<Position> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,16 +13,18 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::async_trait;
 
+use crate::census::CensusState;
 use crate::discovery::{Leads, introduce};
 use crate::founding::{CONTACTS_KEY, IDENTITY_KEY, join, refusal};
 use crate::gossip::Gossip;
-use crate::metadata::{Maps, Officers};
+use crate::metadata::{Maps, Officers, UNKNOWN_REQUEST};
 use crate::peers::{self, Dialer, ELECTION_TIME, Handler, Peers, Service, VERSIONS};
 use crate::raft::{Admit, directory_exists};
 use crate::store::Store;
 use crate::wire::map_request::Request;
 use crate::wire::map_response::Response;
-use crate::wire::{Contacts, Identity, MapResponse, Member, ReplicaId, decode, encode};
+use crate::wire::order::Action;
+use crate::wire::{Contacts, Identity, MapResponse, Member, Order, ReplicaId, decode, encode};
 use crate::{
     CallError, Catalog, Condition, GroupId, Groups, Incoming, Lane, Liveness, METADATA, Machine,
     MapError, MapLeader, MapSession, Network, NodeId, Security, lock,
@@ -121,7 +123,8 @@ pub struct Cluster {
     pub(crate) peers: Arc<Peers>,
     pub(crate) groups: Arc<Groups>,
     gossip: Arc<Gossip>,
-    maps: Arc<Maps>,
+    pub(crate) maps: Arc<Maps>,
+    pub(crate) census: Mutex<CensusState>,
     config: Config,
     hints: Vec<String>,
     /// Greater than in any earlier run of the node.
@@ -250,6 +253,7 @@ impl Cluster {
             groups,
             gossip,
             maps: Arc::new(maps),
+            census: Mutex::default(),
             config,
             hints,
             run,
@@ -381,12 +385,30 @@ impl Cluster {
         self.maps.ask(group, Request::Application(request)).await
     }
 
-    /// Marks a node as leaving. It is removed once its replicas are elsewhere.
+    /// Marks a node as leaving. It is removed once its replicas are elsewhere. Groups shrink if too
+    /// few nodes are left, which [`order`](Self::order) prevents.
     ///
     /// # Errors
     /// `Refused` for an unknown node, and for the last one with a role.
     pub async fn decommission(&self, node: NodeId) -> Result<(), MapError> {
         self.maps.ask(METADATA, Request::Decommission(node)).await.map(drop)
+    }
+
+    /// Carries out a command of the operator.
+    ///
+    /// # Errors
+    /// `Refused` if it would leave fewer replicas and is not forced, or if the leader does not know it.
+    pub async fn order(&self, order: Order) -> Result<(), MapError> {
+        // Leaders of all releases know this form.
+        if let (Some(Action::Decommission(node)), true) = (order.action, order.is_forced) {
+            return self.decommission(node).await;
+        }
+        match self.maps.ask(METADATA, Request::Order(order)).await {
+            Err(MapError::Refused(why)) if why == UNKNOWN_REQUEST => Err(MapError::Refused(
+                "the controller's leader runs an older release, which takes only a forced decommission: finish the upgrade first".into(),
+            )),
+            answer => answer.map(drop),
+        }
     }
 
     /// Gives the leaders here up to `time` to hand over.

@@ -15,11 +15,13 @@
 //! | `metadata` | replicated maps: the members, and what the program adds; the ring of placement |
 //! | `cluster` | founding, joining, running |
 //! | `discovery` | nodes whose addresses have changed; clones |
+//! | `survey`, `census` | the replicas of all nodes, one by one and summed up |
 //!
 //! `docs/design.md` describes the mechanism.
 
 #![forbid(unsafe_code)]
 
+mod census;
 mod cluster;
 mod discovery;
 mod founding;
@@ -46,6 +48,7 @@ pub use peers::{
     CallError, ELECTION_TIME, Incoming, Lane, Network, PeerTls, Security, Socket, Tcp,
 };
 pub use raft::{Deposed, Groups, Image, Leadership, Machine, Placing, Reservation};
+pub use survey::clock_offsets_ms;
 
 /// The number of a node. The first is 1, and none is used twice.
 pub type NodeId = u64;

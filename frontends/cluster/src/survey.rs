@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ferrokit_engine::Result;
 use futures_util::future::join_all;
+use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::founding::CONTACTS_KEY;
@@ -14,13 +15,33 @@ use crate::peers::{CallError, Lane, Service, VERSIONS};
 use crate::wire::{Survey, SurveyRequest, decode, encode};
 use crate::{GroupId, NodeId};
 
-const SURVEY_TIME: Duration = Duration::from_secs(3);
+pub(crate) const SURVEY_TIME: Duration = Duration::from_secs(3);
 const SEIZURE_TIME: Duration = Duration::from_secs(60);
+
+pub(crate) type Surveys = BTreeMap<NodeId, Result<Survey, CallError>>;
+
+/// By how much the clock of each node that has told its time is ahead of the median.
+pub fn clock_offsets_ms(surveys: &Surveys) -> BTreeMap<NodeId, i64> {
+    let offsets =
+        surveys.iter().filter_map(|(node, it)| Some((*node, it.as_ref().ok()?.clock_offset_ms?)));
+    let mut sorted: Vec<_> = offsets.clone().map(|(_, offset)| offset).collect();
+    sorted.sort_unstable();
+    let median = sorted.get(sorted.len() / 2).copied().unwrap_or(0);
+    offsets.map(|(node, offset)| (node, offset.saturating_sub(median))).collect()
+}
 
 impl Cluster {
     /// The replicas of each node that is not removed.
     pub async fn survey(&self) -> BTreeMap<NodeId, Result<Survey, CallError>> {
-        let request = SurveyRequest::default();
+        self.ask_all(SurveyRequest::default()).await
+    }
+
+    /// The nodes that this one refuses for good.
+    pub fn removed_nodes(&self) -> Vec<NodeId> {
+        self.peers.contacts.borrow().removed.clone()
+    }
+
+    pub(crate) async fn ask_all(&self, request: SurveyRequest) -> Surveys {
         let nodes = self.peers.nodes();
         let surveys =
             join_all(nodes.iter().map(|node| self.ask_node(*node, &request, SURVEY_TIME))).await;
@@ -53,25 +74,37 @@ impl Cluster {
             tracing::warn!(group, "this node becomes the only voter of a group");
             Arc::clone(&self.groups).seize(group).await?;
         }
+        let is_brief = request.wants_tally || request.wants_census;
         Ok(Survey {
-            replicas: self.groups.reports(),
+            replicas: if is_brief { Vec::new() } else { self.groups.reports() },
+            tally: request.wants_tally.then(|| self.tally()),
+            census: request.wants_census.then(|| self.own_census()).flatten(),
+            cut_links: self.cut_links(),
+            time_ms: Some(self.groups.now_ms()),
             protocol_version: *VERSIONS.end(),
             ..Survey::default()
         })
     }
 
-    async fn ask_node(
+    pub(crate) async fn ask_node(
         &self,
         node: NodeId,
         request: &SurveyRequest,
         time: Duration,
     ) -> Result<Survey, CallError> {
+        let asked = Instant::now();
         let survey = match node == self.id() {
             true => self.answer_survey(request.clone()).await,
             false => decode(
                 self.peers.call(node, Lane::Main, Service::Survey, encode(request), time).await?,
             ),
         };
-        survey.map_err(|error| CallError::Lost(error.to_string()))
+        let mut survey = survey.map_err(|error| CallError::Lost(error.to_string()))?;
+        // The node has read its clock at some time during the call, so a slow call shows no offset.
+        let latest = self.groups.now_ms();
+        let earliest = latest.saturating_sub(asked.elapsed().as_millis() as u64);
+        let offset = |time: u64| time.wrapping_sub(time.clamp(earliest, latest)) as i64;
+        survey.clock_offset_ms = survey.time_ms.map(offset);
+        Ok(survey)
     }
 }

@@ -26,6 +26,11 @@ pub(crate) trait Backend: Send + Sync {
 
     fn stats(&self) -> Stats;
 
+    /// The metrics of the cluster. It waits for nothing.
+    fn cluster_gauges(&self) -> Vec<(&'static str, f64)> {
+        Vec::new()
+    }
+
     /// Why the node has failed, or refuses writes for now.
     fn problem(&self) -> Option<String>;
 

@@ -81,9 +81,10 @@ impl Monitor {
         self.0.clock.monotonic().saturating_sub(self.0.started)
     }
 
-    pub(crate) fn gauges(&self) -> [(&'static str, u64); 2] {
+    pub(crate) fn gauges(&self) -> [(&'static str, u64); 3] {
         let budget = &self.0.budget;
         [
+            ("healthy", self.health().is_ok().into()),
             ("connections", budget.connections() as u64),
             ("buffer_bytes", budget.shared_bytes() as u64),
         ]
@@ -101,10 +102,7 @@ impl Monitor {
     }
 
     fn write_metrics(&self, out: &mut String) -> fmt::Result {
-        let state = [
-            ("healthy", self.health().is_ok().into()),
-            ("uptime_seconds", self.uptime().as_secs()),
-        ];
+        let state = [("uptime_seconds", self.uptime().as_secs())];
         for (name, value) in state.into_iter().chain(self.gauges()) {
             writeln!(out, "# TYPE ferrokit_node_{name} gauge\nferrokit_node_{name} {value}")?;
         }
@@ -115,6 +113,10 @@ impl Monitor {
         for (&(code, reason), count) in &*lock(&self.0.failures) {
             let code = Code::from(code);
             writeln!(out, "{name}{{code=\"{code:?}\",reason=\"{reason:?}\"}} {count}")?;
+        }
+        for (name, value) in self.0.backend.cluster_gauges() {
+            let name = format!("ferrokit_node_cluster_{name}");
+            writeln!(out, "# TYPE {name} gauge\n{name} {value}")?;
         }
         self.write_durations(out)?;
         for stat in self.0.backend.stats().iter() {

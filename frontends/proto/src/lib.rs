@@ -6,6 +6,7 @@
 mod codec;
 mod convert;
 mod limits;
+mod problems;
 mod reason;
 mod transaction_id;
 

@@ -3,7 +3,6 @@
 use super::maps::{MapError, Maps};
 use super::session::MapSession;
 use super::{Catalog, member_change};
-use crate::NodeId;
 use crate::wire::member::State;
 use crate::wire::{Admission, MapChange, Member, Members};
 
@@ -24,10 +23,11 @@ pub(super) fn admit(
         (Some(known), _) => {
             member.id = known.id;
             member.state = known.state;
+            member.former_roles = former_roles(known, &member.roles);
         }
         (None, Some(Member { id, peer_address, .. })) if !member.may_take_address => {
             return refuse(format!(
-                "{peer_address} is the address of node {id}, but this store is empty. If that node has lost its store, decommission node {id} first"
+                "{peer_address} is the address of node {id}, but this store is empty. If that node has lost its store, decommission node {id} first, with --force unless another node can take its replicas"
             ));
         }
         // Removed members stay in the map, so no id comes twice.
@@ -39,28 +39,13 @@ pub(super) fn admit(
     Ok(Admission { node: member.id, contacts: Some(catalog.contacts()) })
 }
 
-/// Begins to move the replicas off a node.
-pub(super) fn dismiss(
-    catalog: &Catalog,
-    node: NodeId,
-    changes: &mut Vec<MapChange>,
-) -> Result<(), MapError> {
-    let Some(mut member) = catalog.member(node) else {
-        return refuse(format!("there is no node {node}"));
-    };
-    if member.state() != State::Active {
-        return Ok(());
+/// The roles whose replicas a node keeps for now, once it has started again with `roles`.
+fn former_roles(known: &Member, roles: &[String]) -> Vec<String> {
+    if known.state() == State::Leaving {
+        return known.former_roles.clone();
     }
-    let mut others = catalog.members();
-    others.retain(|other| other.id != node && other.state() == State::Active);
-    if let Some(role) =
-        member.roles.iter().find(|role| others.iter().all(|it| !it.roles.contains(role)))
-    {
-        return refuse(format!("node {node} is the last with the role {role}: add another first"));
-    }
-    member.set_state(State::Leaving);
-    changes.push(member_change(&member));
-    Ok(())
+    let earlier = known.former_roles.iter().chain(&known.roles);
+    earlier.filter(|role| !roles.contains(role)).cloned().collect()
 }
 
 /// Removes the leaving nodes that have no replicas left. `own` are those of the metadata.
@@ -81,11 +66,13 @@ pub(super) async fn remove_vacated(
         occupied.extend(members.nodes());
     }
     leaving.retain(|member| !occupied.contains(&member.id));
-    for mut member in leaving {
-        tracing::info!(node = member.id, "a node has left the cluster");
-        member.set_state(State::Removed);
-        let removal = session.update(|_, changes| {
-            changes.push(member_change(&member));
+    for member in leaving {
+        let removal = session.update(|catalog, changes| {
+            // The decommission may have been cancelled meanwhile.
+            if catalog.member(member.id).as_ref() == Some(&member) {
+                tracing::info!(node = member.id, "a node has left the cluster");
+                changes.push(member_change(&Member { state: State::Removed.into(), ..member }));
+            }
             Ok(())
         });
         removal.await?;
@@ -93,6 +80,6 @@ pub(super) async fn remove_vacated(
     Ok(())
 }
 
-fn refuse<T>(why: String) -> Result<T, MapError> {
+pub(super) fn refuse<T>(why: String) -> Result<T, MapError> {
     Err(MapError::Refused(why))
 }

@@ -11,7 +11,7 @@ use tonic::async_trait;
 
 use super::machine::MapMachine;
 use super::maps::{MapError, Maps};
-use super::{Catalog, METADATA, Placement, fetch, members};
+use super::{Catalog, METADATA, Placement, fetch, members, orders};
 use crate::wire::map_request::Request;
 use crate::wire::{MapChange, MapChanges, Members, encode};
 use crate::{Deposed, GroupId, Leadership, NodeId, Placing, lock};
@@ -33,6 +33,7 @@ pub trait MapLeader: Send + Sync {
 
 /// Reads and changes a map as its leader.
 pub struct MapSession {
+    maps: Arc<Maps>,
     machine: Arc<MapMachine>,
     leadership: Leadership,
     draft: Mutex<Draft>,
@@ -144,6 +145,7 @@ impl MapSession {
     pub(super) async fn run(maps: Arc<Maps>, machine: Arc<MapMachine>, leadership: Leadership) {
         let catalog = Catalog::clone(&machine.current());
         let session = Arc::new(Self {
+            maps: Arc::clone(&maps),
             machine,
             leadership,
             draft: Mutex::new(Draft { catalog, changes: Vec::new(), decisions: 0 }),
@@ -193,7 +195,15 @@ impl MapSession {
             }
             Request::Decommission(node) => {
                 self.confirm().await?;
-                self.update(|catalog, changes| members::dismiss(catalog, node, changes)).await?;
+                self.update(|catalog, changes| orders::dismiss(catalog, node, changes)).await?;
+                self.wants_review.notify_one();
+                Ok(Bytes::new())
+            }
+            Request::Order(order) => {
+                self.confirm().await?;
+                let maps = &self.maps;
+                self.update(|catalog, changes| orders::obey(maps, catalog, &order, changes))
+                    .await?;
                 self.wants_review.notify_one();
                 Ok(Bytes::new())
             }

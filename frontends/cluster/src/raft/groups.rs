@@ -75,6 +75,13 @@ pub(crate) fn directory_exists(host: &Host, directory: &str) -> Result<bool> {
     host.fs.exists(&join(directory, LOG_DIRECTORY))
 }
 
+impl ReplicaReport {
+    /// Whether the group may ever have been given to one survivor.
+    pub fn was_seized(&self) -> bool {
+        self.term >= SEIZURE_TERMS
+    }
+}
+
 impl Groups {
     pub(crate) async fn open(
         host: &Host,

@@ -11,6 +11,7 @@
 //! | `thrift` | the calls that are saved |
 //! | `leadership` | what a leader can do |
 //! | `replica`, `groups` | the life of one replica, and all of a node |
+//! | `tally` | their state, summed up |
 //! | `watchdog` | a device that hangs |
 
 mod compaction;
@@ -23,6 +24,7 @@ mod outbound;
 mod pulse;
 mod replica;
 mod staging;
+mod tally;
 mod thrift;
 mod types;
 mod watchdog;

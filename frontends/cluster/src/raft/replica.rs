@@ -130,6 +130,7 @@ impl Replica {
             applied: applied.point,
             members: members.or(applied.members),
             outline: self.machine.outline(),
+            is_quarantined: false,
         }
     }
 

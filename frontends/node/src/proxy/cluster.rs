@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ferrokit_cluster::wire::order::Action;
 use ferrokit_proto::v1::cluster_server::Cluster;
 use ferrokit_proto::v1::{self, Position, Reason};
 use tonic::{Request, Response, Result, async_trait};
@@ -39,7 +40,7 @@ impl Cluster for ClusterService {
     }
 
     async fn locate(&self, request: Request<v1::LocateRequest>) -> Answer<v1::LocateResponse> {
-        Ok(Response::new(self.ranges()?.locate(request.get_ref().version)))
+        Ok(Response::new(self.ranges()?.locate(request.get_ref())))
     }
 
     async fn split(&self, request: Request<v1::SplitRequest>) -> Answer<v1::SplitResponse> {
@@ -56,12 +57,29 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::DecommissionRequest>,
     ) -> Answer<v1::DecommissionResponse> {
-        self.ranges()?.decommission(request.get_ref().node).await?;
+        let v1::DecommissionRequest { node, force } = request.into_inner();
+        self.ranges()?.order(Action::Decommission(node), force).await?;
         Ok(Response::new(v1::DecommissionResponse {}))
     }
 
+    async fn cancel_decommission(
+        &self,
+        request: Request<v1::CancelDecommissionRequest>,
+    ) -> Answer<v1::CancelDecommissionResponse> {
+        self.ranges()?.order(Action::CancelDecommission(request.get_ref().node), false).await?;
+        Ok(Response::new(v1::CancelDecommissionResponse {}))
+    }
+
+    async fn set_replicas(
+        &self,
+        request: Request<v1::SetReplicasRequest>,
+    ) -> Answer<v1::SetReplicasResponse> {
+        let v1::SetReplicasRequest { replicas, force } = request.into_inner();
+        self.ranges()?.order(Action::SetReplicas(replicas), force).await?;
+        Ok(Response::new(v1::SetReplicasResponse {}))
+    }
+
     async fn recover(&self, request: Request<v1::RecoverRequest>) -> Answer<v1::RecoverResponse> {
-        let groups = self.ranges()?.recover(&request.get_ref().lost).await?;
-        Ok(Response::new(v1::RecoverResponse { groups }))
+        Ok(Response::new(self.ranges()?.recover(&request.get_ref().lost).await?))
     }
 }

@@ -1,23 +1,27 @@
 //! What an operator sees of the cluster, and does to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ferrokit_cluster::wire::member::State;
-use ferrokit_cluster::wire::{Member, ReplicaReport, Survey, decode};
-use ferrokit_cluster::{CallError, Condition, GroupId, NodeId};
+use ferrokit_cluster::wire::order::Action;
+use ferrokit_cluster::wire::{Member, Order, ReplicaReport, Survey, decode};
+use ferrokit_cluster::{
+    CallError, Catalog, Condition, GroupId, METADATA, NodeId, clock_offsets_ms,
+};
 use ferrokit_engine::KeyspaceId;
 use ferrokit_proto::v1::{
-    DescribeResponse, GroupDescription, Hint, LocateResponse, NodeDescription, Position,
-    ReplicaDescription,
+    DescribeResponse, GroupDescription, Hint, LocateRequest, LocateResponse, NodeDescription,
+    Position, Reason, ReplicaDescription,
 };
 use tonic::Result;
 
 use super::Ranges;
-use super::context::FIRST_RANGE;
+use super::context::{COORDINATOR, FIRST_RANGE};
 use super::controller::records;
 use super::reshape::Boundary;
 use super::span::key_in;
+use super::span_set::SpanSet;
 use super::wire::request::Call;
 use super::wire::{Failure, RangeState, Request};
 use crate::config::Role;
@@ -66,11 +70,47 @@ pub(super) fn groups(surveys: &Surveys) -> Vec<Group<'_>> {
     groups
 }
 
-fn position(key: &Bytes) -> Option<Position> {
+/// Adds the groups of which no replica has answered.
+fn describe_all(groups: &[Group<'_>], catalog: &Catalog) -> Vec<GroupDescription> {
+    let mut all: Vec<_> = groups.iter().map(Group::describe).collect();
+    let heard: BTreeSet<_> = groups.iter().map(|group| group.id).collect();
+    let heard_keys: SpanSet = groups.iter().map(|group| group.range.span().clone()).collect();
+    for id in [METADATA, COORDINATOR].into_iter().filter(|id| !heard.contains(id)) {
+        all.push(GroupDescription { id, ..GroupDescription::default() });
+    }
+    for record in records(catalog) {
+        // The range map lags behind a merge.
+        if heard.contains(&record.id) || heard_keys.contains(&record.span().start) {
+            continue;
+        }
+        let silent = |node: &NodeId| ReplicaDescription { node: *node, is_voter: true, lag: None };
+        all.push(GroupDescription {
+            id: record.id,
+            start: position(&record.span().start),
+            replicas: record.nodes.iter().map(silent).collect(),
+            ..GroupDescription::default()
+        });
+    }
+    all.sort_by_key(|it| (it.start.clone().map(|start| (start.namespace, start.key)), it.id));
+    all
+}
+
+pub(super) fn position(key: &Bytes) -> Option<Position> {
     Some(Position { namespace: (*key.first()?).into(), key: key.slice(1..) })
 }
 
 impl Group<'_> {
+    /// Whether a log has entries that [`range`](Self::range) does not show.
+    pub(super) fn has_unapplied_entries(&self) -> bool {
+        self.reports.iter().all(|report| report.applied < self.foremost.last)
+    }
+
+    pub(super) fn is_quarantined_on(&self, node: NodeId) -> bool {
+        self.reports
+            .iter()
+            .any(|it| it.is_quarantined && it.replica.is_some_and(|id| id.node == node))
+    }
+
     fn describe(&self) -> GroupDescription {
         let term = self.reports.iter().map(|report| report.term).max();
         let leader =
@@ -85,7 +125,8 @@ impl Group<'_> {
             let lag = applied.map(|applied| last.saturating_sub(applied.index));
             ReplicaDescription {
                 node,
-                is_voter: members.voting().any(|voter| voter.node == node),
+                is_voter: members.voting().any(|voter| voter.node == node)
+                    && !self.is_quarantined_on(node),
                 lag,
             }
         };
@@ -109,6 +150,7 @@ impl Ranges {
             members = surveys.keys().map(|id| Member { id: *id, ..Member::default() }).collect();
         }
         let liveness = cluster.liveness().borrow().clone();
+        let clock_offsets_ms = clock_offsets_ms(&surveys);
         let describe = |member: Member| {
             let survey = surveys.get(&member.id).and_then(|survey| survey.as_ref().ok());
             let state = match (member.state(), liveness.get(&member.id), survey) {
@@ -129,27 +171,31 @@ impl Ranges {
                 zone,
                 roles,
                 protocol_version,
+                clock_offset_ms: clock_offsets_ms.get(&id).copied(),
+                cut_links: survey.map(|survey| survey.cut_links.clone()).unwrap_or_default(),
+                free_bytes: survey.and_then(|survey| survey.free_bytes),
             }
         };
         DescribeResponse {
             node: cluster.id(),
             replicas: catalog.replicas() as u32,
             nodes: members.into_iter().map(describe).collect(),
-            groups: groups(&surveys).iter().map(Group::describe).collect(),
+            groups: describe_all(&groups(&surveys), &catalog),
         }
     }
 
-    pub(crate) fn locate(&self, known_version: u64) -> LocateResponse {
+    pub(crate) fn locate(&self, request: &LocateRequest) -> LocateResponse {
         let catalog = self.0.catalog();
         let version = catalog.version.index;
-        if version == known_version {
+        if version == request.version {
             return LocateResponse { version, ..LocateResponse::default() };
         }
         let mut proxies = catalog.members();
         proxies.retain(|it| {
             it.state() == State::Active && it.roles.iter().any(|role| role == Role::Proxy.name())
         });
-        let hints = records(&catalog).into_iter().map(|record| Hint {
+        let records = if request.without_hints { Vec::new() } else { records(&catalog) };
+        let hints = records.into_iter().map(|record| Hint {
             start: position(&record.span().start),
             address: proxies
                 .iter()
@@ -175,6 +221,20 @@ impl Ranges {
         Ok(self.0.send(&Request::new(&key_in(keyspace, key), call)).await.map(drop)?)
     }
 
+    /// Unless it is forced, the controller refuses what would leave a group with fewer replicas.
+    pub(crate) async fn order(&self, action: Action, is_forced: bool) -> Result<()> {
+        if let Action::SetReplicas(replicas) = action
+            && ![1, 3, 5, 7].contains(&replicas)
+        {
+            return Err(Reason::Invalid.status(format!("replicas is {replicas}, not 1, 3, 5 or 7")));
+        }
+        let roles = [Role::Storage, Role::Controller, Role::Coordinator];
+        let roles = roles.map(|role| role.name().to_owned()).into();
+        let order = Order { action: Some(action), is_forced, roles };
+        Ok(self.0.cluster.order(order).await.map_err(Failure::from)?)
+    }
+
+    /// A forced decommission.
     pub(crate) async fn decommission(&self, node: NodeId) -> Result<()> {
         Ok(self.0.cluster.decommission(node).await.map_err(Failure::from)?)
     }

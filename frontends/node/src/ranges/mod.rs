@@ -10,7 +10,7 @@
 //! | `coordinator`, `timestamps`, `duties` | timestamps, and their way to a node |
 //! | `controller`, `planner` | the range map, and where ranges should be |
 //! | `routes`, `router`, `transaction`, `backup` | a call at the node that has received it |
-//! | `admin`, `recovery`, `start`, `context` | the operator's commands, and the node as a whole |
+//! | `admin`, `recovery`, `losses`, `gauges`, `start`, `context` | the operator's commands, and the node as a whole |
 
 mod admin;
 mod backup;
@@ -21,11 +21,13 @@ mod data;
 mod decide;
 mod draft;
 mod duties;
+mod gauges;
 mod janitor;
 mod leader;
 mod load;
 mod loader;
 mod locks;
+mod losses;
 mod machine;
 mod part;
 mod planner;
@@ -121,6 +123,10 @@ impl Backend for Ranges {
         stats.push("cluster_version_bytes", self.0.memory.used.load(Ordering::Relaxed) as u64);
         self.0.timestamps.add_stats(&mut stats);
         stats
+    }
+
+    fn cluster_gauges(&self) -> Vec<(&'static str, f64)> {
+        self.0.gauges()
     }
 
     fn problem(&self) -> Option<String> {

@@ -1,27 +1,50 @@
 //! Going on after a majority is lost for good. Each group without one is given to the survivor that
 //! is furthest ahead, and grows again from there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferrokit_cluster::{GroupId, METADATA, NodeId};
-use ferrokit_proto::v1::Reason;
+use ferrokit_proto::v1::{Reason, RecoverResponse};
 use tonic::Result;
 
 use super::Ranges;
-use super::admin::{Surveys, groups};
+use super::admin::{Group, Surveys, groups};
 use super::context::{COORDINATOR, FIRST_RANGE};
 use super::controller::covers_all;
+use super::losses::affected_ranges;
 use super::wire::Failure;
 
 /// More than the timestamps in the windows that only the lost nodes knew.
 const TIMESTAMP_LEAP: u64 = 1 << 36;
 
 impl Ranges {
-    /// Returns the groups that had lost their majority.
-    pub(crate) async fn recover(&self, lost: &[NodeId]) -> Result<Vec<GroupId>> {
+    pub(crate) async fn recover(&self, lost: &[NodeId]) -> Result<RecoverResponse> {
         let cluster = &self.0.cluster;
+        let nodes = cluster.nodes();
+        let removed = cluster.removed_nodes();
+        // A mistyped id would shut out the node that gets it later.
+        if let Some(node) = lost.iter().find(|it| !nodes.contains(it) && !removed.contains(it)) {
+            return Err(Reason::Invalid.status(format!("there is no node {node}")));
+        }
+        let survivors: Vec<_> = nodes.into_iter().filter(|node| !lost.contains(node)).collect();
+        let locks = self.0.locks_on(&survivors).await;
         let surveys = cluster.survey().await;
         let seizures = plan(&surveys, lost).map_err(|why| Reason::Invalid.status(why))?;
+        let seized: BTreeSet<_> = seizures.values().flatten().copied().collect();
+        // The ranges that an earlier call has seized have gone on, so their horizon is unknown.
+        let is_repeated = lost.iter().any(|node| removed.contains(node));
+        let has_lost_majority = |group: &Group<'_>| {
+            seized.contains(&group.id) || is_repeated && group.foremost.was_seized()
+        };
+        let locks = locks.as_deref().filter(|_| !is_repeated);
+        let affected = affected_ranges(&groups(&surveys), has_lost_majority, locks);
+        for range in &affected {
+            tracing::warn!(
+                range = range.id,
+                has_lost_majority = range.has_lost_majority,
+                "the recovery may affect a range"
+            );
+        }
         // All refuse the lost nodes first, in case those come back.
         for node in seizures.keys() {
             cluster.seize(*node, lost, &[]).await.map_err(Failure::from)?;
@@ -35,7 +58,7 @@ impl Ranges {
         for node in lost {
             self.decommission(*node).await?;
         }
-        Ok(seizures.into_values().flatten().collect())
+        Ok(RecoverResponse { groups: seized.into_iter().collect(), affected })
     }
 }
 
@@ -65,7 +88,9 @@ fn plan(surveys: &Surveys, lost: &[NodeId]) -> Result<BTreeMap<NodeId, Vec<Group
     }
     for group in groups {
         let members = group.foremost.members.clone().unwrap_or_default();
-        if !members.has_majority(|node| seizures.contains_key(&node)) {
+        if !members
+            .has_majority(|node| seizures.contains_key(&node) && !group.is_quarantined_on(node))
+        {
             seizures
                 .entry(group.foremost.replica.unwrap_or_default().node)
                 .or_default()

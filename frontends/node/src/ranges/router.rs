@@ -90,6 +90,7 @@ impl Context {
                 return Box::pin(self.views.scan(&self.store, scan)).await;
             }
             Some(Call::Timestamps(wanted)) => return self.timestamps.gather(*wanted).await,
+            Some(Call::ListLocks(_)) => return Box::pin(self.list_locks()).await,
             Some(Call::KeepViews(backup)) => {
                 self.views.prolong(*backup);
                 return Ok(Response::default());

@@ -185,6 +185,8 @@ impl Opened {
             .cluster
             .run(Arc::new(Program(Arc::clone(&context), Occupancy::default())), stored, incoming)
             .await?;
+        let counter = Arc::clone(&context);
+        tokio::spawn(async move { counter.keep_census().await });
         Ok(Ranges(context))
     }
 

@@ -9,6 +9,7 @@ mod liveness;
 mod network;
 pub(super) mod planted;
 mod progress;
+mod redundancy;
 mod scale;
 mod scenarios;
 mod schedule;

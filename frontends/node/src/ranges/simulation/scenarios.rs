@@ -306,7 +306,7 @@ fn one_survivor_recovers_the_cluster() {
     world.kill(0, CrashMode::DropUnsynced);
     assert!(recover(world).unwrap_err().message().contains("node 2 answers"));
     world.kill(1, CrashMode::DropUnsynced);
-    assert_eq!(recover(world).unwrap().len(), 4);
+    assert_eq!(recover(world).unwrap().groups.len(), 4);
     assert_eq!(get(world, 2, "z").unwrap().unwrap(), "2");
     assert!(set(world, 2, "a", "3").unwrap() > stamp);
     world.restart(0);

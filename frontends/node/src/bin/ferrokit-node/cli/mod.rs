@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use ferrokit_client::{ErrorKind, Status};
+use ferrokit_client::{Client, ErrorKind, Status};
 
 use self::connection::Connection;
 use crate::{Outcome, block_on, fail};
@@ -24,9 +24,11 @@ use crate::{Outcome, block_on, fail};
 const ABSENT: u8 = 1;
 const FAILED: u8 = 3;
 const OUTCOME_UNKNOWN: u8 = 4;
+const UNHEALTHY: u8 = 5;
 
 const NOTES: &str = "In keys and values, \\xNN is any byte and \\\\ is a backslash.\n\n\
-    Exit codes: 0 done, 1 no such key, 2 wrong usage, 3 failed, 4 a write may have been applied.";
+    Exit codes: 0 done, 1 no such key, 2 wrong usage, 3 failed, 4 a write may have been applied, \
+    5 `status --check` has found a problem.";
 
 #[derive(Args)]
 #[command(after_help = NOTES)]
@@ -49,18 +51,21 @@ enum Action {
     Range(keys::Range),
     /// Prints the state of a key, and again when it changes: "set", a tab and the value, or "clear"
     Watch(keys::Watch),
-    /// Prints the node's properties, limits and figures, and the nodes and ranges of its cluster
-    Status,
+    /// Prints the node's properties, limits and figures, the nodes and ranges of its cluster, and any problems
+    Status {
+        /// Exits with 5 if there is a problem
+        #[arg(long)]
+        check: bool,
+    },
     /// Lets a range of the cluster begin at a key
     Split(keys::Key),
     /// Undoes a split. The ranges merge once both are small and quiet
     Merge(keys::Key),
     /// Moves all replicas off a node, alive or not, and waits until it is removed for good
-    Decommission {
-        /// The id of the node
-        node: u64,
-    },
-    /// Goes on without nodes that were a majority. Commits that only they had are lost
+    Decommission(cluster::Decommission),
+    /// Changes how many replicas each group has. The groups follow in the background
+    Replicas(cluster::Replicas),
+    /// Goes on without nodes that were a majority, and lists the ranges that may have lost commits or parts of them
     Recover {
         /// The ids of the nodes that are lost for good, separated by commas
         #[arg(long, value_name = "IDS", required = true, value_delimiter = ',')]
@@ -108,26 +113,39 @@ impl Cli {
             Action::Clear(key) => key.clear(node).await?,
             Action::Range(range) => range.run(node, output).await?,
             Action::Watch(watch) => watch.run(node, output).await?,
-            Action::Status => {
-                let client = node.open().await?;
-                write_status(&client.status().await?, output)?;
-                cluster::write_layout(&client, output).await?;
+            Action::Status { check } => {
+                let (report, is_healthy) = report(&node.open().await?).await?;
+                let written = output.write_all(&report).and_then(|()| output.flush());
+                // A closed pipe must not hide the verdict.
+                if *check && !is_healthy {
+                    return Ok(ExitCode::from(UNHEALTHY));
+                }
+                written?;
             }
             Action::Split(key) => key.split(node).await?,
             Action::Merge(key) => key.merge(node).await?,
-            Action::Decommission { node: id } => {
-                cluster::decommission(&node.open().await?, *id, output).await?
-            }
-            Action::Recover { lost } => {
-                let groups = node.open().await?.recover(lost).await?;
-                writeln!(output, "{} groups had lost their majority", groups.len())?;
-            }
+            Action::Decommission(order) => order.run(&node.open().await?, output).await?,
+            Action::Replicas(order) => order.run(&node.open().await?).await?,
+            Action::Recover { lost } => cluster::recover(&node.open().await?, lost, output).await?,
             Action::Backup { file } => backup::run(&node.open().await?, file, output).await?,
             Action::Restore(restore) => restore.run(node, output).await?,
         }
         output.flush()?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// The text of `status`, and whether it names no problem.
+async fn report(client: &Client) -> Outcome<(Vec<u8>, bool)> {
+    let mut text = Vec::new();
+    let status = client.status().await?;
+    write_status(&status, &mut text)?;
+    let mut problems = cluster::write_layout(client, &mut text).await?;
+    if status.stats.get("healthy") == Some(&0) {
+        problems.push("the node that answers is unhealthy".into());
+    }
+    problems.iter().try_for_each(|problem| writeln!(text, "problem\t{problem}"))?;
+    Ok((text, problems.is_empty()))
 }
 
 fn write_status(status: &Status, output: &mut dyn Write) -> io::Result<()> {
