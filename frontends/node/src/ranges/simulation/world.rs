@@ -69,10 +69,20 @@ pub(super) fn name(node: usize) -> String {
 
 impl World {
     pub(super) fn new(seed: u64, replicas: u32, template: ClusterConfig) -> Self {
+        Self::with_tick(seed, replicas, template, TICK)
+    }
+
+    /// A step of the network costs the cube of the nodes, so large clusters take longer ones.
+    pub(super) fn with_tick(
+        seed: u64,
+        replicas: u32,
+        template: ClusterConfig,
+        tick: Duration,
+    ) -> Self {
         let mut builder = turmoil::Builder::new();
         builder
             .rng_seed(seed)
-            .tick_duration(TICK)
+            .tick_duration(tick)
             .tcp_capacity(1 << 14)
             .simulation_duration(Duration::MAX);
         let sim = builder.min_message_latency(Duration::ZERO).max_message_latency(3 * TICK).build();
