@@ -21,9 +21,8 @@ use crate::wire::map_response::Response;
 use crate::wire::{MapRequest, MapResponse, Members, ReplicaId, decode, encode};
 use crate::{Condition, Deposed, GroupId, Groups, Machine, NodeId, lock};
 
-/// How long a request looks for a leader. It outlasts an election.
-const ASK_TIME: Duration = Duration::from_secs(3);
-const ATTEMPT_TIME: Duration = Duration::from_millis(1500);
+/// For how many election times a request looks for a leader. One attempt may take half of that.
+const ASK_ELECTIONS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(20);
 /// The leader answers the fetches of all nodes, so each fetches less often in a large cluster.
 const FETCH_PAUSE_PER_NODE: Duration = Duration::from_millis(1);
@@ -132,7 +131,7 @@ impl Maps {
 
     /// Sends a request to the leader of a map, again and again until one answers.
     pub(crate) async fn ask(&self, group: GroupId, request: Request) -> Result<Bytes, MapError> {
-        let deadline = Instant::now() + ASK_TIME;
+        let deadline = Instant::now() + self.peers.patience(ASK_ELECTIONS);
         let request = MapRequest { group, request: Some(request), takes_pages: true };
         let mut next = self.leader(group);
         let mut guesses = 0;
@@ -283,10 +282,11 @@ impl Maps {
     }
 
     async fn ask_node(&self, node: NodeId, request: &MapRequest) -> Option<Response> {
+        let time = self.peers.patience(ASK_ELECTIONS) / 2;
         if node == self.peers.id() {
-            return timeout(ATTEMPT_TIME, self.answer(request.clone())).await.ok()?.response;
+            return timeout(time, self.answer(request.clone())).await.ok()?.response;
         }
-        let call = self.peers.call(node, Lane::Main, Service::Map, encode(request), ATTEMPT_TIME);
+        let call = self.peers.call(node, Lane::Main, Service::Map, encode(request), time);
         // A machine that has lost its power does not close its connections.
         let leader = self.groups.leader(request.group);
         let change_of_leader = async {

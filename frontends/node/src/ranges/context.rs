@@ -18,8 +18,8 @@ use crate::store::Store;
 /// The group that hands out timestamps. The controller is the cluster's metadata.
 pub(super) const COORDINATOR: GroupId = 1;
 pub(super) const FIRST_RANGE: GroupId = 2;
-/// How long a call looks for a leader. It outlasts an election.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// For how many election times a call looks for a leader.
+pub(super) const PATIENCE: u32 = 5;
 
 pub(super) struct Context {
     pub(super) store: Arc<Store>,

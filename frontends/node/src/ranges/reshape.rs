@@ -15,7 +15,7 @@ use ferrokit_engine::Durability;
 use ferrokit_proto::v1::Reason;
 use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::context::Context;
 use super::controller::record_at;
@@ -213,7 +213,11 @@ impl Leader {
         let frozen =
             self.context.send(&Request::new(boundary, Call::Freeze(merge.clone()))).await?;
         let question = Request::new(boundary, Call::AwaitFrozen(merge.clone()));
-        try_join_all(merge.nodes.iter().map(|node| self.context.send_to(*node, &question))).await?;
+        let answers =
+            try_join_all(merge.nodes.iter().map(|node| self.context.send_to(*node, &question)));
+        // A node whose device hangs would never answer.
+        let answers = timeout(FREEZE_TIME + self.context.cluster.patience(1), answers).await;
+        answers.map_err(|_| Failure::refused(Reason::Busy, "a replica does not answer"))??;
         Ok(*frozen.range.unwrap_or_default())
     }
 

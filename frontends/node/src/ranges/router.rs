@@ -32,7 +32,7 @@ impl Request {
 impl Context {
     /// Tries the nodes until the leader answers. A part that fits no range any more fails as `Moved`.
     pub(super) async fn send(&self, request: &Request) -> Outcome {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + self.cluster.patience(PATIENCE);
         let mut tries = 0;
         let mut pause = PAUSE;
         loop {

@@ -160,7 +160,10 @@ impl Timestamps {
             return wait_in(&self.gathered, request).await.ok();
         }
         let request = Request { call: Some(Call::Timestamps(request)), ..Request::default() };
-        let answer = cluster.call(gatherer, Lane::Main, encode(&request), PATIENCE).await.ok()?;
+        let answer = cluster
+            .call(gatherer, Lane::Main, encode(&request), cluster.patience(PATIENCE))
+            .await
+            .ok()?;
         decode::<Response>(answer).ok()?.grant
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
+use prost::Message;
 use tokio::time::{Instant, sleep};
 
 use super::context::{Context, PATIENCE};
@@ -20,10 +21,10 @@ use super::wire::request::Call;
 use super::wire::{Attempt, Decision, Failure, Outcome, Part, Request, Span};
 use crate::lock;
 
-/// How long the locks of an attempt are left alone. A large one gets a millisecond more for so
-/// many bytes.
-const LOCK_PATIENCE_MS: u32 = 1500;
-const BYTES_PER_MS: usize = 1000;
+/// The locks of a large attempt are left alone a millisecond longer for so many bytes.
+const BYTES_PER_MS: u64 = 1000;
+/// A smaller commit is not slow because of its size.
+const LARGE_BYTES: usize = 64 << 10;
 const FEW_WRITES: usize = 16;
 const PAUSE: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -38,7 +39,9 @@ struct Division<'a> {
 impl Context {
     /// Returns the commit's timestamp.
     pub(super) async fn commit(self: &Arc<Self>, mut whole: Part) -> Outcome<u64> {
-        let deadline = Instant::now() + PATIENCE;
+        let began = Instant::now();
+        let mut deadline = began + self.cluster.patience(PATIENCE);
+        let mut measured = None;
         let mut priority = None;
         let mut doubt = None;
         let mut pause = PAUSE;
@@ -48,7 +51,8 @@ impl Context {
         }
         loop {
             whole.start = self.timestamps.newest();
-            let failure = match self.attempt(&whole, *priority.get_or_insert(whole.start)).await {
+            let priority = *priority.get_or_insert(whole.start);
+            let failure = match self.attempt(&whole, priority, measured).await {
                 Ok(timestamp) => return Ok(timestamp),
                 Err(failure) => failure,
             };
@@ -59,6 +63,14 @@ impl Context {
             };
             if failure.kind() == Kind::Unknown {
                 doubt = Some(failure.clone());
+            }
+            // On slow links the locks run out before all parts have arrived, and would do so again.
+            let was_too_slow = failure.kind() == Kind::Yielded
+                && began.elapsed() > self.lock_patience(&whole)
+                && whole.encoded_len() >= LARGE_BYTES;
+            if was_too_slow && measured.is_none() {
+                measured = Some(began.elapsed());
+                deadline += began.elapsed();
             }
             if !may_repeat || Instant::now() >= deadline {
                 return Err(doubt.filter(|_| !failure.is_final()).unwrap_or(failure));
@@ -102,7 +114,19 @@ impl Context {
         try_join_all(spans.iter().cloned().map(resolve_span)).await.map(drop)
     }
 
-    async fn attempt(self: &Arc<Self>, whole: &Part, priority: u64) -> Outcome<u64> {
+    /// How long the locks of an attempt are left alone. It outlasts an election.
+    fn lock_patience(&self, whole: &Part) -> Duration {
+        let bytes = whole.encoded_len() as u64;
+        self.cluster.patience(3) / 2 + Duration::from_millis(bytes / BYTES_PER_MS)
+    }
+
+    /// `measured` is the time of earlier attempts that were too slow for their locks.
+    async fn attempt(
+        self: &Arc<Self>,
+        whole: &Part,
+        priority: u64,
+        measured: Option<Duration>,
+    ) -> Outcome<u64> {
         let mut others = Division::of(whole, &lock(&self.routes));
         let home = others.iter().position(|part| part.span().contains(&whole.anchor)).unwrap_or(0);
         let home = others.swap_remove(home);
@@ -112,7 +136,8 @@ impl Context {
                 .await?
                 .timestamp);
         }
-        Box::pin(self.attempt_across(home, others, priority)).await
+        let patience = measured.map_or_else(|| self.lock_patience(whole), |time| 2 * time);
+        Box::pin(self.attempt_across(home, others, priority, patience)).await
     }
 
     async fn attempt_across(
@@ -120,10 +145,10 @@ impl Context {
         mut home: Part,
         others: Vec<Part>,
         priority: u64,
+        patience: Duration,
     ) -> Outcome<u64> {
         let id = [(); 2].map(|()| self.random.next_u64().to_be_bytes()).concat();
-        let bytes: usize = others.iter().chain([&home]).map(prost::Message::encoded_len).sum();
-        let patience_ms = LOCK_PATIENCE_MS + (bytes / BYTES_PER_MS) as u32;
+        let patience_ms = patience.as_millis().try_into().unwrap_or(u32::MAX);
         let attempt = Attempt { id: id.into(), priority, patience_ms, prepared: Vec::new() };
         let head = Part { attempt: Some(attempt.clone()), ..home.head() };
         let spans: Vec<_> = others.iter().map(|part| part.span().clone()).collect();

@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use ferrokit_cluster::planted::Fault;
 use ferrokit_conformance::Rng;
+use ferrokit_engine::KeyspaceId;
 use ferrokit_proto::v1::{CommitRequest, Namespace, Operation, Write};
 use ferrokit_storage::sim::CrashMode;
 
 use super::progress::Verdict;
 use super::workload::Api;
-use super::world::{World, name};
+use super::world::{Running, World, name};
 use super::{await_health, first_seed, schedule, small_ranges};
 use crate::ClusterConfig;
 use crate::backend::Backend;
+use crate::ranges::Boundary;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The large commit needs 4 s at this rate, which is more than a link may be silent.
@@ -163,6 +165,18 @@ fn a_large_commit_on_slow_links_deposes_no_leader() {
     world.commit_large((leader + 1) % 3).unwrap();
     assert!(world.sim.elapsed() - began > 7 * SECOND, "the links are not slow");
     assert_eq!(world.terms(), terms);
+}
+
+#[test]
+fn a_large_commit_across_ranges_outlasts_its_locks_on_slow_links() {
+    let (mut world, leader) = cluster(3, SECOND);
+    let split = |it: Running| async move {
+        it.ranges.pin(KeyspaceId(1), b"large/5", Boundary::Pinned).await
+    };
+    world.run(async move |nodes| nodes.on(0, split).await).unwrap();
+    world.pass(3 * SECOND);
+    world.throttle_all(SLOW_RATE);
+    world.commit_large((leader + 1) % 3).unwrap();
 }
 
 #[test]
