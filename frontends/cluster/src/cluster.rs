@@ -27,7 +27,7 @@ use crate::wire::order::Action;
 use crate::wire::{Contacts, Identity, MapResponse, Member, Order, ReplicaId, decode, encode};
 use crate::{
     CallError, Catalog, Condition, GroupId, Groups, Incoming, Lane, Liveness, METADATA, Machine,
-    MapError, MapLeader, MapSession, Network, NodeId, Security, lock,
+    MapError, MapLeader, MapSession, Network, NodeId, Security, Space, lock,
 };
 
 const RUNS_KEY: &[u8] = b"runs";
@@ -138,7 +138,7 @@ struct Release(Arc<Cluster>);
 
 impl Config {
     pub(crate) fn store(&self) -> Store {
-        Store { engine: Arc::clone(&self.engine), keyspace: self.keyspace }
+        Store { engine: Arc::clone(&self.engine), keyspace: self.keyspace, reserve: Arc::default() }
     }
 
     pub(crate) fn dialer(&self) -> Result<Arc<Dialer>> {
@@ -326,6 +326,20 @@ impl Cluster {
     /// The replicas of this node.
     pub fn groups(&self) -> &Arc<Groups> {
         &self.groups
+    }
+
+    /// The room on this node's device.
+    pub fn space(&self) -> &Space {
+        &self.groups.space
+    }
+
+    /// Limits the groups that [`Placement`](crate::Placement) gives this node, also after a restart.
+    ///
+    /// # Errors
+    /// `Unavailable` after some seconds.
+    pub async fn set_share(&self, share: u32) -> Result<(), MapError> {
+        let member = Member { id: self.id(), share: Some(share), ..self.config.member.clone() };
+        self.maps.ask(METADATA, Request::Join(member)).await.map(drop)
     }
 
     /// Follows the metadata. It is empty until its leader has answered.

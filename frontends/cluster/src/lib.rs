@@ -47,7 +47,7 @@ pub use metadata::{
 pub use peers::{
     CallError, ELECTION_TIME, Incoming, Lane, Network, PeerTls, Security, Socket, Tcp,
 };
-pub use raft::{Deposed, Groups, Image, Leadership, Machine, Placing, Reservation};
+pub use raft::{Deposed, Groups, Image, Leadership, Machine, Placing, Reservation, Room, Space};
 pub use survey::clock_offsets_ms;
 
 /// The number of a node. The first is 1, and none is used twice.

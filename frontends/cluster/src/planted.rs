@@ -11,6 +11,8 @@ pub enum Fault {
     HeartbeatsBehindData,
     /// A node whose device hangs counts as fit to lead.
     HungLeaderStays,
+    /// A follower takes entries and images until its device has no byte left.
+    FullFollowerTakesAll,
 }
 
 #[cfg(feature = "planted-faults")]

@@ -1,21 +1,30 @@
 //! [`Store`]: the entries that this crate keeps in the program's engine.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{
-    Direction, Durability, Entry, Error, KeyRange, KeyspaceId, KvEngine, KvEngineExt, ReadOptions,
-    Result, ScanLimits, WriteBatch, WriteOptions, shrinking,
+    Direction, Durability, Entry, Error, ErrorKind, KeyRange, KeyspaceId, KvEngine, KvEngineExt,
+    ReadOptions, Result, ScanLimits, WriteBatch, WriteOptions, shrinking,
 };
+use ferrokit_storage::Reserve;
 use prost::Message;
+use tokio::time::sleep;
 
 use crate::wire::{decode, encode};
+
+/// Work that finds the device full is tried so often. The pause before a try grows by this time.
+const TRIES_MAX: u32 = 8;
+const PAUSE_STEP: Duration = Duration::from_millis(100);
 
 /// One keyspace of an ordered engine.
 #[derive(Clone)]
 pub(crate) struct Store {
     pub(crate) engine: Arc<dyn KvEngine>,
     pub(crate) keyspace: KeyspaceId,
+    /// That of the Raft log, once the log is open.
+    pub(crate) reserve: Arc<OnceLock<Arc<Reserve>>>,
 }
 
 /// A key that ends in a number.
@@ -65,7 +74,30 @@ impl Store {
     /// reserve of a full device.
     pub(crate) async fn write(&self, batch: &WriteBatch, durability: Durability) -> Result<()> {
         let options = WriteOptions::with_durability(durability);
-        shrinking(true, async { self.engine.write(batch, &options).await }).await.map(drop)
+        let write = || shrinking(true, async { self.engine.write(batch, &options).await });
+        self.with_room(write).await.map(drop)
+    }
+
+    /// Runs work that must not fail for lack of room. While it does, the node gives up its reserve
+    /// part by part, and lets the engine free space for some seconds.
+    pub(crate) async fn with_room<T, F>(&self, mut work: impl FnMut() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let mut loans = Vec::new();
+        let mut tries = 0;
+        loop {
+            match work().await {
+                Err(error) if error.kind() == ErrorKind::OutOfSpace && tries < TRIES_MAX => {}
+                outcome => return outcome,
+            }
+            // The second try may use the engine's own reserve.
+            if tries > 0 {
+                loans.extend(self.reserve.get().and_then(Reserve::lend));
+                sleep(PAUSE_STEP * tries).await;
+            }
+            tries += 1;
+        }
     }
 
     pub(crate) async fn sync(&self) -> Result<()> {

@@ -80,6 +80,7 @@ impl Cluster {
             tally: request.wants_tally.then(|| self.tally()),
             census: request.wants_census.then(|| self.own_census()).flatten(),
             cut_links: self.cut_links(),
+            free_bytes: self.space().free_bytes(),
             time_ms: Some(self.groups.now_ms()),
             protocol_version: *VERSIONS.end(),
             ..Survey::default()

@@ -23,6 +23,7 @@ pub(super) fn admit(
         (Some(known), _) => {
             member.id = known.id;
             member.state = known.state;
+            member.share = member.share.or(known.share);
             member.former_roles = former_roles(known, &member.roles);
         }
         (None, Some(Member { id, peer_address, .. })) if !member.may_take_address => {

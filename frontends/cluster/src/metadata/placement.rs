@@ -24,9 +24,18 @@ struct Candidate {
     condition: Condition,
     /// It has given up the role, and keeps its replicas until other nodes can take them.
     is_former: bool,
+    share: u32,
 }
 
 impl Placement {
+    /// The share of a node that takes every group.
+    pub const WHOLE_SHARE: u32 = 1 << 24;
+
+    /// A group is within a node's share if this number is below it.
+    pub fn ticket(group: GroupId, node: NodeId) -> u32 {
+        (hash(group, !node) % u64::from(Self::WHOLE_SHARE)) as u32
+    }
+
     /// The ring of the active members with `role`.
     pub fn new(catalog: &Catalog, liveness: &Liveness, role: &str) -> Self {
         Self::of(&catalog.members(), catalog.replicas(), liveness, role)
@@ -45,6 +54,7 @@ impl Placement {
             zone: member.zone.clone(),
             condition: liveness.get(&member.id).copied().unwrap_or(Condition::Alive),
             is_former: !has_role(member),
+            share: member.share.unwrap_or(Self::WHOLE_SHARE),
         };
         let candidates: Vec<_> = members.iter().filter(is_candidate).map(candidate).collect();
         let mut ring = Vec::new();
@@ -58,16 +68,21 @@ impl Placement {
     /// The nodes for a group that is on `current` now. The first should lead.
     ///
     /// They follow the group's hash on the ring, each in another zone as long as there is one. A
-    /// full node gets nothing new. A dead one keeps its replica only if no other can take it.
+    /// full node gets nothing new. A dead one keeps its replica only if no other can take it. A node
+    /// gets or keeps a group beyond its share only if the group would otherwise lack a live replica.
     pub fn choose(&self, group: GroupId, current: &[NodeId]) -> Vec<NodeId> {
-        self.choose_among(self.successors(group), current)
+        let is_beyond_share = |it: &Candidate| {
+            it.share < Self::WHOLE_SHARE && Self::ticket(group, it.node) >= it.share
+        };
+        self.choose_among(self.successors(group), current, is_beyond_share)
     }
 
-    /// Like [`choose`](Self::choose), but it keeps as many of the current nodes as it can.
+    /// Like [`choose`](Self::choose), but it keeps as many of the current nodes as it can. It is for
+    /// small groups, and ignores the shares.
     pub fn keep(&self, group: GroupId, current: &[NodeId]) -> Vec<NodeId> {
         let mut order = self.successors(group);
         order.sort_by_key(|candidate| !current.contains(&candidate.node));
-        self.choose_among(order, current)
+        self.choose_among(order, current, |_| false)
     }
 
     /// All candidates, in the order in which the ring has them after the group's hash.
@@ -81,7 +96,12 @@ impl Placement {
         order.map(|(_, index)| &self.candidates[*index]).collect()
     }
 
-    fn choose_among(&self, mut order: Vec<&Candidate>, current: &[NodeId]) -> Vec<NodeId> {
+    fn choose_among(
+        &self,
+        mut order: Vec<&Candidate>,
+        current: &[NodeId],
+        is_beyond_share: impl Fn(&Candidate) -> bool,
+    ) -> Vec<NodeId> {
         let takes_new = |it: &Candidate| it.condition == Condition::Alive && !it.is_former;
         order.retain(|it| takes_new(it) || current.contains(&it.node));
         let mut chosen: Vec<&Candidate> = Vec::new();
@@ -92,7 +112,9 @@ impl Placement {
             };
             let cost = |index: &usize| {
                 let it = order[*index];
-                (it.condition == Condition::Dead, it.is_former, neighbours(it))
+                // No replica moves from one node without room to another.
+                let burden = is_beyond_share(it).then(|| !current.contains(&it.node));
+                (it.condition == Condition::Dead, it.is_former, burden, neighbours(it))
             };
             let Some(best) = (0..order.len()).min_by_key(cost) else { break };
             chosen.push(order.remove(best));
@@ -139,6 +161,23 @@ mod tests {
             assert_eq!(after.keep(group, &old), old);
         }
         assert!((500..700).contains(&moved), "{moved} of 6,000 replicas moved");
+    }
+
+    #[test]
+    fn a_node_keeps_to_its_share_while_another_has_room() {
+        let groups_on_first = |shares: [u32; 4], current: &[NodeId]| {
+            let mut placement = ring(&[""; 4], &[]);
+            placement.candidates.iter_mut().zip(shares).for_each(|(it, share)| it.share = share);
+            let chosen = (0..1000).map(|group| placement.choose(group, current));
+            chosen.inspect(|it| assert_eq!(it.len(), 3)).filter(|it| it.contains(&1)).count()
+        };
+        let whole = Placement::WHOLE_SHARE;
+        assert!(
+            (200..300).contains(&groups_on_first([whole / 3, whole, whole, whole], &[1, 2, 3]))
+        );
+        assert_eq!(groups_on_first([0, whole, whole, whole], &[1, 2, 3]), 0);
+        assert_eq!(groups_on_first([0, whole, whole, 0], &[1, 2, 3]), 1000);
+        assert_eq!(groups_on_first([0, whole, whole, 0], &[2, 3, 4]), 0);
     }
 
     #[test]

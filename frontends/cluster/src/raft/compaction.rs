@@ -1,4 +1,5 @@
-//! Keeps the shared log within its size, by giving up its older half.
+//! Keeps the shared log within its size, by giving up its older half. On a full device it keeps
+//! the log short, so that the reserve is enough for it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,10 +8,11 @@ use std::time::Duration;
 use ferrokit_engine::{Durability, Error, ErrorKind, Result};
 use ferrokit_storage::LogPosition;
 use futures_util::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::groups::{Groups, LOG_START_KEY};
+use super::groups::Groups;
 use super::replica::Replica;
+use crate::wire::LogRecord;
 
 const PERIOD: Duration = Duration::from_millis(100);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
@@ -18,24 +20,35 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
 const CATCH_UP_BYTES_MAX: u64 = 128 << 20;
 /// A replica that takes longer to purge has its entries written again.
 const PURGE_TIME: Duration = Duration::from_secs(1);
+/// On a full device, the entries stay only so long for followers that are behind.
+const HASTE_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(groups: Arc<Groups>, mut start: LogPosition, bytes_max: u64) {
     // Records start only where the log has ended once.
-    let mut middle = None;
+    let mut middle: Option<(LogPosition, Instant)> = None;
     loop {
-        groups.log.has_grown.notified().await;
+        if !groups.space.is_log_too_long(groups.log.files.end().0 - start.0) {
+            groups.log.has_grown.notified().await;
+        }
         sleep(PERIOD).await;
+        groups.space.size_reserve();
         let end = groups.log.files.end();
-        let Some(cut) = middle else {
-            middle = Some(end).filter(|end| end.0 - start.0 >= bytes_max / 2);
+        let is_urgent = groups.space.is_log_too_long(end.0 - start.0);
+        let Some((cut, marked)) = middle else {
+            let is_half_full = is_urgent || end.0 - start.0 >= bytes_max / 2;
+            middle = is_half_full.then(|| (end, Instant::now()));
             continue;
         };
-        if end.0 - cut.0 < bytes_max / 2 {
+        let newer_bytes = end.0 - cut.0;
+        let has_waited =
+            marked.elapsed() >= HASTE_TIME || newer_bytes >= groups.space.reserve_bytes() / 4;
+        let is_due = newer_bytes >= bytes_max / 2 || is_urgent && has_waited;
+        if !is_due {
             continue;
         }
-        match cut_off(&groups, cut).await {
-            Ok(()) => {
-                start = cut;
+        match cut_off(&groups, start, cut).await {
+            Ok(new_start) => {
+                start = new_start;
                 middle = None;
             }
             Err(error) => {
@@ -47,7 +60,8 @@ pub(super) async fn run(groups: Arc<Groups>, mut start: LogPosition, bytes_max: 
     }
 }
 
-async fn cut_off(groups: &Groups, cut: LogPosition) -> Result<()> {
+/// Returns where the log starts then.
+async fn cut_off(groups: &Groups, start: LogPosition, cut: LogPosition) -> Result<LogPosition> {
     let replicas = groups.all();
     let purgeable = |replica: &Arc<Replica>| {
         let applied = replica.machine.applied()?.point?.index;
@@ -59,12 +73,74 @@ async fn cut_off(groups: &Groups, cut: LogPosition) -> Result<()> {
     let purges: Vec<_> = replicas.iter().filter_map(purgeable).collect();
     groups.store.sync().await?;
     join_all(purges.iter().map(|(replica, index)| purge(replica, *index))).await;
+    restate_and_trim(groups, start, cut).await
+}
+
+/// Gives up what the replicas have applied, if the node starts without its reserve. They are not
+/// running yet, and might not be able to before this has made room.
+pub(super) async fn make_room_to_start(groups: &Groups) -> Result<()> {
+    if !groups.space.lacks_reserve() {
+        return Ok(());
+    }
+    let end = groups.log.files.end();
+    groups.store.sync().await?;
+    for replica in groups.all() {
+        let purged = replica.machine.applied().and_then(|applied| applied.point);
+        if purged.zip(replica.log.first()).is_some_and(|(purged, (_, first))| first <= purged.index)
+        {
+            replica.log.write(LogRecord { purged, ..LogRecord::default() }).await?;
+        }
+    }
+    restate_and_trim(groups, groups.log_start.load().await?, end).await.map(drop)
+}
+
+async fn restate_and_trim(
+    groups: &Groups,
+    start: LogPosition,
+    cut: LogPosition,
+) -> Result<LogPosition> {
+    let replicas = groups.all();
+    let is_full = groups.space.is_full();
+    let cut = if is_full { affordable_cut(groups, &replicas, start, cut) } else { cut };
+    if cut <= start {
+        return Ok(start);
+    }
     for replica in &replicas {
         replica.log.restate(cut).await?;
     }
     groups.log.files.sync(Durability::Synced).await?;
-    groups.store.save(LOG_START_KEY, &cut.0).await?;
+    if !is_full {
+        groups.log_start.save(cut).await?;
+        return trim(groups, cut).await.map(|()| cut);
+    }
+    groups.log_start.mark(cut).await?;
+    trim(groups, cut).await?;
+    // After a failure the mark stays.
+    _ = groups.log_start.save(cut).await;
+    Ok(cut)
+}
 
+/// Ends before the entries whose copies would use up the last bytes of the device, or free too few.
+fn affordable_cut(
+    groups: &Groups,
+    replicas: &[Arc<Replica>],
+    start: LogPosition,
+    cut: LogPosition,
+) -> LogPosition {
+    let entries_of = |it: &Arc<Replica>| Some((it.log.first()?.0, it.log.bytes_after(0)));
+    let mut kept: Vec<_> = replicas.iter().filter_map(entries_of).collect();
+    kept.sort_unstable();
+    let mut budget = (cut.0 - start.0).min(groups.space.usable_bytes()) / 2;
+    for (position, bytes) in kept {
+        match budget.checked_sub(bytes) {
+            Some(rest) => budget = rest,
+            None => return position.min(cut),
+        }
+    }
+    cut
+}
+
+async fn trim(groups: &Groups, cut: LogPosition) -> Result<()> {
     let files = Arc::clone(&groups.log.files);
     if groups.host.background.is_stepped() {
         return files.trim(cut);

@@ -4,20 +4,23 @@
 //! that would vote as if it had never acknowledged an entry.
 
 use std::collections::BTreeMap;
+use std::ops::RangeFrom;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ferrokit_engine::{Durability, Error, ErrorKind, Result, WriteBatch};
 use ferrokit_storage::atomic_file::join;
-use ferrokit_storage::{Host, LogPosition, remove_temporary_files};
+use ferrokit_storage::{Host, remove_temporary_files};
 use tokio::sync::Semaphore;
 
 use super::compaction;
 use super::log::{Held, Recovered, SharedLog};
+use super::log_start::LogStart;
 use super::machine::Machine;
 use super::pulse::Pulse;
 use super::replica::{self, Election, Replica};
+use super::space::Space;
 use super::staging::Stage;
 use crate::peers::{Lane, Peers, Service};
 use crate::store::{Store, numbered};
@@ -28,7 +31,6 @@ use crate::wire::{
 };
 use crate::{GroupId, METADATA, NodeId, lock};
 
-pub(super) const LOG_START_KEY: &[u8] = b"log-start";
 const TOMBSTONE_PREFIX: &[u8] = b"tombstone/";
 const LOG_DIRECTORY: &str = "log";
 const IMAGE_DIRECTORY: &str = "images";
@@ -50,6 +52,8 @@ pub struct Groups {
     pub(super) peers: Arc<Peers>,
     pub(super) pulse: Arc<Pulse>,
     pub(super) log: Arc<SharedLog>,
+    pub(crate) space: Arc<Space>,
+    pub(super) log_start: LogStart,
     pub(super) config: Arc<openraft::Config>,
     pub(super) image_places: Arc<Semaphore>,
     directory: String,
@@ -98,9 +102,13 @@ impl Groups {
         let images = join(directory, IMAGE_DIRECTORY);
         host.fs.create_dir_all(&images)?;
         remove_temporary_files(&*host.fs, &images)?;
-        let start = LogPosition(store.get(LOG_START_KEY).await?.unwrap_or_default());
+        let fs = Arc::clone(&host.fs);
+        let log_start = LogStart { fs, directory: directory.to_owned(), store: store.clone() };
+        let start = log_start.load().await?;
         let (log, recovered) =
             SharedLog::open(host, &join(directory, LOG_DIRECTORY), start, log_bytes)?;
+        let space = Space::open(Arc::clone(&log.files), log_bytes);
+        store.reserve.get_or_init(|| Arc::clone(log.files.reserve()));
         let config = replica::config(peers.election_time).validate();
         Ok(Arc::new(Self {
             host: host.clone(),
@@ -108,6 +116,8 @@ impl Groups {
             pulse: Pulse::start(Arc::clone(&peers), &*host.env.random),
             peers,
             log,
+            space,
+            log_start,
             config: Arc::new(config.map_err(|error| Error::invalid("cluster", error.to_string()))?),
             image_places: Arc::new(Semaphore::new(IMAGES_MAX)),
             directory: images,
@@ -126,7 +136,7 @@ impl Groups {
         for (group, id, machine) in stored {
             if self.is_gone(group, id) {
                 self.stage(group).discard()?;
-                machine.erase().await?;
+                self.store.with_room(|| machine.erase()).await?;
                 continue;
             }
             self.register(group, id, machine, recovered.remove(&(group, id)).unwrap_or_default());
@@ -139,13 +149,16 @@ impl Groups {
             }
         }
         lock(&self.state).admit = Some(admit);
+        if let Err(error) = compaction::make_room_to_start(self).await {
+            tracing::warn!(%error, "the Raft log cannot be shortened");
+        }
         // An installation can remove other replicas, and holds no reservation now. So all come first.
         for replica in self.all() {
             // The replica tries again, and reports its failure.
             _ = replica.stage.finish_installation(&*replica.machine).await;
         }
         self.all().iter().for_each(|replica| replica.spawn(self, Election::AfterTimeout));
-        let start = LogPosition(self.store.get(LOG_START_KEY).await?.unwrap_or_default());
+        let start = self.log_start.load().await?;
         tokio::spawn(Arc::clone(self).watch_device());
         tokio::spawn(compaction::run(Arc::clone(self), start, log_bytes));
         Ok(())
@@ -188,7 +201,7 @@ impl Groups {
         }
         self.store.save(&numbered(TOMBSTONE_PREFIX, group), &id).await?;
         replica.stage.discard()?;
-        replica.machine.erase().await?;
+        self.store.with_room(|| replica.machine.erase()).await?;
         self.forget(group);
         tracing::debug!(group, "a replica was removed");
         Ok(())
@@ -211,6 +224,12 @@ impl Groups {
     /// The state of each replica.
     pub fn reports(&self) -> Vec<ReplicaReport> {
         self.all().iter().map(|replica| replica.report()).collect()
+    }
+
+    /// The [outlines](Machine::outline) of the replicas of these groups.
+    pub fn outlines(&self, groups: RangeFrom<GroupId>) -> Vec<Bytes> {
+        let replicas = self.all().into_iter().filter(|replica| groups.contains(&replica.group));
+        replicas.map(|replica| replica.machine.outline()).collect()
     }
 
     pub(super) async fn remove_until_done(&self, group: GroupId, id: ReplicaId) {

@@ -10,6 +10,7 @@ use openraft::raft::{
 use tokio::time::{Instant, sleep};
 
 use super::groups::Groups;
+use super::intake::{NO_ROOM, Occasion};
 use super::machine::Contents;
 use super::replica::{Raft, Replica};
 use super::staging::Staged;
@@ -49,13 +50,24 @@ impl Groups {
             let replica = self.get(call.group).filter(|replica| replica.id == id);
             match replica.map(|replica| (replica.raft(), replica)) {
                 Some((Some(raft), replica)) => break (replica, raft),
+                Some((None, replica)) if replica.intake.is_stalled() => {
+                    let Request::Image(step) = request else { return Err(NO_ROOM.into()) };
+                    return Box::pin(self.receive(&replica, vote, step)).await;
+                }
                 _ if Instant::now() < deadline => sleep(BIRTH_PERIOD).await,
                 Some(_) => return Err("the replica is not running".into()),
                 None => return Ok(verdict(Verdict::Absent)),
             }
         };
         let response = match request {
-            Request::Append(request) => append(&raft, vote, request).await?,
+            Request::Append(mut request) => {
+                let is_cut = self.cut_to_fit(&replica, &mut request);
+                let response = append(&raft, vote, request).await?;
+                if is_cut && response.verdict() == Verdict::Accepted {
+                    return Err(NO_ROOM.into());
+                }
+                response
+            }
             Request::Candidacy(request) => {
                 Box::pin(self.consider(&replica, &raft, vote, request)).await?
             }
@@ -67,12 +79,12 @@ impl Groups {
                 verdict(Verdict::Accepted)
             }
             Request::Introduction(_) => verdict(Verdict::Accepted),
-            Request::Image(step) => Box::pin(self.receive(&replica, &raft, vote, step)).await?,
+            Request::Image(step) => Box::pin(self.receive(&replica, vote, step)).await?,
         };
         // This version of openraft may confirm a snapshot before the vote and the entries that
         // make it unnecessary are durable.
         replica.log.flushed().await?;
-        Ok(response)
+        Ok(self.tell_room(&replica, response))
     }
 
     async fn consider(
@@ -105,29 +117,34 @@ impl Groups {
         })
     }
 
-    async fn receive(
-        &self,
-        replica: &Arc<Replica>,
-        raft: &Raft,
-        vote: Vote,
-        step: ImageStep,
-    ) -> Answer {
+    async fn receive(&self, replica: &Arc<Replica>, vote: Vote, step: ImageStep) -> Answer {
         let mut incoming =
             replica.incoming.try_lock().map_err(|_| "another image is being taken")?;
         if let Some(head) = step.head {
+            if step.is_offer && incoming.is_some() {
+                return Err("another image is being taken".into());
+            }
             *incoming = None;
+            let occasion = if step.is_offer { Occasion::Offer } else { Occasion::Purge };
             let busy = |_| "the node takes enough images already";
             let place = Arc::clone(&self.image_places).try_acquire_owned().map_err(busy)?;
+            let (bytes_max, claim) =
+                self.admit_image(replica, &head, occasion).await.ok_or(NO_ROOM)?;
             let reservation =
-                Box::new((place, Arc::clone(&replica.machine).reserve(&head.outline)?));
-            let staged = replica.stage.begin(step.transfer, head, reservation).await?;
+                Box::new((place, claim, Arc::clone(&replica.machine).reserve(&head.outline)?));
+            let staged = replica.stage.begin(step.transfer, head, bytes_max, reservation).await?;
             *incoming = Some((staged, Instant::now()));
             tokio::spawn(expire_transfer(Arc::clone(replica), step.transfer));
             return Ok(verdict(Verdict::Accepted));
         }
         let current = incoming.take_if(|(staged, _)| staged.transfer == step.transfer);
         let (mut staged, _) = current.ok_or("the transfer was given up")?;
-        let Some(page) = step.page else { return install(raft, vote, staged).await };
+        let Some(page) = step.page else { return install(replica, vote, staged).await };
+        let bytes = staged.bytes + page.len() as u64;
+        if bytes > staged.bytes_max {
+            replica.intake.note_oversize(bytes);
+            return Err(NO_ROOM.into());
+        }
         staged.add(&page).await?;
         *incoming = Some((staged, Instant::now()));
         Ok(verdict(Verdict::Accepted))
@@ -151,8 +168,13 @@ async fn append(raft: &Raft, vote: Vote, append: Append) -> Answer {
     })
 }
 
-async fn install(raft: &Raft, vote: Vote, staged: Staged) -> Answer {
+async fn install(replica: &Replica, vote: Vote, staged: Staged) -> Answer {
     staged.sync().await?;
+    if replica.intake.is_stalled() {
+        replica.rescue_with(staged, types::stored_vote(vote));
+        return Err("the image is installed when the replica starts again".into());
+    }
+    let raft = replica.raft().ok_or("the replica is not running")?;
     let meta = types::snapshot_meta(&staged.head.applied.clone().unwrap_or_default());
     let snapshot = Snapshot { meta, snapshot: Contents::Incoming(staged) };
     let response = raft.install_full_snapshot(vote, snapshot).await?;

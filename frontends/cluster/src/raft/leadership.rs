@@ -13,10 +13,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::pulse::Pulse;
 use super::replica::{Raft, Replica};
+use super::shortages::Room;
 use super::types::{self, Command};
 use crate::peers::{ELECTION_TIME, transfer_time};
 use crate::wire::{Members, ReplicaId};
-use crate::{NodeId, lock};
+use crate::{Condition, Liveness, NodeId, lock};
 
 /// A leader that commits nothing for so many election times makes way for another.
 const STALL_ELECTIONS: u32 = 10;
@@ -120,6 +121,21 @@ impl Leadership {
     pub fn can_succeed(&self, node: NodeId) -> bool {
         let is_ready = |voter: ReplicaId| voter.node == node && self.is_caught_up(voter);
         self.0.pulse.could_lead(node) && self.members().voting().any(is_ready)
+    }
+
+    /// What a majority has room for. A larger entry might never commit, and would keep out those
+    /// behind it. The leader's own [`Space`](crate::Space) counts besides.
+    pub fn room(&self, liveness: &Liveness) -> Room {
+        let shortages = &self.0.replica.followers.shortages;
+        if shortages.is_empty() && liveness.values().all(|it| *it != Condition::Full) {
+            return Room::PLENTY;
+        }
+        shortages.room(&self.members(), liveness, |node| self.0.pulse.answers(node))
+    }
+
+    /// The size of the largest growing entry that a follower has room for.
+    pub fn room_on(&self, node: NodeId, liveness: &Liveness) -> u64 {
+        self.0.replica.followers.shortages.room_on(node, liveness)
     }
 
     /// Makes another voter the leader. It does not return unless there is no such voter.
@@ -241,6 +257,7 @@ impl Leadership {
         let last = metrics.last_log.map_or(0, |last| last.index());
         matched.is_some_and(|matched| matched.index() + LAG_MAX >= last)
             && self.0.pulse.answers(replica.node)
+            && !self.0.replica.followers.shortages.refuses(replica.node)
     }
 
     fn note_contact(&self, time: Instant) {

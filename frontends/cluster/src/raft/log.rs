@@ -132,6 +132,11 @@ impl ReplicaLog {
         held.entries.back().map(|(_, entry)| point_of(entry)).or(held.purged)
     }
 
+    /// Where the record of the first entry starts, and the entry's index.
+    pub(super) fn first(&self) -> Option<(LogPosition, u64)> {
+        lock(&self.held).entries.front().map(|(start, entry)| (*start, point_of(entry).index))
+    }
+
     pub(super) fn vote(&self) -> Option<wire::Vote> {
         lock(&self.held).vote
     }

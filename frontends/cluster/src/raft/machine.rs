@@ -14,9 +14,11 @@ use tokio::sync::OwnedMutexGuard;
 use tonic::async_trait;
 
 use super::Leadership;
+use super::intake::Intake;
 use super::log::ReplicaLog;
 use super::staging::Staged;
-use super::types::{self, Command, LogId, Types, io_error};
+use super::types::{self, Command, Entry, LogId, Types, io_error};
+use crate::store::Store;
 use crate::wire::Applied;
 
 /// The state of a replica. It lives in the engine that the cluster was opened with, and is written
@@ -43,6 +45,23 @@ pub trait Machine: Send + Sync {
     /// # Errors
     /// If the image cannot be taken now.
     fn reserve(self: Arc<Self>, outline: &Bytes) -> Result<Reservation>;
+
+    /// Whether a command can make the state larger. A node without room refuses such entries.
+    fn is_growing(&self, _command: &Bytes) -> bool {
+        false
+    }
+
+    /// About how large an image with this outline is. `None` if images are so small that a node
+    /// without room takes them too.
+    fn image_bytes(&self, _outline: &Bytes) -> Option<u64> {
+        None
+    }
+
+    /// Whether the state has at least so many bytes, which an image would free. The call may
+    /// overlap others.
+    async fn holds(&self, _bytes: u64) -> bool {
+        false
+    }
 
     /// Replaces the state.
     async fn install(&self, image: Image) -> Result<()>;
@@ -82,6 +101,8 @@ pub(super) enum Contents {
 pub(super) struct StateMachine {
     pub(super) machine: Arc<dyn Machine>,
     pub(super) log: ReplicaLog,
+    pub(super) store: Store,
+    pub(super) intake: Arc<Intake>,
     /// openraft's worker may outlive the shutdown. The next one waits for this.
     pub(super) _turn: OwnedMutexGuard<()>,
 }
@@ -102,7 +123,7 @@ impl RaftStateMachine<Types> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let mut applied = self.machine.applied().unwrap_or_default();
+            let applied = self.machine.applied().unwrap_or_default();
             let point = types::point(entry.log_id);
             // This version of openraft may queue entries ahead of the snapshot that they follow.
             if applied.point.is_none_or(|last| last.index + 1 != point.index) {
@@ -111,17 +132,13 @@ impl RaftStateMachine<Types> for StateMachine {
                     applied.point
                 )));
             }
-            applied.point = Some(point);
-            let mut command = Bytes::new();
-            match entry.payload {
-                EntryPayload::Blank => {}
-                EntryPayload::Normal(Command(bytes)) => command = bytes,
-                EntryPayload::Membership(membership) => {
-                    applied.members = Some(types::members(&membership));
-                    applied.members_point = Some(point);
-                }
-            }
-            self.machine.apply(command, applied).await.map_err(io_error)?;
+            let mut before = Some(applied);
+            let apply = || {
+                let before = before.take().or_else(|| self.machine.applied());
+                let (command, applied) = effect_of(&entry, before.unwrap_or_default());
+                self.machine.apply(command, applied)
+            };
+            self.intake.noting(self.store.with_room(apply).await).map_err(io_error)?;
             responder.into_iter().for_each(|responder| responder.send(()));
         }
         Ok(())
@@ -141,7 +158,7 @@ impl RaftStateMachine<Types> for StateMachine {
         };
         // The vote, and the removal of entries that contradict the image, must not be lost after it.
         self.log.flushed().await.map_err(io_error)?;
-        staged.install(&*self.machine).await.map_err(io_error)
+        self.intake.noting(staged.install(&*self.machine).await).map_err(io_error)
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types, Contents>>> {
@@ -160,4 +177,18 @@ impl RaftSnapshotBuilder<Types> for Mark {
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, Contents>> {
         Ok(Snapshot { meta: types::snapshot_meta(&self.0), snapshot: Contents::Mark })
     }
+}
+
+/// The command of an entry, and how far a machine has come after it.
+fn effect_of(entry: &Entry, mut applied: Applied) -> (Bytes, Applied) {
+    applied.point = Some(types::point(entry.log_id));
+    match &entry.payload {
+        EntryPayload::Blank => {}
+        EntryPayload::Normal(Command(command)) => return (command.clone(), applied),
+        EntryPayload::Membership(membership) => {
+            applied.members = Some(types::members(membership));
+            applied.members_point = applied.point;
+        }
+    }
+    (Bytes::new(), applied)
 }

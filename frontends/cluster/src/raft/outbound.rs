@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use ferrokit_engine::Random;
@@ -21,7 +21,11 @@ use openraft::{EmptyNode, RaftNetworkFactory, RaftNetworkV2};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::groups::Groups;
+use super::intake::Occasion;
 use super::machine::{Contents, Image, Machine};
+use super::relief::Cargo;
+use super::shortages::Shortages;
 use super::thrift::{Heartbeats, without_commit_notices};
 use super::types::{self, Types, Vote, io_error};
 use crate::peers::{Class, Peers, Service};
@@ -31,7 +35,7 @@ use crate::wire::{
     Append, Candidacy, HandOver, ImageHead, ImageStep, Members, RaftRequest, RaftResponse,
     ReplicaId, decode, encode,
 };
-use crate::{GroupId, lock};
+use crate::{GroupId, NodeId, lock};
 
 /// A link finds a silent node much sooner. This is for a node whose device hangs.
 const CALL_TIME: Duration = Duration::from_secs(30);
@@ -48,6 +52,9 @@ pub(super) struct Followers {
     pub(super) gone: watch::Sender<BTreeSet<ReplicaId>>,
     /// Entries up to this index are no longer sent. openraft would keep them for a slow follower for ever.
     pub(super) purged: AtomicU64,
+    pub(super) shortages: Shortages,
+    /// The nodes that are being offered an image, or have just been.
+    pub(super) offers: Mutex<BTreeSet<NodeId>>,
     /// The index of the oldest image that is being sent, and when it last made progress.
     image: Mutex<Option<(u64, Instant)>>,
     heartbeats: Heartbeats,
@@ -69,6 +76,7 @@ impl Followers {
 
 #[derive(Clone)]
 pub(super) struct Outbound {
+    pub(super) groups: Weak<Groups>,
     pub(super) peers: Arc<Peers>,
     pub(super) random: Arc<dyn Random>,
     pub(super) group: GroupId,
@@ -101,6 +109,7 @@ impl Outbound {
             Request::Append(_) if !self.is_for_heartbeats => (None, CALL_TIME),
             _ => (Some(Class::Control), CALL_TIME),
         };
+        let cargo = Cargo::of(&request);
         let body = encode(&RaftRequest {
             group: self.group,
             to: Some(self.to),
@@ -109,7 +118,9 @@ impl Outbound {
         });
         let class = class.unwrap_or(Class::for_data(body.len()));
         let answer = self.peers.call_in(self.to.node, class, Service::Raft, body, time).await;
-        decode(answer.map_err(io::Error::other)?).map_err(io_error)
+        let outcome = answer.map_err(io::Error::other).and_then(|it| decode(it).map_err(io_error));
+        self.note_room(vote, cargo, &outcome);
+        outcome
     }
 
     async fn send_heartbeat(&self, vote: Vote, request: Request) -> io::Result<RaftResponse> {
@@ -135,7 +146,12 @@ impl Outbound {
     }
 
     /// It reads each page while the one before travels.
-    async fn send_image(&self, vote: Vote, image: Image) -> io::Result<RaftResponse> {
+    pub(super) async fn send_image(
+        &self,
+        vote: Vote,
+        image: Image,
+        occasion: Occasion,
+    ) -> io::Result<RaftResponse> {
         let Image { applied, outline, pages } = image;
         // An older state could be followed by entries that only its own members can apply.
         if applied.members.iter().flat_map(Members::replicas).all(|replica| replica != self.to) {
@@ -144,7 +160,10 @@ impl Outbound {
         let index = applied.point.unwrap_or_default().index;
         let mut pages = pages.map_err(io_error);
         let transfer = self.random.next_u64();
-        let step = |head, page| self.call(vote, Request::Image(ImageStep { transfer, head, page }));
+        let is_offer = occasion == Occasion::Offer;
+        let step = |head, page| {
+            self.call(vote, Request::Image(ImageStep { transfer, head, page, is_offer }))
+        };
         step(Some(ImageHead { applied: Some(applied), outline }), None).await?;
         let mut page = pages.try_next().await?;
         while page.is_some() {
@@ -194,8 +213,11 @@ impl RaftNetworkV2<Types> for Outbound {
         if request.entries.first().is_some_and(|first| first.log_id.index() <= purged) {
             return Err(unreachable(io::Error::other("the follower needs an image")).into());
         }
+        let previous = request.prev_log_id.map(types::point);
+        let needed_bytes = request.entries.first().and_then(|_| self.needed_bytes(previous));
         let append = Append {
-            previous: request.prev_log_id.map(types::point),
+            previous,
+            needed_bytes: needed_bytes.unwrap_or(0),
             entries: request.entries.into_iter().map(types::stored_entry).collect(),
             committed: request.leader_commit.map(types::point),
         };
@@ -251,7 +273,7 @@ impl RaftNetworkV2<Types> for Outbound {
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            response = self.send_image(vote, image) => {
+            response = self.send_image(vote, image, Occasion::Purge) => {
                 Ok(SnapshotResponse::new(vote_in(&response.map_err(unreachable)?)))
             }
         }

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use super::groups::Groups;
+use super::intake::Intake;
 use super::leadership::Leadership;
 use super::log::ReplicaLog;
 use super::machine::{Machine, StateMachine};
@@ -36,6 +37,7 @@ pub(super) struct Replica {
     pub(super) stage: Stage,
     /// The image that is arriving, and the time of its last step.
     pub(super) incoming: tokio::sync::Mutex<Option<(Staged, Instant)>>,
+    pub(super) intake: Arc<Intake>,
     pub(super) followers: Arc<Followers>,
     pub(super) restart: Notify,
     /// The replica's task holds a receiver.
@@ -100,6 +102,7 @@ impl Replica {
             log,
             stage,
             incoming: tokio::sync::Mutex::default(),
+            intake: Arc::default(),
             followers: Arc::default(),
             restart: Notify::new(),
             is_stopped: watch::Sender::new(false),
@@ -146,6 +149,7 @@ impl Replica {
         self.is_stopped.send_replace(true);
         self.is_stopped.closed().await;
         *self.incoming.lock().await = None;
+        self.intake.drop_rescue();
     }
 
     async fn run(
@@ -183,13 +187,14 @@ impl Replica {
         }
     }
 
-    async fn open(&self, groups: &Groups) -> Result<Raft, Box<dyn Error + Send + Sync>> {
-        self.stage.finish_installation(&*self.machine).await?;
+    async fn open(&self, groups: &Arc<Groups>) -> Result<Raft, Box<dyn Error + Send + Sync>> {
+        self.install_pending().await?;
         // openraft purges the log up to what the machine has applied, so that must be durable.
         if self.log.last() < self.machine.applied().and_then(|applied| applied.point) {
             groups.store.sync().await?;
         }
         let network = Outbound {
+            groups: Arc::downgrade(groups),
             peers: Arc::clone(&groups.peers),
             random: Arc::clone(&groups.host.env.random),
             group: self.group,
@@ -201,6 +206,8 @@ impl Replica {
         let machine = StateMachine {
             machine: Arc::clone(&self.machine),
             log: self.log.clone(),
+            store: groups.store.clone(),
+            intake: Arc::clone(&self.intake),
             _turn: Arc::clone(&self.turn).lock_owned().await,
         };
         let config = Arc::clone(&groups.config);

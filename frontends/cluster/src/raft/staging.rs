@@ -14,7 +14,7 @@ use futures_util::stream::{BoxStream, TryStreamExt, try_unfold};
 use super::machine::{Image, Machine, Reservation};
 use crate::GroupId;
 use crate::store::Store;
-use crate::wire::{ImageHead, decode, encode};
+use crate::wire::{ImageHead, LogPoint, decode, encode};
 
 const HEADER_BYTES: usize = 8;
 
@@ -31,9 +31,11 @@ pub(super) struct Stage {
 pub(super) struct Staged {
     pub(super) head: ImageHead,
     pub(super) transfer: u64,
+    pub(super) bytes: u64,
+    /// The size for which the device has room.
+    pub(super) bytes_max: u64,
     stage: Stage,
     file: Arc<dyn File>,
-    bytes: u64,
     _reservation: Reservation,
 }
 
@@ -42,6 +44,7 @@ impl Stage {
         &self,
         transfer: u64,
         head: ImageHead,
+        bytes_max: u64,
         reservation: Reservation,
     ) -> Result<Staged> {
         let name = format!("{}-{transfer:016x}{TEMPORARY_SUFFIX}", self.group);
@@ -49,27 +52,38 @@ impl Stage {
         let first = encode(&head);
         let stage = self.clone();
         let mut staged =
-            Staged { head, transfer, stage, file, bytes: 0, _reservation: reservation };
+            Staged { head, transfer, stage, file, bytes: 0, bytes_max, _reservation: reservation };
         staged.add(&first).await?;
         Ok(staged)
     }
 
     /// Installs the image whose installation has begun, if there is one.
     pub(super) async fn finish_installation(&self, machine: &dyn Machine) -> Result<()> {
-        let path = self.installing_path();
-        if !self.fs.exists(&path)? {
+        if !self.fs.exists(&self.installing_path())? {
             return Ok(());
         }
         self.fs.sync_dir(&self.directory)?;
-        let mut pages = read(self.fs.open(&path, OpenMode::Read)?)?;
-        let head: ImageHead = decode(pages.try_next().await?.unwrap_or_default())?;
-        let applied = head.applied.unwrap_or_default();
         // The removal of the file may have been lost, and the replica may have gone on since.
-        if machine.applied().and_then(|applied| applied.point) < applied.point {
-            machine.install(Image { applied, outline: head.outline, pages }).await?;
+        if machine.applied().and_then(|applied| applied.point) < self.installing_point().await? {
+            let install = || async { machine.install(self.read_installing().await?).await };
+            self.store.with_room(install).await?;
         }
         self.store.sync().await?;
         self.discard()
+    }
+
+    /// How far the image reaches whose installation has begun, if there is one.
+    pub(super) async fn installing_point(&self) -> Result<Option<LogPoint>> {
+        if !self.fs.exists(&self.installing_path())? {
+            return Ok(None);
+        }
+        Ok(self.read_installing().await?.applied.point)
+    }
+
+    /// The size of that image, or 0.
+    pub(super) fn installing_bytes(&self) -> u64 {
+        let file = self.fs.open(&self.installing_path(), OpenMode::Read);
+        file.and_then(|file| file.len()).unwrap_or(0)
     }
 
     pub(super) fn discard(&self) -> Result<()> {
@@ -81,6 +95,12 @@ impl Stage {
         self.fs.sync_dir(&self.directory)
     }
 
+    async fn read_installing(&self) -> Result<Image> {
+        let mut pages = read(self.fs.open(&self.installing_path(), OpenMode::Read)?)?;
+        let head: ImageHead = decode(pages.try_next().await?.unwrap_or_default())?;
+        Ok(Image { applied: head.applied.unwrap_or_default(), outline: head.outline, pages })
+    }
+
     fn installing_path(&self) -> String {
         join(&self.directory, &format!("{}.image", self.group))
     }
@@ -89,8 +109,9 @@ impl Stage {
 impl Staged {
     pub(super) async fn add(&mut self, page: &[u8]) -> Result<()> {
         let length = (page.len() as u32).to_le_bytes();
-        let record = [&length[..], &crc32c::crc32c(page).to_le_bytes(), page].concat();
-        let record = self.file.write_at(self.bytes, record).await?;
+        let checksum = crc32c::crc32c(page).to_le_bytes();
+        let write = || self.file.write_at(self.bytes, [&length[..], &checksum, page].concat());
+        let record = self.stage.store.with_room(write).await?;
         self.file.begin_writeback(self.bytes, record.len() as u64);
         self.bytes += record.len() as u64;
         Ok(())

@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_cluster::Condition;
 use ferrokit_engine::Sequence;
 use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::Reason;
@@ -17,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::data::{ANCHOR_BYTES, record_key};
 use super::draft::Draft;
 use super::leader::{Decided, Job, Leader};
+use super::room::Room;
 use super::versions::Versions;
 use super::wire::failure::Kind;
 use super::wire::request::Call;
@@ -46,7 +46,7 @@ struct Batch {
     number: u64,
     next_timestamp: u64,
     bytes: usize,
-    is_full: bool,
+    room: Room,
     decisions: Vec<Decision>,
 }
 
@@ -93,13 +93,13 @@ impl Leader {
             return Ok(());
         };
         let draft = Draft::new(state);
-        let is_full = self.is_full();
+        let room = self.room();
         let mut batch = Batch {
             draft,
             number: turn.batch,
             next_timestamp,
             bytes: 0,
-            is_full,
+            room,
             decisions: Vec::new(),
         };
         let mut decided = Vec::new();
@@ -109,6 +109,8 @@ impl Leader {
             match self.decide(&mut batch, &job).await.transpose() {
                 None => backlog.parked.push(job),
                 Some(Err(failure)) if failure.kind() != Kind::Refused => job.answer(Err(failure)),
+                // This refusal is not final, so it needs no entry, for which there may be no room.
+                Some(Err(failure)) if failure.is_full_store => job.answer(Err(failure)),
                 Some(outcome) => {
                     job.is_proposed = true;
                     decided.push((job, outcome));
@@ -297,21 +299,8 @@ impl Leader {
                 ));
             }
         }
-        if batch.is_full && !part.only_removes() {
-            return Err(Failure::refused(
-                Reason::Storage,
-                "the devices of the range are nearly full; it takes only clears",
-            ));
-        }
+        self.check_room(&batch.room, batch.bytes + batch.draft.versions.bytes, part)?;
         Ok(true)
-    }
-
-    fn is_full(&self) -> bool {
-        let liveness = self.context.cluster.liveness();
-        let is_any_full = liveness.borrow().values().any(|condition| *condition == Condition::Full);
-        let has_room = |node| liveness.borrow().get(&node) != Some(&Condition::Full);
-        *lock(&self.context.condition) == Condition::Full
-            || is_any_full && !self.leadership.members().has_majority(has_room)
     }
 }
 

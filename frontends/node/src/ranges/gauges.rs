@@ -38,6 +38,7 @@ impl Context {
             ("leaving_nodes", leaving.count() as f64),
             ("cut_links", self.cluster.cut_links().len() as f64),
         ];
+        gauges.extend(self.cluster.space().free_bytes().map(|bytes| ("free_bytes", bytes as f64)));
         let Some((census, age)) = self.cluster.census() else { return gauges };
         let seconds = |millis: Option<&i64>| millis.map_or(0.0, |millis| *millis as f64 / 1000.0);
         let offsets = &census.clock_offsets_ms;

@@ -37,7 +37,8 @@ impl<'a> Loader<'a> {
     pub(super) async fn add(&mut self, page: &[Change]) -> Result<()> {
         let is_ingested = page.first().is_some_and(|first| engine_key(&first.key).0 == INGESTED);
         let Some(ingestion) = self.ingestion.as_mut().filter(|_| is_ingested) else {
-            return data::write(self.engine, page, WriteBatch::new(), data::Effect::MayGrow).await;
+            // The node has found room for the image, and cannot go back to its old state.
+            return data::write(self.engine, page, WriteBatch::new(), data::Effect::Shrinks).await;
         };
         for entry in page {
             ingestion.put(engine_key(&entry.key).1, entry.value(), None).await?;

@@ -35,6 +35,10 @@ pub(super) struct Replica {
     pub(super) leader: Mutex<Weak<Leader>>,
     /// Rises before each change of the data. A leader notices by it when another's entries arrive.
     changes: AtomicU64,
+    /// The index of the last entry that `changes` has counted. A full device makes it come again.
+    counted_index: AtomicU64,
+    /// A value of `changes`, and the bytes of keys and values then.
+    measured: Mutex<Option<(u64, u64)>>,
     /// `None` while it is empty.
     stored: Mutex<Option<(RangeState, Applied)>>,
     /// The span of an image whose installation has begun and not ended.
@@ -75,6 +79,8 @@ impl Replica {
             id,
             leader: Mutex::default(),
             changes: 0.into(),
+            counted_index: 0.into(),
+            measured: Mutex::default(),
             stored: Mutex::new(stored),
             installing: Mutex::default(),
             context: Arc::clone(context),
@@ -174,7 +180,9 @@ impl Replica {
             starts.push(before.span().end.clone());
         }
         let child = command.split.as_ref().and_then(|split| self.found_child(split, &mut batch));
-        let effect = if command.is_shrinking { Effect::Shrinks } else { Effect::MayGrow };
+        // The entry is committed, so a full engine gives its reserve. The node takes no more then.
+        let may_use_reserve = command.is_shrinking || cluster.space().is_engine_full();
+        let effect = if may_use_reserve { Effect::Shrinks } else { Effect::MayGrow };
         data::write(&*store.engine, &command.changes, batch, effect).await?;
         if command.absorbed != 0 {
             cluster.groups().forget(command.absorbed);
@@ -215,6 +223,7 @@ impl Replica {
         let Context { store, cluster, replicas, .. } = &*self.context;
         let state: RangeState = decode(image.outline)?;
         let reserved = replicas.reserve(&state).ok_or_else(no_room)?;
+        self.erase_unfinished().await?;
         *lock(&self.installing) = Some((state.span().clone(), reserved));
         for absorbed in
             replicas.overlapping(state.span()).iter().filter(|it| it.group != self.group)
@@ -244,8 +253,41 @@ impl Replica {
         Ok(())
     }
 
+    /// Removes what a failed installation has written.
+    async fn erase_unfinished(&self) -> Result<()> {
+        let installing = lock(&self.installing).as_ref().map(|(span, _)| span.clone());
+        // What the image has not yet replaced may belong to another replica.
+        if let Some(span) = installing.filter(|span| {
+            self.context.replicas.overlapping(span).iter().all(|it| it.group == self.group)
+        }) {
+            data::erase(&self.context.store.engine, &span).await?;
+        }
+        *lock(&self.installing) = None;
+        Ok(())
+    }
+
+    /// The bytes of the keys and values. It reads them once after each change.
+    async fn measure(&self, span: &Span) -> Result<u64> {
+        let changes = self.changes();
+        if let Some((_, bytes)) = lock(&self.measured).filter(|(at, _)| *at == changes) {
+            return Ok(bytes);
+        }
+        let mut pages = data::pages(Arc::clone(&self.context.store.engine) as _, span);
+        let mut bytes = 0;
+        while let Some(entries) = pages.try_next().await? {
+            bytes += entries.iter().map(|entry| entry.bytes() as u64).sum::<u64>();
+        }
+        *lock(&self.measured) = Some((changes, bytes));
+        Ok(bytes)
+    }
+
     fn noting<T>(&self, result: Result<T>) -> Result<T> {
-        result.inspect_err(|error| self.context.store.health.note(error))
+        result.inspect_err(|error| {
+            self.context.store.health.note(error);
+            if error.kind() == ErrorKind::OutOfSpace {
+                self.context.cluster.space().set_engine_full(true);
+            }
+        })
     }
 }
 
@@ -268,8 +310,26 @@ impl Machine for Replica {
             let nothing = Command { is_shrinking: true, ..Command::default() };
             return self.noting(self.apply_command(nothing, applied).await);
         }
-        self.changes.fetch_add(1, Ordering::SeqCst);
+        let index = applied.point.unwrap_or_default().index;
+        if self.counted_index.swap(index, Ordering::Relaxed) != index {
+            self.changes.fetch_add(1, Ordering::SeqCst);
+        }
         self.noting(self.apply_command(decode(command)?, applied).await)
+    }
+
+    fn is_growing(&self, command: &Bytes) -> bool {
+        decode::<Command>(command.clone()).is_ok_and(|command| !command.is_shrinking)
+    }
+
+    fn image_bytes(&self, outline: &Bytes) -> Option<u64> {
+        let state: RangeState = decode(outline.clone()).ok()?;
+        Some(state.estimated_bytes(self.context.config.range_bytes))
+    }
+
+    async fn holds(&self, bytes: u64) -> bool {
+        let may_hold = |state: &RangeState| state.bytes.saturating_add(state.churn) >= bytes;
+        let Some(state) = self.state().filter(may_hold) else { return false };
+        self.measure(state.span()).await.is_ok_and(|held| held >= bytes)
     }
 
     async fn image(&self) -> Result<Image> {
@@ -310,14 +370,7 @@ impl Machine for Replica {
 
     async fn erase(&self) -> Result<()> {
         let engine = &self.context.store.engine;
-        let installing = lock(&self.installing).as_ref().map(|(span, _)| span.clone());
-        // What the image has not yet replaced may belong to another replica.
-        if let Some(span) = installing.filter(|span| {
-            self.context.replicas.overlapping(span).iter().all(|it| it.group == self.group)
-        }) {
-            data::erase(engine, &span).await?;
-        }
-        *lock(&self.installing) = None;
+        self.erase_unfinished().await?;
         let Some(state) = self.state() else { return Ok(()) };
         self.changes.fetch_add(1, Ordering::SeqCst);
         data::erase(engine, state.span()).await?;
@@ -332,9 +385,10 @@ impl Machine for Replica {
     async fn is_obsolete(&self) -> bool {
         let Some(own) = self.state() else {
             let catalog = self.context.catalog();
-            let is_named =
-                record_of(&catalog, self.group).is_some_and(|it| it.nodes.contains(&self.id.node));
-            return self.made.elapsed() > EMPTY_TIME && catalog.replicas() > 0 && !is_named;
+            let is_named = || {
+                record_of(&catalog, self.group).is_some_and(|it| it.nodes.contains(&self.id.node))
+            };
+            return self.made.elapsed() > EMPTY_TIME && catalog.replicas() > 0 && !is_named();
         };
         let request = Request::new(&own.span().start, Call::Describe(true));
         let Ok(answer) = self.context.send(&request).await else { return false };

@@ -7,6 +7,7 @@
 //! | `leader`, `versions`, `window`, `locks`, `load` | what a leader remembers |
 //! | `decide`, `draft`, `reads`, `janitor` | how it writes, reads and cleans up |
 //! | `steward`, `reshape` | how it moves, splits and merges its range |
+//! | `room`, `share` | what it refuses on full devices, and how many ranges a node takes |
 //! | `coordinator`, `timestamps`, `duties` | timestamps, and their way to a node |
 //! | `controller`, `planner` | the range map, and where ranges should be |
 //! | `routes`, `router`, `transaction`, `backup` | a call at the node that has received it |
@@ -35,8 +36,10 @@ mod reads;
 mod recovery;
 mod replicas;
 mod reshape;
+mod room;
 mod router;
 mod routes;
+mod share;
 #[cfg(test)]
 mod simulation;
 mod span;

@@ -175,7 +175,8 @@ impl Opened {
             tokio::join!(
                 context.timestamps.serve(&context.cluster, waiters),
                 context.follow_range_map(),
-                repeat(REVIEW_PERIOD, || async { review(context, &self.host, &self.path) }),
+                context.keep_share(),
+                repeat(REVIEW_PERIOD, || async { review(context) }),
             )
         });
         let replicas = Replica::load_all(&context).await?;
@@ -243,14 +244,14 @@ impl Opened {
     }
 }
 
-/// An entry must not fail for lack of space once it is committed. So a node counts as full while it
-/// still has room for what its log may hold.
-fn review(context: &Context, host: &Host, path: &str) {
+/// Tells the cluster how the engine and the device are doing.
+fn review(context: &Context) {
     let health = &context.store.health;
-    let is_short = host.fs.free_bytes(path).is_some_and(|free| free < 2 * context.config.log_bytes);
+    let space = context.cluster.space();
+    space.set_engine_full(health.problem().is_some());
     let condition = if health.has_failed() || context.cluster.groups().failure().is_some() {
         Condition::Dead
-    } else if is_short || health.problem().is_some() {
+    } else if space.is_full() {
         Condition::Full
     } else {
         Condition::Alive

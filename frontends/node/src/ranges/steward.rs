@@ -89,9 +89,17 @@ impl Leader {
         if *self.context.cluster.draining().borrow() {
             self.hand_over_to_any(&members.nodes()).await;
         }
+        self.hand_over_to_any(&self.successors_with_room()).await;
         let state = self.state();
         if state.absorbing.is_some() {
             self.abandon_merge().await?;
+            return Ok(Some(PLACING_PERIOD));
+        }
+        // A learner without room would keep the range from being measured and split for ever.
+        if self.is_unmeasured(notes) && members.learners.iter().any(|it| !self.has_room_on(it.node))
+        {
+            let voters: Vec<_> = members.voting().map(|voter| voter.node).collect();
+            _ = self.leadership.place(&voters).await;
             return Ok(Some(PLACING_PERIOD));
         }
         let is_free = members.is_settled() && state.frozen_for.is_none();
@@ -115,7 +123,10 @@ impl Leader {
             return Ok(Some(PERIOD / 4));
         }
         let is_in_place = record.target[0] == self.context.cluster.id();
-        if !is_in_place && Instant::now() >= notes.next_hand_over {
+        if !is_in_place
+            && Instant::now() >= notes.next_hand_over
+            && self.has_room_on(record.target[0])
+        {
             self.hand_over_to_any(&record.target[..1]).await;
             notes.next_hand_over = Instant::now() + PERIOD;
         }
@@ -133,13 +144,20 @@ impl Leader {
         }
     }
 
+    /// Measuring reads the range, so it waits for writes of a like size.
+    fn is_unmeasured(&self, notes: &Notes) -> bool {
+        let state = self.state();
+        state.churn >= self.context.config.range_bytes / SMALL_FRACTION
+            || notes.is_idle && state.churn > state.bytes / 8
+    }
+
     async fn split_if_due(&self, notes: &mut Notes) -> Outcome<bool> {
         let bytes_max = self.context.config.range_bytes;
         let state = self.state();
-        // Measuring reads the range, so it waits for writes of a like size.
-        let is_unmeasured = state.churn >= bytes_max / SMALL_FRACTION
-            || notes.is_idle && state.churn > state.bytes / 8;
-        if is_unmeasured {
+        // A full follower judges by the size whether an image would free space.
+        let is_size_awaited = state.churn > state.bytes / 8
+            && self.leadership.members().voting().any(|voter| !self.has_room_on(voter.node));
+        if self.is_unmeasured(notes) || is_size_awaited {
             return self.measure_and_split(bytes_max).await;
         }
         if notes.hot_periods < HOT_PERIODS {

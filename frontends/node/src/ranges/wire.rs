@@ -2,6 +2,7 @@
 
 use ferrokit_cluster::{CallError, Deposed, MapError, NodeId};
 use ferrokit_proto::v1::Reason;
+use ferrokit_proto::{full_store, is_full_store};
 use tonic::Status;
 
 use self::failure::Kind;
@@ -45,7 +46,11 @@ impl Failure {
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        Self { reason: Reason::of(&status).into(), ..Self::new(Kind::Refused, status.message()) }
+        Self {
+            reason: Reason::of(&status).into(),
+            is_full_store: is_full_store(&status),
+            ..Self::new(Kind::Refused, status.message())
+        }
     }
 }
 
@@ -55,6 +60,7 @@ impl From<Failure> for Status {
             Kind::Unknown => {
                 Self::unavailable(format!("the leader's answer was lost: {}", failure.message))
             }
+            Kind::Refused if failure.is_full_store => full_store(failure.message),
             Kind::Refused => {
                 Reason::try_from(failure.reason).unwrap_or_default().status(failure.message)
             }

@@ -31,6 +31,7 @@ pub(super) const TRIALS: &[(&str, Trial)] = &[
     ("cut links", World::endure_cut_links),
     ("slow links", World::endure_slow_links),
     ("hung device", World::endure_hung_device),
+    ("small device", World::endure_small_device),
     ("replacement", World::endure_replacement),
 ];
 

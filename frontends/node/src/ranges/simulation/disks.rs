@@ -1,0 +1,273 @@
+//! Devices that are smaller than the others, or that another program fills.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ferrokit_cluster::Placement;
+use ferrokit_cluster::planted::{Fault, PLANTED};
+use ferrokit_conformance::Rng;
+use ferrokit_engine::KeyspaceId;
+use ferrokit_proto::is_full_store;
+use ferrokit_proto::v1::{CommitRequest, GetRequest, Namespace, Operation, Write};
+use ferrokit_storage::Fs;
+use ferrokit_storage::sim::{CrashMode, SimMachine};
+use tonic::Result;
+
+use super::progress::Verdict;
+use super::workload::Api;
+use super::world::{Nodes, World};
+use super::{await_health, await_layout, first_seed, schedule, small_ranges};
+use crate::ClusterConfig;
+use crate::ranges::span::{ALL, key_in};
+use crate::ranges::{Boundary, controller, data};
+
+const USER: KeyspaceId = KeyspaceId(0);
+const SECOND: Duration = Duration::from_secs(1);
+const LARGE_DISK_BYTES: u64 = 8 << 30;
+const VALUE_BYTES: usize = 20 << 10;
+/// The keys of the bulk lie between these.
+const BULK: [&str; 2] = ["~", "~~"];
+
+impl World {
+    /// One device stays small while the data outgrow it and are cleared.
+    pub(super) fn endure_small_device(&mut self, rng: &mut Rng) -> Verdict {
+        let mut others = self.members();
+        let small = others.swap_remove(rng.below(others.len()));
+        self.leave_free(small, (900 << 10) + rng.below(300 << 10) as u64);
+        for number in 0..16 {
+            self.write_aside(others[0], vec![bulk(number, 90_000)])?;
+        }
+        self.kill(small, CrashMode::Random(rng.below(1 << 30) as u64));
+        self.restart(small);
+        self.demand_writes(&others)?;
+        self.write_aside(others[0], clear_from(0))?;
+        self.demand_voters()
+    }
+
+    /// Writes to `/system`, which the workloads leave alone. A split or a hand-over may spoil a try.
+    fn write_aside(&mut self, node: usize, writes: Vec<Write>) -> Verdict {
+        let namespace = Namespace::System.into();
+        let request = CommitRequest { namespace, writes, ..CommitRequest::default() };
+        self.run(async move |nodes| {
+            let mut failure = String::new();
+            for _ in 0..10 {
+                let Err(status) = nodes.commit(node, request.clone()).await else { return Ok(()) };
+                failure = format!("no progress: {}", status.message());
+                tokio::time::sleep(SECOND / 2).await;
+            }
+            Err(failure)
+        })
+    }
+
+    fn disk(&self, node: usize) -> SimMachine {
+        self.nodes.0.borrow()[node].machine.clone()
+    }
+
+    fn leave_free(&self, node: usize, bytes: u64) {
+        let disk = self.disk(node);
+        disk.set_capacity_bytes(disk.used_bytes() + bytes);
+    }
+
+    fn free_bytes(&self, node: usize) -> u64 {
+        self.disk(node).fs().free_bytes("/").unwrap()
+    }
+
+    /// Without an id, so that the proxy hides no unknown outcome by sending it again.
+    fn write_once(&mut self, node: usize, writes: Vec<Write>) -> Result<()> {
+        let request = CommitRequest { writes, ..CommitRequest::default() };
+        self.run(async move |nodes| nodes.commit(node, request).await.map(drop))
+    }
+}
+
+fn bulk_key(number: usize) -> String {
+    format!("{}{number:04}", BULK[0])
+}
+
+/// Its value cannot be compressed.
+fn bulk(number: usize, bytes: usize) -> Write {
+    let mut rng = Rng::new(number as u64);
+    let value: Bytes =
+        (0..bytes / 4).flat_map(|_| (rng.below(1 << 32) as u32).to_le_bytes()).collect();
+    Write {
+        operation: Operation::Set.into(),
+        key: bulk_key(number).into(),
+        value,
+        ..Write::default()
+    }
+}
+
+fn clear_from(number: usize) -> Vec<Write> {
+    let operation = Operation::ClearRange.into();
+    let key = bulk_key(number).into();
+    vec![Write { operation, key, end: Some(BULK[1].into()), ..Write::default() }]
+}
+
+fn cluster(count: usize, log_bytes: u64, range_bytes: u64) -> World {
+    let config = ClusterConfig { log_bytes, range_bytes, ..small_ranges() };
+    let mut world = World::new(first_seed(), 3, config);
+    (0..count).for_each(|_| _ = world.add(|_| ()));
+    await_health(&mut world, 0);
+    // The leaders move to where the controller wants them.
+    world.pass(2 * SECOND);
+    world
+}
+
+/// The leader of the first range, and its followers.
+fn roles(world: &mut World) -> [usize; 3] {
+    let leader = await_health(world, 0).groups[2].leader as usize - 1;
+    [0, 1, 2].map(|step| (leader + step) % 3)
+}
+
+fn split(world: &mut World, number: usize) {
+    world.run(async move |nodes| {
+        let pin = || {
+            let key = bulk_key(number);
+            nodes.on(
+                0,
+                |it| async move { it.ranges.pin(USER, key.as_bytes(), Boundary::Pinned).await },
+            )
+        };
+        while pin().await.is_err() {}
+    });
+}
+
+#[track_caller]
+fn grow(world: &mut World, node: usize, numbers: std::ops::Range<usize>) {
+    for number in numbers {
+        world.write_once(node, vec![bulk(number, VALUE_BYTES)]).unwrap();
+    }
+}
+
+fn has(world: &mut World, node: usize, number: usize) -> bool {
+    let request = GetRequest { key: bulk_key(number).into(), ..GetRequest::default() };
+    world.run(async move |nodes| nodes.get(node, request).await.unwrap().0.is_some())
+}
+
+/// Whether the node's own engine has the key.
+fn stores(world: &mut World, node: usize, number: usize) -> bool {
+    let key = key_in(USER, bulk_key(number).as_bytes());
+    world.run(async move |nodes| {
+        let value = nodes.on(node, |it| async move {
+            Ok(data::get(&*it.ranges.0.store.engine, &key).await.unwrap())
+        });
+        value.await.unwrap().is_some()
+    })
+}
+
+#[track_caller]
+fn assert_refused(outcome: Result<()>) {
+    assert!(outcome.as_ref().is_err_and(is_full_store), "{outcome:?}");
+}
+
+#[track_caller]
+fn restart_after_power_loss(world: &mut World, nodes: &[usize]) {
+    nodes.iter().for_each(|node| world.kill(*node, CrashMode::DropUnsynced));
+    nodes.iter().for_each(|node| world.restart(*node));
+    world.until(|all| nodes.iter().all(|node| all.running(*node).is_some()));
+}
+
+/// Waits until no node is full, and no replica is behind.
+#[track_caller]
+fn await_recovery(world: &mut World, node: usize) {
+    await_layout(world, node, |it| {
+        let mut replicas = it.groups.iter().flat_map(|group| &group.replicas);
+        it.nodes.iter().all(|node| node.state == "alive")
+            && it.groups.iter().all(|group| group.leader != 0)
+            && replicas.all(|replica| replica.is_voter && replica.lag == Some(0))
+    });
+}
+
+#[test]
+fn a_full_leader_hands_over_and_recovers_when_keys_are_cleared_or_space_is_added() {
+    let world = &mut cluster(3, 256 << 10, 1 << 20);
+    let [small, other, _] = roles(world);
+    world.leave_free(small, 2 << 20);
+    grow(world, small, 0..130);
+    assert!(stores(world, small, 10) && !stores(world, small, 129));
+    assert!(world.free_bytes(small) > 0);
+    restart_after_power_loss(world, &[small]);
+
+    world.write_once(other, clear_from(3)).unwrap();
+    await_recovery(world, other);
+    assert!(stores(world, small, 2) && !stores(world, small, 10));
+
+    world.leave_free(small, 0);
+    grow(world, other, 3..30);
+    world.leave_free(small, LARGE_DISK_BYTES);
+    await_recovery(world, other);
+    assert!(stores(world, small, 29));
+}
+
+#[test]
+fn a_full_follower_skips_entries_that_its_leader_still_has() {
+    let world = &mut cluster(3, 4 << 20, 8 << 20);
+    let [leader, full, _] = roles(world);
+    grow(world, leader, 0..20);
+    world.leave_free(full, 0);
+    world.pass(SECOND / 4);
+    grow(world, leader, 20..30);
+    world.pass(2 * SECOND);
+    assert!(stores(world, full, 19) && !stores(world, full, 20));
+    world.write_once(leader, clear_from(5)).unwrap();
+    await_layout(world, leader, |it| it.groups[2].replicas.iter().all(|it| it.lag == Some(0)));
+    assert!(stores(world, full, 4) && !stores(world, full, 19));
+}
+
+/// So does an older release.
+#[test]
+fn a_follower_that_has_taken_more_than_it_can_apply_recovers() {
+    let world = &mut cluster(3, 256 << 10, 8 << 20);
+    let [leader, small, _] = roles(world);
+    world.leave_free(small, 1500 << 10);
+    PLANTED.set(Some(Fault::FullFollowerTakesAll));
+    grow(world, leader, 0..120);
+    PLANTED.set(None);
+    restart_after_power_loss(world, &[small]);
+    world.write_once(leader, clear_from(1)).unwrap();
+    await_recovery(world, leader);
+    assert!(stores(world, small, 0) && !stores(world, small, 1));
+}
+
+#[test]
+fn an_image_that_cannot_be_installed_gives_way_to_a_smaller_one() {
+    let world = &mut cluster(3, 256 << 10, 8 << 20);
+    let [leader, small, _] = roles(world);
+    world.kill(small, CrashMode::ProcessKill);
+    grow(world, leader, 0..80);
+    world.restart(small);
+    let files = world.disk(small).fs();
+    let is_installing = || files.exists("/data/raft/images/2.image").unwrap();
+    world.until(|_| is_installing());
+    world.kill(small, CrashMode::ProcessKill);
+    world.leave_free(small, 0);
+    restart_after_power_loss(world, &[small]);
+    assert!(!stores(world, small, 79));
+    world.write_once(leader, clear_from(1)).unwrap();
+    await_recovery(world, leader);
+    assert!(stores(world, small, 0) && !stores(world, small, 1));
+}
+
+#[test]
+fn a_small_new_node_is_not_given_what_it_cannot_hold() {
+    let world = &mut cluster(3, 128 << 10, 2 << 20);
+    (1..3).for_each(|range| split(world, range * 30));
+    grow(world, 0, 0..90);
+    let small = world.add(|_| ());
+    world.leave_free(small, 700 << 10);
+    let has_learner = |it: &ferrokit_proto::v1::DescribeResponse| {
+        it.groups.iter().any(|it| it.replicas.len() > 3)
+    };
+    await_layout(world, 0, has_learner);
+    world.until(|nodes| {
+        nodes.running(0).unwrap().ranges.0.catalog().member(4).unwrap().share.is_some()
+    });
+    let layout = await_layout(world, 0, move |it| !has_learner(it));
+    assert_eq!(layout.nodes[small].state, "alive");
+    assert!(layout.groups.iter().flat_map(|it| &it.replicas).all(|it| it.node != 4));
+}
+
+#[test]
+#[ignore = "takes several schedules"]
+fn a_follower_that_fills_its_device_is_found() {
+    schedule::find(Fault::FullFollowerTakesAll, "small device");
+}
