@@ -5,12 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_cluster::wire::order::Action;
 use ferrokit_engine::{Clock, KeyspaceId, UnixMillis};
-use ferrokit_proto::v1::{CommitRequest, DescribeResponse, GroupDescription, Operation, Write};
+use ferrokit_proto::v1::{
+    CommitRequest, DescribeResponse, GetRequest, GroupDescription, Operation, Write,
+};
 use ferrokit_storage::sim::CrashMode;
 use tonic::Result;
 
 use super::workload::Api;
-use super::world::{Nodes, World};
+use super::world::{Nodes, World, name};
 use super::{await_layout, first_seed, small_ranges};
 use crate::ranges::{Boundary, Ranges};
 use crate::{ClusterConfig, Role};
@@ -18,7 +20,16 @@ use crate::{ClusterConfig, Role};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn cluster(count: usize, replicas: u32) -> World {
-    let config = ClusterConfig { range_bytes: 1 << 20, log_bytes: 1 << 20, ..small_ranges() };
+    patient_cluster(count, replicas, 2 * SECOND)
+}
+
+fn patient_cluster(count: usize, replicas: u32, failure_timeout: Duration) -> World {
+    let config = ClusterConfig {
+        failure_timeout,
+        range_bytes: 1 << 20,
+        log_bytes: 1 << 20,
+        ..small_ranges()
+    };
     let mut world = World::new(first_seed(), replicas, config);
     (0..count).for_each(|_| _ = world.add(|_| ()));
     await_replicas(&mut world, replicas);
@@ -77,7 +88,7 @@ fn split(world: &mut World, keys: &'static [u8]) {
     });
 }
 
-fn write(world: &mut World, keys: &[&Bytes]) {
+fn write(world: &mut World, node: usize, keys: &[&Bytes]) {
     let set = |key: &&Bytes| Write {
         operation: Operation::Set.into(),
         key: Bytes::clone(key),
@@ -85,7 +96,7 @@ fn write(world: &mut World, keys: &[&Bytes]) {
     };
     let request =
         CommitRequest { writes: keys.iter().map(set).collect(), ..CommitRequest::default() };
-    world.run(async move |nodes| while nodes.commit(0, request.clone()).await.is_err() {});
+    world.run(async move |nodes| while nodes.commit(node, request.clone()).await.is_err() {});
 }
 
 fn gauge(nodes: &Nodes, node: usize, name: &str) -> Option<usize> {
@@ -155,6 +166,17 @@ fn a_node_that_gives_up_roles_keeps_its_replicas_until_another_takes_them() {
 }
 
 #[test]
+fn groups_are_counted_and_listed_when_all_their_replicas_are_dead() {
+    let world = &mut cluster(1, 1);
+    world.add(|config| config.roles = vec![Role::Proxy]);
+    split(world, b"m");
+    await_gauges(world, 1, &[("groups", 4), ("leaderless_groups", 0), ("missing_replicas", 0)]);
+    world.kill(0, CrashMode::ProcessKill);
+    await_gauges(world, 1, &[("dead_nodes", 1), ("leaderless_groups", 4), ("missing_replicas", 4)]);
+    await_problem(world, 1, "without a leader: 0, 1, 2, 3");
+}
+
+#[test]
 fn metrics_show_skew_and_are_right_after_a_start_without_a_majority() {
     let world = &mut cluster(3, 3);
     split(world, b"m");
@@ -179,6 +201,54 @@ fn metrics_show_a_follower_that_answers_but_falls_behind() {
     split(world, b"");
     let follower = if await_replicas(world, 3).groups[2].leader == 2 { 2 } else { 1 };
     world.nodes.0.borrow_mut()[follower].stalls_until = Duration::MAX;
-    (0..10).for_each(|_| write(world, &[&"a".into()]));
+    (0..10).for_each(|_| write(world, 0, &[&"a".into()]));
     world.until(|nodes| gauge(nodes, 0, "lag_entries") >= Some(10));
+}
+
+#[test]
+fn a_recovery_lists_the_range_that_has_the_other_part_of_a_lost_transaction() {
+    let world = &mut patient_cluster(4, 3, 60 * SECOND);
+    split(world, b"bcdef");
+    let layout = await_replicas(world, 3);
+    let ranges = &layout.groups[2..];
+    let key = |range: &GroupDescription| range.start.clone().unwrap().key;
+    let ids = |ranges: &[&GroupDescription]| ranges.iter().map(|it| it.id).collect::<Vec<_>>();
+    // The controller and the coordinator keep their majority on the first two nodes.
+    let (seized, kept): (Vec<_>, Vec<_>) =
+        ranges.iter().partition(|it| has_voter(it, 3) && has_voter(it, 4));
+    assert!(!seized.is_empty() && kept.len() > 1, "{layout:?}");
+    kept.iter().chain(&seized).for_each(|range| write(world, 0, &[&key(range)]));
+    world.pass(SECOND / 2);
+    let survivor = seized[0].replicas[0].node as usize - 1;
+    let others = (0..4).filter(|node| *node != survivor);
+    others.for_each(|node| world.sim.partition(name(survivor), name(node)));
+    let keys = [seized[0], kept[0]].map(|range| Bytes::from([&key(range)[..], b"0"].concat()));
+    write(world, 3, &keys.each_ref());
+    world.pass(SECOND / 2);
+    (2..4).for_each(|node| world.kill(node, CrashMode::ProcessKill));
+    world.sim.repair(name(0), name(1));
+    await_gauges(world, 0, &[("leaderless_groups", seized.len())]);
+    world.pass(SECOND);
+
+    let recover = |world: &mut World, lost: &'static [u64]| {
+        on(world, 0, move |it| async move { it.recover(lost).await })
+    };
+    assert_eq!(recover(world, &[3, 4, 6]).unwrap_err().message(), "there is no node 6");
+    let mut lists = || {
+        let affected = recover(world, &[3, 4]).unwrap().affected;
+        [true, false].map(|kind| {
+            affected
+                .iter()
+                .filter(|it| it.has_lost_majority == kind)
+                .map(|it| it.id)
+                .collect::<Vec<_>>()
+        })
+    };
+    assert_eq!(lists(), [ids(&seized), ids(&kept[..1])]);
+    assert_eq!(lists(), [ids(&seized), ids(&kept)], "a repeated call must not list less");
+    let exists = |key| {
+        let request = GetRequest { key, ..GetRequest::default() };
+        world.run(async |nodes| nodes.get(0, request).await).unwrap().0.is_some()
+    };
+    assert_eq!(keys.map(exists), [false, true]);
 }
