@@ -15,11 +15,16 @@ def check_groups(groups: object, work: Path) -> None:
 
 
 def check(work: Path) -> None:
-    run("promtool", "check", "rules", MONITORING / "alerts.yaml")
-    run("promtool", "test", "rules", MONITORING / "alerts-test.yaml")
-    passed("the alert rules and their tests")
+    check_program("server", "", work)
+    check_program("node", "node-", work)
 
-    panels = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
+
+def check_program(program: str, prefix: str, work: Path) -> None:
+    run("promtool", "check", "rules", MONITORING / f"{prefix}alerts.yaml")
+    run("promtool", "test", "rules", MONITORING / f"{prefix}alerts-test.yaml")
+    passed(f"the {program}'s alert rules and their tests")
+
+    panels = json.loads((MONITORING / f"{prefix}dashboard.json").read_text())["panels"]
     queries = [target["expr"] for panel in panels for target in panel.get("targets", [])]
     expect(queries, "the dashboard has no queries")
     rules = [
@@ -27,4 +32,4 @@ def check(work: Path) -> None:
         for number, query in enumerate(queries)
     ]
     check_groups([{"name": "dashboard", "rules": rules}], work)
-    passed(f"the syntax of the dashboard's {len(queries)} queries")
+    passed(f"the syntax of the {len(queries)} queries of the {program}'s dashboard")
