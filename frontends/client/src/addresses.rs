@@ -40,9 +40,12 @@ impl Addresses {
         candidates
     }
 
-    pub(crate) fn note_attempt(&mut self, address: &str) {
+    /// Lets the next search begin with another address of the same kind.
+    pub(crate) fn note_attempt(&mut self, address: &str, now: Duration) {
         if let Some(index) = self.given.iter().position(|given| given == address) {
             self.given.rotate_left(index + 1);
+        } else {
+            self.set_aside(address, now);
         }
     }
 

@@ -30,7 +30,7 @@ pub async fn connect(url: &str) -> Result<Client> {
 /// # Errors
 /// As [`connect`].
 pub async fn connect_with(url: &str, options: Options) -> Result<Client> {
-    let pool = Arc::new(Pool::connect(url, options).await?);
+    let pool = Pool::connect(url, options).await?;
     Ok(Client { pool, namespace: Namespace::User.into() })
 }
 
@@ -125,6 +125,11 @@ impl Client {
             Box::pin(async move { link.stub().status(link.request(v1::StatusRequest {})).await })
         });
         Ok(answer.await?.into_inner())
+    }
+
+    /// The addresses that the client has learned from its cluster, in order. It makes no call.
+    pub fn members(&self) -> Vec<String> {
+        self.pool.members()
     }
 
     /// Reads at a timestamp, at a new one for 0, or without one.

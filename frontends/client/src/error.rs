@@ -26,7 +26,7 @@ pub enum ErrorKind {
     TooLarge,
     /// An argument or an option is wrong.
     InvalidArgument,
-    /// The token is wrong, or the namespace is closed.
+    /// The token is wrong, the user lacks a right, or the namespace is closed.
     Denied,
     /// The node or its engine cannot do this.
     Unsupported,

@@ -13,6 +13,7 @@ use tonic::Code;
 
 use crate::link::Link;
 use crate::lock;
+use crate::members::Members;
 use crate::opener::Opener;
 use crate::pool::within;
 
@@ -44,6 +45,7 @@ pub(crate) struct Hints {
 #[derive(Default)]
 struct State {
     version: u64,
+    members: Members,
     nodes: Vec<Node>,
     /// In the order of the keys.
     spans: Vec<Span>,
@@ -74,8 +76,9 @@ impl Hints {
         Self { opener, state: Arc::default() }
     }
 
-    pub(crate) fn addresses(&self) -> Vec<String> {
-        lock(&self.state).nodes.iter().map(|node| node.address.clone()).collect()
+    /// Each answer with hints also updates the members.
+    pub(crate) fn with_members<T>(&self, visit: impl FnOnce(&mut Members) -> T) -> T {
+        visit(&mut lock(&self.state).members)
     }
 
     /// For a store that has replaced the one that gave the hints.
@@ -189,6 +192,7 @@ impl State {
 
     /// Keeps the links to the nodes that are still listed.
     fn replace(&mut self, answer: LocateResponse, source: &Link) {
+        self.members.update(&answer);
         let mut known = std::mem::take(&mut self.nodes);
         for address in answer.addresses {
             let node = match known.iter().position(|node| node.address == address) {

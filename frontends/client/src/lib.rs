@@ -25,11 +25,13 @@ mod cluster;
 mod error;
 mod hints;
 mod link;
+mod members;
 mod method;
 mod opener;
 mod options;
 mod pipeline;
 mod pool;
+mod search;
 mod streams;
 mod task;
 mod transaction;
@@ -39,9 +41,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use client::{Client, connect, connect_with};
 pub use error::{Error, ErrorKind, Result};
 pub use ferrokit_proto::v1::{
-    BackupResponse as BackupPage, DescribeResponse as ClusterDescription, GroupDescription,
-    KeyValue, Limits, Namespace, NodeDescription, Position, ReplicaDescription,
-    StatusResponse as Status,
+    AffectedRange, BackupResponse as BackupPage, DescribeResponse as ClusterDescription,
+    GroupDescription, KeyValue, Limits, Namespace, NodeDescription, Position, RecoverResponse,
+    ReplicaDescription, StatusResponse as Status,
 };
 pub use ferrokit_transact::{
     Bytes, Changed, Direction, Entries, KeyRange, Mutation, RangeOptions, RetryPolicy, StampAt,

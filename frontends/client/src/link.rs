@@ -7,10 +7,10 @@ use bytes::Bytes;
 use ferrokit_proto::CALLS_PER_CONNECTION;
 use ferrokit_proto::v1::cluster_client::ClusterClient;
 use ferrokit_proto::v1::node_client::NodeClient;
-use ferrokit_proto::v1::{StatusRequest, StatusResponse};
+use ferrokit_proto::v1::{LocateRequest, LocateResponse, StatusRequest, StatusResponse};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use crate::lock;
 use crate::method::Method;
@@ -53,18 +53,18 @@ impl Drop for InFlight<'_> {
 }
 
 impl Link {
-    pub(crate) async fn open(
+    pub(crate) fn new(
         address: &str,
         endpoint: Endpoint,
         authorization: Option<AsciiMetadataValue>,
         connections: usize,
-    ) -> tonic::Result<(Self, StatusResponse)> {
+    ) -> Self {
         let connect = |_| {
             let channel = endpoint.connect_lazy();
             Connection { pipeline: Pipeline::new(channel.clone()), channel }
         };
         let for_calls = (0..connections).map(connect).collect();
-        let link = Self {
+        Self {
             address: address.to_owned(),
             epoch: 0,
             store_id: Bytes::new(),
@@ -75,9 +75,26 @@ impl Link {
             turn: 0.into(),
             calls_in_flight: 0.into(),
             for_streams: Mutex::default(),
-        };
-        let status = link.stub().status(link.request(StatusRequest {})).await?.into_inner();
-        Ok((Self { epoch: status.shard_epoch, store_id: status.store_id.clone(), ..link }, status))
+        }
+    }
+
+    /// Asks the node which data it has. Reads and writes need that.
+    pub(crate) async fn open(self) -> tonic::Result<(Self, StatusResponse)> {
+        let status = self.status().await?;
+        Ok((Self { epoch: status.shard_epoch, store_id: status.store_id.clone(), ..self }, status))
+    }
+
+    pub(crate) async fn status(&self) -> tonic::Result<StatusResponse> {
+        Ok(self.stub().status(self.request(StatusRequest {})).await?.into_inner())
+    }
+
+    pub(crate) async fn members(&self) -> tonic::Result<LocateResponse> {
+        let request = self.request(LocateRequest { version: 0, without_hints: true });
+        let answer = self.cluster_stub().locate(request).await;
+        if answer.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
+            self.may_have_hints.store(false, Ordering::Relaxed);
+        }
+        Ok(answer?.into_inner())
     }
 
     /// Sends a lone call by itself, and a short one among others through a pipeline.

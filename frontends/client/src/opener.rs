@@ -31,10 +31,22 @@ impl Opener {
         address: &str,
         patience: Duration,
     ) -> Result<(Link, StatusResponse)> {
-        let endpoint = self.options.endpoint(address)?;
-        let opening =
-            Link::open(address, endpoint, self.authorization.clone(), self.options.connections);
+        let opening = self.link(address)?.open();
         within(patience, async { opening.await.map_err(|status| self.explain(status)) }).await
+    }
+
+    /// The members that a node names, although it may serve no data.
+    pub(crate) async fn members_at(
+        &self,
+        address: &str,
+        patience: Duration,
+    ) -> Result<Vec<String>> {
+        Ok(within(patience, self.link(address)?.members()).await?.addresses)
+    }
+
+    fn link(&self, address: &str) -> Result<Link> {
+        let endpoint = self.options.endpoint(address)?;
+        Ok(Link::new(address, endpoint, self.authorization.clone(), self.options.connections))
     }
 
     /// Names the usual causes if a new connection has failed. The network does not tell them.

@@ -37,6 +37,8 @@ pub struct Options {
     /// Whether the client learns the addresses of a cluster's nodes, to send each call to the best
     /// one and to fail over. The default is `true`. Otherwise it connects only to those of the URL.
     pub follows_hints: bool,
+    /// How often such a client asks for the cluster's members, even if it is idle. The default is 5 s.
+    pub members_period: Duration,
 }
 
 /// The certificates of a client.
@@ -60,6 +62,7 @@ impl Default for Options {
             timeout: Duration::from_secs(30),
             retry: RetryPolicy::default(),
             follows_hints: true,
+            members_period: Duration::from_secs(5),
         }
     }
 }
@@ -72,6 +75,9 @@ impl Options {
         }
         if self.timeout.is_zero() || self.request_timeout.is_zero() {
             return Err(Error::invalid("a timeout must be above 0"));
+        }
+        if self.members_period.is_zero() {
+            return Err(Error::invalid("members_period must be above 0"));
         }
         let checked = |address: &str| self.endpoint(address).map(|_| address.to_owned());
         url.strip_prefix("cluster://").ok_or_else(malformed)?.split(',').map(checked).collect()
@@ -124,6 +130,7 @@ impl fmt::Debug for Options {
             .field("timeout", &self.timeout)
             .field("retry", &self.retry)
             .field("follows_hints", &self.follows_hints)
+            .field("members_period", &self.members_period)
             .finish_non_exhaustive()
     }
 }

@@ -1,7 +1,8 @@
 //! [`Pool`]: chooses a node, and decides which calls may be sent again.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,9 +21,12 @@ use crate::lock;
 use crate::method::Method;
 use crate::opener::Opener;
 use crate::options::Options;
+use crate::search::first_success;
 
 /// A learned address may be out of the client's reach, so a search waits only briefly for it.
 const LEARNED_ADDRESS_PATIENCE: Duration = Duration::from_secs(2);
+/// A node names the members from memory, and the client can work without them.
+const MEMBERS_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What happens if a call arrives twice.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +74,7 @@ struct Progress {
 }
 
 impl Pool {
-    pub(crate) async fn connect(url: &str, options: Options) -> Result<Self> {
+    pub(crate) async fn connect(url: &str, options: Options) -> Result<Arc<Self>> {
         let opener = Arc::new(Opener::new(options.clone())?);
         let pool = Self {
             addresses: Mutex::new(Addresses::new(options.addresses(url)?)),
@@ -81,8 +85,17 @@ impl Pool {
             searching: tokio::sync::Mutex::default(),
             node: Mutex::default(),
         };
-        within(pool.options.timeout, pool.search()).await?;
+        let pool = Arc::new(pool);
+        let link = within(pool.options.timeout, pool.first_search()).await?;
+        if pool.options.follows_hints {
+            pool.learn_members(&link).await;
+            tokio::spawn(follow_members(Arc::downgrade(&pool), pool.options.members_period));
+        }
         Ok(pool)
+    }
+
+    pub(crate) fn members(&self) -> Vec<String> {
+        self.hints.with_members(|members| members.addresses.clone())
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -150,8 +163,8 @@ impl Pool {
         }
     }
 
-    fn note_failure(&self, link: &Arc<Link>, status: Status, progress: &mut Progress) -> Error {
-        let reason = Reason::of(&status);
+    /// Turns away from a node, if the reason of a failure lies with it.
+    fn reconsider(&self, link: &Arc<Link>, reason: Reason) {
         let now = self.env.clock.monotonic();
         if reason == Reason::Draining {
             lock(&self.addresses).set_aside(&link.address, now);
@@ -165,6 +178,11 @@ impl Pool {
             lock(&self.node).link.take_if(|current| needs_time || Arc::ptr_eq(current, link));
             self.hints.note_failure(link, now);
         }
+    }
+
+    fn note_failure(&self, link: &Arc<Link>, status: Status, progress: &mut Progress) -> Error {
+        let reason = Reason::of(&status);
+        self.reconsider(link, reason);
         match reason {
             // These hold for all copies of a commit, also for those still on their way.
             Reason::Conflict | Reason::TooOld => progress.applied_by = None,
@@ -197,34 +215,51 @@ impl Pool {
         lock(&self.node).link.clone()
     }
 
+    /// After a failure the known members stay, until the next period.
+    async fn learn_members(&self, link: &Link) {
+        let patience = self.options.request_timeout.min(MEMBERS_PATIENCE);
+        if let Ok(answer) = within(patience, link.members()).await {
+            self.hints.with_members(|members| members.update(&answer));
+        }
+    }
+
+    async fn review_members(&self) {
+        let link = match self.open_link() {
+            None if !self.members().is_empty() => self.search().await.ok(),
+            link => link,
+        };
+        let Some(link) = link.filter(|it| it.may_have_hints.load(Ordering::Relaxed)) else {
+            return;
+        };
+        self.learn_members(&link).await;
+        // A removed node still names members, but hears of no further changes.
+        if let Err(status) = within(self.options.request_timeout, link.status()).await {
+            self.reconsider(&link, Reason::of(&status));
+        }
+    }
+
+    /// The URL may have only nodes that serve no data, but name those that do.
+    async fn first_search(&self) -> Result<Arc<Link>> {
+        match self.search().await {
+            Err(_) if !self.members().is_empty() => self.search().await,
+            outcome => outcome,
+        }
+    }
+
     /// Tries each candidate once.
     async fn search(&self) -> Result<Arc<Link>> {
         let _searching = self.searching.lock().await;
         if let Some(link) = self.open_link() {
             return Ok(link);
         }
-        let learned = self.hints.addresses();
+        // The clients of a failed node must not all turn to the same other one.
+        let mut learned = self.members();
+        learned.sort_by_cached_key(|_| self.env.random.next_u64());
         let candidates = lock(&self.addresses).candidates(learned, self.env.clock.monotonic());
         // A silent address must leave time for the others.
-        let share = self.options.timeout / candidates.len() as u32;
-        let mut kinds = Vec::new();
-        let mut messages = Vec::new();
-        for candidate in &candidates {
-            lock(&self.addresses).note_attempt(&candidate.address);
-            let error = match self.choose(candidate, share).await {
-                Ok(link) => return Ok(link),
-                Err(error) => error.within(&candidate.address),
-            };
-            if candidate.is_learned {
-                lock(&self.addresses).set_aside(&candidate.address, self.env.clock.monotonic());
-            } else {
-                kinds.push(error.kind());
-            }
-            messages.push(error.to_string());
-        }
-        // An address that is unavailable may come back, whatever the others say.
-        let kind = kinds.into_iter().min_by_key(|it| *it != ErrorKind::Unavailable);
-        Err(Error::new(kind.unwrap_or(ErrorKind::Unavailable), messages.join("; ")))
+        let given = candidates.iter().filter(|candidate| !candidate.is_learned).count();
+        let share = self.options.timeout / candidates.len().min(given + 1) as u32;
+        first_success(&candidates, |candidate| self.choose(candidate, share)).await
     }
 
     async fn choose(&self, candidate: &Candidate, share: Duration) -> Result<Arc<Link>> {
@@ -232,11 +267,20 @@ impl Pool {
         if candidate.is_learned {
             patience = patience.min(LEARNED_ADDRESS_PATIENCE);
         }
-        let (link, status) = self.opener.open(&candidate.address, patience).await?;
+        lock(&self.addresses).note_attempt(&candidate.address, self.env.clock.monotonic());
+        let opened = self.opener.open(&candidate.address, patience).await;
+        if self.options.follows_hints && opened.as_ref().is_err_and(is_referral) {
+            let named =
+                self.opener.members_at(&candidate.address, patience.min(MEMBERS_PATIENCE)).await;
+            self.hints.with_members(|members| members.add(&named.unwrap_or_default()));
+        }
+        let (link, status) = opened?;
         let store = lock(&self.node).store.clone();
         match store {
             Some((id, _)) if id == status.store_id => {}
-            Some((_, first)) if first != candidate.address => return Err(another_store()),
+            Some((_, first)) if first != candidate.address || candidate.is_learned => {
+                return Err(another_store());
+            }
             // An operator may replace the store at an address, for example from a backup.
             _ => {
                 self.hints.forget();
@@ -248,6 +292,21 @@ impl Pool {
         node.time = (status.time_ms, self.env.clock.monotonic());
         Ok(Arc::clone(node.link.insert(Arc::new(link))))
     }
+}
+
+/// Ends after the last handle of the client.
+async fn follow_members(pool: Weak<Pool>, period: Duration) {
+    loop {
+        sleep(period).await;
+        let Some(pool) = pool.upgrade() else { return };
+        pool.review_members().await;
+    }
+}
+
+/// Whether a node has said to ask another.
+fn is_referral(error: &Error) -> bool {
+    let status = causes(error).find_map(|cause| cause.downcast_ref::<Status>());
+    status.is_some_and(|status| Reason::of(status) == Reason::Draining)
 }
 
 fn another_store() -> Error {
