@@ -9,6 +9,7 @@ use ferrokit_cluster::{CONTROLLER_ROLE, ELECTION_TIME, Options, PeerTls};
 use ferrokit_engine::{Error, Result};
 use ferrokit_proto::DEFAULT_PORT;
 
+use crate::permissions::{User, check_users};
 use crate::transport::LARGEST_CALL_BYTES;
 
 /// The settings of a node.
@@ -25,8 +26,11 @@ pub struct Config {
     pub threads: usize,
     /// Encrypts all connections.
     pub tls: Option<Tls>,
-    /// If there are any, every call except a health check needs one of them.
+    /// Tokens with all rights. If there are any, or any users, every call except a health check
+    /// needs one of them or the credentials of a user.
     pub tokens: Vec<String>,
+    /// Named clients, each with its own rights.
+    pub users: Vec<User>,
     /// Open connections. One more is closed at once.
     pub max_connections: usize,
     /// Open watches.
@@ -202,6 +206,7 @@ impl Default for Config {
             threads: 0,
             tls: None,
             tokens: Vec::new(),
+            users: Vec::new(),
             max_connections: 1024,
             max_watches: 10_000,
             max_backups: 2,
@@ -229,13 +234,27 @@ impl Config {
         within("transaction_age", self.transaction_age, times.clone())?;
         within("stall_timeout", self.stall_timeout, times)?;
         check_tokens(&self.tokens)?;
+        self.check_users()?;
         self.cluster.iter().try_for_each(ClusterConfig::check)?;
         let public = self.listen.iter().find(|it| !it.ip().to_canonical().is_loopback());
-        if let Some(address) = public.filter(|_| self.tls.is_none() && self.tokens.is_empty()) {
+        let is_open = self.tls.is_none() && self.tokens.is_empty() && self.users.is_empty();
+        if let Some(address) = public.filter(|_| is_open) {
             let message = format!("other machines can reach {address}: set TLS or a token first");
             return Err(Error::invalid("node", message));
         }
         Ok(())
+    }
+
+    fn check_users(&self) -> Result<()> {
+        let is_mutual = self.tls.as_ref().is_some_and(|tls| tls.client_ca_pem.is_some());
+        for User { name, tokens, common_names, .. } in &self.users {
+            check_tokens(tokens)?;
+            if !is_mutual && !common_names.is_empty() {
+                let message = format!("the user {name:?} has common names, which need mutual TLS");
+                return Err(Error::invalid("node", message));
+            }
+        }
+        check_users(&self.users, &self.tokens)
     }
 }
 
@@ -258,6 +277,7 @@ impl fmt::Debug for Config {
             .field("listen", &self.listen)
             .field("tls", &self.tls.is_some())
             .field("tokens", &self.tokens.len())
+            .field("users", &self.users.len())
             .field("threads", &self.threads)
             .field("max_connections", &self.max_connections)
             .field("max_watches", &self.max_watches)

@@ -5,6 +5,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `transport` | sockets, TLS, tokens, deadlines, the memory of calls |
+//! | `permissions` | named users and their rights |
 //! | `proxy` | the gRPC services: they check requests and pass them to a `backend` |
 //! | `standalone` | the backend of one machine |
 //! | `ranges` | the backend of a cluster |
@@ -21,6 +22,7 @@ mod drain;
 mod health;
 mod monitor;
 mod node;
+mod permissions;
 mod proxy;
 mod ranges;
 mod standalone;
@@ -34,6 +36,7 @@ pub use config::{ClusterConfig, Config, Role, Tls};
 pub use ferrokit_cluster::PeerTls;
 pub use monitor::Monitor;
 pub use node::Node;
+pub use permissions::{Prefix, User};
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -36,6 +36,7 @@ struct Membership {
 /// A running node. Dropping it drains it without grace.
 pub struct Node {
     addresses: Vec<SocketAddr>,
+    access: Arc<Access>,
     backend: Arc<dyn Backend>,
     membership: Option<Membership>,
     drain: Arc<Drain>,
@@ -64,7 +65,7 @@ impl Node {
     /// As [`start`](Self::start).
     pub fn start_on(host: Host, config: Config) -> Result<Self> {
         config.check()?;
-        let access = Access::new(&config)?;
+        let access = Arc::new(Access::new(&config)?);
         let listeners = config.listen.iter().map(Listener::bind).collect::<Result<Vec<_>>>()?;
         let cores = available_parallelism().map_or(1, usize::from);
         let workers = match config.threads {
@@ -99,6 +100,7 @@ impl Node {
         );
         let mut node = Self {
             addresses: listeners.iter().map(|listener| listener.address).collect(),
+            access: Arc::clone(&access),
             backend: Arc::clone(&backend),
             membership,
             drain: Arc::clone(&drain),
@@ -176,6 +178,19 @@ impl Node {
     /// The addresses that the node listens on, with their ports.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
+    }
+
+    /// Takes the tokens, users and certificates of `config`, and none of its other settings. They
+    /// hold at once, also for open connections and streams.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a wrong setting, and for a change that would turn TLS on or off, or
+    /// remove the need for credentials. The old secrets then stay.
+    pub fn reload_secrets(&self, config: &Config) -> Result<()> {
+        config.check()?;
+        let secrets = self.access.prepare(config)?;
+        self.access.replace(secrets);
+        Ok(())
     }
 
     /// The source of health and metrics.

@@ -33,6 +33,21 @@ def test_a_node_with_tokens_wants_one(start_node, connect, tmp_path):
             connect(node, token=wrong)
 
 
+def test_a_refusal_is_not_sent_again_and_a_revocation_ends_a_watch(start_node, connect, tmp_path):
+    users = tmp_path / "users"
+    users.write_text("[shop]\ntokens = ['secret']\nread = ['/user/shop/']")
+    node = start_node("--users-file", str(users), "--reload-period", "10ms", "--loglevel", "debug")
+    client = connect(node, token="secret")
+    with pytest.raises(DeniedError, match="the user shop lacks the right write for /user/shop/k"):
+        client.transact(lambda txn: txn.set(b"shop/k", b"v"))
+    assert (node.directory / "log").read_text().count("lacks the right") == 1
+    watch = client.watch(b"shop/k")
+    assert watch.next() is None
+    users.write_text("[shop]")
+    with pytest.raises(DeniedError):
+        watch.next(timeout=60)
+
+
 def test_tls_checks_the_node(start_node, connect, tmp_path):
     certificate, key = make_certificate(tmp_path, "node")
     stranger, _ = make_certificate(tmp_path, "stranger")

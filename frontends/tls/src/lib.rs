@@ -11,6 +11,8 @@ mod recipes;
 #[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "server")]
+pub mod shown;
+#[cfg(feature = "server")]
 mod version_1;
 
 pub use recipes::{certificate_advice, with_advice};

@@ -73,7 +73,7 @@ impl<'p> ServerTls<'p> {
     }
 }
 
-fn verifier(
+pub(crate) fn verifier(
     clients: ClientCertificates<'_>,
     takes_version_1: bool,
     provider: &Arc<CryptoProvider>,

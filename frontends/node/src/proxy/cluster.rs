@@ -10,6 +10,7 @@ use tonic::{Request, Response, Result, async_trait};
 use super::{Answer, open_keyspace};
 use crate::backend::Backend;
 use crate::drain::Drain;
+use crate::permissions::Rights;
 use crate::ranges::{Boundary, Ranges};
 
 pub(crate) struct ClusterService {
@@ -40,7 +41,11 @@ impl Cluster for ClusterService {
     }
 
     async fn locate(&self, request: Request<v1::LocateRequest>) -> Answer<v1::LocateResponse> {
-        Ok(Response::new(self.ranges()?.locate(request.get_ref())))
+        let mut response = self.ranges()?.locate(request.get_ref());
+        if let Some(rights) = request.extensions().get::<Arc<Rights>>() {
+            response.hints = rights.redact_hints(response.hints);
+        }
+        Ok(Response::new(response))
     }
 
     async fn split(&self, request: Request<v1::SplitRequest>) -> Answer<v1::SplitResponse> {

@@ -2,17 +2,16 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use ferrokit_proto::v1::Reason;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
-use http::header::{ALLOW, CONTENT_TYPE};
+use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri};
 use http_body::Body as _;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Full};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::sleep;
 use tonic::body::Body;
@@ -20,6 +19,7 @@ use tonic::{Result, Status};
 use tracing::Instrument;
 
 use super::budget::Charge;
+use super::caller::Caller;
 use super::connection::Connection;
 use super::pipeline;
 use super::request::{self, Encoding};
@@ -37,6 +37,8 @@ const QUEUED_BYTES_MAX: usize = 4 << 10;
 struct Call {
     connection: Arc<Connection>,
     method: Method,
+    /// Only the health service needs none.
+    caller: Option<Caller>,
     encoding: Encoding,
     charge: Arc<Charge>,
     _place: Option<OwnedSemaphorePermit>,
@@ -51,6 +53,7 @@ struct Call {
 /// What a call has been granted.
 struct Admission {
     method: Method,
+    caller: Option<Caller>,
     timeout: Option<Duration>,
     charge: Arc<Charge>,
     /// Its place among the endless calls of the connection.
@@ -69,7 +72,7 @@ pub(super) fn start(
     request: Request<RecvStream>,
     mut respond: SendResponse<Outgoing>,
 ) {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let monitor = &connection.transport.monitor;
     if let Some(code) = request::refusal_of_plain_http(&head) {
         let status = Reason::Invalid.status("a call must be a POST of application/grpc");
@@ -80,10 +83,11 @@ pub(super) fn start(
         _ = respond.send_response(response, true);
         return;
     }
-    match admit(connection, &head) {
-        Ok(Admission { method, timeout, charge, place }) => {
+    match admit(connection, &mut head) {
+        Ok(Admission { method, caller, timeout, charge, place }) => {
             let span = tracing::debug_span!(
                 "call", ?method, peer = %connection.peer,
+                user = caller.as_ref().map(Caller::name),
                 traceparent = head.headers.get("traceparent").and_then(|it| it.to_str().ok())
             );
             let connection = Arc::clone(connection);
@@ -92,6 +96,7 @@ pub(super) fn start(
             let call = Call {
                 connection,
                 method,
+                caller,
                 encoding: Encoding::of(&head),
                 charge,
                 _place: place,
@@ -110,16 +115,14 @@ pub(super) fn start(
     }
 }
 
-fn admit(connection: &Connection, head: &http::request::Parts) -> Result<Admission> {
+fn admit(connection: &Connection, head: &mut http::request::Parts) -> Result<Admission> {
     let method = Method::of(head.uri.path());
-    if connection.transport.access.admits(&head.headers) {
-        connection.is_trusted.store(true, Ordering::Relaxed);
-    } else if !method.is_some_and(Method::is_health) {
-        return Err(Reason::Unauthenticated.status("the token is missing or wrong"));
-    }
+    let caller = Caller::identify(connection, head.headers.remove(AUTHORIZATION));
+    let caller = if method.is_some_and(Method::is_health) { None } else { Some(caller?) };
     let method = method.ok_or_else(|| Reason::Unsupported.status("the node has no such method"))?;
     Ok(Admission {
         method,
+        caller,
         timeout: request::timeout(head)?,
         place: method.is_endless().then(|| connection.admit_endless_call()).transpose()?,
         charge: connection.account.charge(CALL_BYTES)?,
@@ -128,9 +131,12 @@ fn admit(connection: &Connection, head: &http::request::Parts) -> Result<Admissi
 
 impl Call {
     async fn run(mut self, body: RecvStream) {
-        if let Err(status) = self.answer(body).await {
+        if let Err(mut status) = self.answer(body).await {
             tracing::debug!(code = ?status.code(), error = status.message(), "failed");
             self.connection.transport.monitor.count_failure(&status);
+            if let Some(caller) = &self.caller {
+                status = caller.note_failure(self.method, status);
+            }
             self.send_status(status);
         }
         let monitor = &self.connection.transport.monitor;
@@ -140,21 +146,53 @@ impl Call {
     }
 
     async fn answer(&mut self, body: RecvStream) -> Result<()> {
-        if self.method == Method::Pipeline {
-            return Box::pin(self.run_pipeline(body)).await;
+        if self.method == Method::Pipeline
+            && let Some(caller) = self.caller.clone()
+        {
+            return Box::pin(self.run_pipeline(caller, body)).await;
         }
         let charge = Arc::clone(&self.charge);
+        if matches!(self.method, Method::Reflection | Method::ReflectionAlpha) {
+            return Box::pin(self.serve(request::stream(body, &charge)?)).await;
+        }
         let patience = self.connection.transport.stall_timeout;
-        let body = tokio::select! {
+        let request = tokio::select! {
             biased;
-            body = request::receive(self.method, self.encoding, body, &charge) => body?,
+            request = request::receive(self.method, self.encoding, body, &charge) => request?,
             status = self.interruption(Some(patience)) => return Err(status),
         };
+        if let Some(caller) = &mut self.caller {
+            caller.authorize(&self.connection, self.method, &request)?;
+            if matches!(self.method, Method::GetRange | Method::Watch | Method::Backup) {
+                let caller = caller.clone();
+                return Box::pin(self.serve_until_revoked(caller, request)).await;
+            }
+        }
+        self.serve(Body::new(Full::new(request))).await
+    }
+
+    async fn serve_until_revoked(&mut self, caller: Caller, request: Bytes) -> Result<()> {
+        let connection = Arc::clone(&self.connection);
+        let method = self.method;
+        tokio::select! {
+            biased;
+            status = caller.revocation(&connection, method, &request) => Err(status),
+            served = self.serve(Body::new(Full::new(request.clone()))) => served,
+        }
+    }
+
+    /// Passes a request that is authorized to its service.
+    async fn serve(&mut self, body: Body) -> Result<()> {
         if self.time_left() == Some(Duration::ZERO) {
             return Err(Status::deadline_exceeded("the deadline has passed"));
         }
         let mut request = Request::new(body);
         *request.uri_mut() = Uri::from_static(self.method.path());
+        if self.method == Method::Locate
+            && let Some(rights) = self.caller.as_ref().and_then(Caller::rights)
+        {
+            request.extensions_mut().insert(Arc::clone(rights));
+        }
         let response = self.connection.transport.routes.call(self.method, request);
         let may_stop = self.method.may_be_interrupted();
         let Ok(response) = tokio::select! {
@@ -169,13 +207,13 @@ impl Call {
         self.send_body(body).await
     }
 
-    async fn run_pipeline(&mut self, body: RecvStream) -> Result<()> {
+    async fn run_pipeline(&mut self, caller: Caller, body: RecvStream) -> Result<()> {
         let mut head = Response::new(());
         head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         let sent = self.respond.send_response(head, false).map_err(request::gone)?;
         let time_left = self.time_left();
-        pipeline::run(&self.connection, self.encoding, time_left, body, self.stream.insert(sent))
-            .await?;
+        let stream = self.stream.insert(sent);
+        pipeline::run(&self.connection, caller, self.encoding, time_left, body, stream).await?;
         self.send_status(Status::ok(""));
         Ok(())
     }

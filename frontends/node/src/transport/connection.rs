@@ -2,13 +2,15 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use ferrokit_proto::CALLS_PER_CONNECTION;
 use ferrokit_proto::v1::Reason;
+use ferrokit_tls::shown::ShownCertificate;
 use ferrokit_tls::with_advice;
+use http::HeaderValue;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -17,8 +19,10 @@ use tokio::time::{sleep, timeout};
 use tonic::codegen::StdError;
 
 use super::Transport;
+use super::access::{Certificate, Identity};
 use super::budget::Account;
 use super::call::{self, Outgoing};
+use crate::lock;
 
 /// Watches may hold [`CALLS_PER_CONNECTION`] streams, so there are some more for other calls. As
 /// many writes of the largest entry must fit into the memory of a connection.
@@ -41,7 +45,10 @@ pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) worker: usize,
     /// Whether a call has passed the check of tokens. Other connections cannot keep their place.
-    pub(super) is_trusted: AtomicBool,
+    is_trusted: AtomicBool,
+    /// The token of that call.
+    trusted_for: Mutex<Option<HeaderValue>>,
+    certificate: OnceLock<Certificate>,
     endless_calls: Arc<Semaphore>,
 }
 
@@ -53,7 +60,40 @@ impl Connection {
         worker: usize,
     ) -> Self {
         let endless_calls = Arc::new(Semaphore::new(CALLS_PER_CONNECTION as usize));
-        Self { transport, account, peer, worker, is_trusted: false.into(), endless_calls }
+        Self {
+            transport,
+            account,
+            peer,
+            worker,
+            is_trusted: false.into(),
+            trusted_for: Mutex::default(),
+            certificate: OnceLock::new(),
+            endless_calls,
+        }
+    }
+
+    /// Who makes a call with this header.
+    pub(super) fn identify(&self, authorization: Option<&HeaderValue>) -> tonic::Result<Identity> {
+        let identity = self.transport.access.identify(authorization, self.certificate.get())?;
+        if !self.is_trusted.load(Ordering::Relaxed) {
+            *lock(&self.trusted_for) = authorization.cloned();
+            self.is_trusted.store(true, Ordering::Relaxed);
+        }
+        Ok(identity)
+    }
+
+    /// Completes if no call is authenticated in time: after the start, or after a revocation.
+    async fn probation(&self) {
+        loop {
+            sleep(self.transport.stall_timeout).await;
+            if !self.is_trusted.load(Ordering::Relaxed) {
+                return;
+            }
+            let authorization = lock(&self.trusted_for).clone();
+            if self.identify(authorization.as_ref()).is_err() {
+                self.is_trusted.store(false, Ordering::Relaxed);
+            }
+        }
     }
 
     /// Keeps calls without an end from taking all streams. Other calls would wait in the client,
@@ -71,14 +111,8 @@ impl Connection {
         stream: std::net::TcpStream,
     ) -> Result<(), StdError> {
         let drain = &self.transport.drain;
-        let stall_timeout = self.transport.stall_timeout;
         let mut draining = pin!(drain.begun());
-        let mut probation = pin!(async {
-            sleep(stall_timeout).await;
-            if self.is_trusted.load(Ordering::Relaxed) {
-                std::future::pending::<()>().await;
-            }
-        });
+        let mut probation = pin!(self.probation());
         let mut http2 = tokio::select! {
             http2 = self.handshake(stream) => http2?,
             () = &mut probation => return Err("the handshake took too long".into()),
@@ -108,8 +142,16 @@ impl Connection {
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
         let stream = TcpStream::from_std(stream)?;
-        let io: Box<dyn Io> = match &self.transport.access.tls {
-            Some(tls) => Box::new(tls.accept(stream).await.map_err(|error| with_advice(&error))?),
+        let generation = self.transport.access.generation();
+        let io: Box<dyn Io> = match self.transport.access.tls() {
+            Some(tls) => {
+                let stream = tls.accept(stream).await.map_err(|error| with_advice(&error))?;
+                let chain = stream.get_ref().1.peer_certificates();
+                if let Some(shown) = chain.and_then(ShownCertificate::new) {
+                    self.certificate.get_or_init(|| Certificate::new(shown, generation));
+                }
+                Box::new(stream)
+            }
             None => Box::new(stream),
         };
         let handshake = h2::server::Builder::new()

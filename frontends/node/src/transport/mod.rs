@@ -6,11 +6,13 @@
 mod access;
 mod budget;
 mod call;
+mod caller;
 mod connection;
 mod listener;
 mod pipeline;
 mod request;
 mod routes;
+mod rules;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +27,7 @@ use crate::monitor::Monitor;
 /// What all connections share.
 pub(crate) struct Transport {
     pub(crate) routes: Routes,
-    pub(crate) access: Access,
+    pub(crate) access: Arc<Access>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) drain: Arc<Drain>,
     pub(crate) monitor: Monitor,

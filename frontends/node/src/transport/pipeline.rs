@@ -23,9 +23,12 @@ use tonic::{Request, Result, Status};
 
 use super::budget::Charge;
 use super::call::Outgoing;
+use super::caller::Caller;
 use super::connection::Connection;
 use super::request::{self, COPIES, Encoding, FIELD_BYTES, PREFIX_BYTES};
 use super::routes::Method;
+use super::rules;
+use crate::permissions::Rights;
 
 /// The future of a call, and a short answer.
 const CALL_BYTES: usize = 2 << 10;
@@ -55,6 +58,7 @@ struct Outbox {
 
 pub(super) async fn run(
     connection: &Connection,
+    mut caller: Caller,
     encoding: Encoding,
     time_left: Option<Duration>,
     body: RecvStream,
@@ -71,9 +75,13 @@ pub(super) async fn run(
         if let Err(status) = outbox.send(stream, &inbox.charge) {
             break Err(status);
         }
+        if let Err(status) = caller.refresh(connection) {
+            inbox.calls.clear();
+            ending = Some(Err(status));
+        }
         let room = PIPELINE_CALLS_MAX - running.len() - outbox.finished.len();
         let calls = inbox.calls.drain(..room.min(inbox.calls.len()));
-        running.extend(calls.map(|call| perform(connection, call)));
+        running.extend(calls.map(|call| perform(connection, caller.rights().cloned(), call)));
         if running.is_empty()
             && outbox.finished.is_empty()
             && let Some(outcome) = ending
@@ -213,7 +221,8 @@ fn items(call: &Call) -> usize {
         + commit.write_conflict_ranges.len()
 }
 
-async fn perform(connection: &Connection, call: Call) -> Finished {
+/// Without `rights`, the caller has all.
+async fn perform(connection: &Connection, rights: Option<Arc<Rights>>, call: Call) -> Finished {
     let monitor = &connection.transport.monitor;
     let started = monitor.uptime();
     let id = call.id;
@@ -226,10 +235,13 @@ async fn perform(connection: &Connection, call: Call) -> Finished {
         Some(call::Request::GetReadVersion(_)) => Method::GetReadVersion,
         None => Method::Pipeline,
     };
-    let (response, charge) = match respond(connection, call).await {
+    let (response, charge) = match respond(connection, rights.as_deref(), call).await {
         Ok((response, charge)) => (response, Some(charge)),
-        Err(status) => {
+        Err(mut status) => {
             monitor.count_failure(&status);
+            if let Some(rights) = &rights {
+                status = rights.redact_error(status);
+            }
             (answer::Response::Failure((&status).into()), None)
         }
     };
@@ -238,12 +250,19 @@ async fn perform(connection: &Connection, call: Call) -> Finished {
     (Answer { id, response: Some(response) }, charge)
 }
 
-async fn respond(connection: &Connection, call: Call) -> Result<(answer::Response, Arc<Charge>)> {
+async fn respond(
+    connection: &Connection,
+    rights: Option<&Rights>,
+    call: Call,
+) -> Result<(answer::Response, Arc<Charge>)> {
     use answer::Response as Out;
     use call::Request as In;
     let charge = connection
         .account
         .charge(CALL_BYTES + COPIES * call.encoded_len() + items(&call) * FIELD_BYTES)?;
+    if let Some((rights, request)) = rights.zip(call.request.as_ref()) {
+        rules::check_call(rights, request)?;
+    }
     let proxy = &connection.transport.routes.proxy;
     let unknown = || Reason::Unsupported.status("the node has no such method");
     let response = match call.request.ok_or_else(unknown)? {

@@ -10,7 +10,7 @@ use h2::RecvStream;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use http_body::Frame;
-use http_body_util::{Full, StreamBody};
+use http_body_util::StreamBody;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tonic::body::Body;
 use tonic::metadata::MetadataValue;
@@ -97,18 +97,21 @@ fn parse_timeout(text: &str) -> Option<Duration> {
     unit.checked_mul(number.parse().ok()?)
 }
 
+/// The messages of a call to reflection, as they arrive.
+pub(super) fn stream(body: RecvStream, charge: &Charge) -> Result<Body> {
+    charge.add(REFLECTION_BYTES)?;
+    Ok(Body::new(StreamBody::new(try_unfold(body, |mut body| async move {
+        next_chunk(&mut body).await.map(|chunk| Some((Frame::data(chunk?), body)))
+    }))))
+}
+
+/// The one message of a request, with its prefix.
 pub(super) async fn receive(
     method: Method,
     encoding: Encoding,
     mut body: RecvStream,
     charge: &Charge,
-) -> Result<Body> {
-    if matches!(method, Method::Reflection | Method::ReflectionAlpha) {
-        charge.add(REFLECTION_BYTES)?;
-        return Ok(Body::new(StreamBody::new(try_unfold(body, |mut body| async move {
-            next_chunk(&mut body).await.map(|chunk| Some((Frame::data(chunk?), body)))
-        }))));
-    }
+) -> Result<Bytes> {
     let limit = if method.is_health() { SHORT_MESSAGE_BYTES_MAX } else { MESSAGE_BYTES_MAX };
     let mut received = Vec::new();
     while let Some(chunk) = next_chunk(&mut body).await? {
@@ -121,7 +124,7 @@ pub(super) async fn receive(
     if method == Method::Commit {
         charge.add(FIELD_BYTES * count_fields(message)?)?;
     }
-    Ok(Body::new(Full::new(Bytes::from(received))))
+    Ok(received.into())
 }
 
 pub(super) fn gone(error: h2::Error) -> Status {

@@ -16,7 +16,7 @@ use crate::health::HealthService;
 use crate::proxy::{ClusterService, Proxy};
 
 /// For the service `Cluster`. It leaves room for a key.
-const COMMAND_BYTES_MAX: usize = 32 << 10;
+pub(super) const COMMAND_BYTES_MAX: usize = 32 << 10;
 
 macro_rules! methods {
     ($($name:ident = $path:literal,)*) => {

@@ -12,10 +12,12 @@ mod hostile;
 mod idempotence;
 mod isolation;
 mod lifecycle;
+mod permissions;
 mod pipeline;
 mod process;
 mod program;
 mod relay;
+mod reload;
 mod support;
 mod transactions;
 #[path = "../workload/mod.rs"]

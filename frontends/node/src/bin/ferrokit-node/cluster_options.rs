@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
-use ferrokit_node::{ClusterConfig, PeerTls, Role};
+use ferrokit_node::{ClusterConfig, Role};
 
+use crate::Outcome;
+use crate::secrets::{Kind, Secret};
 use crate::units::{Size, Time};
-use crate::{Outcome, sources};
 
 #[derive(Args)]
 #[command(next_help_heading = "Cluster")]
@@ -68,7 +69,7 @@ fn role(name: &str) -> Result<Role, &'static str> {
 }
 
 impl ClusterOptions {
-    /// The library's configuration, with the secrets read from their files.
+    /// The library's configuration, without the secrets.
     pub(crate) fn config(&self) -> Outcome<Option<ClusterConfig>> {
         let mut config = ClusterConfig::default();
         config.peer_address.clone_from(&self.peer_address);
@@ -78,10 +79,6 @@ impl ClusterOptions {
         if !self.roles.is_empty() {
             config.roles.clone_from(&self.roles);
         }
-        if let Some(path) = &self.cluster_token_file {
-            config.tokens = sources::tokens("cluster-token-file", path)?;
-        }
-        config.tls = self.tls()?;
         config.failure_timeout = self.failure_timeout.map_or(config.failure_timeout, |it| it.0);
         config.election_time = self.election_time.map_or(config.election_time, |it| it.0);
         config.range_bytes = self.range_bytes.map_or(config.range_bytes, |it| it.0 as u64);
@@ -96,15 +93,20 @@ impl ClusterOptions {
         Ok(Some(config))
     }
 
-    fn tls(&self) -> Outcome<Option<PeerTls>> {
-        match (&self.peer_tls_cert_file, &self.peer_tls_key_file, &self.peer_tls_ca_file) {
-            (None, None, None) => Ok(None),
-            (Some(certificate), Some(key), Some(authorities)) => Ok(Some(PeerTls {
-                certificate_pem: sources::read("peer-tls-cert-file", certificate)?,
-                key_pem: sources::read("peer-tls-key-file", key)?,
-                ca_pem: sources::read("peer-tls-ca-file", authorities)?,
-            })),
-            _ => Err("TLS between nodes needs --peer-tls-cert-file, --peer-tls-key-file and --peer-tls-ca-file".into()),
+    /// Reads the files of the secrets between nodes.
+    pub(crate) fn secrets(&self) -> Outcome<Vec<Secret>> {
+        let tokens = [("cluster-token-file", &self.cluster_token_file)];
+        let tls = [
+            ("peer-tls-cert-file", &self.peer_tls_cert_file),
+            ("peer-tls-key-file", &self.peer_tls_key_file),
+            ("peer-tls-ca-file", &self.peer_tls_ca_file),
+        ];
+        if !matches!(tls.map(|(_, path)| path), [None, None, None] | [Some(_), Some(_), Some(_)]) {
+            return Err("TLS between nodes needs --peer-tls-cert-file, --peer-tls-key-file and --peer-tls-ca-file".into());
         }
+        let mut secrets = Vec::new();
+        secrets.extend(Secret::open(Kind::ClusterTokens, &tokens)?);
+        secrets.extend(Secret::open(Kind::PeerTls, &tls)?);
+        Ok(secrets)
     }
 }

@@ -7,9 +7,12 @@ mod cli;
 mod cluster_options;
 mod demo;
 mod options;
+mod reload;
+mod secrets;
 mod serve;
 mod sources;
 mod units;
+mod users_file;
 
 use std::error::Error;
 use std::io::{self, Write};
@@ -82,7 +85,7 @@ fn main() -> ExitCode {
 
 fn bootstrap(file: Option<PathBuf>, replicas: u32) -> Outcome {
     let options = sources::merge(file, Some(Founding::augment_args))?;
-    Node::bootstrap(&options.node_config()?, replicas)?;
+    Node::bootstrap(&options.node_config(&options.secrets()?)?, replicas)?;
     Ok(writeln!(io::stdout(), "the store is node 1 of a new cluster")?)
 }
 

@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{ArgAction, Args, ValueEnum};
-use ferrokit_node::{Config, Tls};
+use ferrokit_node::Config;
 use ferrokit_service::log::{Format, LevelFilter, Log};
 
+use crate::Outcome;
 use crate::cluster_options::ClusterOptions;
+use crate::secrets::{Kind, Secret};
 use crate::units::{Size, Time};
-use crate::{Outcome, sources};
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -26,9 +27,12 @@ pub(crate) struct Options {
     /// Threads that serve connections, and in a cluster as many for the replicas; 0 is one for each core in all
     #[arg(long, value_name = "NUMBER", default_value_t = Config::default().threads)]
     threads: usize,
-    /// Tokens, one on each line. A client must present one of them
+    /// Tokens, one on each line. A client that presents one has all rights
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// Named users in TOML, with their tokens or certificates and their rights
+    #[arg(long, value_name = "FILE")]
+    users_file: Option<PathBuf>,
     /// The node's certificate chain in PEM. With it, only TLS is served
     #[arg(long, value_name = "FILE")]
     tls_cert_file: Option<PathBuf>,
@@ -38,6 +42,9 @@ pub(crate) struct Options {
     /// Authorities in PEM. A client must present a certificate from one of them
     #[arg(long, value_name = "FILE")]
     tls_client_ca_file: Option<PathBuf>,
+    /// How often the files of tokens, users and certificates are read again; 0s is only at SIGHUP
+    #[arg(long, value_name = "TIME", default_value = "1s")]
+    pub(crate) reload_period: Time,
     /// The most connections at a time
     #[arg(long, value_name = "NUMBER", default_value_t = Config::default().max_connections)]
     max_connections: usize,
@@ -108,16 +115,12 @@ impl Options {
         Ok(Log::start(self.logfile.as_deref().unwrap_or_default(), level, format)?)
     }
 
-    /// The library's configuration, with the secrets read from their files.
-    pub(crate) fn node_config(&self) -> Outcome<Config> {
+    /// The library's configuration.
+    pub(crate) fn node_config(&self, secrets: &[Secret]) -> Outcome<Config> {
         let mut config = Config::default();
         config.engine.clone_from(&self.engine);
         config.listen.clone_from(&self.listen);
         config.threads = self.threads;
-        config.tls = self.tls()?;
-        if let Some(path) = &self.token_file {
-            config.tokens = sources::tokens("token-file", path)?;
-        }
         config.max_connections = self.max_connections;
         config.max_watches = self.max_watches;
         config.max_backups = self.max_backups;
@@ -125,21 +128,29 @@ impl Options {
         config.transaction_age = self.transaction_age.0;
         config.stall_timeout = self.stall_timeout.0;
         config.cluster = self.cluster.config()?;
+        for secret in secrets {
+            let applied = secret.apply(&secret.texts, &mut config);
+            applied.map_err(|why| format!("{}: {why}", secret.name()))?;
+        }
         Ok(config)
     }
 
-    // The parser cannot check this: the files may be named by different sources.
-    fn tls(&self) -> Outcome<Option<Tls>> {
-        match (&self.tls_cert_file, &self.tls_key_file, self.tls_client_ca_file.as_deref()) {
-            (None, None, None) => Ok(None),
-            (Some(certificate), Some(key), authorities) => Ok(Some(Tls {
-                certificate_pem: sources::read("tls-cert-file", certificate)?,
-                key_pem: sources::read("tls-key-file", key)?,
-                client_ca_pem: authorities
-                    .map(|path| sources::read("tls-client-ca-file", path))
-                    .transpose()?,
-            })),
-            _ => Err("TLS needs both --tls-cert-file and --tls-key-file".into()),
+    /// Reads the files of all secrets.
+    pub(crate) fn secrets(&self) -> Outcome<Vec<Secret>> {
+        let tls = [
+            ("tls-cert-file", &self.tls_cert_file),
+            ("tls-key-file", &self.tls_key_file),
+            ("tls-client-ca-file", &self.tls_client_ca_file),
+        ];
+        // The parser cannot check this: the files may be named by different sources.
+        if !matches!(tls.map(|(_, path)| path), [None, None, None] | [Some(_), Some(_), _]) {
+            return Err("TLS needs both --tls-cert-file and --tls-key-file".into());
         }
+        let mut secrets = Vec::new();
+        secrets.extend(Secret::open(Kind::Tls, &tls)?);
+        secrets.extend(Secret::open(Kind::Tokens, &[("token-file", &self.token_file)])?);
+        secrets.extend(Secret::open(Kind::Users, &[("users-file", &self.users_file)])?);
+        secrets.extend(self.cluster.secrets()?);
+        Ok(secrets)
     }
 }

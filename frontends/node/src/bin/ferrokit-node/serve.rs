@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use ferrokit_engine::Env;
 use ferrokit_node::{Config, Monitor, Node};
@@ -10,12 +11,16 @@ use ferrokit_service::metrics::{MetricsSocket, Observed, metric};
 use ferrokit_service::signals::Signals;
 use ferrokit_service::systemd::{SOCKET_VARIABLE, Systemd};
 use rustix::process::{Resource, getrlimit, setrlimit};
+use tokio::sync::Notify;
 
 use crate::options::Options;
+use crate::reload::{self, Reloader};
+use crate::secrets::Secret;
 use crate::{Outcome, allocator, block_on, sources};
 
 pub(crate) fn run(options: &Options) -> Outcome {
-    let config = options.node_config()?;
+    let secrets = options.secrets()?;
+    let config = options.node_config(&secrets)?;
     let log = options.start_log()?;
     tracing::debug!(?config, "starting");
     // They are no error: Kubernetes sets such variables for a service named ferrokit-node.
@@ -34,7 +39,8 @@ pub(crate) fn run(options: &Options) -> Outcome {
         let server = socket.serve(Arc::<Report>::clone(&report), Env::system().spawner.as_ref())?;
         tracing::info!(address = %server.address(), "metrics are served");
     }
-    let node = block_on(until_signal(config, &log, &systemd, &report))?;
+    let reload_period = options.reload_period.0;
+    let node = block_on(until_signal(config, secrets, reload_period, &log, &systemd, &report))?;
     systemd.stopping();
     if let Some(node) = node {
         node.drain(options.shutdown_timeout.0)?;
@@ -47,22 +53,30 @@ pub(crate) fn run(options: &Options) -> Outcome {
 /// files as a crash would.
 async fn until_signal(
     config: Config,
+    secrets: Vec<Secret>,
+    reload_period: Duration,
     log: &Log,
     systemd: &Systemd,
     report: &Report,
 ) -> Outcome<Option<Node>> {
     // The handlers come first, so that from the node's first answer on a signal drains it.
     let mut signals = Signals::new()?;
+    let reload = Notify::new();
+    let on_hang_up = || {
+        log.reopen();
+        reload.notify_one();
+    };
     systemd.loading();
+    let first_config = config.clone();
     let node = tokio::select! {
         biased;
-        node = tokio::task::spawn_blocking(move || Node::start(config)) => node??,
-        signal = signals.received(|| log.reopen()) => {
+        node = tokio::task::spawn_blocking(move || Node::start(first_config)) => node??,
+        signal = signals.received(on_hang_up) => {
             tracing::info!(?signal, "stopping before the engine is open");
             return Ok(None);
         }
     };
-    report.0.get_or_init(|| node.monitor());
+    report.monitor.get_or_init(|| node.monitor());
     if let Some((id, address)) = node.membership() {
         tracing::info!(node = id, "a node of a cluster");
         tracing::info!(%address, "peers are accepted");
@@ -72,7 +86,11 @@ async fn until_signal(
     tracing::info!(listen = %addresses.join(","), "ready to accept connections");
     systemd.ready();
     tokio::spawn(allocator::release_idle_pages());
-    let signal = signals.received(|| log.reopen()).await;
+    let reloader = Reloader { node: &node, config, secrets, figures: &report.reloads };
+    let signal = tokio::select! {
+        signal = signals.received(on_hang_up) => signal,
+        never = reloader.run(reload_period, &reload) => match never {},
+    };
     tracing::info!(?signal, "stopping");
     Ok(Some(node))
 }
@@ -88,19 +106,23 @@ fn raise_file_limit() {
 
 /// Answers for the node, also before its engine is open.
 #[derive(Default)]
-struct Report(OnceLock<Monitor>);
+struct Report {
+    monitor: OnceLock<Monitor>,
+    reloads: reload::Figures,
+}
 
 impl Observed for Report {
     fn metrics(&self) -> Pin<Box<dyn Future<Output = String> + '_>> {
-        let monitor = self.0.get();
+        let monitor = self.monitor.get();
         let mut text = monitor.map(Monitor::metrics).unwrap_or_default();
         let help = "Whether the engine is not open yet";
         metric(&mut text, "node_loading", "gauge", help, monitor.is_none().into());
+        self.reloads.write(&mut text);
         Box::pin(std::future::ready(text))
     }
 
     fn trouble(&self) -> Option<String> {
-        match self.0.get() {
+        match self.monitor.get() {
             Some(monitor) => monitor.health().err(),
             None => Some("the engine is not open yet".to_owned()),
         }

@@ -69,14 +69,17 @@ pub(crate) fn read(option: &str, path: &Path) -> Outcome<Vec<u8>> {
 
 /// The tokens of a file, one on each line. There is at least one. Errors do not show them.
 pub(crate) fn tokens(option: &str, path: &Path) -> Outcome<Vec<String>> {
-    let text = read(option, path)?;
-    let tokens: Vec<&[u8]> = ferrokit_service::encoding::lines(&text)
+    let tokens = parse_tokens(&read(option, path)?);
+    Ok(tokens.map_err(|why| format!("--{option} {}: {why}", path.display()))?)
+}
+
+pub(crate) fn parse_tokens(text: &[u8]) -> Result<Vec<String>, &'static str> {
+    let tokens: Vec<&[u8]> = ferrokit_service::encoding::lines(text)
         .map(<[u8]>::trim_ascii)
         .filter(|line| !line.is_empty() && !line.starts_with(b"#"))
         .collect();
     if tokens.is_empty() || !tokens.iter().all(|token| token.iter().all(u8::is_ascii_graphic)) {
-        let why = "it must hold a token on each line, in printable ASCII without spaces";
-        return Err(format!("--{option} {}: {why}", path.display()).into());
+        return Err("it must hold a token on each line, in printable ASCII without spaces");
     }
     Ok(tokens.iter().map(|token| String::from_utf8_lossy(token).into_owned()).collect())
 }

@@ -17,7 +17,7 @@ pub(super) fn binary() -> impl TypedValueParser<Value = Binary> {
     })
 }
 
-fn unescape(text: Vec<u8>) -> Option<Vec<u8>> {
+pub(crate) fn unescape(text: Vec<u8>) -> Option<Vec<u8>> {
     let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
     let mut rest = text.into_iter();
     let mut bytes = Vec::new();

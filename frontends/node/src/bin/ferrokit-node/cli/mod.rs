@@ -7,7 +7,7 @@ mod backup;
 mod backup_file;
 mod cluster;
 mod connection;
-mod escape;
+pub(crate) mod escape;
 mod keys;
 mod restore;
 
