@@ -123,6 +123,8 @@ def check(work: Path) -> None:
     files = [file for file in files if file.is_file()]
     for package in CONFIGURATIONS:
         expect(Path(f"/usr/share/man/man1/{package}.1.gz") in files, f"{package} has no man page")
+        for name in ("alerts.yaml", "dashboard.json"):
+            expect(Path(f"/usr/share/{package}/{name}") in files, f"{package} has no {name}")
     if shutil.which("systemd-analyze"):
         run("systemd-analyze", "verify", "--man=no", *(unit.file for unit in units.values()))
     else:
