@@ -10,7 +10,7 @@ use super::wire::Duties;
 
 const KEY: &[u8] = b"duties";
 /// In a smaller cluster, all nodes ask the coordinator.
-const LARGE_NODES: usize = 16;
+const LARGE_NODES: usize = 12;
 /// The work on ranges that a node with a duty should get, in percent of another node's.
 const GATHERER_CAPACITY: u64 = 80;
 const COORDINATOR_CAPACITY: u64 = 60;

@@ -15,6 +15,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 use ferrokit_cluster::wire::MapChange;
+use ferrokit_cluster::wire::member::State;
 use ferrokit_cluster::{Catalog, Condition, Liveness, NodeId, Placement};
 
 use super::controller::{LAST_ID_KEY, RANGE_PREFIX};
@@ -24,7 +25,7 @@ use crate::config::Role;
 /// One step plans so many ranges at most, as reports wait meanwhile.
 const STEP_RANGES: usize = 512;
 /// The work of leading a range, beyond the 1 of having a replica.
-const LEADING_WORK: u64 = 2;
+const LEADING_WORK: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct Planner {
@@ -34,6 +35,8 @@ pub(super) struct Planner {
     decided: BTreeSet<Bytes>,
     liveness: Liveness,
     duties: Duties,
+    /// The nodes that may lead ranges.
+    eligible: BTreeSet<NodeId>,
     placement: Option<Placement>,
     /// The range map with all decisions, by the keys of the catalog.
     records: BTreeMap<Bytes, RangeRecord>,
@@ -64,6 +67,7 @@ impl Planner {
         if has_new_settings || *liveness != self.liveness {
             self.liveness.clone_from(liveness);
             self.duties = Duties::of(catalog);
+            self.eligible = eligible_leaders(catalog, liveness);
             self.placement = Some(Placement::new(catalog, liveness, Role::Storage.name()));
             // A pass goes on, or a node that comes and goes would keep it from the last ranges.
             match &mut self.pass {
@@ -147,7 +151,6 @@ impl Planner {
     /// A position in `nodes`. The leader changes only if another node would be less busy with the
     /// range than the leader is, so the changes come to an end.
     fn choose_leader(&self, known: &RangeRecord, nodes: &[NodeId]) -> Option<usize> {
-        let is_alive = |node| self.liveness.get(node).is_none_or(|it| *it == Condition::Alive);
         // On other nodes than before, the order of the ring decides between equals.
         let leader =
             known.target.first().filter(|_| nodes.iter().all(|it| known.target.contains(it)));
@@ -160,7 +163,7 @@ impl Planner {
             let others = self.work.get(node).map_or(0, |work| work - own);
             (others + 1 + LEADING_WORK) * 1000 / self.duties.capacity_percent(*node)
         };
-        let candidates = nodes.iter().enumerate().filter(|(_, node)| is_alive(*node));
+        let candidates = nodes.iter().enumerate().filter(|(_, node)| self.eligible.contains(*node));
         let best = candidates.min_by_key(|(_, node)| (cost(node), Some(*node) != leader));
         best.map(|(position, _)| position)
     }
@@ -187,6 +190,16 @@ impl Planner {
     fn after(&self, key: &Bytes) -> Option<(&Bytes, &RangeRecord)> {
         self.records.range::<Bytes, _>((Excluded(key), Unbounded)).next()
     }
+}
+
+fn eligible_leaders(catalog: &Catalog, liveness: &Liveness) -> BTreeSet<NodeId> {
+    let mut members = catalog.members();
+    members.retain(|member| {
+        member.state() == State::Active
+            && member.roles.iter().any(|role| role == Role::Storage.name())
+            && liveness.get(&member.id).is_none_or(|it| *it == Condition::Alive)
+    });
+    members.iter().map(|member| member.id).collect()
 }
 
 fn work_of(record: &RangeRecord) -> impl Iterator<Item = (NodeId, u64)> {

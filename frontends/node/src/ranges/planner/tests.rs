@@ -147,6 +147,17 @@ fn leaders_even_out_the_work_and_spare_the_nodes_with_duties() {
 }
 
 #[test]
+fn a_full_node_keeps_its_replicas_but_leads_none() {
+    let mut map = Map::new(3, 12);
+    for number in 0..12 {
+        map.report(RangeRecord { nodes: vec![1, 2, 3], ..map.record(number) });
+    }
+    map.liveness.insert(2, Condition::Full);
+    map.plan();
+    assert!(records(&map.catalog).iter().all(|record| record.target[2] == 2));
+}
+
+#[test]
 fn the_searches_for_a_leaving_node_together_read_the_map_a_few_times() {
     const RANGES: u64 = 200;
     let mut map = Map::new(3, RANGES);
