@@ -4,18 +4,20 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ferrokit_cluster::planted::Fault;
+use ferrokit_cluster::wire::ReplicaReport;
 use ferrokit_conformance::Rng;
 use ferrokit_engine::KeyspaceId;
 use ferrokit_proto::v1::{CommitRequest, Namespace, Operation, Write};
 use ferrokit_storage::sim::CrashMode;
 
-use super::progress::Verdict;
+use super::progress::{OUTAGE_MAX, Verdict};
 use super::workload::Api;
 use super::world::{Running, World, name};
 use super::{await_health, first_seed, schedule, small_ranges};
 use crate::ClusterConfig;
 use crate::backend::Backend;
 use crate::ranges::Boundary;
+use crate::ranges::context::FIRST_RANGE;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The large commit needs 4 s at this rate, which is more than a link may be silent.
@@ -52,7 +54,20 @@ impl World {
 
     pub(super) fn endure_hung_device(&mut self, rng: &mut Rng) -> Verdict {
         let nodes = self.members();
-        self.nodes.0.borrow_mut()[nodes[rng.below(nodes.len())]].stalls_until = Duration::MAX;
+        let hung = nodes[rng.below(nodes.len())];
+        self.nodes.0.borrow_mut()[hung].stalls_until = Duration::MAX;
+        self.demand_writes(&nodes)?;
+        // A leader commits without its own device until its buffers are full, so writes prove little.
+        let ranges = self.nodes.running(hung).unwrap().ranges;
+        let deadline = self.sim.elapsed() + OUTAGE_MAX;
+        let leads_range = |it: &ReplicaReport| it.is_leader && it.group >= FIRST_RANGE;
+        while ranges.0.cluster.groups().reports().iter().any(leads_range) {
+            if self.sim.elapsed() >= deadline {
+                self.nodes.print_replicas();
+                return Err(format!("n{hung} still leads on a device that hangs"));
+            }
+            self.pass(SECOND / 10);
+        }
         self.demand_writes(&nodes)
     }
 

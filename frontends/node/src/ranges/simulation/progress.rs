@@ -30,7 +30,8 @@ impl World {
         let through = through.to_vec();
         self.run(async move |nodes| {
             let pairs = through.iter().flat_map(|node| starts.iter().map(|start| (*node, start)));
-            try_join_all(pairs.map(|(node, start)| nodes.probe(node, start))).await.map(drop)
+            let probes = try_join_all(pairs.map(|(node, start)| nodes.probe(node, start)));
+            probes.await.map(drop).inspect_err(|_| nodes.print_replicas())
         })
     }
 
