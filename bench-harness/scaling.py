@@ -1,192 +1,143 @@
 #!/usr/bin/env python3
-"""A discrete-event model of a cluster's rate at 3 to 100 nodes, from measured service times.
+"""Runs the model of a cluster at 3 to 100 nodes, or checks it against the calls of the real code.
 
 docs/benchmarks/node.md describes the model. All times are in microseconds.
 """
 
 import argparse
-import bisect
-import heapq
-import itertools
+import json
 import random
 import statistics
+import sys
 from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from concurrent.futures import ProcessPoolExecutor
+from dataclasses import dataclass, fields
+from functools import partial
+from pathlib import Path
+from typing import Any
 
-REPLICAS = 3
-VIRTUAL_NODES = 256
-COORDINATOR = 0
-# A node that is busy for less than this share of the time does not limit the rate.
-SATURATED = 0.95
+from scaling_model import REPLICAS, Cluster, Inputs, Layout, Times, plan_layout
 
-Action = Callable[[], None]
+# By this share the model's calls may differ from the real ones.
+TOLERANCE = 0.15
 
 
 @dataclass(frozen=True)
-class Inputs:
-    get_us: float
-    leader_put_us: float
-    follower_put_us: float
-    timestamp_us: float
-    round_trip_us: float
-    read_share: float
-    cores: int
+class Load:
     ranges_per_node: int
     callers_per_node: int
     operations_per_node: int
 
 
-@dataclass
-class Node:
-    free_at: float = 0.0
-    busy_us: float = 0.0
-    is_asking: bool = False
-    # The writes that the next timestamp request will serve.
-    waiting: list[Action] = field(default_factory=list)
-
-
 @dataclass(frozen=True)
-class Result:
+class Peak:
+    seed: int
     rate: float
+    p99_us: float
     mean_load: float
-    timestamp_load: float
-    bottleneck: str
+    coordinator_load: float
+    busiest: str
 
 
-def place_ranges(nodes: int, count: int, chance: random.Random) -> list[list[int]]:
-    """The replicas of each range: the next distinct nodes on the ring. The first leads."""
-    ring = sorted(
-        (chance.random(), node) for node in range(nodes) for _ in range(VIRTUAL_NODES)
+def p99(latencies: list[float]) -> float:
+    return sorted(latencies)[len(latencies) * 99 // 100]
+
+
+def new_cluster(inputs: Inputs, load: Load, nodes: int, seed: int) -> Cluster:
+    chance = random.Random(seed)
+    layout = plan_layout(nodes, nodes * load.ranges_per_node, chance)
+    return Cluster(inputs, layout, chance)
+
+
+def find_peak(inputs: Inputs, load: Load, nodes: int, seed: int) -> Peak:
+    cluster = new_cluster(inputs, load, nodes, seed)
+    cluster.start_callers(nodes * load.callers_per_node)
+    operations = nodes * load.operations_per_node
+    # The queues need as long to form at the bottleneck.
+    cluster.advance(operations)
+    start = cluster.now
+    for node in cluster.nodes:
+        node.demand_us = 0.0
+    latencies = cluster.advance(operations)
+    elapsed_us = cluster.now - start
+    busiest = max(cluster.nodes, key=lambda node: node.demand_us)
+    # A rate at which a queue still grows cannot last.
+    elapsed_us = max(elapsed_us, busiest.demand_us)
+    coordinator = cluster.coordinator
+    kind = "a gatherer" if busiest.gatherer is busiest else "a node without duties"
+    if busiest in (coordinator.leader, coordinator.prompt):
+        kind = "a node of the coordinator"
+    return Peak(
+        seed=seed,
+        rate=len(latencies) / elapsed_us * 1e6,
+        p99_us=p99(latencies),
+        mean_load=statistics.mean(it.demand_us for it in cluster.nodes) / elapsed_us,
+        coordinator_load=coordinator.leader.demand_us / elapsed_us,
+        busiest=kind,
     )
-    ranges = []
-    for _ in range(count):
-        index = bisect.bisect(ring, (chance.random(), 0))
-        replicas: list[int] = []
-        while len(replicas) < REPLICAS:
-            _, node = ring[index % len(ring)]
-            if node not in replicas:
-                replicas.append(node)
-            index += 1
-        ranges.append(replicas)
-    return ranges
 
 
-class Simulation:
-    def __init__(self, inputs: Inputs, nodes: int, seed: int) -> None:
-        self.inputs = inputs
-        self.chance = random.Random(seed)
-        self.nodes = [Node() for _ in range(nodes)]
-        self.ranges = place_ranges(nodes, nodes * inputs.ranges_per_node, self.chance)
-        self.events: list[tuple[float, int, Action]] = []
-        self.order = itertools.count()
-        self.now = 0.0
-        self.finished = 0
-        self.timestamp_requests = 0
+def p99_at_half(inputs: Inputs, load: Load, nodes: int, peak: Peak) -> float:
+    cluster = new_cluster(inputs, load, nodes, peak.seed)
+    cluster.start_arrivals(peak.rate / 2)
+    return p99(cluster.advance(nodes * load.operations_per_node))
 
-    def run(self) -> Result:
-        for _ in range(len(self.nodes) * self.inputs.callers_per_node):
-            self.begin_operation()
-        operations = len(self.nodes) * self.inputs.operations_per_node
-        # The queues need as long to form at the bottleneck.
-        self.advance(operations)
-        start = self.now
-        self.timestamp_requests = 0
-        for node in self.nodes:
-            node.busy_us = 0.0
-        self.advance(operations)
-        elapsed_us = self.now - start
-        loads = [node.busy_us / elapsed_us for node in self.nodes]
-        timestamps_us = self.timestamp_requests * self.inputs.timestamp_us
-        timestamp_load = timestamps_us / self.inputs.cores / elapsed_us
-        return Result(
-            rate=operations / elapsed_us * 1e6,
-            mean_load=statistics.mean(loads),
-            timestamp_load=timestamp_load,
-            bottleneck=self.bottleneck(loads),
+
+def print_table(inputs: Inputs, load: Load, sizes: list[int], rounds: int) -> None:
+    print(
+        "nodes      ops/s  from linear (rings)  p99 ms  at half  mean CPU  coordinator  busiest"
+    )
+    rate_per_node = 0.0
+    for nodes in sizes:
+        with ProcessPoolExecutor() as pool:
+            found = pool.map(partial(find_peak, inputs, load, nodes), range(rounds))
+            peaks = sorted(found, key=lambda peak: peak.rate)
+        median = peaks[rounds // 2]
+        rate_per_node = rate_per_node or median.rate / nodes
+        deviations = [peak.rate / (rate_per_node * nodes) - 1 for peak in peaks]
+        print(
+            f"{nodes:5} {median.rate:10,.0f} {deviations[rounds // 2]:+8.1%}"
+            f" ({deviations[0]:+4.0%} {deviations[-1]:+4.0%}) {median.p99_us / 1000:7.1f}"
+            f" {p99_at_half(inputs, load, nodes, median) / 1000:8.1f}"
+            f" {median.mean_load:9.0%} {median.coordinator_load:12.0%}  {median.busiest}",
+            flush=True,
         )
 
-    def bottleneck(self, loads: list[float]) -> str:
-        busiest = loads.index(max(loads))
-        if loads[busiest] < SATURATED:
-            return "round trips: too few callers"
-        leaders = Counter(replicas[0] for replicas in self.ranges)
-        share = leaders[busiest] / self.inputs.ranges_per_node
-        who = "the coordinator's node" if busiest == COORDINATOR else "a node"
-        return f"CPU of {who}, which leads {share:.2f} times its share of ranges"
 
-    def advance(self, operations: int) -> None:
-        goal = self.finished + operations
-        while self.finished < goal:
-            self.now, _, action = heapq.heappop(self.events)
-            action()
+def check_calls(run: dict[str, Any]) -> bool:
+    """Gives the model the layout and the load of a simulation, in which work takes no time."""
+    layout = Layout(**run["layout"])
+    cluster = Cluster(Inputs(Times(), **run["inputs"]), layout, random.Random(0))
+    cluster.start_arrivals(run["rate"])
+    while cluster.now < run["duration_us"]:
+        cluster.step()
 
-    def at(self, time: float, action: Action) -> None:
-        heapq.heappush(self.events, (time, next(self.order), action))
+    def summarize(calls: list[Counter[str]]) -> Counter[str]:
+        total: Counter[str] = sum(calls, Counter())
+        total["raft of the coordinator"] = calls[layout.coordinator[0]]["raft"]
+        return total
 
-    def send(self, arrive: Action) -> None:
-        self.at(self.now + self.inputs.round_trip_us / 2, arrive)
+    real = summarize([Counter(calls) for calls in run["calls"]])
+    modelled = summarize([node.calls for node in cluster.nodes])
+    print(f"{'calls':24} {'code':>8} {'model':>8}")
+    agree = True
+    for service in sorted(real | modelled):
+        # The model may leave out what is less than a call for each node.
+        allowed = max(
+            TOLERANCE * real[service], 0 if modelled[service] else layout.nodes
+        )
+        is_near = abs(real[service] - modelled[service]) <= allowed
+        verdict = "" if is_near else "  differs"
+        print(f"{service:24} {real[service]:8} {modelled[service]:8}{verdict}")
+        agree &= is_near
+    return agree
 
-    def compute(self, node: Node, cpu_us: float, then: Action) -> None:
-        duration = cpu_us / self.inputs.cores
 
-        def finish() -> None:
-            node.busy_us += duration
-            then()
-
-        node.free_at = max(node.free_at, self.now) + duration
-        self.at(node.free_at, finish)
-
-    def call(self, node: Node, cpu_us: float, answered: Action) -> None:
-        self.send(lambda: self.compute(node, cpu_us, lambda: self.send(answered)))
-
-    def begin_operation(self) -> None:
-        replicas = self.chance.choice(self.ranges)
-        leader = self.nodes[replicas[0]]
-        if self.chance.random() < self.inputs.read_share:
-            self.call(leader, self.inputs.get_us, self.end_operation)
-        else:
-            self.send(lambda: self.stamp(leader, lambda: self.put(replicas)))
-
-    def end_operation(self) -> None:
-        self.finished += 1
-        self.begin_operation()
-
-    def stamp(self, node: Node, write: Action) -> None:
-        node.waiting.append(write)
-        if not node.is_asking:
-            self.ask_coordinator(node)
-
-    def ask_coordinator(self, node: Node) -> None:
-        writes = node.waiting
-        node.waiting = []
-        node.is_asking = True
-
-        def answered() -> None:
-            self.timestamp_requests += 1
-            node.is_asking = False
-            for write in writes:
-                write()
-            if node.waiting:
-                self.ask_coordinator(node)
-
-        self.call(self.nodes[COORDINATOR], self.inputs.timestamp_us, answered)
-
-    def put(self, replicas: list[int]) -> None:
-        leader, *followers = (self.nodes[index] for index in replicas)
-        copies = 1
-
-        def acknowledged() -> None:
-            nonlocal copies
-            copies += 1
-            if copies == REPLICAS // 2 + 1:
-                self.send(self.end_operation)
-
-        def replicate() -> None:
-            for follower in followers:
-                self.call(follower, self.inputs.follower_put_us, acknowledged)
-
-        self.compute(leader, self.inputs.leader_put_us, replicate)
+def json_file(path: str) -> Any:
+    try:
+        return json.loads(Path(path).read_text())
+    except (OSError, ValueError) as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def positive_time(text: str) -> float:
@@ -216,16 +167,26 @@ def cluster_sizes(text: str) -> list[int]:
 
 def parser() -> argparse.ArgumentParser:
     result = argparse.ArgumentParser(description=__doc__)
-    for name, meaning in [
-        ("--get-us", "CPU time of a get"),
-        ("--leader-put-us", "CPU time of a put at the leader"),
-        ("--follower-put-us", "CPU time of a put at one follower"),
-        ("--timestamp-us", "CPU time of a timestamp request at the coordinator"),
-        ("--round-trip-us", "between any two machines"),
-    ]:
-        result.add_argument(name, type=positive_time, required=True, help=meaning)
+    result.add_argument(
+        "--times", type=json_file, help="the output of service_times.py"
+    )
+    result.add_argument(
+        "--packets",
+        choices=["shared", "lone"],
+        default="shared",
+        help="whether the calls of different ranges share packets (default: shared)",
+    )
+    result.add_argument(
+        "--check", type=json_file, help="the calls that a simulation has counted"
+    )
+    for time in fields(Times):
+        flag = "--" + time.name.replace("_", "-")
+        result.add_argument(
+            flag, type=positive_time, metavar="US", help="replaces this CPU time"
+        )
     for name, parse, default, meaning in [
         ("--nodes", cluster_sizes, "3,5,10,20,50,100", "the sizes of the clusters"),
+        ("--round-trip-us", positive_time, "200", "between any two machines"),
         ("--read-share", share, "0.9", "the share of gets"),
         ("--cores", count, "1", "of each node"),
         ("--ranges-per-node", count, "50", "all are equally busy"),
@@ -238,24 +199,29 @@ def parser() -> argparse.ArgumentParser:
     return result
 
 
+def service_times(options: argparse.Namespace) -> Times:
+    measured = options.times or {}
+    times = measured.get("common", {}) | measured.get(options.packets, {})
+    names = [time.name for time in fields(Times)]
+    times |= {name: vars(options)[name] for name in names if vars(options)[name]}
+    missing = [name for name in names if times.get(name, 0) <= 0]
+    if missing and (measured or not times):
+        sys.exit(f"--times must give a time above 0 for {', '.join(missing)}")
+    if missing:
+        print(f"taken as 0: {', '.join(missing)}", file=sys.stderr)
+    return Times(**times)
+
+
 def main() -> None:
-    options = vars(parser().parse_args())
-    sizes = options.pop("nodes")
-    rounds = options.pop("rounds")
-    inputs = Inputs(**options)
-    print("nodes       ops/s  from linear  mean CPU  timestamps  bottleneck")
-    linear_rate_per_node = None
-    for nodes in sizes:
-        results = [Simulation(inputs, nodes, seed).run() for seed in range(rounds)]
-        median = sorted(results, key=lambda result: result.rate)[rounds // 2]
-        if linear_rate_per_node is None:
-            linear_rate_per_node = median.rate / nodes
-        deviation = median.rate / (linear_rate_per_node * nodes) - 1
-        print(
-            f"{nodes:5} {median.rate:11,.0f} {deviation:+12.1%} {median.mean_load:9.0%}"
-            f" {median.timestamp_load:11.0%}  {median.bottleneck}",
-            flush=True,
-        )
+    options = parser().parse_args()
+    if options.check is not None:
+        sys.exit(0 if check_calls(options.check) else 1)
+    times = service_times(options)
+    inputs = Inputs(times, options.round_trip_us, options.read_share, options.cores)
+    load = Load(
+        options.ranges_per_node, options.callers_per_node, options.operations_per_node
+    )
+    print_table(inputs, load, options.nodes, options.rounds)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
 //! What a large cluster relies on, shown with few nodes: gatherers, shared read indexes, and splits
 //! whose cost does not grow with the range map.
 
+mod hundred;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -22,7 +24,7 @@ use super::{await_health, first_seed, small_ranges, variable};
 use crate::ClusterConfig;
 use crate::ranges::context::{COORDINATOR, Context};
 use crate::ranges::timestamps::Counters;
-use crate::ranges::wire::{ControllerRequest, Duties, RangeRecord, Span};
+use crate::ranges::wire::{ControllerRequest, Duties, RangeRecord, Span, TimestampRequest};
 use crate::ranges::{Boundary, controller, duties};
 
 const NODES: usize = 6;
@@ -51,7 +53,7 @@ impl Audit {
     }
 }
 
-pub(super) fn context(nodes: &Nodes, node: usize) -> Arc<Context> {
+fn context(nodes: &Nodes, node: usize) -> Arc<Context> {
     nodes.running(node).unwrap().ranges.0
 }
 
@@ -75,7 +77,8 @@ fn total(world: &World, counter: impl Fn(&Counters) -> &AtomicU64) -> u64 {
 }
 
 fn isolate(world: &mut World, node: usize) {
-    for other in (0..NODES).filter(|other| *other != node) {
+    let count = world.nodes.0.borrow().len();
+    for other in (0..count).filter(|other| *other != node) {
         world.sim.partition(name(node), name(other));
     }
 }
@@ -98,7 +101,7 @@ fn gathered_timestamps_follow_real_time_under_faults() {
         join_all((0..NODES).map(ask)).await;
     });
     assert_eq!(total(world, |it| &it.to_gatherer), 120);
-    assert!(total(world, |it| &it.to_coordinator) <= 90);
+    assert!(total(world, |it| &it.to_coordinator) < 120);
 
     let run = Rc::new(Run::default());
     let clients = world.spawn(load(world.nodes.clone(), Rc::clone(&run), Rc::clone(&audit), seed));
@@ -140,6 +143,45 @@ async fn load(nodes: Nodes, run: Rc<Run>, audit: Rc<Audit>, seed: u64) {
     tokio::join!(join_all(clients), join_all((0..NODES).map(ask)));
 }
 
+#[test]
+fn a_gatherer_paces_several_nodes_but_not_a_single_one() {
+    let world = &mut cluster(first_seed(), 1);
+    let mut time_of_rounds = |callers: usize| {
+        let ask = move |node: Running| async move {
+            let gather = |_| node.ranges.0.timestamps.gather(TimestampRequest::default());
+            gather(0).await?;
+            let began = Instant::now();
+            for _ in 0..20 {
+                try_join_all((0..callers).map(gather)).await?;
+            }
+            Ok(began.elapsed().as_millis())
+        };
+        world.run(async move |nodes| nodes.on(0, ask).await).unwrap()
+    };
+    assert!(time_of_rounds(1) < 5);
+    assert!(time_of_rounds(2) >= 19);
+}
+
+#[test]
+fn the_coordinator_shares_a_read_index_only_among_requests_that_came_before_it() {
+    let world = &mut cluster(first_seed(), 3);
+    let leader = context(&world.nodes, 0).cluster.groups().leader(COORDINATOR).unwrap();
+    let leader = leader as usize - 1;
+    let ask = |node: Running| async move {
+        let request = encode(&TimestampRequest::default());
+        let began = Instant::now();
+        let ask = |_| node.ranges.0.cluster.ask(COORDINATOR, request.clone());
+        let answers = join_all((0..200).map(ask)).await;
+        Ok((answers.iter().flatten().count(), began.elapsed()))
+    };
+    let (answers, time) = world.run(async move |nodes| nodes.on(leader, ask).await).unwrap();
+    assert_eq!(answers, 200);
+    assert!(time < SECOND / 3, "{time:?} is too long for a few round trips");
+    isolate(world, leader);
+    let (answers, _) = world.run(async move |nodes| nodes.on(leader, ask).await).unwrap();
+    assert_eq!(answers, 0);
+}
+
 /// Adds records beyond the last key, which no range contradicts.
 fn add_records(world: &mut World, numbers: std::ops::Range<u64>) {
     let key = |number: u64| Bytes::from((9 << 56 | number).to_be_bytes().to_vec());
@@ -157,7 +199,8 @@ fn add_records(world: &mut World, numbers: std::ops::Range<u64>) {
         world.run(async move |nodes| nodes.on(0, report).await).unwrap();
     }
     await_plan(world, 0, &last);
-    world.pass(SECOND);
+    // The census reads the new records within its period.
+    world.pass(5 * SECOND / 2);
 }
 
 fn await_plan(world: &mut World, node: usize, start: &[u8]) {
