@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use ferrokit_engine::{CommitTicket, Durability, Result};
 use ferrokit_storage::{Appended, Host, Log, LogConfig, LogPosition};
+use futures_util::FutureExt;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader};
 use prost::Message;
@@ -256,6 +257,8 @@ impl RaftLogStorage<Types> for ReplicaLog {
         let entries = entries.into_iter().map(types::stored_entry).collect();
         let record = LogRecord { entries, ..LogRecord::default() };
         let ticket = self.write(record).await.map_err(io_error)?;
+        // Begins the sync now. The task that waits for it runs only after all others that are ready.
+        _ = self.shared.files.committed(ticket).now_or_never();
         let stopped = |_| io::Error::other("the node has stopped");
         self.shared.flushes.send((ticket, callback)).map_err(stopped)
     }
