@@ -69,7 +69,7 @@ pub(super) struct Decided {
 
 /// A request in a queue. If it is dropped before it is proposed, it had no effect.
 pub(super) struct Job {
-    pub(super) request: Request,
+    pub(super) request: Box<Request>,
     pub(super) arrived: Instant,
     pub(super) is_proposed: bool,
     reply: Option<oneshot::Sender<Outcome>>,
@@ -133,7 +133,7 @@ impl Leader {
         }
     }
 
-    pub(super) async fn answer(&self, request: Request) -> Outcome {
+    pub(super) async fn answer(&self, request: Box<Request>) -> Outcome {
         let queue = match &request.call {
             Some(
                 Call::Commit(_)
@@ -143,7 +143,7 @@ impl Leader {
                 | Call::LookUp(_),
             ) => &self.jobs,
             Some(Call::Pin(_) | Call::Freeze(_) | Call::Thaw(_)) => &self.orders,
-            _ => return self.read(request).await,
+            _ => return self.read(&request).await,
         };
         let (reply, outcome) = oneshot::channel();
         _ = queue.send(Job {

@@ -64,7 +64,7 @@ impl Leader {
     }
 
     /// Only a get's future is inline, as each call pays for copies of the largest.
-    pub(super) async fn read(&self, request: Request) -> Outcome {
+    pub(super) async fn read(&self, request: &Request) -> Outcome {
         match &request.call {
             Some(Call::Get(at)) => {
                 self.load.note(&request.key);

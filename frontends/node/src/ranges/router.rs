@@ -69,7 +69,7 @@ impl Context {
 
     pub(super) async fn send_to(&self, node: NodeId, request: &Request) -> Outcome {
         if node == self.cluster.id() {
-            return self.answer(request.clone()).await;
+            return self.answer(Box::new(request.clone())).await;
         }
         let lane =
             if matches!(request.call, Some(Call::ScanView(_))) { Lane::Bulk } else { Lane::Main };
@@ -79,8 +79,9 @@ impl Context {
             .into_outcome()
     }
 
-    /// Answers a request that has come to this node.
-    pub(super) async fn answer(&self, request: Request) -> Outcome {
+    /// Answers a request that has come to this node. It is boxed, because each future on its way
+    /// would otherwise have room for two copies.
+    pub(super) async fn answer(&self, request: Box<Request>) -> Outcome {
         match &request.call {
             Some(Call::AwaitFrozen(merge)) => {
                 Box::pin(self.await_frozen(&request.key, merge)).await?;

@@ -33,6 +33,12 @@ impl Routes {
         self.0.range_mut::<[u8], _>((Unbounded, last)).next_back().map(|(_, route)| route)
     }
 
+    /// Whether one range has all keys of `span`.
+    pub(super) fn is_undivided(&self, span: &Span) -> bool {
+        let mut later = self.0.range::<[u8], _>((Excluded(&span.start[..]), Unbounded));
+        later.next().is_none_or(|(start, _)| *start >= span.end)
+    }
+
     /// The spans of the ranges that have keys of `span`.
     pub(super) fn spans_over(&self, span: &Span) -> Vec<Span> {
         let first = self.0.range::<[u8], _>((Unbounded, Included(&span.start[..]))).next_back();

@@ -127,17 +127,13 @@ impl Context {
         priority: u64,
         measured: Option<Duration>,
     ) -> Outcome<u64> {
-        let mut others = Division::of(whole, &lock(&self.routes));
-        let home = others.iter().position(|part| part.span().contains(&whole.anchor)).unwrap_or(0);
-        let home = others.swap_remove(home);
+        let (home, others) = Division::of(whole, &lock(&self.routes));
         if others.is_empty() {
-            return Ok(self
-                .send(&Request::new(&whole.anchor, Call::Commit(home)))
-                .await?
-                .timestamp);
+            let request = Box::new(Request::new(&whole.anchor, Call::Commit(*home)));
+            return Ok(self.send(&request).await?.timestamp);
         }
         let patience = measured.map_or_else(|| self.lock_patience(whole), |time| 2 * time);
-        Box::pin(self.attempt_across(home, others, priority, patience)).await
+        Box::pin(self.attempt_across(*home, others, priority, patience)).await
     }
 
     async fn attempt_across(
@@ -206,11 +202,11 @@ impl Context {
 }
 
 impl<'a> Division<'a> {
-    /// Each part's span is the hull of its keys.
-    fn of(whole: &'a Part, routes: &'a Routes) -> Vec<Part> {
+    /// The home's part, and the others. Each part's span is the hull of its keys.
+    fn of(whole: &'a Part, routes: &'a Routes) -> (Box<Part>, Vec<Part>) {
         let hull = whole.hull();
-        if routes.spans_over(&hull).len() == 1 {
-            return vec![Part { span: Some(hull), ..whole.clone() }];
+        if routes.is_undivided(&hull) {
+            return (Box::new(Part { span: Some(hull), ..whole.clone() }), Vec::new());
         }
         let mut division = Self { whole, routes, parts: BTreeMap::new() };
         division.add(Keys::One(&whole.anchor), |_| ());
@@ -226,7 +222,9 @@ impl<'a> Division<'a> {
         for write in &whole.writes {
             division.add(write.access(whole.start).0, |part| part.writes.push(write.clone()));
         }
-        division.parts.into_values().collect()
+        let mut others: Vec<_> = division.parts.into_values().collect();
+        let home = others.iter().position(|part| part.span().contains(&whole.anchor)).unwrap_or(0);
+        (Box::new(others.swap_remove(home)), others)
     }
 
     fn add(&mut self, keys: Keys<'_>, add: impl Fn(&mut Part)) {
