@@ -9,7 +9,7 @@ use ferrokit_proto::v1::Reason;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue, Request, Response, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri};
 use http_body::Body as _;
 use http_body_util::{BodyExt, Full};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -21,9 +21,9 @@ use tracing::Instrument;
 use super::budget::Charge;
 use super::caller::Caller;
 use super::connection::Connection;
-use super::pipeline;
 use super::request::{self, Encoding};
 use super::routes::Method;
+use super::{pipeline, unary};
 
 /// The task of a call, its stream, and a short answer.
 const CALL_BYTES: usize = 6 << 10;
@@ -48,6 +48,9 @@ struct Call {
     respond: SendResponse<Outgoing>,
     /// Present once the headers are sent.
     stream: Option<SendStream<Outgoing>>,
+    /// The part of the answer that may be unwritten, and the most that has been charged for it.
+    queued_bytes: usize,
+    charged_bytes: usize,
 }
 
 /// What a call has been granted.
@@ -104,8 +107,11 @@ pub(super) fn start(
                 deadline,
                 respond,
                 stream: None,
+                queued_bytes: 0,
+                charged_bytes: SHORT_ANSWER_BYTES,
             };
-            tokio::task::spawn_local(call.run(body).instrument(span));
+            // Spawning would copy the future itself several times.
+            tokio::task::spawn_local(Box::pin(call.run(body).instrument(span)));
         }
         Err(status) => {
             tracing::debug!(peer = %connection.peer, error = status.message(), "a call was refused");
@@ -168,7 +174,24 @@ impl Call {
                 return Box::pin(self.serve_until_revoked(caller, request)).await;
             }
         }
-        self.serve(Body::new(Full::new(request))).await
+        if unary::serves(self.method) {
+            return self.serve_unary(request).await;
+        }
+        Box::pin(self.serve(Body::new(Full::new(request)))).await
+    }
+
+    async fn serve_unary(&mut self, request: Bytes) -> Result<()> {
+        self.check_deadline()?;
+        let connection = Arc::clone(&self.connection);
+        let may_stop = self.method.may_be_interrupted();
+        let answer = tokio::select! {
+            biased;
+            answer = unary::answer(&connection.transport.routes.proxy, self.method, request) => answer?,
+            status = self.interruption(None), if may_stop => return Err(status),
+        };
+        self.stream = Some(self.send_head()?);
+        self.send_message(answer).await?;
+        self.send_trailers(one_header(Status::GRPC_STATUS, "0"))
     }
 
     async fn serve_until_revoked(&mut self, caller: Caller, request: Bytes) -> Result<()> {
@@ -183,9 +206,7 @@ impl Call {
 
     /// Passes a request that is authorized to its service.
     async fn serve(&mut self, body: Body) -> Result<()> {
-        if self.time_left() == Some(Duration::ZERO) {
-            return Err(Status::deadline_exceeded("the deadline has passed"));
-        }
+        self.check_deadline()?;
         let mut request = Request::new(body);
         *request.uri_mut() = Uri::from_static(self.method.path());
         if self.method == Method::Locate
@@ -208,9 +229,7 @@ impl Call {
     }
 
     async fn run_pipeline(&mut self, caller: Caller, body: RecvStream) -> Result<()> {
-        let mut head = Response::new(());
-        head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        let sent = self.respond.send_response(head, false).map_err(request::gone)?;
+        let sent = self.send_head()?;
         let time_left = self.time_left();
         let stream = self.stream.insert(sent);
         pipeline::run(&self.connection, caller, self.encoding, time_left, body, stream).await?;
@@ -218,39 +237,54 @@ impl Call {
         Ok(())
     }
 
+    fn send_head(&mut self) -> Result<SendStream<Outgoing>> {
+        let mut head = Response::new(());
+        *head.headers_mut() = one_header(CONTENT_TYPE, "application/grpc");
+        self.respond.send_response(head, false).map_err(request::gone)
+    }
+
     /// Asks for the next message only when the client has taken the earlier ones.
     async fn send_body(&mut self, mut body: Body) -> Result<()> {
-        let mut queued = 0;
-        let mut charged = SHORT_ANSWER_BYTES;
         loop {
             let frame = tokio::select! {
                 biased;
                 frame = body.frame() => frame.transpose()?,
                 status = self.interruption(None) => return Err(status),
             };
-            let (Some(frame), Some(stream)) = (frame, &mut self.stream) else { return Ok(()) };
-            let bytes = match frame.into_data() {
-                Ok(bytes) => bytes,
+            let Some(frame) = frame else { return Ok(()) };
+            match frame.into_data() {
+                Ok(bytes) => self.send_message(bytes).await?,
                 Err(frame) => {
                     let trailers = frame.into_trailers().unwrap_or_default();
                     check_status(&trailers)?;
-                    return stream.send_trailers(trailers).map_err(request::gone);
+                    return self.send_trailers(trailers);
                 }
-            };
-            // The charge does not shrink, because the encoder keeps its buffer.
-            queued += bytes.len() + MESSAGE_OVERHEAD_BYTES;
-            if queued > charged {
-                self.charge.add(queued - charged)?;
-                charged = queued;
-            }
-            let (_written, written) = (queued > QUEUED_BYTES_MAX).then(oneshot::channel).unzip();
-            let message = Outgoing { bytes, _charge: Arc::clone(&self.charge), _written };
-            stream.send_data(message, false).map_err(request::gone)?;
-            if let Some(written) = written {
-                self.wait_for(written).await?;
-                queued = 0;
             }
         }
+    }
+
+    async fn send_message(&mut self, bytes: Bytes) -> Result<()> {
+        let Some(stream) = &mut self.stream else { return Ok(()) };
+        // The charge does not shrink, because the encoder keeps its buffer.
+        self.queued_bytes += bytes.len() + MESSAGE_OVERHEAD_BYTES;
+        if self.queued_bytes > self.charged_bytes {
+            self.charge.add(self.queued_bytes - self.charged_bytes)?;
+            self.charged_bytes = self.queued_bytes;
+        }
+        let must_wait = self.queued_bytes > QUEUED_BYTES_MAX;
+        let (_written, written) = must_wait.then(oneshot::channel).unzip();
+        let message = Outgoing { bytes, _charge: Arc::clone(&self.charge), _written };
+        stream.send_data(message, false).map_err(request::gone)?;
+        if let Some(written) = written {
+            Box::pin(self.wait_for(written)).await?;
+            self.queued_bytes = 0;
+        }
+        Ok(())
+    }
+
+    fn send_trailers(&mut self, trailers: HeaderMap) -> Result<()> {
+        let Some(stream) = &mut self.stream else { return Ok(()) };
+        stream.send_trailers(trailers).map_err(request::gone)
     }
 
     async fn wait_for(&mut self, written: oneshot::Receiver<()>) -> Result<()> {
@@ -289,6 +323,13 @@ impl Call {
         Status::cancelled("the client has cancelled the call")
     }
 
+    fn check_deadline(&self) -> Result<()> {
+        if self.time_left() == Some(Duration::ZERO) {
+            return Err(Status::deadline_exceeded("the deadline has passed"));
+        }
+        Ok(())
+    }
+
     fn time_left(&self) -> Option<Duration> {
         Some(self.deadline?.saturating_sub(self.connection.transport.monitor.uptime()))
     }
@@ -303,6 +344,12 @@ impl Call {
             }
         }
     }
+}
+
+fn one_header(name: HeaderName, value: &'static str) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(2);
+    headers.insert(name, HeaderValue::from_static(value));
+    headers
 }
 
 /// Returns the failure that a service has put into headers or trailers.

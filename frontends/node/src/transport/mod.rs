@@ -13,6 +13,7 @@ mod pipeline;
 mod request;
 mod routes;
 mod rules;
+mod unary;
 
 use std::sync::Arc;
 use std::time::Duration;

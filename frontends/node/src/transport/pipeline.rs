@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BytesMut};
 use ferrokit_proto::v1::node_server::Node;
 use ferrokit_proto::v1::{Answer, Answers, Call, Calls, Reason, answer, call};
 use ferrokit_proto::{PIPELINE_CALLS_MAX, PIPELINE_MESSAGE_BYTES_MAX};
@@ -27,7 +27,7 @@ use super::caller::Caller;
 use super::connection::Connection;
 use super::request::{self, COPIES, Encoding, FIELD_BYTES, PREFIX_BYTES};
 use super::routes::Method;
-use super::rules;
+use super::{rules, unary};
 use crate::permissions::Rights;
 
 /// The future of a call, and a short answer.
@@ -189,15 +189,10 @@ impl Outbox {
             message.answers.push(answer);
             charges.extend(charge);
         }
-        let length = message.encoded_len();
-        let mut frame = BytesMut::with_capacity(PREFIX_BYTES + length);
-        frame.put_u8(0);
-        frame.put_u32(length as u32);
-        message.encode_raw(&mut frame);
+        let bytes = unary::encode(&message);
         let (sender, written) = oneshot::channel();
         self.unwritten = Some((written, Instant::now(), charges));
-        let outgoing =
-            Outgoing { bytes: frame.freeze(), _charge: Arc::clone(charge), _written: Some(sender) };
+        let outgoing = Outgoing { bytes, _charge: Arc::clone(charge), _written: Some(sender) };
         stream.send_data(outgoing, false).map_err(request::gone)
     }
 

@@ -93,7 +93,7 @@ type Answer = BoxFuture<Response<Body>, Infallible>;
 type Route = Box<dyn Fn(Request<Body>) -> Answer + Send + Sync>;
 
 pub(crate) struct Routes {
-    /// For the calls of pipelines.
+    /// For the calls that bypass the generated service.
     pub(super) proxy: Arc<Proxy>,
     node: Route,
     cluster: Route,
