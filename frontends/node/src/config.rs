@@ -21,7 +21,8 @@ pub struct Config {
     pub engine: String,
     /// The addresses to listen on. Without TLS or tokens they must be loopback addresses.
     pub listen: Vec<SocketAddr>,
-    /// The threads that serve connections. A node of a cluster has as many again for its replicas.
+    /// The threads that serve connections. A node of a cluster has as many again for its replicas,
+    /// but with 1 the same thread does both.
     /// 0 makes one thread for each core in all.
     pub threads: usize,
     /// Encrypts all connections.

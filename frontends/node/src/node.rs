@@ -122,8 +122,7 @@ impl Node {
             stall_timeout: config.stall_timeout,
         });
         let control = node.spawn_thread("node-control")?;
-        let workers = (0..workers).map(|index| node.spawn_thread(&format!("node-worker-{index}")));
-        let workers = workers.collect::<Result<Vec<_>>>()?;
+        let workers = node.start_workers(workers)?;
         control.spawn(async move {
             tokio::select! {
                 biased;
@@ -220,6 +219,15 @@ impl Node {
         stop_threads(std::mem::take(&mut self.threads));
         let left = self.membership.take().map_or(Ok(()), Membership::stop);
         left.and(self.host.wait(self.backend.close()))
+    }
+
+    /// A single worker shares the thread of the replicas. Each call would otherwise change threads
+    /// twice, and the wake-ups would cost a good part of the second core.
+    fn start_workers(&mut self, count: usize) -> Result<Vec<Worker>> {
+        if let Some(membership) = self.membership.as_ref().filter(|_| count == 1) {
+            return Ok(vec![membership.pool.0.clone()]);
+        }
+        (0..count).map(|index| self.spawn_thread(&format!("node-worker-{index}"))).collect()
     }
 
     fn spawn_thread(&mut self, name: &str) -> Result<Worker> {

@@ -24,7 +24,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "IP:PORT", action = ArgAction::Set, value_delimiter = ',')]
     #[arg(default_values_t = Config::default().listen)]
     listen: Vec<SocketAddr>,
-    /// Threads that serve connections, and in a cluster as many for the replicas; 0 is one for each core in all
+    /// Threads that serve connections, and in a cluster as many for the replicas (with 1, the same one); 0 follows the cores
     #[arg(long, value_name = "NUMBER", default_value_t = Config::default().threads)]
     threads: usize,
     /// Tokens, one on each line. A client that presents one has all rights
