@@ -23,7 +23,7 @@ pub struct Config {
     pub listen: Vec<SocketAddr>,
     /// The threads that serve connections. A node of a cluster has as many again for its replicas,
     /// but with 1 the same thread does both.
-    /// 0 makes one thread for each core in all.
+    /// 0 stands for the number of cores, and in a cluster for half of it.
     pub threads: usize,
     /// Encrypts all connections.
     pub tls: Option<Tls>,

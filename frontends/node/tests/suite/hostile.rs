@@ -99,6 +99,10 @@ async fn nonsense_gets_an_error_and_the_connection_lives() {
         let status = status(raw.call(method, timeout, bytes)).await;
         assert_eq!(Reason::of(&status), expected, "{status}");
     }
+    // The first is decoded by the transport, the second by tonic.
+    for method in ["Get", "GetRange"] {
+        assert_eq!(status(raw.call(method, LONG, framed(&[255]))).await.code(), Code::Internal);
+    }
     assert_eq!(status(raw.call("Get", LONG, framed(&[]))).await.code(), Code::Ok);
 }
 

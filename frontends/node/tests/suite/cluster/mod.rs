@@ -72,6 +72,23 @@ async fn histories_stay_strictly_serializable_while_the_network_is_partitioned()
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_single_worker_shares_the_thread_of_the_replicas() {
+    let directory = Directory::new();
+    let options = "--peer-listen 127.0.0.1:0";
+    assert!(directory.command(&format!("bootstrap {options}")).output().unwrap().status.success());
+    for (threads, has_own_thread) in [(1, false), (2, true)] {
+        let node =
+            directory.spawn(&mut directory.command(&format!("{options} --threads {threads}")));
+        node.ask("set key value");
+        let tasks = fs::read_dir(format!("/proc/{}/task", node.process.0.id())).unwrap();
+        let mut names =
+            tasks.filter_map(|it| fs::read_to_string(it.ok()?.path().join("comm")).ok());
+        assert_eq!(names.any(|name| name.starts_with("node-worker")), has_own_thread);
+    }
+}
+
 /// Runs the workloads on a new cluster, while each fault strikes once.
 ///
 /// A soak takes many clusters, because the check resends commits, whose ids last only minutes.
