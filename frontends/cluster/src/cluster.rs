@@ -19,7 +19,8 @@ use crate::founding::{CONTACTS_KEY, IDENTITY_KEY, join, refusal};
 use crate::gossip::Gossip;
 use crate::metadata::{Maps, Officers, UNKNOWN_REQUEST};
 use crate::peers::{self, Dialer, ELECTION_TIME, Handler, Peers, Service, VERSIONS};
-use crate::raft::{Admit, directory_exists};
+use crate::raft::{Admit, check_log_exists};
+use crate::retirement::check_not_removed;
 use crate::store::Store;
 use crate::wire::map_request::Request;
 use crate::wire::map_response::Response;
@@ -209,16 +210,12 @@ impl Cluster {
             None => join(host, &config, &dialer).await?,
         };
         let Identity { node, .. } = identity;
-        if !directory_exists(host, &config.directory)? {
-            return Err(refusal(format!(
-                "node {node} has lost its Raft log in {}: decommission it, and let it join with an empty store",
-                config.directory
-            )));
-        }
+        check_not_removed(&store).await?;
+        let last_run = store.get::<u64>(RUNS_KEY).await?;
+        check_log_exists(host, node, &config.directory, last_run)?;
         let address = config.member.peer_address.clone();
         let mut contacts: Contacts = store.get(CONTACTS_KEY).await?.unwrap_or_default();
         let former_address = contacts.addresses.insert(node, address.clone());
-        let last_run = store.get::<u64>(RUNS_KEY).await?;
         let leads = Leads {
             seeds: &config.seeds,
             hints: if last_run.is_some() { &hints } else { &[] },
@@ -285,6 +282,8 @@ impl Cluster {
         self.store.save(RUNS_KEY, &self.run).await?;
         Arc::clone(&self.gossip).start(self.run, self.config.failure_timeout).await?;
         tokio::spawn(Arc::clone(&self.maps).follow());
+        let cluster = Arc::clone(self);
+        tokio::spawn(async move { cluster.retire_when_due().await });
         peers::serve(Arc::clone(&self.peers), self.handler(application), incoming)
     }
 
@@ -365,16 +364,18 @@ impl Cluster {
 
     /// Whether another node has said that this one was removed.
     pub fn is_removed(&self) -> bool {
-        self.peers.removal.get().is_some()
+        self.peers.was_removed()
     }
 
-    /// Why this node cannot serve: it was removed, its log has failed or hangs, or it is cut off.
+    /// Why this node cannot serve: it has retired, its log has failed or hangs, its directory is a
+    /// copy that has not caught up, or it is cut off.
     pub fn problem(&self) -> Option<String> {
         let is_in_touch = self.has_heard_leader_within(self.patience(ISOLATION_ELECTIONS));
         let failure = self.groups.failure().map(|error| error.to_string());
         let hang = self.groups.hang_time().map(|_| "the device of the Raft log hangs".to_owned());
         let isolation = (!is_in_touch).then(|| MapError::Unavailable.to_string());
-        self.peers.removal.get().cloned().or(failure).or(hang).or(isolation)
+        let quarantine = self.groups.quarantine_problem();
+        self.retirement().map(str::to_owned).or(failure).or(hang).or(quarantine).or(isolation)
     }
 
     /// Sends a request to the program on another node, at most once.
@@ -490,7 +491,7 @@ impl Cluster {
         body: Bytes,
     ) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
         Ok(match service {
-            Service::Raft => encode(&self.groups.answer(decode(body)?).await?),
+            Service::Raft => encode(&self.groups.answer(from, decode(body)?).await?),
             Service::Pulse => encode(&self.groups.receive_pulse(from, decode(body)?)),
             Service::Map => encode(&Box::pin(self.maps.answer(decode(body)?)).await),
             Service::Survey => encode(&Box::pin(self.answer_survey(decode(body)?)).await?),
@@ -503,6 +504,10 @@ impl Cluster {
                 };
                 encode(&MapResponse { response, ..MapResponse::default() })
             }
+            Service::Meeting => {
+                encode(&Box::pin(self.groups.answer_meeting(from, decode(body)?)).await)
+            }
+            Service::Inquiry => encode(&Box::pin(self.groups.testify(from, decode(body)?)).await?),
             Service::Contacts => encode(&*self.peers.contacts.borrow()),
             Service::Gossip => {
                 self.gossip.receive(from, body);

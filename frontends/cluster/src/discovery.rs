@@ -17,7 +17,7 @@ use crate::peers::{IS_FOREIGN, Peers, Service, WAS_REMOVED};
 use crate::wire::{Contacts, Hello, decode};
 use crate::{CallError, Cluster, Lane, NodeId};
 
-const IS_CLONE: &str = "this store is a clone";
+pub(crate) const IS_CLONE: &str = "this store is a clone";
 const SEARCH_PERIOD: Duration = Duration::from_secs(1);
 /// After so long without the metadata's leader, a node searches widely.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -105,6 +105,9 @@ impl Cluster {
     pub(crate) async fn search_for_ever(&self, seeds: &[String]) {
         loop {
             sleep(SEARCH_PERIOD).await;
+            if self.retirement().is_some() {
+                return;
+            }
             let mut hints = self.news_in(self.catalog().borrow().contacts());
             if !self.has_heard_leader_within(SILENCE_MAX) {
                 hints.extend(self.gather_hints(seeds).await);

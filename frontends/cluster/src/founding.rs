@@ -133,19 +133,29 @@ async fn apply(
     seed: &str,
     member: &Member,
 ) -> Result<(Identity, Contacts), CallError> {
-    let link = Link::open(dialer, seed.to_owned(), Hello::default(), Arc::default());
-    let answer = link.call(Service::Join, encode(member), CALL_TIME).await;
-    link.close();
+    let (greeting, answer) = call_unnamed(dialer, seed, Service::Join, encode(member)).await?;
     let malformed = |error: Error| CallError::Lost(error.to_string());
-    match decode::<MapResponse>(answer?).map_err(malformed)?.response {
+    match decode::<MapResponse>(answer).map_err(malformed)?.response {
         Some(Response::Answer(answer)) => {
             let Admission { node, contacts } = decode(answer).map_err(malformed)?;
-            let cluster = link.greeting().map(|hello| hello.cluster.clone()).unwrap_or_default();
-            Ok((Identity { cluster, node }, contacts.unwrap_or_default()))
+            Ok((Identity { cluster: greeting.cluster, node }, contacts.unwrap_or_default()))
         }
         Some(Response::Refusal(why)) => Err(CallError::Rejected(why)),
         _ => Err(CallError::NotTaken(format!("{seed} cannot reach a majority"))),
     }
+}
+
+/// Makes one call as a node that is no member. Returns the peer's greeting and its answer.
+pub(crate) async fn call_unnamed(
+    dialer: &Arc<Dialer>,
+    address: &str,
+    service: Service,
+    body: Bytes,
+) -> Result<(Hello, Bytes), CallError> {
+    let link = Link::open(dialer, address.to_owned(), Hello::default(), Arc::default());
+    let answer = link.call(service, body, CALL_TIME).await;
+    link.close();
+    Ok((link.greeting().cloned().unwrap_or_default(), answer?))
 }
 
 /// What the nodes at these addresses say of themselves.

@@ -15,6 +15,7 @@
 //! | `metadata` | replicated maps: the members, and what the program adds; the ring of placement |
 //! | `cluster` | founding, joining, running |
 //! | `discovery` | nodes whose addresses have changed; clones |
+//! | `retirement` | a node that was removed, or whose twin runs |
 //! | `survey`, `census` | the replicas of all nodes, one by one and summed up |
 //!
 //! `docs/design.md` describes the mechanism.
@@ -31,6 +32,7 @@ mod peers;
 #[doc(hidden)]
 pub mod planted;
 mod raft;
+mod retirement;
 mod store;
 mod survey;
 pub mod wire;

@@ -11,6 +11,10 @@ pub enum Fault {
     HeartbeatsBehindData,
     /// A node whose device hangs counts as fit to lead.
     HungLeaderStays,
+    /// The replicas of a copied directory are not quarantined.
+    CopyVotes,
+    /// A node accepts every run of its peers, and tells them nothing of what it has seen.
+    NoWitness,
     /// A follower takes entries and images until its device has no byte left.
     FullFollowerTakesAll,
 }

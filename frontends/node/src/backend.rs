@@ -34,6 +34,11 @@ pub(crate) trait Backend: Send + Sync {
     /// Why the node has failed, or refuses writes for now.
     fn problem(&self) -> Option<String>;
 
+    /// Refuses every call once the node has left its cluster.
+    fn admit(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// A timestamp that includes every acknowledged write. A double holds it exactly.
     async fn read_timestamp(&self) -> Result<Sequence>;
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, SetOnce, oneshot};
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
@@ -66,7 +66,7 @@ impl Link {
         dialer: &Arc<Dialer>,
         address: String,
         hello: Hello,
-        removal: Arc<OnceLock<String>>,
+        removal: Arc<SetOnce<String>>,
     ) -> Arc<Self> {
         let network = Arc::clone(&dialer.network);
         Self::open_on(
@@ -81,7 +81,7 @@ impl Link {
         dialer: &Arc<Dialer>,
         route: Route,
         hello: Hello,
-        removal: Arc<OnceLock<String>>,
+        removal: Arc<SetOnce<String>>,
     ) -> Arc<Self> {
         let Route { network, address, ping_period } = route;
         let link = Arc::new(Self::default());
@@ -99,9 +99,8 @@ impl Link {
                     CallError::NotTaken(format!("{address}: {why}"))
                 }
                 Err(status) => {
-                    if status.code() == REMOVED && removal.set(status.message().to_owned()).is_ok()
-                    {
-                        tracing::error!(why = status.message(), "this node serves no longer");
+                    if status.code() == REMOVED {
+                        _ = removal.set(status.message().to_owned());
                     }
                     refusal(&address, &status)
                 }

@@ -37,6 +37,7 @@ const PROBATION: Duration = Duration::from_secs(5);
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
 const RECEIPT_PERIOD: Duration = Duration::from_millis(250);
 
+pub(crate) const NO_SUCH_SERVICE: &str = "the node has no such service";
 pub(crate) const IS_FOREIGN: &str = "it is a node of another cluster";
 pub(crate) const WAS_REMOVED: &str = "was removed from the cluster";
 
@@ -65,6 +66,10 @@ struct Accepted {
 struct Connection {
     is_trusted: Arc<AtomicBool>,
     meter: Arc<Meter>,
+}
+
+pub(crate) fn removal_notice(node: NodeId) -> String {
+    format!("node {node} {WAS_REMOVED}: to use the machine again, let it join with an empty store")
 }
 
 pub(crate) fn serve(peers: Arc<Peers>, handler: Handler, incoming: Incoming) -> Result<()> {
@@ -157,11 +162,17 @@ impl Listener {
             return Err(Status::not_found(format!("it is node {id}, not node {}", hello.target)));
         }
         if self.peers.is_removed(hello.node) {
-            let advice = "to use the machine again, let it join with an empty store";
-            let message = format!("node {} {WAS_REMOVED}: {advice}", hello.node);
-            return Err(Status::new(REMOVED, message));
+            return Err(Status::new(REMOVED, removal_notice(hello.node)));
+        }
+        if !self.serves(hello.node) {
+            return Err(Status::unavailable("it has retired"));
         }
         Ok((hello, version))
+    }
+
+    /// A removed node still takes visits, and tells other removed nodes what it knows.
+    fn serves(&self, caller: NodeId) -> bool {
+        !self.peers.retirement.initialized() || caller == 0 && self.peers.was_removed()
     }
 
     /// The time of the comparison depends only on the lengths of the tokens.
@@ -206,14 +217,19 @@ impl Listener {
     async fn answer(&self, from: NodeId, mut calls: Streaming<Frames>, outbox: &Arc<Outbox>) {
         while let Ok(Some(Frames { frames })) = calls.message().await
             && !self.peers.is_removed(from)
+            && self.serves(from)
         {
             for Frame { id, service, body, .. } in frames {
                 let refuse = |why: &str| Frame { id, refusal: why.into(), ..Frame::default() };
                 match Service::of(service) {
-                    None => outbox.push(refuse("the node has no such service")),
+                    None => outbox.push(refuse(NO_SUCH_SERVICE)),
                     Some(Service::Ping) => outbox.push(Frame { id, ..Frame::default() }),
                     Some(service)
-                        if from == 0 && !matches!(service, Service::Join | Service::Visit) =>
+                        if from == 0
+                            && !matches!(
+                                service,
+                                Service::Join | Service::Visit | Service::Contacts
+                            ) =>
                     {
                         outbox.push(refuse("the caller has not joined"));
                     }

@@ -14,19 +14,21 @@ mod tunnel;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 
 use self::detours::Reach;
 pub(crate) use self::dialer::{Dialer, VERSIONS};
 pub use self::dialer::{PeerTls, Security};
 pub(crate) use self::link::Link;
 use self::link::Route;
-pub(crate) use self::listener::{Handler, IS_FOREIGN, WAS_REMOVED, serve};
+pub(crate) use self::listener::{
+    Handler, IS_FOREIGN, NO_SUCH_SERVICE, WAS_REMOVED, removal_notice, serve,
+};
 pub(crate) use self::meter::transfer_time;
 pub use self::network::{Incoming, Network, Socket, Tcp};
 use self::tunnel::Tunnel;
@@ -53,6 +55,8 @@ pub(crate) enum Service {
     Visit = 8,
     Contacts = 9,
     Path = 10,
+    Meeting = 11,
+    Inquiry = 12,
 }
 
 /// Each lane has a connection of its own.
@@ -90,8 +94,8 @@ pub enum CallError {
 pub(crate) struct Peers {
     pub(crate) identity: Identity,
     pub(crate) contacts: watch::Sender<Contacts>,
-    /// Set once a peer has said that this node was removed.
-    pub(crate) removal: Arc<OnceLock<String>>,
+    /// Why this node makes and takes no more calls: it was removed, or its twin runs.
+    pub(crate) retirement: Arc<SetOnce<String>>,
     pub(crate) dialer: Arc<Dialer>,
     pub(crate) election_time: Duration,
     address: String,
@@ -114,7 +118,7 @@ impl Peers {
         Self {
             identity,
             contacts: watch::Sender::new(contacts),
-            removal: Arc::default(),
+            retirement: Arc::default(),
             address,
             dialer,
             greeted: Mutex::default(),
@@ -166,6 +170,7 @@ impl Peers {
         time: Duration,
     ) -> Result<Bytes, CallError> {
         let class = if planted::is(Fault::HeartbeatsBehindData) { Class::Main } else { class };
+        self.check_not_retired()?;
         let link = self.link(node, class)?;
         self.calls_sent[service as usize].fetch_add(1, Ordering::Relaxed);
         let heard = link.bytes_heard();
@@ -228,6 +233,15 @@ impl Peers {
         self.contacts.borrow().removed.binary_search(&node).is_ok()
     }
 
+    /// Whether this node has retired because it was removed.
+    pub(crate) fn was_removed(&self) -> bool {
+        self.retirement.get().is_some_and(|why| why.contains(WAS_REMOVED))
+    }
+
+    fn check_not_retired(&self) -> Result<(), CallError> {
+        self.retirement.get().map_or(Ok(()), |why| Err(CallError::Rejected(why.clone())))
+    }
+
     fn address_of(&self, node: NodeId) -> Result<String, CallError> {
         let address = self.contacts.borrow().addresses.get(&node).cloned();
         address.ok_or_else(|| CallError::NotTaken(format!("node {node} is unknown")))
@@ -248,6 +262,7 @@ impl Peers {
         node: NodeId,
         path: Vec<NodeId>,
     ) -> Result<Arc<Link>, CallError> {
+        self.check_not_retired()?;
         let network = match path.len() {
             1 => Arc::clone(&self.dialer.network),
             _ => Arc::new(Tunnel { peers: Arc::clone(self), path }),
@@ -256,7 +271,7 @@ impl Peers {
             Route { network, address: self.address_of(node)?, ping_period: self.patience(1) };
         // The link must outlive the runtime of a caller.
         let _context = self.runtime.enter();
-        Ok(Link::open_on(&self.dialer, route, self.hello(node), Arc::clone(&self.removal)))
+        Ok(Link::open_on(&self.dialer, route, self.hello(node), Arc::clone(&self.retirement)))
     }
 
     fn take_links(&self, node: NodeId) -> Vec<Arc<Link>> {
@@ -287,6 +302,8 @@ impl Service {
         Self::Visit,
         Self::Contacts,
         Self::Path,
+        Self::Meeting,
+        Self::Inquiry,
     ];
 
     fn of(number: u32) -> Option<Self> {

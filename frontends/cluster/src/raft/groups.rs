@@ -15,6 +15,7 @@ use ferrokit_storage::{Host, remove_temporary_files};
 use tokio::sync::Semaphore;
 
 use super::compaction;
+use super::identity::{Standing, Witness};
 use super::log::{Held, Recovered, SharedLog};
 use super::log_start::LogStart;
 use super::machine::Machine;
@@ -52,6 +53,7 @@ pub struct Groups {
     pub(super) peers: Arc<Peers>,
     pub(super) pulse: Arc<Pulse>,
     pub(super) log: Arc<SharedLog>,
+    pub(super) witness: Arc<Witness>,
     pub(crate) space: Arc<Space>,
     pub(super) log_start: LogStart,
     pub(super) config: Arc<openraft::Config>,
@@ -75,8 +77,30 @@ pub(crate) fn prepare_directory(host: &Host, directory: &str) -> Result<()> {
     host.fs.create_dir_all(&join(directory, LOG_DIRECTORY))
 }
 
-pub(crate) fn directory_exists(host: &Host, directory: &str) -> Result<bool> {
-    host.fs.exists(&join(directory, LOG_DIRECTORY))
+/// Refuses a log that was deleted or emptied. Opening it would make a new one.
+pub(crate) fn check_log_exists(
+    host: &Host,
+    node: NodeId,
+    directory: &str,
+    last_run: Option<u64>,
+) -> Result<()> {
+    let path = join(directory, LOG_DIRECTORY);
+    if !host.fs.exists(&path)? {
+        return Err(lost_log(node, directory, "it is missing"));
+    }
+    let is_segment = |name: &str| name.starts_with("log-") || name.starts_with("next-");
+    if last_run.is_some() && !host.fs.list(&path)?.iter().any(|file| is_segment(&file.name)) {
+        return Err(lost_log(node, directory, "it is empty"));
+    }
+    Ok(())
+}
+
+pub(super) fn lost_log(node: NodeId, directory: &str, why: &str) -> Error {
+    let remedy = "decommission it with --force, and let it join with an empty store";
+    Error::invalid(
+        "cluster",
+        format!("node {node} has lost its Raft log in {directory} ({why}): {remedy}"),
+    )
 }
 
 impl ReplicaReport {
@@ -105,8 +129,14 @@ impl Groups {
         let fs = Arc::clone(&host.fs);
         let log_start = LogStart { fs, directory: directory.to_owned(), store: store.clone() };
         let start = log_start.load().await?;
-        let (log, recovered) =
-            SharedLog::open(host, &join(directory, LOG_DIRECTORY), start, log_bytes)?;
+        let opened = SharedLog::open(host, &join(directory, LOG_DIRECTORY), start, log_bytes);
+        let (log, recovered) = opened.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => lost_log(peers.id(), directory, &error.to_string()),
+            _ => error,
+        })?;
+        let files = Arc::clone(&log.files);
+        let witness =
+            Witness::open(host, store.clone(), Arc::clone(&peers), files, directory).await?;
         let space = Space::open(Arc::clone(&log.files), log_bytes);
         store.reserve.get_or_init(|| Arc::clone(log.files.reserve()));
         let config = replica::config(peers.election_time).validate();
@@ -116,6 +146,7 @@ impl Groups {
             pulse: Pulse::start(Arc::clone(&peers), &*host.env.random),
             peers,
             log,
+            witness: Arc::new(witness),
             space,
             log_start,
             config: Arc::new(config.map_err(|error| Error::invalid("cluster", error.to_string()))?),
@@ -152,11 +183,15 @@ impl Groups {
         if let Err(error) = compaction::make_room_to_start(self).await {
             tracing::warn!(%error, "the Raft log cannot be shortened");
         }
+        self.witness.renew_seal().await?;
         // An installation can remove other replicas, and holds no reservation now. So all come first.
         for replica in self.all() {
             // The replica tries again, and reports its failure.
             _ = replica.stage.finish_installation(&*replica.machine).await;
         }
+        self.meet_at_start().await;
+        let groups = Arc::clone(self);
+        tokio::spawn(async move { tokio::join!(groups.keep_meeting(), groups.keep_quarantine()) });
         self.all().iter().for_each(|replica| replica.spawn(self, Election::AfterTimeout));
         let start = self.log_start.load().await?;
         tokio::spawn(Arc::clone(self).watch_device());
@@ -223,7 +258,12 @@ impl Groups {
 
     /// The state of each replica.
     pub fn reports(&self) -> Vec<ReplicaReport> {
-        self.all().iter().map(|replica| replica.report()).collect()
+        self.all().iter().map(|replica| self.report_of(replica)).collect()
+    }
+
+    pub(super) fn report_of(&self, replica: &Replica) -> ReplicaReport {
+        let is_quarantined = self.witness.standing(replica.group, replica.id) != Standing::Trusted;
+        ReplicaReport { is_quarantined, ..replica.report() }
     }
 
     /// The [outlines](Machine::outline) of the replicas of these groups.
@@ -276,12 +316,20 @@ impl Groups {
             .any(|report| report.is_leader && report.members.iter().any(has_successor))
     }
 
+    /// Stops all replicas, and keeps their state.
+    pub(crate) async fn halt(&self) {
+        futures_util::future::join_all(self.all().iter().map(|replica| replica.stop())).await;
+    }
+
     /// Stops all replicas, and closes the log.
     pub(crate) async fn close(&self) -> Result<()> {
         let replicas = self.all();
         self.release();
         futures_util::future::join_all(replicas.iter().map(|replica| replica.stop())).await;
         self.log.files.sync(Durability::Synced).await?;
+        if let Err(error) = self.witness.renew_seal().await {
+            tracing::warn!(%error, "the directory keeps its old seal");
+        }
         self.log.files.close().await
     }
 
@@ -294,7 +342,10 @@ impl Groups {
     }
 
     pub(crate) fn receive_pulse(&self, from: NodeId, pulse: wire::Pulse) -> PulseAnswer {
-        self.pulse.receive(from, pulse)
+        let mut answer = self.pulse.receive(from, pulse);
+        // A quarantined replica would refuse a hand-over.
+        answer.is_draining |= !self.quarantined().is_empty();
+        answer
     }
 
     pub(super) fn all(&self) -> Vec<Arc<Replica>> {

@@ -10,11 +10,13 @@ use openraft::raft::{
 use tokio::time::{Instant, sleep};
 
 use super::groups::Groups;
+use super::identity::Standing;
 use super::intake::{NO_ROOM, Occasion};
 use super::machine::Contents;
 use super::replica::{Raft, Replica};
 use super::staging::Staged;
 use super::types::{self, Vote};
+use crate::NodeId;
 use crate::wire::raft_request::Request;
 use crate::wire::raft_response::Verdict;
 use crate::wire::{Append, Candidacy, ImageStep, RaftRequest, RaftResponse};
@@ -33,8 +35,21 @@ fn verdict(verdict: Verdict) -> RaftResponse {
 }
 
 impl Groups {
+    /// The marks are checked again at the end. A clone may have been accepted meanwhile, and may have
+    /// got a report without the call's effect.
+    pub(crate) async fn answer(self: &Arc<Self>, from: NodeId, call: RaftRequest) -> Answer {
+        let RaftRequest { sender, receiver, .. } = call;
+        if self.witness.admits(from, sender, receiver) {
+            let response = self.dispatch(call).await?;
+            if self.witness.admits(from, sender, receiver) {
+                return Ok(RaftResponse { position: self.witness.position(), ..response });
+            }
+        }
+        Ok(RaftResponse { is_stranger: true, ..verdict(Verdict::Absent) })
+    }
+
     /// The rare calls are boxed, as each call pays for copies of the largest future.
-    pub(crate) async fn answer(self: &Arc<Self>, call: RaftRequest) -> Answer {
+    async fn dispatch(self: &Arc<Self>, call: RaftRequest) -> Answer {
         let id = call.to.unwrap_or_default();
         let vote = types::vote(call.vote.unwrap_or_default());
         let request = call.request.ok_or("the node does not know this call")?;
@@ -48,6 +63,9 @@ impl Groups {
         let deadline = Instant::now() + if may_be_born { BIRTH_TIME } else { Duration::ZERO };
         let (replica, raft) = loop {
             let replica = self.get(call.group).filter(|replica| replica.id == id);
+            if replica.is_some() && !may_take(self.witness.standing(call.group, id), &request) {
+                return Err("the replica is quarantined".into());
+            }
             match replica.map(|replica| (replica.raft(), replica)) {
                 Some((Some(raft), replica)) => break (replica, raft),
                 Some((None, replica)) if replica.intake.is_stalled() => {
@@ -148,6 +166,15 @@ impl Groups {
         staged.add(&page).await?;
         *incoming = Some((staged, Instant::now()));
         Ok(verdict(Verdict::Accepted))
+    }
+}
+
+fn may_take(standing: Standing, request: &Request) -> bool {
+    match (standing, request) {
+        (Standing::Trusted, _) | (_, Request::Introduction(_)) => true,
+        (Standing::Isolated, _) | (_, Request::HandOver(_)) => false,
+        (Standing::CatchingUp(floor), Request::Candidacy(candidacy)) => candidacy.last >= floor,
+        (Standing::CatchingUp(_), Request::Append(_) | Request::Image(_)) => true,
     }
 }
 

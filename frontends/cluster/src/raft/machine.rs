@@ -69,7 +69,8 @@ pub trait Machine: Send + Sync {
     /// Removes the state, after the replica has stopped for good.
     async fn erase(&self) -> Result<()>;
 
-    /// Whether the replica is no longer needed. It is asked while the replica has no leader.
+    /// Whether the replica is no longer needed. It is asked while the replica has no leader, has
+    /// failed, or is quarantined.
     async fn is_obsolete(&self) -> bool;
 
     /// Does the work of a leader. All earlier entries are applied. The future is dropped when the

@@ -13,11 +13,13 @@
 //! | `shortages`, `relief` | what a leader knows of such followers, and does for them |
 //! | `leadership` | what a leader can do |
 //! | `replica`, `groups` | the life of one replica, and all of a node |
+//! | `identity` | older copies and clones of a directory |
 //! | `tally` | their state, summed up |
 //! | `watchdog` | a device that hangs |
 
 mod compaction;
 mod groups;
+mod identity;
 mod inbound;
 mod intake;
 mod leadership;
@@ -37,7 +39,7 @@ mod types;
 mod watchdog;
 
 pub use self::groups::Groups;
-pub(crate) use self::groups::{Admit, directory_exists, prepare_directory};
+pub(crate) use self::groups::{Admit, check_log_exists, prepare_directory};
 pub use self::leadership::{Deposed, Leadership, Placing};
 pub use self::machine::{Image, Machine, Reservation};
 pub use self::shortages::Room;

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::groups::Groups;
+use super::identity::{Standing, Witness};
 use super::intake::Occasion;
 use super::machine::{Contents, Image, Machine};
 use super::relief::Cargo;
@@ -32,7 +33,7 @@ use crate::peers::{Class, Peers, Service};
 use crate::wire::raft_request::Request;
 use crate::wire::raft_response::Verdict;
 use crate::wire::{
-    Append, Candidacy, HandOver, ImageHead, ImageStep, Members, RaftRequest, RaftResponse,
+    Append, Candidacy, HandOver, ImageHead, ImageStep, Mark, Members, RaftRequest, RaftResponse,
     ReplicaId, decode, encode,
 };
 use crate::{GroupId, NodeId, lock};
@@ -82,15 +83,22 @@ pub(super) struct Outbound {
     pub(super) group: GroupId,
     pub(super) machine: Arc<dyn Machine>,
     pub(super) followers: Arc<Followers>,
+    pub(super) witness: Arc<Witness>,
+    pub(super) from: ReplicaId,
     pub(super) to: ReplicaId,
     pub(super) is_for_heartbeats: bool,
 }
 
 impl Outbound {
-    /// Asks a node that has no such replica to make one, and then repeats the call.
+    /// Meets a node that does not know this run, and asks one that has no such replica to make it.
+    /// Then it repeats the call.
     async fn call(&self, vote: Vote, request: Request) -> io::Result<RaftResponse> {
         let mut response = self.call_once(vote, request.clone()).await?;
-        if response.verdict() == Verdict::Absent {
+        if response.is_stranger {
+            Box::pin(self.witness.meet(self.to.node)).await;
+            response = self.call_once(vote, request.clone()).await?;
+        }
+        if response.verdict() == Verdict::Absent && !response.is_stranger {
             self.call_once(vote, Request::Introduction(self.machine.outline())).await?;
             response = self.call_once(vote, request).await?;
         }
@@ -110,7 +118,14 @@ impl Outbound {
             _ => (Some(Class::Control), CALL_TIME),
         };
         let cargo = Cargo::of(&request);
+        let (sender, receiver) = self.witness.marks(self.to.node);
+        // After the marks, so that a call never carries the run of a quarantine that has just begun.
+        if self.witness.standing(self.group, self.from) != Standing::Trusted {
+            return Err(io::Error::other("the replica is quarantined"));
+        }
         let body = encode(&RaftRequest {
+            sender: Some(sender),
+            receiver,
             group: self.group,
             to: Some(self.to),
             vote: Some(types::stored_vote(vote)),
@@ -120,6 +135,9 @@ impl Outbound {
         let answer = self.peers.call_in(self.to.node, class, Service::Raft, body, time).await;
         let outcome = answer.map_err(io::Error::other).and_then(|it| decode(it).map_err(io_error));
         self.note_room(vote, cargo, &outcome);
+        if let (Ok(response), Some(mark)) = (&outcome, receiver) {
+            self.witness.note_answer(self.to.node, Mark { position: response.position, ..mark });
+        }
         outcome
     }
 

@@ -64,7 +64,8 @@ pub(super) fn config(election_time: Duration) -> openraft::Config {
         // In this version of openraft, a leader that resumes its term after a crash can give a new
         // entry the id of one that it has sent but not synced.
         enable_leader_restore: Some(false),
-        // A follower that returns with an older copy of its log gets the entries again.
+        // A follower that returns with an older copy of its log gets the entries again. Its
+        // quarantine makes that safe.
         allow_log_reversion: Some(true),
         // The shared log decides when entries are purged.
         snapshot_policy: SnapshotPolicy::Never,
@@ -79,6 +80,11 @@ pub(super) fn config(election_time: Duration) -> openraft::Config {
 fn election_pause(election_time: Duration, failures: u32) -> Duration {
     let grown = (0..failures.min(8)).fold(election_time, |pause, _| pause * 5 / 4);
     grown / 10
+}
+
+fn failure_of(raft: &Raft) -> Box<dyn Error + Send + Sync> {
+    let fatal = raft.metrics().borrow_watched().running_state.clone().err();
+    fatal.map_or("openraft has stopped".into(), Into::into)
 }
 
 /// When a replica that starts stands for election.
@@ -200,6 +206,8 @@ impl Replica {
             group: self.group,
             machine: Arc::clone(&self.machine),
             followers: Arc::clone(&self.followers),
+            witness: Arc::clone(&groups.witness),
+            from: self.id,
             to: self.id,
             is_for_heartbeats: false,
         };
@@ -222,6 +230,12 @@ impl Replica {
         election: Election,
     ) -> Box<dyn Error + Send + Sync> {
         let mut metrics = raft.server_metrics();
+        tokio::select! {
+            biased;
+            () = groups.witness.await_trust(self.group, self.id) => {}
+            _ = metrics.wait_until(|it| it.state == ServerState::Shutdown) => return failure_of(raft),
+            () = self.doubt(groups) => {}
+        }
         // A copy from the time when the node was alone would elect itself beside the real leader.
         while self.was_only_voter() && groups.is_surpassed(self).await {
             self.remove_if_obsolete(groups, PAUSE_AFTER_FAILURE).await;
@@ -249,8 +263,7 @@ impl Replica {
                 () = role => true,
             };
             if has_stopped || current.state == ServerState::Shutdown {
-                let fatal = raft.metrics().borrow_watched().running_state.clone().err();
-                return fatal.map_or("openraft has stopped".into(), Into::into);
+                return failure_of(raft);
             }
         }
     }

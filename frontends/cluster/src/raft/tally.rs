@@ -12,7 +12,7 @@ impl Groups {
     pub(crate) fn tally(&self, liveness: &Liveness) -> Tally {
         let mut tally = Tally::default();
         for replica in self.all() {
-            let report = replica.report();
+            let report = self.report_of(&replica);
             if report.is_quarantined {
                 tally.quarantined += 1;
                 continue;

@@ -20,6 +20,12 @@ pub(crate) struct ClusterService {
 
 impl ClusterService {
     fn ranges(&self) -> Result<&Ranges> {
+        let ranges = self.ranges_even_if_retired()?;
+        ranges.admit().map(|()| ranges)
+    }
+
+    /// A client that knows only a retired node must still learn the others.
+    fn ranges_even_if_retired(&self) -> Result<&Ranges> {
         self.drain.admit()?;
         self.ranges
             .as_ref()
@@ -41,7 +47,7 @@ impl Cluster for ClusterService {
     }
 
     async fn locate(&self, request: Request<v1::LocateRequest>) -> Answer<v1::LocateResponse> {
-        let mut response = self.ranges()?.locate(request.get_ref());
+        let mut response = self.ranges_even_if_retired()?.locate(request.get_ref());
         if let Some(rights) = request.extensions().get::<Arc<Rights>>() {
             response.hints = rights.redact_hints(response.hints);
         }

@@ -63,6 +63,7 @@ impl Proxy {
     /// The epoch 0 stands for any.
     fn admit_epoch(&self, epoch: u64) -> Result<()> {
         self.drain.admit()?;
+        self.backend.admit()?;
         if self.is_switched_off {
             return Err(Reason::Draining.status("the node is without the role proxy: ask another"));
         }

@@ -1,7 +1,7 @@
 //! [`Replica`]: the state machine of a range. The leader has decided everything, so applying an entry
 //! only writes. Doing that twice is harmless, which lets an entry take several writes of the engine.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ pub(super) struct Replica {
     stored: Mutex<Option<(RangeState, Applied)>>,
     /// The span of an image whose installation has begun and not ended.
     installing: Mutex<Option<(Span, Reserved)>>,
+    /// Set at a merge whose right range is not here as it was frozen. Only a new replica can go on.
+    has_missed_freeze: AtomicBool,
     context: Arc<Context>,
     this: Weak<Self>,
     made: Instant,
@@ -83,6 +85,7 @@ impl Replica {
             measured: Mutex::default(),
             stored: Mutex::new(stored),
             installing: Mutex::default(),
+            has_missed_freeze: false.into(),
             context: Arc::clone(context),
             this: this.clone(),
             made: Instant::now(),
@@ -159,7 +162,7 @@ impl Replica {
     }
 
     async fn apply_command(&self, command: Command, applied: Applied) -> Result<()> {
-        let Context { store, cluster, replicas, .. } = &*self.context;
+        let Context { store, cluster, .. } = &*self.context;
         let before = self.state().unwrap_or_default();
         let state = command.state.map_or_else(|| before.clone(), RangeState::detached);
         for span in &command.cleared {
@@ -169,12 +172,7 @@ impl Replica {
         put_state(&mut batch, self.id, &state, &applied);
         let mut starts = Vec::new();
         if command.absorbed != 0 {
-            let missing =
-                || Error::new(ErrorKind::Corruption, "node", "the range to absorb is not here");
-            let right = replicas
-                .find(&before.span().end, Side::At)
-                .filter(|it| it.group == command.absorbed)
-                .ok_or_else(missing)?;
+            let right = self.frozen_neighbour(&before, command.absorbed)?;
             cluster.groups().absorb(right.group, right.id, &mut batch).await;
             batch.delete(STATES, &right.group.to_be_bytes());
             starts.push(before.span().end.clone());
@@ -206,6 +204,21 @@ impl Replica {
         }
         self.adopt(state, applied, &[], child.as_ref().map(|child| (upper.span(), child)));
         Ok(())
+    }
+
+    /// Every node has the frozen range before a merge is proposed. But an older copy of its directory
+    /// may have an earlier state of that range, or none.
+    fn frozen_neighbour(&self, own: &RangeState, group: GroupId) -> Result<Arc<Self>> {
+        let is_frozen_for_this = |right: &Arc<Self>| {
+            let left = right.state().and_then(|state| state.frozen_for);
+            right.group == group
+                && left.is_some_and(|it| it.id == own.id && it.generation == own.generation)
+        };
+        let right = self.context.replicas.find(&own.span().end, Side::At);
+        right.filter(is_frozen_for_this).ok_or_else(|| {
+            self.has_missed_freeze.store(true, Ordering::Relaxed);
+            Error::new(ErrorKind::NotFound, "node", "the range to absorb is not here")
+        })
     }
 
     /// A node that knows the new group already gets its keys by an image.
@@ -383,6 +396,9 @@ impl Machine for Replica {
     }
 
     async fn is_obsolete(&self) -> bool {
+        if self.has_missed_freeze.load(Ordering::Relaxed) {
+            return true;
+        }
         let Some(own) = self.state() else {
             let catalog = self.context.catalog();
             let is_named = || {

@@ -60,7 +60,7 @@ use bytes::Bytes;
 use ferrokit_cluster::Condition;
 use ferrokit_engine::{Direction, KeyRange, KeyspaceId, Sequence, Stats};
 use ferrokit_proto::v1::{BackupResponse, KeyValue, Range, Reason};
-use futures_util::stream::try_unfold;
+use futures_util::stream::{TryStreamExt, try_unfold};
 use tonic::{Result, async_trait};
 
 use self::context::Context;
@@ -90,6 +90,19 @@ impl Ranges {
     /// Stops the replicas. It needs their runtime.
     pub(crate) async fn stop(&self) -> ferrokit_engine::Result<()> {
         self.0.cluster.close().await
+    }
+
+    /// Ends a stream with a refusal when the node retires.
+    fn until_retired<T: Send + 'static>(&self, pages: Pages<T>) -> Pages<T> {
+        let start = (pages, Arc::clone(&self.0.cluster));
+        Box::pin(try_unfold(start, |(mut pages, cluster)| async move {
+            let page = tokio::select! {
+                biased;
+                why = cluster.retired() => return Err(Reason::Draining.status(why)),
+                page = pages.try_next() => page?,
+            };
+            Ok(page.map(|page| (page, (pages, cluster))))
+        }))
     }
 
     /// Later commits could get timestamps below one that the coordinator has not handed out yet.
@@ -138,6 +151,10 @@ impl Backend for Ranges {
         self.0.store.health.problem().or_else(|| self.0.cluster.problem()).or(fullness)
     }
 
+    fn admit(&self) -> Result<()> {
+        self.0.cluster.retirement().map_or(Ok(()), |why| Err(Reason::Draining.status(why)))
+    }
+
     async fn read_timestamp(&self) -> Result<Sequence> {
         Ok(Sequence(self.0.timestamps.take(0, 0).await?))
     }
@@ -154,6 +171,7 @@ impl Backend for Ranges {
     }
 
     async fn scan(&self, scan: &Scan) -> Result<(Vec<KeyValue>, Option<KeyRange>)> {
+        self.admit()?;
         self.check_timestamp(scan.at).await?;
         let span = Span::of(scan.keyspace, &scan.range);
         if span.is_empty() {
@@ -178,7 +196,7 @@ impl Backend for Ranges {
 
     fn watch(&self, keyspace: KeyspaceId, key: Bytes) -> Pages<Option<Bytes>> {
         let start = (Arc::clone(&self.0), key_in(keyspace, &key), 0);
-        Box::pin(try_unfold(start, |(context, key, known)| async move {
+        self.until_retired(Box::pin(try_unfold(start, |(context, key, known)| async move {
             loop {
                 let answer = context.send(&Request::new(&key, Call::Watch(known))).await?;
                 let digest = reads::digest(answer.value.as_ref());
@@ -186,11 +204,11 @@ impl Backend for Ranges {
                     return Ok(Some((answer.value, (context, key, digest))));
                 }
             }
-        }))
+        })))
     }
 
     async fn dump(&self) -> Result<Pages<BackupResponse>> {
-        Ok(backup::begin(&self.0).await?)
+        Ok(self.until_retired(backup::begin(&self.0).await?))
     }
 
     async fn write(&self, keyspace: KeyspaceId, key: &[u8], value: Option<Bytes>) -> Result<()> {

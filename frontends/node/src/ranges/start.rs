@@ -175,6 +175,7 @@ impl Opened {
             tokio::join!(
                 context.timestamps.serve(&context.cluster, waiters),
                 context.follow_range_map(),
+                context.cluster.yield_to_twin(),
                 context.keep_share(),
                 repeat(REVIEW_PERIOD, || async { review(context) }),
             )

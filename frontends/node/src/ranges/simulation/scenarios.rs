@@ -28,7 +28,7 @@ use crate::ranges::{Boundary, controller};
 const USER: KeyspaceId = KeyspaceId(0);
 const SECOND: Duration = Duration::from_secs(1);
 
-fn cluster(count: usize, change: impl FnOnce(&mut ClusterConfig)) -> World {
+pub(super) fn cluster(count: usize, change: impl FnOnce(&mut ClusterConfig)) -> World {
     let mut config = ClusterConfig { range_bytes: 1 << 20, ..small_ranges() };
     change(&mut config);
     let mut world = World::new(first_seed(), 3, config);
@@ -40,7 +40,7 @@ fn cluster(count: usize, change: impl FnOnce(&mut ClusterConfig)) -> World {
 }
 
 /// The node that leads the first range, and another one.
-fn leader_and_other(world: &mut World) -> (usize, usize) {
+pub(super) fn leader_and_other(world: &mut World) -> (usize, usize) {
     let leader = await_health(world, 0).groups[2].leader as usize - 1;
     (leader, (leader + 1) % 3)
 }
@@ -62,11 +62,16 @@ fn commit(world: &mut World, node: usize, writes: Vec<Write>) -> Result<Bytes> {
     world.run(async move |nodes| nodes.commit(node, with_id(&nodes, 0, writes)).await)
 }
 
-fn set(world: &mut World, node: usize, key: &'static str, value: &'static str) -> Result<Bytes> {
+pub(super) fn set(
+    world: &mut World,
+    node: usize,
+    key: &'static str,
+    value: &'static str,
+) -> Result<Bytes> {
     commit(world, node, vec![write(Operation::Set, key, value)])
 }
 
-fn get(world: &mut World, node: usize, key: &'static str) -> Result<Option<Bytes>> {
+pub(super) fn get(world: &mut World, node: usize, key: &'static str) -> Result<Option<Bytes>> {
     let request = GetRequest { key: key.into(), ..GetRequest::default() };
     world.run(async move |nodes| Ok(nodes.get(node, request).await?.0))
 }
@@ -83,7 +88,7 @@ fn count(world: &mut World, node: usize, reverse: bool) -> usize {
     })
 }
 
-fn split(world: &mut World, key: String) {
+pub(super) fn split(world: &mut World, key: String) {
     world.run(async move |nodes| {
         let pin = |key: String| {
             nodes.on(

@@ -33,6 +33,8 @@ pub(super) const TRIALS: &[(&str, Trial)] = &[
     ("hung device", World::endure_hung_device),
     ("small device", World::endure_small_device),
     ("replacement", World::endure_replacement),
+    ("older directory", World::endure_older_directory),
+    ("clone", World::endure_clone),
 ];
 
 /// Returns the number of commits, or which promise is broken.
@@ -87,6 +89,7 @@ fn run_with(seed: u64, trial: &str) -> Result<usize, String> {
         }
     }
     settle(&mut world).map_err(|why| format!("after the faults: {why}"))?;
+    world.demand_no_quarantine()?;
     tracing::info!(trial, time = ?world.sim.elapsed(), "a trial");
     endure(&mut world, &mut rng).map_err(|why| format!("in the trial {trial:?}: {why}"))?;
     run.is_ending.set(true);
