@@ -135,6 +135,7 @@ impl LogState {
         let end = buffer.frames.end();
         if durability == Durability::Synced {
             buffer.unsynced.get_or_insert(start);
+            buffer.last_synced_end = end;
             self.ask_for_sync(end);
         }
         self.positions.end.store(end, Ordering::Release);

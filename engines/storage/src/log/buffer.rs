@@ -45,6 +45,8 @@ pub(super) struct Buffer {
     pub(super) is_scheduled: bool,
     /// The start of the first `Synced` record that may not be synced yet. Readers stop there.
     pub(super) unsynced: Option<u64>,
+    /// The end of the last `Synced` record.
+    pub(super) last_synced_end: u64,
     /// Where the closing frame starts; nothing follows it.
     pub(super) closing: Option<u64>,
     /// The records of this opening.
@@ -73,6 +75,7 @@ impl Buffer {
             is_taken: false,
             is_scheduled: false,
             unsynced: None,
+            last_synced_end: 0,
             closing: None,
             records: 0,
             unused: Vec::new(),
@@ -94,14 +97,17 @@ impl Buffer {
             && self.closing.is_none()
     }
 
-    /// Whether the recent writes were so small that the segment should be mapped for them.
+    /// Whether the recent writes were so small, and so rarely synced, that a mapping pays.
     pub(super) fn wants_mapping(&self) -> bool {
         self.mean_write_bytes < MAPPED_MEAN_BYTES_MAX
     }
 
     fn count_write(&mut self) {
         // One long record among many short ones must not end the mapping.
-        let bytes = self.frames.len().min(4 * MAPPED_MEAN_BYTES_MAX);
+        let long = 4 * MAPPED_MEAN_BYTES_MAX;
+        // After a sync, a copy into the mapping faults, and dirties a whole group of pages.
+        let is_for_sync = self.last_synced_end > self.frames.start();
+        let bytes = if is_for_sync { long } else { self.frames.len().min(long) };
         self.mean_write_bytes = (self.mean_write_bytes * (MEAN_WRITES - 1) + bytes) / MEAN_WRITES;
     }
 

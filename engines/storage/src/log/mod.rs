@@ -2,8 +2,8 @@
 //!
 //! Writers append to a buffer and never wait for a device. Records share *frames*, each with one
 //! short header and one checksum. A frame is completed and written when a thread waits for one of
-//! its records. While such writes are small, a job, the *mapper*, keeps the end of the segment
-//! mapped where possible, and a write is a copy into the mapping.
+//! its records. While such writes are small and rarely synced, a job, the *mapper*, keeps the end
+//! of the segment mapped where possible, and a write is a copy into the mapping.
 //!
 //! The *committer* does the rest. It takes the buffer, writes it with one call, syncs once for all
 //! waiting writers, and wakes those that the commit covers. Other writers keep appending meanwhile

@@ -10,8 +10,11 @@ use super::header::{BadHeader, FORMAT_VERSION, Opening, SEGMENT_HEADER_BYTES, Se
 use super::segment::{Segment, Spare};
 use crate::fs::{File, Fs, OpenMode};
 
-/// The size of each write that fills a new file with zeros.
-const FILL_BYTES: u64 = 1 << 20;
+/// The size of each write that fills a new file with zeros. Linux caches it as one group of pages.
+/// Every later sync visits all blocks of such a group, and writes them all if the group is mapped.
+const FILL_WRITE_BYTES: usize = 32 << 10;
+/// So many zeros go to the device at a time. A sync of the log may have to wait behind them.
+const FILL_BYTES: u64 = 256 << 10;
 
 pub(super) struct Store {
     pub(super) fs: Arc<dyn Fs>,
@@ -132,8 +135,12 @@ impl Store {
             spare.file.sync_all().wait()?;
             return Ok(None);
         }
-        let zeros = vec![0; usize::try_from(len).unwrap_or(0)];
-        spare.file.write_at(from, zeros).wait()?;
+        let zeros = vec![0; FILL_WRITE_BYTES];
+        for done in (0..len).step_by(FILL_WRITE_BYTES) {
+            let count = FILL_WRITE_BYTES.min((len - done) as usize);
+            spare.file.write_from(from + done, &zeros[..count])?;
+        }
+        spare.file.sync_data_now()?;
         Ok(Some(from + len))
     }
 

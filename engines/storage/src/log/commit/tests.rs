@@ -151,6 +151,38 @@ fn the_segment_is_mapped_only_while_writes_are_small() {
     }
 }
 
+#[test]
+fn the_segment_is_mapped_only_while_syncs_are_rare() {
+    let machine = SimMachine::new(1);
+    let host = machine.host();
+    let log = open(&machine);
+    for (sync_period, is_mapped) in [(1, false), (20, true)] {
+        let write = |count| {
+            for number in 0..count {
+                let is_synced = number % sync_period == 0;
+                let durability = if is_synced { Durability::Synced } else { Durability::Os };
+                host.wait(log.committed(append(&log, 50, durability))).unwrap();
+                host.settle();
+            }
+        };
+        write(200);
+        let before = commits(&log);
+        write(200);
+        assert_eq!(commits(&log) - before < 200, is_mapped, "a sync after {sync_period} writes");
+    }
+}
+
+#[test]
+fn the_zeros_of_a_spare_file_reach_the_device_step_by_step() {
+    let machine = SimMachine::new(1);
+    let log = open(&machine);
+    let store = &log.shared.store;
+    let spare = store.create_spare(4 << 20).unwrap();
+    assert_eq!(store.fill_spare(&spare, 0).unwrap(), Some(256 << 10));
+    machine.set_faults(FaultPlan::new().on(OpKind::Sync, "spare", FaultKind::Error, 1));
+    assert!(store.fill_spare(&spare, 256 << 10).is_err(), "each step syncs");
+}
+
 /// A waker that writes a record, and notes whether that was possible at once.
 struct WritesWhenWoken(Arc<Log>, Mutex<Option<bool>>);
 
