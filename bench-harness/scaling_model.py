@@ -31,6 +31,8 @@ AWAKE_US = 500_000
 PULSE_PERIOD_US = 200_000
 FETCH_PERIOD_US = 950_000
 CENSUS_PERIOD_US = 2_000_000
+# raft/identity/meeting.rs
+MEETING_PERIOD_US = 1_000_000
 # In each round chitchat exchanges three datagrams with each of three nodes.
 GOSSIP_CALLS = 9
 
@@ -55,10 +57,9 @@ class Times:
     timestamp_us: float = 0
     coordinator_index_us: float = 0
     coordinator_heartbeat_us: float = 0
-    # A second of an idle node, and what each node of the cluster adds to that.
-    idle_us: float = 0
+    # A second of an idle node, for each node of the cluster.
     gossip_us: float = 0
-    # At either end.
+    # At either end, with its share of the meetings.
     pulse_us: float = 0
     # At the controller, with its other periodic work for one node, such as the census.
     fetch_us: float = 0
@@ -252,7 +253,8 @@ class Group:
         order = sorted(
             replicas, key=lambda node: (node - replicas[0]) % len(cluster.nodes)
         )
-        self.leader, self.prompt, self.spare = (cluster.nodes[node] for node in order)
+        self.nodes = [cluster.nodes[node] for node in order]
+        self.leader, self.prompt, self.spare = self.nodes
         self.reads = Batcher(self.read)
         self.writes = Batcher(self.write)
         self.spare_heartbeats = Batcher(self.hold_heartbeat)
@@ -400,13 +402,19 @@ class Cluster:
         led = [group for group in groups if group.leader is node]
         followers = {other for group in led for other in (group.prompt, group.spare)}
 
+        partners = {it for group in groups if node in group.nodes for it in group.nodes}
+        later_partners = partners.intersection(self.nodes[self.nodes.index(node) + 1 :])
+
+        def meet() -> None:
+            node.calls["meeting"] += len(later_partners)
+
         def pulse() -> None:
             for follower in followers:
                 node.notify("pulse", follower, times.pulse_us)
 
         def gossip() -> None:
             node.calls["gossip"] += 1
-            second_us = times.idle_us + times.gossip_us * len(self.nodes)
+            second_us = times.gossip_us * len(self.nodes)
             node.charge(second_us * gossip_period_us / 1e6)
 
         def fetch() -> None:
@@ -414,11 +422,12 @@ class Cluster:
             self.controller.leader.charge(times.fetch_us)
 
         def census() -> None:
-            # Its work is a part of idle_us and fetch_us.
+            # Its work is a part of gossip_us and fetch_us.
             node.calls["survey"] += len(self.nodes) - 1 if node is self.nodes[0] else 1
 
         gossip_period_us = self.inputs.gossip_round_us / GOSSIP_CALLS
         self.every(PULSE_PERIOD_US, pulse)
+        self.every(MEETING_PERIOD_US, meet)
         self.every(gossip_period_us, gossip)
         self.every(FETCH_PERIOD_US, fetch)
         self.every(CENSUS_PERIOD_US, census)

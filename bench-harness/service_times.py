@@ -222,14 +222,14 @@ def measure_ranges(cluster: Cluster, ranges: list[list[Node]]) -> dict[str, Time
 
 
 def measure_timestamps(cluster: Cluster, coordinators: list[Node]) -> Times:
-    """One node asks, one request at a time. Its gatherer answers one and sends one for each."""
+    """One node asks, one request at a time. Its gatherer is at one end of two calls for each."""
     asker = cluster.nodes[-1]
     # A call without a request costs only its way from the client and back.
     transport_us = cluster.cost(asker, [{}])[asker]
     usage = cluster.cost(asker, [{"get_read_version": {}}])
     ask_us = usage.pop(asker) - transport_us
     leader_us, *followers_us = (usage.pop(node) for node in coordinators)
-    answer_us = max(usage.values()) - ask_us
+    answer_us = max(usage.values()) / 2
     return {
         "ask_us": ask_us,
         "timestamp_us": answer_us,
@@ -242,29 +242,25 @@ def measure(cluster: Cluster) -> dict[str, Times]:
     for roles in ["proxy,controller,coordinator", "proxy,storage"]:
         for _ in range(REPLICAS):
             cluster.add(roles)
-    bystanders = [cluster.add("proxy") for _ in range(2)]
     for number in range(1, RANGES):
         cluster.split(key_in(number))
     _, _, *ranges = cluster.settle()
-    few_nodes = len(cluster.nodes)
-    few_idle_us = statistics.mean(cluster.idle[node] for node in bystanders)
     times = measure_ranges(cluster, ranges)
 
     stores = [cluster.add("proxy,storage") for _ in range(21)]
-    bystanders += [cluster.add("proxy") for _ in range(3)]
+    bystanders = [cluster.add("proxy") for _ in range(5)]
     # Pulses to former followers go on for some seconds.
     time.sleep(6)
     controllers, coordinators, *ranges = cluster.settle()
     nodes = len(cluster.nodes)
     idle_us = statistics.mean(cluster.idle[node] for node in bystanders)
-    gossip_us = (idle_us - few_idle_us) / (nodes - few_nodes)
     pairs = {(leader, node) for leader, *followers in ranges for node in followers}
     pulse_ends = sum(node in stores for pair in pairs for node in pair)
     pulsing_us = sum(cluster.idle[node] - idle_us for node in stores)
     controlling_us = cluster.idle[controllers[0]] - idle_us
     times["common"] = {
-        "idle_us": idle_us - gossip_us * nodes,
-        "gossip_us": gossip_us,
+        # An upper bound for larger clusters, as a part of this time is constant.
+        "gossip_us": idle_us / nodes,
         "pulse_us": pulsing_us / pulse_ends * PULSE_PERIOD_US / 1e6,
         "fetch_us": controlling_us / nodes * FETCH_PERIOD_US / 1e6,
         **measure_timestamps(cluster, coordinators),
@@ -276,7 +272,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="a release build of ferrokit-node")
     parser.add_argument(
-        "--seconds", type=float, default=0.4, help="of one round of a load"
+        "--seconds", type=float, default=0.3, help="of one round of a load"
     )
     options = parser.parse_args()
     if not options.seconds > 0:
