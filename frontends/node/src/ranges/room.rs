@@ -16,6 +16,12 @@ pub(super) struct Room {
     majority: ferrokit_cluster::Room,
 }
 
+impl Room {
+    pub(super) fn takes_entries(&self) -> bool {
+        self.majority.takes_clears
+    }
+}
+
 impl RangeState {
     /// An upper bound of the keys and values, unless the range has outgrown `range_bytes` unmeasured.
     pub(super) fn estimated_bytes(&self, range_bytes: u64) -> u64 {
@@ -33,7 +39,7 @@ impl Leader {
     /// Refuses a part for which there is no room after the `drafted` bytes of its batch.
     pub(super) fn check_room(&self, room: &Room, drafted: usize, part: &Part) -> Outcome<()> {
         let refuse = |why| Err(full_store(why).into());
-        if !room.majority.takes_clears {
+        if !room.takes_entries() {
             return refuse("the range's majority needs a node that is too full to catch up");
         }
         let room_bytes = room.own_bytes.min(room.majority.bytes);

@@ -90,6 +90,10 @@ impl Leader {
             self.hand_over_to_any(&members.nodes()).await;
         }
         self.hand_over_to_any(&self.successors_with_room()).await;
+        // An entry that cannot commit would end the leader, and with it the reads.
+        if !self.room().takes_entries() {
+            return Ok(Some(PERIOD));
+        }
         let state = self.state();
         if state.absorbing.is_some() {
             self.abandon_merge().await?;
