@@ -179,8 +179,10 @@ impl Groups {
             Err(CallError::NotTaken(why)) if why.contains(NO_SUCH_SERVICE) => {
                 let survey: Survey =
                     decode(call(Service::Survey, Bytes::new()).await.ok()?).ok()?;
-                let contacts = decode(call(Service::Contacts, Bytes::new()).await.ok()?).ok()?;
-                Some(Testimony { replicas: survey.replicas, contacts: Some(contacts) })
+                // The first release does not tell its contacts.
+                let contacts = call(Service::Contacts, Bytes::new()).await.ok();
+                let contacts = contacts.and_then(|body| decode(body).ok());
+                Some(Testimony { replicas: survey.replicas, contacts })
             }
             answer => decode(answer.ok()?).ok(),
         }
