@@ -138,6 +138,12 @@ impl Leadership {
         self.0.replica.followers.shortages.room_on(node, liveness)
     }
 
+    /// Completes once the node of a member has removed that replica. [`place`](Self::place) makes a new one.
+    pub async fn await_lost_member(&self) {
+        let mut gone = self.0.replica.followers.gone.subscribe();
+        _ = gone.wait_for(|gone| self.members().replicas().any(|it| gone.contains(&it))).await;
+    }
+
     /// Makes another voter the leader. It does not return unless there is no such voter.
     pub async fn hand_over(&self, node: NodeId) {
         let Some(successor) = self.members().voting().find(|voter| voter.node == node) else {

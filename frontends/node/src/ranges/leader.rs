@@ -130,6 +130,16 @@ impl Leader {
             failure = leader.confirm_reads(waiting_reads) => failure,
             failure = leader.clean_up() => failure,
             failure = leader.shape(waiting_orders) => failure,
+            failure = leader.report_lost_members() => failure,
+        }
+    }
+
+    /// The steward of an idle range sleeps, and would not replace a replica that has removed itself.
+    async fn report_lost_members(&self) -> Outcome<Infallible> {
+        loop {
+            self.leadership.await_lost_member().await;
+            self.has_new_record.notify_one();
+            tokio::time::sleep(self.context.cluster.patience(1)).await;
         }
     }
 

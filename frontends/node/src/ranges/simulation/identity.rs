@@ -10,10 +10,11 @@ use ferrokit_storage::sim::CrashMode;
 use futures_util::TryStreamExt;
 
 use super::copies::{Files, Method, read_files, write_files};
-use super::scenarios::{cluster, get, leader_and_other, set};
+use super::scenarios::{cluster, get, leader_and_other, set, split};
 use super::world::{World, name};
-use super::{first_seed, schedule, small_ranges};
+use super::{await_layout, first_seed, schedule, small_ranges};
 use crate::backend::Backend;
+use crate::ranges::Boundary;
 
 const USER: KeyspaceId = KeyspaceId(0);
 const SECOND: Duration = Duration::from_secs(1);
@@ -83,6 +84,30 @@ fn a_leader_notices_the_loss_of_one_entry_and_counts_that_follower_for_no_read()
     assert!(problem(world, copy).contains("has seen a later state"));
     world.restart(third);
     await_end_of_quarantine(world, copy);
+}
+
+#[test]
+fn a_copy_from_before_a_split_and_a_merge_gets_all_keys() {
+    let world = &mut cluster(3, |config| config.log_bytes = 1 << 20);
+    split(world, "m".into());
+    set(world, 0, "n", "old").unwrap();
+    world.demand_voters().unwrap();
+    let snapshot = world.snapshot(2, Method::Files);
+    set(world, 0, "n", "new").unwrap();
+    let merge = world.run(async |nodes| {
+        nodes.on(0, |it| async move { it.ranges.pin(USER, b"m", Boundary::Free).await }).await
+    });
+    merge.unwrap();
+    await_layout(world, 0, |it| it.groups.len() == 3);
+    split(world, "t".into());
+    set(world, 0, "z", "new").unwrap();
+    world.restore(2, snapshot);
+    await_end_of_quarantine(world, 2);
+    world.demand_voters().unwrap();
+
+    (0..2).for_each(|node| world.retire(node));
+    recover(world, 2, &[1, 2]);
+    assert_eq!(["n", "z"].map(|key| get(world, 2, key).unwrap().unwrap()), ["new"; 2]);
 }
 
 #[test]
