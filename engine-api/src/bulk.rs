@@ -30,6 +30,10 @@ pub trait Bulk: Send + Sync {
     /// running, `Closed`, `Io`; `Unsupported` while a change feed is open that could not report the
     /// entries.
     fn ingest(&self, keyspace: KeyspaceId) -> Op<'_, Box<dyn Ingest>>;
+
+    /// Asks the engine to give back the space of removed entries now, and not when it suits its
+    /// writers. It works in the background. An engine that frees space at once does nothing.
+    fn reclaim_space(&self) {}
 }
 
 /// A running ingestion of sorted entries into a keyspace. No reader sees any of them before

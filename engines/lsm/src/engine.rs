@@ -161,6 +161,11 @@ impl Bulk for LsmEngine {
         writes::delete_range(&self.tree, keyspace, range, options)
     }
 
+    fn reclaim_space(&self) {
+        self.tree.schedule.reclaim_space();
+        crate::compaction::wake(&self.tree);
+    }
+
     fn ingest(&self, keyspace: KeyspaceId) -> Op<'_, Box<dyn Ingest>> {
         Op::Ready(ingest::begin(&self.tree, keyspace))
     }

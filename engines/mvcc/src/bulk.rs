@@ -218,6 +218,12 @@ impl Bulk for Mvcc {
         Op::start(self.core.write_range(keyspace, RangeWrite::Delete(range), *options))
     }
 
+    fn reclaim_space(&self) {
+        if let Ok(bulk) = self.core.inner_bulk() {
+            bulk.reclaim_space();
+        }
+    }
+
     fn ingest(&self, keyspace: KeyspaceId) -> Op<'_, Box<dyn Ingest>> {
         let core = Arc::clone(&self.core);
         Op::start(async move {

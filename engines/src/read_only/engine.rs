@@ -262,6 +262,8 @@ impl Bulk for ReadOnly {
         self.refuse("delete_range")
     }
 
+    fn reclaim_space(&self) {}
+
     fn ingest(&self, _: KeyspaceId) -> Op<'_, Box<dyn Ingest>> {
         self.refuse("ingest")
     }

@@ -316,6 +316,12 @@ impl Bulk for Limited {
         bulk.delete_range(keyspace, range, options)
     }
 
+    fn reclaim_space(&self) {
+        if let Some(bulk) = self.0.engine.as_bulk() {
+            bulk.reclaim_space();
+        }
+    }
+
     fn ingest(&self, keyspace: KeyspaceId) -> Op<'_, Box<dyn Ingest>> {
         let Some(bulk) = self.0.engine.as_bulk() else { return Op::err(lacks("bulk writes")) };
         self.0.with_room(self.capabilities().strongest_durability, move || bulk.ingest(keyspace))

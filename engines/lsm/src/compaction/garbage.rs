@@ -163,8 +163,10 @@ pub(super) fn overdue(context: &PickContext<'_>) -> Option<Compaction> {
     });
     overdue.or_else(|| {
         let are_many = context.table_set.range_deletes.len() >= RANGE_DELETES_MAX / 4;
+        // A few sampled keys can miss a range with long values.
+        let are_urgent = are_many || context.is_reclaiming;
         let is_late = |range_delete: RangeDelete| {
-            are_many || when_late(context.config, range_delete.made_at).is_some_and(|at| at <= by)
+            are_urgent || when_late(context.config, range_delete.made_at).is_some_and(|at| at <= by)
         };
         let mut tables = context.table_set.tables();
         tables.find_map(|(level, table)| {
@@ -218,12 +220,9 @@ fn is_emptied(file: &ValueFile, writers_idle: bool) -> bool {
 ///
 /// If all values are overwritten at the same rate, many value files reach the limit at about the
 /// same time. Writers must not wait until all of them are rewritten. So one compaction moves no
-/// more than fits into a new value file, or than it writes anyway.
-pub(super) fn emptied_by(
-    config: &LsmConfig,
-    compaction: &Compaction,
-    writers_idle: bool,
-) -> HashSet<u64> {
+/// more than fits into a new value file, or than it writes anyway. Nor does it fill the device with them.
+pub(super) fn emptied_by(context: &PickContext<'_>, compaction: &Compaction) -> HashSet<u64> {
+    let PickContext { config, writers_idle, room, .. } = *context;
     let is_small = |file: &ValueFile| file.file_bytes() < config.file_bytes / SMALL_SHARE;
     // With the number of bytes that the compaction would move.
     let mut files: HashMap<u64, (f64, u64)> = HashMap::new();
@@ -236,8 +235,10 @@ pub(super) fn emptied_by(
     files.sort_by(|(_, a), (_, b)| b.0.total_cmp(&a.0));
     let most = compaction.bytes().max(config.file_bytes.saturating_mul(VALUE_FILE_TABLES));
     let mut bytes = 0;
-    let fits = |(_, (_, used)): &(u64, (f64, u64))| {
-        let has_room = bytes < most;
+    let fits = |(_, (garbage_share, used)): &(u64, (f64, u64))| {
+        // A compaction that was chosen to empty a file must make progress.
+        let is_purpose = bytes == 0 && *garbage_share >= EMPTIED_SHARE_WHEN_IDLE;
+        let has_room = bytes < most && (is_purpose || bytes + used <= room / 2);
         bytes += used;
         has_room
     };

@@ -35,6 +35,8 @@ pub(super) struct PickContext<'a> {
     pub(super) readers: &'a OpenReaders,
     /// Nothing has been written for [`IDLE_AFTER`].
     pub(super) writers_idle: bool,
+    /// A caller wants space back.
+    pub(super) is_reclaiming: bool,
     /// Readers have used the tables since the flush before the last one.
     pub(super) tables_are_read: bool,
     /// The bytes that a compaction can write.

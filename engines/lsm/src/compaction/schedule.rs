@@ -41,6 +41,10 @@ pub(crate) struct Schedule {
     restriction: Mutex<Restriction>,
     /// The last choice left a compaction out, because it needed more room.
     lacks_room: AtomicBool,
+    /// A caller wants space back. The next step considers an early flush.
+    is_flush_wanted: AtomicBool,
+    /// For the same caller, compactions are chosen as if writers were idle, until none is left.
+    is_reclaiming: AtomicBool,
     purges: PurgeSearch,
     last_write: Mutex<LastWrite>,
     last_read: Mutex<LastRead>,
@@ -53,6 +57,8 @@ impl Default for Schedule {
             running: Mutex::default(),
             restriction: Mutex::default(),
             lacks_room: AtomicBool::new(false),
+            is_flush_wanted: AtomicBool::new(false),
+            is_reclaiming: AtomicBool::new(false),
             purges: PurgeSearch::default(),
             last_write: Mutex::default(),
             last_read: Mutex::default(),
@@ -138,7 +144,8 @@ impl Schedule {
         }
         let began = tree.host.env.clock.monotonic();
         let writers_idle = self.are_writers_idle(tree);
-        if (writers_idle || self.is_relief_due(tree)) && self.awaits_flush(tree) {
+        let is_asked = self.is_flush_wanted.swap(false, Ordering::Relaxed);
+        if (writers_idle || is_asked || self.is_relief_due(tree)) && self.awaits_flush(tree) {
             return None;
         }
         let room = tree.core.log().reserve().usable_bytes().unwrap_or(u64::MAX);
@@ -152,12 +159,14 @@ impl Schedule {
         let view = tree.view.load_full();
         // The manifest does not contain these tables yet.
         let ingested = view.sealed.iter().flat_map(|sealed| &sealed.ingested).map(|it| it.id);
+        let is_reclaiming = self.is_reclaiming.load(Ordering::Relaxed);
         let context = PickContext {
             config: &tree.config,
             table_set: &view.table_set,
             claims: &Claims::of(running.iter().map(|it| &it.compaction)).and(ingested),
             readers: &OpenReaders::of(tree),
-            writers_idle,
+            writers_idle: writers_idle || is_reclaiming,
+            is_reclaiming,
             tables_are_read: self.are_tables_read(tree, &view),
             room,
             lacks_room: Cell::new(false),
@@ -167,6 +176,7 @@ impl Schedule {
                 // The next step looks for a purge.
                 tree.jobs.wake_compact();
             } else if running.is_empty() && restriction.allowed == Allowed::All {
+                self.is_reclaiming.fetch_and(tree.is_flushing(&view), Ordering::Relaxed);
                 note_nothing_to_do(tree, context.lacks_room.get());
             }
             self.set_alarm(tree, &context, &view, began);
@@ -273,6 +283,12 @@ impl Schedule {
         tree.host.env.clock.monotonic() >= due && refuses_puts(tree)
     }
 
+    /// Makes the jobs do what they would if writers were idle.
+    pub(crate) fn reclaim_space(&self) {
+        self.is_reclaiming.store(true, Ordering::Relaxed);
+        self.is_flush_wanted.store(true, Ordering::Relaxed);
+    }
+
     /// Whether a compaction is running.
     pub(crate) fn is_busy(&self) -> bool {
         !lock(&self.running).is_empty()
@@ -362,7 +378,7 @@ impl RunningCompaction {
             emptied: match compaction.purged_by {
                 // Moving values would take more space than the table.
                 Some(_) => HashSet::new(),
-                None => emptied_by(&tree.config, &compaction, context.writers_idle),
+                None => emptied_by(context, &compaction),
             },
             inputs: compaction.as_table_set(),
             older: compaction.older(context.table_set),

@@ -5,9 +5,33 @@ use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{Durability, ErrorKind, Result};
 
-use super::LogPosition;
 use super::segment::{Segment, Segments};
 use super::state::LogState;
+use super::{Log, LogPosition};
+
+impl Log {
+    /// Cuts off the unused ends of the segments that take no more records. That gives a full device
+    /// some space without a write. It does nothing while there is a reader. Blocks.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn release_unused_space(&self) -> Result<()> {
+        let synced = self.shared.durable(Durability::Synced);
+        let mut segments = self.shared.segments();
+        if !segments.holds.is_empty() {
+            return Ok(());
+        }
+        let ends: Vec<_> = segments.list.iter().skip(1).map(|next| next.start).collect();
+        for (segment, end) in segments.list.iter_mut().zip(ends) {
+            let used_bytes = segment.offset_of(end);
+            if end <= synced && used_bytes < segment.file_bytes {
+                segment.file.set_len(used_bytes).wait()?;
+                segment.file_bytes = used_bytes;
+            }
+        }
+        Ok(())
+    }
+}
 
 impl LogState {
     pub(super) fn trim(&self, before: LogPosition) -> Result<()> {

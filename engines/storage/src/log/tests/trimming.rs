@@ -140,3 +140,22 @@ fn a_trim_that_failed_goes_on_with_the_next_one() {
         assert!(log.end() > from);
     }
 }
+
+#[test]
+fn unused_space_is_released_and_the_records_stay() {
+    let machine = SimMachine::new(3);
+    let (log, _) = open(&machine).unwrap();
+    for _ in 0..6 {
+        machine.host().wait(log.committed(append(&log, &[3; 2100], Durability::Synced))).unwrap();
+    }
+    let machine = machine.crash(CrashMode::DropUnsynced);
+    let (log, _) = open(&machine).unwrap();
+    let first_file_bytes = || log.shared.segments().list[0].file.len().unwrap();
+    let reader = log.retain(Some(LogPosition(0))).unwrap();
+    log.release_unused_space().unwrap();
+    assert_eq!(first_file_bytes(), 4096);
+    drop(reader);
+    log.release_unused_space().unwrap();
+    assert!(first_file_bytes() < 3000);
+    assert_eq!(open(&machine.crash(CrashMode::ProcessKill)).unwrap().1.len(), 6);
+}
