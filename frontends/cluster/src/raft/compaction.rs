@@ -63,9 +63,10 @@ pub(super) async fn run(groups: Arc<Groups>, mut start: LogPosition, bytes_max: 
 /// Returns where the log starts then.
 async fn cut_off(groups: &Groups, start: LogPosition, cut: LogPosition) -> Result<LogPosition> {
     let replicas = groups.all();
+    let catch_up_bytes = CATCH_UP_BYTES_MAX.min(groups.space.usable_bytes() / 4);
     let purgeable = |replica: &Arc<Replica>| {
         let applied = replica.machine.applied()?.point?.index;
-        let is_affordable = |index: &u64| replica.log.bytes_after(*index) <= CATCH_UP_BYTES_MAX;
+        let is_affordable = |index: &u64| replica.log.bytes_after(*index) <= catch_up_bytes;
         let needed = replica.followers.image_index().filter(is_affordable);
         let last = replica.log.last_before(cut)?.min(applied);
         Some((Arc::clone(replica), needed.map_or(last, |needed| last.min(needed))))
@@ -82,6 +83,7 @@ pub(super) async fn make_room_to_start(groups: &Groups) -> Result<()> {
     if !groups.space.lacks_reserve() {
         return Ok(());
     }
+    groups.log.files.release_unused_space()?;
     let end = groups.log.files.end();
     groups.store.sync().await?;
     for replica in groups.all() {

@@ -59,9 +59,16 @@ impl Context {
         let mut pacer = Pacer::new();
         while self.config.roles.contains(&Role::Storage) {
             sleep((self.config.failure_timeout / 2).min(PERIOD_MAX)).await;
+            let usage = self.usage();
+            // The node stops growing before the engine finds the device full, and would hurry.
+            if usage.free_bytes < usage.low_bytes
+                && let Some(bulk) = self.store.engine.as_bulk()
+            {
+                bulk.reclaim_space();
+            }
             let Some(member) = self.catalog().member(self.cluster.id()) else { continue };
             let current = member.share.unwrap_or(Placement::WHOLE_SHARE);
-            let share = match pacer.next_step(self.usage()) {
+            let share = match pacer.next_step(usage) {
                 Some(Step::Lower(bytes)) if current > 0 => self.share_for(bytes).min(current),
                 Some(Step::Raise(bytes)) if current < Placement::WHOLE_SHARE => {
                     self.share_for(bytes).max(current)

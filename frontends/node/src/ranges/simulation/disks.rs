@@ -9,8 +9,8 @@ use ferrokit_conformance::Rng;
 use ferrokit_engine::KeyspaceId;
 use ferrokit_proto::is_full_store;
 use ferrokit_proto::v1::{CommitRequest, GetRequest, Namespace, Operation, Write};
-use ferrokit_storage::Fs;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_storage::{Fs, OpenMode};
 use tonic::Result;
 
 use super::progress::Verdict;
@@ -41,7 +41,7 @@ impl World {
         self.restart(small);
         self.demand_writes(&others)?;
         self.write_aside(others[0], clear_from(0))?;
-        self.demand_voters()
+        self.demand_voters().inspect_err(|_| self.print_files(small))
     }
 
     /// Writes to `/system`, which the workloads leave alone. A split or a hand-over may spoil a try.
@@ -70,6 +70,20 @@ impl World {
 
     fn free_bytes(&self, node: usize) -> u64 {
         self.disk(node).fs().free_bytes("/").unwrap()
+    }
+
+    fn print_files(&self, node: usize) {
+        println!("n{node} has {} KiB free", self.free_bytes(node) >> 10);
+        let files = self.disk(node).fs();
+        for directory in ["/data", "/data/log", "/data/raft/log", "/data/raft/images"] {
+            let sized = |name: String| {
+                let file = files.open(&format!("{directory}/{name}"), OpenMode::Read).ok()?;
+                Some(format!("{name} {}", file.len().ok()? >> 10))
+            };
+            let entries = files.list(directory).unwrap().into_iter();
+            let sizes: Vec<_> = entries.filter_map(|entry| sized(entry.name)).collect();
+            println!("  {directory}: {}", sizes.join(", "));
+        }
     }
 
     /// Without an id, so that the proxy hides no unknown outcome by sending it again.
@@ -169,12 +183,27 @@ fn restart_after_power_loss(world: &mut World, nodes: &[usize]) {
 /// Waits until no node is full, and no replica is behind.
 #[track_caller]
 fn await_recovery(world: &mut World, node: usize) {
-    await_layout(world, node, |it| {
-        let mut replicas = it.groups.iter().flat_map(|group| &group.replicas);
-        it.nodes.iter().all(|node| node.state == "alive")
-            && it.groups.iter().all(|group| group.leader != 0)
+    eventually(world, |world| {
+        let layout = await_layout(world, node, |_| true);
+        let mut replicas = layout.groups.iter().flat_map(|group| &group.replicas);
+        layout.nodes.iter().all(|node| node.state == "alive")
+            && layout.groups.iter().all(|group| group.leader != 0)
             && replicas.all(|replica| replica.is_voter && replica.lag == Some(0))
     });
+}
+
+/// Shows what takes the space if it does not happen.
+#[track_caller]
+fn eventually(world: &mut World, holds: impl Fn(&mut World) -> bool) {
+    let end = world.sim.elapsed() + 25 * SECOND;
+    while !holds(world) {
+        if world.sim.elapsed() >= end {
+            world.nodes.print_replicas();
+            world.members().into_iter().for_each(|node| world.print_files(node));
+            panic!("it did not happen");
+        }
+        world.pass(SECOND / 4);
+    }
 }
 
 #[test]
@@ -213,6 +242,75 @@ fn a_full_follower_skips_entries_that_its_leader_still_has() {
     assert!(stores(world, full, 4) && !stores(world, full, 19));
 }
 
+#[test]
+fn a_majority_that_fills_up_refuses_commits_across_ranges_as_a_whole() {
+    let world = &mut cluster(3, 256 << 10, 8 << 20);
+    split(world, 1000);
+    let [roomy, first, second] = roles(world);
+    world.leave_free(first, 1800 << 10);
+    world.leave_free(second, 2800 << 10);
+    let pair = |number| [number, 1000 + number].map(|it| bulk(it, VALUE_BYTES / 2)).to_vec();
+    let mut written = 0;
+    let mut refusals = 0;
+    while refusals < 10 {
+        match world.write_once(roomy, pair(written)) {
+            Ok(()) => written += 1,
+            refusal => {
+                assert_refused(refusal);
+                assert!(!has(world, first, written) && !has(world, second, 1000 + written));
+                refusals += 1;
+            }
+        }
+    }
+    assert!(has(world, first, written - 1) && has(world, second, 1000 + written - 1));
+    world.write_once(second, clear_from(0)).unwrap();
+    await_recovery(world, roomy);
+    world.write_once(first, pair(0)).unwrap();
+}
+
+#[test]
+fn devices_without_a_free_byte_restart_elect_read_split_and_clear() {
+    let world = &mut cluster(3, 256 << 10, 8 << 20);
+    let [leader, first, second] = roles(world);
+    grow(world, leader, 0..60);
+    // The leader does not know yet, so this entry needs the reserve of a follower.
+    [first, second].into_iter().for_each(|node| world.leave_free(node, 0));
+    world.pass(SECOND / 8);
+    let is_written = world.write_once(leader, vec![bulk(60, VALUE_BYTES)]);
+    let is_written = is_written.map_err(|status| assert_refused(Err(status))).is_ok();
+    assert_refused(world.write_once(leader, vec![bulk(61, 8)]));
+
+    (0..3).for_each(|node| world.leave_free(node, 0));
+    world.kill(leader, CrashMode::DropUnsynced);
+    restart_after_power_loss(world, &[first, second]);
+    assert_eq!(has(world, first, 60), is_written);
+    assert_refused(world.write_once(first, vec![bulk(61, 8)]));
+    restart_after_power_loss(world, &[leader]);
+    split(world, 30);
+    world.write_once(first, clear_from(1)).unwrap();
+    await_recovery(world, leader);
+    grow(world, leader, 1..2);
+    assert!(has(world, second, 0));
+}
+
+#[test]
+fn a_follower_that_cannot_catch_up_keeps_its_vote_and_its_data() {
+    let world = &mut cluster(3, 256 << 10, 8 << 20);
+    let [leader, full, lost] = roles(world);
+    grow(world, leader, 0..5);
+    world.leave_free(full, 0);
+    grow(world, leader, 5..40);
+    world.pass(3 * SECOND);
+    world.kill(lost, CrashMode::DropUnsynced);
+    world.pass(3 * SECOND);
+    assert_refused(world.write_once(leader, vec![bulk(40, 8)]));
+    assert_refused(world.write_once(leader, clear_from(0)));
+    assert!(has(world, leader, 39) && stores(world, full, 4));
+    world.leave_free(full, LARGE_DISK_BYTES);
+    eventually(world, |world| world.write_once(leader, vec![bulk(40, 8)]).is_ok());
+    eventually(world, |world| stores(world, full, 39));
+}
+
 /// So does an older release.
 #[test]
 fn a_follower_that_has_taken_more_than_it_can_apply_recovers() {
@@ -245,6 +343,39 @@ fn an_image_that_cannot_be_installed_gives_way_to_a_smaller_one() {
     world.write_once(leader, clear_from(1)).unwrap();
     await_recovery(world, leader);
     assert!(stores(world, small, 0) && !stores(world, small, 1));
+}
+
+#[test]
+fn replicas_leave_a_node_that_fills_up_and_return_when_it_has_room() {
+    let world = &mut cluster(4, 128 << 10, 256 << 10);
+    (1..12).for_each(|range| split(world, range * 8));
+    let small = 3;
+    let held =
+        |nodes: &Nodes| nodes.running(small).unwrap().ranges.0.replicas.overlapping(&ALL).len();
+    let share =
+        |nodes: &Nodes| nodes.running(0).unwrap().ranges.0.catalog().member(4).unwrap().share;
+    let is_placed = |nodes: &Nodes| {
+        let records = controller::records(&nodes.running(0).unwrap().ranges.0.catalog());
+        let wanted = records.iter().filter(|it| it.target.contains(&4)).count();
+        wanted == held(nodes)
+            && records.iter().all(|it| it.nodes.iter().all(|node| it.target.contains(node)))
+    };
+    grow(world, 0, 0..96);
+    eventually(world, |world| is_placed(&world.nodes));
+    let usual = held(&world.nodes);
+
+    world.leave_free(small, 1100 << 10);
+    eventually(world, |world| held(&world.nodes) < usual && is_placed(&world.nodes));
+    world.pass(6 * SECOND);
+    let settled = share(&world.nodes);
+    world.restart(small);
+    world.pass(8 * SECOND);
+    assert_eq!(share(&world.nodes), settled);
+    assert!((1..usual).contains(&held(&world.nodes)));
+
+    world.leave_free(small, LARGE_DISK_BYTES);
+    eventually(world, |world| held(&world.nodes) == usual);
+    assert_eq!(share(&world.nodes), Some(Placement::WHOLE_SHARE));
 }
 
 #[test]
