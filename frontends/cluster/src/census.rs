@@ -106,11 +106,13 @@ fn add_up(surveys: &Surveys) -> Census {
         led().map(|(voters, groups)| u64::from(replicas.saturating_sub(*voters)) * groups).sum();
     let missing_without_leader =
         (leaderless_groups * u64::from(replicas)).saturating_sub(leaderless_voters().sum());
+    let quarantined_replicas = tallies.iter().map(|tally| tally.quarantined).sum();
     Census {
         groups: led_groups + leaderless_groups,
         leaderless_groups,
-        missing_replicas: missing_with_leader + missing_without_leader,
-        quarantined_replicas: tallies.iter().map(|tally| tally.quarantined).sum(),
+        // A leader cannot tell a quarantined follower from one that is behind.
+        missing_replicas: (missing_with_leader + missing_without_leader).max(quarantined_replicas),
+        quarantined_replicas,
         lag_max: tallies.iter().map(|tally| tally.lag_max).max().unwrap_or(0),
         clock_offsets_ms: clock_offsets_ms(surveys),
         replicas,
@@ -137,6 +139,14 @@ fn tally_of_reports(survey: &Survey, surveys: &Surveys) -> Tally {
 mod tests {
     use super::*;
     use crate::wire::{Applied, ReplicaReport};
+
+    #[test]
+    fn a_quarantined_replica_is_missing() {
+        let expected = Some(Expected { version: None, groups: 1, replicas: 3 });
+        let tally = Tally { led: [(3, 1)].into(), quarantined: 1, expected, ..Tally::default() };
+        let census = add_up(&[(1, Ok(Survey { tally: Some(tally), ..Survey::default() }))].into());
+        assert_eq!((census.quarantined_replicas, census.missing_replicas), (1, 1));
+    }
 
     #[test]
     fn the_groups_of_a_node_without_tallies_are_counted() {

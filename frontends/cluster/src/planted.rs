@@ -17,6 +17,8 @@ pub enum Fault {
     NoWitness,
     /// A follower takes entries and images until its device has no byte left.
     FullFollowerTakesAll,
+    /// Every decommission counts as forced.
+    UncheckedDecommission,
 }
 
 #[cfg(feature = "planted-faults")]

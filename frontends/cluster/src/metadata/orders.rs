@@ -4,6 +4,7 @@ use super::catalog::SETTINGS_KEY;
 use super::maps::{MapError, Maps};
 use super::members::refuse;
 use super::{Catalog, member_change};
+use crate::planted::{self, Fault};
 use crate::wire::member::State;
 use crate::wire::order::Action;
 use crate::wire::{MapChange, Member, Order, Settings};
@@ -58,7 +59,7 @@ pub(super) fn dismiss(
 
 impl Situation<'_> {
     fn decommission(&self, node: NodeId, changes: &mut Vec<MapChange>) -> Result<(), MapError> {
-        if self.order.is_forced {
+        if self.order.is_forced || planted::is(Fault::UncheckedDecommission) {
             return dismiss(self.catalog, node, changes);
         }
         let mut member = member(self.catalog, node)?;

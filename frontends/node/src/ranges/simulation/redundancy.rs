@@ -3,21 +3,48 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ferrokit_cluster::planted::Fault;
 use ferrokit_cluster::wire::order::Action;
+use ferrokit_conformance::Rng;
 use ferrokit_engine::{Clock, KeyspaceId, UnixMillis};
 use ferrokit_proto::v1::{
     CommitRequest, DescribeResponse, GetRequest, GroupDescription, Operation, Write,
 };
 use ferrokit_storage::sim::CrashMode;
-use tonic::Result;
+use tonic::{Code, Result};
 
+use super::progress::Verdict;
 use super::workload::Api;
 use super::world::{Nodes, World, name};
-use super::{await_layout, first_seed, small_ranges};
-use crate::ranges::{Boundary, Ranges};
+use super::{await_layout, first_seed, schedule, small_ranges};
+use crate::ranges::{Boundary, Ranges, controller};
 use crate::{ClusterConfig, Role};
 
 const SECOND: Duration = Duration::from_secs(1);
+/// These tests mostly wait.
+const TICK: Duration = Duration::from_millis(6);
+
+impl World {
+    /// The operator lowers the replicas and raises them again, and then removes all nodes that may go.
+    pub(super) fn endure_orders(&mut self, rng: &mut Rng) -> Verdict {
+        let replicas = await_layout(self, 0, |_| true).replicas;
+        force(self, Action::SetReplicas(replicas - 2));
+        self.pass(Duration::from_millis(rng.below(3000) as u64));
+        force(self, Action::SetReplicas(replicas));
+        for node in self.members().into_iter().skip(1) {
+            let id = self.nodes.running(node).unwrap().ranges.node();
+            if order(self, Action::Decommission(id)).is_err() {
+                continue;
+            }
+            await_layout(self, 0, move |it| it.nodes[id as usize - 1].state == "removed");
+            self.retire(node);
+            if self.members().len() < replicas as usize {
+                return Err(format!("node {id} was removed, and too few are left"));
+            }
+        }
+        self.demand_writes(&self.members())
+    }
+}
 
 fn cluster(count: usize, replicas: u32) -> World {
     patient_cluster(count, replicas, 2 * SECOND)
@@ -30,7 +57,7 @@ fn patient_cluster(count: usize, replicas: u32, failure_timeout: Duration) -> Wo
         log_bytes: 1 << 20,
         ..small_ranges()
     };
-    let mut world = World::new(first_seed(), replicas, config);
+    let mut world = World::with_tick(first_seed(), replicas, config, TICK);
     (0..count).for_each(|_| _ = world.add(|_| ()));
     await_replicas(&mut world, replicas);
     world
@@ -56,12 +83,26 @@ where
     world.run(async move |nodes| nodes.on(node, |it| call(it.ranges)).await)
 }
 
+/// Sends an order until the controller takes or refuses it.
+fn send(world: &mut World, action: Action, is_forced: bool) -> Result<()> {
+    world.run(async move |nodes| {
+        loop {
+            match nodes.on(0, |it| async move { it.ranges.order(action, is_forced).await }).await {
+                Err(status) if status.code() != Code::InvalidArgument => {
+                    tokio::time::sleep(TICK).await
+                }
+                answer => return answer,
+            }
+        }
+    })
+}
+
 fn order(world: &mut World, action: Action) -> Result<()> {
-    on(world, 0, move |it| async move { it.order(action, false).await })
+    send(world, action, false)
 }
 
 fn force(world: &mut World, action: Action) {
-    on(world, 0, move |it| async move { it.order(action, true).await }).unwrap();
+    send(world, action, true).unwrap();
 }
 
 #[track_caller]
@@ -78,8 +119,7 @@ fn split(world: &mut World, keys: &'static [u8]) {
         while on(world, 0, pin).is_err() {}
     }
     world.until(|nodes| {
-        let records =
-            crate::ranges::controller::records(&nodes.running(0).unwrap().ranges.0.catalog());
+        let records = controller::records(&nodes.running(0).unwrap().ranges.0.catalog());
         records.len() > keys.len()
             && records.iter().all(|it| {
                 it.target.first() == Some(&it.leader)
@@ -117,6 +157,12 @@ fn has_voter(group: &GroupDescription, node: u64) -> bool {
 #[track_caller]
 fn await_problem(world: &mut World, node: usize, words: &'static str) -> DescribeResponse {
     await_layout(world, node, move |it| it.problems().iter().any(|problem| problem.contains(words)))
+}
+
+#[test]
+#[ignore = "takes a whole schedule"]
+fn an_unchecked_decommission_is_found() {
+    schedule::find(Fault::UncheckedDecommission, "orders");
 }
 
 #[test]

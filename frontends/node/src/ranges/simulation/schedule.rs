@@ -32,6 +32,7 @@ pub(super) const TRIALS: &[(&str, Trial)] = &[
     ("slow links", World::endure_slow_links),
     ("hung device", World::endure_hung_device),
     ("small device", World::endure_small_device),
+    ("orders", World::endure_orders),
     ("replacement", World::endure_replacement),
     ("older directory", World::endure_older_directory),
     ("clone", World::endure_clone),

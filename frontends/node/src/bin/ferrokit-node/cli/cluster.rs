@@ -15,6 +15,8 @@ use crate::Outcome;
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// Describing a large cluster is costly, so a wait pauses so many times as long as that took.
 const PAUSE_FACTOR: u32 = 2;
+/// By then every node that reaches the controller knows of an order.
+const NEWS_TIME: Duration = Duration::from_secs(30);
 const FIRST_RANGE: u64 = 2;
 
 #[derive(Args)]
@@ -116,6 +118,7 @@ impl Decommission {
 async fn await_removal(client: &Client, node: u64) -> Outcome {
     // Nodes learn of the decommission at different times, so each is compared with itself.
     let mut witnesses = BTreeSet::new();
+    let ordered = Instant::now();
     loop {
         let asked = Instant::now();
         let description = match client.describe_cluster().await {
@@ -125,10 +128,13 @@ async fn await_removal(client: &Client, node: u64) -> Outcome {
             }
             description => description?,
         };
+        let has_controller = description.groups.first().is_some_and(|it| it.leader != 0);
+        let is_informed = witnesses.contains(&description.node)
+            || has_controller && ordered.elapsed() > NEWS_TIME;
         match description.nodes.iter().find(|it| it.id == node).map(|it| it.state.as_str()) {
             Some("removed") => return Ok(()),
             Some("leaving") => _ = witnesses.insert(description.node),
-            _ if description.replicas > 0 && witnesses.contains(&description.node) => {
+            _ if description.replicas > 0 && is_informed => {
                 return Err(format!("the decommission of node {node} was cancelled").into());
             }
             _ => {}
