@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -46,7 +46,8 @@ pub(super) struct Connection {
     pub(super) worker: usize,
     /// Whether a call has passed the check of tokens. Other connections cannot keep their place.
     is_trusted: AtomicBool,
-    /// The token of that call.
+    /// The generation of secrets in which a call has last passed, and the token of its first one.
+    trusted_in: AtomicU64,
     trusted_for: Mutex<Option<HeaderValue>>,
     certificate: OnceLock<Certificate>,
     endless_calls: Arc<Semaphore>,
@@ -66,6 +67,7 @@ impl Connection {
             peer,
             worker,
             is_trusted: false.into(),
+            trusted_in: 0.into(),
             trusted_for: Mutex::default(),
             certificate: OnceLock::new(),
             endless_calls,
@@ -74,8 +76,13 @@ impl Connection {
 
     /// Who makes a call with this header.
     pub(super) fn identify(&self, authorization: Option<&HeaderValue>) -> tonic::Result<Identity> {
+        let generation = self.transport.access.generation();
         let identity = self.transport.access.identify(authorization, self.certificate.get())?;
-        if !self.is_trusted.load(Ordering::Relaxed) {
+        // A gateway's connection carries many users, and must outlast the revocation of its first.
+        if !self.is_trusted.load(Ordering::Relaxed)
+            || self.trusted_in.load(Ordering::Relaxed) != generation
+        {
+            self.trusted_in.store(generation, Ordering::Relaxed);
             *lock(&self.trusted_for) = authorization.cloned();
             self.is_trusted.store(true, Ordering::Relaxed);
         }

@@ -149,7 +149,11 @@ fn write(rights: &Rights, namespace: i32, write: &v1::Write) -> Result<()> {
     let operation = Operation::try_from(*operation)
         .map_err(|_| Reason::Invalid.status(format!("there is no operation {operation}")))?;
     match operation {
-        Operation::ClearRange => rights.check_range(Write, namespace, key, end.as_deref()),
+        // It reads the range: its outcome tells whether that has keys, and so would spell them out.
+        Operation::ClearRange => {
+            rights.check_range(Write, namespace, key, end.as_deref())?;
+            rights.check_range(Read, namespace, key, end.as_deref())
+        }
         // Only the bytes before the stamp are certain.
         Operation::SetVersionstampedKey => {
             let certain = key.get(..*stamp_offset as usize).unwrap_or(key);

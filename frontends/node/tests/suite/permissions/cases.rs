@@ -10,7 +10,7 @@ use super::user;
 use crate::support::{commit, default, write};
 
 /// The rights that a refusal may name, and the users who get none.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Needs(pub(super) &'static str, pub(super) &'static str);
 
 const NOTHING: Needs = Needs("", "nobody reader writer owner neighbour auditor analyst admin");
@@ -139,7 +139,8 @@ impl Cases {
             );
             let writes =
                 vec![Write { end: range().end, ..write(Operation::ClearRange, begin, "") }];
-            self.add_commit(CommitRequest { namespace, writes, ..default() }, writing);
+            let needs = if writing == WRITE { BOTH } else { writing };
+            self.add_commit(CommitRequest { namespace, writes, ..default() }, needs);
         }
     }
 

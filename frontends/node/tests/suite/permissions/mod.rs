@@ -93,12 +93,12 @@ async fn outcome(raw: &Raw, case: &Case, token: &str) -> Result<()> {
 }
 
 /// Returns the number of denials.
-async fn run_all_cases(address: SocketAddr) -> u64 {
+async fn run_all_cases(address: SocketAddr, names: &str) -> u64 {
     let mut denials = 0;
     for case in Cases::new().all {
         let raw = Raw::to(address).await;
         let Needs(rights, allowed) = case.needs;
-        for name in cases::users().iter().map(|user| &*user.name).chain(["root"]) {
+        for name in names.split(' ') {
             let is_allowed = name == "root" || allowed.split(' ').any(|it| it == name);
             let Err(status) = outcome(&raw, &case, name).await else {
                 assert!(is_allowed, "{name} may make {case:?}");
@@ -143,7 +143,8 @@ fn every_method_of_the_descriptor_has_a_case() {
 #[tokio::test]
 async fn every_call_needs_its_rights_on_one_machine() {
     let served = serve(&with_users(LSM));
-    assert_eq!(run_all_cases(served.address()).await, served.metric(DENIALS));
+    let names = "nobody reader writer owner neighbour auditor analyst admin root";
+    assert_eq!(run_all_cases(served.address(), names).await, served.metric(DENIALS));
     let raw = Raw::to(served.address()).await;
     for version in ["v1", "v1alpha"] {
         let path = format!("/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo");
@@ -167,7 +168,7 @@ async fn every_call_needs_its_rights_in_a_cluster_whose_hints_show_no_foreign_ke
     let owner = client(address, "owner").await;
     owner.clear_range(KeyRange::half_open(b"a/key", b"")).await.unwrap();
     assert_eq!(root.get("b/key").await.unwrap().unwrap(), "kept");
-    run_all_cases(address).await;
+    run_all_cases(address, "owner auditor admin").await;
 
     root.split_at("a/own").await.unwrap();
     root.split_at("c/secret").await.unwrap();
@@ -224,7 +225,7 @@ async fn neither_a_conflict_nor_an_id_tells_of_the_commits_of_others() {
         CommitRequest { read_timestamp, ..commit(vec![clear, write(Operation::Set, "a/key", "")]) };
     let call = Call { id: 1, request: Some(call::Request::Commit(request.clone())) };
     let calls = Calls { calls: vec![call] };
-    for (token, sees_key) in [("root", true), ("writer", false)] {
+    for (token, sees_key) in [("root", true), ("owner", false)] {
         let status = send(token, &request).await.unwrap_err();
         assert_eq!(Reason::of(&status), Reason::Conflict);
         assert_eq!(status.message().contains("secret"), sees_key, "{status:?}");

@@ -67,16 +67,21 @@ async fn a_request_is_judged_when_it_arrives_and_not_when_its_stream_was_opened(
 }
 
 #[tokio::test]
-async fn a_revoked_connection_loses_its_place() {
+async fn a_revoked_connection_loses_its_place_unless_it_carries_another_caller() {
     let mut config = with_users("memory:");
     config.stall_timeout = Duration::from_millis(500);
     let served = serve(&config);
-    let _clients =
-        [client(served.address(), "root").await, client(served.address(), "owner").await];
-    assert_eq!(served.metric("node_connections"), 2);
+    let shared = Raw::to(served.address()).await;
+    shared.call("Node/Status", "owner", &()).end().await.unwrap();
+    let mut watch =
+        shared.call("Node/Watch", "root", &WatchRequest { key: "key".into(), ..default() });
+    watch.chunk().await.unwrap();
+    let _revoked = client(served.address(), "owner").await;
     config.users.clear();
     served.node.reload_secrets(&config).unwrap();
-    until(&|| served.metric("node_connections") == 1).await;
+    until(&|| served.metric("node_connections") <= 1).await;
+    client(served.address(), "root").await.set("key", "new").await.unwrap();
+    assert_eq!(watch.answer::<WatchResponse>().await.unwrap().value.unwrap(), "new");
 }
 
 #[tokio::test]
