@@ -18,7 +18,7 @@ use crate::discovery::{Leads, introduce};
 use crate::founding::{CONTACTS_KEY, IDENTITY_KEY, join, refusal};
 use crate::gossip::Gossip;
 use crate::metadata::{Maps, Officers, UNKNOWN_REQUEST};
-use crate::peers::{self, Dialer, ELECTION_TIME, Handler, Peers, Service, VERSIONS};
+use crate::peers::{self, Dialer, ELECTION_TIME, Handler, Keyring, Peers, Service, VERSIONS};
 use crate::raft::{Admit, check_log_exists};
 use crate::retirement::check_not_removed;
 use crate::store::Store;
@@ -144,7 +144,8 @@ impl Config {
 
     pub(crate) fn dialer(&self) -> Result<Arc<Dialer>> {
         let network = Arc::clone(&self.network);
-        let dialer = Dialer { network, security: self.security.clone(), versions: VERSIONS };
+        let keyring = Keyring::new(self.security.clone())?;
+        let dialer = Dialer { network, keyring, versions: VERSIONS };
         self.seeds.iter().chain([&self.member.peer_address]).try_for_each(|it| dialer.check(it))?;
         Ok(Arc::new(dialer))
     }
@@ -266,7 +267,7 @@ impl Cluster {
     /// Starts the replicas, and serves the other nodes. `stored` are the program's machines.
     ///
     /// # Errors
-    /// Those of the engine; `InvalidArgument` for bad certificates.
+    /// Those of the engine.
     pub async fn run(
         self: &Arc<Self>,
         application: Arc<dyn Application>,
@@ -284,12 +285,23 @@ impl Cluster {
         tokio::spawn(Arc::clone(&self.maps).follow());
         let cluster = Arc::clone(self);
         tokio::spawn(async move { cluster.retire_when_due().await });
-        peers::serve(Arc::clone(&self.peers), self.handler(application), incoming)
+        peers::serve(Arc::clone(&self.peers), self.handler(application), incoming);
+        Ok(())
     }
 
     /// This node.
     pub fn id(&self) -> NodeId {
         self.peers.id()
+    }
+
+    /// Takes other tokens and certificates. The node's own links are opened again with them, and
+    /// lose no call. The links of callers whose token or authority is gone are closed.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for certificates that would not work, and for a change that turns TLS on
+    /// or off or removes all tokens. The old secrets then stay.
+    pub fn replace_security(&self, security: Security) -> Result<()> {
+        self.peers.replace_security(security)
     }
 
     /// The id of the cluster.

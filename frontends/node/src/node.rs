@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread::{JoinHandle, available_parallelism};
 use std::time::Duration;
 
-use ferrokit_cluster::Tcp;
+use ferrokit_cluster::{Security, Tcp};
 use ferrokit_engine::{Error, ErrorKind, Result, block_on};
 use ferrokit_storage::{Host, IoBackend};
 
@@ -188,6 +188,10 @@ impl Node {
     pub fn reload_secrets(&self, config: &Config) -> Result<()> {
         config.check()?;
         let secrets = self.access.prepare(config)?;
+        if let Some(membership) = &self.membership {
+            let ClusterConfig { tokens, tls, .. } = config.cluster.clone().unwrap_or_default();
+            membership.ranges.replace_security(Security { tokens, tls })?;
+        }
         self.access.replace(secrets);
         Ok(())
     }

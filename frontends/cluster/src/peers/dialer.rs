@@ -9,11 +9,11 @@ use hyper_util::rt::TokioIo;
 use prost::Message;
 use tonic::codegen::http::Uri;
 use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, ServerTlsConfig};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request, Status, Streaming};
 
 use super::meter::Meter;
-use super::{CallError, Network};
+use super::{CallError, Keyring, Network};
 use crate::wire::peer_client::PeerClient;
 use crate::wire::{Frames, Hello};
 
@@ -50,16 +50,11 @@ pub struct PeerTls {
 
 pub(crate) struct Dialer {
     pub(crate) network: Arc<dyn Network>,
-    pub(crate) security: Security,
+    pub(crate) keyring: Keyring,
     pub(crate) versions: RangeInclusive<u32>,
 }
 
 impl PeerTls {
-    pub(super) fn server(&self) -> ServerTlsConfig {
-        let authorities = Certificate::from_pem(&self.ca_pem);
-        ServerTlsConfig::new().identity(self.identity()).client_ca_root(authorities)
-    }
-
     fn client(&self, host: &str) -> ClientTlsConfig {
         let authorities = Certificate::from_pem(&self.ca_pem);
         let name = host.trim_matches(['[', ']']);
@@ -103,7 +98,7 @@ impl Dialer {
         let oldest_version = *self.versions.start();
         let newest_version = *self.versions.end();
         put_hello(request.metadata_mut(), &Hello { oldest_version, newest_version, ..hello });
-        if let Some(token) = self.security.tokens.first() {
+        if let Some(token) = self.keyring.current().security.tokens.first() {
             let mut token = MetadataValue::from_bytes(token.as_bytes());
             token.set_sensitive(true);
             request.metadata_mut().insert_bin(TOKEN_HEADER, token);
@@ -114,14 +109,15 @@ impl Dialer {
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, String> {
-        let scheme = if self.security.tls.is_some() { "https" } else { "http" };
+        let keys = self.keyring.current();
+        let scheme = if keys.security.tls.is_some() { "https" } else { "http" };
         let uri = format!("{scheme}://{address}").parse::<Uri>().ok();
         let uri = uri.filter(|uri| uri.port().is_some() && uri.path() == "/");
         let uri = uri.ok_or_else(|| format!("the address {address:?} is not HOST:PORT"))?;
         let endpoint = Endpoint::from(uri.clone())
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES);
-        let Some(tls) = &self.security.tls else { return Ok(endpoint) };
+        let Some(tls) = &keys.security.tls else { return Ok(endpoint) };
         let config = tls.client(uri.host().unwrap_or_default());
         endpoint.tls_config(config).map_err(|error| format!("peer TLS: {}", cause(&error)))
     }

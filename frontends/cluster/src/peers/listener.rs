@@ -8,21 +8,23 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_engine::{Error, Result};
+use ferrokit_tls::shown::ShownCertificate;
+use ferrokit_tls::with_advice;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::BoxStream;
-use subtle::{Choice, ConstantTimeEq};
+use futures_util::stream::{BoxStream, abortable};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep, timeout};
+use tokio_rustls::TlsAcceptor;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Server;
-use tonic::transport::server::{Connected, TlsConnectInfo};
+use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
 use super::dialer::{
-    FRAME_BYTES, MESSAGE_BYTES_MAX, REMOVED, TOKEN_HEADER, WINDOW_BYTES, cause, hello_in, put_hello,
+    FRAME_BYTES, MESSAGE_BYTES_MAX, REMOVED, TOKEN_HEADER, WINDOW_BYTES, hello_in, put_hello,
 };
+use super::keyring::Credentials;
 use super::meter::Meter;
 use super::outbox::Outbox;
 use super::tunnel::splice;
@@ -66,38 +68,38 @@ struct Accepted {
 struct Connection {
     is_trusted: Arc<AtomicBool>,
     meter: Arc<Meter>,
+    certificate: Option<Arc<ShownCertificate>>,
 }
 
 pub(crate) fn removal_notice(node: NodeId) -> String {
     format!("node {node} {WAS_REMOVED}: to use the machine again, let it join with an empty store")
 }
 
-pub(crate) fn serve(peers: Arc<Peers>, handler: Handler, incoming: Incoming) -> Result<()> {
-    let mut server = Server::builder()
+pub(crate) fn serve(peers: Arc<Peers>, handler: Handler, incoming: Incoming) {
+    let server = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)
         .max_concurrent_streams(1);
-    if let Some(tls) = &peers.dialer.security.tls {
-        let invalid = |error| Error::invalid("cluster", format!("peer TLS: {}", cause(&error)));
-        server = server.tls_config(tls.server()).map_err(invalid)?;
-    }
+    let dialer = Arc::clone(&peers.dialer);
     let service = PeerServer::new(Listener { peers, handler });
     let service = service.max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let incoming = incoming.map(|socket| {
-        let connection = Connection::default();
-        io::Result::Ok(Accepted {
-            socket: Box::new(Arc::clone(&connection.meter).attach(socket)),
-            connection,
-            probation: Box::pin(sleep(PROBATION)),
+    // A silent caller must not hold up others. Its probation ends its handshake.
+    let incoming = incoming
+        .map(move |socket| Accepted::new(socket, dialer.keyring.current().acceptor.clone()))
+        .buffer_unordered(usize::MAX)
+        .filter(|accepted| {
+            if let Err(error) = accepted {
+                tracing::debug!(error = with_advice(error), "the handshake of a peer has failed");
+            }
+            std::future::ready(accepted.is_ok())
         })
-    });
+        .boxed();
     tokio::spawn(async move {
         if let Err(error) = server.serve_with_incoming(service, incoming).await {
             tracing::error!(%error, "peers are no longer accepted");
         }
     });
-    Ok(())
 }
 
 #[async_trait]
@@ -108,25 +110,36 @@ impl Peer for Listener {
         &self,
         request: Request<Streaming<Frames>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        let admitted = self.admit(request.metadata());
+        let connection: Connection = request.extensions().get().cloned().unwrap_or_default();
+        let token = request.metadata().get_bin(TOKEN_HEADER).and_then(|it| it.to_bytes().ok());
+        let credentials =
+            Credentials { token: token.unwrap_or_default(), certificate: connection.certificate };
+        let admitted = self.admit(&credentials, request.metadata());
         let (hello, version) = admitted.inspect_err(|status| {
             tracing::debug!(error = status.message(), "a peer was refused")
         })?;
         if hello.node != 0 {
             self.peers.note_greeting(&hello);
         }
-        let extensions = request.extensions();
-        let behind_tls =
-            extensions.get::<TlsConnectInfo<Connection>>().map(TlsConnectInfo::get_ref);
-        let connection = behind_tls.or(extensions.get()).cloned().unwrap_or_default();
         let incoming = request.into_inner();
         let (outgoing, work) = match hello.onward.is_empty() {
             true => self.accept_link(hello.node, incoming, connection.meter),
             false => self.accept_tunnel(&hello, incoming).await?,
         };
         connection.is_trusted.store(true, Ordering::Relaxed);
+        let (outgoing, sending) = abortable(outgoing);
+        let mut work = tokio::spawn(work);
+        let dialer = Arc::clone(&self.peers.dialer);
         tokio::spawn(async move {
-            work.await;
+            tokio::select! {
+                biased;
+                _ = &mut work => {}
+                () = dialer.keyring.revocation(&credentials) => {
+                    tracing::warn!(node = hello.node, "a link is closed, since its secret is revoked");
+                    work.abort();
+                    sending.abort();
+                }
+            }
             connection.is_trusted.store(false, Ordering::Relaxed);
         });
 
@@ -140,10 +153,12 @@ impl Peer for Listener {
 
 impl Listener {
     /// Returns the caller's greeting, and the newest version that both speak.
-    fn admit(&self, metadata: &MetadataMap) -> Result<(Hello, u32), Status> {
-        if !self.has_token(metadata) {
-            return Err(Status::unauthenticated("the cluster token is missing or wrong"));
-        }
+    fn admit(
+        &self,
+        credentials: &Credentials,
+        metadata: &MetadataMap,
+    ) -> Result<(Hello, u32), Status> {
+        self.peers.dialer.keyring.current().admit(credentials).map_err(Status::unauthenticated)?;
         let hello = hello_in(metadata)?;
         let versions = &self.peers.dialer.versions;
         let version = hello.newest_version.min(*versions.end());
@@ -173,15 +188,6 @@ impl Listener {
     /// A removed node still takes visits, and tells other removed nodes what it knows.
     fn serves(&self, caller: NodeId) -> bool {
         !self.peers.retirement.initialized() || caller == 0 && self.peers.was_removed()
-    }
-
-    /// The time of the comparison depends only on the lengths of the tokens.
-    fn has_token(&self, metadata: &MetadataMap) -> bool {
-        let tokens = &self.peers.dialer.security.tokens;
-        let given = metadata.get_bin(TOKEN_HEADER).and_then(|value| value.to_bytes().ok());
-        let given = given.unwrap_or_default();
-        let matches = tokens.iter().map(|token| token.as_bytes().ct_eq(&given));
-        tokens.is_empty() || matches.fold(Choice::from(0), |a, b| a | b).into()
     }
 
     fn accept_link(&self, from: NodeId, calls: Streaming<Frames>, meter: Arc<Meter>) -> Exchange {
@@ -263,6 +269,21 @@ async fn send_receipts(meter: &Meter, outbox: &Outbox) {
             Err(_) => {}
         }
         sleep(RECEIPT_PERIOD).await;
+    }
+}
+
+impl Accepted {
+    async fn new(socket: Box<dyn Socket>, tls: Option<TlsAcceptor>) -> io::Result<Self> {
+        let mut connection = Connection::default();
+        let probation = Box::pin(sleep(PROBATION));
+        let mut socket: Box<dyn Socket> = Box::new(Arc::clone(&connection.meter).attach(socket));
+        if let Some(tls) = tls {
+            let stream = timeout(PROBATION, tls.accept(socket)).await??;
+            let chain = stream.get_ref().1.peer_certificates();
+            connection.certificate = chain.and_then(ShownCertificate::new).map(Arc::new);
+            socket = Box::new(stream);
+        }
+        Ok(Self { socket, connection, probation })
     }
 }
 

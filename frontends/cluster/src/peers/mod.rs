@@ -3,6 +3,7 @@
 
 mod detours;
 mod dialer;
+mod keyring;
 mod link;
 mod listener;
 mod meter;
@@ -24,6 +25,7 @@ use tokio::sync::{SetOnce, watch};
 use self::detours::Reach;
 pub(crate) use self::dialer::{Dialer, VERSIONS};
 pub use self::dialer::{PeerTls, Security};
+pub(crate) use self::keyring::Keyring;
 pub(crate) use self::link::Link;
 use self::link::Route;
 pub(crate) use self::listener::{

@@ -9,7 +9,7 @@ use super::*;
 fn dialer(tokens: &[&str], versions: RangeInclusive<u32>) -> Arc<Dialer> {
     let security =
         Security { tokens: tokens.iter().map(|token| (*token).into()).collect(), tls: None };
-    Arc::new(Dialer { network: Arc::new(Tcp), security, versions })
+    Arc::new(Dialer { network: Arc::new(Tcp), keyring: Keyring::new(security).unwrap(), versions })
 }
 
 /// Node 1 of the cluster "c", which has removed node 9. It echoes calls that have memory of their own.
@@ -22,7 +22,7 @@ async fn listen(dialer: Arc<Dialer>) -> String {
     let echo: Handler = Arc::new(|_, _, body| {
         Box::pin(async { body.is_unique().then_some(body).ok_or("shared".into()) })
     });
-    serve(Arc::new(peers), echo, Tcp::incoming(listener)).unwrap();
+    serve(Arc::new(peers), echo, Tcp::incoming(listener));
     address
 }
 

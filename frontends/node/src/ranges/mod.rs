@@ -82,6 +82,13 @@ impl Ranges {
         self.0.cluster.id()
     }
 
+    pub(crate) fn replace_security(
+        &self,
+        security: ferrokit_cluster::Security,
+    ) -> ferrokit_engine::Result<()> {
+        self.0.cluster.replace_security(security)
+    }
+
     /// Gives the leaders here up to `time` to hand over.
     pub(crate) async fn hand_over(&self, time: Duration) {
         self.0.cluster.drain(time).await;

@@ -12,12 +12,14 @@ mod hostile;
 mod idempotence;
 mod isolation;
 mod lifecycle;
+mod members;
 mod permissions;
 mod pipeline;
 mod process;
 mod program;
 mod relay;
 mod reload;
+mod rotation;
 mod support;
 mod transactions;
 #[path = "../workload/mod.rs"]
