@@ -55,6 +55,10 @@ pub(super) struct Pulse {
     receivers: Mutex<BTreeMap<NodeId, watch::Sender<u64>>>,
     /// The version and the time of each node's last pulse. Locked before `heard`.
     arrivals: Mutex<BTreeMap<NodeId, (u64, Instant)>>,
+    /// How often each node's claims have lapsed. That changes the epoch which it sees, so its leaders
+    /// send heartbeats. After a standstill, an idle one would otherwise never learn that it was
+    /// replaced, and would keep a new replica of its group from its node.
+    lapses: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl Heard {
@@ -90,6 +94,7 @@ impl Pulse {
             draining: Mutex::default(),
             receivers: Mutex::default(),
             arrivals: Mutex::default(),
+            lapses: Mutex::default(),
         });
         tokio::spawn(Arc::clone(&pulse).expire_claims());
         pulse
@@ -154,7 +159,9 @@ impl Pulse {
         }
         let is_draining =
             lock(&self.draining).contains(&self.peers.id()) || self.hangs_since.borrow().is_some();
-        PulseAnswer { version, epoch: self.epoch.load(Ordering::Relaxed), is_draining }
+        let lapses = lock(&self.lapses).get(&from).copied().unwrap_or(0);
+        let epoch = self.epoch.load(Ordering::Relaxed).wrapping_add(lapses);
+        PulseAnswer { version, epoch, is_draining }
     }
 
     fn next_version(&self) -> u64 {
@@ -252,12 +259,45 @@ impl Pulse {
             let oldest = lock(&self.arrivals).values().map(|(_, time)| *time).min();
             sleep_until(oldest.unwrap_or_else(Instant::now) + self.election_time).await;
             let mut arrivals = lock(&self.arrivals);
-            arrivals.retain(|_, (_, time)| time.elapsed() < self.election_time);
+            arrivals.retain(|node, (_, time)| {
+                let has_lapsed = time.elapsed() >= self.election_time;
+                if has_lapsed {
+                    *lock(&self.lapses).entry(*node).or_default() += 1;
+                }
+                !has_lapsed
+            });
             self.heard.send_if_modified(|Heard(heard)| {
                 let before = heard.len();
                 heard.retain(|node, _| arrivals.contains_key(node));
                 heard.len() < before
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrokit_engine::Env;
+
+    use super::*;
+    use crate::peers::{Dialer, ELECTION_TIME, Keyring, Security, Tcp, VERSIONS};
+    use crate::wire::{Contacts, Identity};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_node_whose_claims_have_lapsed_sees_a_new_epoch() {
+        let keyring = Keyring::new(Security::default()).unwrap();
+        let dialer = Arc::new(Dialer { network: Arc::new(Tcp), keyring, versions: VERSIONS });
+        let peers = Peers::new(Identity::default(), String::new(), Contacts::default(), dialer);
+        let pulse = Pulse::start(Arc::new(peers), &*Env::system().random);
+        let beat = |node, claims| pulse.receive(node, wire::Pulse { version: 1, claims }).epoch;
+        let steady = beat(1, Some(Claims::default()));
+        let before = beat(2, Some(Claims::default()));
+        for _ in 0..3 {
+            sleep(ELECTION_TIME / 2).await;
+            assert_eq!(beat(1, None), steady);
+        }
+        let after = beat(2, None);
+        assert_ne!(after, before);
+        assert_eq!(beat(2, Some(Claims::default())), after);
     }
 }
