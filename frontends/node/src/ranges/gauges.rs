@@ -27,6 +27,10 @@ impl Context {
     }
 
     pub(super) fn gauges(&self) -> Vec<(&'static str, f64)> {
+        // Nobody answers a retired node, so it would report a sound cluster as dead.
+        if self.cluster.retirement().is_some() {
+            return Vec::new();
+        }
         let liveness = self.cluster.liveness().borrow().clone();
         let nodes_in = |condition| liveness.values().filter(|it| **it == condition).count();
         let members = self.catalog().members();

@@ -227,6 +227,7 @@ fn removed_nodes_tell_each_other_refuse_clients_and_remember_it() {
     for node in 0..2 {
         refusals.push(get(world, node, "a").unwrap_err());
         refusals.push(set(world, node, "a", "lost").unwrap_err());
+        assert!(world.nodes.running(node).unwrap().ranges.0.gauges().is_empty());
         let reports = world.nodes.running(node).unwrap().ranges.0.cluster.groups().reports();
         assert!(reports.iter().all(|report| !report.is_leader));
     }
