@@ -41,6 +41,8 @@ impl Ranges {
         for range in &affected {
             tracing::warn!(
                 range = range.id,
+                start = ?range.start,
+                end = ?range.end,
                 has_lost_majority = range.has_lost_majority,
                 "the recovery may affect a range"
             );
