@@ -11,7 +11,7 @@ use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::{Limits, Reason};
 use ferrokit_transact::RetryPolicy;
 use tokio::time::{sleep, timeout};
-use tonic::{ConnectError, Status};
+use tonic::{Code, ConnectError, Status};
 
 use crate::addresses::{Addresses, Candidate};
 use crate::error::{Error, ErrorKind, Result, causes};
@@ -164,9 +164,10 @@ impl Pool {
     }
 
     /// Turns away from a node, if the reason of a failure lies with it.
-    fn reconsider(&self, link: &Arc<Link>, reason: Reason) {
+    fn reconsider(&self, link: &Arc<Link>, status: &Status) {
+        let reason = Reason::of(status);
         let now = self.env.clock.monotonic();
-        if reason == Reason::Draining {
+        if reason == Reason::Draining || status.code() == Code::DeadlineExceeded {
             lock(&self.addresses).set_aside(&link.address, now);
         }
         if matches!(
@@ -181,9 +182,8 @@ impl Pool {
     }
 
     fn note_failure(&self, link: &Arc<Link>, status: Status, progress: &mut Progress) -> Error {
-        let reason = Reason::of(&status);
-        self.reconsider(link, reason);
-        match reason {
+        self.reconsider(link, &status);
+        match Reason::of(&status) {
             // These hold for all copies of a commit, also for those still on their way.
             Reason::Conflict | Reason::TooOld => progress.applied_by = None,
             Reason::Unspecified if progress.effect != Effect::None && was_connected(&status) => {
@@ -234,7 +234,7 @@ impl Pool {
         self.learn_members(&link).await;
         // A removed node still names members, but hears of no further changes.
         if let Err(status) = within(self.options.request_timeout, link.status()).await {
-            self.reconsider(&link, Reason::of(&status));
+            self.reconsider(&link, &status);
         }
     }
 

@@ -10,8 +10,9 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import grpc
 import pytest
-from gateway import DRAINING, Gateway
+from gateway import DRAINING, Gateway, Refusal
 from node_process import Node
 
 import ferrokit
@@ -114,6 +115,18 @@ def test_the_given_address_serves_while_the_advertised_one_is_silent(
     assert len(gateway.refusals["Get"]) == 1
     client.close()
     wait_until(lambda: all(it.name != "ferrokit-members" for it in threading.enumerate()))
+
+
+def test_the_given_address_is_tried_last_after_a_timeout(
+    cluster: Cluster, connect: Connect, start_gateway: Callable[[Node], Gateway]
+) -> None:
+    proxy = cluster.add_proxy("proxy")
+    gateway = start_gateway(proxy)
+    client = connect(gateway, members_period=0.05)
+    wait_until(lambda: client.members() == [proxy.address])
+    gateway.refusals["Get"] = [Refusal(grpc.StatusCode.DEADLINE_EXCEEDED, None)] * 2
+    assert client.get(b"k") is None
+    assert len(gateway.refusals["Get"]) == 1
 
 
 def test_only_a_current_list_takes_members_away() -> None:

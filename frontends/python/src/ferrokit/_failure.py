@@ -42,6 +42,7 @@ class Failure:
     needs_reconnect: bool
     is_referral: bool = False
     """The node has said to ask another."""
+    is_timeout: bool = False
 
     @classmethod
     def of(cls, rpc_error: grpc.RpcError) -> "Failure":
@@ -60,6 +61,7 @@ class Failure:
             may_have_effect=reason in _REASONS_WITH_UNKNOWN_EFFECT,
             needs_reconnect=reason in _REASONS_TO_RECONNECT,
             is_referral=reason == "REASON_DRAINING",
+            is_timeout=rpc_error.code() is grpc.StatusCode.DEADLINE_EXCEEDED,
         )
 
 

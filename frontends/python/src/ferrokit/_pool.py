@@ -53,7 +53,7 @@ class Pool:
 
     def note_failure(self, link: Link, failure: Failure) -> None:
         """Sends no more calls to a node in trouble. Those of other threads may get answers."""
-        if failure.is_referral:
+        if failure.is_referral or failure.is_timeout:
             self.addresses.set_aside(link.address)
         with self._lock:
             if failure.needs_reconnect and self._current is link:
