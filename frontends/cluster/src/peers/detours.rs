@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -57,13 +56,14 @@ impl Peers {
         }
     }
 
-    /// Begins to look after a node, unless that is under way.
-    pub(super) fn doubt(self: &Arc<Self>, node: NodeId) {
+    /// Begins to look after a node, unless that is under way. The link of `class` has failed. It is
+    /// the one to try again, since a firewall may keep the other connections and refuse new ones.
+    pub(super) fn doubt(self: &Arc<Self>, node: NodeId, class: Class) {
         if let Entry::Vacant(vacancy) = lock(&self.reach).entry(node)
             && !planted::is(Fault::NoRelay)
         {
             vacancy.insert(Reach::Doubtful);
-            self.runtime.spawn(Arc::clone(self).look_after(node));
+            self.runtime.spawn(Arc::clone(self).look_after(node, class));
         }
     }
 
@@ -74,12 +74,14 @@ impl Peers {
         if self.is_lost(node) {
             return Err(format!("node {node} does not answer"));
         }
-        self.ping(node, self.election_time / 2).await.map_err(|error| error.to_string())?;
+        let time = self.election_time / 2;
+        let ping = self.call_in(node, Class::Control, Service::Ping, Bytes::new(), time);
+        ping.await.map_err(|error| error.to_string())?;
         Ok(encode(&Path { nodes: self.path_to(node) }))
     }
 
-    async fn look_after(self: Arc<Self>, node: NodeId) {
-        while let Some(path) = self.search(node).await {
+    async fn look_after(self: Arc<Self>, node: NodeId, class: Class) {
+        while let Some(path) = self.search(node, class).await {
             tracing::warn!(node, ?path, "the link to a node is cut; its calls take a detour");
             self.reroute(node, Reach::Detour(path));
             tokio::select! {
@@ -95,7 +97,7 @@ impl Peers {
     }
 
     /// `None` once the node answers by its own link, or is removed.
-    async fn search(self: &Arc<Self>, node: NodeId) -> Option<Vec<NodeId>> {
+    async fn search(self: &Arc<Self>, node: NodeId, class: Class) -> Option<Vec<NodeId>> {
         for round in (0..).take_while(|_| !self.is_removed(node)) {
             let inquiry = async {
                 // Most failed links are simply opened again.
@@ -104,7 +106,7 @@ impl Peers {
             };
             let path = tokio::select! {
                 biased;
-                () = self.await_answer(node) => return None,
+                () = self.await_answer(node, class) => return None,
                 path = inquiry => path,
             };
             if path.is_some() {
@@ -140,17 +142,27 @@ impl Peers {
         Some([self.path_to(relay), onward.nodes].concat())
     }
 
-    /// A rejection counts, since it would be the same on any path.
-    async fn await_answer(self: &Arc<Self>, node: NodeId) {
-        while let Err(CallError::NotTaken(_) | CallError::Lost(_)) =
-            self.ping(node, 2 * self.election_time).await
-        {
+    /// A rejection counts, since it would be the same on any path. So does any byte on an open link,
+    /// since the ping may wait behind data.
+    async fn await_answer(self: &Arc<Self>, node: NodeId, class: Class) {
+        while let Ok(link) = self.link(node, class) {
+            let heard = link.bytes_heard();
+            let answer = link.call(Service::Ping, Bytes::new(), self.election_time / 2).await;
+            let is_heard = link.greeting().is_some() && link.bytes_heard() != heard;
+            if is_heard || matches!(answer, Err(CallError::Rejected(_))) {
+                return;
+            }
             sleep(REST).await;
         }
     }
 
+    /// Also ends when this node has retired, or the other is removed.
     async fn await_silence(self: &Arc<Self>, node: NodeId) {
-        while timeout(2 * self.election_time, self.await_answer(node)).await.is_ok() {
+        let time = self.connect_time(&self.path_to(node));
+        while self.check_not_retired().is_ok()
+            && !self.is_removed(node)
+            && timeout(time, self.await_answer(node, Class::Control)).await.is_ok()
+        {
             sleep(self.election_time / 2).await;
         }
     }
@@ -168,10 +180,6 @@ impl Peers {
                 return;
             }
         }
-    }
-
-    async fn ping(self: &Arc<Self>, node: NodeId, time: Duration) -> Result<Bytes, CallError> {
-        self.call_in(node, Class::Control, Service::Ping, Bytes::new(), time).await
     }
 
     fn is_lost(&self, node: NodeId) -> bool {

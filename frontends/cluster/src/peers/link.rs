@@ -29,7 +29,8 @@ type Answer = Result<Bytes, CallError>;
 pub(super) struct Route {
     pub(super) network: Arc<dyn Network>,
     pub(super) address: String,
-    /// After so long without a message the link sends a ping. Connecting may take twice as long.
+    pub(super) connect_time: Duration,
+    /// After so long without a message the link sends a ping.
     pub(super) ping_period: Duration,
 }
 
@@ -71,7 +72,7 @@ impl Link {
         let network = Arc::clone(&dialer.network);
         Self::open_on(
             dialer,
-            Route { network, address, ping_period: ELECTION_TIME },
+            Route { network, address, connect_time: 2 * ELECTION_TIME, ping_period: ELECTION_TIME },
             hello,
             removal,
         )
@@ -83,14 +84,14 @@ impl Link {
         hello: Hello,
         removal: Arc<SetOnce<String>>,
     ) -> Arc<Self> {
-        let Route { network, address, ping_period } = route;
+        let Route { network, address, connect_time, ping_period } = route;
         let link = Arc::new(Self::default());
         let running = Arc::clone(&link);
         let dialer = Arc::clone(dialer);
         tokio::spawn(async move {
             let calls = Arc::clone(&running.outbox).stream();
             let dial = dialer.dial(network, &address, hello, calls, Arc::clone(&running.meter));
-            let dialed = timeout(2 * ping_period, dial).await;
+            let dialed = timeout(connect_time, dial).await;
             let error = match dialed.unwrap_or_else(|_| Err(Status::unavailable("no answer"))) {
                 Ok((greeting, answers)) => {
                     running.greeting.get_or_init(|| greeting);

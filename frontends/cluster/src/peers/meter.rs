@@ -21,7 +21,7 @@ pub(super) struct Meter {
 }
 
 /// What a time limit allows for so many bytes.
-pub(crate) fn transfer_time(bytes: usize) -> Duration {
+pub(crate) const fn transfer_time(bytes: usize) -> Duration {
     Duration::from_nanos(NANOS_PER_BYTE_MAX.saturating_mul(bytes as u64))
 }
 

@@ -178,7 +178,7 @@ impl Peers {
         let heard = link.bytes_heard();
         let answer = link.call(service, body, time).await;
         if answer.is_err() && link.bytes_heard() == heard {
-            self.doubt(node);
+            self.doubt(node, class);
         }
         answer
     }
@@ -265,15 +265,25 @@ impl Peers {
         path: Vec<NodeId>,
     ) -> Result<Arc<Link>, CallError> {
         self.check_not_retired()?;
+        let connect_time = self.connect_time(&path);
         let network = match path.len() {
             1 => Arc::clone(&self.dialer.network),
             _ => Arc::new(Tunnel { peers: Arc::clone(self), path }),
         };
-        let route =
-            Route { network, address: self.address_of(node)?, ping_period: self.patience(1) };
+        let route = Route {
+            network,
+            address: self.address_of(node)?,
+            connect_time,
+            ping_period: self.patience(1),
+        };
         // The link must outlive the runtime of a caller.
         let _context = self.runtime.enter();
         Ok(Link::open_on(&self.dialer, route, self.hello(node), Arc::clone(&self.retirement)))
+    }
+
+    /// Each relay adds a handshake.
+    fn connect_time(&self, path: &[NodeId]) -> Duration {
+        self.patience(3 + path.len() as u32) / 2
     }
 
     fn take_links(&self, node: NodeId) -> Vec<Arc<Link>> {

@@ -17,6 +17,7 @@ use super::replica::{Raft, Replica};
 use super::staging::Staged;
 use super::types::{self, Vote};
 use crate::NodeId;
+use crate::peers::transfer_time;
 use crate::wire::raft_request::Request;
 use crate::wire::raft_response::Verdict;
 use crate::wire::{Append, Candidacy, ImageStep, RaftRequest, RaftResponse};
@@ -24,8 +25,8 @@ use crate::wire::{Append, Candidacy, ImageStep, RaftRequest, RaftResponse};
 /// The first calls of a new group come while its other replicas are being made. They wait so long.
 const BIRTH_TIME: Duration = Duration::from_millis(300);
 const BIRTH_PERIOD: Duration = Duration::from_millis(5);
-/// A transfer that pauses so long is given up.
-const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A transfer that pauses so long is given up. Its next page may wait behind a few others.
+const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(4).saturating_add(transfer_time(4 << 20));
 
 /// An error says why the call was not taken.
 type Answer<T = RaftResponse> = Result<T, Box<dyn std::error::Error + Send + Sync>>;

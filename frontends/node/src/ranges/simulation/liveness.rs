@@ -18,6 +18,7 @@ use crate::ClusterConfig;
 use crate::backend::Backend;
 use crate::ranges::Boundary;
 use crate::ranges::context::FIRST_RANGE;
+use crate::ranges::span::Side;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The large commit needs 4 s at this rate, which is more than a link may be silent.
@@ -209,6 +210,22 @@ fn a_leader_whose_device_hangs_hands_over_and_says_why() {
 
     world.nodes.0.borrow_mut()[leader].stalls_until = Duration::ZERO;
     world.demand_voters().unwrap();
+}
+
+#[test]
+fn a_device_that_hangs_during_a_merge_leaves_no_range_frozen() {
+    let (mut world, leader) = cluster(3, SECOND);
+    for boundary in [Boundary::Pinned, Boundary::Free] {
+        let pin =
+            move |it: Running| async move { it.ranges.pin(KeyspaceId(0), b"m", boundary).await };
+        world.run(async move |nodes| nodes.on(0, pin).await).unwrap();
+    }
+    let ranges = world.nodes.running(leader).unwrap().ranges;
+    let left = ranges.0.replicas.find(&[0], Side::At).unwrap();
+    world.until(|_| left.state().unwrap().absorbing.is_some());
+    world.nodes.0.borrow_mut()[(leader + 1) % 3].stalls_until = Duration::MAX;
+    world.pass(SECOND / 2);
+    world.demand_writes(&[leader]).unwrap();
 }
 
 #[test]
