@@ -27,12 +27,13 @@ impl Lineage {
     }
 
     /// Whether the directory, whose log is durable up to `position`, has once been in the sighted
-    /// state. A run that is too old to tell counts as its own.
+    /// state. A run that is too old to tell counts as its own, unless its log was longer.
     pub(super) fn includes(&self, sighting: &Sighting, position: u64) -> bool {
         let mark = sighting.mark.unwrap_or_default();
         let Some(index) = self.runs.iter().position(|run| run.id == mark.run) else {
-            let is_too_old = self.runs.first().is_some_and(|it| sighting.run_number < it.number);
-            return is_too_old && sighting.generation == self.generation;
+            let oldest = self.runs.first().copied().unwrap_or_default();
+            let is_earlier = sighting.run_number < oldest.number && mark.position <= oldest.start;
+            return is_earlier && sighting.generation == self.generation;
         };
         mark.position <= self.runs.get(index + 1).map_or(position, |next| next.start)
     }
@@ -64,5 +65,17 @@ mod tests {
             original.begin_run(&env, 101);
         }
         assert_eq!(original.runs.len(), RUNS_MAX);
+    }
+
+    #[test]
+    fn many_restarts_do_not_hide_a_copy() {
+        let env = SimMachine::new(1).host().env;
+        let mut copy = Lineage::default();
+        copy.begin_run(&env, 0);
+        let sightings = [100, 101].map(|position| copy.sighting(position));
+        for _ in 0..2 * RUNS_MAX {
+            copy.begin_run(&env, 100);
+            assert_eq!(sightings.map(|it| copy.includes(&it, 100)), [true, false]);
+        }
     }
 }
