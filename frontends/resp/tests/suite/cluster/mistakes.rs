@@ -28,6 +28,16 @@ impl Member {
         self.restart();
     }
 
+    /// Keeps the current state of the Raft group, and so the server's vote.
+    fn restart_on_store_of(&mut self, directory: Directory) {
+        self.kill();
+        let state = |directory: &Directory| format!("{}/nodes.conf.d", directory.path());
+        std::fs::remove_dir_all(state(&directory)).unwrap();
+        std::fs::rename(state(&self.directory), state(&directory)).unwrap();
+        self.directory = directory;
+        self.restart();
+    }
+
     /// Sets `{b}` here and on a replica.
     fn confirm(&self, value: &str) {
         let mut client = self.client();
@@ -78,7 +88,7 @@ fn a_replica_that_returns_with_more_keeps_it_until_the_primary_is_told_to_prevai
     primary.confirm("new");
     let digest = replica.ask("DEBUG DIGEST");
     replica.kill();
-    primary.restart_on(older);
+    primary.restart_on_store_of(older);
     primary.await_value("old");
 
     replica.restart();
