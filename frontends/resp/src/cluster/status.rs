@@ -35,7 +35,9 @@ impl Clustering {
             _ => view.is_serving,
         };
         let is_whole = view.shard().is_some_and(|it| map.is_caught_up(it) && map.is_led(it));
-        let is_ready = does_duty && is_whole && map.has_all_voters() && self.gate.has_lease(now);
+        let is_quarantined = agent.as_ref().is_some_and(|it| it.is_quarantined());
+        let has_all_voters = map.has_all_voters() && !is_quarantined;
+        let is_ready = does_duty && is_whole && has_all_voters && self.gate.has_lease(now);
         let kept = agent.as_ref().map(|it| it.kept()).unwrap_or_default();
         let failing_moves = map.moves.iter().filter(|it| !it.failure.is_empty()).count();
         let numbers = [
@@ -52,7 +54,8 @@ impl Clustering {
             ("cluster_my_epoch", view.shard().map_or(0, |shard| shard.term)),
             ("cluster_failed_nodes", map.servers.values().filter(|it| it.is_failed).count() as u64),
             ("cluster_voters", map.voters.iter().filter(|it| !map.is_failed(**it)).count() as u64),
-            ("cluster_my_vote", map.voters.contains(&view.node).into()),
+            ("cluster_my_vote", (map.voters.contains(&view.node) && !is_quarantined).into()),
+            ("cluster_quarantined", is_quarantined.into()),
             ("cluster_protocol", map.protocol.into()),
             ("cluster_my_shard_ready", is_ready.into()),
             (

@@ -208,6 +208,12 @@ impl Agent {
         Some(Arc::clone(&view))
     }
 
+    /// Whether the server's state of the Raft group is a copy, which has no vote yet.
+    pub fn is_quarantined(&self) -> bool {
+        let reports = self.current_cluster().map(|cluster| cluster.groups().reports());
+        reports.iter().flatten().any(|report| report.is_quarantined)
+    }
+
     #[cfg(test)]
     pub(crate) fn leads_raft_group(&self) -> bool {
         self.current_cluster().is_ok_and(|it| it.groups().leader(METADATA) == Some(it.id()))

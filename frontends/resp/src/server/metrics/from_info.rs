@@ -59,6 +59,7 @@ const ROWS: &[Row] = &[
     ("cluster_up", "cluster_state", Is("ok"), "Whether the server has a majority, and the slots have primaries"),
     ("cluster_servers", "cluster_known_nodes", Number, "Servers of the cluster"),
     ("cluster_diverged_replicas", "cluster_diverged_replicas", Number, "Replicas that keep writes which their primary lacks, until the operator decides."),
+    ("cluster_quarantined", "cluster_quarantined", Number, "1 while the state of the Raft group here is a copy, which has no vote."),
     ("cluster_stale_primaries", "cluster_stale_primaries", Number, "Primaries that have restarted, and wait to be compared with their replicas."),
     ("cluster_failed_servers", "cluster_failed_nodes", Number, "Servers that have been silent for their timeout"),
     ("cluster_voters", "cluster_voters", Number, "Members of the Raft group that have not failed"),

@@ -80,6 +80,19 @@ fn an_older_primary_gives_way_a_current_one_stays_and_a_clone_becomes_a_replica(
 }
 
 #[test]
+fn a_copy_has_no_vote_until_it_has_heard_all_voters() {
+    let mut members: [Member; 3] = cluster(&[]);
+    let [_, absent, copy] = &mut members;
+    let older = copy.snapshot();
+    absent.kill();
+    copy.restart_on(older);
+    copy.await_info("cluster_quarantined", "1");
+    assert_eq!(copy.info("cluster_my_vote"), "0");
+    absent.restart();
+    copy.await_info("cluster_my_vote", "1");
+}
+
+#[test]
 fn a_replica_that_returns_with_more_keeps_it_until_the_primary_is_told_to_prevail() {
     let mut members: [Member; 3] = cluster(&[]);
     let [primary, _, replica] = &mut members;
