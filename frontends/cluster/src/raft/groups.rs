@@ -356,6 +356,10 @@ impl Groups {
         lock(&self.state).replicas.get(&group).cloned()
     }
 
+    pub(super) fn tombstone(&self, group: GroupId) -> Option<ReplicaId> {
+        lock(&self.state).tombstones.get(&group).copied()
+    }
+
     pub(super) fn is_gone(&self, group: GroupId, id: ReplicaId) -> bool {
         lock(&self.state).tombstones.get(&group).is_some_and(|last| id <= *last)
     }

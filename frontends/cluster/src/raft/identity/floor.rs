@@ -25,10 +25,11 @@ fn end_of(report: &ReplicaReport) -> Option<LogPoint> {
 }
 
 impl Floor {
-    /// `None` if a silent node may know more. The `reports` of the group include that of `own`.
+    /// `None` if the group may have gone further. The `reports` of the group include that of `own`.
     pub(super) fn of(
         own: ReplicaId,
         reports: &[&ReplicaReport],
+        tombstones: &[ReplicaId],
         attendance: Attendance,
     ) -> Option<Self> {
         let furthest = reports.iter().max_by_key(|report| end_of(report))?;
@@ -39,6 +40,15 @@ impl Floor {
         }
         let term = reports.iter().map(|report| report.term).max()?;
         let trusted = || reports.iter().filter(|report| !report.is_quarantined);
+        let has_leader = trusted().any(|report| report.is_leader && report.term == term);
+        // The group may have ended since, as by a merge. Its old replicas must not revive it.
+        let is_later = |removed: &ReplicaId| {
+            members.voting().any(|voter| voter.node == removed.node && voter <= *removed)
+                || Some(LogPoint { term: removed.term, index: removed.index }) >= end_of(furthest)
+        };
+        if !has_leader && tombstones.iter().any(is_later) {
+            return None;
+        }
         let testifies = |voter: &ReplicaId| trusted().any(|it| it.replica == Some(*voter));
         let others = || members.voting().filter(|voter| *voter != own);
         let is_conclusive = if members.voting().any(|voter| voter == own) {
@@ -46,7 +56,7 @@ impl Floor {
             others().next().is_some() && others().all(|voter| testifies(&voter))
         } else {
             // A learner may be the replacement of the silent voter.
-            trusted().any(|report| report.is_leader && report.term == term)
+            has_leader
                 && members.has_majority(|node| others().any(|it| it.node == node && testifies(&it)))
         };
         // No candidate need ever have an uncommitted entry of a learner.
@@ -78,7 +88,7 @@ mod tests {
     }
 
     fn index(reports: &[ReplicaReport], attendance: Attendance) -> Option<u64> {
-        let floor = Floor::of(ReplicaId::founder(1), &Vec::from_iter(reports), attendance)?;
+        let floor = Floor::of(ReplicaId::founder(1), &Vec::from_iter(reports), &[], attendance)?;
         Some(floor.last?.index)
     }
 
@@ -102,6 +112,17 @@ mod tests {
         assert_eq!(index(&reports, Attendance::Some), Some(4));
         reports[2].term = 2;
         assert_eq!(index(&reports, Attendance::Some), None);
+    }
+
+    #[test]
+    fn a_later_tombstone_keeps_a_group_from_coming_back() {
+        let reports = [&report(1, &[1, 2, 3]), &report(2, &[1, 2, 3])];
+        let has_floor = |removed| {
+            Floor::of(ReplicaId::founder(1), &reports, &[removed], Attendance::All).is_some()
+        };
+        assert!(has_floor(ReplicaId::founder(4)));
+        assert!(!has_floor(ReplicaId::founder(3)));
+        assert!(!has_floor(ReplicaId { node: 4, term: 1, index: 2 }));
     }
 
     #[test]

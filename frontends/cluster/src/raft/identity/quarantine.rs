@@ -52,7 +52,8 @@ impl Groups {
         let asked = BTreeSet::from_iter(inquiry.groups);
         let mut replicas = self.reports();
         replicas.retain(|it| asked.contains(&it.group) || replica_on(from, it).is_some());
-        Ok(Testimony { replicas, contacts: Some(self.peers.contacts.borrow().clone()) })
+        let tombstones = asked.iter().filter_map(|it| Some((*it, self.tombstone(*it)?))).collect();
+        Ok(Testimony { replicas, tombstones, contacts: Some(self.peers.contacts.borrow().clone()) })
     }
 
     /// Sees each quarantine to its end.
@@ -116,8 +117,9 @@ impl Groups {
     async fn inquire(&self, run: u64) {
         let replicas = self.quarantined();
         let groups: Vec<_> = replicas.iter().map(|replica| replica.group).collect();
-        let (mut reports, attendance) = self.gather_reports(&groups).await;
-        reports.extend(self.reports());
+        let (testimonies, attendance) = self.gather_testimonies(&groups).await;
+        let own = self.reports();
+        let reports: Vec<_> = testimonies.iter().flat_map(|it| &it.replicas).chain(&own).collect();
         if attendance == Attendance::All && reports.iter().all(|it| self.is_accounted_for(it)) {
             self.change_in(run, |state| {
                 tracing::info!("all replicas of the copied directory have caught up");
@@ -127,11 +129,14 @@ impl Groups {
             return;
         }
         let mut by_group: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for report in &reports {
+        for report in reports {
             by_group.entry(report.group).or_default().push(report);
         }
         let adoptions = replicas.iter().filter_map(|replica| {
-            let floor = Floor::of(replica.id, by_group.get(&replica.group)?, attendance)?;
+            let tombstones = testimonies.iter().filter_map(|it| it.tombstones.get(&replica.group));
+            let tombstones: Vec<_> = tombstones.copied().collect();
+            let floor =
+                Floor::of(replica.id, by_group.get(&replica.group)?, &tombstones, attendance)?;
             Some(self.adopt_floor(run, replica, floor))
         });
         join_all(adoptions).await;
@@ -147,24 +152,24 @@ impl Groups {
         })
     }
 
-    async fn gather_reports(&self, groups: &[GroupId]) -> (Vec<ReplicaReport>, Attendance) {
+    async fn gather_testimonies(&self, groups: &[GroupId]) -> (Vec<Testimony>, Attendance) {
         let own = self.peers.id();
         let mut nodes = self.peers.nodes();
         nodes.retain(|node| *node != own);
         let answers = join_all(nodes.iter().map(|node| self.hear_testimony(*node, groups))).await;
         let mut present = BTreeSet::from([own]);
-        let mut reports = Vec::new();
+        let mut testimonies = Vec::new();
         for (node, answer) in nodes.iter().zip(answers) {
-            let Some(testimony) = answer else { continue };
+            let Some(mut testimony) = answer else { continue };
             present.insert(*node);
-            reports.extend(testimony.replicas);
             // Nodes may have joined and left since the copy was made.
-            let mut contacts = testimony.contacts.unwrap_or_default();
+            let mut contacts = testimony.contacts.take().unwrap_or_default();
             contacts.addresses.retain(|node, _| !nodes.contains(node));
             self.peers.learn(contacts.addresses, &contacts.removed);
+            testimonies.push(testimony);
         }
         let is_complete = self.peers.nodes().iter().all(|node| present.contains(node));
-        (reports, if is_complete { Attendance::All } else { Attendance::Some })
+        (testimonies, if is_complete { Attendance::All } else { Attendance::Some })
     }
 
     async fn hear_testimony(&self, node: NodeId, groups: &[GroupId]) -> Option<Testimony> {
@@ -182,7 +187,7 @@ impl Groups {
                 // The first release does not tell its contacts.
                 let contacts = call(Service::Contacts, Bytes::new()).await.ok();
                 let contacts = contacts.and_then(|body| decode(body).ok());
-                Some(Testimony { replicas: survey.replicas, contacts })
+                Some(Testimony { replicas: survey.replicas, contacts, ..Testimony::default() })
             }
             answer => decode(answer.ok()?).ok(),
         }

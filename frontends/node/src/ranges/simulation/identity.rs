@@ -9,7 +9,7 @@ use ferrokit_storage::Fs;
 use ferrokit_storage::sim::CrashMode;
 use futures_util::TryStreamExt;
 
-use super::copies::{Files, Method, read_files, write_files};
+use super::copies::{Files, Method, Snapshot, read_files, write_files};
 use super::scenarios::{cluster, get, leader_and_other, set, split};
 use super::world::{World, name};
 use super::{await_layout, first_seed, schedule, small_ranges};
@@ -86,19 +86,39 @@ fn a_leader_notices_the_loss_of_one_entry_and_counts_that_follower_for_no_read()
     await_end_of_quarantine(world, copy);
 }
 
-#[test]
-fn a_copy_from_before_a_split_and_a_merge_gets_all_keys() {
-    let world = &mut cluster(3, |config| config.log_bytes = 1 << 20);
+/// Copies the nodes 1 and 2 while `n` is old, and in a range that is absorbed afterwards.
+fn copy_and_merge(world: &mut World) -> [Snapshot; 2] {
     split(world, "m".into());
     set(world, 0, "n", "old").unwrap();
     world.demand_voters().unwrap();
-    let snapshot = world.snapshot(2, Method::Files);
+    let snapshots = [1, 2].map(|node| world.snapshot(node, Method::Files));
     set(world, 0, "n", "new").unwrap();
     let merge = world.run(async |nodes| {
         nodes.on(0, |it| async move { it.ranges.pin(USER, b"m", Boundary::Free).await }).await
     });
     merge.unwrap();
     await_layout(world, 0, |it| it.groups.len() == 3);
+    snapshots
+}
+
+#[test]
+fn two_copies_do_not_revive_an_absorbed_range() {
+    let world = &mut cluster(3, |config| config.log_bytes = 1 << 20);
+    let [second, third] = copy_and_merge(world);
+    world.pass(SECOND / 10);
+    world.restore(1, second);
+    world.restore(2, third);
+    world.pass(6 * SECOND);
+    assert!(!get(world, 2, "n").is_ok_and(|value| value.unwrap() == "old"));
+    (1..3).for_each(|node| world.retire(node));
+    recover(world, 0, &[2, 3]);
+    assert_eq!(get(world, 0, "n").unwrap().unwrap(), "new");
+}
+
+#[test]
+fn a_copy_from_before_a_split_and_a_merge_gets_all_keys() {
+    let world = &mut cluster(3, |config| config.log_bytes = 1 << 20);
+    let [_, snapshot] = copy_and_merge(world);
     split(world, "t".into());
     set(world, 0, "z", "new").unwrap();
     world.restore(2, snapshot);
