@@ -107,17 +107,29 @@ impl Decommission {
         }
         match self.force {
             true => client.force_decommission(node).await?,
-            false => client.decommission(node).await?,
+            false => {
+                check_releases(client).await?;
+                client.decommission(node).await?;
+            }
         }
         await_removal(client, node).await?;
         Ok(writeln!(output, "node {node} is removed")?)
     }
 }
 
+/// A node with protocol 1 passes every decommission on as a forced one.
+async fn check_releases(client: &Client) -> Outcome {
+    let nodes = client.describe_cluster().await?.nodes;
+    let Some(old) = nodes.iter().find(|node| node.protocol_version == 1) else { return Ok(()) };
+    let remedy = "finish the upgrade first, or force it";
+    Err(format!("node {} runs a release that does not guard replicas: {remedy}", old.id).into())
+}
+
 /// The cluster goes on with the removal if the wait is interrupted.
 async fn await_removal(client: &Client, node: u64) -> Outcome {
     // Nodes learn of the decommission at different times, so each is compared with itself.
     let mut witnesses = BTreeSet::new();
+    let mut has_explained = false;
     let ordered = Instant::now();
     loop {
         let asked = Instant::now();
@@ -138,6 +150,10 @@ async fn await_removal(client: &Client, node: u64) -> Outcome {
                 return Err(format!("the decommission of node {node} was cancelled").into());
             }
             _ => {}
+        }
+        if !has_explained && ordered.elapsed() > NEWS_TIME {
+            has_explained = true;
+            _ = writeln!(io::stderr(), "still waiting: {}", description.problems().join("; "));
         }
         sleep(POLL_PERIOD.max(asked.elapsed() * PAUSE_FACTOR)).await;
     }
