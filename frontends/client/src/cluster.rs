@@ -6,7 +6,7 @@ use ferrokit_proto::v1::{
 };
 
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::pool::Effect;
 use crate::{ClusterDescription, copy};
 
@@ -24,7 +24,7 @@ macro_rules! command {
     }};
 }
 
-/// A node by itself answers these with [`Unsupported`](crate::ErrorKind::Unsupported).
+/// A node by itself answers these with [`Unsupported`](ErrorKind::Unsupported).
 impl Client {
     /// The nodes and the groups of the cluster. It also works without a majority.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
@@ -46,12 +46,16 @@ impl Client {
     /// Begins to move all replicas off a node. Then the node is removed for good.
     /// It is refused if too few nodes could take the replicas.
     pub async fn decommission(&self, node: u64) -> Result<()> {
-        command!(self.pool, decommission, DecommissionRequest { node, force: false }).map(drop)
+        command!(self.pool, decommission, DecommissionRequest { node }).map(drop)
     }
 
     /// Like [`decommission`](Self::decommission), even if groups are left with fewer replicas.
     pub async fn force_decommission(&self, node: u64) -> Result<()> {
-        command!(self.pool, decommission, DecommissionRequest { node, force: true }).map(drop)
+        match command!(self.pool, force_decommission, DecommissionRequest { node }) {
+            // A node without this call forces every decommission.
+            Err(error) if error.kind() == ErrorKind::Unsupported => self.decommission(node).await,
+            answer => answer.map(drop),
+        }
     }
 
     /// Keeps a node that is leaving, and is not removed yet.

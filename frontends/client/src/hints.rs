@@ -143,7 +143,7 @@ impl Hints {
         let state = Arc::downgrade(&self.state);
         let patience = self.opener.options.request_timeout;
         async move {
-            let request = link.request(LocateRequest { version, without_hints: false });
+            let request = link.request(LocateRequest { version });
             let answer = within(patience, link.cluster_stub().locate(request)).await;
             let Some(state) = state.upgrade() else { return };
             match answer {

@@ -89,7 +89,7 @@ impl Link {
     }
 
     pub(crate) async fn members(&self) -> tonic::Result<LocateResponse> {
-        let request = self.request(LocateRequest { version: 0, without_hints: true });
+        let request = self.request(LocateRequest { version: ferrokit_proto::WITHOUT_HINTS });
         let answer = self.cluster_stub().locate(request).await;
         if answer.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
             self.may_have_hints.store(false, Ordering::Relaxed);

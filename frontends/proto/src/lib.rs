@@ -27,6 +27,9 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("desc
 /// The port of a node, unless another is given.
 pub const DEFAULT_PORT: u16 = 7420;
 
+/// The version with which `Locate` asks for the addresses alone.
+pub const WITHOUT_HINTS: u64 = u64::MAX;
+
 /// The calls that a connection is sure to carry at a time, and the most watches among them. The node
 /// refuses a further watch. HTTP/2 may make other calls wait in the client.
 pub const CALLS_PER_CONNECTION: u32 = 256;

@@ -68,8 +68,15 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::DecommissionRequest>,
     ) -> Answer<v1::DecommissionResponse> {
-        let v1::DecommissionRequest { node, force } = request.into_inner();
-        self.ranges()?.order(Action::Decommission(node), force).await?;
+        self.ranges()?.order(Action::Decommission(request.get_ref().node), false).await?;
+        Ok(Response::new(v1::DecommissionResponse {}))
+    }
+
+    async fn force_decommission(
+        &self,
+        request: Request<v1::DecommissionRequest>,
+    ) -> Answer<v1::DecommissionResponse> {
+        self.ranges()?.order(Action::Decommission(request.get_ref().node), true).await?;
         Ok(Response::new(v1::DecommissionResponse {}))
     }
 

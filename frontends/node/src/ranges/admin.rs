@@ -10,6 +10,7 @@ use ferrokit_cluster::{
     CallError, Catalog, Condition, GroupId, METADATA, NodeId, clock_offsets_ms,
 };
 use ferrokit_engine::KeyspaceId;
+use ferrokit_proto::WITHOUT_HINTS;
 use ferrokit_proto::v1::{
     DescribeResponse, GroupDescription, Hint, LocateRequest, LocateResponse, NodeDescription,
     Position, Reason, ReplicaDescription,
@@ -194,7 +195,7 @@ impl Ranges {
         proxies.retain(|it| {
             it.state() == State::Active && it.roles.iter().any(|role| role == Role::Proxy.name())
         });
-        let records = if request.without_hints { Vec::new() } else { records(&catalog) };
+        let records = if request.version == WITHOUT_HINTS { Vec::new() } else { records(&catalog) };
         let hints = records.into_iter().map(|record| Hint {
             start: position(&record.span().start),
             address: proxies

@@ -55,6 +55,7 @@ methods! {
     Split = "/ferrokit.v1.Cluster/Split",
     Merge = "/ferrokit.v1.Cluster/Merge",
     Decommission = "/ferrokit.v1.Cluster/Decommission",
+    ForceDecommission = "/ferrokit.v1.Cluster/ForceDecommission",
     CancelDecommission = "/ferrokit.v1.Cluster/CancelDecommission",
     SetReplicas = "/ferrokit.v1.Cluster/SetReplicas",
     Recover = "/ferrokit.v1.Cluster/Recover",
@@ -140,6 +141,7 @@ impl Routes {
             | Method::Split
             | Method::Merge
             | Method::Decommission
+            | Method::ForceDecommission
             | Method::CancelDecommission
             | Method::SetReplicas
             | Method::Recover => &self.cluster,

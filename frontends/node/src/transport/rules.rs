@@ -45,7 +45,9 @@ fn rule(method: Method) -> Rule {
         Method::Describe => Rule::Inspection,
         Method::Split => Rule::Command(show::<v1::SplitRequest>),
         Method::Merge => Rule::Command(show::<v1::MergeRequest>),
-        Method::Decommission => Rule::Command(show::<v1::DecommissionRequest>),
+        Method::Decommission | Method::ForceDecommission => {
+            Rule::Command(show::<v1::DecommissionRequest>)
+        }
         Method::CancelDecommission => Rule::Command(show::<v1::CancelDecommissionRequest>),
         Method::SetReplicas => Rule::Command(show::<v1::SetReplicasRequest>),
         Method::Recover => Rule::Command(show::<v1::RecoverRequest>),

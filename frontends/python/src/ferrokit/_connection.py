@@ -13,6 +13,9 @@ from ._options import Options
 _Answer = TypeVar("_Answer", bound=Message)
 _StreamedAnswer = TypeVar("_StreamedAnswer", covariant=True)
 
+# The version with which Locate asks for the addresses alone.
+_WITHOUT_HINTS = 2**64 - 1
+
 _CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     # Otherwise channels to one address share a socket, and its pause after a failed connect.
     ("grpc.use_local_subchannel_pool", 1),
@@ -71,7 +74,7 @@ class Connection:
         return self.call("Status", wire.StatusRequest(), wire.StatusResponse, timeout)
 
     def members(self, timeout: float) -> wire.LocateResponse:
-        request = wire.LocateRequest(without_hints=True)
+        request = wire.LocateRequest(version=_WITHOUT_HINTS)
         return self.call("Locate", request, wire.LocateResponse, timeout)
 
     def close(self) -> None:

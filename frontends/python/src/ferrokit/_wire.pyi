@@ -355,12 +355,10 @@ class Position(_message.Message):
     def __init__(self, namespace: _Optional[_Union[Namespace, str]] = ..., key: _Optional[bytes] = ...) -> None: ...
 
 class LocateRequest(_message.Message):
-    __slots__ = ("version", "without_hints")
+    __slots__ = ("version",)
     VERSION_FIELD_NUMBER: _ClassVar[int]
-    WITHOUT_HINTS_FIELD_NUMBER: _ClassVar[int]
     version: int
-    without_hints: bool
-    def __init__(self, version: _Optional[int] = ..., without_hints: _Optional[bool] = ...) -> None: ...
+    def __init__(self, version: _Optional[int] = ...) -> None: ...
 
 class LocateResponse(_message.Message):
     __slots__ = ("version", "addresses", "hints")

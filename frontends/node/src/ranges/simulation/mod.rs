@@ -104,7 +104,11 @@ fn await_health(world: &mut World, node: usize) -> DescribeResponse {
 
 #[test]
 fn random_schedules_stay_strictly_serializable() {
-    let usual = if std::env::var_os("FERROKIT_THOROUGH").is_some() { schedule::TRIALS.len() as u64 } else { 1 };
+    let usual = if std::env::var_os("FERROKIT_THOROUGH").is_some() {
+        schedule::TRIALS.len() as u64
+    } else {
+        1
+    };
     let schedules = variable("FERROKIT_SCHEDULES").unwrap_or(usual);
     let first = first_seed();
     let mut commits = 0;

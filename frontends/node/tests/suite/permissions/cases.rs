@@ -70,6 +70,7 @@ impl Cases {
             "Split",
             "Merge",
             "Decommission",
+            "ForceDecommission",
             "CancelDecommission",
             "SetReplicas",
             "Recover",
