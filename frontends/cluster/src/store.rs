@@ -80,7 +80,20 @@ impl Store {
 
     /// Runs work that must not fail for lack of room. While it does, the node gives up its reserve
     /// part by part, and lets the engine free space for some seconds.
-    pub(crate) async fn with_room<T, F>(&self, mut work: impl FnMut() -> F) -> Result<T>
+    pub(crate) async fn with_room<T, F>(&self, work: impl FnMut() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        self.with_room_for(|| false, work).await
+    }
+
+    /// As [`with_room`](Self::with_room). Work that grows the data leaves the last quarter of the
+    /// reserve, which the node needs to start and to clear.
+    pub(crate) async fn with_room_for<T, F>(
+        &self,
+        is_growing: impl Fn() -> bool,
+        mut work: impl FnMut() -> F,
+    ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
@@ -93,7 +106,8 @@ impl Store {
             }
             // The second try may use the engine's own reserve.
             if tries > 0 {
-                loans.extend(self.reserve.get().and_then(Reserve::lend));
+                let reserve = self.reserve.get().filter(|it| holds_half(it) || !is_growing());
+                loans.extend(reserve.and_then(Reserve::lend));
                 sleep(PAUSE_STEP * tries).await;
             }
             tries += 1;
@@ -103,4 +117,9 @@ impl Store {
     pub(crate) async fn sync(&self) -> Result<()> {
         self.engine.sync(Durability::Synced).await
     }
+}
+
+fn holds_half(reserve: &Reserve) -> bool {
+    let sizes = reserve.usable_bytes().zip(reserve.free_bytes());
+    sizes.is_none_or(|(usable, free)| usable.saturating_sub(free) >= reserve.goal_bytes() / 2)
 }

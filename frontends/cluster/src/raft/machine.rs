@@ -139,7 +139,13 @@ impl RaftStateMachine<Types> for StateMachine {
                 let (command, applied) = effect_of(&entry, before.unwrap_or_default());
                 self.machine.apply(command, applied)
             };
-            self.intake.noting(self.store.with_room(apply).await).map_err(io_error)?;
+            let is_growing = || match &entry.payload {
+                EntryPayload::Normal(Command(it)) => !it.is_empty() && self.machine.is_growing(it),
+                _ => false,
+            };
+            self.intake
+                .noting(self.store.with_room_for(is_growing, apply).await)
+                .map_err(io_error)?;
             responder.into_iter().for_each(|responder| responder.send(()));
         }
         Ok(())

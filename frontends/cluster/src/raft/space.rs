@@ -14,6 +14,7 @@ use ferrokit_storage::{Log, LogPosition};
 use tokio::time::Instant;
 
 use crate::lock;
+use crate::planted::{self, Fault};
 
 /// The reserve is this fraction of the log's size.
 const RESERVE_FRACTION: u64 = 4;
@@ -100,10 +101,10 @@ impl Space {
         self.spare_bytes_at(self.read())
     }
 
-    /// The bytes that urgent work may take. A quarter of the reserve stays for votes and clears.
+    /// The bytes that urgent work may take. A part of the reserve stays for votes and clears.
     pub(super) fn usable_bytes(&self) -> u64 {
         let usable = self.files.reserve().usable_bytes().unwrap_or(u64::MAX);
-        usable - (usable / 2).min(self.reserve_bytes() / 4)
+        usable - (usable / 2).min(self.reserve_bytes() / 3)
     }
 
     pub(super) fn claimed_bytes(&self) -> u64 {
@@ -136,12 +137,18 @@ impl Space {
     /// Gives the reserve its size, unless the device needs those bytes now. From then on the log
     /// refills it. Blocks if it changes the file.
     pub(super) fn size_reserve(&self) {
+        if planted::is(Fault::FullFollowerTakesAll) {
+            return;
+        }
         let reserve = self.files.reserve();
         let goal = self.reserve_bytes();
         let is_affordable = || reserve.free_bytes().is_none_or(|free| free >= 2 * goal);
         if reserve.goal_bytes() > goal || reserve.goal_bytes() < goal && is_affordable() {
             reserve.set_goal(goal);
             self.files.refill_reserve();
+        }
+        if reserve.goal_bytes() == goal {
+            reserve.keep_for_engine(goal / 4);
         }
     }
 

@@ -17,6 +17,8 @@ use crate::store::Store;
 use crate::wire::{ImageHead, LogPoint, decode, encode};
 
 const HEADER_BYTES: usize = 8;
+/// The installation of such an image may use all of the reserve.
+const SMALL_BYTES: u64 = 32 << 10;
 
 /// Where the images of one replica lie.
 #[derive(Clone)]
@@ -66,7 +68,7 @@ impl Stage {
         // The removal of the file may have been lost, and the replica may have gone on since.
         if machine.applied().and_then(|applied| applied.point) < self.installing_point().await? {
             let install = || async { machine.install(self.read_installing().await?).await };
-            self.store.with_room(install).await?;
+            self.store.with_room_for(|| self.installing_bytes() > SMALL_BYTES, install).await?;
         }
         self.store.sync().await?;
         self.discard()

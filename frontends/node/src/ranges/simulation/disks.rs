@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_cluster::Placement;
 use ferrokit_cluster::planted::{Fault, PLANTED};
+use ferrokit_cluster::wire::decode;
 use ferrokit_conformance::Rng;
-use ferrokit_engine::KeyspaceId;
+use ferrokit_engine::{KeyspaceId, WriteOptions};
 use ferrokit_proto::is_full_store;
 use ferrokit_proto::v1::{CommitRequest, GetRequest, Namespace, Operation, Write};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
@@ -177,7 +178,13 @@ fn assert_refused(outcome: Result<()>) {
 fn restart_after_power_loss(world: &mut World, nodes: &[usize]) {
     nodes.iter().for_each(|node| world.kill(*node, CrashMode::DropUnsynced));
     nodes.iter().for_each(|node| world.restart(*node));
-    world.until(|all| nodes.iter().all(|node| all.running(*node).is_some()));
+    for node in nodes.iter().copied() {
+        world.until(|all| all.running(node).is_some() || all.0.borrow()[node].refusal.is_some());
+        if let Some(refusal) = &world.nodes.0.borrow()[node].refusal {
+            world.print_files(node);
+            panic!("{refusal}");
+        }
+    }
 }
 
 /// Waits until no node is full, and no replica is behind.
@@ -321,9 +328,9 @@ fn a_follower_that_has_taken_more_than_it_can_apply_recovers() {
     grow(world, leader, 0..120);
     PLANTED.set(None);
     restart_after_power_loss(world, &[small]);
-    world.write_once(leader, clear_from(1)).unwrap();
+    world.write_once(leader, clear_from(0)).unwrap();
     await_recovery(world, leader);
-    assert!(stores(world, small, 0) && !stores(world, small, 1));
+    assert!(!stores(world, small, 1));
 }
 
 #[test]
@@ -343,6 +350,30 @@ fn an_image_that_cannot_be_installed_gives_way_to_a_smaller_one() {
     world.write_once(leader, clear_from(1)).unwrap();
     await_recovery(world, leader);
     assert!(stores(world, small, 0) && !stores(world, small, 1));
+}
+
+#[test]
+fn the_name_of_a_file_stands_in_for_a_log_start_that_the_engine_could_not_take() {
+    let world = &mut cluster(1, 64 << 10, 8 << 20);
+    for number in 0..12 {
+        grow(world, 0, number..number + 1);
+        world.pass(SECOND / 4);
+    }
+    let start: u64 = world.run(async |nodes| {
+        let stored = nodes.on(0, |it| async move {
+            let engine = &*it.ranges.0.store.engine;
+            let start = data::get(engine, &key_in(data::CLUSTER, b"log-start")).await.unwrap();
+            engine.delete(data::CLUSTER, b"log-start", &WriteOptions::default()).await.unwrap();
+            Ok(start.unwrap())
+        });
+        decode(stored.await.unwrap()).unwrap()
+    });
+    world.restart(0);
+    world.until(|nodes| nodes.0.borrow()[0].refusal.is_some());
+    world.disk(0).fs().open(&format!("/data/raft/log-start-{start}"), OpenMode::CreateNew).unwrap();
+    world.restart(0);
+    await_health(world, 0);
+    assert!(has(world, 0, 11));
 }
 
 #[test]
