@@ -285,13 +285,22 @@ fn devices_without_a_free_byte_restart_elect_read_split_and_clear() {
     world.pass(SECOND / 8);
     let is_written = world.write_once(leader, vec![bulk(60, VALUE_BYTES)]);
     let is_written = is_written.map_err(|status| assert_refused(Err(status))).is_ok();
-    assert_refused(world.write_once(leader, vec![bulk(61, 8)]));
+    // A node may make room by shortening its log, and its leader hears of that only with an answer.
+    let refusal_by = |world: &mut World, node| {
+        (0..4).try_for_each(|_| {
+            world.write_once(node, vec![bulk(61, 8)])?;
+            [first, second].into_iter().for_each(|full| world.leave_free(full, 0));
+            world.pass(SECOND / 8);
+            Ok(())
+        })
+    };
+    assert_refused(refusal_by(world, leader));
 
     (0..3).for_each(|node| world.leave_free(node, 0));
     world.kill(leader, CrashMode::DropUnsynced);
     restart_after_power_loss(world, &[first, second]);
     assert_eq!(has(world, first, 60), is_written);
-    assert_refused(world.write_once(first, vec![bulk(61, 8)]));
+    assert_refused(refusal_by(world, first));
     restart_after_power_loss(world, &[leader]);
     split(world, 30);
     world.write_once(first, clear_from(1)).unwrap();
