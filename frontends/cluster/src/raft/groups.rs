@@ -96,7 +96,7 @@ pub(crate) fn check_log_exists(
 }
 
 pub(super) fn lost_log(node: NodeId, directory: &str, why: &str) -> Error {
-    let remedy = "decommission it with --force, and let it join with an empty store";
+    let remedy = "remove it from the cluster by force, and let it join with an empty store";
     Error::invalid(
         "cluster",
         format!("node {node} has lost its Raft log in {directory} ({why}): {remedy}"),

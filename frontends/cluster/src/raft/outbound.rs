@@ -27,7 +27,7 @@ use super::intake::Occasion;
 use super::machine::{Contents, Image, Machine};
 use super::relief::Cargo;
 use super::shortages::Shortages;
-use super::thrift::{Heartbeats, without_commit_notices};
+use super::thrift::{Heartbeats, with_rests, without_commit_notices};
 use super::types::{self, Types, Vote, io_error};
 use crate::peers::{Class, Peers, Service};
 use crate::wire::raft_request::Request;
@@ -259,7 +259,10 @@ impl RaftNetworkV2<Types> for Outbound {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        stream_append_sequential(self, without_commit_notices(requests), option)
+        let machine = Arc::clone(&self.machine);
+        let applied = move || Some(machine.applied()?.point?.index);
+        let requests = with_rests(without_commit_notices(requests), applied);
+        stream_append_sequential(self, requests, option)
     }
 
     async fn vote(

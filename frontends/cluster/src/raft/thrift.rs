@@ -1,15 +1,16 @@
-//! Saves two kinds of calls that openraft would make. Both rules only delay a call, which Raft allows.
+//! Saves three kinds of calls that openraft would make. The rules only delay a call, which Raft allows.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
+use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::types::Types;
+use super::types::{Entry, Types};
 use crate::NodeId;
 use crate::wire::Members;
 
@@ -19,6 +20,38 @@ const NOTICE_TIME: Duration = Duration::from_millis(20);
 const PROMPT_TIME: Duration = Duration::from_millis(10);
 /// How long a heartbeat is held back from a follower that the majority does not need.
 const SPARE_TIME: Duration = Duration::from_millis(200);
+/// How long entries gather for a follower that the last commit did not need.
+const REST_TIME: Duration = Duration::from_millis(5);
+/// A follower that gets more in one call may be catching up, and does not rest.
+const REST_ENTRIES_MAX: usize = 32;
+const REST_BYTES_MAX: usize = 64 << 10;
+
+/// Pauses after a request whose entries were `applied` here before the follower answered. So the
+/// slower followers of a busy group take several entries with one call and one sync. The followers
+/// that made the majority do not pause.
+pub(super) fn with_rests(
+    requests: impl Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin,
+    applied: impl Fn() -> Option<u64> + Send,
+) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin {
+    let start = (requests, applied, None);
+    Box::pin(stream::unfold(start, |(mut requests, applied, answered)| async move {
+        if answered.is_some() && answered <= applied() {
+            sleep(REST_TIME).await;
+        }
+        let request = requests.next().await?;
+        let last = request.entries.last().filter(|_| is_short(&request.entries));
+        let last = last.map(|entry| entry.log_id.index());
+        Some((request, (requests, applied, last)))
+    }))
+}
+
+fn is_short(entries: &[Entry]) -> bool {
+    let bytes = |entry: &Entry| match &entry.payload {
+        EntryPayload::Normal(command) => command.0.len(),
+        _ => 0,
+    };
+    entries.len() <= REST_ENTRIES_MAX && entries.iter().map(bytes).sum::<usize>() <= REST_BYTES_MAX
+}
 
 /// Leaves out a request without entries if another follows soon. It reads no further ahead, as
 /// openraft takes an answer for one to all requests that it has handed out.
@@ -78,7 +111,7 @@ impl Heartbeats {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use tokio::time::{Instant, sleep};
+    use tokio::time::Instant;
 
     use super::*;
     use crate::raft::types::{self, Vote};
@@ -103,6 +136,27 @@ mod tests {
         };
         let sent: Vec<_> = without_commit_notices(requests).map(describe).take(3).collect().await;
         assert_eq!(sent, [(1, 1, Duration::ZERO), (2, 1, Duration::ZERO), (3, 0, NOTICE_TIME)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_rests_only_after_a_short_call_that_the_commit_did_not_need() {
+        for (applied, entries, bytes, pause) in [
+            (7, 1, 100, REST_TIME),
+            (6, 1, 100, Duration::ZERO),
+            (7, 0, 0, Duration::ZERO),
+            (7, REST_ENTRIES_MAX + 1, 1, Duration::ZERO),
+            (7, 2, REST_BYTES_MAX, Duration::ZERO),
+        ] {
+            let entry = types::entry(&wire::Entry {
+                point: Some(LogPoint { term: 1, index: 7 }),
+                payload: Some(wire::entry::Payload::Command(vec![0; bytes].into())),
+            });
+            let first = AppendEntriesRequest { entries: vec![entry; entries], ..request(6, 0) };
+            let requests = with_rests(stream::iter([first, request(7, 1)]), || Some(applied));
+            let started = Instant::now();
+            let times: Vec<_> = requests.map(|_| started.elapsed()).take(2).collect().await;
+            assert_eq!(times, [Duration::ZERO, pause], "{applied}, {entries} x {bytes}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use ferrokit_proto::TransactionId;
 use ferrokit_proto::v1::Reason;
 use prost::Message;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::data::{ANCHOR_BYTES, record_key};
 use super::draft::Draft;
@@ -29,6 +30,9 @@ const BATCH_JOBS_MAX: usize = 4096;
 const BATCH_BYTES: usize = 2 << 20;
 /// How long a request waits here for locks. Then its proxy tries again.
 const PARKING_TIME: Duration = Duration::from_secs(1);
+/// A batch with fewer requests shows that the range is not busy, and one with more is large enough.
+const LINGERING_JOBS: Range<usize> = 16..256;
+const LINGER_TIME: Duration = Duration::from_millis(1);
 
 /// `None` waits for a lock.
 type Verdict = Outcome<Option<u64>>;
@@ -69,7 +73,11 @@ impl Leader {
             }
             backlog.ready.extend(std::iter::from_fn(|| jobs.try_recv().ok()));
             if !backlog.ready.is_empty() {
+                let count = backlog.ready.len();
                 self.decide_batch(&mut backlog).await?;
+                if backlog.ready.is_empty() && backlog.parked.is_empty() {
+                    linger(&mut jobs, count, &mut backlog.ready).await;
+                }
             }
         }
     }
@@ -304,6 +312,23 @@ impl Leader {
     }
 }
 
+/// After a batch of `answered` requests, waits briefly for as many new ones. Their callers would
+/// otherwise just miss the next batch, and two halves of the callers would take turns for ever.
+async fn linger<T>(queue: &mut UnboundedReceiver<T>, answered: usize, ready: &mut VecDeque<T>) {
+    if !LINGERING_JOBS.contains(&answered) {
+        return;
+    }
+    let expected = LINGERING_JOBS.end.min(queue.len() + answered);
+    let arrivals = async {
+        while ready.len() < expected
+            && let Some(job) = queue.recv().await
+        {
+            ready.push_back(job);
+        }
+    };
+    _ = timeout(LINGER_TIME, arrivals).await;
+}
+
 fn yielded() -> Failure {
     Failure::new(Kind::Yielded, "undecided transactions keep holding the keys")
 }
@@ -311,4 +336,27 @@ fn yielded() -> Failure {
 /// The proxy looks the id up after every conflict, and so finds the copy's timestamp.
 fn committed_by_copy() -> Failure {
     Failure::refused(Reason::Conflict, "another copy has committed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_busy_leader_lingers_and_only_until_its_callers_are_back() {
+        for (answered, returning, taken, time) in [
+            (1, 1, 0, Duration::ZERO),
+            (30, 30, 35, Duration::ZERO),
+            (30, 29, 34, LINGER_TIME),
+            (1000, 1, 0, Duration::ZERO),
+        ] {
+            let (sender, mut queue) = tokio::sync::mpsc::unbounded_channel();
+            let send = |count| (0..count).for_each(|job| sender.send(job).unwrap());
+            send(5);
+            let mut ready = VecDeque::new();
+            let started = Instant::now();
+            tokio::join!(linger(&mut queue, answered, &mut ready), async { send(returning) });
+            assert_eq!((ready.len(), started.elapsed()), (taken, time), "after {answered}");
+        }
+    }
 }
