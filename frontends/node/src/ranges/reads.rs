@@ -251,6 +251,7 @@ fn base(window: &Window, at: u64) -> Outcome<Option<Arc<dyn KvRead>>> {
     Ok(window.at(at)?.next().map(|slice| Arc::clone(&slice.base) as _))
 }
 
+#[allow(clippy::large_enum_variant, reason = "it is returned once, and nearly always read")]
 pub(super) enum Page {
     /// Without a base it was read from the engine itself.
     Read { page: Response, has_base: bool },
