@@ -87,8 +87,8 @@ impl Store {
         self.with_room_for(|| false, work).await
     }
 
-    /// As [`with_room`](Self::with_room). Work that grows the data leaves the last quarter of the
-    /// reserve, which the node needs to start and to clear.
+    /// As [`with_room`](Self::with_room). Work that grows the data stops at half of the reserve. The
+    /// node needs the rest to start and to clear, also while that is lent to other work.
     pub(crate) async fn with_room_for<T, F>(
         &self,
         is_growing: impl Fn() -> bool,
@@ -100,13 +100,15 @@ impl Store {
         let mut loans = Vec::new();
         let mut tries = 0;
         loop {
-            match work().await {
+            let is_barred = self.reserve.get().is_some_and(|it| is_depleted(it)) && is_growing();
+            let outcome = if is_barred { Err(depletion()) } else { work().await };
+            match outcome {
                 Err(error) if error.kind() == ErrorKind::OutOfSpace && tries < TRIES_MAX => {}
                 outcome => return outcome,
             }
             // The second try may use the engine's own reserve.
             if tries > 0 {
-                let reserve = self.reserve.get().filter(|it| holds_half(it) || !is_growing());
+                let reserve = self.reserve.get().filter(|_| !is_barred);
                 loans.extend(reserve.and_then(Reserve::lend));
                 sleep(PAUSE_STEP * tries).await;
             }
@@ -119,7 +121,14 @@ impl Store {
     }
 }
 
-fn holds_half(reserve: &Reserve) -> bool {
-    let sizes = reserve.usable_bytes().zip(reserve.free_bytes());
-    sizes.is_none_or(|(usable, free)| usable.saturating_sub(free) >= reserve.goal_bytes() / 2)
+fn is_depleted(reserve: &Reserve) -> bool {
+    !reserve.is_whole() && !reserve.has_with_free(reserve.goal_bytes() / 2)
+}
+
+fn depletion() -> Error {
+    Error::new(
+        ErrorKind::OutOfSpace,
+        "cluster",
+        "the device is full, and half of the reserve is used",
+    )
 }

@@ -147,9 +147,6 @@ impl Space {
             reserve.set_goal(goal);
             self.files.refill_reserve();
         }
-        if reserve.goal_bytes() == goal {
-            reserve.keep_for_engine(goal / 4);
-        }
     }
 
     fn spare_bytes_at(&self, reading: Reading) -> u64 {

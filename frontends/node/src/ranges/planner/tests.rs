@@ -180,6 +180,14 @@ fn the_searches_for_a_leaving_node_together_read_the_map_a_few_times() {
     assert!(occupancy.has_data_on(&map.catalog, 9), "a range that has not reported");
 }
 
+#[test]
+fn the_id_of_a_new_range_begins_no_pass_over_all() {
+    let mut map = Map::new(3, 2 * STEP_RANGES as u64);
+    map.catalog.change([MapChange::put(LAST_ID_KEY, &u64::MAX)]);
+    map.planner.step(&map.catalog, &map.liveness, &mut Vec::new());
+    assert!(map.planner.is_done());
+}
+
 /// A map with its leader's draft, a replica, and a node that follows it.
 struct Copies {
     map: Map,

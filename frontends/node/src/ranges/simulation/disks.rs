@@ -334,8 +334,16 @@ fn a_follower_that_has_taken_more_than_it_can_apply_recovers() {
     let [leader, small, _] = roles(world);
     world.leave_free(small, 1500 << 10);
     PLANTED.set(Some(Fault::FullFollowerTakesAll));
-    grow(world, leader, 0..120);
-    PLANTED.set(None);
+    let reserve = world.disk(small).fs().open("/data/raft/log/reserve", OpenMode::Read).unwrap();
+    let reserve_bytes = reserve.len().unwrap();
+    for number in 0..120 {
+        grow(world, leader, number..number + 1);
+        // It has taken entries up to the last free byte, and beyond.
+        if reserve.len().unwrap() < reserve_bytes {
+            PLANTED.set(None);
+        }
+    }
+    assert_eq!(PLANTED.get(), None, "the device has not filled up");
     restart_after_power_loss(world, &[small]);
     world.write_once(leader, clear_from(0)).unwrap();
     await_recovery(world, leader);
