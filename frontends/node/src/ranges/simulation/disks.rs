@@ -16,7 +16,7 @@ use tonic::Result;
 
 use super::progress::Verdict;
 use super::workload::Api;
-use super::world::{Nodes, World};
+use super::world::{Nodes, World, name};
 use super::{await_health, await_layout, first_seed, schedule, small_ranges};
 use crate::ClusterConfig;
 use crate::ranges::span::{ALL, key_in};
@@ -433,6 +433,10 @@ fn a_small_new_node_is_not_given_what_it_cannot_hold() {
     grow(world, 0, 0..90);
     let small = world.add(|_| ());
     world.leave_free(small, 700 << 10);
+    // No image may come while the node still remembers its large device.
+    (0..small).for_each(|other| world.sim.hold(name(small), name(other)));
+    world.pass(SECOND / 8);
+    (0..small).for_each(|other| world.sim.release(name(small), name(other)));
     let has_learner = |it: &ferrokit_proto::v1::DescribeResponse| {
         it.groups.iter().any(|it| it.replicas.len() > 3)
     };
