@@ -25,6 +25,8 @@ use crate::ranges::{Boundary, controller, data};
 const USER: KeyspaceId = KeyspaceId(0);
 const SECOND: Duration = Duration::from_secs(1);
 const LARGE_DISK_BYTES: u64 = 8 << 30;
+/// A quarter of what a node sets aside.
+const RESERVE_BYTES_MIN: u64 = 64 << 10;
 const VALUE_BYTES: usize = 20 << 10;
 /// The keys of the bulk lie between these.
 const BULK: [&str; 2] = ["~", "~~"];
@@ -35,8 +37,13 @@ impl World {
         let mut others = self.members();
         let small = others.swap_remove(rng.below(others.len()));
         self.leave_free(small, (900 << 10) + rng.below(300 << 10) as u64);
-        for number in 0..16 {
+        // More than the free bytes, and than the engine's spare files and reserve.
+        for number in 0..26 {
             self.write_aside(others[0], vec![bulk(number, 90_000)])?;
+            let left = self.free_bytes(small) + self.reserve_bytes(small);
+            if left < RESERVE_BYTES_MIN {
+                return Err(format!("n{small} has kept only {left} bytes in reserve"));
+            }
         }
         self.kill(small, CrashMode::Random(rng.below(1 << 30) as u64));
         self.restart(small);
@@ -71,6 +78,10 @@ impl World {
 
     fn free_bytes(&self, node: usize) -> u64 {
         self.disk(node).fs().free_bytes("/").unwrap()
+    }
+
+    fn reserve_bytes(&self, node: usize) -> u64 {
+        self.disk(node).fs().open("/data/raft/log/reserve", OpenMode::Read).unwrap().len().unwrap()
     }
 
     fn print_files(&self, node: usize) {
@@ -334,12 +345,11 @@ fn a_follower_that_has_taken_more_than_it_can_apply_recovers() {
     let [leader, small, _] = roles(world);
     world.leave_free(small, 1500 << 10);
     PLANTED.set(Some(Fault::FullFollowerTakesAll));
-    let reserve = world.disk(small).fs().open("/data/raft/log/reserve", OpenMode::Read).unwrap();
-    let reserve_bytes = reserve.len().unwrap();
+    let whole = world.reserve_bytes(small);
     for number in 0..120 {
         grow(world, leader, number..number + 1);
         // It has taken entries up to the last free byte, and beyond.
-        if reserve.len().unwrap() < reserve_bytes {
+        if world.reserve_bytes(small) < whole {
             PLANTED.set(None);
         }
     }
