@@ -182,7 +182,8 @@ impl Peers {
         }
     }
 
-    fn is_lost(&self, node: NodeId) -> bool {
+    /// Whether a search has found no path to the node.
+    pub(crate) fn is_lost(&self, node: NodeId) -> bool {
         matches!(lock(&self.reach).get(&node), Some(Reach::Lost))
     }
 

@@ -208,20 +208,36 @@ impl Leadership {
         }
     }
 
-    /// It stays if the others have no majority without it, since no other leader would do better.
     pub(super) async fn hand_over_if_hung(&self) {
-        let pulse = &self.0.pulse;
-        let mut hangs_since = pulse.hangs_since.subscribe();
+        let mut hangs_since = self.0.pulse.hangs_since.subscribe();
         while hangs_since.wait_for(Option::is_some).await.is_ok() {
-            let members = self.members();
-            let is_fit = |node| node != self.0.replica.id.node && pulse.could_lead(node);
-            let mut successors = members.nodes();
-            successors.retain(|node| is_fit(*node) && self.can_succeed(*node));
-            if members.has_majority(is_fit) && !successors.is_empty() {
-                // The groups of this node spread over the others.
-                self.hand_over(successors[self.0.replica.group as usize % successors.len()]).await;
-            }
+            self.make_way().await;
             sleep(self.lease() / 4).await;
+        }
+    }
+
+    /// Raft needs only the leader's own calls, but requests must reach it too.
+    pub(super) async fn hand_over_if_unreachable(&self) {
+        let mut shut_out = self.0.pulse.shut_out.subscribe();
+        let are_most = |nodes: &BTreeSet<_>| self.members().has_majority(|it| nodes.contains(&it));
+        while shut_out.wait_for(|nodes| !nodes.is_empty()).await.is_ok() {
+            // The others need a moment to notice that a node is back.
+            sleep(2 * self.lease()).await;
+            if are_most(&shut_out.borrow()) {
+                self.make_way().await;
+            }
+        }
+    }
+
+    /// It stays if the others have no majority without it, since no other leader would do better.
+    async fn make_way(&self) {
+        let members = self.members();
+        let is_fit = |node| node != self.0.replica.id.node && self.0.pulse.could_lead(node);
+        let mut successors = members.nodes();
+        successors.retain(|node| is_fit(*node) && self.can_succeed(*node));
+        if members.has_majority(is_fit) && !successors.is_empty() {
+            // The groups of this node spread over the others.
+            self.hand_over(successors[self.0.replica.group as usize % successors.len()]).await;
         }
     }
 

@@ -41,6 +41,8 @@ pub(super) struct Pulse {
     pub(super) election_time: Duration,
     /// Set while this node's device hangs.
     pub(super) hangs_since: watch::Sender<Option<Instant>>,
+    /// The nodes that answer this one, but cannot call it, as behind a firewall.
+    pub(super) shut_out: watch::Sender<BTreeSet<NodeId>>,
     peers: Arc<Peers>,
     /// All beats fall on one grid from then on, so that they share a wake-up.
     started: Instant,
@@ -86,6 +88,7 @@ impl Pulse {
             contact: watch::Sender::default(),
             election_time: peers.election_time,
             hangs_since: watch::Sender::default(),
+            shut_out: watch::Sender::default(),
             peers,
             started: Instant::now(),
             led: Mutex::default(),
@@ -161,7 +164,7 @@ impl Pulse {
             lock(&self.draining).contains(&self.peers.id()) || self.hangs_since.borrow().is_some();
         let lapses = lock(&self.lapses).get(&from).copied().unwrap_or(0);
         let epoch = self.epoch.load(Ordering::Relaxed).wrapping_add(lapses);
-        PulseAnswer { version, epoch, is_draining }
+        PulseAnswer { version, epoch, is_draining, cannot_call_back: self.peers.is_lost(from) }
     }
 
     fn next_version(&self) -> u64 {
@@ -209,6 +212,7 @@ impl Pulse {
             delivered = answer.unwrap_or(0);
             let is_due = review.take_if(|time| *time <= Instant::now()).is_some();
             if is_due && self.fellows_of(node).is_empty() {
+                self.shut_out.send_if_modified(|nodes| nodes.remove(&node));
                 self.note_contact(node, None);
                 _ = versions.changed().await;
             } else if answer.is_none_or(|delivered| delivered == version)
@@ -234,6 +238,12 @@ impl Pulse {
             true => lock(&self.draining).insert(node),
             false => lock(&self.draining).remove(&node),
         };
+        self.shut_out.send_if_modified(|nodes| {
+            match answer.is_some_and(|it| it.cannot_call_back) {
+                true => nodes.insert(node),
+                false => nodes.remove(&node),
+            }
+        });
         self.note_contact(node, answer.map(|answer| answer.epoch));
         answer.map(|answer| answer.version)
     }

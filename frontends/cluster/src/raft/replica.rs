@@ -291,6 +291,7 @@ impl Replica {
             () = work => {}
             () = self.step_down_if_alone(&groups.pulse, &leadership) => {}
             () = leadership.hand_over_if_hung() => {}
+            () = leadership.hand_over_if_unreachable() => {}
             () = self.keep_claim(&groups.pulse, raft, &leadership) => {}
         }
     }

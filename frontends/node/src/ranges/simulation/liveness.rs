@@ -173,6 +173,19 @@ fn a_detour_changes_when_its_relay_dies() {
 }
 
 #[test]
+fn a_leader_that_can_call_but_cannot_be_called_hands_over() {
+    let (mut world, leader) = cluster(3, SECOND);
+    let others = [1, 2].map(|step| (leader + step) % 3);
+    // A byte a second, on the connections that the others open.
+    crate::lock(&world.rates).extend(others.map(|other| ((name(other), name(leader)), 1)));
+    world.demand_writes(&others).unwrap();
+    // The first bytes of a connection still get through.
+    world.demand_writes(&others).unwrap();
+    let other = world.nodes.running(others[0]).unwrap().ranges;
+    assert_ne!(other.0.cluster.groups().leader(FIRST_RANGE), Some(leader as u64 + 1));
+}
+
+#[test]
 fn a_large_commit_on_slow_links_deposes_no_leader() {
     let (mut world, leader) = cluster(3, SECOND);
     let terms = world.terms();
