@@ -24,7 +24,7 @@ from typing import Any
 import grpc
 from scaling_model import FETCH_PERIOD_US, PULSE_PERIOD_US, REPLICAS
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "frontends/proto/proto"))
+sys.path.append(str(Path(__file__).resolve().parent.parent / "libs/node-grpc/proto"))
 load_proto: Any = vars(grpc)["protos_and_services"]
 admin, admin_service = load_proto("ferrokit/v1/cluster.proto")
 pipeline, pipeline_service = load_proto("ferrokit/v1/pipeline.proto")

@@ -207,7 +207,7 @@ fn keep_payloads() {
 
 /// The valid payloads among the test vectors, which cover the encodings that only Redis writes.
 fn keep_collection_payloads() {
-    let vectors = include_str!("../frontends/redis/src/dump/tests/vectors.txt");
+    let vectors = include_str!("../libs/redis/src/dump/tests/vectors.txt");
     for line in vectors.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.split(' ');
         let name = words.next().expect("a name");
