@@ -1,4 +1,4 @@
-"""The place where one procedure of docs/redis-cluster.md is carried out, on the manual's own ports."""
+"""The place where one procedure of docs/server-cluster.md is carried out, on the manual's own ports."""
 
 import contextlib
 import os
@@ -16,8 +16,8 @@ from redis_cluster import Connection, Node, Word, wait_until
 from redis_cluster_data import Client, Data, expect, fill, read_all
 from redis_peers import ENVIRONMENT, PATIENCE_SECS, ROOT, Failed, as_bytes
 
-MANUAL = ROOT / "docs/redis-cluster.md"
-BACKUP_MANUAL = ROOT / "docs/cluster-backup.md"
+MANUAL = ROOT / "docs/server-cluster.md"
+BACKUP_MANUAL = ROOT / "docs/server-cluster-backup.md"
 NODE_TIMEOUT_MS = 2000
 BLOCK_SECS = 60
 SEEDS = ["--cluster-seeds", "127.0.0.1:7001", "127.0.0.1:7002"]

@@ -1,4 +1,4 @@
-//! `cluster-backup` and `cluster-restore`: the procedures of docs/cluster-backup.md.
+//! `cluster-backup` and `cluster-restore`: the procedures of docs/server-cluster-backup.md.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
