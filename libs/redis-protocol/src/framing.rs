@@ -1,6 +1,6 @@
 //! Whether encoded bytes are exactly one reply.
 
-use ferrokit_redis::integer::parse_integer;
+use crate::integer::parse_integer;
 
 /// Whether `bytes` are one whole reply of either protocol, with all its elements and nothing more.
 pub fn is_one_reply(bytes: &[u8]) -> bool {

@@ -2,21 +2,27 @@
 //!
 //! The parser is a pure function over bytes, so that it can be fuzzed alone. Neither half uses
 //! sockets.
+//!
+//! The crate also has the texts that the protocol shares with the data model: error replies
+//! ([`refusal`]) and numbers ([`integer`], [`score`]).
 
 #![forbid(unsafe_code)]
 
 mod arguments;
 mod framing;
+pub mod integer;
 mod lookahead;
 mod ordered_replies;
 mod parse;
+pub mod refusal;
 mod reply;
+pub mod score;
 mod values;
 mod words;
 
 pub use arguments::{Arguments, Command, OwnedCommand};
-pub use ferrokit_redis::integer::{parse_integer, push_integer};
 pub use framing::is_one_reply;
+pub use integer::{parse_integer, push_integer};
 pub use lookahead::Lookahead;
 pub use ordered_replies::{OrderedReplies, ReplySegment};
 pub use parse::{ParseLimits, Parsed, ProtocolError, parse, parse_within};

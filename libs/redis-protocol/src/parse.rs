@@ -9,8 +9,8 @@
 //! once.
 
 use crate::arguments::{Arguments, Place};
+use crate::integer::parse_integer;
 use crate::words::split_words;
-use ferrokit_redis::integer::parse_integer;
 
 /// Limits of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

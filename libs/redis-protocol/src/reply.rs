@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
-use ferrokit_redis::integer::push_integer;
-use ferrokit_redis::score::push_score;
+use crate::integer::push_integer;
+use crate::score::push_score;
 
 /// The version of the protocol that a client speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

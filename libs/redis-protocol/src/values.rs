@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
-use ferrokit_redis::integer::parse_integer;
-use ferrokit_redis::score::parse_score;
-use ferrokit_redis::{Refusal, Result};
-
 use crate::arguments::Command;
+use crate::integer::parse_integer;
+use crate::refusal::{Refusal, Result};
+use crate::score::parse_score;
 
 /// The most bytes of an argument that an error shows.
 const SHOWN_BYTES: usize = 128;

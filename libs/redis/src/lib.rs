@@ -1,5 +1,5 @@
-//! The semantics of Redis over any ferrokit engine, for every frontend. The crate has no sockets,
-//! no protocol and no async runtime.
+//! The semantics of Redis over any ferrokit engine, for every frontend. The crate has no sockets
+//! and no async runtime, and parses no requests.
 //!
 //! | module | subject |
 //! |---|---|
@@ -70,7 +70,6 @@ pub mod glob;
 pub mod hashes;
 pub mod hyperloglog;
 mod hyperloglog_commands;
-pub mod integer;
 mod key_name;
 pub mod keys;
 pub mod keyspaces;
@@ -86,11 +85,9 @@ pub mod rdb;
 pub mod read_ahead;
 mod read_many;
 pub mod records;
-pub mod refusal;
 pub mod replica;
 pub mod rewrite;
 mod scan_cursors;
-pub mod score;
 mod set_inputs;
 mod set_many;
 pub mod sets;
@@ -116,6 +113,7 @@ pub use dump_commands::RestoreOptions;
 pub use encoding_limits::EncodingLimit;
 pub use events::{ClientId, Event, EventClass, Interest, Observer};
 pub use eviction::EvictionPolicy;
+pub use ferrokit_protocol::{integer, refusal, score};
 pub use refusal::{Refusal, RefusalKind, Result};
 pub use rewrite::Rewrite;
 pub use store::Store;

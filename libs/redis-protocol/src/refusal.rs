@@ -20,7 +20,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// An engine has completed an update without calling its function.
-    pub(crate) const NOT_LOOKED_AT: Self = Self::text("ERR the engine did not look at the key");
+    pub const NOT_LOOKED_AT: Self = Self::text("ERR the engine did not look at the key");
     /// The key holds a value of another type.
     pub const WRONG_TYPE: Self =
         Self::text("WRONGTYPE Operation against a key holding the wrong kind of value");

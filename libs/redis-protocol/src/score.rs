@@ -30,7 +30,7 @@ pub fn parse_score_bound(text: &[u8]) -> Option<f64> {
 }
 
 /// Parses a number by which SORT orders.
-pub(crate) fn parse_sort_weight(text: &[u8]) -> Option<f64> {
+pub fn parse_sort_weight(text: &[u8]) -> Option<f64> {
     parse_score(loosened(text)).filter(|weight| !weight.is_subnormal())
 }
 
