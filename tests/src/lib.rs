@@ -25,6 +25,7 @@
 //! | [`isolation`] | concurrent transactions on any store, checked for strict serializability |
 //! | [`kill9`] | a process that writes at full speed and is killed again and again |
 //! | [`metamorphic`] | other options and other machines must give the same results |
+//! | [`rooms`] | the folders of a crate's source must import in one direction |
 //!
 //! # Environment
 //! - `FERROKIT_CASES`: how many random sequences the model cases run (4, or 12 if thorough).
@@ -52,6 +53,7 @@ pub mod metamorphic;
 pub mod model;
 mod parts;
 mod random;
+pub mod rooms;
 mod runner;
 pub mod world;
 
