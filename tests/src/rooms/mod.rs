@@ -25,11 +25,18 @@ type Sources = Vec<(PathBuf, String)>;
 /// With a list of all files outside the rooms, and of all uses of a later room.
 #[track_caller]
 pub fn check(crate_directory: impl AsRef<Path>, rooms: &[&str]) {
+    check_with_fixtures(crate_directory, rooms, &[]);
+}
+
+/// As [`check`], but modules named `tests` may use these exports of `lib.rs` in any room. That lets
+/// the unit test of a part open a whole store.
+#[track_caller]
+pub fn check_with_fixtures(crate_directory: impl AsRef<Path>, rooms: &[&str], fixtures: &[&str]) {
     let source = crate_directory.as_ref().join("src");
     let mut sources = Sources::new();
     read_sources(&source, Path::new(""), &mut sources);
     sources.sort();
-    let violations = violations(&sources, rooms);
+    let violations = violations(&sources, rooms, fixtures);
     assert!(violations.is_empty(), "in {}:\n{}", source.display(), violations.join("\n"));
 }
 
@@ -45,7 +52,7 @@ fn read_sources(source: &Path, folder: &Path, sources: &mut Sources) {
     }
 }
 
-fn violations(sources: &Sources, rooms: &[&str]) -> Vec<String> {
+fn violations(sources: &Sources, rooms: &[&str], fixtures: &[&str]) -> Vec<String> {
     let (_, root) = sources.iter().find(|(file, _)| file == Path::new("lib.rs")).unwrap();
     let levels = levels_of_root_names(root, rooms);
     let mut violations = Vec::new();
@@ -64,6 +71,9 @@ fn violations(sources: &Sources, rooms: &[&str]) -> Vec<String> {
         };
         for path in paths_in(text, &module) {
             let name = path.root_name();
+            if fixtures.contains(&name) && path.module.contains(&"tests") {
+                continue;
+            }
             let problem = match levels.get(name) {
                 Some(&level) if level <= own => continue,
                 Some(&level) => format!("the later room `{}`", rooms[level]),

@@ -14,7 +14,7 @@ fn violations_with(file: &str, text: &str) -> Vec<String> {
     let files =
         [("lib.rs", ROOT), ("low/mod.rs", ""), ("high.rs", "use crate::Low;"), (file, text)];
     let sources = files.map(|(file, text)| (file.into(), text.to_owned()));
-    violations(&sources.to_vec(), &["low", "high"])
+    violations(&sources.to_vec(), &["low", "high"], &["High"])
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn every_way_into_a_later_room_is_found() {
         "use crate::{low::{a, b}, high};",
         "use crate::High;",
         "use crate::Renamed;",
-        "use crate::Deep;",
+        "mod tests { use crate::Deep; }",
         "use crate::facade::High;",
         "use super::super::High;",
         "macro_rules! m { () => { use $crate::high; } }",
@@ -40,11 +40,11 @@ fn every_way_into_a_later_room_is_found() {
 }
 
 #[test]
-fn the_own_room_other_crates_comments_and_strings_are_free() {
+fn the_own_room_other_crates_fixtures_comments_and_strings_are_free() {
     for text in [
         "pub(crate) use crate::{Foreign, Low, low::high,};",
         "pub(super) use super::high;",
-        "mod tests { use super::super::*; }",
+        "mod tests { use super::super::*; use crate::High; }",
         "/// [`crate::High`]\n/* crate::high */",
         r##"const S: [&str; 2] = ["\" crate::high", r#"" crate::high"#];"##,
     ] {
@@ -59,5 +59,5 @@ fn what_belongs_to_no_room_is_refused() {
         assert!(violations_with("low/a.rs", text)[0].ends_with("belongs to no room"), "{text}");
     }
     let only_root = vec![("lib.rs".into(), String::new())];
-    assert_eq!(violations(&only_root, &["low"]), ["the room `low` does not exist"]);
+    assert_eq!(violations(&only_root, &["low"], &[]), ["the room `low` does not exist"]);
 }
