@@ -1,0 +1,19 @@
+//! What all tests of ferrokit share, so that a run is repeatable and passes on a busy machine.
+//!
+//! - A test waits for an event with [`until`], or moves an injected clock. It sets no upper bound on
+//!   real time but [`PATIENCE`].
+//! - A random test takes its [`seed`] and the size of its sample ([`effort`]) from here.
+//!
+//! | variable | effect |
+//! |---|---|
+//! | `FERROKIT_THOROUGH=1` | larger samples |
+//! | `FERROKIT_SOAK=1` | larger samples, and a fresh seed |
+//! | `FERROKIT_SEED=N` | this seed |
+
+#![forbid(unsafe_code)]
+
+mod sample;
+mod wait;
+
+pub use sample::{effort, is_soak, sample, seed, variable};
+pub use wait::{Deadline, PATIENCE, eventually, until};
