@@ -28,8 +28,10 @@ pub(crate) struct Credentials {
     pub(crate) root: RootPosition,
     /// The end of the server's own stream.
     pub(crate) own: Position,
-    /// Where the server has left earlier histories, by a crash, a copy or a promotion.
+    /// Where the server has left earlier histories of its own log, by a crash or a copy.
     pub(super) ends: Vec<Position>,
+    /// Where the server has left the stream of its last primary, in the epoch of `root`.
+    pub(super) left_at: Option<Position>,
 }
 
 impl Replication {
@@ -57,7 +59,6 @@ impl Replication {
             history: store.version().map_or(0, |version| version.history),
             offset: self.stream.offset(store),
         };
-        let left_at = self.stream.status().own.promotion.map(|it| it.left_at);
         Ok(Credentials {
             dataset: records::load::<Dataset>(store).await?.map(|dataset| dataset.id),
             lineage,
@@ -68,7 +69,8 @@ impl Replication {
             position,
             root,
             own,
-            ends: left_at.into_iter().chain(self.stream.forks(store)).take(ENDS_MAX).collect(),
+            ends: self.stream.forks(store).into_iter().take(ENDS_MAX).collect(),
+            left_at: self.stream.status().own.promotion.map(|it| it.left_at),
         })
     }
 }
@@ -87,13 +89,13 @@ impl Credentials {
         let head = other.lineage.head();
         let is_same_tick = head.and_then(|it| self.lineage.end_of(it)) == Some(other.lineage.tick);
         let Some(theirs) = other.position.filter(|_| is_same_tick) else { return false };
-        let ends = self.ends.iter().chain([&self.own]).filter(|it| it.is_in_log_of(theirs));
-        match ends.map(|it| it.offset).max() {
+        let is_same_root = self.root.epoch == other.root.epoch;
+        // In a later epoch, the former primary's log has grown by this server's own writes.
+        let left_at = self.left_at.filter(|_| is_same_root);
+        let ends = self.ends.iter().chain(&left_at).chain([&self.own]);
+        match ends.filter(|it| it.is_in_log_of(theirs)).map(|it| it.offset).max() {
             Some(end) if self.is_primary => end < theirs.offset,
-            _ => {
-                self.root.epoch == other.root.epoch
-                    && (1..other.root.offset).contains(&self.root.offset)
-            }
+            _ => is_same_root && (1..other.root.offset).contains(&self.root.offset),
         }
     }
 
@@ -105,7 +107,7 @@ impl Credentials {
         out.optional(self.position, Position::write);
         self.root.epoch.write(out);
         self.own.write(out.number(self.root.offset));
-        out.list(&self.ends, Position::write);
+        out.list(&self.ends, Position::write).optional(self.left_at, Position::write);
     }
 
     pub(super) fn read(fields: &mut FieldReader<'_>) -> Option<Self> {
@@ -120,6 +122,10 @@ impl Credentials {
             root: RootPosition { epoch: Id::read(fields)?, offset: fields.number()? },
             own: Position::read(fields)?,
             ends: fields.list(ENDS_MAX, Position::read)?,
+            left_at: match fields.0 {
+                [] => None,
+                _ => fields.optional(Position::read)?,
+            },
         })
     }
 }

@@ -1,5 +1,6 @@
 use super::Objection::*;
 use super::*;
+use crate::replication::records::{Position, RootPosition};
 
 fn id(name: u8) -> Id {
     Id::parse(format!("{name:040}").as_bytes()).unwrap()
@@ -52,6 +53,22 @@ fn without_a_command_only_a_descendant_or_a_chosen_branch_succeeds() {
         assert_eq!(verdict(Mandate::Standing), expected, "{own} for {source}");
         assert_eq!(verdict(Mandate::Command), None, "{own} for {source}");
     }
+}
+
+#[test]
+fn the_log_of_a_former_primary_counts_only_in_the_epoch_in_which_it_was_left() {
+    let at = |offset| Some(Position { stream: id(9), history: 1, offset });
+    let in_epoch = |name| RootPosition { epoch: id(name), offset: 0 };
+    let primary = Credentials { left_at: at(100), root: in_epoch(b'1'), ..copy("s1. c2.") };
+    let replica = |history, epoch| {
+        let mut replica = incumbent(history);
+        replica.credentials.position = at(200);
+        replica.credentials.root = in_epoch(epoch);
+        replica
+    };
+    assert_eq!(objection(&replica("s1.", b'1'), &primary, Mandate::Standing), Some(Outdated));
+    // It has followed through the former primary. At a start, its objection would cost writes.
+    assert_eq!(objection(&replica("s1. c2.", b'2'), &primary, Mandate::Standing), None);
 }
 
 #[test]
