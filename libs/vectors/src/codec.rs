@@ -246,7 +246,7 @@ impl Codec {
     fn dot(&self, a: &[u64], b: &[u64]) -> f64 {
         match self.quantization {
             Quantization::None => simd::dot(self.element, a, b, self.dimensions),
-            Quantization::Q8 => simd::dot_of_bytes(a, b, self.dimensions),
+            Quantization::Q8 => simd::dot(Element::I8, a, b, self.dimensions),
             Quantization::Binary => {
                 let words = self.number_words;
                 self.dimensions as f64 - 2.0 * simd::differing_bits(&a[..words], &b[..words])

@@ -1,6 +1,6 @@
 //! The types of a vector's numbers.
 
-use numkong::{bf16, f16};
+use crate::halves::{bf16_of, f16_of, widen_bf16, widen_f16};
 
 /// The type of the numbers of a vector. As bytes they are little-endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +40,8 @@ impl Element {
         match self {
             Self::F32 => each(bytes, f32::from_le_bytes),
             Self::F64 => each(bytes, f64::from_le_bytes),
-            Self::F16 => each(bytes, |number| f16(u16::from_le_bytes(number)).to_f32()),
-            Self::Bf16 => each(bytes, |number| bf16(u16::from_le_bytes(number)).to_f32()),
+            Self::F16 => each(bytes, |number| widen_f16(u16::from_le_bytes(number))),
+            Self::Bf16 => each(bytes, |number| widen_bf16(u16::from_le_bytes(number))),
             Self::I8 => each(bytes, i8::from_le_bytes),
             Self::U8 => each(bytes, u8::from_le_bytes),
         }
@@ -70,8 +70,8 @@ impl Element {
         match self {
             Self::F32 => each(numbers, bytes, |n| (n as f32).to_le_bytes()),
             Self::F64 => each(numbers, bytes, f64::to_le_bytes),
-            Self::F16 => each(numbers, bytes, |n| f16::from_f32(n as f32).0.to_le_bytes()),
-            Self::Bf16 => each(numbers, bytes, |n| bf16::from_f32(n as f32).0.to_le_bytes()),
+            Self::F16 => each(numbers, bytes, |n| f16_of(n as f32).to_le_bytes()),
+            Self::Bf16 => each(numbers, bytes, |n| bf16_of(n as f32).to_le_bytes()),
             Self::I8 | Self::U8 => each(numbers, bytes, |n| [rounded_byte(n)]),
         }
     }

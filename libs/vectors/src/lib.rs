@@ -27,8 +27,9 @@
 mod codec;
 mod element;
 pub mod graph;
+mod halves;
 mod index;
-#[expect(unsafe_code, reason = "casts to numkong's types, and prefetches")]
+#[expect(unsafe_code, reason = "instructions that only some processors have")]
 mod simd;
 
 pub use codec::{Codec, MAX_DIMENSIONS, Metric, Quantization, Vector, VectorError};
