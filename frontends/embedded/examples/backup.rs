@@ -1,6 +1,6 @@
 //! Backs up a running store and restores it, with the blocking API.
 //!
-//!     cargo run --example backup -- ./shop
+//!     cargo run --features examples --example backup -- ./shop
 
 use ferrokit::{Builder, Result, blocking};
 

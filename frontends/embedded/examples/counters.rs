@@ -1,6 +1,6 @@
 //! Many tasks increment the same counters concurrently, on tokio.
 //!
-//!     cargo run --example counters
+//!     cargo run --features examples --example counters
 
 use ferrokit::{Durability, Ferrokit, Result};
 

@@ -1,6 +1,6 @@
 //! One application on every engine: all that changes is the URL.
 //!
-//!     cargo run --example engine_swap -- lsm:./data 'hybridlog:?memory=64MiB'
+//!     cargo run --features examples --example engine_swap -- lsm:./data 'hybridlog:?memory=64MiB'
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! An event log with two consumer groups. Each group gets every event, and gives it to one
 //! consumer.
 //!
-//!     cargo run --example event_log -- lsm:./events
+//!     cargo run --features examples --example event_log -- lsm:./events
 
 use std::time::Duration;
 

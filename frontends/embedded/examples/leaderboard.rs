@@ -1,6 +1,6 @@
 //! A leaderboard in a sorted set, with a hash for each player, without futures.
 //!
-//!     cargo run --example leaderboard -- lsm:./board
+//!     cargo run --features examples --example leaderboard -- lsm:./board
 
 use ferrokit::blocking::{self, Ferrokit};
 use ferrokit::{Result, block_on};

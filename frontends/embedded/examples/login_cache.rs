@@ -1,6 +1,6 @@
 //! A cache of logins: a session expires unless it is used, and a logout removes it.
 //!
-//!     cargo run --example login_cache
+//!     cargo run --features examples --example login_cache
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! Each job is a key of its own, so that no value is rewritten. The worker that removes the key has
 //! the job.
 //!
-//!     cargo run --example queue -- lsm:./queue
+//!     cargo run --features examples --example queue -- lsm:./queue
 
 use ferrokit::{Bytes, Ferrokit, Result};
 

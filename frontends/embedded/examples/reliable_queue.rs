@@ -3,7 +3,7 @@
 //! A worker moves each job to a list of its own, and removes it from there together with storing
 //! the result. After a restart it puts back what that list still has.
 //!
-//!     cargo run --example reliable_queue -- lsm:./jobs
+//!     cargo run --features examples --example reliable_queue -- lsm:./jobs
 
 use ferrokit::{End, Ferrokit, Result};
 

@@ -1,6 +1,6 @@
 //! Concurrent transfers between accounts, and an audit that sees one moment.
 //!
-//!     cargo run --example transfers
+//!     cargo run --features examples --example transfers
 
 use ferrokit::{Ferrokit, Result};
 
