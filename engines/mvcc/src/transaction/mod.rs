@@ -53,6 +53,11 @@ impl MvccTransaction {
         self.view.opened_at
     }
 
+    /// Whether the transaction has written anything. If not, its commit validates nothing.
+    pub fn has_writes(&self) -> bool {
+        !self.buffer.is_empty()
+    }
+
     /// Reads that cause no conflict. They see the transaction's own writes.
     pub fn without_conflicts(&self) -> impl ferrokit_engine::KvRead + '_ {
         Reads { transaction: self, adds_conflicts: false }
