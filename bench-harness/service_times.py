@@ -10,13 +10,11 @@ import contextlib
 import json
 import os
 import queue
-import socket
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -24,7 +22,13 @@ from typing import Any
 import grpc
 from scaling_model import FETCH_PERIOD_US, PULSE_PERIOD_US, REPLICAS
 
-sys.path.append(str(Path(__file__).resolve().parent.parent / "libs/node-grpc/proto"))
+sys.path.append(str(Path(__file__).resolve().parent.parent / "scripts"))
+
+from harness.process import Process, run
+from harness.project import ROOT
+from harness.server import free_port
+
+sys.path.append(str(ROOT / "libs/node-grpc/proto"))
 load_proto: Any = vars(grpc)["protos_and_services"]
 admin, admin_service = load_proto("ferrokit/v1/cluster.proto")
 pipeline, pipeline_service = load_proto("ferrokit/v1/pipeline.proto")
@@ -54,14 +58,8 @@ class Node:
 Usage = dict[Node, float]
 
 
-def free_addresses() -> Iterator[str]:
-    """The ports lie below those that the kernel gives to outgoing connections."""
-    for port in range(21000, 32000):
-        try:
-            socket.create_server(("127.0.0.1", port)).close()
-        except OSError:
-            continue
-        yield f"127.0.0.1:{port}"
+def free_address() -> str:
+    return f"127.0.0.1:{free_port()}"
 
 
 def key_in(range_number: int, number: int = 0) -> bytes:
@@ -76,37 +74,30 @@ class Cluster:
         self.seconds = seconds
         self.stack = stack
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.addresses = free_addresses()
-        self.seed = next(self.addresses)
+        self.seed = free_address()
         self.nodes: list[Node] = []
         self.idle: Usage = {}
 
     def add(self, roles: str) -> Node:
         number = len(self.nodes) + 1
-        address = next(self.addresses)
+        address = free_address()
         options = ["--engine", f"lsm:{self.directory}/{number}?memory=64MiB"]
         options += ["--listen", address, "--range-load", "100000000"]
         options += ["--merge-delay", "3600s"]
-        log_path = self.directory / f"{number}.log"
-        log = self.stack.enter_context(log_path.open("w"))
         if self.nodes:
-            options += ["--peer-listen", next(self.addresses), "--join", self.seed]
+            options += ["--peer-listen", free_address(), "--join", self.seed]
         else:
             options += ["--peer-listen", self.seed]
-            subprocess.run(
-                [self.program, "bootstrap", *options], stdout=log, check=True
-            )
+            run(self.program, "bootstrap", *options, cwd=Path.cwd())
         cores = sorted(os.sched_getaffinity(0))
         command = ["taskset", "-c", str(cores[number % len(cores)]), self.program]
         command += [*options, "--roles", roles]
-        process = subprocess.Popen(command, stdout=log, stderr=log)
-        self.stack.callback(process.wait)
+        process = Process(command, self.directory / f"{number}.log", cwd=Path.cwd())
         self.stack.callback(process.kill)
         self.nodes.append(Node(number, address, process.pid))
 
         def has_joined() -> bool:
-            if process.poll() is not None:
-                sys.exit(f"node {number} has ended:\n{log_path.read_text()}")
+            process.check_alive()
             return len(self.ask("Locate", admin.LocateRequest()).addresses) == number
 
         wait_until(has_joined)

@@ -32,7 +32,7 @@ def test_the_largest_entry_can_be_written_and_read(client):
         (TypeError, lambda it: it.get("text")),
         (TypeError, lambda it: it.set(b"k", None)),
         (TypeError, lambda it: it.clear_range(b"k")),
-        (TypeError, lambda it: it.range(KeyRange("a", "b"))),
+        (TypeError, lambda it: it.range(KeyRange("a", "b"))),  # type: ignore[arg-type]
     ],
 )
 def test_a_bad_argument_is_refused_at_once(client, error, action):

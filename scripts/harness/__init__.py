@@ -1,0 +1,1 @@
+"""What the scripts share. README.md in the folder above has an overview."""

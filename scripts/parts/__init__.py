@@ -1,0 +1,1 @@
+"""A package for each script that is too long for one file."""
