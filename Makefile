@@ -1,0 +1,211 @@
+# `make` lists the steps, and docs/development.md explains them.
+# Keep this file within what GNU make 3.81 knows, which is the make of a Mac.
+
+# Steps that would wait for each other's lock on target/ gain nothing from -j.
+.NOTPARALLEL:
+.PHONY: $(shell sed -n 's/^\([a-z-]*\):.*/\1/p' Makefile)
+
+TARGET := $(or $(CARGO_TARGET_DIR),target)
+
+# The programs under test. If you name others, as in `make redis-files SERVER=...`, nothing is built.
+SERVER = $(TARGET)/debug/ferrokit-server
+NODE = $(TARGET)/debug/ferrokit-node
+
+# Cargo builds anew for each selection of packages and features. So the tests share one, and so do the lints.
+FEATURES = ferrokit-engines/cli ferrokit-hybridlog/cli ferrokit-lsm/cli \
+  ferrokit-server/object-store ferrokit-server/opentelemetry
+WORKSPACE = --locked --workspace --features "$(FEATURES)"
+LINTED = --locked --workspace --all-features
+
+help:
+	@awk -F ':.*## ' '/^##/ { print "\n" substr($$0, 4) } /^[a-z]/ && NF == 2 { printf "  %-22s %s\n", $$1, $$2 }' Makefile
+
+## While you work
+
+# CRATE is the name or the folder of a crate. Only that crate is built incrementally, so the others
+# are reused from earlier builds wherever they have the same features.
+MANIFEST = $(wildcard $(CRATE)/Cargo.toml)
+PACKAGE = $(if $(MANIFEST),$(shell awk -F '"' '/^name/ { print $$2; exit }' $(MANIFEST)),$(CRATE))
+ONE_CRATE = --package $(PACKAGE) \
+  --config profile.dev.package.$(PACKAGE).incremental=true \
+  --config profile.dev.package.$(PACKAGE).codegen-units=256
+
+check: commits ## format, lints and tests of one crate: make check CRATE=engines/lsm [TEST=filter]
+	$(if $(CRATE),,$(error Name a crate, as in `make check CRATE=engines/lsm`))
+	cargo fmt --package $(PACKAGE) --check
+	cargo clippy $(ONE_CRATE) --all-targets --no-deps -- -D warnings
+	cargo test $(ONE_CRATE) --quiet $(TEST)
+
+commits: ## the form of the commit messages that are not pushed
+	scripts/check-commits
+
+references: ## renew the generated pages in docs/reference
+	FERROKIT_WRITE_DOCS=1 cargo test --workspace --tests reference
+
+locks: ## adapt every Cargo.lock after a change of dependencies or of the version
+	cargo update --workspace
+	scripts/check-nested --update-locks
+
+ci: ## all that a change must pass
+	.ci/run
+
+## Lints
+
+lint: format links python-lint dependencies clippy rustdoc ## all of this group
+
+format: ## rustfmt, and one name per binding
+	cargo fmt --all --check
+	scripts/check-bindings
+
+links: ## links and anchors in Markdown
+	scripts/check-docs
+
+python-lint: ## ruff and mypy
+	scripts/check-python
+
+dependencies: ## licences, bans, sources and advisories
+	scripts/check-dependencies
+
+clippy: ## all crates, with tests and benchmarks
+	cargo clippy $(LINTED) --all-targets --keep-going -- -D warnings
+
+rustdoc: ## the documentation of all crates
+	RUSTDOCFLAGS="-D warnings" cargo doc $(LINTED) --no-deps --keep-going
+
+## Tests in Rust
+
+build: ## the tests, examples and programs, with the optional features
+	cargo test $(WORKSPACE) --no-run
+
+$(TARGET)/debug/ferrokit-server $(TARGET)/debug/ferrokit-node: build ;
+
+test: ## all tests, with few seeds and crash points
+	cargo test $(WORKSPACE)
+
+test-thorough: ## all tests, with more seeds, rounds and crash points
+	FERROKIT_THOROUGH=1 FERROKIT_CASES=36 PROPTEST_CASES=256 cargo test $(WORKSPACE) --tests --no-fail-fast
+
+# --doc overrides `doctest = false`, so it also finds the first example of such a crate.
+test-docs: ## the examples in the documentation
+	cargo test $(WORKSPACE) --doc
+
+test-conformance: ## conformance under further options and on real files
+	cargo test $(WORKSPACE) --test conformance -- --ignored --quiet
+
+test-threads: ## files through threads, as without io_uring; kill -9 under synced writes
+	FERROKIT_IO=threads FERROKIT_KILL9_ROUNDS=5 cargo test $(WORKSPACE) \
+	  --test kill9 --test fs_backends --test io_stress --test cold_reads
+	FERROKIT_IO=threads cargo test $(WORKSPACE) --test suite -- \
+	  failures:: recovery:: checkpoints:: keyspaces:: ingest:: saves:: lifecycle:: faults::
+
+test-scaling: ## the model of scaling against the calls of a simulated cluster
+	FERROKIT_NODES=16 cargo test $(WORKSPACE) --lib -- --ignored a_hundred_nodes
+
+## Other builds, each in a directory of its own
+
+LEAN = --locked --profile unoptimized --target-dir $(TARGET)/lean --no-default-features
+
+lean: ## the library without zstd and encryption, and the server without modules
+	cargo check $(LEAN) -p ferrokit --features "lsm-lean hybridlog-lean"
+	cargo check $(LEAN) -p ferrokit-server
+	cargo test $(LEAN) -p ferrokit-storage -p ferrokit-lsm --lib missing_feature
+
+nested: ## type-check the crates outside the workspace, such as fuzz and the benchmark's peers
+	scripts/check-nested
+
+# The models do not run the storage layer, so optimizing it would only cost time.
+loom: ## the loom models of the hybrid log
+	RUSTFLAGS="--cfg loom" cargo test --locked --target-dir $(TARGET)/loom --no-default-features \
+	  --config profile.dev.package.ferrokit-storage.opt-level=0 -p ferrokit-hybridlog --lib models
+
+MODEL = --locked --manifest-path frontends/node/model/Cargo.toml --target-dir $(TARGET)/nested
+
+node-model: ## the model of the node's commit protocol
+	cargo clippy $(MODEL) --all-targets -- -D warnings
+	cargo test $(MODEL)
+
+miri: ## Miri on the unsafe code
+	scripts/miri
+
+## The server beside Redis and its clients
+
+redis-suite: $(SERVER) ## Redis' own tests, on hybridlog
+	scripts/redis-suite --server $(SERVER) --jobs 4 --engine hybridlog
+
+redis-suite-engines: $(SERVER) ## the quicker of those tests, on memory, lsm and dash
+	scripts/redis-suite --server $(SERVER) --jobs 4 --quick --engine memory
+	scripts/redis-suite --server $(SERVER) --jobs 4 --quick --engine lsm
+	scripts/redis-suite --server $(SERVER) --jobs 4 --quick --engine dash
+
+redis-compare: $(SERVER) ## the same random commands to Redis and to our server
+	scripts/redis-compare --server $(SERVER)
+
+redis-files: $(SERVER) ## RDB files and MIGRATE, with Redis and Valkey
+	scripts/redis-files --server $(SERVER)
+
+redis-replication: $(SERVER) ## following Redis and Valkey; failover by Sentinel
+	scripts/redis-replication --server $(SERVER)
+	scripts/redis-following --server $(SERVER) --seed 1
+
+redis-programs: $(SERVER) ## BullMQ, Celery, RQ, Sidekiq, redis-py and redis-rs at work
+	scripts/redis-programs --server $(SERVER)
+
+redis-modules: $(SERVER) ## redis-py's tests of JSON, search, time series and vector sets
+	scripts/redis-module-clients --server $(SERVER) --yardstick --protocol default \
+	  json search timeseries vector-sets
+
+redis-cluster: $(SERVER) ## cluster mode: the manual's procedures, redis-cli, and faults while slots move
+	scripts/redis-cluster-procedures $(SERVER)
+	scripts/redis-cluster-clients --server $(SERVER) redis-cli
+	scripts/redis-cluster-faults $(SERVER) --rounds 6
+
+## The node, and the packages
+
+proto: ## the node's API against the released one
+	scripts/check-proto
+
+node-examples: $(NODE) ## the examples in Rust and Python
+	scripts/node-examples --node $(NODE)
+
+python-client: $(NODE) ## build the Python client, and test it
+	scripts/python-client --node $(NODE)
+
+node-procedures: $(NODE) ## the manual's procedures for a cluster
+	scripts/node-procedures --node $(NODE)
+
+node-partitions: ## transactions while the network is partitioned
+	scripts/node-partitions $(WORKSPACE)
+
+packaging: $(SERVER) $(NODE) ## the Debian packages, the Helm chart and the alert rules (as root)
+	scripts/check-packaging --server $(SERVER) --node $(NODE)
+
+packaging-tools: ## only install the tools for that
+	scripts/check-packaging --tools
+
+## Before a release (not in CI)
+
+macos: ## the library, the server and the node compile for a Mac
+	scripts/check-macos
+
+api: ## no public item of the last release is missing
+	scripts/check-api
+
+installation: ## install from packages and from git outside the checkout, and run
+	scripts/check-install
+
+all-module-clients: $(SERVER) ## redis-py with each protocol, redisvl and LangChain (gigabytes)
+	scripts/redis-module-clients --server $(SERVER)
+
+all-cluster-clients: $(SERVER) ## redis-py, ioredis and BullMQ on a cluster
+	scripts/redis-cluster-clients --server $(SERVER)
+
+node-upgrade: $(NODE) ## a rolling upgrade under load: make node-upgrade OLD_NODE=path
+	$(if $(OLD_NODE),,$(error Name the released program, as in `make node-upgrade OLD_NODE=path`))
+	PYTHONPATH=frontends/python/src "$$(scripts/python-tools)" \
+	  scripts/node-upgrade --old $(OLD_NODE) --new $(NODE)
+
+slowdown: ## whether the benchmark notices a slower engine (on an idle machine)
+	cargo bench --locked -p ferrokit-bench --bench slowdown
+
+fuzz: ## each fuzz target for ten minutes
+	scripts/fuzz
