@@ -83,14 +83,15 @@ test: ## all tests, with few seeds and crash points
 	cargo test $(WORKSPACE)
 
 test-thorough: ## all tests, with more seeds, rounds and crash points
-	FERROKIT_THOROUGH=1 FERROKIT_CASES=36 PROPTEST_CASES=256 cargo test $(WORKSPACE) --tests --no-fail-fast
+	FERROKIT_THOROUGH=1 PROPTEST_CASES=256 cargo test $(WORKSPACE) --tests --no-fail-fast
 
 # --doc overrides `doctest = false`, so it also finds the first example of such a crate.
 test-docs: ## the examples in the documentation
 	cargo test $(WORKSPACE) --doc
 
-test-conformance: ## conformance under further options and on real files
+test-conformance: ## conformance under further options and on real files; more random histories
 	cargo test $(WORKSPACE) --test conformance -- --ignored --quiet
+	FERROKIT_CASES=36 cargo test $(WORKSPACE) --test conformance -- model::
 
 test-threads: ## files through threads, as without io_uring; kill -9 under synced writes
 	FERROKIT_IO=threads FERROKIT_KILL9_ROUNDS=5 cargo test $(WORKSPACE) \
