@@ -8,8 +8,8 @@
 mod request;
 
 use ferrokit_module::Arity::AtLeast;
-use ferrokit_module::redis::geo::{Center, Found, NO_SUCH_MEMBER, Position};
-use ferrokit_module::redis::sorted_sets::AddConditions;
+use ferrokit_module::builtin::AddConditions;
+use ferrokit_module::geo::{Center, Found, NO_SUCH_MEMBER, Position};
 use ferrokit_module::{Access, Call, Categories, Flags, Keys, Module, Outcome, Refusal, Reply};
 use smallvec::SmallVec;
 

@@ -1,6 +1,6 @@
 //! [`Request`]: the arguments of GEOSEARCH, GEORADIUS and their variants.
 
-use ferrokit_module::redis::geo::{Center, Destination, Order, Polygon, Position, Search, Shape};
+use ferrokit_module::geo::{Center, Destination, Order, Polygon, Position, Search, Shape};
 use ferrokit_module::{Call, Outcome, Refusal, shown};
 
 const UNITS_METERS: [(&str, f64); 4] =

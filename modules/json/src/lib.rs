@@ -20,18 +20,20 @@ mod fuzzing;
 mod limits;
 mod pacer;
 mod path;
+mod refusals;
 mod select;
 mod stored;
 mod value;
 
 use ferrokit_module::Module;
-pub use ferrokit_module::redis::Condition;
+pub use ferrokit_module::builtin::Condition;
 
 pub use self::api::*;
 #[doc(hidden)]
 pub use self::fuzzing::{fuzz_path, fuzz_text};
 pub use self::limits::{DEPTH_MAX, DOCUMENT_BYTES_MAX};
 pub use self::path::Path;
+pub use self::refusals::cause_of;
 pub use self::stored::Json;
 pub use self::value::{
     Arithmetic, Elements, Kind, Layout, Members, Number, Precision, Value, ValueRef, View,

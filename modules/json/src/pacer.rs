@@ -1,6 +1,6 @@
 //! [`Pacer`]: pauses a long loop, so that the other clients of its thread can run.
 
-use ferrokit_module::redis::pace::give_way;
+use ferrokit_module::pace::give_way;
 
 /// The bytes that are parsed, printed or searched between two pauses.
 pub(crate) const TURN_BYTES: usize = 32 << 10;

@@ -1,9 +1,9 @@
 //! Places on the earth, as documents and queries write them.
 
 use ferrokit_module::Result;
-use ferrokit_module::redis::geo::Position;
+use ferrokit_module::geo::Position;
 
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, shown};
 use crate::words::parse_number;
 
 /// Reads `longitude,latitude`.
@@ -27,13 +27,13 @@ impl Circle {
             b"km" => 1000.0,
             b"mi" => 1609.34,
             b"ft" => 0.3048,
-            _ => return Err(refusal!("Invalid GeoFilter unit `{}`", shown(unit))),
+            _ => return Err(refusals::invalid_unit(shown(unit))),
         };
         if radius <= 0.0 || !radius.is_finite() {
-            return Err(refusal!("Invalid GeoFilter radius"));
+            return Err(refusals::INVALID_RADIUS);
         }
         let center = Position::new(longitude, latitude);
-        let center = center.map_err(|_| refusal!("Invalid GeoFilter lat/lon"))?;
+        let center = center.map_err(|_| refusals::INVALID_POSITION)?;
         Ok(Self { center, radius_meters: radius * meters })
     }
 }

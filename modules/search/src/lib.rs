@@ -45,7 +45,7 @@ mod words;
 use std::sync::Arc;
 
 use ferrokit_module::Module;
-use ferrokit_module::redis::Store;
+use ferrokit_module::store::Store;
 pub use ferrokit_vectors::{Algorithm, Element, Metric, Shape};
 
 use self::aggregate::Cursors;
@@ -58,6 +58,7 @@ use self::catalog::Catalog;
 pub use self::index::Statistics;
 pub use self::order::SortBy;
 pub use self::query::Query;
+pub use self::refusals::cause_of;
 pub use self::schema::{Definition, Field, FieldKind, Source, VectorOptions};
 pub use self::search::{Content, Hit, Hits, Search};
 use self::settings::Settings;

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_module::redis::records::Records;
-use ferrokit_module::redis::{KeySet, Tally};
+use ferrokit_module::store::{KeySet, Records, Tally};
 use ferrokit_module::{Access, Db, Frontend, Result};
 
 use crate::catalog::record::{self, ALIAS, DICTIONARY, INDEX};
@@ -14,7 +13,7 @@ use crate::codec::{Decoder, Encoder};
 use crate::index::Statistics;
 use crate::pace::Pace;
 use crate::query::visit_tags;
-use crate::refusals::{no_such_index, refusal, shown};
+use crate::refusals::{self, no_such_index, shown};
 use crate::schema::{Definition, Field, FieldKind, Schema, check_access};
 
 /// How long FT.INFO helps an index that queries would wait for.
@@ -61,7 +60,7 @@ pub(crate) async fn create(
     definition: Definition,
 ) -> Result<()> {
     if db.keyspace() != DATABASE {
-        return Err(refusal!("Cannot create index on db != 0"));
+        return Err(refusals::OTHER_DATABASE);
     }
     let access = if definition.temporary_seconds.is_some() { Access::TAKEN } else { Access::READ };
     check_access(frontend, &definition.prefixes, access)?;
@@ -72,10 +71,7 @@ pub(crate) async fn create(
     let record = Record { name: name.to_owned(), id, schema, synonyms: Default::default() };
     let add = |records: &mut Records| {
         if record::resolve(records, name).is_ok() {
-            return frontend
-                .is_replaying()
-                .then_some(())
-                .ok_or_else(|| refusal!("Index already exists"));
+            return frontend.is_replaying().then_some(()).ok_or(refusals::INDEX_EXISTS);
         }
         record.store(records)?;
         Catalog::of(store)?.announce(store, &record, true, skips_scan)
@@ -193,8 +189,8 @@ pub(crate) async fn tag_values(
     let opened = Opened::find(db, frontend, name).await?;
     let field = match opened.record.schema.field(field) {
         Some((number, Field { kind: FieldKind::Tag { .. }, .. })) => number,
-        Some(_) => return Err(refusal!("Not a tag field")),
-        None => return Err(refusal!("No such field")),
+        Some(_) => return Err(refusals::NOT_A_TAG_FIELD),
+        None => return Err(refusals::NO_SUCH_FIELD),
     };
     let limits = Catalog::of(db.store())?.limits();
     let views = opened.views(db, false).await?;
@@ -209,7 +205,7 @@ pub(crate) async fn tag_values(
     }
     match tags.len() <= limits.search_results_max {
         true => Ok(tags),
-        false => Err(refusal!("ERR the field has more tags than search-max-search-results")),
+        false => Err(refusals::TOO_MANY_TAG_VALUES),
     }
 }
 
@@ -227,13 +223,13 @@ pub(crate) async fn set_alias(
             return Ok(());
         }
         if find(records, frontend, name)?.name != name {
-            return Err(refusal!("Unknown index name (or name is an alias itself)"));
+            return Err(refusals::NO_INDEX_FOR_ALIAS);
         }
         match record::resolve(records, alias) {
             Ok(target) if target == alias => {
-                return Err(refusal!("Alias conflicts with an existing index name"));
+                return Err(refusals::ALIAS_IS_INDEX);
             }
-            Ok(_) if !replaces => return Err(refusal!("Alias already exists")),
+            Ok(_) if !replaces => return Err(refusals::ALIAS_EXISTS),
             Ok(_) => _ = find(records, frontend, alias)?,
             Err(_) => {}
         }
@@ -253,7 +249,7 @@ pub(crate) async fn remove_alias(
             return Ok(());
         }
         let target = records.remove(&record::key(ALIAS, alias));
-        let target = target.ok_or_else(|| refusal!("Alias does not exist"))?;
+        let target = target.ok_or(refusals::NO_SUCH_ALIAS)?;
         find(records, frontend, &String::from_utf8_lossy(&target)).map(drop)
     };
     change_records(db, remove).await
@@ -281,7 +277,7 @@ pub(crate) async fn add_synonyms(
     words: &[&str],
 ) -> Result<()> {
     if group.len() > 256 {
-        return Err(refusal!("ERR the name of the group `{}` is too long", shown(group)));
+        return Err(refusals::long_group_name(shown(group)));
     }
     let add = |records: &mut Records| {
         if is_left_behind(records, frontend, name) {

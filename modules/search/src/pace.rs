@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferrokit_fulltext::Task;
-use ferrokit_module::engine::Clock;
-use ferrokit_module::redis::pace;
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::env::Clock;
+use ferrokit_module::{Refusal, Result, pace};
 
-use crate::refusals::{TIMEOUT, refusal};
+use crate::refusals::{self, TIMEOUT, refusal};
 
 /// The work of a step that takes about 0.1 ms. One row or one key is 1.
 pub(crate) const STEP: usize = 32;
@@ -66,7 +65,10 @@ impl Pace {
 }
 
 pub(crate) fn of_text(error: ferrokit_fulltext::Error) -> Refusal {
-    refusal!("ERR {error}")
+    match error {
+        ferrokit_fulltext::Error::TooComplex => refusals::COMPLEX_TEXT_QUERY,
+        _ => refusal!("ERR {error}"),
+    }
 }
 
 /// Keeps the least items of those that it is offered. Unlike a sort, it can pause.

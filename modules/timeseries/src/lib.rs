@@ -35,6 +35,7 @@ use ferrokit_module::Module;
 pub use self::aggregate::{Aggregator, Buckets};
 #[doc(hidden)]
 pub use self::commands::fuzz;
+pub use self::errors::cause_of;
 pub use self::filter::Filter;
 pub use self::index::{Match, find};
 pub use self::labels::Labels;

@@ -31,6 +31,7 @@ pub use self::operations::{
     AddOptions, Embedding, Info, Match, Probe, SearchOptions, add, attributes, contains, embedding,
     info, len, links, random, range, remove, set_attributes, similar,
 };
+pub use self::refusals::cause_of;
 pub use self::stored::VectorSetType;
 
 /// The module. Clients know it by this name, and choose features by this version.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use ferrokit_module::redis::{ClientId, Store, Tally};
+use ferrokit_module::store::{ClientId, Store, Tally};
 use ferrokit_module::{Job, Result};
 
 use crate::cache::{Cache, Caches};

@@ -6,11 +6,10 @@ use super::locations::{self, check_depth};
 use super::{NO_DOCUMENT, Outcomes};
 use crate::pacer::Pacer;
 use crate::path::from_start;
+use crate::refusals::OUT_OF_BOUNDS;
 use crate::stored::{self, Editor, Spot, arrays};
 use crate::value::packed::tag;
 use crate::{Arithmetic, Json, Kind, Number, Path, Value};
-
-const OUT_OF_BOUNDS: Refusal = Refusal::text("ERR index out of bounds");
 
 /// What a function does to each value that its path selects.
 trait Change: Send {

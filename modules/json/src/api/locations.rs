@@ -8,8 +8,9 @@ use std::borrow::Cow;
 use ferrokit_module::Result;
 use smallvec::{SmallVec, smallvec};
 
-use crate::limits::{DEPTH_MAX, TOO_DEEP};
+use crate::limits::DEPTH_MAX;
 use crate::path::Step;
+use crate::refusals::TOO_DEEP;
 use crate::select::Selection;
 use crate::stored::Editor;
 use crate::value::packed;

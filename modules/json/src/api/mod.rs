@@ -15,6 +15,7 @@ pub use self::changes::{append_elements, append_text, calculate, insert, pop, to
 pub use self::read::{index_of, kinds, lengths, names, select, sizes};
 pub use self::text::get;
 pub use self::write::{clear, delete, merge, set, set_many};
+use crate::refusals;
 use crate::{Kind, Path};
 
 /// The outcome for each value that a path selects. A value of the wrong type is left alone, and
@@ -22,12 +23,11 @@ use crate::{Kind, Path};
 pub type Outcomes<T> = Vec<Result<T, Kind>>;
 
 /// The refusal of a function that needs a document, for an absent key.
-pub const NO_DOCUMENT: Refusal =
-    Refusal::text("ERR could not perform this operation on a key that doesn't exist");
+pub const NO_DOCUMENT: Refusal = refusals::NO_DOCUMENT;
 
 /// The refusal for a path that must select something.
 #[cold]
 pub(crate) fn no_such_path(path: &Path, alternative: &str) -> Refusal {
     let path = ferrokit_module::shown(path.text().as_bytes());
-    Refusal::Text(format!("ERR Path '{path}' does not exist{alternative}").into())
+    refusals::absent_path(path, alternative)
 }

@@ -7,9 +7,10 @@ use ferrokit_module::types::ValueReader;
 use ferrokit_module::{Db, Result};
 
 use super::Outcomes;
-use crate::limits::{ANSWER_BYTES_MAX, ANSWER_TOO_LARGE};
+use crate::limits::ANSWER_BYTES_MAX;
 use crate::pacer::Pacer;
 use crate::path::from_start;
+use crate::refusals::ANSWER_TOO_LARGE;
 use crate::select::Selection;
 use crate::stored::{self, State, arrays, is_self_contained, objects};
 use crate::value::as_text;

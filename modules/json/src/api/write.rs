@@ -4,21 +4,18 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use ferrokit_module::redis::Condition;
+use ferrokit_module::builtin::Condition;
 use ferrokit_module::types::{StateEdit, ValueWriter};
-use ferrokit_module::{Db, Refusal, Result};
+use ferrokit_module::{Db, Result};
 
 use super::locations::{self, check_depth};
 use super::{NO_DOCUMENT, no_such_path};
 use crate::pacer::Pacer;
 use crate::path::Step;
+use crate::refusals::{NO_SUCH_ELEMENT, NOT_AT_ROOT, NOT_DEFINITE};
 use crate::stored::{self, Editor, Spot, replace_in_place};
 use crate::value::packed::{self, Pairs, tag};
 use crate::{Json, Kind, Number, Path, Value};
-
-const NOT_AT_ROOT: Refusal = Refusal::text("ERR new objects must be created at the root");
-const NOT_DEFINITE: Refusal = Refusal::text("Err wrong static path");
-const NO_SUCH_ELEMENT: Refusal = Refusal::text("ERR array index out of range");
 
 const EMPTY_OBJECT: &[u8] = &[tag::OBJECT, 0];
 

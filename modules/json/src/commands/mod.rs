@@ -5,10 +5,9 @@ mod replies;
 mod writes;
 
 use ferrokit_module::Arity::{self, AtLeast, Exactly};
-use ferrokit_module::redis::RefusalKind;
 use ferrokit_module::{
     Access, Call, Categories, Command, Declaration, Flags, KeyPlace, Keys, Module, Outcome,
-    Refusal, Result,
+    Refusal, RefusalKind, Result,
 };
 
 use crate::{Arithmetic, Kind, Path};

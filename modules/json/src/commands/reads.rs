@@ -1,7 +1,6 @@
 //! The handlers of the commands that read.
 
-use ferrokit_module::redis::RefusalKind;
-use ferrokit_module::{Call, Outcome, Protocol, Refusal, Reply};
+use ferrokit_module::{Call, Outcome, Protocol, Refusal, RefusalKind, Reply};
 use smallvec::SmallVec;
 
 use super::{at_most, last_path, replies};

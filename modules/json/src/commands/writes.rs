@@ -1,6 +1,6 @@
 //! The handlers of the commands that write.
 
-use ferrokit_module::redis::Condition;
+use ferrokit_module::builtin::Condition;
 use ferrokit_module::{Call, Command, Outcome, Refusal, Reply, Result};
 
 use super::{at_most, last_path, replies, wrong_arity};

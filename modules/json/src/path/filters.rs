@@ -7,15 +7,13 @@
 //! operand = ("@" | "$") segment* | string | json
 //! ```
 
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::Result;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::parser::PathParser;
 use super::{Comparison, Filter, Operand, Query};
-use crate::limits::{
-    FILTER_DEPTH_MAX, FILTER_TOO_DEEP, PATH_BYTES_MAX, PATTERN_BYTES_MAX, PATTERNS_MAX,
-    TOO_MANY_PATTERNS,
-};
+use crate::limits::{FILTER_DEPTH_MAX, PATH_BYTES_MAX, PATTERN_BYTES_MAX, PATTERNS_MAX};
+use crate::refusals::{self, FILTER_TOO_DEEP, TOO_MANY_PATTERNS};
 use crate::value::packed::{self, tag};
 use crate::value::{Parser, as_text};
 
@@ -124,7 +122,7 @@ impl PathParser<'_> {
 /// Compiles a regular expression. It matches in linear time.
 pub(crate) fn compile_pattern(pattern: &[u8]) -> Result<Regex> {
     if pattern.len() > PATH_BYTES_MAX {
-        return Err(Refusal::text("ERR invalid regular expression: it is too long"));
+        return Err(refusals::invalid_pattern("it is too long"));
     }
     let mut builder = RegexBuilder::new(as_text(pattern));
     builder.size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
@@ -132,6 +130,6 @@ pub(crate) fn compile_pattern(pattern: &[u8]) -> Result<Regex> {
         // The lines before the last one repeat the pattern.
         let error = error.to_string();
         let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Refusal::Text(format!("ERR invalid regular expression: {why}").into())
+        refusals::invalid_pattern(why)
     })
 }

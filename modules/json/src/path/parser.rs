@@ -10,7 +10,8 @@ use bytes::Bytes;
 use ferrokit_module::{Refusal, Result, shown};
 
 use super::{Path, Query, Segment, Selector, Step};
-use crate::limits::{PATH_BYTES_MAX, PATH_TOO_LONG};
+use crate::limits::PATH_BYTES_MAX;
+use crate::refusals::{self, PATH_TOO_LONG};
 use crate::value::{Fault, Scanner};
 
 pub(super) struct PathParser<'t> {
@@ -149,8 +150,6 @@ impl PathParser<'_> {
     pub(super) fn refusal(&self, fault: Fault) -> Refusal {
         let position = self.scanner.position + 1;
         let path = shown(self.scanner.text);
-        Refusal::Text(
-            format!("ERR Error occurred at position {position} of '{path}': {fault}").into(),
-        )
+        refusals::path_syntax(position, path, fault)
     }
 }

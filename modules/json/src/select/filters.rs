@@ -7,7 +7,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use ferrokit_module::Result;
-use ferrokit_module::redis::pace::give_way;
+use ferrokit_module::pace::give_way;
 use regex::bytes::Regex;
 
 use super::Selection;

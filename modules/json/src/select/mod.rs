@@ -16,9 +16,10 @@ use ferrokit_module::types::ValueReader;
 use regex::bytes::Regex;
 
 use self::slices::Slice;
-use crate::limits::{MATCHES_MAX, TOO_MANY_MATCHES, TOO_MUCH_WORK, work_max};
+use crate::limits::{MATCHES_MAX, work_max};
 use crate::pacer::Pacer;
 use crate::path::{Query, Segment, Selector, Step, from_start};
+use crate::refusals::{TOO_MANY_MATCHES, TOO_MUCH_WORK};
 use crate::stored::{self, arrays, objects};
 use crate::value::Kind;
 use crate::value::packed::{self, Pairs, Values, tag};

@@ -17,8 +17,9 @@ use ferrokit_module::types::ValueReader;
 
 use super::entries::{Id, PART_BYTES, Part};
 use super::whole::Recursive;
-use super::{DAMAGED, Editor, INLINE_BYTES_MAX};
+use super::{Editor, INLINE_BYTES_MAX};
 use crate::pacer::Pacer;
+use crate::refusals::DAMAGED;
 use crate::value::packed::{self, HEADER_BYTES_MAX, Values, tag};
 
 /// Only a leaf of one element is longer. A node fits into a page of the value's tree.

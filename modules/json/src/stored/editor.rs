@@ -6,10 +6,11 @@ use ferrokit_module::types::{ValueReader, ValueWriter};
 use smallvec::SmallVec;
 
 use super::entries::Id;
-use super::{DAMAGED, State, arrays, child};
-use crate::limits::{DOCUMENT_BYTES_MAX, TOO_LARGE};
+use super::{State, arrays, child};
+use crate::limits::DOCUMENT_BYTES_MAX;
 use crate::pacer::Pacer;
 use crate::path::{Step, resolve_index};
+use crate::refusals::{DAMAGED, TOO_LARGE};
 
 /// Its changes count after [`finish`](Self::finish) and the commit of the writer.
 pub(crate) struct Editor<'e, 'c> {

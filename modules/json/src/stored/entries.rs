@@ -6,7 +6,7 @@ use ferrokit_module::types::{ValueReader, VisitEntry};
 use ferrokit_module::{End, Result};
 use smallvec::SmallVec;
 
-use super::DAMAGED;
+use crate::refusals::DAMAGED;
 use crate::value::packed;
 
 pub(super) const ID_BYTES: usize = 6;

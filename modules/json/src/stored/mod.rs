@@ -17,25 +17,22 @@ pub(crate) mod strings;
 mod whole;
 
 use bytes::Bytes;
+use ferrokit_module::Result;
 use ferrokit_module::types::{
     PayloadReader, PayloadWriter, TypeName, ValueReader, ValueType, ValueWriter,
 };
-use ferrokit_module::{Refusal, Result};
 
 pub(crate) use self::editor::{Editor, Spot};
 pub(crate) use self::in_place::replace_in_place;
 pub(crate) use self::state::State;
 pub(crate) use self::whole::{is_self_contained, load, load_into};
 use crate::path::{Step, resolve_index};
+use crate::refusals::{DAMAGED, OLD_PAYLOAD};
 use crate::value::packed::{self, Values, tag};
 use crate::value::{Kind, Layout, Value, print_paced};
 
 /// A change of a value copies up to this much for each level above it.
 const INLINE_BYTES_MAX: usize = 4096;
-
-const DAMAGED: Refusal = Refusal::text("ERR the stored JSON document is damaged");
-const OLD_PAYLOAD: Refusal =
-    Refusal::text("ERR this payload is from RedisJSON 1; only those from version 2 on can be read");
 
 /// The type of JSON documents.
 #[derive(Debug, Clone, Copy)]

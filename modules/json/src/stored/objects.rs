@@ -14,8 +14,9 @@ use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
 
 use super::entries::{self, ID_BYTES, Id, Part};
-use super::{DAMAGED, Editor, INLINE_BYTES_MAX};
+use super::{Editor, INLINE_BYTES_MAX};
 use crate::pacer::Pacer;
+use crate::refusals::DAMAGED;
 use crate::value::packed::{self, HEADER_BYTES_MAX, Pairs, tag};
 
 /// A long object that shrinks to this becomes short again. The gap keeps it from changing to and fro.

@@ -4,16 +4,14 @@
 //! state = WHOLE root | SPLIT next_id (6) entry_bytes (4) root
 //! ```
 
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::Result;
 
-use super::DAMAGED;
 use super::entries::{Id, Part};
+use crate::refusals::{DAMAGED, LATER_FORMAT};
 
 /// The first byte is also the version of the format.
 const WHOLE: u8 = 1;
 const SPLIT: u8 = 2;
-
-const LATER_FORMAT: Refusal = Refusal::text("ERR a later version has written this JSON document");
 
 #[derive(Clone, Copy)]
 pub(crate) struct State<'a> {

@@ -10,8 +10,9 @@ use std::ops::ControlFlow;
 use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
 
+use super::Editor;
 use super::entries::{self, ID_BYTES, Part};
-use super::{DAMAGED, Editor};
+use crate::refusals::DAMAGED;
 use crate::value::packed::{self, tag};
 
 /// The length of all chunks but the last. The stored form depends on it.

@@ -7,8 +7,9 @@ use ferrokit_module::Result;
 use ferrokit_module::types::ValueReader;
 
 use super::{Editor, INLINE_BYTES_MAX, arrays, objects, strings};
-use crate::limits::{ANSWER_BYTES_MAX, ANSWER_TOO_LARGE};
+use crate::limits::ANSWER_BYTES_MAX;
 use crate::pacer::Pacer;
+use crate::refusals::ANSWER_TOO_LARGE;
 use crate::value::packed::{self, Open, Pairs, Values, tag};
 use crate::value::{Kind, Value};
 

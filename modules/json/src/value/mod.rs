@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use ferrokit_module::Result;
-use ferrokit_module::redis::pace::give_way;
+use ferrokit_module::pace::give_way;
 
 pub use self::number::{Arithmetic, Number};
 use self::packed::{Pairs, Values, tag};

@@ -3,13 +3,11 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use ferrokit_module::redis::integer::push_integer;
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::Result;
+use ferrokit_module::text::push_integer;
 
 use super::packed::tag;
-
-const OVERFLOW: Refusal = Refusal::text("ERR numeric overflow");
-const NOT_FINITE: Refusal = Refusal::text("ERR result is not a number");
+use crate::refusals::{NOT_FINITE, OVERFLOW};
 
 /// A number. `3` and `3.0` are different ones.
 #[derive(Debug, Clone, Copy, PartialEq)]

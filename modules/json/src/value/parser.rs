@@ -8,7 +8,8 @@ use ferrokit_module::{Refusal, Result};
 use super::packed::{self, Open, Pairs, Values, tag};
 use super::scanner::{Fault, Scanner};
 use super::{Number, Precision, Value};
-use crate::limits::{DEPTH_MAX, DOCUMENT_BYTES_MAX, TOO_DEEP, TOO_LARGE};
+use crate::limits::{DEPTH_MAX, DOCUMENT_BYTES_MAX};
+use crate::refusals::{self, TOO_DEEP, TOO_LARGE};
 
 /// A name is compared with so many earlier ones of its object. Beyond that, hashes find repetitions.
 const COMPARED_NAMES_MAX: usize = 24;
@@ -170,7 +171,7 @@ impl<'t> Parser<'t> {
         let before = &self.scanner.text[..self.scanner.position];
         let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
         let column = 1 + before.iter().rev().take_while(|byte| **byte != b'\n').count();
-        Refusal::Text(format!("ERR {fault} at line {line} column {column}").into())
+        refusals::json_syntax(fault, line, column)
     }
 }
 

@@ -1,9 +1,10 @@
 //! [`Precision`]: the FPHA option of JSON.SET.
 
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::Result;
 
 use super::Number;
 use super::packed::Values;
+use crate::refusals;
 
 /// The type of float to which arrays that have only numbers are rounded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,9 +36,7 @@ impl Precision {
         let mut rounded = Vec::with_capacity(numbers.len());
         for number in Values(numbers).filter_map(Number::unpack) {
             let Some(float) = self.round(number.as_f64()) else {
-                return Err(Refusal::Text(
-                    format!("ERR value out of range for {}", self.name()).into(),
-                ));
+                return Err(refusals::beyond_precision(self.name()));
             };
             Number::Float(float).pack(&mut rounded);
         }

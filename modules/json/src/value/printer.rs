@@ -1,13 +1,14 @@
 //! [`Printer`]: turns the packed form into a JSON text. It does not recurse, so it can pause.
 
 use ferrokit_module::Result;
-use ferrokit_module::redis::pace::give_way;
+use ferrokit_module::pace::give_way;
 use smallvec::SmallVec;
 
 use super::Number;
 use super::packed::{self, tag};
-use crate::limits::{ANSWER_BYTES_MAX, ANSWER_TOO_LARGE};
+use crate::limits::ANSWER_BYTES_MAX;
 use crate::pacer::TURN_BYTES;
+use crate::refusals::ANSWER_TOO_LARGE;
 
 /// The white space of a JSON text. The default has none.
 #[derive(Debug, Clone, Copy, Default)]

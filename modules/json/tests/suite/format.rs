@@ -2,7 +2,8 @@
 
 use ferrokit_json::Json;
 use ferrokit_module::Result;
-use ferrokit_module::redis::{RestoreOptions, Store};
+use ferrokit_module::builtin::RestoreOptions;
+use ferrokit_module::store::Store;
 use ferrokit_module::types::{PayloadWriter, TypeName, ValueReader, ValueType};
 use ferrokit_storage::sim::SimMachine;
 

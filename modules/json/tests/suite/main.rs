@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod causes;
 mod costs;
 mod format;
 mod model;
@@ -10,8 +11,7 @@ mod random;
 mod texts;
 
 use ferrokit_json::{Condition, Json, Layout, Path, Value};
-use ferrokit_module::engine::KeyspaceId;
-use ferrokit_module::redis::{ClientId, Store, Tally};
+use ferrokit_module::store::{ClientId, KeyspaceId, Store, Tally};
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;

@@ -2,7 +2,7 @@
 //! `FERROKIT_SOAK` makes it longer.
 
 use ferrokit_json::{self as json, Arithmetic, Condition, Path, Value};
-use ferrokit_module::engine::Env;
+use ferrokit_module::env::Env;
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use rand::rngs::SmallRng;

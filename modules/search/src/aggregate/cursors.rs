@@ -4,15 +4,14 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ferrokit_module::engine::Env;
-use ferrokit_module::{Refusal, Result};
+use ferrokit_module::Result;
+use ferrokit_module::env::Env;
 
 use super::{CursorOptions, Rows};
-use crate::refusals::refusal;
+use crate::refusals::{self, NO_SUCH_CURSOR};
 use crate::settings::Limits;
 
 const CURSORS_MAX: usize = 1024;
-const NOT_FOUND: Refusal = Refusal::text("Cursor not found");
 
 pub(crate) struct Cursor {
     pub(crate) rows: Rows,
@@ -46,7 +45,7 @@ impl Cursors {
         if id.is_none()
             && (kept.len() >= CURSORS_MAX || others + bytes > limits.working_bytes_max())
         {
-            return Err(refusal!("Too many cursors allocated: read or delete some"));
+            return Err(refusals::TOO_MANY_CURSORS);
         }
         // JavaScript can hold 53 bits.
         let id = id.unwrap_or_else(|| (self.env.random.next_u64() >> 11).max(1));
@@ -62,8 +61,8 @@ impl Cursors {
         check: impl FnOnce(&Cursor) -> Result<()>,
     ) -> Result<Cursor> {
         let mut kept = self.unexpired();
-        check(&kept.get(&id).ok_or(NOT_FOUND)?.cursor)?;
-        kept.remove(&id).map(|it| it.cursor).ok_or(NOT_FOUND)
+        check(&kept.get(&id).ok_or(NO_SUCH_CURSOR)?.cursor)?;
+        kept.remove(&id).map(|it| it.cursor).ok_or(NO_SUCH_CURSOR)
     }
 
     /// Removes the expired cursors, and returns the time until the next one expires.

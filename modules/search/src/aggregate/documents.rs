@@ -6,7 +6,7 @@ use super::Aggregation;
 use crate::index::Attribute;
 use crate::pace::Pace;
 use crate::query::{Matches, Plan, Projection, Scores};
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, shown};
 use crate::schema::{Schema, Source};
 use crate::value::{Name, Row};
 
@@ -81,7 +81,7 @@ impl Loading {
             }
             Some(_) => self.projection.add_typed(schema, name, name)?,
             None if loads_all => {}
-            None => return Err(refusal!("Property `{}` not loaded nor in schema", shown(name))),
+            None => return Err(refusals::not_in_schema(shown(name))),
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use ferrokit_vectors::graph::scramble;
 
 use super::reducer::{Reducer, State};
 use crate::codec::{Decoder, Encoder};
-use crate::refusals::refusal;
+use crate::refusals;
 use crate::value::{Name, Row, Value};
 
 /// A row whose properties are lists belongs to a group for each combination of their elements.
@@ -58,7 +58,7 @@ impl Groups {
         let combinations = self.properties.iter().map(|name| choices(name).len().max(1));
         let combinations = combinations.fold(1, usize::saturating_mul);
         if combinations > GROUPS_PER_ROW_MAX {
-            return Err(refusal!("ERR a row may belong to {GROUPS_PER_ROW_MAX} groups"));
+            return Err(refusals::too_many_groups(GROUPS_PER_ROW_MAX));
         }
         let mut bytes = 0;
         for mut combination in 0..combinations {

@@ -9,7 +9,7 @@ mod request;
 
 use std::time::Duration;
 
-use ferrokit_module::engine::Env;
+use ferrokit_module::env::Env;
 use ferrokit_module::{Db, Frontend, Result};
 
 pub(crate) use self::cursors::{Cursor, Cursors};

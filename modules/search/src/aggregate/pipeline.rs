@@ -13,7 +13,7 @@ use crate::codec::{Decoder, Encoder};
 use crate::expression::Expression;
 use crate::order::{SortBy, SortKey};
 use crate::pace::{Least, Pace};
-use crate::refusals::{TOO_LARGE, refusal};
+use crate::refusals::{self, TOO_LARGE};
 use crate::settings::Limits;
 use crate::syntax::Parameters;
 use crate::value::{Name, Row};
@@ -63,7 +63,7 @@ impl Stage {
             Step::Group(keys, reducers) if keys.len() + reducers.len() <= STEPS_MAX => {
                 Self::Group(Groups::new(keys, reducers, seed)?)
             }
-            _ => return Err(refusal!("ERR a step may name {STEPS_MAX} properties")),
+            _ => return Err(refusals::too_many_step_properties(STEPS_MAX)),
         })
     }
 
@@ -80,7 +80,7 @@ impl Pipeline {
         seed: u64,
     ) -> Result<Self> {
         if steps.len() > STEPS_MAX {
-            return Err(refusal!("ERR an aggregation may have {STEPS_MAX} steps"));
+            return Err(refusals::too_many_steps(STEPS_MAX));
         }
         let stage = |(at, step)| Stage::new(step, steps.get(at + 1), parameters, seed);
         Ok(Self {
@@ -115,7 +115,7 @@ impl Pipeline {
                 }
                 let text = String::from_utf8_lossy(name).into_owned();
                 if is_grouped || inputs.len() == STEPS_MAX * 16 {
-                    return Err(refusal!("Property `{text}` not loaded nor in pipeline"));
+                    return Err(refusals::not_in_pipeline(text));
                 }
                 inputs.push(text);
                 defined.push(name);
@@ -189,9 +189,7 @@ impl Pipeline {
         self.held_rows += rows;
         self.held_bytes += bytes;
         if self.held_rows > self.limits.aggregate_rows_max {
-            return Err(refusal!(
-                "ERR the aggregation holds more rows than search-max-aggregate-results"
-            ));
+            return Err(refusals::TOO_MANY_ROWS);
         }
         if self.held_bytes > self.limits.working_bytes_max() {
             return Err(TOO_LARGE);

@@ -6,7 +6,7 @@ use ferrokit_module::Result;
 
 use crate::codec::{Decoder, Encoder};
 use crate::order::{SortBy, SortKey};
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, refusal, shown};
 use crate::value::{Row, Value};
 use crate::words::Words;
 
@@ -97,11 +97,9 @@ impl Reducer {
     pub(super) fn check(&self) -> Result<()> {
         match self.reduction {
             Reduction::Quantile(share) if !(0.0..=1.0).contains(&share) => {
-                Err(refusal!("Percentage must be between 0.0 and 1.0"))
+                Err(refusals::INVALID_QUANTILE)
             }
-            Reduction::RandomSample(len) if len > SAMPLE_LEN_MAX => {
-                Err(refusal!("Sample size too large"))
-            }
+            Reduction::RandomSample(len) if len > SAMPLE_LEN_MAX => Err(refusals::SAMPLE_TOO_LARGE),
             _ => Ok(()),
         }
     }

@@ -7,7 +7,7 @@ use ferrokit_module::Result;
 use super::Reducer;
 use crate::order::SortBy;
 use crate::query::Query;
-use crate::refusals::refusal;
+use crate::refusals::{self, refusal};
 use crate::settings::Limits;
 use crate::words::Words;
 
@@ -123,7 +123,7 @@ impl Aggregation {
             "SORTBY" => self.steps.push(Step::Sort(words.counted()?.all(SortBy::parse)?)),
             "LIMIT" => match (words.integer()?, words.integer()?) {
                 (1.., 0) => {
-                    return Err(refusal!("The `offset` of the LIMIT must be 0 when `num` is 0"));
+                    return Err(refusals::OFFSET_WITHOUT_COUNT);
                 }
                 (offset, count) => self.steps.push(Step::Limit { offset, count }),
             },

@@ -7,10 +7,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-use ferrokit_module::engine::KeyspaceId;
-use ferrokit_module::redis::follow::{Follower, Version};
-use ferrokit_module::redis::records::Records;
-use ferrokit_module::redis::{ClientId, Store, Tally};
+use ferrokit_module::follow::{Follower, Version};
+use ferrokit_module::store::{ClientId, KeyspaceId, Records, Store, Tally};
 use ferrokit_module::{Db, Refusal, Result, Site};
 use ferrokit_spill::Budget;
 

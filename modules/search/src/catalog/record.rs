@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ferrokit_module::Result;
-use ferrokit_module::redis::records::Records;
+use ferrokit_module::store::Records;
 
 use crate::codec::{Decoder, Encoder};
-use crate::refusals::{no_such_index, refusal};
+use crate::refusals::{self, no_such_index};
 use crate::schema::{Definition, Schema};
 use crate::words::Words;
 
@@ -87,7 +87,7 @@ impl Record {
     pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<Self> {
         let mut input = Decoder(bytes);
         if input.integer()? != FORMAT {
-            return Err(refusal!("ERR a newer version has defined the index {name}"));
+            return Err(refusals::later_definition(name));
         }
         let id = input.word()?;
         let arguments: Vec<&[u8]> = input.list(Decoder::bytes)?;

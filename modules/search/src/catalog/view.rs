@@ -6,15 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_module::redis::Tally;
-use ferrokit_module::{Access, Db, Frontend, Refusal, Result};
+use ferrokit_module::store::Tally;
+use ferrokit_module::{Access, Db, Frontend, Result};
 
 use super::{Catalog, DATABASE, Record, committed, record};
 use crate::index::{Index, Start};
+use crate::refusals::NOT_FOLLOWED;
 use crate::schema::check_access;
-
-const NOT_FOLLOWED: Refusal =
-    Refusal::text("ERR an engine with a data_limit cannot have indexes: use maxmemory");
 
 pub(crate) struct Opened {
     pub(crate) record: Arc<Record>,

@@ -1,6 +1,6 @@
 //! FT.CONFIG: the parameters `search-*` by the names that they had before Redis 8.
 
-use ferrokit_module::redis::glob;
+use ferrokit_module::text::matches_glob;
 use ferrokit_module::{Call, Outcome};
 
 use crate::refusals::refusal;
@@ -21,7 +21,7 @@ const NAMES: [(&str, &str); 10] = [
 pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
     let pattern = call.args.at(2).to_ascii_uppercase();
     let chosen: Vec<_> =
-        NAMES.iter().filter(|(old, _)| glob::matches(&pattern, old.as_bytes())).collect();
+        NAMES.iter().filter(|(old, _)| matches_glob(&pattern, old.as_bytes())).collect();
     let has_maps = super::shape::has_maps(call.reply);
     if has_maps {
         call.reply.map(chosen.len())

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_module::engine::Env;
+use ferrokit_module::env::Env;
 use ferrokit_module::{Access, Call, Outcome, Reach, Reply, Result};
 
 use super::definitions::{name_at, words_from};
@@ -15,7 +15,7 @@ use crate::catalog::{Catalog, Opened};
 use crate::codec::Encoder;
 use crate::pace::Pace;
 use crate::query::{self, Plan, Profile, Query};
-use crate::refusals::refusal;
+use crate::refusals::{self, refusal};
 use crate::schema::check_access;
 use crate::search::{self, Hits, Search};
 use crate::settings::Limits;
@@ -127,8 +127,7 @@ impl Delivery {
     fn new(call: &Call<'_>, options: Option<CursorOptions>) -> Result<Self> {
         let store = call.db.store();
         let limits = limits_of(call)?;
-        let cursors =
-            store.attached::<Arc<Cursors>>().ok_or_else(|| refusal!("Cursor not found"))?;
+        let cursors = store.attached::<Arc<Cursors>>().ok_or(refusals::NO_SUCH_CURSOR)?;
         let pace = unhurried(store.env());
         Ok(Self {
             cursors: Arc::clone(cursors),

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
 use ferrokit_module::Result;
-use ferrokit_module::redis::geo::Position;
+use ferrokit_module::geo::Position;
 
 use super::operand;
 use super::time::{self, Date};
 use crate::geo::parse_position;
-use crate::refusals::refusal;
+use crate::refusals;
 use crate::value::Value;
 
 const FORMATTED_BYTES_MAX: usize = 16 << 20;
@@ -121,14 +121,13 @@ fn format(arguments: &Arguments<'_>) -> Result<Value> {
         match pattern.next() {
             Some(b'%') => text.push(b'%'),
             Some(b's') => {
-                let value =
-                    values.next().ok_or_else(|| refusal!("Not enough arguments for format"))?;
+                let value = values.next().ok_or(refusals::TOO_FEW_FORMAT_ARGUMENTS)?;
                 text.extend_from_slice(value.as_bytes().as_deref().unwrap_or(b"(null)"));
             }
-            _ => return Err(refusal!("Unknown format specifier passed")),
+            _ => return Err(refusals::UNKNOWN_FORMAT),
         }
         if text.len() > FORMATTED_BYTES_MAX {
-            return Err(refusal!("The result of format may have {FORMATTED_BYTES_MAX} bytes"));
+            return Err(refusals::long_format(FORMATTED_BYTES_MAX));
         }
     }
     Ok(Value::Text(text))

@@ -10,7 +10,7 @@ use std::cmp::Ordering;
 use ferrokit_module::Result;
 
 use self::functions::Function;
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, shown};
 use crate::syntax::Parameters;
 use crate::value::{Row, Value};
 
@@ -133,7 +133,7 @@ fn operand(value: &Value) -> Result<Option<f64>> {
     match value.as_number() {
         None if !value.is_null() => {
             let text = shown(value.as_bytes().unwrap_or_default());
-            Err(refusal!("Could not convert value `{text}` to a number"))
+            Err(refusals::not_a_number(text))
         }
         number => Ok(number),
     }

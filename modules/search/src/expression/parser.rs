@@ -6,7 +6,7 @@ use ferrokit_module::{Refusal, Result};
 
 use super::Operator::{And, Compare, Compute, Or};
 use super::{Node, Operator, functions};
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, shown};
 use crate::syntax::{Parameters, value_of};
 use crate::value::Value;
 use crate::words::parse_number;
@@ -38,7 +38,7 @@ const OPERATORS: [(&str, u8, Operator); 14] = [
 
 pub(super) fn parse(text: &str, parameters: &Parameters) -> Result<Node> {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(refusal!("Syntax error: an expression may have {TEXT_BYTES_MAX} bytes"));
+        return Err(refusals::long_expression(TEXT_BYTES_MAX));
     }
     let mut parser =
         Parser { rest: text, len: text.len(), parameters, parameter_work: 0, depth: 0 };
@@ -58,16 +58,12 @@ fn height(node: &Node) -> usize {
     1 + node.children().iter().map(height).max().unwrap_or(0)
 }
 
-fn too_deep() -> Refusal {
-    refusal!("Syntax error: the expression has too many levels")
-}
-
 impl<'e> Parser<'e> {
     /// Reads operands that are joined by operators above a precedence.
     fn expression(&mut self, above: u8) -> Result<Node> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(too_deep());
+            return Err(refusals::DEEP_EXPRESSION);
         }
         let mut left = self.operand()?;
         let mut left_height = height(&left);
@@ -78,7 +74,7 @@ impl<'e> Parser<'e> {
             let right = self.expression(precedence - u8::from(*precedence == POWER))?;
             left_height = 1 + left_height.max(height(&right));
             if left_height > HEIGHT_MAX {
-                return Err(too_deep());
+                return Err(refusals::DEEP_EXPRESSION);
             }
             left = Node::Binary(*operator, [left, right].into());
         }
@@ -118,7 +114,7 @@ impl<'e> Parser<'e> {
             return match &*name {
                 "null" => Ok(Node::Constant(Value::Null)),
                 "inf" => Ok(Node::Constant(f64::INFINITY.into())),
-                _ => Err(refusal!("Unknown symbol '{}'", shown(name))),
+                _ => Err(refusals::unknown_symbol(shown(name))),
             };
         }
         let mut arguments = Vec::new();
@@ -128,13 +124,12 @@ impl<'e> Parser<'e> {
             }
             arguments.push(self.expression(0)?);
         }
-        let wrong_count = || refusal!("Wrong number of arguments for the function '{name}'");
+        let wrong_count = || refusals::wrong_function_arity(&name);
         if name == "case" {
             return arguments.try_into().map(Node::Case).map_err(|_| wrong_count());
         }
         let function = functions::named(&name);
-        let function =
-            function.ok_or_else(|| refusal!("Unknown function name '{}'", shown(&name)))?;
+        let function = function.ok_or_else(|| refusals::unknown_function(shown(&name)))?;
         if !function.arguments.contains(&arguments.len()) {
             return Err(wrong_count());
         }
@@ -187,10 +182,6 @@ impl<'e> Parser<'e> {
     }
 
     fn error(&self) -> Refusal {
-        refusal!(
-            "Syntax error at offset {} near '{}'",
-            self.len - self.rest.len(),
-            shown(self.rest)
-        )
+        refusals::expression_syntax(self.len - self.rest.len(), shown(self.rest))
     }
 }

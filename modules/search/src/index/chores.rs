@@ -1,6 +1,6 @@
 //! The work on an index that no query waits for.
 
-use ferrokit_module::engine::UnixMillis;
+use ferrokit_module::env::UnixMillis;
 use ferrokit_module::{Db, Result};
 
 use super::Index;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ferrokit_fulltext as fulltext;
 use ferrokit_module::Result;
-use ferrokit_module::engine::UnixMillis;
+use ferrokit_module::env::UnixMillis;
 use ferrokit_spill::{Budget, Charge};
 use roaring::RoaringBitmap;
 

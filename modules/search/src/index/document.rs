@@ -4,7 +4,7 @@ use std::hash::Hasher;
 
 use ferrokit_fulltext::{self as fulltext, Language};
 use ferrokit_module::Result;
-use ferrokit_module::engine::UnixMillis;
+use ferrokit_module::env::UnixMillis;
 use ferrokit_vectors::Vector;
 use xxhash_rust::xxh3::Xxh3Default;
 

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ferrokit_fulltext as fulltext;
-use ferrokit_module::redis::Store;
-use ferrokit_module::redis::follow::Version;
+use ferrokit_module::follow::Version;
+use ferrokit_module::store::Store;
 use ferrokit_module::{Db, Result};
 use ferrokit_vectors as vectors;
 

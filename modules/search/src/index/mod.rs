@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use ferrokit_module::redis::follow::Follower;
-use ferrokit_module::{Db, Refusal, Result};
+use ferrokit_module::follow::Follower;
+use ferrokit_module::{Db, Result};
 
 pub(crate) use self::attribute::Attribute;
 pub(crate) use self::contents::{Contents, Space};
@@ -31,14 +31,13 @@ pub use self::statistics::Statistics;
 pub(crate) use self::upkeep::Start;
 use self::upkeep::Upkeep;
 use crate::columns::Ids;
+use crate::refusals::INCOMPLETE;
 use crate::schema::Schema;
 
 /// How long a query waits for an index that is loaded or compared with the keys.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The same within a transaction, which holds up all writers.
 const PATIENCE_OF_TRANSACTION: Duration = Duration::from_millis(500);
-const INCOMPLETE: Refusal =
-    Refusal::text("LOADING the index is being compared with the data: see FT.INFO, and try again");
 
 pub(crate) struct Index {
     contents: RwLock<Contents>,

@@ -2,9 +2,8 @@
 
 use ferrokit_fulltext::Language;
 use ferrokit_json::{self as json, ValueRef, View};
-use ferrokit_module::engine::ErrorKind;
-use ferrokit_module::redis::{RefusalKind, pace};
-use ferrokit_module::{Db, Refusal, Result};
+use ferrokit_module::failure::ErrorKind;
+use ferrokit_module::{Db, Refusal, RefusalKind, Result, pace};
 use ferrokit_vectors::{Codec, Vector, VectorError};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;

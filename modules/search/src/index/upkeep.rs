@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_module::engine::{CommitTicket, Entry, SweepCursor, UnixMillis};
-use ferrokit_module::redis::follow::Follower;
-use ferrokit_module::redis::pace;
-use ferrokit_module::{Db, Result};
+use ferrokit_module::env::UnixMillis;
+use ferrokit_module::follow::Follower;
+use ferrokit_module::store::{CommitTicket, Entry, SweepCursor, prefetch};
+use ferrokit_module::{Db, Result, pace};
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
@@ -227,7 +227,7 @@ impl Upkeep {
         let next = self.backlog.iter().take(PREFETCHED_KEYS).map(|key| &**key);
         let keys: SmallVec<[&[u8]; PREFETCHED_KEYS]> = next.collect();
         if keys.len() > 1 {
-            db.store().engine().prefetch(db.keyspace(), &keys);
+            prefetch(db, &keys);
             index.read().prefetch(&keys);
         }
     }

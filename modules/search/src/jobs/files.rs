@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ferrokit_module::redis::{Store, Tally};
+use ferrokit_module::store::{Store, Tally};
 use ferrokit_module::{Job, Result};
 
 use super::{Alarm, RETRY};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_module::redis::{KeySet, Store, Tally, Transaction};
+use ferrokit_module::store::{KeySet, Store, Tally, Transaction};
 use ferrokit_module::{Job, Result};
 
 use super::{Alarm, RETRY};

@@ -7,8 +7,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ferrokit_fulltext::Snapshot;
-use ferrokit_module::redis::geo::{Position, Shape};
-use ferrokit_module::redis::{Tally, glob};
+use ferrokit_module::geo::{Position, Shape};
+use ferrokit_module::store::Tally;
+use ferrokit_module::text::matches_glob;
 use ferrokit_module::{Db, Result};
 use ferrokit_vectors::{self as vectors, Neighbor};
 use roaring::RoaringBitmap;
@@ -183,7 +184,7 @@ async fn expand(
     for pattern in patterns {
         let mut found = Vec::new();
         let keep = |tag: &[u8]| {
-            found.extend(glob::matches(pattern, tag).then(|| tag.to_vec()));
+            found.extend(matches_glob(pattern, tag).then(|| tag.to_vec()));
             found.len() < limit
         };
         visit_tags(index, field, keep, pace).await?;

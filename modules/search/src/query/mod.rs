@@ -20,7 +20,7 @@ pub(crate) use self::profile::{Cost, Profile, bare, operands_of};
 pub(crate) use self::projection::Projection;
 use crate::geo::Circle;
 use crate::pace::Pace;
-use crate::refusals::{refusal, shown, unsupported};
+use crate::refusals::{self, shown, unsupported};
 use crate::settings::Limits;
 use crate::syntax::{self, Node, Tree};
 use crate::words::{Words, parse_number};
@@ -99,7 +99,7 @@ impl Query {
 
     pub(crate) fn tree(&self) -> Result<Tree> {
         if !(1..=4).contains(&self.dialect) {
-            return Err(refusal!("DIALECT requires a non negative integer >=1 and <= 4"));
+            return Err(refusals::INVALID_DIALECT);
         }
         let mut tree = syntax::parse(&self.text, &self.parameters, self.dialect)?;
         if !self.conditions.is_empty() {
@@ -148,7 +148,7 @@ impl Query {
         }
         self.parameters.sort_by(|one, other| one.0.cmp(&other.0));
         match self.parameters.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            Some(pair) => Err(refusal!("Duplicate parameter `{}`", shown(&pair[0].0))),
+            Some(pair) => Err(refusals::duplicate_parameter(shown(&pair[0].0))),
             None => Ok(()),
         }
     }

@@ -11,7 +11,7 @@ use crate::catalog::Record;
 use crate::columns::code_of;
 use crate::geo::Circle;
 use crate::index::push_lowercase;
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, shown};
 use crate::schema::{Field, FieldKind, language_named};
 use crate::settings::Limits;
 use crate::syntax::{Node, Pattern, Range, Tag, Term, Tree, Tuning, VectorClause};
@@ -96,7 +96,7 @@ impl Plan {
 
 fn text_options(record: &Record, query: &Query, limits: &Limits) -> Result<Options> {
     let named =
-        |name: &str| Scorer::named(name).ok_or_else(|| refusal!("No such scorer {}", shown(name)));
+        |name: &str| Scorer::named(name).ok_or_else(|| refusals::no_such_scorer(shown(name)));
     Ok(Options {
         language: query.language.as_deref().map_or(Ok(record.schema.language), language_named)?,
         verbatim: query.is_verbatim,
@@ -169,7 +169,7 @@ impl<'p> Planner<'p> {
 
     fn leaf(&mut self, leaf: Leaf) -> Result<Clause> {
         if self.leaves.len() == LEAVES_MAX {
-            return Err(refusal!("ERR a query may have {LEAVES_MAX} conditions on fields"));
+            return Err(refusals::too_many_conditions(LEAVES_MAX));
         }
         self.leaves.push(leaf);
         Ok(Clause::Leaf(self.leaves.len() - 1))
@@ -177,12 +177,9 @@ impl<'p> Planner<'p> {
 
     fn field(&self, name: &str, kind: Option<&str>) -> Result<(usize, &'p Field)> {
         let found = self.record.schema.field(name);
-        let (number, field) =
-            found.ok_or_else(|| refusal!("Unknown field near {}", shown(name)))?;
+        let (number, field) = found.ok_or_else(|| refusals::unknown_field(shown(name)))?;
         match kind.filter(|kind| *kind != field.kind.name()) {
-            Some(kind) => {
-                Err(refusal!("Syntax error: Expected a {kind} field near {}", shown(name)))
-            }
+            Some(kind) => Err(refusals::wrong_field_kind(kind, shown(name))),
             None => Ok((number, field)),
         }
     }
@@ -250,7 +247,7 @@ impl<'p> Planner<'p> {
         let mut fields = schema.fields().iter().zip(&schema.text_ids);
         match fields.any(|(field, id)| field.indexes_empty && id.is_some_and(is_in_scope)) {
             true => Ok(TextQuery::Empty),
-            false => Err(needs_index_empty()),
+            false => Err(refusals::EMPTY_NOT_INDEXED),
         }
     }
 
@@ -265,7 +262,7 @@ impl<'p> Planner<'p> {
         self.tags += count;
         match self.tags <= TAGS_MAX {
             true => Ok(()),
-            false => Err(refusal!("ERR a query may have {TAGS_MAX} tags and keys")),
+            false => Err(refusals::too_many_tags(TAGS_MAX)),
         }
     }
 
@@ -285,7 +282,7 @@ impl<'p> Planner<'p> {
         for tag in tags {
             match tag {
                 Tag::Exact(tag) if tag.is_empty() && !field.indexes_empty => {
-                    return Err(needs_index_empty());
+                    return Err(refusals::EMPTY_NOT_INDEXED);
                 }
                 Tag::Exact(tag) => exact.push(normalized(tag)),
                 Tag::Pattern(pattern) if self.is_too_short(pattern) => {}
@@ -298,10 +295,7 @@ impl<'p> Planner<'p> {
     fn missing(&mut self, name: &str) -> Result<Clause> {
         match self.field(name, None)? {
             (number, field) if field.indexes_missing => self.leaf(Leaf::Missing(number)),
-            _ => Err(refusal!(
-                "'ismissing' requires field '{}' to be defined with 'INDEXMISSING'",
-                shown(name)
-            )),
+            _ => Err(refusals::missing_not_indexed(shown(name))),
         }
     }
 
@@ -314,22 +308,18 @@ impl<'p> Planner<'p> {
         let (field, Field { kind: FieldKind::Vector(options), .. }) =
             self.field(&clause.field, None)?
         else {
-            return Err(refusal!("Expected a VECTOR field near {}", shown(&clause.field)));
+            return Err(refusals::not_a_vector_field(shown(&clause.field)));
         };
         if let Some(name) = distance_as.filter(|name| self.record.schema.field(name).is_some()) {
-            return Err(refusal!("Property `{}` already exists in schema", shown(name)));
+            return Err(refusals::property_exists(shown(name)));
         }
         let expected = options.dimensions * options.element.size();
         let given = clause.vector.len();
         if given != expected {
-            return Err(refusal!(
-                "Error parsing vector similarity query: query vector blob size ({given}) does not \
-                 match index's expected size ({expected})."
-            ));
+            return Err(refusals::wrong_vector_size(given, expected));
         }
         let vector = options.codec()?.encode_bytes(&clause.vector);
-        let vector =
-            vector.map_err(|error| refusal!("Error parsing vector similarity query: {error}"))?;
+        let vector = vector.map_err(refusals::invalid_vector)?;
         let query = vectors::Query {
             width: clause.ef_runtime.unwrap_or(options.ef_runtime).clamp(1, u32::MAX as usize),
             epsilon: clause.epsilon.unwrap_or(options.epsilon) as f32,
@@ -338,10 +328,6 @@ impl<'p> Planner<'p> {
         };
         Ok(VectorLeaf { field, query, distance_as: distance_as.map(|name| name.as_bytes().into()) })
     }
-}
-
-fn needs_index_empty() -> ferrokit_module::Refusal {
-    refusal!("Use `INDEXEMPTY` in field creation in order to index and query for empty strings")
 }
 
 fn codes_of((low, high): &Range) -> RangeInclusive<u64> {

@@ -1,11 +1,10 @@
 //! [`Projection`]: loads properties of a document from the store.
 
 use ferrokit_json::{self as json, Path, View};
-use ferrokit_module::redis::{RefusalKind, pace};
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, RefusalKind, Result, pace};
 
 use crate::index::value_of_json;
-use crate::refusals::refusal;
+use crate::refusals;
 use crate::schema::{FieldKind, Schema, Source};
 use crate::value::{Name, Row, Value};
 
@@ -79,7 +78,7 @@ impl Projection {
     /// `from` is the name of a field of the index, a field of the hash, or a path.
     fn add(&mut self, schema: &Schema, from: &str, name: &str, form: Form) -> Result<()> {
         if self.properties.len() == PROPERTIES_MAX {
-            return Err(refusal!("ERR a query may load {PROPERTIES_MAX} properties"));
+            return Err(refusals::too_many_properties(PROPERTIES_MAX));
         }
         let field = schema.field(from);
         if self.source == Source::Json {
@@ -133,7 +132,7 @@ impl Projection {
             };
             db.hash_get(key, &fields, &mut keep).await?;
             if loaded_bytes > ROW_BYTES_MAX {
-                return Err(refusal!("ERR the properties of a row may have {ROW_BYTES_MAX} bytes"));
+                return Err(refusals::long_row(ROW_BYTES_MAX));
             }
         }
         Ok((row.iter().len() > 0 || db.type_of(key).await?.is_some()).then_some(row))

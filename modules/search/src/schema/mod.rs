@@ -12,7 +12,7 @@ pub(crate) use self::arguments::parse_fields;
 pub use self::definition::{Definition, Field, FieldKind, Source};
 pub use self::vector::VectorOptions;
 use crate::expression::Expression;
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, refusal, shown};
 
 const FIELDS_MAX: usize = 1024;
 const PREFIXES_MAX: usize = 1024;
@@ -113,7 +113,7 @@ pub(crate) fn check_access(
 }
 
 pub(crate) fn language_named(name: &str) -> Result<Language> {
-    Language::named(name).ok_or_else(|| refusal!("Invalid language `{}`", shown(name)))
+    Language::named(name).ok_or_else(|| refusals::invalid_language(shown(name)))
 }
 
 fn text_schema(definition: &Definition) -> (fulltext::Schema, Vec<Option<FieldId>>) {
@@ -133,26 +133,24 @@ fn text_schema(definition: &Definition) -> (fulltext::Schema, Vec<Option<FieldId
 fn check(definition: &Definition) -> Result<()> {
     let fields = &definition.fields;
     if fields.is_empty() {
-        return Err(refusal!("Fields arguments are missing"));
+        return Err(refusals::NO_FIELDS);
     }
     if fields.len() > FIELDS_MAX {
-        return Err(refusal!("Schema is limited to {FIELDS_MAX} fields"));
+        return Err(refusals::too_many_fields(FIELDS_MAX));
     }
     if !(1..=PREFIXES_MAX).contains(&definition.prefixes.len()) {
-        return Err(refusal!("An index has between 1 and {PREFIXES_MAX} prefixes"));
+        return Err(refusals::invalid_prefixes(PREFIXES_MAX));
     }
     let texts = fields.iter().filter(|it| matches!(it.kind, FieldKind::Text { .. })).count();
     if texts > TEXT_FIELDS_MAX && !definition.has_many_text_fields {
-        return Err(refusal!(
-            "Schema is limited to {TEXT_FIELDS_MAX} TEXT fields: use MAXTEXTFIELDS"
-        ));
+        return Err(refusals::too_many_text_fields(TEXT_FIELDS_MAX));
     }
     if !(0.0..=1.0).contains(&definition.score) {
-        return Err(refusal!("Invalid score: it lies between 0 and 1"));
+        return Err(refusals::INVALID_SCORE);
     }
     for (number, field) in fields.iter().enumerate() {
         if fields[..number].iter().any(|earlier| earlier.name == field.name) {
-            return Err(refusal!("Duplicate field in schema - {}", shown(&field.name)));
+            return Err(refusals::duplicate_field(shown(&field.name)));
         }
         check_field(field)?;
     }
@@ -171,5 +169,5 @@ fn check_field(field: &Field) -> Result<()> {
         FieldKind::Vector(options) => return options.codec().map(drop),
         FieldKind::Numeric | FieldKind::Geo => return Ok(()),
     };
-    Err(refusal!("Field `{}` has {fault}", shown(&field.name)))
+    Err(refusals::invalid_field(shown(&field.name), fault))
 }

@@ -3,7 +3,7 @@
 use ferrokit_module::Result;
 use ferrokit_vectors::{Algorithm, Codec, Element, Metric, Quantization, Shape};
 
-use crate::refusals::{refusal, unsupported};
+use crate::refusals::{self, refusal, unsupported};
 use crate::words::Words;
 
 const ELEMENTS: [(&str, Element); 6] = [
@@ -66,11 +66,11 @@ impl VectorOptions {
 
     pub(crate) fn codec(&self) -> Result<Codec> {
         if self.is_quantized && !matches!(self.element, Element::F32 | Element::F16) {
-            return Err(refusal!("SQ8 compression is supported only for FLOAT32 and FLOAT16"));
+            return Err(refusals::INVALID_COMPRESSION);
         }
         let quantization = if self.is_quantized { Quantization::Q8 } else { Quantization::None };
         Codec::new(self.dimensions, self.element, self.metric, quantization)
-            .map_err(|error| refusal!("Bad arguments for vector similarity: {error}"))
+            .map_err(refusals::invalid_vector_options)
     }
 
     pub(crate) fn algorithm_name(&self) -> &'static str {

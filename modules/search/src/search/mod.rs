@@ -16,7 +16,7 @@ pub use self::request::{Content, Search};
 use crate::catalog::{DATABASE, Opened, View};
 use crate::pace::Pace;
 use crate::query::{Matches, Plan, Projection};
-use crate::refusals::{TOO_LARGE, refusal};
+use crate::refusals::{self, TOO_LARGE};
 use crate::schema::{Schema, Source};
 use crate::settings::Limits;
 use crate::syntax::Tree;
@@ -32,10 +32,10 @@ pub(crate) struct Prepared {
 impl Prepared {
     pub(crate) fn new(search: Search, limits: Limits) -> Result<Self> {
         if search.offset.saturating_add(search.count) > limits.search_results_max {
-            return Err(refusal!("LIMIT exceeds maximum of {}", limits.search_results_max));
+            return Err(refusals::too_many_results(limits.search_results_max));
         }
         if search.count == 0 && search.offset > 0 {
-            return Err(refusal!("The `offset` of the LIMIT must be 0 when `num` is 0"));
+            return Err(refusals::OFFSET_WITHOUT_COUNT);
         }
         Ok(Self { tree: search.query.tree()?, search, limits })
     }
@@ -115,9 +115,7 @@ impl<'r> Run<'r> {
     fn new(prepared: &'r Prepared, schema: &'r Arc<Schema>, plan: &'r Plan) -> Result<Self> {
         let search = &prepared.search;
         if search.markup.is_any() && !schema.definition.allows_highlighting() {
-            return Err(refusal!(
-                "Cannot use highlight/summarize because NOOFSETS was specified at index level"
-            ));
+            return Err(refusals::OFFSETS_NOT_INDEXED);
         }
         let dialect = search.query.dialect;
         let mut content = Projection::new(schema);

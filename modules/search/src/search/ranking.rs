@@ -7,7 +7,7 @@ use crate::index::Attribute;
 use crate::order::SortKey;
 use crate::pace::{Least, Pace, STEP};
 use crate::query::{Matches, Plan, Projection};
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, shown};
 use crate::schema::Schema;
 use crate::value::{Name, Value};
 
@@ -58,7 +58,7 @@ impl Order {
                 projection.add_typed(schema, name, PAYLOAD)?;
                 Criterion::Loaded(projection)
             }
-            _ => return Err(refusal!("Property `{}` not loaded nor in schema", shown(name))),
+            _ => return Err(refusals::not_in_schema(shown(name))),
         };
         Ok(Self { by, is_descending: sort_by.is_descending })
     }

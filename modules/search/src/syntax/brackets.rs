@@ -8,7 +8,7 @@ use ferrokit_module::{Refusal, Result};
 use super::scanner::{Scanner, lossy, unescape};
 use super::{Nearest, Node, Tuning, VectorClause};
 use crate::geo::Circle;
-use crate::refusals::{refusal, shown, unsupported};
+use crate::refusals::{self, shown, unsupported};
 use crate::words::parse_number;
 
 /// Reads what follows `@field:[`.
@@ -16,9 +16,7 @@ pub(super) fn condition(input: &mut Scanner<'_>, field: String) -> Result<Node> 
     if input.dialect > 1 && input.take("VECTOR_RANGE") {
         let radius = number(input)?;
         if radius < 0.0 {
-            return Err(refusal!(
-                "Syntax error: negative radius ({radius}) given in a range query"
-            ));
+            return Err(refusals::negative_radius(radius));
         }
         let clause = VectorClause { field, vector: vector(input)?, ..VectorClause::default() };
         input.expect("]")?;
@@ -83,7 +81,7 @@ fn signed(input: &mut Scanner<'_>) -> Result<Bound<f64>> {
     let text = input.argument()?;
     let digits = text.strip_prefix(b"(").unwrap_or(text);
     let number = parse_number(digits).ok_or_else(|| match start.peek() {
-        Some(b'$') => refusal!("Invalid numeric value ({}) for a parameter", shown(text)),
+        Some(b'$') => refusals::invalid_numeric_parameter(shown(text)),
         _ => start.error(),
     })?;
     let number = if is_negated { 0.0 - number } else { number };
@@ -127,7 +125,7 @@ pub(super) fn tuned(input: &mut Scanner<'_>, mut node: Node) -> Result<Node> {
             ("phonetic", _) if truth(name, value)? => return Err(unsupported("phonetic matching")),
             ("phonetic", _) => {}
             (_, Node::Near(clause, _)) => clause.set(name, value)?,
-            _ => return Err(refusal!("Invalid attribute {}", shown(name))),
+            _ => return Err(refusals::invalid_attribute(shown(name))),
         }
         Ok(())
     })?;
@@ -161,7 +159,7 @@ impl VectorClause {
             },
             // The graph is filtered while it is searched, and each shard returns all its nearest.
             "batch_size" | "shard_k_ratio" => _ = not_negative(name, value)?,
-            _ => return Err(refusal!("Invalid attribute {} of a vector query", shown(name))),
+            _ => return Err(refusals::invalid_vector_attribute(shown(name))),
         }
         Ok(())
     }
@@ -186,5 +184,5 @@ fn truth(name: &str, value: &[u8]) -> Result<bool> {
 }
 
 fn invalid(name: &str, value: &[u8]) -> Refusal {
-    refusal!("Syntax error: invalid value ({}) for `{name}`", shown(value))
+    refusals::invalid_attribute_value(shown(value), name)
 }

@@ -7,7 +7,7 @@ use ferrokit_module::Result;
 
 use super::scanner::{Scanner, is_word_byte, lossy};
 use super::{Node, Parameters, Pattern, Term, Tree, brackets, tags};
-use crate::refusals::refusal;
+use crate::refusals;
 
 const TEXT_BYTES_MAX: usize = 8 << 20;
 const DEPTH_MAX: usize = 64;
@@ -16,7 +16,7 @@ const FUZZY_DISTANCE_MAX: u8 = 3;
 
 pub(crate) fn parse(text: &[u8], parameters: &Parameters, dialect: u8) -> Result<Tree> {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(refusal!("Syntax error: a query may have {TEXT_BYTES_MAX} bytes"));
+        return Err(refusals::long_query(TEXT_BYTES_MAX));
     }
     let input = Scanner::new(text, parameters, dialect);
     let mut parser = Parser { input, depth: 0, operands: 0, is_in_fields: false };
@@ -73,7 +73,7 @@ impl Parser<'_> {
     fn operand(&mut self) -> Result<Node> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(refusal!("Syntax error: a query may have {DEPTH_MAX} levels"));
+            return Err(refusals::deep_query(DEPTH_MAX));
         }
         self.count_operand()?;
         let node = self.plain_operand()?;
@@ -89,7 +89,7 @@ impl Parser<'_> {
     fn count_operand(&mut self) -> Result<()> {
         self.operands += 1;
         if self.operands > OPERANDS_MAX {
-            return Err(refusal!("Syntax error: a query may have {OPERANDS_MAX} operands"));
+            return Err(refusals::too_many_operands(OPERANDS_MAX));
         }
         Ok(())
     }

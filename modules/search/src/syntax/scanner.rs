@@ -3,7 +3,7 @@
 use ferrokit_module::{Refusal, Result};
 
 use super::Parameters;
-use crate::refusals::{refusal, shown};
+use crate::refusals::{self, shown};
 
 const OPERATORS: &[u8] = b"@()[]{}|-~\"'%*$:;";
 const SHOWN_BYTES: usize = 24;
@@ -17,10 +17,10 @@ pub(crate) fn value_of<'p>(
     work: &mut usize,
 ) -> Result<&'p [u8]> {
     let found = parameters.iter().find(|(known, _)| known.as_bytes() == name);
-    let (_, value) = found.ok_or_else(|| refusal!("No such parameter `{}`", shown(name)))?;
+    let (_, value) = found.ok_or_else(|| refusals::no_such_parameter(shown(name)))?;
     *work += value.len() + parameters.len();
     if *work > PARAMETER_WORK_MAX {
-        return Err(refusal!("ERR the parameters are too long for how often they are used"));
+        return Err(refusals::LONG_PARAMETERS);
     }
     Ok(value)
 }
@@ -67,7 +67,7 @@ impl<'q> Scanner<'q> {
     pub(super) fn error(&self) -> Refusal {
         let rest = self.rest();
         let near = shown(&rest[..rest.len().min(SHOWN_BYTES)]);
-        refusal!("Syntax error at offset {} near {near}", self.at)
+        refusals::query_syntax(self.at, near)
     }
 
     pub(super) fn skip(&mut self, is_skipped: impl Fn(u8) -> bool) {

@@ -4,7 +4,7 @@ use ferrokit_module::Result;
 
 use super::scanner::{Scanner, lossy, unescape};
 use super::{Pattern, Tag};
-use crate::refusals::refusal;
+use crate::refusals;
 
 const TAGS_MAX: usize = 1 << 16;
 
@@ -13,7 +13,7 @@ pub(super) fn list(input: &mut Scanner<'_>) -> Result<Vec<Tag>> {
     let mut tags = vec![tag(input)?];
     while input.take("|") {
         if tags.len() == TAGS_MAX {
-            return Err(refusal!("Syntax error: a list may have {TAGS_MAX} tags"));
+            return Err(refusals::long_list(TAGS_MAX));
         }
         tags.push(tag(input)?);
     }

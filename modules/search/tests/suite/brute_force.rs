@@ -1,6 +1,6 @@
 //! Random conditions, and their meaning for a document that is read straight from the store.
 
-use ferrokit_module::redis::geo::Position;
+use ferrokit_module::geo::Position;
 use ferrokit_module::{Db, Result};
 use rand::Rng;
 use rand::rngs::SmallRng;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ferrokit_module::engine::{Clock, EngineUrl, Env, KeyspaceId, UnixMillis, block_on};
-use ferrokit_module::redis::{ClientId, Store, Tally};
+use ferrokit_module::env::{Clock, Env, UnixMillis};
+use ferrokit_module::host::{EngineUrl, block_on};
+use ferrokit_module::store::{ClientId, KeyspaceId, Store, Tally};
 use ferrokit_module::{Db, Jobs, Result, Site};
 use ferrokit_search::{Definition, Field, Search, Source, Statistics};
 use ferrokit_storage::Host;

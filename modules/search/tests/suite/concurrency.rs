@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use ferrokit_module::engine::KeyspaceId;
-use ferrokit_module::redis::{ClientId, Tally};
+use ferrokit_module::store::{ClientId, KeyspaceId, Tally};
 use ferrokit_search::{self as search, Definition, Field, Query, Search, SortBy, Source};
 
 use crate::case::{Case, INDEX, until};

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ferrokit_module::redis::records::Records;
+use ferrokit_module::store::Records;
 use ferrokit_search::{
     self as search, Definition, Field, Metric, Query, Search, Source, VectorOptions,
 };

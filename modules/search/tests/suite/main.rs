@@ -4,6 +4,7 @@
 
 mod brute_force;
 mod case;
+mod causes;
 mod concurrency;
 mod files;
 mod queries;

@@ -1,6 +1,6 @@
 //! What the random test leaves out: options of queries, and the steps of aggregations.
 
-use ferrokit_module::redis::KeySet;
+use ferrokit_module::store::KeySet;
 use ferrokit_search::Reduction::{self, *};
 use ferrokit_search::{
     self as search, Aggregation, Definition, Field, Metric, Query, Reducer, Row, Search, SortBy,

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use ferrokit_json::Path;
-use ferrokit_module::engine::{Env, KeyspaceId, UnixMillis};
-use ferrokit_module::redis::KeySet;
+use ferrokit_module::env::{Env, UnixMillis};
+use ferrokit_module::store::{KeySet, KeyspaceId};
 use ferrokit_module::{Db, Result};
 use ferrokit_search::{
     self as search, Aggregation, Definition, Field, Metric, Query, Reducer, Reduction, Search,

@@ -4,10 +4,10 @@ use ferrokit_module::Result;
 
 use super::words::{Words, aggregator, is, unsigned};
 use crate::aggregate::{Aggregator, Buckets};
-use crate::errors::{self, refusals, require};
+use crate::errors::{self, request_refusals, require};
 use crate::read::{Aggregation, BucketTimestamp, Query};
 
-refusals! {
+request_refusals! {
     BAD_COUNT = "Invalid COUNT value";
     BAD_TIMESTAMPS = "FILTER_BY_TS one or more arguments are missing";
     BAD_MIN = "Couldn't parse MIN";

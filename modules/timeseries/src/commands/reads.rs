@@ -5,10 +5,10 @@ use ferrokit_module::{Call, Outcome, Reply};
 use super::range_request::{RangeRequest, count};
 use super::replies::{self, Values, entries, entry, unsigned};
 use super::words::Words;
-use crate::errors::{refusals, require};
+use crate::errors::{request_refusals, require};
 use crate::read::{self, Budget, ChunkInfo, Info, Pacer, Query, Rows, join, range_within};
 
-refusals! {
+request_refusals! {
     BAD_NUMKEYS = "numkeys must be a positive integer";
     BLOCKING = "ferrokit does not support TS.READ with BLOCK; poll without it";
 }

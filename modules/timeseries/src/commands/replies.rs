@@ -1,6 +1,6 @@
 //! The parts that several replies have.
 
-use ferrokit_module::redis::score::push_score;
+use ferrokit_module::text::push_score;
 use ferrokit_module::{Protocol, Reply};
 
 use crate::read::{Pacer, Rows};

@@ -1,14 +1,13 @@
 //! [`Words`]: the arguments of a request, taken one after the other.
 
-use ferrokit_module::redis::integer::parse_integer;
-use ferrokit_module::redis::score::parse_score;
+use ferrokit_module::text::{parse_integer, parse_score};
 use ferrokit_module::{Command, Refusal, Result, shown};
 
 use crate::aggregate::Aggregator;
-use crate::errors::{self, refusals};
+use crate::errors::{self, request_refusals};
 use crate::sample::TIMESTAMP_MAX;
 
-refusals! {
+request_refusals! {
     MISSING = "wrong parameters: an argument is missing";
     NOT_A_TIMESTAMP = "invalid timestamp";
     UNKNOWN_AGGREGATOR = "Unknown aggregation type";

@@ -5,12 +5,12 @@ use ferrokit_module::{Access, Call, Command, Frontend, Outcome, Refusal, Result}
 use super::replies::unsigned;
 use super::words::{Words, aggregator};
 use crate::aggregate::Buckets;
-use crate::errors::{self, refusals, require};
+use crate::errors::{self, request_refusals, require};
 use crate::labels::Labels;
 use crate::options::{DuplicatePolicy, Encoding, Ignore, Options};
 use crate::write::{self, Change, Write};
 
-refusals! {
+request_refusals! {
     UNKNOWN_ENCODING = "unknown ENCODING parameter";
     UNKNOWN_POLICY = "Unknown DUPLICATE_POLICY";
 }

@@ -3,10 +3,9 @@
 //! The postings have every series, and may have keys that hold none any more. All progress lies in the
 //! index, so a query that is cancelled loses nothing.
 
-use ferrokit_module::engine::{Entry, KeyspaceId, SweepCursor, skipping_damage};
-use ferrokit_module::redis::follow::Follower;
-use ferrokit_module::redis::refusal::unless_damaged;
-use ferrokit_module::redis::{ClientId, Store, Tally};
+use ferrokit_module::failure::{skipping_damage, unless_damaged};
+use ferrokit_module::follow::Follower;
+use ferrokit_module::store::{ClientId, Entry, KeyspaceId, Store, SweepCursor, Tally};
 use ferrokit_module::types::{KeyType, ValueType};
 use ferrokit_module::{Db, Result};
 

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_lock::Mutex;
-use ferrokit_module::engine::{ErrorKind, KeyspaceId, SweepCursor};
-use ferrokit_module::redis::Store;
+use ferrokit_module::failure::ErrorKind;
+use ferrokit_module::store::{KeyspaceId, Store, SweepCursor};
 use ferrokit_module::{Db, Job, Module, Refusal, Result};
 
 use self::database::{Index, sweep_step};

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ferrokit_module::redis::{Store, pace};
+use ferrokit_module::pace;
+use ferrokit_module::store::Store;
 
 use crate::fields::Put;
 use crate::filter::{Filter, Matcher};

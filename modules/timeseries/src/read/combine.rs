@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ferrokit_module::Result;
-use ferrokit_module::redis::pace;
+use ferrokit_module::{Result, pace};
 
 use super::query::{Budget, Query, Rows};
 use crate::aggregate::{Aggregator, Statistics};

@@ -2,9 +2,9 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use ferrokit_module::redis::{Store, pace};
+use ferrokit_module::store::Store;
 use ferrokit_module::types::ValueReader;
-use ferrokit_module::{End, Result};
+use ferrokit_module::{End, Result, pace};
 
 use super::state::State;
 use super::tree::{ranks_of, visit_chunks};

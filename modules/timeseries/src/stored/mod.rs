@@ -14,9 +14,8 @@ mod tree;
 mod value_type;
 mod writer;
 
-use ferrokit_module::redis::RefusalKind;
 use ferrokit_module::types::ValueReader;
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, RefusalKind, Result};
 
 pub(crate) use self::cursor::{Cursor, Selection, Series};
 pub(crate) use self::header::{Header, StateParts};

@@ -1,8 +1,7 @@
 //! [`TimeSeries`]: the type of values, with what COPY and RESTORE do.
 
-use ferrokit_module::Result;
-use ferrokit_module::redis::pace;
 use ferrokit_module::types::{DumpError, PayloadReader, TypeName, ValueType, ValueWriter};
+use ferrokit_module::{Result, pace};
 
 use super::labels_of;
 use super::links::Links;

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use ferrokit_module::Result;
-use ferrokit_module::redis::Store;
+use ferrokit_module::store::Store;
 use ferrokit_module::types::ValueWriter;
 
 use super::LABELS;

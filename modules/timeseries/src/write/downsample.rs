@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use ferrokit_module::redis::Store;
+use ferrokit_module::store::Store;
 use ferrokit_module::{End, Result};
 
 use super::change::Step;

@@ -11,13 +11,9 @@ use ferrokit_module::{Db, Result};
 pub use self::apply::{Admit, any_key, apply, apply_all};
 pub use self::change::{Change, Write};
 pub use self::rules::{create_rule, delete_rule};
-use crate::errors::{KEY_EXISTS, refusals, require};
+use crate::errors::{FIXED_ENCODING, KEY_EXISTS, require};
 use crate::options::Options;
 use crate::stored::{TimeSeries, Writer};
-
-refusals! {
-    FIXED_ENCODING = "the encoding of a series cannot be changed";
-}
 
 /// TS.CREATE: makes a series without samples.
 ///

@@ -1,7 +1,7 @@
 //! [`Case`]: a store with the module, on a simulated machine.
 
-use ferrokit_module::engine::{Env, KeyspaceId};
-use ferrokit_module::redis::{ClientId, Store, Tally};
+use ferrokit_module::env::Env;
+use ferrokit_module::store::{ClientId, KeyspaceId, Store, Tally};
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;
@@ -100,7 +100,7 @@ impl Case {
 
     pub(crate) fn restore(&self, key: &str, payload: &[u8]) -> Result<bool> {
         let options =
-            ferrokit_module::redis::RestoreOptions { replaces: true, ..Default::default() };
+            ferrokit_module::builtin::RestoreOptions { replaces: true, ..Default::default() };
         self.run(async |db| db.restore(key.as_bytes(), payload, &options).await)
     }
 }

@@ -74,7 +74,7 @@ impl<const VERSION: u16> ValueType for Forgery<VERSION> {
 fn forge<const VERSION: u16>() -> Case {
     let Case { host, machine, .. } = Case::in_memory();
     let engine = ferrokit_engines::open(&host, "memory:").unwrap();
-    let mut store = ferrokit_module::redis::Store::new(engine, &host.env);
+    let mut store = ferrokit_module::store::Store::new(engine, &host.env);
     store.register_type(Forgery::<VERSION>).unwrap();
     Case { store, host, machine }
 }

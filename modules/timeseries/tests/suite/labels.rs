@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ferrokit_module::engine::{KeyspaceId, UnixMillis};
-use ferrokit_module::redis::KeySet;
+use ferrokit_module::env::UnixMillis;
+use ferrokit_module::store::{KeySet, KeyspaceId};
 use ferrokit_module::types::ValueType;
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::sim::SimMachine;

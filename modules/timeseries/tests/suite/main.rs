@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod case;
+mod causes;
 mod format;
 mod labels;
 mod model;

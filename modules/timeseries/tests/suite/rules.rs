@@ -1,8 +1,9 @@
 //! When a rule holds, and what it reads.
 
 use ferrokit_module::Refusal;
-use ferrokit_module::engine::{KeyspaceId, UnixMillis, block_on};
-use ferrokit_module::redis::{ClientId, Tally};
+use ferrokit_module::env::UnixMillis;
+use ferrokit_module::host::block_on;
+use ferrokit_module::store::{ClientId, KeyspaceId, Tally};
 use ferrokit_timeseries::{self as series, Aggregator, Buckets, Change, Options, Write, any_key};
 
 use crate::case::{Case, sample};

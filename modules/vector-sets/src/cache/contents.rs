@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ferrokit_module::engine::KeyspaceId;
+use ferrokit_module::store::KeyspaceId;
 use ferrokit_spill::Charge;
 use ferrokit_vectors::graph::scramble;
 

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::task::{Poll, Waker};
 
-use ferrokit_module::redis::Store;
+use ferrokit_module::store::Store;
 use ferrokit_module::{Refusal, Result};
 use ferrokit_spill::Budget;
 use ferrokit_vectors::graph::scramble;

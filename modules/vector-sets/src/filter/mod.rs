@@ -9,6 +9,7 @@ use ferrokit_module::{Refusal, Result, shown};
 
 use self::scanner::Scanner;
 use self::value::{Operator, Value};
+use crate::refusals;
 
 /// The deepest nesting of parentheses, negations and powers.
 const MAX_DEPTH: usize = 64;
@@ -103,7 +104,7 @@ impl Parser<'_> {
         while let Some(operator) = self.operator(precedence) {
             self.operators += 1;
             if self.operators > MAX_OPERATORS {
-                return Err(Refusal::text("ERR the FILTER expression has more than 512 operators"));
+                return Err(refusals::LONG_FILTER);
             }
             // Only a power groups from the right.
             let right = match operator {
@@ -123,7 +124,7 @@ impl Parser<'_> {
 
     fn operand(&mut self, depth: usize) -> Result<Expression> {
         if depth > MAX_DEPTH {
-            return Err(Refusal::text("ERR the FILTER expression has more than 64 levels"));
+            return Err(refusals::DEEP_FILTER);
         }
         self.scanner.peek();
         let start = self.scanner.0;
@@ -152,7 +153,7 @@ fn into_owned(value: Value<'_>) -> Value<'static> {
 }
 
 fn syntax_error(rest: &[u8]) -> Refusal {
-    Refusal::Text(format!("ERR syntax error in FILTER expression near: {}", shown(rest)).into())
+    refusals::filter_syntax(shown(rest))
 }
 
 /// For fuzzing: parses what is before the first zero byte, and tries it on what is behind.

@@ -1,12 +1,12 @@
 //! VADD, VREM and VSETATTR.
 
-use ferrokit_module::{Db, Refusal, Result};
+use ferrokit_module::{Db, Result};
 use ferrokit_vectors::{MAX_DIMENSIONS, Quantization, Shape};
 
 use super::{MAX_WIDTH, widened};
 use crate::projection::project;
 use crate::refusals::{
-    INVALID_DEGREE, INVALID_VECTOR, INVALID_WIDTH, dimension_mismatch, projection_mismatch,
+    self, INVALID_DEGREE, INVALID_VECTOR, INVALID_WIDTH, dimension_mismatch, projection_mismatch,
 };
 use crate::session::{Address, IfAhead, Session};
 use crate::stored::{Attributes, Header, Point, Record, VectorSetType, node_of};
@@ -59,10 +59,10 @@ impl AddOptions<'_> {
 
     fn check_against(&self, header: &Header, dimensions: usize) -> Result<()> {
         if self.quantization != header.codec.quantization() {
-            return Err(Refusal::text("ERR asked quantization mismatch with existing vector set"));
+            return Err(refusals::OTHER_QUANTIZATION);
         }
         if self.degree != header.degree {
-            return Err(Refusal::text("ERR asked M value mismatch with existing vector set"));
+            return Err(refusals::OTHER_DEGREE);
         }
         let stored = header.codec.dimensions();
         match (self.reduce, header.input_dimensions) {
@@ -71,9 +71,7 @@ impl AddOptions<'_> {
             (Some(reduce), Some(input)) if reduce == stored => {
                 Err(projection_mismatch(dimensions, input))
             }
-            (Some(_), None) => {
-                Err(Refusal::text("ERR cannot add projection to existing set without projection"))
-            }
+            (Some(_), None) => Err(refusals::NO_PROJECTION),
             _ => Err(dimension_mismatch(dimensions, stored)),
         }
     }

@@ -3,9 +3,8 @@
 use std::collections::HashSet;
 use std::ops::{Bound, ControlFlow};
 
-use ferrokit_module::redis::VisitBytes;
 use ferrokit_module::types::ValueReader;
-use ferrokit_module::{Db, End, Result};
+use ferrokit_module::{Db, End, Result, VisitBytes};
 use ferrokit_vectors::graph::Nodes;
 use ferrokit_vectors::{Neighbor, Quantization};
 

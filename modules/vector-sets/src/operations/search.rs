@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use ferrokit_module::types::ValueReader;
-use ferrokit_module::{Db, Refusal, Result};
+use ferrokit_module::{Db, Result};
 use ferrokit_vectors::graph::{Nearest, Nodes, Walk};
 use ferrokit_vectors::{Neighbor, Vector};
 
@@ -11,7 +11,7 @@ use super::{MAX_WIDTH, widened};
 use crate::filter::Filter;
 use crate::projection::project;
 use crate::refusals::{
-    INVALID_EPSILON, INVALID_VECTOR, INVALID_WIDTH, damaged, dimension_mismatch,
+    self, INVALID_EPSILON, INVALID_VECTOR, INVALID_WIDTH, damaged, dimension_mismatch,
     projection_mismatch,
 };
 use crate::session::{Address, IfAhead, Session, View};
@@ -112,7 +112,7 @@ async fn query_of(
         Probe::Vector(vector) => vector,
         Probe::Element(name) => {
             let node = node_of(value, name).await?;
-            let node = node.ok_or(Refusal::text("ERR element not found in set"))?;
+            let node = node.ok_or(refusals::NO_SUCH_ELEMENT)?;
             let vector = session.look(value, |view| view.vector(node).map(Vector::from)).await?;
             return vector.ok_or_else(damaged);
         }

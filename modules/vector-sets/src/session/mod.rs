@@ -9,10 +9,9 @@ mod write;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ferrokit_module::engine::KeyspaceId;
-use ferrokit_module::redis::{Store, pace};
+use ferrokit_module::store::{KeyspaceId, Store};
 use ferrokit_module::types::ValueReader;
-use ferrokit_module::{Db, Result};
+use ferrokit_module::{Db, Result, pace};
 use ferrokit_vectors::graph::{Progress, Walk};
 
 use self::view::OwnNodes;

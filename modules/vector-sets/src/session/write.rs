@@ -3,11 +3,11 @@
 use std::ops::ControlFlow;
 
 use ferrokit_module::types::{ValueReader, ValueWriter};
-use ferrokit_module::{End, Refusal, Result};
+use ferrokit_module::{End, Result};
 use ferrokit_vectors::graph::{self, ChangedList, Entry, Linking, Walk};
 
 use super::{Session, View};
-use crate::refusals::damaged;
+use crate::refusals::{self, damaged};
 use crate::stored::{Attributes, Links, NONE, Node, Point, Record, Version, journal, node_in};
 
 /// A new node chooses among this many of the nearest that its walk has found, or twice its degree.
@@ -24,7 +24,7 @@ impl Session<'_> {
             return Ok(node);
         }
         if header.node_limit == NONE {
-            return Err(Refusal::text("ERR the vector set has reached its largest size"));
+            return Err(refusals::SET_IS_FULL);
         }
         header.node_limit += 1;
         Ok(header.node_limit - 1)

@@ -1,6 +1,6 @@
 //! Checks the value that a payload has made.
 
-use ferrokit_module::engine::ErrorKind;
+use ferrokit_module::failure::ErrorKind;
 use ferrokit_module::types::{DumpError, ValueReader};
 use ferrokit_module::{Refusal, Result};
 

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use ferrokit_module::redis::RestoreOptions;
+use ferrokit_module::builtin::RestoreOptions;
 use ferrokit_module::{Db, End, Result};
 use ferrokit_vector_sets::{
     self as sets, AddOptions, Probe, Quantization, SearchOptions, VectorSetType,

@@ -3,13 +3,14 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod caching;
+mod causes;
 mod format;
 mod model;
 
 use std::sync::Arc;
 
-use ferrokit_module::engine::{KeyspaceId, KvEngine};
-use ferrokit_module::redis::{ClientId, Store, Tally};
+use ferrokit_module::host::KvEngine;
+use ferrokit_module::store::{ClientId, KeyspaceId, Store, Tally};
 use ferrokit_module::{Db, Module, Result};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;

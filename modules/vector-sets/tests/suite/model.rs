@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
 use ferrokit_module::Db;
-use ferrokit_module::redis::{ClientId, KeySet, RestoreOptions, Tally, Transaction};
+use ferrokit_module::builtin::RestoreOptions;
+use ferrokit_module::store::{ClientId, KeySet, Tally, Transaction};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_vector_sets::{self as sets, AddOptions, Filter, Match, Probe, SearchOptions};
 use ferrokit_vectors::{Codec, Element, Metric, Quantization};
@@ -152,7 +153,7 @@ async fn fork(db: &mut Db<'_>, model: &Model, random: &mut SmallRng) {
 
 fn check(url: &str, cache_bytes: usize) {
     let seed = std::env::var("FERROKIT_SEED").map(|seed| seed.parse().unwrap());
-    let seed = seed.unwrap_or_else(|_| ferrokit_module::engine::Env::system().random.next_u64());
+    let seed = seed.unwrap_or_else(|_| ferrokit_module::env::Env::system().random.next_u64());
     println!("FERROKIT_SEED={seed}");
     let steps = if std::env::var_os("FERROKIT_SOAK").is_some() { 20_000 } else { 400 };
     let random = &mut SmallRng::seed_from_u64(seed);

@@ -9,12 +9,12 @@ use ferrokit_module::{Access, Call, Outcome, Reach, Refusal, Reply, Result};
 use self::found::Found;
 pub(super) use self::request::Request;
 use self::results::Results;
-use crate::errors::{refusals, require};
+use crate::errors::{request_refusals, require};
 use crate::fields::Fields;
 use crate::index::{candidates, doubt};
 use crate::read::{Budget, Pacer, Wanted, read_if_matching};
 
-refusals! {
+request_refusals! {
     DAMAGED_ANSWER = "a shard has sent an answer of an unknown form";
 }
 

@@ -5,11 +5,11 @@ use ferrokit_module::{Command, Result};
 use crate::aggregate::Aggregator;
 use crate::commands::range_request::{KEYWORDS, RangeRequest};
 use crate::commands::words::{Words, aggregator};
-use crate::errors::{refusals, require};
+use crate::errors::{request_refusals, require};
 use crate::filter::Filter;
 use crate::read::{Query, Wanted};
 
-refusals! {
+request_refusals! {
     NO_FILTER = "missing FILTER argument";
     BOTH_LABELS = "cannot accept WITHLABELS and SELECT_LABELS together";
     NO_SELECTED = "SELECT_LABELS should have at least 1 parameter";

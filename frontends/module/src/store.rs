@@ -1,0 +1,24 @@
+//! The store behind a [`Db`]: what a setup, a job or a transaction of a module's own needs.
+//!
+//! A handler gets its [`Db`] from the server. Other code makes one with [`Store::db`], for the
+//! database of a [`KeyspaceId`]. The [`Tally`] of that `Db` collects a [`CommitTicket`], and
+//! [`Store::committed`] waits until the data that were read or written are durable.
+//!
+//! | to | use |
+//! |---|---|
+//! | keep state in memory | [`Store::attach`], [`Store::attached`] |
+//! | keep definitions in the store | [`Db::records`], [`Db::set_records`] |
+//! | change several keys atomically | [`Db::key_set`], [`Db::begin`], [`Db::within`], [`Db::commit`] |
+//! | visit all keys | [`Db::sweep`], from a [`SweepCursor`] |
+
+pub use ferrokit_engine::{CommitTicket, Entry, KeyspaceId, SweepCursor, Swept};
+pub use ferrokit_redis::records::Records;
+pub use ferrokit_redis::{ClientId, KeySet, Scope, Store, Tally, Transaction};
+
+use crate::Db;
+
+/// Announces that these keys will be read next, so that their cache misses can overlap.
+#[inline]
+pub fn prefetch(db: &Db<'_>, keys: &[&[u8]]) {
+    db.store().engine().prefetch(db.keyspace(), keys);
+}
