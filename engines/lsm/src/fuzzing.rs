@@ -7,12 +7,12 @@ use ferrokit_engine::{Direction, Result};
 use ferrokit_storage::OpenMode;
 use ferrokit_storage::sim::SimMachine;
 
-use crate::key::StoredRange;
-use crate::read::LoadedBlocks;
-use crate::sst::iter::TableIter;
-use crate::sst::{Table, TableContext};
-use crate::table_files::expect_loaded;
-use crate::{manifest, wal};
+use crate::manifest;
+use crate::records::key::StoredRange;
+use crate::records::wal;
+use crate::tables::sst::iter::TableIter;
+use crate::tables::sst::{Table, TableContext};
+use crate::tables::{LoadedBlocks, expect_loaded};
 
 /// Opens a FerroSST image and reads all of it in both directions. Returns the number of versions
 /// read.

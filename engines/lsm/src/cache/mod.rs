@@ -10,6 +10,7 @@
 
 mod raw;
 mod slots;
+mod values;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,9 +21,9 @@ use crossbeam_epoch as epoch;
 pub(crate) use self::raw::Slot;
 use self::raw::{Region, USES_MAX};
 pub(crate) use self::slots::{BlockPosition, Slots};
-use crate::budget::{Budget, Use};
-use crate::raw::{HUGE_BYTES, Pages};
-use crate::value_log::ValueCache;
+pub(crate) use self::values::ValueCache;
+use crate::memory::budget::{Budget, Use};
+use crate::memory::raw::{HUGE_BYTES, Pages};
 
 /// A cache that may use the whole budget has at least this many regions.
 const REGIONS_MIN: u64 = 32;

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 use crossbeam_epoch::{self as epoch, Guard};
 
 use super::slots::{BlockPosition, Slots};
-use crate::raw::{Pages, prefetch};
+use crate::memory::raw::{Pages, prefetch};
 
 /// The size of a cache line, to which blocks are aligned.
 const ALIGN: usize = 64;

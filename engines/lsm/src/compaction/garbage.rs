@@ -14,12 +14,12 @@ use ferrokit_engine::UnixMillis;
 use super::picker::PickContext;
 use super::plan::{Compaction, Work, overlap};
 use super::split::sampled_keys;
-use crate::config::LsmConfig;
-use crate::range_deletes::{RANGE_DELETES_MAX, RangeDelete};
-use crate::sst::Table;
-use crate::sst::builder::VALUE_FILE_TABLES;
-use crate::table_set::{LEVELS, TableSet};
-use crate::value_log::ValueFile;
+use crate::config::{LEVELS, LsmConfig};
+use crate::records::range_deletes::{RANGE_DELETES_MAX, RangeDelete};
+use crate::tables::TableSet;
+use crate::tables::sst::Table;
+use crate::tables::sst::builder::VALUE_FILE_TABLES;
+use crate::tables::value_log::ValueFile;
 
 /// A table is rewritten if this part of it is garbage.
 const REWRITE_SHARE: f64 = 0.25;
@@ -56,7 +56,7 @@ fn hides_older_versions(table_set: &TableSet, level: usize, table: &Table) -> bo
 
 /// The range deletes that rewriting a table would apply: no snapshot is older than them.
 fn range_deletes(context: &PickContext<'_>, table: &Table) -> impl Iterator<Item = RangeDelete> {
-    let pending = context.table_set.range_deletes.pending_in(table);
+    let pending = context.table_set.pending_range_deletes(table);
     pending.filter(|range_delete| !context.readers.has_snapshot_before(range_delete.sequence))
 }
 
@@ -117,7 +117,7 @@ pub(super) fn invisible(context: &PickContext<'_>) -> Option<Compaction> {
             && (facts.deletes == 0 || !context.readers.has_snapshot_before(facts.sequence_max))
     };
     let is_range_deleted = |table: &Table| {
-        let newer = context.table_set.range_deletes.cover(table);
+        let newer = context.table_set.covering_range_delete(table);
         newer.is_some_and(|it| {
             !context.readers.has_snapshot_between(table.properties().sequence_min, it)
         })

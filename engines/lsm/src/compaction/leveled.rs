@@ -17,10 +17,11 @@ use super::moves;
 use super::picker::PickContext;
 use super::plan::{Compaction, Work, range_of};
 use super::tiered::similar_runs;
-use crate::config::LsmConfig;
-use crate::sst::Table;
-use crate::sst::compaction_hints::KeySample;
-use crate::table_set::{LEVELS, TableSet, runs_of};
+use crate::config::{LEVELS, LsmConfig};
+use crate::tables::TableSet;
+use crate::tables::sst::Table;
+use crate::tables::sst::compaction_hints::KeySample;
+use crate::tables::table_set::runs_of;
 
 const LAST: usize = LEVELS - 1;
 

@@ -5,16 +5,16 @@ use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{Direction, Error, ErrorKind, Result};
 
-use super::gc::VersionGc;
-use super::schedule::RunningCompaction;
-use crate::holes;
-use crate::key::StoredRange;
-use crate::read::LoadedBlocks;
-use crate::read::merge::MergeIter;
-use crate::sst::{Table, TableBuilder};
-use crate::table_files::{self, NewTable, UnfinishedTable, expect_loaded};
+use super::damage::record_holes;
+use super::schedule::{RunningCompaction, Schedule};
+use crate::lookup::merge::MergeIter;
+use crate::output::gc::VersionGc;
+use crate::output::table_files::{self, NewTable, UnfinishedTable};
+use crate::output::warm::warm;
+use crate::records::key::StoredRange;
+use crate::tables::sst::{Table, TableBuilder};
+use crate::tables::{LoadedBlocks, expect_loaded};
 use crate::tree::Tree;
-use crate::warm::warm;
 
 /// The job checks the rate limit each time it has written this many bytes.
 const LIMITED_BYTES: u64 = 1 << 20;
@@ -30,6 +30,7 @@ struct OpenOutput<'t> {
 /// Merges one key range of a compaction. After an error no file remains.
 pub(super) fn merge(
     tree: &Tree,
+    schedule: &Schedule,
     of: &RunningCompaction,
     range: &StoredRange,
 ) -> Result<Vec<NewTable>> {
@@ -41,6 +42,7 @@ pub(super) fn merge(
     let mut open: Option<OpenOutput<'_>> = None;
     let mut last_key: Vec<u8> = Vec::new();
     let known_holes = Arc::clone(&tree.view.load().table_set.holes);
+    let is_urgent = || of.is_urgent(tree, schedule);
     expect_loaded(merge.start(&mut blocks))?;
     while let Some((key, found)) = merge.current() {
         let may_lie_below = |key: &[u8]| {
@@ -57,7 +59,7 @@ pub(super) fn merge(
             if let Some(full) =
                 open.take_if(|it| bounds.is_due(it.builder.weight(), &last_key, key))
             {
-                outputs.push(finish(tree, of, full)?);
+                outputs.push(finish(tree, full, is_urgent)?);
             }
             if open.is_none() {
                 open = Some(begin(tree, of, gc.range_deletes_done())?);
@@ -69,7 +71,7 @@ pub(super) fn merge(
                 builder.add_found(key, &kept, |file| of.emptied.contains(&file.id()))?;
                 let bytes = builder.bytes() + builder.value_bytes();
                 if bytes >= *counted + LIMITED_BYTES {
-                    tree.rate_limiter.hold_back(tree, bytes - *counted, || of.is_urgent(tree));
+                    tree.rate_limiter.hold_back(tree, bytes - *counted, is_urgent);
                     *counted = bytes;
                 }
             }
@@ -86,9 +88,9 @@ pub(super) fn merge(
         }
     }
     if let Some(rest) = open.take() {
-        outputs.push(finish(tree, of, rest)?);
+        outputs.push(finish(tree, rest, is_urgent)?);
     }
-    holes::record(tree, blocks.holes().to_vec())?;
+    record_holes(tree, blocks.holes().to_vec())?;
     gc.report_expired(tree);
     Ok(outputs)
 }
@@ -108,10 +110,10 @@ fn begin<'t>(
     Ok(OpenOutput { unfinished, builder, counted: 0 })
 }
 
-fn finish(tree: &Tree, of: &RunningCompaction, open: OpenOutput<'_>) -> Result<NewTable> {
+fn finish(tree: &Tree, open: OpenOutput<'_>, is_urgent: impl Fn() -> bool) -> Result<NewTable> {
     let built = open.builder.finish()?;
     let rest = (built.bytes + built.value_bytes).saturating_sub(open.counted);
-    tree.rate_limiter.hold_back(tree, rest, || of.is_urgent(tree));
+    tree.rate_limiter.hold_back(tree, rest, is_urgent);
     let mut table = open.unfinished.publish(&built)?;
     warm(tree, table.table(), &built.hot)?;
     Ok(table)

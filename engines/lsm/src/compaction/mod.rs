@@ -10,23 +10,21 @@
 //! | `plan` | the inputs of a compaction, and its conflicts with others |
 //! | `moves` | tables that change their level without being rewritten |
 //! | `schedule`, `split` | parallel compactions, and parts of one that run in parallel |
-//! | `restriction` | the compactions that may start after a failure |
-//! | `merge`, `gc` | writes the outputs; decides which versions are dropped |
-//! | `rate_limiter` | limits the write rate |
+//! | `early_flush` | whether idle jobs have the memtable flushed first |
+//! | `merge`, `damage` | writes the outputs; records the damaged blocks that it passes |
 //!
 //! Crash safety: the outputs are synced before one edit of the manifest replaces the inputs by
 //! them. The files of the inputs are removed when their last reader is done.
 
+mod damage;
+mod early_flush;
 mod garbage;
-pub(crate) mod gc;
 mod leveled;
 mod merge;
 mod moves;
 mod picker;
 pub(crate) mod plan;
 mod purge;
-pub(crate) mod rate_limiter;
-mod restriction;
 pub(crate) mod schedule;
 mod split;
 #[cfg(test)]
@@ -40,33 +38,29 @@ use ferrokit_engine::Result;
 use ferrokit_storage::Progress as JobProgress;
 
 use crate::config::{CompactionStyle, LsmConfig};
-use crate::counters::count;
 use crate::manifest::{Edit, TableRecord};
-use crate::sst::Table;
-use crate::table_files::{self, NewTable};
-use crate::table_set::TableSet;
+use crate::output::table_files::{self, NewTable};
+use crate::tables::TableSet;
+use crate::tables::sst::Table;
 use crate::tree::Tree;
+use crate::tree::counters::count;
 use leveled::LevelTargets;
 use plan::{Compaction, Work};
-use schedule::Outcome;
-
-/// Wakes the compaction jobs, also after a failed compaction.
-pub(crate) fn wake(tree: &Tree) {
-    tree.schedule.try_again();
-    tree.jobs.wake_compact();
-}
+use schedule::{Outcome, Schedule};
 
 /// One step of a compaction job: one part of a compaction.
-pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
+pub(crate) fn run(tree: &Arc<Tree>, schedule: &Schedule) -> JobProgress {
     table_files::remove_obsolete_files(tree);
     if tree.core.poison().is_some() {
         tree.core.progress().notify();
         return JobProgress::Idle;
     }
-    let Some((running, range)) = tree.schedule.next(tree) else { return JobProgress::Idle };
+    let Some((running, range)) = schedule.next(tree) else { return JobProgress::Idle };
     let merged = match running.compaction.work {
         // It frees the space of its inputs in the end, so it may use the reserve.
-        Work::Merge => tree.core.log().reserve().with_room(|| merge::merge(tree, &running, &range)),
+        Work::Merge => {
+            tree.core.log().reserve().with_room(|| merge::merge(tree, schedule, &running, &range))
+        }
         Work::Move | Work::Drop => Ok(Vec::new()),
     };
     let ended = match running.finish_part(merged) {
@@ -74,7 +68,7 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
         Outcome::Merged(outputs) => install(tree, &running.compaction, outputs),
         Outcome::Failed(error) => Err(error),
     };
-    tree.schedule.end(&running, ended.as_ref().err());
+    schedule.end(tree, &running, ended.as_ref().err());
     // Writers that wait for space should find the inputs removed.
     drop(running);
     table_files::remove_obsolete_files(tree);
@@ -98,8 +92,8 @@ pub(crate) fn run(tree: &Arc<Tree>) -> JobProgress {
 }
 
 /// Drops unfinished compactions and their outputs when the engine is closed.
-pub(crate) fn close(tree: &Tree) {
-    tree.schedule.give_up();
+pub(crate) fn close(tree: &Tree, schedule: &Schedule) {
+    schedule.give_up(tree);
     table_files::remove_obsolete_files(tree);
 }
 

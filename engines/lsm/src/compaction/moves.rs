@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::garbage;
 use super::picker::PickContext;
 use super::plan::{Compaction, Work, overlap};
-use crate::sst::Table;
-use crate::table_set::LEVELS;
+use crate::config::LEVELS;
+use crate::tables::sst::Table;
 
 /// A table with a larger part of garbage is rewritten instead of moved.
 const GARBAGE_SHARE_MAX: f64 = 1.0 / 16.0;

@@ -14,13 +14,13 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::gc::OpenReaders;
 use super::plan::{Claims, Compaction, Work};
 use super::schedule::IDLE_AFTER;
 use super::{garbage, leveled, tiered};
 use crate::config::{CompactionStyle, LsmConfig};
-use crate::sst::Table;
-use crate::table_set::TableSet;
+use crate::output::gc::OpenReaders;
+use crate::tables::TableSet;
+use crate::tables::sst::Table;
 
 /// The jobs look again after at least, and at most, this time if something expires or becomes
 /// overdue.

@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::purge::NewerTables;
-use crate::sst::Table;
-use crate::table_set::{LEVELS, TableSet};
+use crate::config::LEVELS;
+use crate::tables::TableSet;
+use crate::tables::sst::Table;
 
 /// What happens to the inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,18 +10,16 @@ use std::sync::{Arc, Mutex};
 
 use ferrokit_engine::{Direction, ErrorKind, Result};
 
-use super::gc::OpenReaders;
 use super::picker::PickContext;
 use super::plan::{Compaction, overlap};
 use super::split::sampled_keys;
-use crate::key::{HashedKey, StoredKey, StoredRange};
-use crate::read::merge::MergeIter;
-use crate::read::{HeldBlocks, LoadedBlocks, get_from_tables, run_now};
-use crate::sst::Table;
-use crate::table_files::expect_loaded;
-use crate::table_set::TableSet;
+use crate::lookup::merge::MergeIter;
+use crate::lookup::{View, get_from_tables};
+use crate::output::gc::OpenReaders;
+use crate::records::key::{HashedKey, StoredKey, StoredRange};
+use crate::tables::sst::Table;
+use crate::tables::{HeldBlocks, LoadedBlocks, TableSet, expect_loaded, run_now};
 use crate::tree::Tree;
-use crate::view::View;
 
 /// A table is purged if this part of it is replaced. It is small, because the newer versions that
 /// a full device takes must fit into the reserve until the older ones are gone.

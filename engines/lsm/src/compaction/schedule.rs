@@ -13,21 +13,21 @@ use std::time::Duration;
 
 use ferrokit_engine::{Error, Result, UnixMillis};
 
+use super::early_flush;
 use super::garbage::{emptied_by, invisible};
-use super::gc::OpenReaders;
 use super::picker::{self, PickContext};
 use super::plan::{Claims, Compaction, Work};
 use super::purge::{Purge, PurgeSearch};
-use super::restriction::{Allowed, Attempt, Restriction};
 use super::split::split;
-use crate::admission::refuses_puts;
-use crate::alarm::Alarm;
-use crate::early_flush;
-use crate::key::StoredRange;
-use crate::table_files::NewTable;
-use crate::table_set::TableSet;
+use crate::lookup::View;
+use crate::output::gc::OpenReaders;
+use crate::output::table_files::NewTable;
+use crate::records::key::StoredRange;
+use crate::tables::TableSet;
 use crate::tree::Tree;
-use crate::view::View;
+use crate::tree::admission::refuses_puts;
+use crate::tree::alarm::Alarm;
+use crate::tree::restriction::{Allowed, Attempt};
 
 /// Writers are idle after this time without a write.
 pub(super) const IDLE_AFTER: Duration = Duration::from_millis(100);
@@ -38,7 +38,6 @@ const PICK_TIME_SHARE: u32 = 20;
 
 pub(crate) struct Schedule {
     running: Mutex<Vec<Arc<RunningCompaction>>>,
-    restriction: Mutex<Restriction>,
     /// The last choice left a compaction out, because it needed more room.
     lacks_room: AtomicBool,
     /// A caller wants space back. The next step considers an early flush.
@@ -55,7 +54,6 @@ impl Default for Schedule {
     fn default() -> Self {
         Self {
             running: Mutex::default(),
-            restriction: Mutex::default(),
             lacks_room: AtomicBool::new(false),
             is_flush_wanted: AtomicBool::new(false),
             is_reclaiming: AtomicBool::new(false),
@@ -155,7 +153,7 @@ impl Schedule {
         if let waiting @ Some(_) = Self::take_waiting(&running) {
             return waiting;
         }
-        let restriction = *lock(&self.restriction);
+        let restriction = *tree.lock_restriction();
         let view = tree.view.load_full();
         // The manifest does not contain these tables yet.
         let ingested = view.sealed.iter().flat_map(|sealed| &sealed.ingested).map(|it| it.id);
@@ -185,6 +183,7 @@ impl Schedule {
         let begun = Arc::new(RunningCompaction::new(tree, &context, picked, restriction.attempt));
         let range = begun.take_part()?;
         running.push(Arc::clone(&begun));
+        tree.is_compacting.store(true, Ordering::SeqCst);
         // Other jobs can take parts of it, or start another compaction.
         tree.jobs.wake_compact();
         Some((begun, range))
@@ -219,9 +218,7 @@ impl Schedule {
         let has_new_writes = view.has_more_than_active()
             && (is_undecided || tree.has_new_writes.load(Ordering::Relaxed));
         let next = match picker::next_pick_in(context) {
-            _ if !context.writers_idle && early_flush::is_filled_enough(&tree.config, view) => {
-                Some(IDLE_AFTER)
-            }
+            _ if !context.writers_idle && tree.is_filled_enough(view) => Some(IDLE_AFTER),
             Some(next) if has_new_writes => Some(next.min(PICK_AFTER_WRITES)),
             None if has_new_writes => Some(PICK_AFTER_WRITES),
             next => next,
@@ -289,11 +286,6 @@ impl Schedule {
         self.is_flush_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a compaction is running.
-    pub(crate) fn is_busy(&self) -> bool {
-        !lock(&self.running).is_empty()
-    }
-
     /// Calls `place` to choose the levels of new tables. Meanwhile no compaction is started.
     pub(crate) fn placing<T>(&self, place: impl FnOnce(&Claims<'_>) -> T) -> T {
         let running = lock(&self.running);
@@ -323,22 +315,23 @@ impl Schedule {
     }
 
     /// Removes a compaction that has ended, and releases its claims.
-    pub(super) fn end(&self, ended: &Arc<RunningCompaction>, failure: Option<&Error>) {
-        lock(&self.restriction).note_end(ended.attempt, failure.map(Error::kind));
-        lock(&self.running).retain(|it| !Arc::ptr_eq(it, ended));
-    }
-
-    /// Allows new compactions after a failure.
-    pub(super) fn try_again(&self) {
-        lock(&self.restriction).lift();
+    pub(super) fn end(&self, tree: &Tree, ended: &Arc<RunningCompaction>, failure: Option<&Error>) {
+        tree.lock_restriction().note_end(ended.attempt, failure.map(Error::kind));
+        self.retain(tree, |it| !Arc::ptr_eq(it, ended));
     }
 
     /// Drops the compactions that no job is working on. Called when the jobs end.
-    pub(super) fn give_up(&self) {
-        lock(&self.running).retain(|it| {
+    pub(super) fn give_up(&self, tree: &Tree) {
+        self.retain(tree, |it| {
             let parts = lock(&it.parts);
             parts.unfinished > parts.waiting.len()
         });
+    }
+
+    fn retain(&self, tree: &Tree, keep: impl FnMut(&Arc<RunningCompaction>) -> bool) {
+        let mut running = lock(&self.running);
+        running.retain(keep);
+        tree.is_compacting.store(!running.is_empty(), Ordering::SeqCst);
     }
 
     fn merges_level0(&self) -> bool {
@@ -425,9 +418,9 @@ impl RunningCompaction {
 
     /// Whether writers wait for this compaction: they are near their limits, and it merges level 0,
     /// or delays a compaction that would.
-    pub(super) fn is_urgent(&self, tree: &Tree) -> bool {
+    pub(super) fn is_urgent(&self, tree: &Tree, schedule: &Schedule) -> bool {
         let level0 = tree.view.load().table_set.level0_runs();
         level0 >= tree.config.level0_slow_files
-            && (self.compaction.takes_level0() || !tree.schedule.merges_level0())
+            && (self.compaction.takes_level0() || !schedule.merges_level0())
     }
 }

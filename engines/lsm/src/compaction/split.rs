@@ -3,8 +3,8 @@
 use std::ops::Bound;
 
 use super::plan::Compaction;
-use crate::key::{StoredKey, StoredRange};
-use crate::sst::Table;
+use crate::records::key::{StoredKey, StoredRange};
+use crate::tables::sst::Table;
 
 /// The number of keys that are taken from the index of a table.
 const KEYS_MAX: usize = 64;

@@ -18,11 +18,10 @@ use super::garbage::DELETES_SHARE;
 use super::plan::Compaction;
 use super::schedule::IDLE_AFTER;
 use super::split::split;
-use crate::config::{CompactionStyle, LsmConfig};
-use crate::engine::LsmEngine;
-use crate::key::StoredRange;
-use crate::sst::Table;
-use crate::table_set::LEVELS;
+use crate::LsmEngine;
+use crate::config::{CompactionStyle, LEVELS, LsmConfig};
+use crate::records::key::StoredRange;
+use crate::tables::sst::Table;
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const MEMORY: WriteOptions = WriteOptions::with_durability(Durability::Memory);

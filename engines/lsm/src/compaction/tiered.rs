@@ -11,9 +11,9 @@ use std::sync::Arc;
 use super::moves;
 use super::picker::PickContext;
 use super::plan::Compaction;
-use crate::config::LsmConfig;
-use crate::sst::Table;
-use crate::table_set::{LEVELS, TableSet};
+use crate::config::{LEVELS, LsmConfig};
+use crate::tables::TableSet;
+use crate::tables::sst::Table;
 
 const LAST: usize = LEVELS - 1;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use ferrokit_engine::UnixMillis;
 use ferrokit_storage::LogPosition;
 
-use crate::encoding::{Malformed, Reader, put_varint};
-use crate::key::PhysicalKeyspace;
-use crate::keyspaces::KeyspaceMap;
-use crate::range_deletes::RangeDeletes;
-use crate::table_set::LEVELS;
+use crate::config::LEVELS;
+use crate::records::encoding::{Malformed, Reader, put_varint};
+use crate::records::key::PhysicalKeyspace;
+use crate::records::keyspaces::KeyspaceMap;
+use crate::records::range_deletes::RangeDeletes;
 
 const TAG_ADD: u8 = 1;
 const TAG_REMOVE: u8 = 2;
@@ -234,9 +234,9 @@ mod tests {
             )),
         });
         let mut range_deletes = RangeDeletes::default();
-        let key = |name: &[u8]| crate::key::StoredKey::from_slice(name);
+        let key = |name: &[u8]| crate::records::key::StoredKey::from_slice(name);
         let range_delete =
-            crate::range_deletes::RangeDelete { sequence: 4, made_at: UnixMillis(7) };
+            crate::records::range_deletes::RangeDelete { sequence: 4, made_at: UnixMillis(7) };
         range_deletes.add(key(b"a"), key(b"b"), range_delete);
         edit.range_deletes = Some(Arc::new(range_deletes));
         state.apply(&edit).unwrap();

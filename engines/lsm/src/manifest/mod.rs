@@ -20,7 +20,7 @@ use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{File, Fs, OpenMode, replace_file};
 
 pub(crate) use self::edit::{Edit, Progress, TableRecord, TreeState};
-use crate::encoding::{Malformed, Reader};
+use crate::records::encoding::{Malformed, Reader};
 
 /// The file that names the current manifest.
 pub(crate) const CURRENT_FILE_NAME: &str = "CURRENT";

@@ -16,7 +16,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use ferrokit_engine::{Span, Splice, Splices};
 use smallvec::SmallVec;
 
-use crate::budget::{Budget, Charge, Use};
+use crate::memory::budget::{Budget, Charge, Use};
 
 /// A shorter value is copied for each version: that costs about as much, and needs no lock.
 pub(super) const EDITED_BYTES_MIN: usize = 512;

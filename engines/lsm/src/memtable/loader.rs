@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use ferrokit_engine::{CommitTicket, UnixMillis};
 
-use super::{CHAIN, CHAINS, HEAD, Kind, LEVEL_0, LEVELS, Memtable, Node, Source, levels_of};
-use crate::budget::Budget;
-use crate::key::{HashedKey, StoredKey, compare_versions};
-use crate::range_deletes::RangeDelete;
+use super::{CHAIN, CHAINS, HEAD, LEVEL_0, LEVELS, Memtable, Node, Source, levels_of};
+use crate::memory::budget::Budget;
+use crate::records::Kind;
+use crate::records::key::{HashedKey, StoredKey, compare_versions};
+use crate::records::range_deletes::RangeDelete;
 
 /// Nodes are prefetched this many places ahead.
 const PREFETCHED: usize = 8;
@@ -181,7 +182,7 @@ mod tests {
     use ferrokit_engine::Direction;
 
     use super::*;
-    use crate::key::StoredRange;
+    use crate::records::key::StoredRange;
 
     #[test]
     fn the_loader_builds_the_same_memtable_as_inserts() {

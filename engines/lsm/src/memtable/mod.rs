@@ -21,18 +21,12 @@ pub(crate) use self::edited::EditedValues;
 pub(crate) use self::loader::MemtableLoader;
 pub(crate) use self::raw::Node;
 use self::raw::{Arena, NodeParts};
-use crate::budget::Budget;
-use crate::key::{
+use crate::memory::budget::Budget;
+use crate::records::Kind;
+use crate::records::key::{
     HashedKey, PhysicalKeyspace, StoredKey, StoredRange, compare_versions, split_stored_key,
 };
-use crate::range_deletes::{MemtableRangeDeletes, RangeDelete};
-
-/// Whether a version is a put or a tombstone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Put,
-    Delete,
-}
+use crate::records::range_deletes::{MemtableRangeDeletes, RangeDelete};
 
 /// What a new version is made from.
 #[derive(Clone, Copy)]
@@ -468,7 +462,7 @@ mod tests {
     use std::ops::Bound;
 
     use super::*;
-    use crate::key::StoredKey;
+    use crate::records::key::StoredKey;
 
     fn memtable() -> Memtable {
         Memtable::new(4096, &Arc::new(Budget::new(1 << 20)))

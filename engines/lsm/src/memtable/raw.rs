@@ -17,9 +17,10 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use ferrokit_engine::UnixMillis;
 
-use super::{EditedValues, Kind};
-use crate::budget::{Budget, Use};
-use crate::raw::{HUGE_BYTES, Pages, prefetch};
+use super::EditedValues;
+use crate::memory::budget::{Budget, Use};
+use crate::memory::raw::{HUGE_BYTES, Pages, prefetch};
+use crate::records::Kind;
 
 /// Chunks of large memtables are huge pages.
 const CHUNK_BYTES_MAX: usize = HUGE_BYTES;

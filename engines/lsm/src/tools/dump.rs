@@ -5,12 +5,11 @@ use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Host, Log, LogPosition};
 
 use super::{lock_to_read, table_reader};
-use crate::key::split_stored_key;
+use crate::config::LEVELS;
 use crate::manifest::{TableRecord, TreeState, read_current};
-use crate::memtable::Kind;
-use crate::recovery::LOG_DIRECTORY;
-use crate::table_set::LEVELS;
-use crate::wal;
+use crate::records::Kind;
+use crate::records::key::split_stored_key;
+use crate::records::wal::{self, LOG_DIRECTORY};
 
 /// What [`dump`] prints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,7 +83,7 @@ fn tree(state: &TreeState, line: &mut Line<'_>) -> Result<()> {
 fn table(host: &Host, directory: &str, record: &TableRecord, line: &mut Line<'_>) -> Result<()> {
     let reading = table_reader::read(host, directory, record, &mut |key, found| {
         let (keyspace, key) =
-            split_stored_key(key).unwrap_or((crate::key::PhysicalKeyspace(0), key));
+            split_stored_key(key).unwrap_or((crate::records::key::PhysicalKeyspace(0), key));
         let until = found.expire_at.map(|at| format!(" until {at}")).unwrap_or_default();
         let what = match found.kind {
             Kind::Put => format!("= {}{until}", found.value_now()?.escape_ascii()),

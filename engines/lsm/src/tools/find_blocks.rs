@@ -9,13 +9,13 @@ use ferrokit_engine::{ErrorKind, Result};
 use ferrokit_storage::{BlockCodec, BlockContext, Compression, File};
 
 use super::table_reader::Visit;
-use crate::key::{StoredKey, compare_versions, split_stored_key};
-use crate::read::Found;
-use crate::sst::block::Block;
-use crate::sst::format::{FOOTER_BYTES, Footer};
-use crate::sst::search::{BLOCK_BYTES_MAX, CHECKSUM_BYTES, HEADER_BYTES, next_block};
-use crate::sst::{BlockHandle, v1, v2};
-use crate::value_log::ValueLog;
+use crate::records::key::{StoredKey, compare_versions, split_stored_key};
+use crate::tables::Found;
+use crate::tables::sst::block::Block;
+use crate::tables::sst::format::{FOOTER_BYTES, Footer};
+use crate::tables::sst::search::{BLOCK_BYTES_MAX, CHECKSUM_BYTES, HEADER_BYTES, next_block};
+use crate::tables::sst::{BlockHandle, v1, v2};
+use crate::tables::value_log::ValueLog;
 
 /// Visits the versions in all data blocks that can be found in a file.
 pub(super) fn find_blocks(
@@ -129,7 +129,7 @@ fn visit_block(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sst::PAGE_BYTES;
+    use crate::tables::sst::PAGE_BYTES;
 
     #[cfg(not(feature = "zstd"))]
     #[test]

@@ -28,13 +28,12 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 use ferrokit_storage::{DirLock, Host};
 use rustix::io::Errno;
 
-use crate::table_files;
+use crate::tables::sst;
 
 /// The ids of all tables in a directory, ascending.
 fn table_ids(host: &Host, directory: &str) -> Result<Vec<u64>> {
     let entries = host.fs.list(directory)?;
-    let mut ids: Vec<u64> =
-        entries.iter().filter_map(|entry| table_files::id_of(&entry.name)).collect();
+    let mut ids: Vec<u64> = entries.iter().filter_map(|entry| sst::id_of(&entry.name)).collect();
     ids.sort_unstable();
     Ok(ids)
 }

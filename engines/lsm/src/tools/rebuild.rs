@@ -7,18 +7,16 @@ use std::sync::Arc;
 use ferrokit_engine::{Direction, KeyspaceId, Result};
 
 use super::repair::RepairWork;
-use super::table_ids;
-use super::table_reader;
-use crate::key::{PhysicalKeyspace, StoredRange, split_stored_key};
-use crate::keyspaces::{KEYSPACES_MAX, KeyspaceMap};
+use super::{table_ids, table_reader};
+use crate::config::LEVELS;
+use crate::lookup::merge::MergeIter;
 use crate::manifest::{Salvaged, TableRecord, TreeState};
-use crate::memtable::Kind;
-use crate::read::LoadedBlocks;
-use crate::read::merge::MergeIter;
-use crate::sst::Table;
-use crate::sst::ingested::UNKNOWN_SEQUENCE;
-use crate::table_files::{self, expect_loaded};
-use crate::table_set::{LEVELS, TableSet};
+use crate::records::Kind;
+use crate::records::key::{PhysicalKeyspace, StoredRange, split_stored_key};
+use crate::records::keyspaces::{KEYSPACES_MAX, KeyspaceMap};
+use crate::tables::sst::ingested::UNKNOWN_SEQUENCE;
+use crate::tables::sst::{self, Table};
+use crate::tables::{LoadedBlocks, TableSet, expect_loaded};
 
 /// `known` is what could be read of a damaged manifest.
 pub(super) fn rebuild(work: &mut RepairWork<'_>, known: Option<Salvaged>) -> Result<TreeState> {
@@ -86,7 +84,7 @@ pub(super) fn rebuild(work: &mut RepairWork<'_>, known: Option<Salvaged>) -> Res
             Ok(versions)
         })?;
         if versions == 0 {
-            work.obsolete.push(table_files::file_name(record.id));
+            work.obsolete.push(sst::file_name(record.id));
         } else {
             new.tables.insert(record.id, record);
         }
@@ -105,7 +103,7 @@ fn read_tables(
     for id in table_ids(work.host, work.directory())? {
         if replaced.contains(&id) {
             // The tombstones of its entries may have been dropped.
-            work.obsolete.push(table_files::file_name(id));
+            work.obsolete.push(sst::file_name(id));
             continue;
         }
         let sequence = sequences.get(&id).copied();
@@ -132,10 +130,10 @@ fn read_tables(
             newest = newest.max(greatest);
         }
         if reading.damage.is_empty() {
-            work.obsolete.push(table_files::file_name(id));
+            work.obsolete.push(sst::file_name(id));
             tables.extend(reading.table);
         } else if let Some(salvaged) = work.salvage(&record, reading)? {
-            work.obsolete.push(table_files::file_name(salvaged.id));
+            work.obsolete.push(sst::file_name(salvaged.id));
             tables.extend(read(work, &salvaged, &mut |_, _| Ok(()))?.table);
         }
     }

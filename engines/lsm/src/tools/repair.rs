@@ -14,25 +14,22 @@ use ferrokit_storage::{Host, Log, LogPosition, OpenMode};
 use super::table_reader::{self, Reading};
 use super::verify::Verified;
 use super::{as_damage, rebuild, table_ids};
-use crate::budget::Budget;
-use crate::checkpoint::link_or_copy;
 use crate::config::LsmConfig;
-use crate::holes::{self, HOLES_FILE_NAME};
-use crate::key::StoredRange;
+use crate::engine::recovery::{Replay, Replayed};
+use crate::lookup::SealedMemtable;
+use crate::lookup::merge::MergeIter;
+use crate::maintenance::checkpoint::link_or_copy;
 use crate::manifest::{
     Manifest, Salvaged, TableRecord, TreeState, latest_manifest, manifest_number, read_current,
     salvage_manifest,
 };
-use crate::read::LoadedBlocks;
-use crate::read::merge::MergeIter;
-use crate::recovery::{LOG_DIRECTORY, Replay, Replayed};
-use crate::sst::hole::Hole;
-use crate::sst::{Table, TableBuilder};
-use crate::table_files::{self, expect_loaded};
-use crate::table_set::TableSet;
-use crate::value_log;
-use crate::view::SealedMemtable;
-use crate::wal;
+use crate::memory::budget::Budget;
+use crate::records::key::StoredRange;
+use crate::records::wal::{self, LOG_DIRECTORY};
+use crate::tables::holes::{self, HOLES_FILE_NAME};
+use crate::tables::sst::hole::Hole;
+use crate::tables::sst::{self, Table, TableBuilder};
+use crate::tables::{LoadedBlocks, TableSet, expect_loaded, value_log};
 
 /// The directory for damaged files.
 const LOST_DIRECTORY: &str = "lost";
@@ -144,7 +141,7 @@ pub(super) struct RepairWork<'a> {
 impl<'a> RepairWork<'a> {
     fn new(host: &'a Host, config: &'a LsmConfig) -> Result<Self> {
         let entries = host.fs.list(&config.directory)?;
-        let id_of = |name: &str| table_files::id_of(name).or(value_log::id_of(name));
+        let id_of = |name: &str| sst::id_of(name).or(value_log::id_of(name));
         let last = entries.iter().filter_map(|entry| id_of(&entry.name)).max();
         let mut work = Self {
             host,
@@ -267,14 +264,14 @@ impl<'a> RepairWork<'a> {
     ) -> Result<Option<TableRecord>> {
         self.repaired.damage.extend(reading.damage);
         self.holes.extend(reading.table.map(holes_of).unwrap_or_default());
-        self.lost.push(table_files::file_name(record.id));
+        self.lost.push(sst::file_name(record.id));
         if reading.versions == 0 {
             return Ok(None);
         }
         let host = self.host;
         let directory = self.config.directory.as_str();
         let salvaged = self.write_table(record.level, |builder| {
-            let mut add = |key: &[u8], found: crate::read::Found<'_>| {
+            let mut add = |key: &[u8], found: crate::tables::Found<'_>| {
                 builder.add_found(key, &found, |_| false)
             };
             table_reader::read(host, directory, record, &mut add).map(|reading| reading.versions)
@@ -291,7 +288,7 @@ impl<'a> RepairWork<'a> {
     ) -> Result<TableRecord> {
         let id = self.next_table_id;
         self.next_table_id += 1;
-        let path = join(self.directory(), &table_files::file_name(id));
+        let path = join(self.directory(), &sst::file_name(id));
         let file = self.host.fs.open(&path, OpenMode::CreateNew)?;
         // The age of the tombstones is unknown, and begins now.
         let now = self.host.env.clock.now();

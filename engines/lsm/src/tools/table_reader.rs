@@ -7,16 +7,15 @@ use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{File, Host, OpenMode};
 
 use super::{as_damage, find_blocks};
-use crate::encoding::Malformed;
-use crate::key::{HashedKey, StoredKey, compare_versions, split_stored_key, user_key};
 use crate::manifest::TableRecord;
-use crate::memtable::Kind;
-use crate::read::Found;
-use crate::sst::block::Block;
-use crate::sst::format::{FOOTER_BYTES, Footer, Properties};
-use crate::sst::{BlockHandle, PAGE_BYTES, ReadMode, Table, TableContext};
-use crate::table_files;
-use crate::value_log::ValueLog;
+use crate::records::Kind;
+use crate::records::encoding::Malformed;
+use crate::records::key::{HashedKey, StoredKey, compare_versions, split_stored_key, user_key};
+use crate::tables::Found;
+use crate::tables::sst::block::Block;
+use crate::tables::sst::format::{FOOTER_BYTES, Footer, Properties};
+use crate::tables::sst::{self, BlockHandle, PAGE_BYTES, ReadMode, Table, TableContext};
+use crate::tables::value_log::ValueLog;
 
 /// Called with the versions of a table in order.
 pub(super) type Visit<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<()> + 'a;
@@ -39,7 +38,7 @@ pub(super) fn read(
     record: &TableRecord,
     visit: &mut Visit<'_>,
 ) -> Result<Reading> {
-    let path = join(directory, &table_files::file_name(record.id));
+    let path = join(directory, &sst::file_name(record.id));
     let mut reading = Reading { table: None, versions: 0, damage: Vec::new() };
     let file = as_damage(host.fs.open(&path, OpenMode::Read), &mut reading.damage)?;
     let Some(file) = file else { return Ok(reading) };

@@ -14,8 +14,8 @@ use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Host, OpenMode};
 
 use super::*;
+use crate::LsmEngine;
 use crate::config::LsmConfig;
-use crate::engine::LsmEngine;
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const OTHER: KeyspaceId = KeyspaceId(3);

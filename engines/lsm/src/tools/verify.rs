@@ -8,12 +8,11 @@ use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Host, Log, LogPosition};
 
 use super::{as_damage, lock_to_read, table_ids, table_reader};
-use crate::holes;
-use crate::key::StoredKey;
+use crate::config::LEVELS;
 use crate::manifest::{TableRecord, TreeState, read_current};
-use crate::recovery::LOG_DIRECTORY;
-use crate::table_set::LEVELS;
-use crate::wal::{self, BadRecord, LogChange};
+use crate::records::key::StoredKey;
+use crate::records::wal::{self, BadRecord, LOG_DIRECTORY, LogChange};
+use crate::tables::holes;
 
 /// What [`verify`] found.
 #[derive(Debug, Clone, Default)]

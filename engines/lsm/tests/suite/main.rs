@@ -15,5 +15,6 @@ mod inventory;
 mod keyspaces;
 mod option_limits;
 mod options;
+mod rooms;
 mod scans;
 mod value_log;

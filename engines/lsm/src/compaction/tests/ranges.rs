@@ -3,7 +3,7 @@
 use ferrokit_engine::{Bulk, Direction, ErrorKind, KeyRange};
 
 use super::*;
-use crate::range_deletes::RANGE_DELETES_MAX;
+use crate::records::range_deletes::RANGE_DELETES_MAX;
 
 impl Lab {
     fn try_delete_range(&mut self, keys: std::ops::Range<u64>) -> ferrokit_engine::Result<()> {

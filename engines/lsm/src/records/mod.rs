@@ -1,0 +1,21 @@
+//! What a write says, and how it is encoded. Nothing here does I/O.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `encoding` | numbers and bytes |
+//! | `key`, `keyspaces` | stored keys, and the physical keyspaces in them |
+//! | `range_deletes` | lists of deleted ranges |
+//! | `wal` | the records of the log |
+
+pub(crate) mod encoding;
+pub(crate) mod key;
+pub(crate) mod keyspaces;
+pub(crate) mod range_deletes;
+pub(crate) mod wal;
+
+/// Whether a version is a put or a tombstone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Put,
+    Delete,
+}
