@@ -76,7 +76,21 @@ enum Command {
     },
     /// Measure servers over sockets, relative to one of them.
     Server(Box<crate::server::ServerArgs>),
-    /// Measures transactions and views, beside bare engines and peers.
+    /// Measure JSON, search, vectors and time series, beside Kvrocks, Redis and SQLite.
+    Modules(crate::server::modules::ModuleArgs),
+    /// Measure users, TLS, import and replicas, beside Redis and Valkey.
+    Production(crate::server::production::ProductionArgs),
+    /// Measure the server's cluster mode, beside Valkey's.
+    Cluster(crate::server::cluster::ClusterArgs),
+    /// Measure dash beside hash maps and durable stores.
+    Hashing(crate::hashing::HashingArgs),
+    /// One run of one engine. `hashing` calls it.
+    #[command(hide = true)]
+    HashingRun {
+        /// The run as JSON.
+        run: String,
+    },
+    /// Measure transactions and views, beside bare engines and peers.
     Transactions(TransactionArgs),
     /// Kill a node of a cluster, and time the failover or the repair.
     Outage(crate::server::grpc::OutageArgs),
@@ -234,6 +248,13 @@ pub fn main_with_transactions(adapters: &[Adapter], peers: &[TransactionAdapter]
         }
         Command::Advise { needs, rounds, options } => advise(adapters, needs, rounds, options),
         Command::Server(arguments) => arguments.run(),
+        Command::Modules(arguments) => arguments.run(),
+        Command::Production(arguments) => arguments.run(),
+        Command::Cluster(arguments) => arguments.run(),
+        Command::Hashing(arguments) => arguments.run(adapters),
+        Command::HashingRun { run } => {
+            parse_plans(&run).and_then(|run: crate::hashing::Run| run.execute(adapters))
+        }
         Command::Transactions(arguments) => arguments.run(peers),
         Command::Outage(arguments) => arguments.run(),
         Command::EmptyGrpc(arguments) => arguments.run(),

@@ -14,7 +14,9 @@
 //! | [`compare`] | interleaved rounds of several engines, each in a process of its own |
 //! | [`advise`] | recommends an engine for a workload on this machine |
 //! | [`transactions`] | transactions and views, beside bare engines and peers |
-//! | [`server`] | servers over sockets |
+//! | `hashing` | `dash` beside hash maps and durable stores |
+//! | [`server`] | servers over sockets: loads, modules, production features, cluster mode |
+//! | `contest` | rounds and output of the benchmarks whose results are named figures |
 //! | [`measurement`], [`record`] | the results of a run, and the lines of the JSON output |
 //! | [`usage`], [`sampler`], [`cgroup`] | processor time, memory and bytes; samples every second; memory limits |
 //! | [`report`], [`diff`] | a page of results; whether new results are slower than old ones |
@@ -29,10 +31,12 @@ pub mod advise;
 pub mod cgroup;
 pub mod cli;
 pub mod compare;
+mod contest;
 pub mod dataset;
 pub mod diff;
 pub mod distribution;
 pub mod driver;
+mod hashing;
 pub mod measurement;
 pub mod peer;
 pub mod plan;

@@ -1,4 +1,4 @@
-//! Medians, and ratios with their spread.
+//! The order of interleaved rounds, their medians, and ratios with their spread.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,14 @@ impl Ratio {
     }
 }
 
+/// The round and the subject of each turn. Another subject begins each round.
+pub(crate) fn turns(rounds: usize, subjects: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..rounds * subjects).map(move |turn| {
+        let round = turn / subjects;
+        (round, (round + turn) % subjects)
+    })
+}
+
 /// The median. For an even number of values, the mean of the two in the middle. `None` without
 /// values.
 pub fn median(values: &[f64]) -> Option<f64> {
@@ -49,6 +57,12 @@ pub fn median(values: &[f64]) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_subject_begins_each_round() {
+        let order: Vec<_> = turns(2, 3).collect();
+        assert_eq!(order, [(0, 0), (0, 1), (0, 2), (1, 1), (1, 2), (1, 0)]);
+    }
 
     #[test]
     fn the_median_is_in_the_middle() {

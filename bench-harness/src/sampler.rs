@@ -140,33 +140,60 @@ impl Sampler {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::Pin;
+    use std::sync::Mutex;
+    use std::sync::mpsc::{SyncSender, sync_channel};
+
+    use ferrokit_engine::{Clock, Timer, UnixMillis};
+
     use super::*;
+
+    /// A clock that moves only by sleeps. Each sleep ends when the test receives it.
+    struct Stepped {
+        now: Mutex<Duration>,
+        sleeps: SyncSender<()>,
+    }
+
+    impl Clock for Stepped {
+        fn now(&self) -> UnixMillis {
+            UnixMillis(0)
+        }
+
+        fn monotonic(&self) -> Duration {
+            *self.now.lock().unwrap()
+        }
+    }
+
+    impl Timer for Stepped {
+        fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+            if self.sleeps.send(()).is_ok() {
+                *self.now.lock().unwrap() += duration;
+            }
+            Box::pin(std::future::ready(()))
+        }
+    }
 
     #[test]
     fn samples_are_a_second_apart_and_end_with_the_run() {
-        let env = Env::system();
+        let (sleeps, steps) = sync_channel(0);
+        let time = Arc::new(Stepped { now: Mutex::default(), sleeps });
+        let env = Env { clock: time.clone(), timer: time, ..Env::system() };
         let progress = Progress::new(2);
         let sampler = Sampler::start(&env, &progress).unwrap();
         progress.set(0, 5);
-        block_on(env.timer.sleep(Duration::from_millis(1200)));
+        steps.into_iter().take(2200 / LOOK_EVERY.as_millis() as usize).for_each(drop);
         progress.set(1, 7);
-        let samples = sampler.finish(Duration::from_millis(1300)).unwrap();
-        assert_eq!(samples.len(), 2, "{samples:?}");
-        assert_eq!((samples[0].operations, samples[1].operations), (5, 12));
-        assert!((1.0..1.2).contains(&samples[0].t_s), "{samples:?}");
-        assert_eq!(samples[1].t_s, 1.3);
+        let samples = sampler.finish(Duration::from_millis(2500)).unwrap();
+        let seen: Vec<_> = samples.iter().map(|sample| (sample.t_s, sample.operations)).collect();
+        assert_eq!(seen, [(1.0, 5), (2.0, 5), (2.5, 12)]);
     }
 
     #[test]
     fn a_dropped_sampler_ends() {
-        let env = Env::system();
-        let sampler = Sampler::start(&env, &Progress::new(1)).unwrap();
-        let thread = Arc::downgrade(&sampler.stop.0);
-        drop(sampler);
-        let ends = (0..100).any(|_| {
-            block_on(env.timer.sleep(LOOK_EVERY));
-            thread.strong_count() == 0
-        });
-        assert!(ends);
+        let (sleeps, steps) = sync_channel(0);
+        let timer = Arc::new(Stepped { now: Mutex::default(), sleeps });
+        drop(Sampler::start(&Env { timer, ..Env::system() }, &Progress::new(1)).unwrap());
+        // The thread finishes the sleep that it has begun, and then drops the timer.
+        assert!(steps.iter().nth(1).is_none());
     }
 }

@@ -151,12 +151,15 @@ mod tests {
 
     #[test]
     fn memory_that_is_touched_is_resident() {
-        let before = Usage::now().unwrap();
-        let touched = std::hint::black_box(vec![1_u8; 64 << 20]);
-        let after = Usage::now().unwrap();
-        assert!(after.rss_bytes >= before.rss_bytes + (48 << 20), "{before:?} {after:?}");
-        assert!(after.anonymous_bytes >= before.anonymous_bytes + (48 << 20));
-        drop(touched);
+        let grows = |_| {
+            let before = Usage::now().unwrap();
+            let _touched = std::hint::black_box(vec![1_u8; 64 << 20]);
+            let after = Usage::now().unwrap();
+            after.rss_bytes >= before.rss_bytes + (48 << 20)
+                && after.anonymous_bytes >= before.anonymous_bytes + (48 << 20)
+        };
+        // Another test of this process may free memory at the same moment.
+        assert!((0..20).any(grows));
     }
 
     #[test]

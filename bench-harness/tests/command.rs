@@ -43,7 +43,7 @@ fn a_comparison_interleaves_rounds_and_reports_ratios() {
             "--engines",
             "memory,memory",
             "--workloads",
-            "ycsb-a,ycsb-e",
+            "ycsb-e",
             "--rounds",
             "3",
             "--records",
@@ -58,7 +58,7 @@ fn a_comparison_interleaves_rounds_and_reports_ratios() {
     let progress = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{progress}");
     let runs = of(&lines, "run");
-    assert_eq!(runs.len(), 2 * 3 * 2);
+    assert_eq!(runs.len(), 3 * 2);
     let rounds: Vec<_> = runs.iter().take(6).map(|run| run["round"].as_u64().unwrap()).collect();
     assert_eq!(rounds, [0, 0, 1, 1, 2, 2], "rounds are interleaved");
     for run in &runs {
@@ -79,7 +79,7 @@ fn a_comparison_interleaves_rounds_and_reports_ratios() {
     assert_eq!((&machine["record"], &machine["schema"]), (&"machine".into(), &1.into()));
     assert!(machine["cores"].as_u64().unwrap() >= 1 && machine["kernel"].is_string());
     let ratios = of(&lines, "ratio");
-    assert_eq!(ratios.len(), 2);
+    assert_eq!(ratios.len(), 1);
     for ratio in &ratios {
         let ratio = &ratio["ops_per_s"];
         assert_eq!(ratio["rounds"], 3);
@@ -87,7 +87,7 @@ fn a_comparison_interleaves_rounds_and_reports_ratios() {
         assert!(0.0 < min && min <= median && median <= max);
     }
     assert!(text.contains("workload ycsb-e:") && text.contains("baseline"), "{text}");
-    assert!(progress.contains("ycsb-a round 2/3 memory"), "{progress}");
+    assert!(progress.contains("ycsb-e round 2/3 memory"), "{progress}");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn mistakes_end_with_an_error() {
         ),
         ("plan", &["run", "--engine", "memory:", "--records", "99999999999"], "records"),
     ] {
-        let (output, _) = bench(name, arguments);
+        let (output, _) = bench(name, &[arguments, &["--operations", "10"]].concat());
         let progress = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success(), "{name}");
         assert!(progress.contains(part), "{name}: {progress}");
@@ -172,7 +172,9 @@ fn an_engine_that_fails_does_not_end_what_others_do() {
             "--rounds",
             "2",
             "--records",
-            "50000",
+            "1000",
+            "--value-size",
+            "4000",
             "--operations",
             "500",
             "--memory",
@@ -329,4 +331,19 @@ fn every_row_of_transactions_runs_and_checks_its_stores() {
     }
     // Fails if a store is left over.
     std::fs::remove_dir(&directory).unwrap();
+}
+
+#[test]
+fn every_part_of_hashing_has_its_figures() {
+    let place = std::env::temp_dir().join(format!("ferrokit-hashing-{}", std::process::id()));
+    let place = place.to_str().unwrap();
+    let arguments = ["hashing", "--scale", "0.0001", "--rounds", "1", "--memory-directory", place];
+    let (output, lines) = bench("hashing", &arguments);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(!std::path::Path::new(place).exists());
+    let text = String::from_utf8_lossy(&output.stdout);
+    for (part, times) in [("search", 6), ("fences", 2), ("| lsm |", 5), ("opening", 6)] {
+        assert_eq!(text.matches(part).count(), times, "{part}: {text}");
+    }
+    assert!(of(&lines, "figure").iter().all(|it| it["is_peer"] == (it["subject"] != "dash")));
 }

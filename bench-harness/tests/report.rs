@@ -319,3 +319,27 @@ fn a_run_with_a_broken_measurement_is_named() {
         assert!(text.contains("cpu_s"), "{text}");
     }
 }
+
+#[test]
+fn named_figures_are_reported_and_compared_as_speeds() {
+    let lines = |own_seconds: f64| {
+        let mut lines = Vec::new();
+        for round in 0..5 {
+            for (subject, seconds) in [("ferrokit", own_seconds), ("valkey", 6.0)] {
+                lines.push(json!({
+                    "record": "figure", "benchmark": "cluster", "figure": "move", "better": "lower",
+                    "subject": subject, "is_peer": subject == "valkey", "round": round, "value": seconds,
+                }));
+            }
+        }
+        lines
+    };
+    let place = Place::new("figures");
+    let quick = place.write("quick.jsonl", &lines(2.0));
+    let slow = place.write("slow.jsonl", &lines(3.0));
+    let (html, markdown) = report(&place.0, &[&quick]);
+    assert!(html.contains("<td>3.00 (3.00-3.00)</td>"), "{html}");
+    assert!(markdown.contains("| move | 2 | valkey | 6 | 3.00 "), "{markdown}");
+    assert_eq!(bench(&["diff", &quick, &slow]).status.code(), Some(1));
+    assert_eq!(bench(&["diff", &slow, &quick]).status.code(), Some(0));
+}

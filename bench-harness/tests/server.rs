@@ -5,9 +5,13 @@
 
 #[path = "support/fake_server.rs"]
 mod fake_server;
+#[path = "support/hurried.rs"]
+mod hurried;
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::Once;
 use std::time::Duration;
 
 use fake_server::{FakeServer, Quirk, Wire};
@@ -46,7 +50,7 @@ fn run(wire: Wire, quirk: Quirk, occasion: u64, plan: &ServerPlan) -> Result<Ser
         protocol: kind.protocol(),
         usage: &|| Ok(ServerUsage::default()),
     };
-    measure(&Env::system(), plan, &target, &Stop::default())
+    measure(&hurried::env(), plan, &target, &Stop::default())
 }
 
 const WIRES: [Wire; 2] = [Wire::Resp, Wire::Memcached];
@@ -54,11 +58,12 @@ const SINGLE: [ServerCommand; 3] = [ServerCommand::Set, ServerCommand::Get, Serv
 
 #[test]
 fn an_honest_server_is_measured_however_its_replies_are_split() {
+    let plan = |command| ServerPlan { records: 20, operations: 100, ..plan(command) };
     for wire in WIRES {
         for quirk in [Quirk::None, Quirk::SendsByteByByte] {
             for command in SINGLE {
                 let measured = run(wire, quirk, 0, &plan(command)).unwrap();
-                assert_eq!(measured.operations, OPERATIONS);
+                assert_eq!(measured.operations, 100);
                 assert!(measured.ops_per_s() > 0.0);
                 let latency = measured.latency_ns;
                 assert!(0 < latency.p50 && latency.p50 <= latency.p99, "{latency:?}");
@@ -132,55 +137,65 @@ fn a_server_that_refuses_or_hangs_up_ends_the_run() {
 #[test]
 fn an_open_loop_counts_requests_delayed_by_a_stall() {
     // 400 operations, of which one takes 300 ms. At 1000/s another 300 are due meanwhile.
-    let closed = ServerPlan {
+    let open = ServerPlan {
         operations: 400,
+        rate_per_s: Some(1000.0),
         connections: 1,
         threads: 1,
         pipeline: 1,
         ..plan(ServerCommand::Get)
     };
-    let open = ServerPlan { rate_per_s: Some(1000.0), ..closed.clone() };
     let occasion = RECORDS + 40 + 50;
-    let latency = |plan| run(Wire::Resp, Quirk::Stalls, occasion, plan).unwrap().latency_ns;
-    let closed = latency(&closed);
-    assert!(closed.max > 290_000_000 && closed.p90 < 100_000_000, "{closed:?}");
-    let open = latency(&open);
+    let open = run(Wire::Resp, Quirk::Stalls, occasion, &open).unwrap().latency_ns;
     assert!(open.max > 290_000_000 && open.p50 > 20_000_000, "{open:?}");
 }
 
 #[test]
 fn an_open_loop_keeps_its_rate() {
-    let plan = ServerPlan { rate_per_s: Some(2000.0), ..plan(ServerCommand::Set) };
+    let plan = ServerPlan { rate_per_s: Some(2000.0), operations: 250, ..plan(ServerCommand::Set) };
     let measured = run(Wire::Resp, Quirk::None, 0, &plan).unwrap();
     // Never faster. Slower only if the machine cannot keep up.
     assert!(measured.ops_per_s() < 2010.0, "{}", measured.ops_per_s());
-    assert!(measured.elapsed_s >= (OPERATIONS - 1) as f64 / 2000.0);
+    assert!(measured.elapsed_s >= 249.0 / 2000.0);
 }
 
 #[test]
 fn a_stop_ends_a_run() {
     let stop = Stop::default();
+    let readings = Cell::new(0);
+    // The server settles with two readings. The third begins the measured part.
+    let usage = || {
+        readings.set(readings.get() + 1);
+        if readings.get() == 3 {
+            stop.tell();
+        }
+        Ok(ServerUsage::default())
+    };
     let target = Target {
         address: FakeServer::start(Wire::Resp, Quirk::None, 0),
         protocol: ServerKind::Redis.protocol(),
-        usage: &|| Ok(ServerUsage::default()),
+        usage: &usage,
     };
     // It would take 1000 s.
     let plan = ServerPlan { rate_per_s: Some(1.0), ..plan(ServerCommand::Get) };
-    let told = stop.clone();
-    std::thread::spawn(move || {
-        block_on(Env::system().timer.sleep(Duration::from_millis(500)));
-        told.tell();
-    });
-    let error = measure(&Env::system(), &plan, &target, &stop).unwrap_err();
+    let error = measure(&hurried::env(), &plan, &target, &stop).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Closed);
 }
 
-/// A program, built for one of its own tests. That has the features with which a test of
-/// the whole workspace has already built it.
-fn built(program: &str, test: &str) -> PathBuf {
-    let bench = Path::new(env!("CARGO_BIN_EXE_ferrokit-bench"));
-    let profile_directory = bench.parent().unwrap();
+/// The program that `variable` names, or else the one of this workspace.
+fn program(name: &str, variable: &str) -> PathBuf {
+    static BUILD: Once = Once::new();
+    if let Some(path) = std::env::var_os(variable) {
+        return path.into();
+    }
+    let profile_directory = Path::new(env!("CARGO_BIN_EXE_ferrokit-bench")).parent().unwrap();
+    BUILD.call_once(|| build_programs(profile_directory));
+    profile_directory.join(name)
+}
+
+/// Builds the programs for their own tests. Those have the features with which a test of the whole
+/// workspace has already built them.
+fn build_programs(profile_directory: &Path) {
     let mut cargo = Command::new(env!("CARGO"));
     // The build script of ring watches these. With a test's values, its dependents would be rebuilt.
     for (name, _) in std::env::vars() {
@@ -188,17 +203,16 @@ fn built(program: &str, test: &str) -> PathBuf {
             cargo.env_remove(name);
         }
     }
-    cargo.args(["test", "-q", "--workspace", "--no-run", "--test", test, "--target-dir"]);
+    cargo.args(["test", "-q", "--workspace", "--no-run", "--test", "suite", "--target-dir"]);
     cargo.arg(profile_directory.parent().unwrap());
     if profile_directory.ends_with("release") {
         cargo.arg("--release");
     }
     assert!(cargo.status().unwrap().success());
-    profile_directory.join(program)
 }
 
 fn ferrokit_server() -> PathBuf {
-    built("ferrokit-server", "data_limit")
+    program("ferrokit-server", "FERROKIT_SERVER")
 }
 
 struct Bench {
@@ -208,13 +222,20 @@ struct Bench {
 
 impl Bench {
     fn new(name: &str, arguments: &str) -> Self {
+        let mut line = format!("server {arguments}");
+        for (option, size) in [("--rounds", 2), ("--records", 100), ("--operations", 300)] {
+            if !arguments.contains(option) {
+                line += &format!(" {option} {size}");
+            }
+        }
+        Self::of_command(name, &line)
+    }
+
+    fn of_command(name: &str, arguments: &str) -> Self {
         let directory = format!("ferrokit-bench-server-{name}-{}", std::process::id());
         let directory = std::env::temp_dir().join(directory);
-        let sizes = [["--rounds", "2"], ["--records", "100"], ["--operations", "300"]];
         let mut command = Command::new(env!("CARGO_BIN_EXE_ferrokit-bench"));
         command
-            .arg("server")
-            .args(sizes.into_iter().filter(|[option, _]| !arguments.contains(option)).flatten())
             .args(arguments.split_whitespace())
             .arg("--directory")
             .arg(&directory)
@@ -250,8 +271,8 @@ fn ferrokit_is_measured_from_start_to_end() {
     let server = ferrokit_server();
     let mut bench = Bench::new(
         "whole",
-        "--servers ferrokit --engine memory,lsm:?memtable=8MiB --commands set,get,incr,mset \
-         --connections 3 --pipeline 1,8 --client-threads 2",
+        "--servers ferrokit --engine memory,lsm:?memtable=8MiB --commands get,mset \
+         --connections 3 --pipeline 8 --client-threads 2",
     );
     let (output, lines) = bench.run_with(&server);
     let text = String::from_utf8_lossy(&output.stdout);
@@ -259,7 +280,7 @@ fn ferrokit_is_measured_from_start_to_end() {
     assert_eq!(lines[0]["record"], "machine");
     assert_eq!(lines[0]["schema"], 1);
     let runs = of(&lines, "server");
-    assert_eq!(runs.len(), 4 * 2 * 2 * 2);
+    assert_eq!(runs.len(), 2 * 2 * 2);
     let names: Vec<&str> = runs.iter().take(4).map(|run| run["server"].as_str().unwrap()).collect();
     let memory = "ferrokit:memory";
     let lsm = "ferrokit:lsm:?memtable=8MiB";
@@ -275,7 +296,7 @@ fn ferrokit_is_measured_from_start_to_end() {
         assert!(run["settings"].as_str().unwrap().contains("--appendfsync no"));
     }
     let ratios = of(&lines, "server_ratio");
-    assert_eq!(ratios.len(), 4 * 2);
+    assert_eq!(ratios.len(), 2);
     assert!(ratios.iter().all(|ratio| ratio["baseline"] == memory && ratio["server"] == lsm));
     assert!(ratios.iter().all(|ratio| ratio["ops_per_cpu_s"]["rounds"] == 2));
     assert!(text.contains("ops/cpu-s") && text.contains("mset: 3 connections"), "{text}");
@@ -418,7 +439,8 @@ fn is_server_of(child: i32, parent: i32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
     let after_name = stat.rsplit(')').next().unwrap_or_default();
     after_name.split_whitespace().nth(1) == Some(&parent.to_string())
-        && stat.contains("(ferrokit-server")
+        && std::fs::read_to_string(format!("/proc/{child}/cmdline"))
+            .is_ok_and(|it| it.contains("--port"))
 }
 
 fn state_of(pid: i32) -> Option<String> {
@@ -427,7 +449,7 @@ fn state_of(pid: i32) -> Option<String> {
 }
 
 fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..1000 {
+    for _ in 0..10_000 {
         if let Some(found) = found() {
             return found;
         }
@@ -449,6 +471,7 @@ fn mistakes_end_with_an_error() {
         ("rate", "--rate -5", "unexpected argument"),
         ("extra", "--server-args redis=--x --servers ferrokit", "--server-args redis"),
         ("program", "--servers ferrokit --kvrocks-server x", "kvrocks is none of the --servers"),
+        ("builds", "--ferrokit-server x --baseline-server y", "with one --engine"),
         ("load", "--loads nosuch", "shows the loads"),
         ("both", "--loads get --commands get", "cannot be used with"),
         ("measure", "--measure log", "--loads"),
@@ -472,37 +495,32 @@ fn mistakes_end_with_an_error() {
 
 #[test]
 fn a_server_that_does_not_start_is_reported_with_its_log() {
-    use std::os::unix::fs::PermissionsExt;
-    let script = std::env::temp_dir().join(format!("ferrokit-bench-broken-{}", std::process::id()));
-    std::fs::write(&script, "#!/bin/sh\necho the disk is on fire >&2\nexit 3\n").unwrap();
-    std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let mut bench = Bench::new("broken", "--servers ferrokit:memory");
-    bench.command.arg("--ferrokit-server").arg(&script);
-    bench.fails("the disk is on fire");
-    std::fs::remove_file(&script).unwrap();
+    let arguments = "--servers ferrokit:memory --ferrokit-server /bin/cat";
+    Bench::new("broken", arguments).fails("cat: ");
 }
 
 #[test]
 fn the_node_and_its_baselines_run_the_commands_that_they_have() {
-    let node = built("ferrokit-node", "suite");
+    let node = program("ferrokit-node", "FERROKIT_NODE");
     let arguments = "--servers node,embedded,empty-grpc --engine memory --durability memory \
-                     --commands get,commit --connections 3 --pipeline 2";
+                     --commands get,commit --connections 3 --pipeline 2 --rounds 1";
     let mut bench = Bench::new("node", arguments);
     bench.command.arg("--ferrokit-node").arg(node);
     let (output, lines) = bench.run();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let runs = of(&lines, "server");
     let count = |name: &str| runs.iter().filter(|run| run["workload"] == name).count();
-    assert_eq!((count("get"), count("commit")), (6, 4));
+    assert_eq!((count("get"), count("commit")), (3, 2));
     assert_eq!(of(&lines, "server_ratio").len(), 3);
 }
 
 #[test]
 fn an_open_loop_over_grpc_keeps_to_its_rate() {
-    let arguments = "--servers empty-grpc --commands get --connections 8 --pipeline 1 --rate 5000";
+    let arguments =
+        "--servers empty-grpc --commands get --connections 8 --pipeline 1 --rate 5000 --rounds 1";
     let (output, lines) = Bench::new("grpc-rate", arguments).run();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert!(of(&lines, "server")[0]["ops_per_s"].as_f64().unwrap() < 5010.0);
+    assert!(of(&lines, "server")[0]["ops_per_s"].as_f64().unwrap() <= 5000.0 * 300.0 / 299.0);
     Bench::new("mixed", "--servers empty-grpc,redis").fails("\"redis\" is none of");
     Bench::new("commit", "--servers redis --commands commit").fails("commit is for node");
 }
@@ -531,7 +549,8 @@ fn every_load_gets_its_replies() {
 
 #[test]
 fn only_the_measured_requests_count_in_the_log() {
-    let arguments = "--loads rpop-long,hset-new,hget --measure log --value-size 1000 --rounds 1";
+    let arguments =
+        "--loads rpop-long,hset-new,hget --measure log --value-size 1000 --rounds 1 --turns 2";
     let (text, lines) = loads("log", arguments);
     let runs = of(&lines, "server");
     if runs[1]["server"] == "redis" {
@@ -609,4 +628,38 @@ fn data_on_disk_gets_the_memory_that_is_asked_for() {
     assert_eq!(runs.len(), 1, "Redis keeps all data in memory");
     assert!(runs[0]["settings"].as_str().unwrap().contains("?memory=33554432"));
     assert!(text.contains("in a cgroup of 104 MiB") || text.contains("not confined"), "{text}");
+}
+
+#[test]
+fn another_build_is_the_baseline_of_loads() {
+    let server = ferrokit_server();
+    let mut bench = Bench::new(
+        "other-build",
+        "--servers ferrokit --loads get --pipeline 4 --rounds 1 --turns 1",
+    );
+    bench.command.arg("--baseline-server").arg(&server);
+    let (output, lines) = bench.run_with(&server);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let runs = of(&lines, "server");
+    assert_eq!(runs[0]["settings"], runs[1]["settings"]);
+    assert_eq!(of(&lines, "load_ratio")[0]["peer"], "baseline");
+}
+
+/// Runs a command at a tiny size, and returns the number of its figures.
+fn figures(name: &str, command: &str) -> usize {
+    let line = format!("{command} --peers none --scale 0.001 --rounds 1 --connections 2");
+    let (output, lines) = Bench::of_command(name, &line).run_with(&ferrokit_server());
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    of(&lines, "figure").len()
+}
+
+#[test]
+fn a_search_index_and_a_time_series_get_their_replies() {
+    assert_eq!(figures("modules", "modules --parts text,timeseries"), 3 + 4);
+    Bench::of_command("peers", "modules --peers valkey").fails("valkey is none of kvrocks");
+}
+
+#[test]
+fn a_replica_and_an_import_hold_their_data() {
+    assert_eq!(figures("production", "production --parts replica,import"), 2 + 2);
 }

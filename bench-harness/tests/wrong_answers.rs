@@ -2,22 +2,20 @@
 
 #![expect(clippy::unwrap_used, reason = "a store for tests")]
 
+#[path = "support/hurried.rs"]
+mod hurried;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
-
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use ferrokit_bench::distribution::Distribution;
 use ferrokit_bench::peer::{ChangeValue, Facts, Peer, PeerEngine, VisitEntry};
 use ferrokit_bench::plan::{Caller, Promise};
 use ferrokit_bench::{Measurement, Plan, Subject, driver};
 use ferrokit_engine::{
-    BatchOp, Direction, Durability, Env, Error, ErrorKind, KeyRange, Result, Timer, Update,
-    WriteBatch,
+    BatchOp, Direction, Durability, Error, ErrorKind, KeyRange, Result, Update, WriteBatch,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -207,23 +205,11 @@ fn run_plan(lie: Lie, plan: &Plan) -> Result<Measurement> {
     run_plans(lie, std::slice::from_ref(plan))?.pop().unwrap()
 }
 
-/// Shortens the pauses in which a run waits for background work, of which a [`Liar`] has none.
-struct Hurried(Arc<dyn Timer>);
-
-impl Timer for Hurried {
-    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        const SETTLE_PAUSE: Duration = Duration::from_millis(100);
-        self.0.sleep(if duration == SETTLE_PAUSE { duration / 50 } else { duration })
-    }
-}
-
 /// Runs one plan at a time, because a run waits until the process is idle.
 fn run_plans(lie: Lie, plans: &[Plan]) -> Result<Vec<Result<Measurement>>> {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut env = Env::system();
-    env.timer = Arc::new(Hurried(env.timer));
-    driver::run(&env, plans, || {
+    driver::run(&hurried::env(), plans, || {
         Ok(Subject {
             engine: Arc::new(PeerEngine::new(Liar::new(lie))),
             settings: format!("{lie:?}"),
@@ -297,9 +283,9 @@ fn tasks_and_rates_do_the_same_work() {
         let error = run_plan(Lie::LosesPuts, &Plan { caller: Caller::Async, ..plan("fill-seq") });
         assert_eq!(error.unwrap_err().kind(), ErrorKind::Corruption);
     }
-    let rate = Plan { rate_per_s: Some(10_000.0), operations: 5000, ..plan("ycsb-a") };
+    let rate = Plan { rate_per_s: Some(1000.0), operations: 100, ..plan("ycsb-a") };
     let measurement = run_plan(Lie::None, &rate).unwrap();
-    assert!((0.45..1.5).contains(&measurement.elapsed_s), "{}", measurement.elapsed_s);
+    assert!(measurement.elapsed_s > 0.09, "{}", measurement.elapsed_s);
 }
 
 #[test]

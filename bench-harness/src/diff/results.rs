@@ -3,7 +3,7 @@
 use ferrokit_engine::Result;
 
 use crate::record::RunRecord;
-use crate::report::input::{Input, ServerRecord};
+use crate::report::input::{FigureRecord, Input, ServerRecord};
 
 /// The name of a row: engine or server, workload, parameters. Rows with equal names are compared.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -67,6 +67,9 @@ impl Results {
         for (_, server) in &input.servers {
             results.add_server(server);
         }
+        for (_, figure) in &input.figures {
+            results.add_figure(figure);
+        }
         Ok(results)
     }
 
@@ -92,6 +95,16 @@ impl Results {
         rounds.cpu_ns.push(measurement.cpu_us_per_operation() * 1e3);
         rounds.p50_ns.push(measurement.latency_ns.p50 as f64);
         rounds.p99_ns.push(measurement.latency_ns.p99 as f64);
+    }
+
+    fn add_figure(&mut self, figure: &FigureRecord) {
+        let Some(speed) = figure.speed() else { return };
+        let name = RowName {
+            subject: figure.subject.clone(),
+            workload: figure.figure.clone(),
+            parameters: vec![figure.benchmark.clone()],
+        };
+        self.row(name).ops_per_s.push(speed);
     }
 
     fn add_server(&mut self, server: &ServerRecord) {

@@ -2,8 +2,10 @@
 
 use ferrokit_engine::{Error, Result};
 
+use super::figures;
 use super::input::Input;
 use super::servers::ServerLoad;
+use super::tables::Table;
 use super::words::phrases;
 use crate::measurement::Measurement;
 use crate::ratio::{Ratio, median};
@@ -27,6 +29,8 @@ pub(super) struct Report {
     pub(super) server_baseline: usize,
     /// The ways that servers were driven.
     pub(super) drives: Vec<ServerLoad>,
+    /// The named figures: a title and a table for each benchmark.
+    pub(super) figures: Vec<(String, Table)>,
 }
 
 /// An engine or a server.
@@ -172,7 +176,7 @@ impl Report {
     /// # Errors
     /// `InvalidArgument` if there are no measurements, or none of the baseline named.
     pub(super) fn of(input: &Input, title: &str, baseline: Option<&str>) -> Result<Self> {
-        if input.runs.is_empty() && input.servers.is_empty() {
+        if input.runs.is_empty() && input.servers.is_empty() && input.figures.is_empty() {
             return Err(Error::invalid("bench.report", "the files hold no measurements"));
         }
         let mut report = Self {
@@ -184,6 +188,7 @@ impl Report {
             servers: Vec::new(),
             server_baseline: 0,
             drives: Vec::new(),
+            figures: figures::tables(&input.figures),
         };
         for (process, run) in &input.runs {
             report.add_run(*process, run);

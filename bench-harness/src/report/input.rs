@@ -4,7 +4,7 @@ use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};
 
 use ferrokit_engine::{Error, Result};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::measurement::Latency;
 use crate::record::{Machine, RunRecord, SCHEMA};
@@ -18,6 +18,8 @@ pub struct Input {
     pub runs: Vec<(usize, RunRecord)>,
     /// Runs of servers, likewise.
     pub servers: Vec<(usize, ServerRecord)>,
+    /// Named figures, likewise.
+    pub figures: Vec<(usize, FigureRecord)>,
     /// The baseline of the first comparison of engines.
     pub baseline: Option<String>,
     /// The baseline of the first comparison of servers.
@@ -70,6 +72,50 @@ pub struct ServerParameters {
     pub distribution: Option<String>,
 }
 
+/// One figure of one subject in one round, from `modules`, `production`, `cluster` or `hashing`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "record", rename = "figure")]
+#[non_exhaustive]
+pub struct FigureRecord {
+    /// The command, with the options that affect its figures.
+    pub benchmark: String,
+    /// What was measured, with its unit.
+    pub figure: String,
+    /// Which values of it are better.
+    pub better: Better,
+    /// The server or the engine.
+    pub subject: String,
+    /// Whether the subject is there for comparison.
+    pub is_peer: bool,
+    /// The round, from 0.
+    pub round: usize,
+    /// The figure itself.
+    pub value: f64,
+}
+
+/// Which values of a figure are better.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Better {
+    /// The figure is a rate.
+    Higher,
+    /// The figure is a time.
+    Lower,
+    /// The figure is no speed, and gets no ratio.
+    Unranked,
+}
+
+impl FigureRecord {
+    /// The value as a speed, of which more is better.
+    pub(crate) fn speed(&self) -> Option<f64> {
+        match self.better {
+            Better::Higher => Some(self.value),
+            Better::Lower if self.value > 0.0 => Some(1.0 / self.value),
+            Better::Lower | Better::Unranked => None,
+        }
+    }
+}
+
 /// A line, with the fields that a report needs.
 #[derive(Deserialize)]
 #[serde(tag = "record", rename_all = "lowercase")]
@@ -77,6 +123,7 @@ enum Line {
     Machine(Machine),
     Run(Box<RunRecord>),
     Server(Box<ServerRecord>),
+    Figure(FigureRecord),
     Ratio {
         baseline: String,
     },
@@ -128,6 +175,7 @@ impl Input {
                 }
                 Line::Run(run) => self.runs.push((process, *run)),
                 Line::Server(server) => self.servers.push((process, *server)),
+                Line::Figure(figure) => self.figures.push((process, figure)),
                 Line::Ratio { baseline } => self.note_baseline(baseline),
                 Line::Other => {}
             }
@@ -138,6 +186,7 @@ impl Input {
     /// Above all so far.
     fn next_process(&self) -> usize {
         let last = self.runs.iter().map(|(process, _)| *process);
+        let last = last.chain(self.figures.iter().map(|(process, _)| *process));
         let last = last.chain(self.servers.iter().map(|(process, _)| *process)).max();
         last.map_or(0, |last| last + 1)
     }

@@ -36,6 +36,9 @@ pub(super) fn render(report: &Report) -> String {
             out.push_str(&drive.table(report).markdown());
         }
     }
+    for (title, table) in &report.figures {
+        let _ = write!(out, "\n## {}\n\n{}", escape(title), table.markdown());
+    }
     write_setting(&mut out, report);
     out
 }
@@ -63,7 +66,9 @@ fn write_setting(out: &mut String, report: &Report) {
     };
     let head = ["engine", "settings", "conformance cases not passed"];
     let table = Table { head: head.map(str::to_owned).to_vec(), rows: engines.map(row).collect() };
-    out.push_str(&table.markdown());
+    if !table.rows.is_empty() {
+        out.push_str(&table.markdown());
+    }
     out.push_str("\n## How to read this\n\n");
     for (term, words) in READING {
         let _ = writeln!(out, "- **{term}**: {words}");

@@ -7,7 +7,7 @@
 //! | `words` | figures with their units, and parameters in words |
 //! | `markup` | builds HTML and SVG text, and escapes everything that comes from files |
 //! | `axis`, `bars`, `lines` | plots as inline SVG |
-//! | `overview`, `section`, `trends`, `servers` | the parts of the page |
+//! | `overview`, `section`, `trends`, `servers`, `figures` | the parts of the page |
 //! | `tables` | tables for both formats |
 //! | `page`, `markdown` | the complete documents |
 //!
@@ -17,6 +17,7 @@
 mod axis;
 mod bars;
 mod data;
+pub(crate) mod figures;
 pub mod input;
 mod lines;
 mod markdown;

@@ -67,6 +67,12 @@ pub(super) fn render(report: &Report) -> String {
             section::draw(out, report, group, number);
         }
         servers::draw(out, report);
+        for (title, table) in &report.figures {
+            out.element("section", &[], |out| {
+                out.leaf("h2", &[], title);
+                table.draw(out);
+            });
+        }
         draw_setting(out, report);
     });
     out.raw("</body></html>\n");

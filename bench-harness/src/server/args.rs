@@ -1,7 +1,6 @@
 //! [`ServerArgs`]: the command line of `ferrokit-bench server`.
 
 use std::collections::HashMap;
-use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -14,8 +13,8 @@ use super::command::Workload;
 use super::grpc;
 use super::limits::raise_descriptors;
 use super::loads::{self, LoadArgs};
-use super::locate::locate;
-use super::output::{ServerSeries, introduce};
+use super::locate::{BASELINE, Programs};
+use super::output::{ServerSeries, introduce, json_file};
 use super::plan::ServerPlan;
 use super::product::Product;
 use super::rounds::{Interleaved, Rounds};
@@ -96,21 +95,11 @@ pub struct ServerArgs {
     /// Threads of the client.
     #[arg(long, default_value_t = 1, conflicts_with = "loads")]
     client_threads: usize,
-    /// The program of ferrokit's server [default: the one beside this program].
-    #[arg(long, value_name = "PATH")]
-    ferrokit_server: Option<PathBuf>,
+    #[command(flatten)]
+    programs: Programs,
     /// The program of ferrokit's node [default: the one beside this program].
     #[arg(long, value_name = "PATH")]
     ferrokit_node: Option<PathBuf>,
-    /// The program of Redis [default: the one on the PATH].
-    #[arg(long, value_name = "PATH")]
-    redis_server: Option<PathBuf>,
-    /// The program of Valkey [default: the one on the PATH].
-    #[arg(long, value_name = "PATH")]
-    valkey_server: Option<PathBuf>,
-    /// The program of Kvrocks [default: the one on the PATH].
-    #[arg(long, value_name = "PATH")]
-    kvrocks_server: Option<PathBuf>,
     /// Adds to a server's command line, and can be repeated: redis="--io-threads 2".
     #[arg(long, value_name = "SERVER=ARGUMENTS", value_parser = parse_arguments)]
     server_args: Vec<(String, Vec<String>)>,
@@ -158,7 +147,7 @@ impl ServerArgs {
             let message = format!("--rounds {} is not in 1 to {ROUNDS_MAX}", self.rounds);
             return Err(Error::invalid("bench.server", message));
         }
-        self.check_programs()?;
+        self.programs.check(&self.servers, "--servers")?;
         // A load has its own commands, and takes only the sizes from a plan.
         let plans =
             self.plans(if self.loads.are_given() { &[Workload::Set] } else { &self.commands });
@@ -214,12 +203,13 @@ impl ServerArgs {
         if let Some(plan) = plans.first() {
             subjects.iter().try_for_each(|subject| introduce(&mut json, subject, plan))?;
         }
+        let has_baseline = self.baseline.is_some() || subjects[baseline].name == BASELINE;
         let comparison = loads::Comparison {
             env: &host.env,
             stop: &stop,
             options: &self.loads,
             subjects: &subjects,
-            baseline: self.baseline.is_some().then_some(baseline),
+            baseline: has_baseline.then_some(baseline),
             rounds: self.rounds,
             directory,
         };
@@ -247,6 +237,12 @@ impl ServerArgs {
     }
 
     fn run_grpc(&self, host: &Host, directory: &Path) -> Result<()> {
+        if self.programs.baseline()?.is_some() {
+            return Err(Error::invalid(
+                "bench.server",
+                "--baseline-server is not for the servers of gRPC",
+            ));
+        }
         let selection = grpc::Selection {
             engines: &self.engine,
             node: self.ferrokit_node.as_deref(),
@@ -278,7 +274,7 @@ impl ServerArgs {
 
     /// Begins both outputs, and takes over the signals.
     fn begin(&self, host: &Host, directory: &Path) -> Result<(Box<dyn Write>, Stop)> {
-        let mut json = self.json_file()?;
+        let mut json = json_file(self.json.as_deref())?;
         let parent = directory.parent().unwrap_or(directory).display().to_string();
         write_record(&mut json, &Record::Machine(Machine::here(&host.env, &parent, false)))?;
         let stop = Stop::on_signals(&host.env)?;
@@ -320,7 +316,7 @@ impl ServerArgs {
             let product = Product::from_name(product_name)
                 .filter(|product| engine.is_none() || *product == Product::Ferrokit)
                 .ok_or_else(|| unknown(name))?;
-            let Some(program) = self.program(product)? else {
+            let Some(program) = self.programs.find(product)? else {
                 println!("{name}: absent ({} is not installed)", product.program());
                 continue;
             };
@@ -358,6 +354,7 @@ impl ServerArgs {
                 }
             }
         }
+        subjects.extend(self.other_build(&subjects)?);
         Ok(subjects)
     }
 
@@ -374,37 +371,16 @@ impl ServerArgs {
         Ok(extra)
     }
 
-    /// Refuses the program of a peer that is not measured.
-    fn check_programs(&self) -> Result<()> {
-        for product in [Product::Redis, Product::Valkey, Product::Kvrocks] {
-            let name = product.name();
-            if self.given_program(product).is_some() && !self.servers.iter().any(|it| it == name) {
-                let message = format!("--{name}-server: {name} is none of the --servers");
-                return Err(Error::invalid("bench.server", message));
-            }
-        }
-        Ok(())
-    }
-
-    fn given_program(&self, product: Product) -> Option<&Path> {
-        match product {
-            Product::Ferrokit => self.ferrokit_server.as_deref(),
-            Product::Redis => self.redis_server.as_deref(),
-            Product::Valkey => self.valkey_server.as_deref(),
-            Product::Kvrocks => self.kvrocks_server.as_deref(),
-            Product::Memcached => None,
-        }
-    }
-
-    fn program(&self, product: Product) -> Result<Option<PathBuf>> {
-        match self.given_program(product) {
-            Some(path) => {
-                let path = std::path::absolute(path).map_err(|error| {
-                    Error::io("bench.server", error).with_file(&path.display().to_string())
-                })?;
-                Ok(Some(path))
-            }
-            None => Ok(locate(product)),
+    /// The build of --baseline-server, with the settings of the one ferrokit among `subjects`.
+    fn other_build(&self, subjects: &[Subject]) -> Result<Option<Subject>> {
+        let Some(program) = self.programs.baseline()? else { return Ok(None) };
+        let mut own = subjects.iter().filter(|subject| subject.product == Product::Ferrokit);
+        match (own.next(), own.next()) {
+            (Some(own), None) => Ok(Some(own.with_program(BASELINE, program))),
+            _ => Err(Error::invalid(
+                "bench.server",
+                "--baseline-server needs ferrokit with one --engine",
+            )),
         }
     }
 
@@ -419,19 +395,12 @@ impl ServerArgs {
         }
         let index_of = |name: &str| names.iter().position(|other| *other == name);
         match &self.baseline {
-            None => Ok(index_of("redis").unwrap_or(0)),
+            None => Ok(index_of(BASELINE).or(index_of("redis")).unwrap_or(0)),
             Some(name) => index_of(name).ok_or_else(|| {
                 let message = format!("--baseline {name} is none of {}", names.join(", "));
                 Error::invalid("bench.server", message)
             }),
         }
-    }
-
-    fn json_file(&self) -> Result<Box<dyn Write>> {
-        let Some(path) = &self.json else { return Ok(Box::new(std::io::sink())) };
-        let file = OpenOptions::new().write(true).create(true).truncate(true).open(path);
-        let file = file.map_err(|error| Error::io("bench.json", error).with_file(path))?;
-        Ok(Box::new(file))
     }
 }
 
@@ -449,7 +418,7 @@ fn unknown(name: &str) -> Error {
     Error::invalid("bench.server", message)
 }
 
-pub(super) fn remove_if_empty(directory: &Path) {
+pub(crate) fn remove_if_empty(directory: &Path) {
     // Another run may still use the directory.
     let _ = std::fs::remove_dir(directory);
 }

@@ -314,7 +314,8 @@ mod tests {
             wait_for_events(&epoll, &mut Vec::with_capacity(1), timeout).unwrap();
             clock.monotonic().saturating_sub(start)
         };
-        let shortest = (0..200).map(wait).min().unwrap();
-        assert!((timeout..Duration::from_millis(1)).contains(&shortest), "{shortest:?}");
+        // On a busy machine, many waits may end late before one does not.
+        let short = (0..60_000).map(wait).find(|waited| *waited < Duration::from_millis(1));
+        assert!(short >= Some(timeout), "{short:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! [`Connection`]: a socket, its requests in flight, and the part of a reply that has arrived.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read, Write};
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::time::Duration;
@@ -11,13 +11,14 @@ use hdrhistogram::Histogram;
 
 use super::check::wrong_answer;
 use super::script::Script;
+use super::socket::Socket;
 
 /// The longest time for connecting.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
 
 /// One connection, never blocking.
 pub(super) struct Connection {
-    pub(super) stream: TcpStream,
+    pub(super) stream: Socket,
     /// The ranges of the requests' bytes that are still to be sent. There are never more than
     /// requests in flight.
     unsent: VecDeque<Range<usize>>,
@@ -46,9 +47,12 @@ impl Connection {
     pub(super) fn open(address: SocketAddr) -> Result<Self> {
         let failed = |error| Error::io("bench.server.connect", error);
         let stream = TcpStream::connect_timeout(&address, CONNECT_PATIENCE).map_err(failed)?;
-        stream.set_nodelay(true).map_err(failed)?;
-        stream.set_nonblocking(true).map_err(failed)?;
-        Ok(Self {
+        Ok(Self::over(Socket::new(stream, None).map_err(failed)?))
+    }
+
+    /// A connection without requests in flight.
+    pub(super) fn over(stream: Socket) -> Self {
+        Self {
             stream,
             unsent: VecDeque::new(),
             in_flight: VecDeque::new(),
@@ -56,7 +60,7 @@ impl Connection {
             partial: Vec::new(),
             is_blocked: false,
             next_operation: 0,
-        })
+        }
     }
 
     /// Requests that have no reply yet.
@@ -99,7 +103,7 @@ impl Connection {
                 self.unsent.pop_front();
             }
         }
-        Ok(true)
+        self.stream.flush().map_err(|error| Error::io("bench.server.send", error))
     }
 
     /// Reads the replies that have arrived, through `buffer`, and returns how many. Records their

@@ -7,10 +7,13 @@
 //! | [`subject`], `engine`, `locate` | the program and the command line of a server |
 //! | [`running`], [`usage`] | the server's process, and its costs |
 //! | [`mod@measure`] | load, settle, warm up, measure, verify |
-//! | `client`, `connection` | closed and open loops over non-blocking sockets |
+//! | `client`, `connection`, `socket` | closed and open loops over non-blocking sockets |
+//! | `control`, `reader` | single commands beside a load; the parts of a reply |
 //! | `script`, `requests`, `check` | requests generated before the run; the check of the replies |
 //! | [`protocol`], `resp`, `memcached` | the wire protocols |
 //! | `loads` | commands on all of Redis' types, with servers that take turns |
+//! | `modules`, `production`, `cluster` | the commands of these names |
+//! | `testbed` | the servers and the checked requests that those three share |
 //! | `grpc` | the node, etcd and their baselines |
 //!
 //! Client and server share the machine's cores, so operations per second depend on both. Operations
@@ -23,8 +26,10 @@
 pub mod args;
 mod check;
 mod client;
+pub(crate) mod cluster;
 pub mod command;
 mod connection;
+mod control;
 mod engine;
 pub(crate) mod grpc;
 mod limits;
@@ -32,18 +37,23 @@ pub(crate) mod loads;
 mod locate;
 pub mod measure;
 mod memcached;
+pub(crate) mod modules;
 pub mod output;
 pub mod plan;
 mod product;
+pub(crate) mod production;
 pub mod protocol;
-mod raw;
+pub(crate) mod raw;
+mod reader;
 mod requests;
 mod resp;
 pub mod rounds;
 pub mod running;
 mod script;
+mod socket;
 pub mod stop;
 pub mod subject;
+mod testbed;
 pub mod usage;
 
 pub use args::ServerArgs;

@@ -1,6 +1,7 @@
 //! The output: the JSON lines, and the table on the terminal.
 
 use std::fmt::Write as _;
+use std::fs::OpenOptions;
 use std::io::Write;
 
 use ferrokit_engine::{Error, ErrorKind, Result};
@@ -152,10 +153,18 @@ pub(super) fn write_measurement_of(
 
 /// Prints a server's version and command line, and writes the line of its version.
 pub(super) fn introduce(json: &mut dyn Write, subject: &Subject, plan: &ServerPlan) -> Result<()> {
-    let version = subject.version();
     println!("  {}: {}", subject.name, subject.settings(plan));
-    println!("    {}", version.as_deref().unwrap_or("an unknown version"));
-    write_line(json, &Line::Version { server: &subject.name, version: version.as_deref() })
+    write_version(json, &subject.name, subject.version().as_deref())
+}
+
+/// Prints a server's version, and writes its line.
+pub(super) fn write_version(
+    json: &mut dyn Write,
+    server: &str,
+    version: Option<&str>,
+) -> Result<()> {
+    println!("    {}", version.unwrap_or("an unknown version"));
+    write_line(json, &Line::Version { server, version })
 }
 
 /// Writes the lines of all servers relative to `baseline`.
@@ -196,7 +205,15 @@ pub(super) fn write_ratios_of(
     Ok(())
 }
 
-pub(super) fn write_line(json: &mut dyn Write, line: &impl Serialize) -> Result<()> {
+/// Replaces the file of `--json`. Without one, the lines are dropped.
+pub(crate) fn json_file(path: Option<&str>) -> Result<Box<dyn Write>> {
+    let Some(path) = path else { return Ok(Box::new(std::io::sink())) };
+    let file = OpenOptions::new().write(true).create(true).truncate(true).open(path);
+    let file = file.map_err(|error| Error::io("bench.json", error).with_file(path))?;
+    Ok(Box::new(file))
+}
+
+pub(crate) fn write_line(json: &mut dyn Write, line: &impl Serialize) -> Result<()> {
     let failed = |error: std::io::Error| Error::io("bench.json", error);
     let text = serde_json::to_string(line).map_err(|error| {
         Error::new(ErrorKind::Io, "bench.json", "a line cannot be written").with_source(error)

@@ -34,7 +34,7 @@ pub(super) fn process_cpu_ns(pid: Pid) -> io::Result<u64> {
 }
 
 /// Has the kernel kill the child when the thread that starts it ends, however that comes about.
-pub(super) fn die_with_parent(command: &mut Command) {
+pub(crate) fn die_with_parent(command: &mut Command) {
     let parent = getpid();
     let before_exec = move || {
         set_parent_process_death_signal(Some(Signal::KILL))?;

@@ -24,6 +24,16 @@ impl Resp {
         Self::write_array(words.len(), out);
         words.iter().for_each(|word| Self::write_bulk(word, out));
     }
+
+    /// Appends a command whose words are separated by spaces. Each `?` takes the next argument.
+    pub(super) fn write_line(command: &str, arguments: &[&[u8]], out: &mut Vec<u8>) {
+        let mut arguments = arguments.iter().copied();
+        Self::write_array(command.split(' ').count(), out);
+        for word in command.split(' ') {
+            let argument = if word == "?" { arguments.next() } else { None };
+            Self::write_bulk(argument.unwrap_or(word.as_bytes()), out);
+        }
+    }
 }
 
 impl Protocol for Resp {

@@ -45,6 +45,7 @@ pub struct RunningServer {
     /// The server's process, which leads its process group. It is waited for only after the group
     /// was killed. Until then no other process can get its process id.
     child: Child,
+    command: Command,
     name: String,
     directory: PathBuf,
     address: SocketAddr,
@@ -138,10 +139,20 @@ impl RunningServer {
         Ok(Self {
             env: env.clone(),
             child,
+            command,
             name: name.to_owned(),
             directory: directory.to_owned(),
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         })
+    }
+
+    /// Kills the server if it still runs, and starts it again on its data.
+    pub(super) fn respawn(&mut self) -> Result<()> {
+        let failed = |error| Error::io("bench.server.start", error);
+        self.kill_group();
+        self.child.wait().map_err(failed)?;
+        self.child = self.command.spawn().map_err(failed)?;
+        Ok(())
     }
 
     /// `Conflict` if the server ends by itself, as it does when its port is taken.

@@ -1,12 +1,12 @@
 //! [`Subject`]: a server with its command line.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use ferrokit_engine::{Durability, Error, Result};
 use ferrokit_storage::Host;
 
 use super::engine::EngineTemplate;
+use super::locate::version_of;
 use super::plan::ServerPlan;
 use super::product::Product;
 pub use super::product::ServerKind;
@@ -89,6 +89,11 @@ impl Subject {
         self
     }
 
+    /// Another build of the server, with the same settings.
+    pub(super) fn with_program(&self, name: &str, program: PathBuf) -> Self {
+        Self { name: name.to_owned(), program, ..self.clone() }
+    }
+
     /// Puts arguments before the added ones, which can overrule them.
     pub(super) fn preset(&mut self, options: &[(&str, &str)]) {
         self.extra_arguments.splice(..0, words(options));
@@ -122,10 +127,7 @@ impl Subject {
 
     /// The first line that its program prints for `--version`.
     pub fn version(&self) -> Option<String> {
-        let mut command = Command::new(&self.program);
-        let output = command.arg("--version").stdin(Stdio::null()).output().ok()?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        text.lines().next().filter(|_| output.status.success()).map(str::to_owned)
+        version_of(&self.program)
     }
 
     /// Its program.

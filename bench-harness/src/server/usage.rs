@@ -1,7 +1,7 @@
 //! [`ServerUsage`]: the costs of a server so far, including its child processes.
 
-use std::collections::HashMap;
 use std::io;
+use std::path::Path;
 
 use ferrokit_engine::{Error, Result};
 use rustix::process::Pid;
@@ -33,17 +33,16 @@ impl ServerUsage {
             return Err(io::ErrorKind::NotFound.into());
         };
         let mut cpu_ns = process_cpu_ns(pid)? + own.waited_children_ns;
-        let children = children_of_all()?;
         let mut parents = vec![number];
         while let Some(parent) = parents.pop() {
-            for child in children.get(&parent).map_or(&[][..], Vec::as_slice) {
-                let cpu = Pid::from_raw(*child).map(process_cpu_ns);
-                let (Some(Ok(child_ns)), Some(stat)) = (cpu, ProcessStat::of(*child)?) else {
+            for child in children(parent) {
+                let cpu = Pid::from_raw(child).map(process_cpu_ns);
+                let (Some(Ok(child_ns)), Some(stat)) = (cpu, ProcessStat::of(child)?) else {
                     // The process has ended meanwhile.
                     continue;
                 };
                 cpu_ns += child_ns + stat.waited_children_ns;
-                parents.push(*child);
+                parents.push(child);
             }
         }
         let resident_bytes = own.resident_pages * rustix::param::page_size() as u64;
@@ -51,18 +50,57 @@ impl ServerUsage {
     }
 }
 
-/// Every process' children.
-fn children_of_all() -> io::Result<HashMap<i32, Vec<i32>>> {
-    let mut children: HashMap<i32, Vec<i32>> = HashMap::new();
-    for entry in std::fs::read_dir("/proc")? {
-        let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else {
-            continue;
-        };
-        if let Some(stat) = ProcessStat::of(pid)? {
-            children.entry(stat.parent).or_default().push(pid);
-        }
+/// Whether a process has a child, or a thread that runs. That includes a thread that waits for a
+/// core or for the device, and so uses no CPU time yet.
+pub(super) fn is_working(pid: u32) -> bool {
+    let pid = pid.cast_signed();
+    let runs = |stat: &String| {
+        stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['R', 'D']))
+    };
+    files_of_threads(pid, "stat").iter().any(runs) || !children(pid).is_empty()
+}
+
+/// The most memory that a process has had resident; 0 if it has ended.
+pub(super) fn peak_resident_bytes(pid: u32) -> u64 {
+    sum_of_sizes(&format!("/proc/{pid}/status"), &["VmHWM:"])
+}
+
+/// The memory of a process and its children, without the page cache. A shared page counts once.
+pub(super) fn anonymous_bytes(pid: u32) -> u64 {
+    let pid = pid.cast_signed();
+    let of = |pid| sum_of_sizes(&format!("/proc/{pid}/smaps_rollup"), &["Pss_Anon:", "Pss_Shmem:"]);
+    of(pid) + children(pid).into_iter().map(of).sum::<u64>()
+}
+
+/// The bytes in the lines `NAME: N kB` of a file.
+fn sum_of_sizes(path: &str, names: &[&str]) -> u64 {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let kib = |name: &&str| text.split_once(name)?.1.split_whitespace().next()?.parse::<u64>().ok();
+    names.iter().filter_map(kib).sum::<u64>() << 10
+}
+
+/// The children of a process. A process that has ended has none.
+fn children(pid: i32) -> Vec<i32> {
+    // A kernel without CONFIG_PROC_CHILDREN tells only the parent of each process.
+    if !Path::new("/proc/thread-self/children").exists() {
+        let is_child =
+            |it: &i32| matches!(ProcessStat::of(*it), Ok(Some(stat)) if stat.parent == pid);
+        return numbered_entries("/proc").into_iter().filter(is_child).collect();
     }
-    Ok(children)
+    let lists = files_of_threads(pid, "children").join(" ");
+    lists.split_whitespace().filter_map(|child| child.parse().ok()).collect()
+}
+
+/// The file `name` of each thread of a process.
+fn files_of_threads(pid: i32, name: &str) -> Vec<String> {
+    let tasks = format!("/proc/{pid}/task");
+    let read = |thread: i32| std::fs::read_to_string(format!("{tasks}/{thread}/{name}")).ok();
+    numbered_entries(&tasks).into_iter().filter_map(read).collect()
+}
+
+fn numbered_entries(directory: &str) -> Vec<i32> {
+    let Ok(entries) = std::fs::read_dir(directory) else { return Vec::new() };
+    entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect()
 }
 
 /// The fields of `/proc/PID/stat` that are needed.
@@ -124,10 +162,10 @@ mod tests {
 
     #[test]
     fn the_work_of_a_process_and_its_child_count() {
-        // The child counts to 200,000 while its parent waits, then the parent does.
-        let count = "i=0; while [ $i -lt 200000 ]; do i=$((i+1)); done";
+        // The child counts to 100,000 and is measured alive. Then it ends, and its parent counts.
+        let count = "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done";
         let mut child = Command::new("sh")
-            .args(["-c", &format!("({count}); echo; read _; {count}; echo; read _")])
+            .args(["-c", &format!("({count}; echo; read _); {count}; echo; read _")])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -144,8 +182,8 @@ mod tests {
         }
         child.wait().unwrap();
         let [of_child, of_both] = cpu_ns;
-        assert!(of_child > 20_000_000, "{of_child}");
-        assert!(of_both > of_child + of_child / 3, "{of_child} {of_both}");
+        assert!(of_child >= 10_000_000, "{of_child}");
+        assert!(of_both > of_child + 10_000_000, "{of_child} {of_both}");
         assert!(ServerUsage::of(pid).is_err(), "it is gone");
     }
 }

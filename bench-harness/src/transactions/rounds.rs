@@ -7,7 +7,7 @@ use ferrokit_engine::Result;
 
 use super::client::Client;
 use super::rig::{Rig, Step, Timed};
-use crate::ratio::{Ratio, median};
+use crate::ratio::{Ratio, median, turns};
 use crate::table::shown;
 
 /// A line of a table: an operation on a store, and its rounds so far.
@@ -53,16 +53,12 @@ pub(super) fn compare(
 
 pub(super) fn interleave(rig: &Rig<'_>, threads: u64, all: &mut [Contender<'_>]) -> Result<()> {
     let time = rig.args.round_seconds;
-    let count = all.len();
-    for round in 0..rig.args.rounds as usize {
-        for place in 0..count {
-            // Each round begins with another contender.
-            let contender = &mut all[(round + place) % count];
-            rig.settle()?;
-            contender.run(rig, threads, time / 5)?;
-            let timed = contender.run(rig, threads, time)?;
-            contender.rounds.push(timed);
-        }
+    for (_, index) in turns(rig.args.rounds as usize, all.len()) {
+        let contender = &mut all[index];
+        rig.settle()?;
+        contender.run(rig, threads, time / 5)?;
+        let timed = contender.run(rig, threads, time)?;
+        contender.rounds.push(timed);
     }
     Ok(())
 }

@@ -7,7 +7,6 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 use hdrhistogram::Histogram;
 
 use super::comparison::Comparison;
-use super::control::Control;
 use super::draws::Draw;
 use super::exchange::Exchange;
 use super::figures::{LoadFigures, Measure, Sample};
@@ -18,6 +17,7 @@ use crate::measurement::Latency;
 use crate::server::check::wrong_answer;
 use crate::server::client::{Client, Pace, Schedule, Timed, latency_histogram};
 use crate::server::connection::Connection;
+use crate::server::control::Control;
 use crate::server::measure::{OPEN_LOOP_LEAD, ServerMeasurement, settle_for};
 use crate::server::plan::ServerPlan;
 use crate::server::product::Product;

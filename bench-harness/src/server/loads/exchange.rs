@@ -6,9 +6,10 @@ use ferrokit_engine::{Error, Result};
 
 use super::draws::Draw;
 use super::load::Step;
-use super::reply::{Fault, Pattern};
+use super::reply::Pattern;
 use super::template::{Fields, Template};
 use crate::server::product::Product;
+use crate::server::reader::Fault;
 use crate::server::resp::Resp;
 use crate::server::script::Script;
 

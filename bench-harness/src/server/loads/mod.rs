@@ -10,7 +10,7 @@
 //! | `args` | the options, and what they require of a server |
 //! | `load`, `catalog` | what a load consists of; all loads and their groups |
 //! | `draws`, `template`, `reply`, `exchange` | the items of requests; their words; the right replies; all three as a script |
-//! | `control`, `contender` | single commands; a server in a trial, with its costs |
+//! | `contender` | a server in a trial, with its costs |
 //! | `trial`, `comparison` | one load once; all loads in rounds |
 //! | `figures`, `summary` | measures and their figures; the ratios to the best peer |
 
@@ -18,7 +18,6 @@ mod args;
 mod catalog;
 mod comparison;
 mod contender;
-mod control;
 mod draws;
 mod exchange;
 mod figures;

@@ -14,57 +14,12 @@ use ferrokit_engine::{Error, Result};
 use super::draws::Draw;
 use super::load::Step;
 use super::template::{Fields, Template};
-use crate::server::check::{refusal, wrong_answer};
-use crate::server::protocol::{Malformed, block, line, number};
+use crate::server::check::wrong_answer;
+use crate::server::protocol::number;
+use crate::server::reader::{Fault, Reader};
 
 /// The longest number or id, in bytes.
 const ID_BYTES_MAX: usize = 41;
-
-/// Why a reply was not accepted.
-#[derive(Debug)]
-pub(super) enum Fault {
-    /// The rest of it may still arrive.
-    Incomplete,
-    Failed(Error),
-}
-
-impl From<Malformed> for Fault {
-    fn from(malformed: Malformed) -> Self {
-        Self::Failed(malformed.into())
-    }
-}
-
-/// Reads the parts of a reply.
-pub(super) struct Reader<'a> {
-    bytes: &'a [u8],
-    /// The bytes read so far.
-    pub(super) used: usize,
-}
-
-impl<'a> Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, used: 0 }
-    }
-
-    /// The next line: its first byte, and the rest. An error of the server is a fault.
-    pub(super) fn line(&mut self) -> Result<(u8, &'a [u8]), Fault> {
-        let (line, length) = line(&self.bytes[self.used..])?.ok_or(Fault::Incomplete)?;
-        self.used += length;
-        match line.split_first().ok_or(Malformed("an empty line"))? {
-            (b'-', text) => Err(Fault::Failed(refusal(text))),
-            (kind, rest) => Ok((*kind, rest)),
-        }
-    }
-
-    /// The string whose line has announced `length`, which is at most `bytes_max`.
-    pub(super) fn string(&mut self, length: &[u8], bytes_max: usize) -> Result<&'a [u8], Fault> {
-        let length = number(length).filter(|length| *length <= bytes_max as u64);
-        let length = length.ok_or(Malformed("a string of another length"))? as usize;
-        let string = block(self.bytes, self.used, length)?.ok_or(Fault::Incomplete)?;
-        self.used += length + 2;
-        Ok(string)
-    }
-}
 
 #[derive(Debug, Clone)]
 enum Word {
