@@ -10,23 +10,22 @@
 //! - It gets no answer before the end.
 //! - It runs no command outside the write before the end. That would also wait for its own claim.
 
-use ferrokit_engine::{CommitTicket, Durability, ErrorKind, KeyspaceId, UnixMillis};
+use ferrokit_engine::{CommitTicket, ErrorKind, KeyspaceId};
+use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
-use super::draft::Draft;
-use super::growth::Size;
-use super::header::Header;
-use super::kind::Kind;
+use super::sections::{FIELDS, MEMBERS};
 use super::table::{Table, page_of};
-use super::{Collection, Sharing};
-use crate::claims::{Claim, OwnedClaim};
-use crate::db::{Db, Tally};
-use crate::events::ClientId;
-use crate::keyspaces::PAGES;
-use crate::refusal::{Refusal, Result};
+use super::{Collection, scored};
+use crate::concurrency::claims::Claim;
+use crate::db::Db;
+use crate::drafts::{CombinedWrite, Ending, OpenWrite, Sharing, Size};
+use crate::layout::keyspaces::PAGES;
+use crate::layout::kind::Kind;
+use crate::layout::value::Type;
+use crate::listeners::events::ClientId;
 use crate::store::Store;
-use crate::value::Type;
-use crate::{hashes, sets, sorted_sets};
+use crate::write_path::Tally;
 
 /// The write ends at one of these, so that its pages are still in the processor's cache.
 const PAGES_MAX: usize = 256;
@@ -34,52 +33,12 @@ const BYTES_MAX: usize = 384 << 10;
 /// It takes no more of the engine's largest batch, so that the last command finds room.
 const BATCH_SHARE: usize = 4;
 
-/// The changes that several commands make to one collection. Dropping it discards them.
-#[derive(Default)]
-pub struct CombinedWrite {
-    open: Option<Open>,
-    /// Absent while a command has the collection.
-    draft: Option<Box<Draft>>,
-    ending: Option<Ending>,
-}
-
-/// How a [`CombinedWrite`] has ended. It is the same for all commands that have taken part.
-#[derive(Debug, Clone)]
-pub enum Ending {
-    /// Their answers are right, and may be shown once the ticket is durable.
-    Written(CommitTicket),
-    /// Nothing was written, perhaps because of just one command. Each must run again by itself.
-    Discarded,
-    /// The engine has failed. Either all changes took effect, or none.
-    Failed(Refusal),
-}
-
-/// The collection between two commands.
-struct Open {
-    claim: OwnedClaim,
-    kind: Kind,
-    expire_at: Option<UnixMillis>,
-    /// Covers what the commands have read.
-    ticket: CommitTicket,
-    /// The strongest that a command has asked for.
-    durability: Durability,
-    /// The state of the draft after the last command. One that changes it must commit.
-    revision: u64,
-    header: Header,
-}
-
 impl CombinedWrite {
-    /// Whether commands have taken part, and the write has not ended.
-    #[inline]
-    pub fn is_open(&self) -> bool {
-        self.open.is_some()
-    }
-
     /// Whether a command on this key may take part now.
     #[inline]
     pub fn accepts(&self, store: &Store, keyspace: KeyspaceId, key: &[u8]) -> bool {
         // Waiters are served after each single command, as in Redis.
-        !store.waiters.may_await(keyspace, key)
+        !store.waiters().may_await(keyspace, key)
             && self.open.as_ref().is_none_or(|open| {
                 open.claim.name().is(keyspace, key)
                     && open.expire_at.is_none_or(|at| store.now() < at)
@@ -89,11 +48,11 @@ impl CombinedWrite {
     /// Tells the engine the buckets that the next commands will probably read, so that their cache
     /// misses overlap. Each item has the first and the last argument behind a command's key.
     pub fn prefetch<'a>(&self, store: &Store, commands: impl Iterator<Item = [&'a [u8]; 2]>) {
-        let Some(Open { kind, header, .. }) = &self.open else { return };
+        let Some(OpenWrite { kind, header, .. }) = &self.open else { return };
         let Table(section) = match kind {
-            Kind::Builtin(Type::Hash) => hashes::FIELDS,
-            Kind::Builtin(Type::Set) => sets::MEMBERS,
-            Kind::Builtin(Type::SortedSet) => sorted_sets::layout::SCORES,
+            Kind::Builtin(Type::Hash) => FIELDS,
+            Kind::Builtin(Type::Set) => MEMBERS,
+            Kind::Builtin(Type::SortedSet) => scored::SCORES,
             _ => return,
         };
         let buckets @ 1.. = header.sections[section].shape else { return };
@@ -104,12 +63,6 @@ impl CombinedWrite {
         let pages: SmallVec<[_; 16]> = pages.collect();
         let keys: SmallVec<[&[u8]; 16]> = pages.iter().map(|key| &**key).collect();
         store.engine().prefetch(PAGES, &keys);
-    }
-
-    /// Returns the ending, if a command has brought it about. The write can then be used again.
-    #[inline]
-    pub fn take_ending(&mut self) -> Option<Ending> {
-        self.ending.take()
     }
 
     /// Writes the changes, and sends their notifications in the name of `client`.
@@ -125,11 +78,6 @@ impl CombinedWrite {
             }
         }
         self.take_ending().unwrap_or(Ending::Written(CommitTicket::NONE))
-    }
-
-    fn end(&mut self, ending: Ending) {
-        self.open = None;
-        self.ending = Some(ending);
     }
 }
 
@@ -167,7 +115,7 @@ impl<'c> Collection<'c> {
         if collection.exists
             && let Some(claim) = collection.claim.as_mut().and_then(Claim::take_owned)
         {
-            combined.open = Some(Open {
+            combined.open = Some(OpenWrite {
                 claim,
                 kind,
                 expire_at: collection.expire_at,

@@ -7,18 +7,19 @@ use ferrokit_engine::{
     Edit, EditBatch, Error, ErrorKind, KeyspaceId, Parts, UnixMillis, Update, WriteOptions,
     Written, shrinking,
 };
+use ferrokit_protocol::refusal::Result;
 
-use super::draft::{Buffer, Change};
-use super::header::Header;
-use super::kind::Kind;
-use super::{Collection, Sharing};
-use crate::commit::Write;
-use crate::events::Event;
-use crate::keyspaces::{OWNERS, PAGES};
-use crate::refusal::Result;
+use super::Collection;
+use crate::concurrency::Boxed;
+use crate::drafts::{Buffer, Change, Sharing};
+use crate::layout::header::Header;
+use crate::layout::keyspaces::{OWNERS, PAGES};
+use crate::layout::kind::Kind;
+use crate::layout::pages::HAS_FIELD_EXPIRIES;
+use crate::layout::value::Type;
+use crate::listeners::events::Event;
 use crate::store::Store;
-use crate::transaction::Overlay;
-use crate::value::Type;
+use crate::write_path::{Overlay, Write};
 
 /// A list, a stream or a module's value that has shrunk into its head gives up its pages, if they are
 /// more than these. A queue that often outgrows its head by a little uses the same few again.
@@ -31,6 +32,47 @@ struct ValueWrite<'a> {
     key: &'a [u8],
     buffer: &'a Buffer,
     expire_at: Option<UnixMillis>,
+}
+
+impl ValueWrite<'_> {
+    async fn alone(
+        self,
+        store: &Store,
+        options: &WriteOptions,
+    ) -> ferrokit_engine::Result<Written> {
+        let Self { keyspace, key, buffer, expire_at } = self;
+        let Some(splices) = buffer.splices() else {
+            return match buffer.change {
+                Change::Removed => store.commit(Write::delete(keyspace, key), options).await,
+                _ => {
+                    store.commit(Write::put(keyspace, key, &buffer.bytes, expire_at), options).await
+                }
+            };
+        };
+        let mut unless_expired = |current: Option<Parts<'_>>, edit: &mut Edit| {
+            edit.extend(splices);
+            current.map_or(Update::Keep, |_| Update::Put { expire_at })
+        };
+        store.commit(Write::edit(keyspace, key, &[], &mut unless_expired), options).await
+    }
+
+    fn add_to_batch(self, store: &Store, batch: &mut EditBatch) {
+        let Self { keyspace, key, buffer, expire_at } = self;
+        match buffer.splices().filter(|_| store.takes_edit_batches()) {
+            Some(splices) => _ = batch.edit(keyspace, key, splices, expire_at),
+            None if buffer.change == Change::Removed => _ = batch.writes.delete(keyspace, key),
+            None => _ = batch.writes.put(keyspace, key, &buffer.bytes, expire_at),
+        }
+    }
+
+    fn add_to_overlay(self, store: &Store, overlay: &mut Overlay) {
+        let Self { keyspace, key, buffer, expire_at } = self;
+        match buffer.splices().filter(|_| store.may_commit_edit(expire_at)) {
+            Some(splices) => overlay.put_edited(keyspace, key, &buffer.bytes, splices, expire_at),
+            None if buffer.change == Change::Removed => overlay.delete(keyspace, key),
+            None => overlay.put(keyspace, key, &buffer.bytes, expire_at),
+        }
+    }
 }
 
 impl Collection<'_> {
@@ -65,13 +107,13 @@ impl Collection<'_> {
         if store.is_too_long(key) {
             return Err(store.too_long(key));
         }
-        if self.db.overlay.is_some() || self.has_new_id || self.db.is_hooked(key) {
-            Box::pin(self.write_by_overlay()).await?;
+        if self.db.overlay.is_some() || self.has_new_id || self.db.needs_overlay(key) {
+            self.write_by_overlay().await?;
             self.db.note_pending_write(key);
         } else {
             self.write_directly(pages).await?;
             if let Kind::Module(name) = self.kind {
-                store.followers.note_value(self.db.keyspace, key, Some(name));
+                store.followers().note_value(self.db.keyspace, key, Some(name));
             }
             self.db.tell_edited(key);
         }
@@ -96,8 +138,8 @@ impl Collection<'_> {
         let store = self.db.store;
         self.finish_head();
         let options = store.logged(&self.db.write_options());
-        let _latch = store.paging.exclude_readers(self.draft.header.id).await;
-        let _under_way = store.stripes.write_batch([(self.db.keyspace, self.key)].into_iter());
+        let _latch = store.paging().exclude_readers(self.draft.header.id).await;
+        let _under_way = store.stripes().write_batch([(self.db.keyspace, self.key)].into_iter());
         let written = shrinking(true, pin!(self.write_batch(&options))).await?;
         written.into_iter().for_each(|written| self.db.tally.join(written.ticket));
         self.db.suspect(self.replaced_id);
@@ -173,23 +215,25 @@ impl Collection<'_> {
     /// Writes to the caller's transaction. A collection that gets its first pages uses an overlay
     /// in any case, because that can write more pages than one batch holds. So does one that a hook
     /// covers.
-    async fn write_by_overlay(&mut self) -> Result<()> {
-        let store = self.db.store;
-        let id = self.draft.header.id;
-        let resize = self.resize();
-        let mut callers = self.db.overlay.take();
-        let mut own = Overlay::default();
-        let overlay = callers.as_deref_mut().unwrap_or(&mut own);
-        if self.has_new_id && self.keeps_pages() {
-            overlay.new_collections.insert(id);
-            overlay.put(OWNERS, &id.to_be_bytes(), self.key, None);
-        }
-        self.for_each_page_write(|write| write.add_to_overlay(store, overlay));
-        self.head_write().add_to_overlay(store, overlay);
-        let head = overlay.stamp(self.db.keyspace, self.key);
-        overlay.growth.add(resize, head);
-        self.db.overlay = callers;
-        own.write_out(store, &self.db.write_options(), self.db.client, self.db.tally).await
+    fn write_by_overlay(&mut self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            let store = self.db.store;
+            let id = self.draft.header.id;
+            let resize = self.resize();
+            let mut callers = self.db.overlay.take();
+            let mut own = Overlay::default();
+            let overlay = callers.as_deref_mut().unwrap_or(&mut own);
+            if self.has_new_id && self.keeps_pages() {
+                overlay.new_collections.insert(id);
+                overlay.put(OWNERS, &id.to_be_bytes(), self.key, None);
+            }
+            self.for_each_page_write(|write| write.add_to_overlay(store, overlay));
+            self.head_write().add_to_overlay(store, overlay);
+            let head = overlay.stamp(self.db.keyspace, self.key);
+            overlay.growth.add(resize, head);
+            self.db.overlay = callers;
+            own.write_out(store, &self.db.write_options(), self.db.client, self.db.tally).await
+        })
     }
 
     async fn write_directly(&mut self, pages: usize) -> Result<()> {
@@ -200,9 +244,9 @@ impl Collection<'_> {
         let mut _latch = None;
         if pages > 0 {
             options = store.logged(&options);
-            _latch = Some(store.paging.exclude_readers(id).await);
+            _latch = Some(store.paging().exclude_readers(id).await);
         }
-        let _under_way = store.stripes.write_claimed([(self.hash, keyspace, self.key)]);
+        let _under_way = store.stripes().write_claimed([(self.hash, keyspace, self.key)]);
         // The delete of a head needs no mark.
         let shrinks = self.draft.head.change != Change::Removed && self.resize().is_removal;
         let written = match (self.draft.head.change, pages) {
@@ -241,45 +285,18 @@ impl Collection<'_> {
             written => Ok(Some(written?)),
         }
     }
-}
 
-impl ValueWrite<'_> {
-    async fn alone(
-        self,
-        store: &Store,
-        options: &WriteOptions,
-    ) -> ferrokit_engine::Result<Written> {
-        let Self { keyspace, key, buffer, expire_at } = self;
-        let Some(splices) = buffer.splices() else {
-            return match buffer.change {
-                Change::Removed => store.commit(Write::delete(keyspace, key), options).await,
-                _ => {
-                    store.commit(Write::put(keyspace, key, &buffer.bytes, expire_at), options).await
-                }
-            };
-        };
-        let mut unless_expired = |current: Option<Parts<'_>>, edit: &mut Edit| {
-            edit.extend(splices);
-            current.map_or(Update::Keep, |_| Update::Put { expire_at })
-        };
-        store.commit(Write::edit(keyspace, key, &[], &mut unless_expired), options).await
-    }
-
-    fn add_to_batch(self, store: &Store, batch: &mut EditBatch) {
-        let Self { keyspace, key, buffer, expire_at } = self;
-        match buffer.splices().filter(|_| store.takes_edit_batches()) {
-            Some(splices) => _ = batch.edit(keyspace, key, splices, expire_at),
-            None if buffer.change == Change::Removed => _ = batch.writes.delete(keyspace, key),
-            None => _ = batch.writes.put(keyspace, key, &buffer.bytes, expire_at),
+    /// Has the cycle look at this hash at a time. The key's lock keeps it away until the commit.
+    pub(crate) async fn schedule_deadline(&mut self, at: UnixMillis) -> Result<()> {
+        let key = self.key();
+        let db = self.db();
+        let schedule = db.store.expiry_schedule().fields();
+        if !schedule.is_marked() && db.store.may_page() {
+            let options = db.store.logged(&db.write_options());
+            db.store.commit(Write::put(OWNERS, HAS_FIELD_EXPIRIES, &[], None), &options).await?;
+            schedule.note_marked();
         }
-    }
-
-    fn add_to_overlay(self, store: &Store, overlay: &mut Overlay) {
-        let Self { keyspace, key, buffer, expire_at } = self;
-        match buffer.splices().filter(|_| store.may_commit_edit(expire_at)) {
-            Some(splices) => overlay.put_edited(keyspace, key, &buffer.bytes, splices, expire_at),
-            None if buffer.change == Change::Removed => overlay.delete(keyspace, key),
-            None => overlay.put(keyspace, key, &buffer.bytes, expire_at),
-        }
+        schedule.add(db.keyspace, key, at);
+        Ok(())
     }
 }

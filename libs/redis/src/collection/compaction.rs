@@ -5,14 +5,15 @@
 
 use std::collections::VecDeque;
 
-use super::draft::Place;
-use super::kind::Kind;
-use super::pages::{PageKind, PageNumber};
+use ferrokit_protocol::refusal::Result;
+
 use super::relocation::Batches;
-use super::{Collection, tree};
-use crate::refusal::Result;
-use crate::value::Type;
-use crate::{sorted_sets, types};
+use super::sections::TABLE;
+use super::{Collection, scored, tree};
+use crate::drafts::Place;
+use crate::layout::kind::Kind;
+use crate::layout::pages::{PageKind, PageNumber};
+use crate::layout::value::Type;
 
 /// About what the engine spends on a free node.
 const FREE_NODE_BYTES: usize = 56;
@@ -71,9 +72,9 @@ impl Collection<'_> {
 /// The section that is a table, in a collection that also has trees.
 fn table_section(kind: Kind) -> Option<usize> {
     match kind {
-        Kind::Builtin(Type::SortedSet) => Some(sorted_sets::layout::SCORES.0),
+        Kind::Builtin(Type::SortedSet) => Some(scored::SCORES.0),
         Kind::Builtin(_) => None,
-        Kind::Module(_) => Some(types::layout::TABLE.0),
+        Kind::Module(_) => Some(TABLE.0),
     }
 }
 

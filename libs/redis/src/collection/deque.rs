@@ -6,12 +6,14 @@
 
 use std::ops::{ControlFlow, Range};
 
+use ferrokit_protocol::refusal::Result;
+
 use super::Collection;
-use super::draft::Place;
-use super::element::{Element, elements, len_of_first};
-use super::header::{Header, Section};
 use super::tree::{Capacity, NODE_BYTES_MAX, Tree, Visit};
-use crate::refusal::Result;
+use crate::concurrency::Boxed;
+use crate::drafts::Place;
+use crate::layout::element::{Element, elements, len_of_first};
+use crate::layout::header::{Header, Section};
 
 /// A buffer that has reached one of these is full.
 const BUFFER_BYTES: usize = 1024;
@@ -19,7 +21,7 @@ const BUFFER_ELEMENTS: usize = 64;
 /// The longest element in a buffer.
 const SHORT_BYTES_MAX: usize = 160;
 /// A longer element never shares the head with another.
-pub(super) const HEAD_ELEMENT_BYTES_MAX: usize = NODE_BYTES_MAX;
+pub(crate) const HEAD_ELEMENT_BYTES_MAX: usize = NODE_BYTES_MAX;
 
 /// An end of a list or of another sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -210,21 +212,21 @@ impl Deque {
         Self::visit(collection, ranks.clone(), end, &mut visit).await?;
         Self::remove_range(collection, ranks.clone()).await?;
         if reaches_pages && count < BUFFER_ELEMENTS / 4 && MIDDLE.section(collection).shape > 0 {
-            Box::pin(refill(collection, end)).await?;
+            refill(collection, end).await?;
         }
         Ok(ranks.len())
     }
 }
 
 /// Returns the [length](Deque::len) and the [bytes](Deque::bytes) of a deque.
-pub(super) fn size(header: &Header) -> (usize, usize) {
+pub(crate) fn size(header: &Header) -> (usize, usize) {
     let parts = [FRONT, MIDDLE, BACK].map(|part| &header.sections[part.0]);
     let bytes = |part: &&Section| if part.shape == 0 { part.len } else { part.weight };
     (parts.iter().map(|it| it.count).sum(), parts.iter().map(bytes).sum())
 }
 
 /// Returns the section at whose end [`Deque::push`] puts an element, if no other changes for it.
-pub(super) fn section_for_push(header: &Header, end: End, encoded_len: usize) -> Option<usize> {
+pub(crate) fn section_for_push(header: &Header, end: End, encoded_len: usize) -> Option<usize> {
     let middle = &header.sections[MIDDLE.0];
     let buffer = &header.sections[end.buffer().0];
     if middle.shape > 0 {
@@ -235,7 +237,7 @@ pub(super) fn section_for_push(header: &Header, end: End, encoded_len: usize) ->
 }
 
 /// Returns the section that has the element at an end, if no other changes without that element.
-pub(super) fn section_for_pop(header: &Header, end: End) -> Option<usize> {
+pub(crate) fn section_for_pop(header: &Header, end: End) -> Option<usize> {
     let middle = &header.sections[MIDDLE.0];
     let buffer = &header.sections[end.buffer().0];
     match size(header).0 {
@@ -287,26 +289,28 @@ async fn spill(collection: &mut Collection<'_>, end: End, count: usize) -> Resul
 }
 
 /// Moves short elements from an end of the tree to its empty buffer.
-async fn refill(collection: &mut Collection<'_>, end: End) -> Result<()> {
-    let len = MIDDLE.len(collection);
-    let mut moved = Vec::new();
-    let mut count = 0;
-    let mut take = |element: Element<'_>| {
-        if element.value.len() > SHORT_BYTES_MAX || moved.len() > BUFFER_BYTES * 3 / 4 {
-            return ControlFlow::Break(());
-        }
-        let encoded = element.encode();
-        moved.extend_from_slice(&encoded);
-        if end == End::Back {
-            moved.rotate_right(encoded.len());
-        }
-        count += 1;
-        ControlFlow::Continue(())
-    };
-    MIDDLE
-        .visit_starts(collection, end.ranks(BUFFER_ELEMENTS * 7 / 8, len), end, 0, &mut take)
-        .await?;
-    MIDDLE.remove_range(collection, end.ranks(count, len)).await?;
-    splice_buffer(collection, end, 0..0, &moved, count.cast_signed());
-    Ok(())
+fn refill<'a>(collection: &'a mut Collection<'_>, end: End) -> Boxed<'a, ()> {
+    Box::pin(async move {
+        let len = MIDDLE.len(collection);
+        let mut moved = Vec::new();
+        let mut count = 0;
+        let mut take = |element: Element<'_>| {
+            if element.value.len() > SHORT_BYTES_MAX || moved.len() > BUFFER_BYTES * 3 / 4 {
+                return ControlFlow::Break(());
+            }
+            let encoded = element.encode();
+            moved.extend_from_slice(&encoded);
+            if end == End::Back {
+                moved.rotate_right(encoded.len());
+            }
+            count += 1;
+            ControlFlow::Continue(())
+        };
+        MIDDLE
+            .visit_starts(collection, end.ranks(BUFFER_ELEMENTS * 7 / 8, len), end, 0, &mut take)
+            .await?;
+        MIDDLE.remove_range(collection, end.ranks(count, len)).await?;
+        splice_buffer(collection, end, 0..0, &moved, count.cast_signed());
+        Ok(())
+    })
 }

@@ -8,177 +8,65 @@
 //! record = below (4) section (1) height (1) node (4)*        little-endian; a leaf has height 0
 //! ```
 //!
-//! Two parties free these nodes. The reclaimer works through the [`Backlog`]. And a command frees
+//! Two parties free these nodes. The reclaimer works through the `Backlog`. And a command frees
 //! more leaves than it allocates, so that writers cannot outrun the reclaimer.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ferrokit_engine::{KeyspaceId, Parts};
+use ferrokit_protocol::refusal::Result;
 
-use super::draft::{Change, Place};
-use super::element::elements;
-use super::header::{CollectionId, Header};
-use super::pages::{PageKind, PageNumber};
-use super::reclaim::before;
-use super::{Collection, Kind, Tree, orphan, tree};
-use crate::db::{Db, Tally};
-use crate::events::ClientId;
-use crate::keyspaces::{DATABASES, OWNERS};
-use crate::refusal::Result;
-use crate::sorted_sets::layout;
-use crate::store::Store;
-use crate::value::Type;
+use super::tree::{self, Tree};
+use super::{Collection, scored};
+use crate::concurrency::Boxed;
+use crate::concurrency::pace::before;
+use crate::db::{Db, orphan};
+use crate::drafts::{Change, Place};
+use crate::layout::element::elements;
+use crate::layout::header::{CollectionId, Header};
+use crate::layout::keyspaces::DATABASES;
+use crate::layout::kind::Kind;
+use crate::layout::pages::{PageKind, PageNumber};
+use crate::layout::value::Type;
+use crate::store::StepOutcome;
 
 const RECORD_HEADER_BYTES: usize = 6;
 const NODE_BYTES: usize = 4;
 /// A step of the reclaimer ends when its draft has reached one of these.
 const STEP_PAGES: usize = 128;
 const STEP_BYTES: usize = 64 << 10;
-/// How long one expiry cycle may free nodes. It pauses in between.
-const CYCLE_TIME_MAX: Duration = Duration::from_millis(50);
 /// A command frees this many detached leaves for each node that it allocates.
 const FREED_PER_ALLOCATION: usize = 2;
 
-/// The collections that probably have detached subtrees. The stored heads decide.
-#[derive(Default)]
-pub(crate) struct Backlog {
-    /// A leaf in the lock order.
-    queue: Mutex<Queue>,
-    has_work: AtomicBool,
-    /// Held during a step. A second caller waits here, and does not take the garbage for data.
-    stepping: async_lock::Mutex<()>,
-}
-
-#[derive(Default)]
-struct Queue {
-    ready: BTreeSet<CollectionId>,
-    /// The collection of the step that is under way, or that was dropped.
-    current: Option<CollectionId>,
-    /// Collections whose key was in use, or whose step has failed.
-    postponed: BTreeSet<CollectionId>,
-    /// The collections take turns, from this id on.
-    turn: CollectionId,
-}
-
-impl Backlog {
-    /// Whether a step may have something to do.
-    #[inline]
-    pub(super) fn has_work(&self) -> bool {
-        self.has_work.load(Ordering::Relaxed)
-    }
-
-    /// Adds the collection of a head, if that has detached subtrees. [`Header::SPAN`] was read.
-    pub(super) fn note_head(&self, head: Parts<'_>) {
-        if let Some(header) = head.span(Header::SPAN).and_then(Header::of)
-            && header.detached != 0
-        {
-            self.add(header.id);
-        }
-    }
-
-    /// Gives the postponed collections another try.
-    fn resume(&self) {
-        let postponed = std::mem::take(&mut self.queue().postponed);
-        postponed.into_iter().for_each(|id| self.add(id));
-    }
-
-    fn add(&self, id: CollectionId) {
-        let mut queue = self.queue();
-        queue.ready.insert(id);
-        self.has_work.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns the collection of the next step. The caller holds `stepping`.
-    fn begin_step(&self) -> Option<CollectionId> {
-        let mut queue = self.queue();
-        if queue.current.is_none() {
-            let id = *queue.ready.range(queue.turn..).next().or(queue.ready.first())?;
-            queue.ready.remove(&id);
-            queue.turn = id.wrapping_add(1);
-            queue.current = Some(id);
-        }
-        queue.current
-    }
-
-    fn end_step(&self, step: Step) {
-        let mut queue = self.queue();
-        let id = queue.current.take();
-        queue.postponed.extend(id.filter(|_| step == Step::Postponed));
-        self.has_work.store(!queue.ready.is_empty(), Ordering::Relaxed);
-    }
-
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Store {
-    /// The backlog's part of the expiry cycle.
-    pub(crate) async fn free_detached(&self) -> Result<()> {
-        let backlog = &self.paging.backlog;
-        let clock = &self.env().clock;
-        let end = clock.monotonic() + CYCLE_TIME_MAX;
-        let mut tally = Tally::default();
-        let mut outcome = Ok(());
-        backlog.resume();
-        while backlog.has_work() && clock.monotonic() < end {
-            // A collection that always fails must not keep the others waiting.
-            outcome = outcome.and(self.free_detached_step(CYCLE_TIME_MAX, &mut tally).await);
-        }
-        outcome.and(Ok(self.committed(tally.ticket).await?))
-    }
-
-    /// Frees one batch of nodes of one collection. It waits so long for that collection's key.
-    pub(super) async fn free_detached_step(
-        &self,
-        patience: Duration,
-        tally: &mut Tally,
-    ) -> Result<()> {
-        self.pause().await;
-        let backlog = &self.paging.backlog;
-        let _stepping = backlog.stepping.lock().await;
-        let Some(id) = backlog.begin_step() else { return Ok(()) };
-        let step = free_some(&mut self.db(OWNERS, ClientId::default(), tally), id, patience).await;
-        backlog.end_step(*step.as_ref().unwrap_or(&Step::Postponed));
-        step.map(drop)
-    }
-}
-
-/// The outcome of a step.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
-    /// The collection is in the backlog again if it has more to free.
-    Done,
-    /// The key has stayed in use, or the step has failed.
-    Postponed,
-}
-
-async fn free_some(db: &mut Db<'_>, id: CollectionId, patience: Duration) -> Result<Step> {
+pub(crate) async fn free_some(
+    db: &mut Db<'_>,
+    id: CollectionId,
+    patience: Duration,
+) -> Result<StepOutcome> {
     let store = db.store;
-    let Some(key) = orphan::owner(db, id).await? else { return Ok(Step::Done) };
+    let Some(key) = orphan::owner(db, id).await? else { return Ok(StepOutcome::Done) };
     let mut deadline = store.env().timer.sleep(patience);
     let Some(_locked) = before(deadline.as_mut(), orphan::lock_heads(store, &key)).await else {
-        return Ok(Step::Postponed);
+        return Ok(StepOutcome::Postponed);
     };
-    if store.reservations.cover(&key) {
-        return Ok(Step::Postponed);
+    if store.reservations().cover(&key) {
+        return Ok(StepOutcome::Postponed);
     }
-    let Some((keyspace, kind)) = find_head(db, id, &key).await? else { return Ok(Step::Done) };
+    let Some((keyspace, kind)) = find_head(db, id, &key).await? else {
+        return Ok(StepOutcome::Done);
+    };
     let mut collection = Collection::new(db.at(keyspace).without_touching(), &key, kind);
     collection.read_head().await?;
     if collection.draft.header.id != id {
         // The head has just expired.
-        return Ok(Step::Done);
+        return Ok(StepOutcome::Done);
     }
     if !collection.has_detached() {
         if collection.is_worth_compacting() {
             collection.compact().await?;
             collection.commit_unseen().await?;
         }
-        return Ok(Step::Done);
+        return Ok(StepOutcome::Done);
     }
     while collection.has_detached() {
         collection.free_detached_leaf().await?;
@@ -193,7 +81,7 @@ async fn free_some(db: &mut Db<'_>, id: CollectionId, patience: Duration) -> Res
     if collection.has_detached() || collection.is_worth_compacting() {
         collection.announce_detached();
     }
-    Ok(Step::Done)
+    Ok(StepOutcome::Done)
 }
 
 /// Returns the database and the type of the head that has these pages under a key.
@@ -242,20 +130,22 @@ impl Collection<'_> {
     }
 
     /// Does this command's share of the freeing, before its commit.
-    pub(super) async fn settle_detached(&mut self) -> Result<()> {
-        if self.kind == Type::SortedSet && layout::len(self) == 0 {
-            // The table has only members of detached leaves, which must not keep the key.
-            self.draft.header.sections = Default::default();
-            return Ok(());
-        }
-        for done in 0..self.draft.allocations * FREED_PER_ALLOCATION {
-            if !self.has_detached() {
-                break;
+    pub(super) fn settle_detached(&mut self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            if self.kind == Type::SortedSet && scored::len(self) == 0 {
+                // The table has only members of detached leaves, which must not keep the key.
+                self.draft.header.sections = Default::default();
+                return Ok(());
             }
-            self.free_detached_leaf().await?;
-            self.pace(done).await;
-        }
-        Ok(())
+            for done in 0..self.draft.allocations * FREED_PER_ALLOCATION {
+                if !self.has_detached() {
+                    break;
+                }
+                self.free_detached_leaf().await?;
+                self.pace(done).await;
+            }
+            Ok(())
+        })
     }
 
     /// Adds the collection to the backlog. The claim of its key holds the reclaimer off until the
@@ -265,7 +155,7 @@ impl Collection<'_> {
         match self.db.base {
             // An optimistic transaction has no claim. It has the head checked after its commit.
             Some(_) => self.db.suspect(Some(id)),
-            None => self.db.store.paging.backlog.add(id),
+            None => self.db.store.backlog().add(id),
         }
     }
 
@@ -315,7 +205,7 @@ impl Collection<'_> {
             let place = self.load(page).await?;
             let leaf = self.draft.bytes(place).to_vec();
             for (_, element) in elements(&leaf) {
-                layout::forget(self, element).await?;
+                scored::forget(self, element).await?;
             }
             leaf.len()
         } else {

@@ -3,42 +3,17 @@
 //! They are valid while the version of the key's stripe stays. Only writes through the store change
 //! that, so a frontend whose users can also write to the engine must not keep reads.
 
-use ferrokit_engine::{CommitTicket, UnixMillis};
+use ferrokit_engine::CommitTicket;
+use ferrokit_protocol::refusal::Result;
 
-use super::draft::Draft;
-use super::kind::Kind;
-use super::{Collection, Sharing};
+use super::Collection;
+use crate::concurrency::key_name::KeyName;
 use crate::db::Db;
-use crate::key_name::KeyName;
-use crate::refusal::Result;
+use crate::drafts::{KeptRead, ReadSource, Sharing};
+use crate::layout::kind::Kind;
 
 /// A read that has copied more is not kept.
 const BYTES_MAX: usize = 32 << 10;
-
-/// What the last read of a collection has copied.
-#[derive(Default)]
-pub struct KeptRead {
-    source: Option<Source>,
-    draft: Option<Box<Draft>>,
-}
-
-/// The state of the collection that was read.
-struct Source {
-    name: KeyName,
-    kind: Kind,
-    version: u64,
-    expire_at: Option<UnixMillis>,
-    ticket: CommitTicket,
-}
-
-impl KeptRead {
-    /// Forgets the read.
-    #[inline]
-    pub fn clear(&mut self) {
-        self.source = None;
-        self.draft.take().into_iter().for_each(Draft::give_back);
-    }
-}
 
 impl<'c> Collection<'c> {
     /// Opens a collection for reading, from the copies of `kept` if they are valid.
@@ -56,10 +31,10 @@ impl<'c> Collection<'c> {
             && let Some(pages) = kept.draft.as_ref().map(|draft| draft.header.pages())
         {
             let latch = match pages {
-                Some(id) => Some(store.paging.share(id).await),
+                Some(id) => Some(store.paging().share(id).await),
                 None => None,
             };
-            if store.stripes.version(source.name.hash) == Some(source.version)
+            if store.stripes().version(source.name.hash) == Some(source.version)
                 && let Some(draft) = kept.draft.take()
             {
                 let mut collection = Self::with_draft(db, key, source.name.hash, kind, draft);
@@ -74,10 +49,10 @@ impl<'c> Collection<'c> {
         }
         kept.clear();
         let mut collection = Self::new(db, key, kind);
-        let version = store.stripes.version(collection.hash);
+        let version = store.stripes().version(collection.hash);
         let read = collection.read_head_latched().await;
         if let Some(version) = version.filter(|_| read.is_ok() && collection.exists) {
-            kept.source = Some(Source {
+            kept.source = Some(ReadSource {
                 name: KeyName::with_hash(collection.hash, collection.db.keyspace, key),
                 kind,
                 version,

@@ -3,15 +3,18 @@
 //! While a file is loaded, no command runs, and each key is known to be absent. So a small collection
 //! needs no lock, no read and no write of its own: its head joins a batch of many keys.
 
+use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::deque::MIDDLE;
-use super::draft::Place;
-use super::{Collection, Deque, Element, Encoding, Kind, Table, Tree};
-use crate::db::Db;
-use crate::refusal::Result;
-use crate::value::Type;
+use super::Collection;
+use super::deque::{Deque, MIDDLE};
+use super::table::Table;
+use super::tree::Tree;
+use crate::drafts::Place;
+use crate::layout::element::Element;
+use crate::layout::header::Encoding;
+use crate::layout::value::Type;
 
 /// The limits of the elements that are appended to a tree at once. They fit into one leaf.
 const RUN_BYTES_MAX: usize = 2048;
@@ -94,16 +97,6 @@ impl Deque {
     ) -> Result<()> {
         debug_assert_eq!(Self::len(collection), MIDDLE.len(collection));
         MIDDLE.append_all(collection, values.iter().map(|value| ([], *value))).await
-    }
-}
-
-impl Db<'_> {
-    /// Opens an empty collection for a key that is absent, without a lock. It must be
-    /// [locked](Collection::lock_for_pages) before it has pages to write ahead or to commit.
-    pub(crate) fn begin_loading<'c>(&'c mut self, key: &'c [u8], kind: Kind) -> Collection<'c> {
-        let mut collection = Collection::new(self.at(self.keyspace), key, kind);
-        collection.clear_head();
-        collection
     }
 }
 

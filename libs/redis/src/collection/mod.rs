@@ -5,10 +5,10 @@
 //! [`Table`], a [`Tree`] or a note. A section that outgrows the head moves its elements to *pages*,
 //! which are values of their own. The crate's `docs/collections.md` has the reasons.
 //!
-//! A command opens the collection, works on a [draft](draft::Draft) through tables and trees, and
+//! A command opens the collection, works on a [draft](Draft) through tables and trees, and
 //! commits the differences as one write. Dropping a collection without a commit changes nothing.
-//! Commands on a busy key can share one draft: writers as a [`CombinedWrite`], readers as a
-//! [`KeptRead`].
+//! Commands on a busy key can share one draft: writers as a [`CombinedWrite`](crate::CombinedWrite), readers as a
+//! [`KeptRead`](crate::KeptRead).
 //!
 //! # Lock order
 //! The claim of the key, then the latch of the pages. A reader takes only the latch.
@@ -16,26 +16,18 @@
 mod combined;
 mod commit;
 mod compaction;
-mod deque;
+pub(crate) mod deque;
 mod detached;
-mod draft;
-mod element;
 mod growth;
-mod head;
-mod header;
+pub(crate) mod head;
 mod kept_read;
-mod kind;
-mod list_ends;
 mod loading;
-mod module_state;
-mod orphan;
-mod ownership;
+mod open;
 mod pages;
-mod paging;
-mod reclaim;
-mod registry;
+pub mod read_ahead;
 mod relocation;
-mod small_hashes;
+pub(crate) mod scored;
+pub(crate) mod sections;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -43,34 +35,28 @@ mod tree;
 mod write_ahead;
 
 use async_lock::RwLockReadGuard;
-use ferrokit_engine::{Entry, Parts, UnixMillis};
+use ferrokit_engine::{Entry, UnixMillis};
+use ferrokit_protocol::refusal::{Refusal, Result};
 
-pub use self::combined::{CombinedWrite, Ending};
 pub(crate) use self::deque::Deque;
 pub use self::deque::End;
-use self::draft::{Change, Draft, LentDraft, Place};
-pub(crate) use self::element::{Element, push_number, take_number};
-pub(crate) use self::growth::Growth;
-use self::growth::Size;
-pub(crate) use self::header::{CollectionId, Encoding, Header};
-pub use self::kept_read::KeptRead;
-pub(crate) use self::kind::Kind;
+pub(crate) use self::detached::free_some;
 pub(crate) use self::loading::are_surely_distinct;
-pub use self::module_state::StateEdit;
-use self::pages::damaged;
-pub(crate) use self::pages::{HAS_PAGED, PageCursor, first_page_key, id_of};
-pub(crate) use self::paging::Paging;
-pub(crate) use self::table::{LongValues, Table};
+pub(crate) use self::open::Peeked;
+use self::sections::STATE;
+pub(crate) use self::table::LongValues;
 pub(crate) use self::tree::Tree;
 pub(crate) use self::write_ahead::ADDED_AT_ONCE;
-use crate::claims::{Claim, Claimed};
+use crate::concurrency::claims::{Claim, Claimed};
+use crate::concurrency::key_name::{KeyHash, KeyName};
+use crate::concurrency::pace;
 use crate::db::Db;
-use crate::events::Event;
-use crate::key_name::{KeyHash, KeyName};
-use crate::refusal::{Refusal, RefusalKind, Result, unless_damaged};
+use crate::drafts::{Change, Draft, LentDraft, Place, Sharing, Size};
+use crate::layout::header::{CollectionId, Encoding, Header};
+use crate::layout::kind::Kind;
+use crate::layout::value::Type;
+use crate::listeners::events::Event;
 use crate::store::Store;
-use crate::types::layout::STATE;
-use crate::value::{Type, Value};
 
 /// A collection that is open for one command. An absent key is opened as an empty collection.
 pub(crate) struct Collection<'c> {
@@ -98,26 +84,6 @@ pub(crate) struct Collection<'c> {
     sharing: Sharing<'c>,
 }
 
-/// Where the draft of a command comes from, and goes to at its end.
-#[derive(Default)]
-pub(crate) enum Sharing<'s> {
-    #[default]
-    None,
-    Combined(&'s mut CombinedWrite),
-    Read(&'s mut KeptRead),
-}
-
-impl Sharing<'_> {
-    #[inline]
-    pub(crate) fn reborrow(&mut self) -> Sharing<'_> {
-        match self {
-            Self::None => Sharing::None,
-            Self::Combined(combined) => Sharing::Combined(combined),
-            Self::Read(kept) => Sharing::Read(kept),
-        }
-    }
-}
-
 impl Drop for Collection<'_> {
     #[inline]
     fn drop(&mut self) {
@@ -126,147 +92,6 @@ impl Drop for Collection<'_> {
             Sharing::Combined(combined) => self.leave_combined(combined),
             Sharing::Read(kept) => self.keep_read(kept),
         }
-    }
-}
-
-/// A value of any type, as of one moment.
-#[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
-pub(crate) enum Peeked<'c> {
-    String(Vec<u8>),
-    Collection(Collection<'c>),
-}
-
-impl Db<'_> {
-    /// Opens a collection for reading, as of one moment. Counts a hit or a miss.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`; the engine's errors.
-    pub(crate) async fn read_collection<'c>(
-        &'c mut self,
-        key: &'c [u8],
-        kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
-        let (mut collection, read) = match self.split_sharing() {
-            (db, Sharing::Read(kept)) => Collection::read_again(db, key, kind.into(), kept).await,
-            (db, _) => {
-                let mut collection = Collection::new(db, key, kind.into());
-                let read = collection.read_head_latched().await;
-                (collection, read)
-            }
-        };
-        collection.db.looked_up(key, collection.exists);
-        read.map(|()| collection)
-    }
-
-    /// Copies a string, or opens a collection of any kind for reading. `None` if the key is absent.
-    /// Does not count as an access, a hit or a miss.
-    ///
-    /// # Errors
-    /// A type that this version does not know; the engine's errors.
-    pub(crate) async fn peek_any<'c>(&'c mut self, key: &'c [u8]) -> Result<Option<Peeked<'c>>> {
-        let mut collection = Collection::new(self.at(self.keyspace), key, Type::String.into());
-        collection.db.set_touching(false);
-        loop {
-            let mut kind = None;
-            let mut string = None;
-            let mut visit = |entry: Entry<'_>| {
-                kind = Kind::split(entry.value).map(|(kind, _)| kind);
-                string = Value::decode(entry.value).as_string().map(<[u8]>::to_vec);
-            };
-            if !collection.db.peek(key, &mut visit).await? || string.is_some() {
-                return Ok(string.map(Peeked::String));
-            }
-            collection.kind = kind.ok_or(UNKNOWN_TYPE)?;
-            match collection.read_head_latched().await {
-                Ok(()) => return Ok(collection.exists.then_some(Peeked::Collection(collection))),
-                // Another client has replaced the value since its type was read.
-                Err(refusal) if refusal.kind() == RefusalKind::WrongType => collection.latch = None,
-                Err(refusal) => return Err(refusal),
-            }
-            collection.db.store.pause().await;
-        }
-    }
-
-    /// Reads only the header of a collection, which is empty if the key is absent. Counts a hit or a
-    /// miss.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`; the engine's errors.
-    pub(crate) async fn read_header(&mut self, key: &[u8], kind: Type) -> Result<Header> {
-        let mut read = Ok(Header::default());
-        let mut visit = |head: Parts<'_>| {
-            let start = head.span(Header::SPAN).unwrap_or_default();
-            let Some(mut rest) = start.strip_prefix(&[kind.mark()]) else {
-                return read = Err(Refusal::WRONG_TYPE);
-            };
-            let header = Header::take(&mut rest);
-            let contents_len = head.value_len() - (start.len() - rest.len());
-            read =
-                header.filter(|it| it.contents_len() == contents_len).ok_or_else(|| damaged(key));
-        };
-        let exists = self.peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
-        if exists {
-            self.touch(key);
-        }
-        self.looked_up(key, exists);
-        read
-    }
-
-    /// Opens a collection for changes, and locks its key until the commit. It counts no hit or
-    /// miss, so transactions also use it for a second look at a key.
-    ///
-    /// # Errors
-    /// `WRONG_TYPE`; the engine's errors.
-    pub(crate) async fn write_collection<'c>(
-        &'c mut self,
-        key: &'c [u8],
-        kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
-        let (db, sharing) = self.split_sharing();
-        if let Sharing::Combined(combined) = sharing {
-            return Collection::combine(db, key, kind.into(), combined).await;
-        }
-        let mut collection = Collection::new(db, key, kind.into());
-        collection.lock().await;
-        collection.read_head().await?;
-        Ok(collection)
-    }
-
-    /// Like [`write_collection`](Self::write_collection), but counts a hit or a miss.
-    pub(crate) async fn write_collection_counted<'c>(
-        &'c mut self,
-        key: &'c [u8],
-        kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
-        let (db, sharing) = self.split_sharing();
-        if let Sharing::Combined(combined) = sharing {
-            let mut collection = Collection::combine(db, key, kind.into(), combined).await?;
-            collection.db.looked_up(key, collection.exists);
-            return Ok(collection);
-        }
-        let mut collection = Collection::new(db, key, kind.into());
-        collection.lock().await;
-        let read = collection.read_head().await;
-        collection.db.looked_up(key, collection.exists);
-        read.map(|()| collection)
-    }
-
-    /// Opens an empty collection without an expiry, whose commit replaces whatever the key holds.
-    ///
-    /// # Errors
-    /// The engine's errors.
-    pub(crate) async fn replace_collection<'c>(
-        &'c mut self,
-        key: &'c [u8],
-        kind: impl Into<Kind>,
-    ) -> Result<Collection<'c>> {
-        let mut collection = Collection::new(self.at(self.keyspace), key, kind.into());
-        collection.lock().await;
-        let mut look = |parts: Parts<'_>| collection.replaced_id = Header::pages_in(parts);
-        let exists = collection.db.peek_entry_parts(key, &[Header::SPAN], &mut look).await;
-        collection.exists = unless_damaged(exists)?.unwrap_or(true);
-        collection.clear_head();
-        Ok(collection)
     }
 }
 
@@ -299,10 +124,10 @@ impl<'c> Collection<'c> {
     }
 
     #[inline]
-    async fn lock(&mut self) {
+    pub(crate) async fn lock(&mut self) {
         if self.db.overlay.is_none() {
             let name = KeyName::with_hash(self.hash, self.db.keyspace, self.key);
-            self.claim = Some(self.db.store.stripes.claim(Claimed::One(name)).await);
+            self.claim = Some(self.db.store.stripes().claim(Claimed::One(name)).await);
         }
     }
 
@@ -312,17 +137,17 @@ impl<'c> Collection<'c> {
         let store = self.db.store;
         let mut latched_id = None;
         loop {
-            let version = store.stripes.version(self.hash);
+            let version = store.stripes().version(self.hash);
             self.read_head().await?;
             let Some(id) = self.draft.header.pages() else { return Ok(()) };
             if latched_id == Some(id) || self.db.overlay.is_some() {
                 return Ok(());
             }
             self.latch = None;
-            self.latch = Some(store.paging.share(id).await);
+            self.latch = Some(store.paging().share(id).await);
             latched_id = Some(id);
             // After a write since the head was read, the pages may belong to a later head.
-            if version.is_some() && store.stripes.version(self.hash) == version {
+            if version.is_some() && store.stripes().version(self.hash) == version {
                 return Ok(());
             }
         }
@@ -370,7 +195,7 @@ impl<'c> Collection<'c> {
     #[inline]
     async fn prepare_commit(&mut self) -> Result<()> {
         if self.has_detached() {
-            Box::pin(self.settle_detached()).await?;
+            self.settle_detached().await?;
         }
         self.fit_into_batch().await?;
         if self.has_detached_now {
@@ -483,21 +308,11 @@ impl<'c> Collection<'c> {
     /// never pauses, because it would keep the key's other writers waiting.
     pub(crate) async fn pace(&self, elements_done: usize) {
         if elements_done % PACE == PACE - 1 {
-            crate::pace::note_work(PACE);
+            pace::note_work(PACE);
             self.db.store.pause().await;
         }
     }
 }
 
-const UNKNOWN_TYPE: Refusal = Refusal::text("ERR a later version has written this type of value");
-
 /// Elements or pages between two pauses.
 const PACE: usize = 64;
-
-impl Header {
-    /// Returns the header of a stored value, if that is a collection.
-    pub(crate) fn of(stored: &[u8]) -> Option<Self> {
-        let (_, mut bytes) = Kind::split(stored)?;
-        Self::take(&mut bytes)
-    }
-}

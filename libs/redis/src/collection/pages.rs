@@ -1,88 +1,19 @@
-//! The pages of a collection: their keys, and how they are read, allocated and freed.
-//!
-//! The pages of each [`PageKind`] are numbered from 0 without a gap. So they can be copied and
-//! deleted without a look into them, on an unordered engine too.
+//! How a collection reads, allocates and frees its [pages](crate::layout::pages).
 
-use std::hash::{Hash, Hasher};
-
-use ferrokit_engine::{Entry, Error, ErrorKind, KeyspaceId, Parts, ReadOptions, Span};
-use smallvec::SmallVec;
+use ferrokit_engine::{Entry, Error, ErrorKind, Parts, ReadOptions, Span};
+use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::Collection;
-use super::draft::{Change, Place};
-use super::header::CollectionId;
-use crate::keyspaces::{OWNERS, PAGES};
-use crate::pace::note_bytes;
-use crate::refusal::{Refusal, Result};
-
-/// This key of [`OWNERS`] exists once any collection has had pages.
-pub(crate) const HAS_PAGED: &[u8] = b"paged";
-
-/// What a page holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PageKind {
-    /// A node of a tree, a long element of a table, a record of detached subtrees, or a link of
-    /// the list of free nodes.
-    Node = 0,
-    /// A bucket of the table.
-    Bucket = 1,
-}
-
-/// Names a page within its collection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct PageNumber(pub(super) PageKind, pub(super) u32);
-
-impl Hash for PageNumber {
-    #[inline]
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        // The numbers are dense, so one multiplication spreads them.
-        let number = u64::from(self.1) * 2 + self.0 as u64;
-        state.write_u64(number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
-    }
-}
-
-impl PageNumber {
-    /// Returns `id (8) | number * 2 + kind`, big-endian, the latter without leading zeros.
-    #[inline]
-    pub(super) fn key(self, id: CollectionId) -> SmallVec<[u8; 16]> {
-        let number = u64::from(self.1) * 2 + self.0 as u64;
-        let len = 8 - (number | 1).leading_zeros() as usize / 8;
-        let key = u128::from(id) << 64 | u128::from(number << (64 - 8 * len));
-        SmallVec::from_buf_and_len(key.to_be_bytes(), 8 + len)
-    }
-}
-
-/// Returns the key of the first node, which is the only page of a string.
-pub(crate) fn first_page_key(id: CollectionId) -> SmallVec<[u8; 16]> {
-    PageNumber(PageKind::Node, 0).key(id)
-}
-
-/// Counts through the pages of one kind.
-pub(crate) struct PageCursor(CollectionId, PageNumber);
-
-impl PageCursor {
-    pub(crate) fn both_kinds(id: CollectionId) -> [Self; 2] {
-        [PageKind::Node, PageKind::Bucket].map(|kind| Self(id, PageNumber(kind, 0)))
-    }
-
-    pub(crate) fn next_key(&mut self) -> SmallVec<[u8; 16]> {
-        let Self(id, number) = self;
-        let key = number.key(*id);
-        number.1 += 1;
-        key
-    }
-}
+use crate::concurrency::pace::note_bytes;
+use crate::db::ownership::new_collection_id;
+use crate::drafts::{Change, Place};
+use crate::layout::keyspaces::PAGES;
+use crate::layout::pages::{PageKind, PageNumber};
 
 /// The first bytes of a page.
 pub(super) struct Start {
     pub(super) bytes: Vec<u8>,
     pub(super) page_len: usize,
-}
-
-/// Returns the collection of a page or of an owner record. `None` for other keys.
-pub(crate) fn id_of(keyspace: KeyspaceId, key: &[u8]) -> Option<CollectionId> {
-    let id = key.first_chunk().filter(|_| keyspace == PAGES || keyspace == OWNERS)?;
-    Some(u64::from_be_bytes(*id))
 }
 
 /// The error for stored bytes of this key that make no sense.
@@ -94,7 +25,7 @@ pub(super) fn damaged(key: &[u8]) -> Refusal {
 
 impl Collection<'_> {
     /// Reads a page into the draft, unless it is there.
-    pub(super) async fn load(&mut self, number: PageNumber) -> Result<Place> {
+    pub(crate) async fn load(&mut self, number: PageNumber) -> Result<Place> {
         if let Some(index) = self.draft.index_of(number) {
             return Ok(Place::Page(index));
         }
@@ -112,7 +43,7 @@ impl Collection<'_> {
                 let source = self.db.base.unwrap_or(&**self.db.store.engine());
                 let read = source.get_with(PAGES, &key, &ReadOptions::APPLIED, &mut visit);
                 if !read.is_ready() {
-                    self.db.store.cold_keys.note_wait(self.hash);
+                    self.db.store.note_cold_page(self.hash);
                 }
                 self.db.tally.join(read.await?.ticket);
             }
@@ -197,7 +128,7 @@ impl Collection<'_> {
     /// Gives the collection an id, unless it has one.
     pub(super) async fn begin_paging(&mut self) -> Result<()> {
         if self.draft.header.pages().is_none() {
-            self.draft.header.id = Box::pin(self.db.new_collection_id()).await?;
+            self.draft.header.id = new_collection_id(&mut self.db).await?;
             self.draft.header.seed = self.random() >> 32;
             self.has_new_id = true;
         }

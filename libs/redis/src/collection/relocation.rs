@@ -10,16 +10,18 @@
 use std::cmp::Reverse;
 
 use ferrokit_engine::{Entry, ErrorKind, WriteBatch};
+use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::Collection;
-use super::draft::Change;
-use super::header::{CollectionId, HEADER_BYTES_MAX};
-use super::pages::{PageKind, PageNumber};
-use crate::commit::Write;
+use crate::concurrency::Boxed;
+use crate::concurrency::pace::note_work;
 use crate::db::Db;
-use crate::keyspaces::{OWNERS, PAGES};
-use crate::pace::note_work;
-use crate::refusal::{Refusal, Result};
+use crate::db::ownership::new_collection_id;
+use crate::drafts::Change;
+use crate::layout::header::{CollectionId, HEADER_BYTES_MAX};
+use crate::layout::keyspaces::{OWNERS, PAGES};
+use crate::layout::pages::{PageKind, PageNumber};
+use crate::write_path::Write;
 
 /// Any command may hold this many bytes of pages, if a batch can.
 const HELD_BYTES_MIN: usize = 2 << 20;
@@ -43,52 +45,56 @@ impl Collection<'_> {
         if self.draft.page_count() < self.measured_at_pages {
             return Ok(());
         }
-        Box::pin(self.flush_if_large()).await
+        self.flush_if_large().await
     }
 
     /// Leaves no more changes in the draft than the commit's batch can take.
     #[inline]
     pub(super) async fn fit_into_batch(&mut self) -> Result<()> {
         if self.is_relocated || self.draft.page_count() > 1 && self.exceeds_batch() {
-            Box::pin(self.flush_before_commit()).await?;
+            self.flush_before_commit().await?;
         }
         Ok(())
     }
 
-    async fn flush_if_large(&mut self) -> Result<()> {
-        let batch_bytes = self.store().engine().capabilities().max_batch_bytes;
-        let worth_copying = match self.is_relocated {
-            true => 0,
-            false => self.draft.header.paged_bytes() / COPY_FACTOR_MAX,
-        };
-        let limit = worth_copying.clamp(HELD_BYTES_MIN, HELD_BYTES_MAX).min(batch_bytes / 2);
-        let held_bytes = self.draft.held_bytes();
-        if held_bytes > limit && self.may_relocate() {
-            match self.flush_pages().await {
-                // A full device has no room for a copy, but accepts a removal of one batch.
-                Err(Refusal::Engine(error))
-                    if error.kind() == ErrorKind::OutOfSpace
-                        && !self.is_relocated
-                        && held_bytes <= HELD_BYTES_MAX.min(batch_bytes / 2) => {}
-                flushed => flushed?,
+    fn flush_if_large(&mut self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            let batch_bytes = self.store().engine().capabilities().max_batch_bytes;
+            let worth_copying = match self.is_relocated {
+                true => 0,
+                false => self.draft.header.paged_bytes() / COPY_FACTOR_MAX,
+            };
+            let limit = worth_copying.clamp(HELD_BYTES_MIN, HELD_BYTES_MAX).min(batch_bytes / 2);
+            let held_bytes = self.draft.held_bytes();
+            if held_bytes > limit && self.may_relocate() {
+                match self.flush_pages().await {
+                    // A full device has no room for a copy, but accepts a removal of one batch.
+                    Err(Refusal::Engine(error))
+                        if error.kind() == ErrorKind::OutOfSpace
+                            && !self.is_relocated
+                            && held_bytes <= HELD_BYTES_MAX.min(batch_bytes / 2) => {}
+                    flushed => flushed?,
+                }
             }
-        }
-        let pages = self.draft.page_count();
-        self.measured_at_pages = pages + MEASURED_AFTER_PAGES.max(pages / 8);
-        Ok(())
+            let pages = self.draft.page_count();
+            self.measured_at_pages = pages + MEASURED_AFTER_PAGES.max(pages / 8);
+            Ok(())
+        })
     }
 
-    async fn flush_before_commit(&mut self) -> Result<()> {
-        if self.is_empty() || !self.may_relocate() {
-            return Ok(());
-        }
-        self.flush_pages().await?;
-        // The head must be logged like its pages, and only a commit with a page always is.
-        let kind = if self.draft.header.nodes > 0 { PageKind::Node } else { PageKind::Bucket };
-        let place = self.load(PageNumber(kind, 0)).await?;
-        let bytes = self.draft.bytes(place).to_vec();
-        self.draft.set_page(PageNumber(kind, 0), &bytes, Change::Replaced);
-        Ok(())
+    fn flush_before_commit(&mut self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            if self.is_empty() || !self.may_relocate() {
+                return Ok(());
+            }
+            self.flush_pages().await?;
+            // The head must be logged like its pages, and only a commit with a page always is.
+            let kind = if self.draft.header.nodes > 0 { PageKind::Node } else { PageKind::Bucket };
+            let place = self.load(PageNumber(kind, 0)).await?;
+            let bytes = self.draft.bytes(place).to_vec();
+            self.draft.set_page(PageNumber(kind, 0), &bytes, Change::Replaced);
+            Ok(())
+        })
     }
 
     /// An edit counts with the length of its result, as in the engines.
@@ -147,11 +153,11 @@ impl Collection<'_> {
 
     /// Writes the owner record of a new id, and returns that.
     pub(super) async fn register_copy(&mut self, batches: &mut Batches) -> Result<CollectionId> {
-        let id = self.db.new_collection_id().await?;
+        let id = new_collection_id(&mut self.db).await?;
         batches.batch.put(OWNERS, &id.to_be_bytes(), self.key, None);
         let written = batches.write(&mut self.db).await;
         // A write that fails may have taken effect.
-        self.store().paging.reclaimer.note_pages(id);
+        self.store().reclaimer().note_pages(id);
         written.map(|()| id)
     }
 
@@ -195,7 +201,7 @@ pub(super) struct Batches {
 
 impl Batches {
     /// Adds the put of a page, or without bytes its delete.
-    pub(super) async fn add(
+    pub(crate) async fn add(
         &mut self,
         db: &mut Db<'_>,
         key: &[u8],
@@ -216,7 +222,7 @@ impl Batches {
         Ok(())
     }
 
-    pub(super) async fn write(&mut self, db: &mut Db<'_>) -> Result<()> {
+    pub(crate) async fn write(&mut self, db: &mut Db<'_>) -> Result<()> {
         if !self.batch.is_empty() {
             note_work(self.batch.len());
             let options = db.store.logged(&db.write_options());

@@ -4,15 +4,15 @@
 //! reclaimer deletes once the key is no longer locked.
 
 use ferrokit_engine::EditBatch;
+use ferrokit_protocol::refusal::Result;
 
 use super::Collection;
-use super::draft::{Buffer, Change};
-use crate::commit::Write;
+use crate::concurrency::Boxed;
 use crate::db::Db;
-use crate::keyspaces::{OWNERS, PAGES};
-use crate::overlay::WRITTEN_AHEAD_BYTES;
-use crate::refusal::Result;
+use crate::drafts::{Buffer, Change};
+use crate::layout::keyspaces::{OWNERS, PAGES};
 use crate::store::Store;
+use crate::write_path::{WRITTEN_AHEAD_BYTES, Write};
 
 /// The elements that a command adds between two calls of [`Collection::write_ahead`].
 pub(crate) const ADDED_AT_ONCE: usize = 1024;
@@ -52,8 +52,8 @@ impl<'c> Collection<'c> {
         if store.is_too_long(self.key) {
             return Err(store.too_long(self.key));
         }
-        let written = Box::pin(self.write_new_pages()).await;
-        store.paging.reclaimer.note_pages(self.draft.header.id);
+        let written = self.write_new_pages().await;
+        store.reclaimer().note_pages(self.draft.header.id);
         written?;
         for buffer in self.draft.buffers.iter_mut().filter(|it| it.change != Change::None) {
             let Buffer { bytes, .. } = std::mem::take(buffer);
@@ -63,30 +63,34 @@ impl<'c> Collection<'c> {
         Ok(())
     }
 
-    async fn write_new_pages(&self) -> Result<()> {
-        let store = self.db.store;
-        let id = self.draft.header.id;
-        let options = store.logged(&self.db.write_options());
-        let takes_edits = store.takes_edit_batches();
-        let mut batch = EditBatch::new();
-        let mut batch_bytes = 0;
-        batch.writes.put(OWNERS, &id.to_be_bytes(), self.key, None);
-        for (number, buffer) in self.draft.changed_pages() {
-            if batch_bytes >= WRITTEN_AHEAD_BYTES {
-                store.commit(Write::EditBatch(&batch), &options).await?;
-                batch.clear();
-                batch_bytes = 0;
-                store.pause().await;
+    fn write_new_pages(&self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            let store = self.db.store;
+            let id = self.draft.header.id;
+            let options = store.logged(&self.db.write_options());
+            let takes_edits = store.takes_edit_batches();
+            let mut batch = EditBatch::new();
+            let mut batch_bytes = 0;
+            batch.writes.put(OWNERS, &id.to_be_bytes(), self.key, None);
+            for (number, buffer) in self.draft.changed_pages() {
+                if batch_bytes >= WRITTEN_AHEAD_BYTES {
+                    store.commit(Write::EditBatch(&batch), &options).await?;
+                    batch.clear();
+                    batch_bytes = 0;
+                    store.pause().await;
+                }
+                let key = number.key(id);
+                match buffer.splices().filter(|_| takes_edits) {
+                    Some(splices) => _ = batch.edit(PAGES, &key, splices, None),
+                    None if buffer.change == Change::Removed => {
+                        _ = batch.writes.delete(PAGES, &key)
+                    }
+                    None => _ = batch.writes.put(PAGES, &key, &buffer.bytes, None),
+                }
+                batch_bytes += key.len() + buffer.bytes.len();
             }
-            let key = number.key(id);
-            match buffer.splices().filter(|_| takes_edits) {
-                Some(splices) => _ = batch.edit(PAGES, &key, splices, None),
-                None if buffer.change == Change::Removed => _ = batch.writes.delete(PAGES, &key),
-                None => _ = batch.writes.put(PAGES, &key, &buffer.bytes, None),
-            }
-            batch_bytes += key.len() + buffer.bytes.len();
-        }
-        store.commit(Write::EditBatch(&batch), &options).await?;
-        Ok(())
+            store.commit(Write::EditBatch(&batch), &options).await?;
+            Ok(())
+        })
     }
 }

@@ -1,7 +1,15 @@
 //! [`Contents`]: a whole value in memory, independent of how it is stored or encoded.
 
-use crate::streams::StreamContents;
-use crate::value::Type;
+use std::ops::ControlFlow;
+
+use ferrokit_protocol::refusal::{Refusal, Result};
+
+use crate::collection::sections::MEMBERS;
+use crate::collection::{Collection, Deque, End, scored};
+use crate::datatypes::hashes;
+use crate::datatypes::streams::{self, StreamContents};
+use crate::layout::element::Element;
+use crate::layout::value::Type;
 
 /// A value of any type.
 #[derive(Debug, Clone, PartialEq)]
@@ -96,5 +104,44 @@ impl Strings {
     fn at(&self, index: usize) -> &[u8] {
         let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.bytes[start..self.ends[index]]
+    }
+}
+
+pub(crate) async fn contents_of(collection: &mut Collection<'_>, kind: Type) -> Result<Contents> {
+    let mut strings = Strings::default();
+    match kind {
+        Type::String => Err(Refusal::WRONG_TYPE),
+        Type::List => {
+            let ranks = 0..Deque::len(collection);
+            let mut keep = |element: Element<'_>| {
+                strings.push(element.value);
+                ControlFlow::Continue(())
+            };
+            Deque::visit(collection, ranks, End::Front, &mut keep).await?;
+            Ok(Contents::List(strings))
+        }
+        Type::Set => {
+            let mut keep = |member: Element<'_>| strings.push(member.key);
+            MEMBERS.for_each(collection, &mut keep).await?;
+            Ok(Contents::Set(strings))
+        }
+        Type::Hash => {
+            let mut keep = |field: &[u8], value: &[u8], _| {
+                strings.push(field);
+                strings.push(value);
+            };
+            hashes::for_each_expiring(collection, &mut keep).await?;
+            Ok(Contents::Hash(strings))
+        }
+        Type::SortedSet => {
+            let mut scores = Vec::new();
+            let mut keep = |member: &[u8], score: f64| {
+                strings.push(member);
+                scores.push(score);
+            };
+            scored::for_each(collection, &mut keep).await?;
+            Ok(Contents::SortedSet(strings, scores))
+        }
+        Type::Stream => streams::export(collection).await.map(Contents::Stream),
     }
 }

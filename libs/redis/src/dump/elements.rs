@@ -4,15 +4,17 @@
 //! stop after any part, so it never holds a large collection.
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_protocol::integer::parse_integer;
+use ferrokit_protocol::score::parse_score;
 
 use super::budget::Budget;
+use super::contents::Strings;
 use super::listpack::read_listpack;
 use super::packed::{self, Item, Visit, read_intset, read_ziplist, read_zipmap};
-use super::type_bytes::{self as byte, redis, valkey};
-use super::{Dialect, DumpError, Source, Strings, expiring_fields, require};
-use crate::integer::parse_integer;
-use crate::score::parse_score;
-use crate::value::Type;
+use super::source::Source;
+use super::type_bytes::{self, redis, valkey};
+use super::{Dialect, DumpError, expiring_fields, require};
+use crate::layout::value::Type;
 
 /// A node of a quicklist that is a single element.
 const PLAIN_NODE: usize = 1;
@@ -153,24 +155,26 @@ impl CollectionReader {
         dialect: Dialect,
     ) -> Result<Option<Self>, DumpError> {
         let (kind, part) = match (type_byte, dialect) {
-            (byte::LIST, _) => (Type::List, Part::String),
-            (byte::LIST_ZIPLIST | byte::QUICKLIST_1, _) => {
+            (type_bytes::LIST, _) => (Type::List, Part::String),
+            (type_bytes::LIST_ZIPLIST | type_bytes::QUICKLIST_1, _) => {
                 (Type::List, Part::Packed(read_ziplist, STRINGS))
             }
-            (byte::QUICKLIST_2, _) => (Type::List, Part::QuicklistNode),
-            (byte::SET, _) => (Type::Set, Part::String),
-            (byte::SET_INTSET, _) => (Type::Set, Part::Packed(read_intset, STRINGS)),
-            (byte::SET_LISTPACK, _) => (Type::Set, Part::Packed(read_listpack, STRINGS)),
-            (byte::SORTED_SET, _) => (Type::SortedSet, Part::Member),
-            (byte::SORTED_SET_TEXT_SCORES, _) => (Type::SortedSet, Part::MemberWithTextScore),
-            (byte::SORTED_SET_ZIPLIST, _) => (Type::SortedSet, Part::Packed(read_ziplist, MEMBERS)),
-            (byte::SORTED_SET_LISTPACK, _) => {
+            (type_bytes::QUICKLIST_2, _) => (Type::List, Part::QuicklistNode),
+            (type_bytes::SET, _) => (Type::Set, Part::String),
+            (type_bytes::SET_INTSET, _) => (Type::Set, Part::Packed(read_intset, STRINGS)),
+            (type_bytes::SET_LISTPACK, _) => (Type::Set, Part::Packed(read_listpack, STRINGS)),
+            (type_bytes::SORTED_SET, _) => (Type::SortedSet, Part::Member),
+            (type_bytes::SORTED_SET_TEXT_SCORES, _) => (Type::SortedSet, Part::MemberWithTextScore),
+            (type_bytes::SORTED_SET_ZIPLIST, _) => {
+                (Type::SortedSet, Part::Packed(read_ziplist, MEMBERS))
+            }
+            (type_bytes::SORTED_SET_LISTPACK, _) => {
                 (Type::SortedSet, Part::Packed(read_listpack, MEMBERS))
             }
-            (byte::HASH, _) => (Type::Hash, Part::Field),
-            (byte::HASH_ZIPMAP, _) => (Type::Hash, Part::Packed(read_zipmap, FIELDS)),
-            (byte::HASH_ZIPLIST, _) => (Type::Hash, Part::Packed(read_ziplist, FIELDS)),
-            (byte::HASH_LISTPACK, _) => (Type::Hash, Part::Packed(read_listpack, FIELDS)),
+            (type_bytes::HASH, _) => (Type::Hash, Part::Field),
+            (type_bytes::HASH_ZIPMAP, _) => (Type::Hash, Part::Packed(read_zipmap, FIELDS)),
+            (type_bytes::HASH_ZIPLIST, _) => (Type::Hash, Part::Packed(read_ziplist, FIELDS)),
+            (type_bytes::HASH_LISTPACK, _) => (Type::Hash, Part::Packed(read_listpack, FIELDS)),
             (valkey::EXPIRING_HASH, Dialect::Valkey) => (Type::Hash, Part::ValkeyField),
             (redis::EARLY_EXPIRING_HASH, Dialect::Redis) => {
                 (Type::Hash, Part::RedisField { base: 1 })
@@ -187,7 +191,7 @@ impl CollectionReader {
             }
             _ => return Ok(None),
         };
-        let is_one_part = matches!(part, Part::Packed(..)) && type_byte != byte::QUICKLIST_1;
+        let is_one_part = matches!(part, Part::Packed(..)) && type_byte != type_bytes::QUICKLIST_1;
         let parts_left = if is_one_part { 1 } else { input.number()? };
         Ok(Some(Self { kind, part, parts_left }))
     }

@@ -6,13 +6,13 @@
 //! ```
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_protocol::refusal::Result;
 
+use super::source::Source;
 use super::type_bytes::{redis, valkey};
-use super::{
-    Compression, Dialect, DumpError, Source, finish_as, push_len, push_number, push_string,
-};
+use super::{Compression, Dialect, DumpError, finish_as, push_len, push_number, push_string};
 use crate::collection::Collection;
-use crate::hashes::transfer::LiveFields;
+use crate::datatypes::hashes::transfer::LiveFields;
 
 /// Writes the fields of one hash.
 #[derive(Clone, Copy)]
@@ -56,7 +56,7 @@ impl FieldWriter {
     }
 
     /// The payload of the hash.
-    pub(crate) async fn payload(self, hash: &mut Collection<'_>) -> crate::Result<Vec<u8>> {
+    pub(crate) async fn payload(self, hash: &mut Collection<'_>) -> Result<Vec<u8>> {
         let mut body = vec![self.type_byte()];
         self.push_start(&mut body);
         let mut push =

@@ -1,12 +1,17 @@
 //! Adds the [`Elements`] of a payload or a file to a new collection.
 
+use ferrokit_protocol::integer::parse_integer;
+use ferrokit_protocol::refusal::{Refusal, Result};
+
 use super::elements::Elements;
-use crate::collection::{ADDED_AT_ONCE, Collection, Deque, Encoding, End, Kind};
-use crate::encoding_limits::EncodingLimit;
-use crate::integer::parse_integer;
-use crate::refusal::{Refusal, Result};
-use crate::value::Type;
-use crate::{hashes, lists, sets, sorted_sets};
+use crate::collection::sections::{FIELDS, MEMBERS};
+use crate::collection::{ADDED_AT_ONCE, Collection, Deque, End, scored};
+use crate::datatypes::sorted_sets::loading;
+use crate::datatypes::{hashes, lists, sets};
+use crate::layout::header::Encoding;
+use crate::layout::kind::Kind;
+use crate::layout::value::Type;
+use crate::store::settings::EncodingLimit;
 
 /// Adds elements to a list, set, hash or sorted set that has got all its elements this way. Fields that
 /// have expired are left out. Returns `false` if an element was there already.
@@ -38,9 +43,9 @@ pub(crate) async fn add_elements(
             let all = strings.pairs().zip(expiries).map(|((field, value), at)| (field, value, *at));
             let live: Vec<_> = all.filter(|(_, _, at)| at.is_none_or(|at| now < at)).collect();
             for fields in live.chunks(ADDED_AT_ONCE) {
-                let len_before = hashes::FIELDS.len(collection);
+                let len_before = FIELDS.len(collection);
                 hashes::put_all_expiring(collection, fields).await?;
-                repeated += len_before + fields.len() - hashes::FIELDS.len(collection);
+                repeated += len_before + fields.len() - FIELDS.len(collection);
                 collection.write_ahead().await?;
             }
         }
@@ -55,8 +60,8 @@ pub(crate) async fn add_elements(
         Kind::Builtin(Type::SortedSet) => {
             let members: Vec<_> = strings.iter().zip(scores.iter().copied()).collect();
             for members in members.chunks(ADDED_AT_ONCE) {
-                if !sorted_sets::loading::fill_if_small(collection, members).await? {
-                    repeated += members.len() - sorted_sets::add_all(collection, members).await?;
+                if !loading::fill_if_small(collection, members).await? {
+                    repeated += members.len() - scored::add_all(collection, members).await?;
                 }
                 collection.write_ahead().await?;
             }
@@ -73,7 +78,7 @@ async fn fill_hash(hash: &mut Collection<'_>, fields: &[(&[u8], &[u8])]) -> Resu
     let is_large = store.exceeds(EncodingLimit::HashEntries, fields.len())
         || store.exceeds(EncodingLimit::HashValue, longest.unwrap_or(0));
     let encoding = if is_large { Encoding::Large } else { Encoding::Listpack };
-    hashes::FIELDS.fill(hash, encoding, fields).await
+    FIELDS.fill(hash, encoding, fields).await
 }
 
 /// Fills an empty set at once, if that is possible.
@@ -93,5 +98,5 @@ async fn fill_set(set: &mut Collection<'_>, members: &[&[u8]]) -> Result<bool> {
         None => Encoding::Listpack,
     };
     let pairs: Vec<(&[u8], &[u8])> = members.iter().map(|member| (*member, &[][..])).collect();
-    sets::MEMBERS.fill(set, encoding, &pairs).await
+    MEMBERS.fill(set, encoding, &pairs).await
 }

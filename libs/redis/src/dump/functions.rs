@@ -5,18 +5,19 @@
 //! outside the databases, so FLUSHALL leaves it.
 
 use ferrokit_engine::{Entry, ReadOptions};
+use ferrokit_protocol::refusal::{Refusal, Result};
 
-use super::{Compression, Input, Source, finish, push_string, verify};
-use crate::commit::Write;
-use crate::key_name::KeyName;
-use crate::keyspaces::METADATA;
-use crate::{Db, Refusal, Result, Store, Tally};
+use super::source::Source;
+use super::{Compression, Input, finish, push_string, verify};
+use crate::layout::keyspaces::METADATA;
+use crate::store::Store;
+use crate::write_path::{Tally, Write};
 
 pub(crate) const LIBRARY: u8 = 0xF5;
 /// Written by the release candidates of Redis 7.0.
 pub(crate) const EARLY_LIBRARY: u8 = 0xF6;
 pub(crate) const LIBRARIES_KEY: &[u8] = b"libraries";
-const TOO_FEW_KEYSPACES: Refusal =
+pub(crate) const TOO_FEW_KEYSPACES: Refusal =
     Refusal::text("ERR functions need an engine with at least 20 keyspaces");
 
 /// The payload of these source texts.
@@ -86,33 +87,7 @@ impl Store {
         Ok(())
     }
 
-    fn has_library_keyspace(&self) -> bool {
+    pub(crate) fn has_library_keyspace(&self) -> bool {
         self.has_keyspace(METADATA)
-    }
-}
-
-impl Db<'_> {
-    /// Like [`Store::set_libraries`]. Inside a [`Transaction`](crate::Transaction), the change is a
-    /// part of its commit.
-    ///
-    /// # Errors
-    /// Those of [`Store::set_libraries`].
-    pub async fn set_libraries(&mut self, libraries: &[&[u8]]) -> Result<()> {
-        let Some(overlay) = self.overlay.as_deref_mut().filter(|_| self.base.is_none()) else {
-            return self.store.set_libraries(libraries, self.tally).await;
-        };
-        if !self.store.has_library_keyspace() {
-            return Err(TOO_FEW_KEYSPACES);
-        }
-        let payload = (!libraries.is_empty()).then(|| write(libraries.iter().copied()));
-        let capabilities = self.store.engine().capabilities();
-        capabilities.check_value(
-            "functions",
-            LIBRARIES_KEY,
-            payload.as_deref().unwrap_or_default(),
-        )?;
-        overlay.last_entry = Some((KeyName::new(METADATA, LIBRARIES_KEY), payload));
-        self.tally.changes += 1;
-        Ok(())
     }
 }

@@ -11,9 +11,11 @@
 //!
 //! Each item is followed by its size, for readers that go backwards.
 
+use ferrokit_protocol::integer::parse_integer;
+
 use super::packed::{END, Item, UNKNOWN_COUNT, Visit, take_low_byte, take_signed, take_size};
-use super::{DumpError, Input, Source, require};
-use crate::integer::parse_integer;
+use super::source::Source;
+use super::{DumpError, Input, require};
 
 /// The header and the end byte.
 const OVERHEAD_BYTES: usize = 7;

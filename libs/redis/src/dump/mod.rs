@@ -25,32 +25,33 @@
 
 pub(crate) mod budget;
 mod contents;
-pub(crate) mod crc64;
 pub(crate) mod elements;
 pub(crate) mod expiring_fields;
 pub(crate) mod filling;
 pub mod functions;
-pub mod lzf;
-
 mod listpack;
+pub mod lzf;
 pub(crate) mod module;
 mod packed;
 pub(crate) mod source;
 pub(crate) mod stream;
+#[cfg(test)]
+mod tests;
 pub(crate) mod type_bytes;
 mod values;
 
-pub use budget::contents_bytes_max;
-pub use contents::{Contents, Strings};
-pub use crc64::crc64;
-pub use module::{PayloadReader, PayloadWriter};
-pub(crate) use values::Payload;
-pub use values::{read, write};
+use ferrokit_protocol::integer::parse_integer;
+use ferrokit_protocol::refusal::Refusal;
 
+pub use self::budget::contents_bytes_max;
+pub(crate) use self::contents::contents_of;
+pub use self::contents::{Contents, Strings};
+pub use self::module::{PayloadReader, PayloadWriter};
 use self::source::Source;
 use self::type_bytes::STRING;
-use crate::integer::parse_integer;
-use crate::refusal::Refusal;
+pub(crate) use self::values::Payload;
+pub use self::values::{read, write};
+pub use crate::algorithms::crc64::crc64;
 
 /// The version that is written, unless a value needs a later one. Redis and Valkey both read it.
 pub const VERSION: u16 = 11;
@@ -262,6 +263,3 @@ impl Source for Input<'_> {
         self.take(len)
     }
 }
-
-#[cfg(test)]
-mod tests;

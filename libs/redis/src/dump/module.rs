@@ -7,11 +7,10 @@
 //! ```
 
 use super::budget::Budget;
-use super::source::STRING_BYTES_MAX;
+use super::source::{STRING_BYTES_MAX, Source};
 use super::type_bytes::MODULE;
-use super::{Compression, DumpError, Input, Source};
-use super::{finish, push_number, push_string, require, verify};
-use crate::types::TypeName;
+use super::{Compression, DumpError, Input, finish, push_number, push_string, require, verify};
+use crate::layout::type_name::TypeName;
 
 const VERSION_BITS: u32 = 10;
 

@@ -3,8 +3,10 @@
 //! Each format packs many items into one string of a payload. Numbers are little-endian, except for
 //! the lengths of a ziplist's strings.
 
-use super::{DumpError, Input, Source, require};
-use crate::integer::push_integer;
+use ferrokit_protocol::integer::push_integer;
+
+use super::source::Source;
+use super::{DumpError, Input, require};
 
 /// The last byte of a listpack, a ziplist and a zipmap.
 pub(super) const END: u8 = 0xFF;

@@ -1,7 +1,8 @@
 //! [`Source`]: lengths and strings, from a payload in memory or from a file.
 
+use ferrokit_protocol::integer::push_integer;
+
 use super::{DumpError, lzf, require};
-use crate::integer::push_integer;
 
 /// The longest string of a file that is held in memory. Redis packs no more into one.
 pub(crate) const STRING_BYTES_MAX: usize = 1 << 30;

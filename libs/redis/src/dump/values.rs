@@ -6,14 +6,18 @@
 use std::collections::HashSet;
 
 use super::budget::Budget;
+use super::contents::{Contents, Strings};
 use super::elements::{CollectionReader, Elements};
 use super::module::PayloadReader;
+use super::source::Source;
 use super::stream::{self, Revision};
 use super::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3, STRING};
-use super::{Compression, Contents, DumpError, Input, Source, Strings};
-use super::{finish, push_len, push_string, require, verify_with_dialect, write_string};
-use crate::streams::StreamContents;
-use crate::value::Type;
+use super::{
+    Compression, DumpError, Input, finish, push_len, push_string, require, verify_with_dialect,
+    write_string,
+};
+use crate::datatypes::streams::StreamContents;
+use crate::layout::value::Type;
 
 /// A payload of any type.
 pub(crate) enum Payload<'a> {

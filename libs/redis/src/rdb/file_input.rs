@@ -3,8 +3,9 @@
 use std::io::{BufRead, ErrorKind};
 
 use super::report::RdbError;
+use crate::algorithms::crc64;
 use crate::dump::source::{STRING_BYTES_MAX, Source, StringStart};
-use crate::dump::{DumpError, crc64, require};
+use crate::dump::{DumpError, require};
 
 /// The most bytes that are copied from the reader at a time.
 const WINDOW_BYTES_MAX: usize = 64 << 10;

@@ -3,7 +3,8 @@
 use std::io::Write;
 
 use super::report::{PROGRESS_BYTES, Progress, RdbError};
-use crate::dump::{Compression, crc64, push_string};
+use crate::algorithms::crc64;
+use crate::dump::{Compression, push_string};
 
 /// Bytes are passed on once they are so many.
 const BUFFER_BYTES: usize = 64 << 10;

@@ -1,6 +1,9 @@
 //! The body of the fuzz target `rdb_file`.
 
-use super::{Format, LoadOptions, RdbError, SaveOptions, begin_load, load, save};
+use super::load::{LoadOptions, load};
+use super::marker::begin_load;
+use super::report::RdbError;
+use super::save::{Format, SaveOptions, save};
 use crate::store::Store;
 
 /// Loads any bytes in place of a store's data. Returns whether they were a valid file.

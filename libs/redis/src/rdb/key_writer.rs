@@ -1,13 +1,14 @@
 //! [`KeyWriter`]: writes the small keys of a file in batches, without locks and without syncs.
 
 use ferrokit_engine::{BatchOp, Durability, KeyspaceId, UnixMillis, WriteBatch, WriteOptions};
+use ferrokit_protocol::refusal::Result;
 
 use super::load::LoadOptions;
 use super::writing_thread::{WritingThread, write};
-use crate::db::{Db, Tally};
-use crate::events::ClientId;
-use crate::refusal::Result;
+use crate::db::Db;
+use crate::listeners::events::ClientId;
 use crate::store::Store;
+use crate::write_path::Tally;
 
 const BATCH_KEYS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 128 << 10;
@@ -63,7 +64,8 @@ impl<'s> KeyWriter<'s> {
     /// Adds a stored value to the batch. Returns `false` if it needs a write of its own.
     #[inline]
     pub(super) fn add(&mut self, db: &Db<'_>, target: Target<'_>, stored: &[u8]) -> bool {
-        let fits = target.key.len() + stored.len() <= self.bytes_max && !db.is_hooked(target.key);
+        let fits =
+            target.key.len() + stored.len() <= self.bytes_max && !db.needs_overlay(target.key);
         if fits {
             self.batch.put(target.database, target.key, stored, target.expire_at);
         }

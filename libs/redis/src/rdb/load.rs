@@ -7,12 +7,12 @@ use ferrokit_engine::{KeyspaceId, UnixMillis};
 use super::file_input::FileInput;
 use super::key_writer::{KeyWriter, Target};
 use super::load_value::{Failure, Outcome, ValueLoader};
-use super::opcodes as op;
+use super::opcodes;
 use super::report::{LISTED_MAX, PROGRESS_BYTES, Progress, RdbError, SkipReason, Skipped, shown};
-use crate::db::Tally;
 use crate::dump::source::{STRING_BYTES_MAX, Source};
-use crate::dump::{Dialect, DumpError, module};
+use crate::dump::{Dialect, DumpError, functions, module};
 use crate::store::Store;
+use crate::write_path::Tally;
 
 /// Earlier versions have no checksum.
 const FIRST_VERSION_WITH_CHECKSUM: u16 = 5;
@@ -151,12 +151,12 @@ impl Loader<'_> {
             let start = input.offset();
             let [opcode] = input.array().map_err(|_| input.error(String::new()))?;
             match opcode {
-                op::END => return Ok(()),
-                op::EARLY_LIBRARY => {
+                opcodes::END => return Ok(()),
+                functions::EARLY_LIBRARY => {
                     let why = "it has functions of a release candidate of Redis 7.0";
                     return Err(input.error(why.to_owned()));
                 }
-                op::KEY_METADATA.. => self.read_other_record(opcode).map_err(|_| {
+                opcodes::KEY_METADATA.. => self.read_other_record(opcode).map_err(|_| {
                     let why = format!("the record {opcode} at offset {start} is malformed");
                     self.values.input.error(why)
                 })?,
@@ -185,35 +185,37 @@ impl Loader<'_> {
     fn read_other_record(&mut self, opcode: u8) -> Result<(), DumpError> {
         let input = &mut self.values.input;
         match opcode {
-            op::DATABASE => self.database = input.number()?,
-            op::EXPIRY_MILLIS => {
+            opcodes::DATABASE => self.database = input.number()?,
+            opcodes::EXPIRY_MILLIS => {
                 let millis = i64::from_le_bytes(input.array()?);
                 // Redis takes -1 for no expiry.
                 self.next.expire_at = (millis != -1).then_some(UnixMillis(millis.max(0) as u64));
             }
-            op::EXPIRY_SECS => {
+            opcodes::EXPIRY_SECS => {
                 let secs = i32::from_le_bytes(input.array()?);
                 self.next.expire_at = Some(UnixMillis(secs.max(0) as u64 * 1000));
             }
-            op::IDLE => self.next.idle_secs = Some(input.number()?.try_into().unwrap_or(u32::MAX)),
-            op::FREQUENCY => self.next.frequency = Some(u8::from_le_bytes(input.array()?)),
-            op::DATABASE_SIZE => skip_numbers(input, 2)?,
-            op::SLOT_INFO => skip_numbers(input, 3)?,
-            op::SLOT_IMPORT if self.values.dialect == Dialect::Valkey => {
+            opcodes::IDLE => {
+                self.next.idle_secs = Some(input.number()?.try_into().unwrap_or(u32::MAX))
+            }
+            opcodes::FREQUENCY => self.next.frequency = Some(u8::from_le_bytes(input.array()?)),
+            opcodes::DATABASE_SIZE => skip_numbers(input, 2)?,
+            opcodes::SLOT_INFO => skip_numbers(input, 3)?,
+            opcodes::SLOT_IMPORT if self.values.dialect == Dialect::Valkey => {
                 input.skip_string()?;
                 let ranges = input.number()?;
                 skip_numbers(input, ranges.saturating_mul(2))?;
             }
-            op::KEY_METADATA => {
+            opcodes::KEY_METADATA => {
                 module::skip_key_metadata(input)?;
                 self.loaded.module_records += 1;
             }
-            op::MODULE_AUX => {
+            opcodes::MODULE_AUX => {
                 module::read_id(input)?;
                 module::read_items(input, None)?;
                 self.loaded.module_records += 1;
             }
-            op::AUX => {
+            opcodes::AUX => {
                 let mut name = Vec::new();
                 let mut value = Vec::new();
                 let has_name = input.append_string_unless_longer(&mut name, AUX_BYTES_MAX)?;
@@ -226,7 +228,7 @@ impl Loader<'_> {
                     self.loaded.aux_fields.push((name, value));
                 }
             }
-            op::LIBRARY => {
+            functions::LIBRARY => {
                 let left = LIBRARIES_BYTES_MAX.checked_sub(self.library_bytes);
                 let source = input.string(left.ok_or(DumpError::Format)?)?;
                 self.library_bytes += source.len() + size_of_val(&source);

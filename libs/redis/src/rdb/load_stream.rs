@@ -4,11 +4,11 @@ use super::file_input::FileInput;
 use super::load_value::{Failure, ValueLoader};
 use super::report::{PROGRESS_BYTES, SkipReason};
 use crate::collection::{ADDED_AT_ONCE, Collection};
+use crate::datatypes::streams::transfer::{self, Counters, Holder};
+use crate::datatypes::streams::{ConsumerContents, StreamEntry};
 use crate::dump::source::{STRING_BYTES_MAX, Source};
 use crate::dump::stream::{NodeReader, Revision, group, skip_producers, take_raw_id};
 use crate::dump::{DumpError, require};
-use crate::streams::transfer::{self, Counters, Holder};
-use crate::streams::{ConsumerContents, StreamEntry};
 
 /// Fills an empty stream. If the store cannot hold it, reads past the rest and returns why.
 pub(super) async fn fill(

@@ -1,25 +1,26 @@
 //! [`ValueLoader`]: reads the value of a key from a file, and stores it or reads past it.
 
 use ferrokit_engine::ErrorKind;
+use ferrokit_protocol::refusal::Refusal;
 
 use super::file_input::FileInput;
 use super::key_writer::{KeyWriter, Target};
 use super::load_stream;
 use super::report::{PROGRESS_BYTES, Progress, SkipReason};
 use crate::collection::{ADDED_AT_ONCE, Collection};
-use crate::db::Tally;
+use crate::commands::payloads::RestoreOptions;
+use crate::datatypes::hashes::times::has_field_expiries;
 use crate::dump::budget::Budget;
 use crate::dump::elements::{CollectionReader, Elements};
 use crate::dump::filling::add_elements;
+use crate::dump::module::{self, PayloadWriter};
 use crate::dump::source::{STRING_BYTES_MAX, Source};
 use crate::dump::stream::Revision;
 use crate::dump::type_bytes::{MODULE, STREAM_3, STRING, redis, valkey};
-use crate::dump::{Dialect, DumpError, PayloadWriter, module, require};
-use crate::dump_commands::RestoreOptions;
-use crate::hashes::has_field_expiries;
-use crate::refusal::Refusal;
+use crate::dump::{Dialect, DumpError, require};
+use crate::layout::value::{ESCAPED, FIRST_MARK, Type};
 use crate::store::Store;
-use crate::value::{ESCAPED, FIRST_MARK, Type};
+use crate::write_path::Tally;
 
 /// The elements of a collection are added once they have so many bytes.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -220,7 +221,7 @@ impl<'a> ValueLoader<'a> {
 
     async fn load_module_value(&mut self, target: Target<'_>) -> Result<Outcome, Failure> {
         let (name, version) = module::read_id(&mut self.input)?;
-        if !self.store.types.knows(name, version) {
+        if !self.store.types().knows(name, version) {
             module::read_items(&mut self.input, None)?;
             return Ok(Outcome::Skipped(SkipReason::Module(name)));
         }

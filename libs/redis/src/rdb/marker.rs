@@ -7,16 +7,16 @@
 //! | `loading` | from before the first write of a load until after its last one |
 //! | `used` | once a load has finished, or the store was found with data beside a file |
 
-use ferrokit_engine::{Entry, KeyspaceId, KvEngineExt, ReadOptions, SweepCursor, WriteOptions};
+use ferrokit_engine::{
+    Durability, Entry, KeyspaceId, KvEngineExt, ReadOptions, SweepCursor, WriteOptions,
+};
+use ferrokit_protocol::refusal::{Result, unless_damaged};
 
-use crate::commit::Write;
-use crate::db::Tally;
-use crate::events::ClientId;
-use crate::keyspaces::{DATABASES, METADATA, PAGES};
-use crate::refusal::{Result, unless_damaged};
+use crate::layout::keyspaces::{DATABASES, METADATA, PAGES};
+use crate::listeners::events::ClientId;
 use crate::replica::POSITION_KEY;
 use crate::store::Store;
-use ferrokit_engine::Durability;
+use crate::write_path::{Tally, Write};
 
 const LOADING: &[u8] = b"loading";
 const USED: &[u8] = b"used";

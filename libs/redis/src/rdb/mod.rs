@@ -28,7 +28,9 @@ mod writing_thread;
 #[doc(hidden)]
 pub use self::fuzzing::load_anything;
 pub use self::load::{LoadOptions, Loaded, load};
-pub use self::marker::{begin_load, discard_unfinished_load, finish_load};
-pub use self::marker::{has_unfinished_load, is_empty, is_used, mark_used};
+pub use self::marker::{
+    begin_load, discard_unfinished_load, finish_load, has_unfinished_load, is_empty, is_used,
+    mark_used,
+};
 pub use self::report::{Progress, RdbError, SkipReason, Skipped, SkippedKey};
 pub use self::save::{Format, SaveOptions, Saved, save, save_readable, save_selected};

@@ -1,7 +1,5 @@
 //! The first bytes of the records that are no keys.
 
-pub(super) use crate::dump::functions::{EARLY_LIBRARY, LIBRARY};
-
 /// In Redis, the data that modules have attached to the next key.
 pub(super) const KEY_METADATA: u8 = 243;
 /// In Valkey, slots that a node of a cluster was taking over.

@@ -2,8 +2,9 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use crate::refusal::Refusal;
-use crate::types::TypeName;
+use ferrokit_protocol::refusal::Refusal;
+
+use crate::layout::type_name::TypeName;
 
 /// So many skipped keys are named, unless the options say otherwise.
 pub(super) const LISTED_MAX: usize = 100;

@@ -6,19 +6,20 @@ use ferrokit_engine::damage::add_place;
 use ferrokit_engine::{
     Entry, Error, ErrorKind, KeyspaceId, SweepCursor, UnixMillis, skipping_damage,
 };
+use ferrokit_protocol::refusal::Refusal;
 
 use super::file_output::FileOutput;
 use super::report::{LISTED_MAX, Progress, RdbError, Skipped};
 use super::save_value::{begin_key, write_collection};
-use super::{marker, opcodes as op};
+use super::{marker, opcodes};
 use crate::collection::Peeked;
-use crate::db::{Db, Tally};
+use crate::db::Db;
 use crate::dump::type_bytes::STRING;
-use crate::dump::{Compression, Dialect, push_number, push_string};
-use crate::events::ClientId;
-use crate::refusal::Refusal;
+use crate::dump::{Compression, Dialect, functions, push_number, push_string};
+use crate::layout::value::Value;
+use crate::listeners::events::ClientId;
 use crate::store::Store;
-use crate::value::Value;
+use crate::write_path::Tally;
 
 const SWEPT_AT_ONCE: usize = 512;
 /// A longer string is read again after the step of the sweep, so that a step holds little.
@@ -164,7 +165,7 @@ async fn write_file<'a>(
     if skipped.count > 0 && !options.skips_unsupported {
         return Err(RdbError::Unsupported(skipped));
     }
-    output.buffer.push(op::END);
+    output.buffer.push(opcodes::END);
     let Progress { bytes, keys } = output.finish()?;
     Ok(Saved { bytes, keys, skipped })
 }
@@ -192,12 +193,12 @@ impl Saver<'_> {
         ];
         let given = self.options.aux_fields.iter().map(|(name, it)| (name.as_str(), it.as_str()));
         for (name, value) in own.into_iter().chain(given) {
-            output.buffer.push(op::AUX);
+            output.buffer.push(opcodes::AUX);
             output.string(name.as_bytes());
             output.string(value.as_bytes());
         }
         for source in libraries {
-            output.buffer.push(op::LIBRARY);
+            output.buffer.push(functions::LIBRARY);
             output.string(source);
         }
     }
@@ -246,10 +247,10 @@ impl Saver<'_> {
     /// The records before the first key of a database.
     async fn start_of(&self, database: KeyspaceId) -> Result<Vec<u8>, RdbError> {
         let engine = self.store.engine();
-        let mut start = vec![op::DATABASE];
+        let mut start = vec![opcodes::DATABASE];
         push_number(&mut start, database.0.into());
         if engine.capabilities().exact_len {
-            start.push(op::DATABASE_SIZE);
+            start.push(opcodes::DATABASE_SIZE);
             push_number(&mut start, engine.keyspace_len(database).await?.entries);
             // The count of expiries is unknown. Both only size the tables of the reader.
             push_number(&mut start, 0);

@@ -3,25 +3,29 @@
 use std::ops::ControlFlow;
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::file_output::FileOutput;
 use super::opcodes::EXPIRY_MILLIS;
 use super::report::SkipReason;
 use super::save::SaveOptions;
-use crate::collection::{Collection, Deque, Element, End, Kind};
+use crate::collection::sections::{FIELDS, MEMBERS};
+use crate::collection::{Collection, Deque, End, scored};
+use crate::commands::payloads::TOO_LARGE;
+use crate::datatypes::hashes;
+use crate::datatypes::hashes::transfer::LiveFields;
+use crate::datatypes::streams::transfer::{self, Counters, Holder};
+use crate::datatypes::streams::{Delivery, EntryRef, StreamEntry};
 use crate::dump::expiring_fields::FieldWriter;
 use crate::dump::stream::node::Divider;
 use crate::dump::stream::{group, push_counters, push_node, raw_id};
 use crate::dump::type_bytes::{HASH, LIST, MODULE, SET, SORTED_SET, STREAM_3};
 use crate::dump::{Compression, FOOTER_BYTES, push_len, push_string};
-use crate::dump_commands::TOO_LARGE;
-use crate::hashes::transfer::LiveFields;
-use crate::refusal::{Refusal, Result};
-use crate::streams::transfer::{self, Counters, Holder};
-use crate::streams::{Delivery, EntryRef, StreamEntry};
-use crate::types::{self, TypeName};
-use crate::value::Type;
-use crate::{hashes, sets, sorted_sets};
+use crate::extensions::types;
+use crate::layout::element::Element;
+use crate::layout::kind::Kind;
+use crate::layout::type_name::TypeName;
+use crate::layout::value::Type;
 
 /// Appends all that precedes the value of a key. It passes nothing on.
 pub(super) fn begin_key(
@@ -72,17 +76,17 @@ pub(super) async fn write_collection(
         }
         Type::Set => {
             begin_key(output, SET, key, expire_at);
-            push_len(&mut output.buffer, sets::MEMBERS.len(collection));
-            sets::MEMBERS.for_each(collection, &mut |member| output.string(member.key)).await?;
+            push_len(&mut output.buffer, MEMBERS.len(collection));
+            MEMBERS.for_each(collection, &mut |member| output.string(member.key)).await?;
         }
         Type::SortedSet => {
             begin_key(output, SORTED_SET, key, expire_at);
-            push_len(&mut output.buffer, sorted_sets::len(collection));
+            push_len(&mut output.buffer, scored::len(collection));
             let mut write = |member: &[u8], score: f64| {
                 output.string(member);
                 output.buffer.extend_from_slice(&score.to_le_bytes());
             };
-            sorted_sets::for_each(collection, &mut write).await?;
+            scored::for_each(collection, &mut write).await?;
         }
         Type::Stream => {
             begin_key(output, STREAM_3, key, expire_at);
@@ -117,7 +121,7 @@ async fn write_hash(
         }
         (live, _) => {
             begin_key(output, HASH, key, hash.expire_at);
-            push_len(&mut output.buffer, live.map_or(hashes::FIELDS.len(hash), |it| it.len));
+            push_len(&mut output.buffer, live.map_or(FIELDS.len(hash), |it| it.len));
             let mut write = |field: &[u8], value: &[u8], _| {
                 output.string(field);
                 output.string(value);

@@ -6,8 +6,8 @@ use std::thread::JoinHandle;
 
 use ferrokit_engine::{Error, Result, WriteBatch, WriteOptions, block_on};
 
-use crate::commit::Write;
 use crate::store::Store;
+use crate::write_path::Write;
 
 /// The batches that wait or are being written. They bridge the short stalls of either thread.
 const BATCHES_MAX: usize = 16;

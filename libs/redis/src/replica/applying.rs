@@ -11,21 +11,22 @@ use ferrokit_engine::{
     Change, ChangePosition, CommitTicket, Delta, Durability, Error, ErrorKind, KeyspaceId,
     WriteOptions, shrinking,
 };
+use ferrokit_protocol::refusal::{Refusal, Result};
 
 use super::records::{
     POSITION_KEY, is_lineage, is_replicated, is_within_commit, replicated_keyspaces,
 };
-use crate::claims::Claimed;
-use crate::collection::{CollectionId, id_of};
-use crate::db::Tally;
+use crate::concurrency::claims::Claimed;
+use crate::concurrency::key_name::KeyName;
+use crate::db::ownership::head_of;
 use crate::dump::functions::LIBRARIES_KEY;
-use crate::events::ClientId;
-use crate::key_name::KeyName;
-use crate::keyspaces::{ALLOTMENTS_KEY, METADATA, OWNERS, REPLICATION, SPOOL, is_database};
-use crate::overlay::MARKER;
-use crate::records::RECORDS_KEY;
-use crate::refusal::{Refusal, Result};
+use crate::layout::header::CollectionId;
+use crate::layout::keyspaces::{ALLOTMENTS_KEY, METADATA, OWNERS, REPLICATION, SPOOL, is_database};
+use crate::layout::pages::id_of;
+use crate::layout::records::RECORDS_KEY;
+use crate::listeners::events::ClientId;
 use crate::store::Store;
+use crate::write_path::{MARKER, Tally};
 
 /// The most deltas of several batches that become one. Readers of their keys may wait for all.
 const MERGED_DELTAS_MAX: usize = 1024;
@@ -117,27 +118,28 @@ impl Store {
         // A write of pages need not change their head.
         for id in &collections {
             let mut tally = Tally::default();
-            names.extend(self.db(OWNERS, ClientId::default(), &mut tally).head_of(*id).await?);
+            names
+                .extend(head_of(&mut self.db(OWNERS, ClientId::default(), &mut tally), *id).await?);
         }
         let value = &record(Some(next));
         let key = POSITION_KEY;
         let position = Change::Put { keyspace: REPLICATION, key, value, expire_at: None };
         let batch = [deltas, &[Delta::Change(position)]].concat();
 
-        let claim = self.stripes.claim(Claimed::of(names)).await;
+        let claim = self.stripes().claim(Claimed::of(names)).await;
         let keys = || claim.keys().iter().map(|name| (name.keyspace, &*name.key));
-        let _passes = self.followers.admit(keys).await;
-        let latches = self.paging.exclude_readers_of(collections).await;
+        let _passes = self.followers().admit(keys).await;
+        let latches = self.paging().exclude_readers_of(collections).await;
         let names = claim.keys().iter();
         let under_way =
-            self.stripes.write_claimed(names.map(|it| (it.hash, it.keyspace, &*it.key)));
+            self.stripes().write_claimed(names.map(|it| (it.hash, it.keyspace, &*it.key)));
         let options = self.applier_options();
         let shrinks = deltas.iter().all(needs_no_room);
         let ticket = shrinking(shrinks, self.commit_deltas(&batch, &options)).await?;
         drop((under_way, latches));
         self.note_expiries(deltas);
         for name in claim.keys() {
-            self.followers.note_value(name.keyspace, &name.key, None);
+            self.followers().note_value(name.keyspace, &name.key, None);
             self.tell_edited(name.keyspace, &name.key, ClientId::default());
         }
         if deltas.iter().any(|it| it.key() == Some((METADATA, RECORDS_KEY))) {
@@ -152,8 +154,8 @@ impl Store {
         next: ChangePosition,
         record: &PositionRecord<'_>,
     ) -> Result<CommitTicket> {
-        let _all_keys = self.stripes.claim(Claimed::All).await;
-        let _latches = self.paging.exclude_readers_of(collections_in(deltas)).await;
+        let _all_keys = self.stripes().claim(Claimed::All).await;
+        let _latches = self.paging().exclude_readers_of(collections_in(deltas)).await;
         self.store_position(&record(None)).await?;
         self.replace_contents(deltas).await?;
         self.store_position(&record(Some(next))).await
@@ -172,15 +174,15 @@ impl Store {
     pub(super) async fn replacing_contents<T>(&self, writes: impl Future<Output = T>) -> T {
         let databases = (0..self.databases()).map(KeyspaceId);
         for database in databases.clone() {
-            for key in self.stripes.watched_keys(database) {
-                self.stripes.touch(database, &key);
+            for key in self.stripes().watched_keys(database) {
+                self.stripes().touch(database, &key);
             }
         }
-        let under_way = self.stripes.write_all();
-        let swapping = self.swap_seqlock.begin_commit();
+        let under_way = self.stripes().write_all();
+        let swapping = self.swap_seqlock().begin_commit();
         let written = writes.await;
         drop((swapping, under_way));
-        databases.for_each(|database| self.expiry_schedule.forget_round(database));
+        databases.for_each(|database| self.expiry_schedule().forget_round(database));
         self.tell_flushed(None, ClientId::default());
         self.note_changed_records();
         written
@@ -224,8 +226,8 @@ impl Store {
         }
         let allotments = self.allotments().await?;
         clears.extend(Self::allotments_delta(&allotments));
-        let _all_keys = self.stripes.claim(Claimed::All).await;
-        let _latches = self.paging.exclude_all_readers().await;
+        let _all_keys = self.stripes().claim(Claimed::All).await;
+        let _latches = self.paging().exclude_all_readers().await;
         self.forget_contents().await;
         self.replace_contents(&clears).await
     }
@@ -262,10 +264,10 @@ impl Store {
         for delta in deltas {
             match *delta {
                 Delta::Change(Change::Put { keyspace, expire_at: Some(_), .. }) => {
-                    self.expiry_schedule.note_database(keyspace);
+                    self.expiry_schedule().note_database(keyspace);
                 }
                 Delta::Edit(edit) if edit.expire_at.is_some() => {
-                    self.expiry_schedule.note_database(edit.keyspace);
+                    self.expiry_schedule().note_database(edit.keyspace);
                 }
                 _ => {}
             }

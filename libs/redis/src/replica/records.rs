@@ -5,11 +5,11 @@ use ferrokit_engine::{
     shrinking,
 };
 
-use crate::claims::Claimed;
-use crate::key_name::KeyName;
-use crate::keyspaces::{LAST, METADATA, REPLICATION, SCAN_CURSORS, SPOOL};
-use crate::overlay::INTENT_KEY;
+use crate::concurrency::claims::Claimed;
+use crate::concurrency::key_name::KeyName;
+use crate::layout::keyspaces::{LAST, METADATA, REPLICATION, SCAN_CURSORS, SPOOL};
 use crate::store::Store;
+use crate::write_path::INTENT_KEY;
 
 /// The record that a replica writes with each batch of its primary.
 pub const POSITION_KEY: &[u8] = b"position";
@@ -94,17 +94,6 @@ impl Store {
         Err(Error::unsupported("replication", why))
     }
 
-    /// Returns a record about replication. Such records stay in their store.
-    ///
-    /// # Errors
-    /// The engine's errors.
-    pub async fn replication_record(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        if !self.has_keyspace(REPLICATION) {
-            return Ok(None);
-        }
-        self.own_engine().get(REPLICATION, key).await
-    }
-
     /// Writes such records in one batch, at `least` or at the store's durability. `None` deletes.
     ///
     /// # Errors
@@ -143,8 +132,8 @@ impl Store {
     ) -> Result<CommitTicket> {
         // A change of the role claims all keys.
         let name = KeyName::new(METADATA, LineageRecord::Tick.key());
-        let _claim = self.stripes.claim(Claimed::of(vec![name])).await;
-        if self.role.view().is_some() {
+        let _claim = self.stripes().claim(Claimed::of(vec![name])).await;
+        if self.refuses_writes() {
             return Ok(CommitTicket::NONE);
         }
         let mut deltas = Vec::new();

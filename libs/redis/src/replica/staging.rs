@@ -12,20 +12,18 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{
-    Change, Delta, Durability, Entry, Error, ErrorKind, KeyspaceId, KvEngineExt, ReadOptions,
-    Result, SweepCursor, WriteOptions, shrinking,
+    Change, Delta, Durability, Entry, Error, ErrorKind, KeyspaceId, ReadOptions, Result,
+    SweepCursor, shrinking,
 };
 
-use super::Role;
 use super::records::{record_delta, replicated_keyspaces};
-use super::twins::{Twins, twin_of};
-use crate::claims::Claimed;
-use crate::keyspaces::{REPLICATION, SPOOL, TWINS, is_database};
-use crate::overlay::MARKER;
+use super::twins::Twins;
+use crate::concurrency::claims::Claimed;
+use crate::layout::keyspaces::{REPLICATION, SPOOL, TWINS, is_database, twin_of};
 use crate::store::Store;
+use crate::write_path::{EXCHANGE_KEY, MARKER};
 
 const STAGING_KEY: &[u8] = b"staging";
-const EXCHANGE_KEY: &[u8] = b"exchange";
 const OPERATION: &str = "replication";
 const SWEPT_AT_ONCE: usize = 64;
 
@@ -48,8 +46,8 @@ impl Store {
         // Unlogged entries may reach the device before the log does.
         let record = [(STAGING_KEY, Some([].as_slice()))];
         self.committed(self.set_replication_records(&record, Durability::Synced).await?).await?;
-        let mut staged = self.like_this_on(Arc::new(Twins::of(Arc::clone(self.own_engine()))));
-        staged.role = Role { is_replica: true.into(), ..Role::default() };
+        let staged = self.replica_on(Arc::new(Twins::of(Arc::clone(self.own_engine()))));
+
         if let Some(allotments) = Self::allotments_delta(&self.allotments().await?) {
             staged.commit_deltas(&[allotments], &self.applier_options()).await?;
         }
@@ -95,8 +93,8 @@ impl Store {
             }
         }
         batch.push(record_delta(&(EXCHANGE_KEY, Some(&exchanged))));
-        let all_keys = self.stripes.claim(Claimed::All).await;
-        let latches = self.paging.exclude_all_readers().await;
+        let all_keys = self.stripes().claim(Claimed::All).await;
+        let latches = self.paging().exclude_all_readers().await;
         shrinking(true, self.commit_deltas(&batch, &self.applier_options())).await?;
         self.forget_contents().await;
         if let Err(error) = self.replacing_contents(self.finish_exchange()).await {
@@ -106,32 +104,6 @@ impl Store {
         }
         drop((latches, all_keys));
         self.discard_staged().await
-    }
-
-    pub(crate) async fn has_unfinished_exchange(&self) -> Result<bool> {
-        Ok(self.replication_record(EXCHANGE_KEY).await?.is_some())
-    }
-
-    /// Runs the remaining steps of a committed exchange.
-    pub(crate) async fn finish_exchange(&self) -> Result<()> {
-        let Some(exchanged) = self.replication_record(EXCHANGE_KEY).await? else { return Ok(()) };
-        for keyspace in exchanged.into_iter().map(|number| KeyspaceId(number.into())) {
-            let twin = twin_of(keyspace);
-            if self.own_engine().contains(twin, MARKER).await? {
-                self.commit_step(Change::Clear { keyspace }).await?;
-                self.commit_step(Change::Swap { a: keyspace, b: twin }).await?;
-            }
-            self.commit_step(Change::Delete { keyspace, key: MARKER }).await?;
-        }
-        self.commit_step(Change::Delete { keyspace: REPLICATION, key: EXCHANGE_KEY }).await
-    }
-
-    /// These steps free space, so a full device takes them.
-    async fn commit_step(&self, change: Change<'_>) -> Result<()> {
-        let least = self.own_engine().capabilities().strongest_durability.min(Durability::Os);
-        // An engine may otherwise count a marker as removed twice, after a crash.
-        let options = WriteOptions::with_durability(least).reporting_existed();
-        shrinking(true, self.commit_deltas(&[Delta::Change(change)], &options)).await.map(drop)
     }
 
     async fn has_entries(&self, keyspace: KeyspaceId) -> Result<bool> {

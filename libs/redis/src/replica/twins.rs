@@ -6,12 +6,7 @@ use std::sync::Arc;
 
 use ferrokit_engine::*;
 
-use crate::keyspaces::TWINS;
-
-/// The keyspace in which the next contents of `keyspace` gather.
-pub(super) fn twin_of(keyspace: KeyspaceId) -> KeyspaceId {
-    KeyspaceId(TWINS.start + keyspace.0)
-}
+use crate::layout::keyspaces::{TWINS, twin_of};
 
 /// It has what a full sync needs. Closing it leaves the engine open.
 pub(super) struct Twins {

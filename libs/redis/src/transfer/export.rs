@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use ferrokit_engine::deltas::{encode_batch_end, encode_delta};
 use ferrokit_engine::{Change, ChangePosition, Delta, Entry, KeyspaceId, ReadOptions, SweepCursor};
+use ferrokit_protocol::refusal::{Refusal, Result};
 
-use super::reservation::Reservation;
-use super::{DATABASE, PAYLOADS, Selection, VisibleFeed};
-use crate::collection::{CollectionId, Header, PageCursor, id_of};
-use crate::db::Tally;
-use crate::events::ClientId;
-use crate::keyspaces::{METADATA, OWNERS, PAGES};
-use crate::overlay::MARKER;
-use crate::records::{self, RECORDS_KEY, Records};
-use crate::refusal::{Refusal, Result};
+use super::feed::VisibleFeed;
+use super::{DATABASE, PAYLOADS};
+use crate::concurrency::reservation::{Reservation, Selection};
+use crate::layout::header::{CollectionId, Header};
+use crate::layout::keyspaces::{METADATA, OWNERS, PAGES};
+use crate::layout::pages::{PageCursor, id_of};
+use crate::layout::records::{self, RECORDS_KEY, Records};
+use crate::listeners::events::ClientId;
 use crate::store::Store;
+use crate::write_path::{MARKER, Tally};
 
 /// The new owner's log writes so few bytes even during a sync, so its clients do not wait for that.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -99,7 +100,7 @@ impl Export {
 
     /// Keeps the store's own work away from the keys, so that they stop changing.
     pub fn freeze(&mut self, store: &Store) {
-        self.reservation.get_or_insert_with(|| store.reservations.add(&self.selection));
+        self.reservation.get_or_insert_with(|| store.reservations().add(&self.selection));
     }
 
     /// The next chunk, which may be empty.
@@ -275,7 +276,7 @@ impl Round {
             return self.keys.push(key.into());
         }
         let id = Header::pages_of(entry.value);
-        if store.hooks.cover(DATABASE, key) || self.hooked.as_ref().is_some_and(|it| it(key)) {
+        if store.needs_overlay(DATABASE, key) || self.hooked.as_ref().is_some_and(|it| it(key)) {
             self.carriers.extend(id.map(|id| (id, Carrier::Payload(key.into()))));
             return self.hooked_keys.push(key.into());
         }

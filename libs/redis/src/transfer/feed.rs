@@ -2,7 +2,7 @@
 
 use ferrokit_engine::{Changes, Delta, DeltaBatch, DeltaFeed, Durability, Error, Result};
 
-use crate::keyspaces::REPLICATION;
+use crate::layout::keyspaces::REPLICATION;
 use crate::store::Store;
 
 const READ_BYTES: usize = 256 << 10;

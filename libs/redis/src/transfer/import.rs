@@ -1,24 +1,22 @@
 //! [`Import`]: stores the chunks of an export.
 
 use std::collections::HashSet;
-use std::sync::atomic::Ordering;
 
 use ferrokit_engine::deltas::decode_batch;
 use ferrokit_engine::{Change, Delta, Durability, KeyspaceId, UnixMillis, WriteOptions};
+use ferrokit_protocol::refusal::{Refusal, Result};
 
-use super::reservation::Reservation;
-use super::{DATABASE, PAYLOADS, Selection};
-use crate::collection::{CollectionId, HAS_PAGED, Header, id_of};
-use crate::commit::Write;
-use crate::db::Tally;
-use crate::dump_commands::RestoreOptions;
-use crate::events::ClientId;
-use crate::hashes::HAS_FIELD_EXPIRIES;
-use crate::keyspaces::{METADATA, OWNERS, PAGES};
-use crate::paged_strings::{HAS_PAGED_STRINGS, StringHead};
-use crate::records::{self, RECORDS_KEY};
-use crate::refusal::{Refusal, Result};
+use super::{DATABASE, PAYLOADS};
+use crate::commands::payloads::RestoreOptions;
+use crate::concurrency::reservation::{Reservation, Selection};
+use crate::layout::header::{CollectionId, Header};
+use crate::layout::keyspaces::{METADATA, OWNERS, PAGES};
+use crate::layout::paged_strings::{HAS_PAGED_STRINGS, StringHead};
+use crate::layout::pages::{HAS_FIELD_EXPIRIES, HAS_PAGED, id_of};
+use crate::layout::records::{self, RECORDS_KEY};
+use crate::listeners::events::ClientId;
 use crate::store::Store;
+use crate::write_path::{Tally, Write};
 
 const FLUSHED: Refusal = Refusal::text("ERR the database of the new owner was flushed");
 const STRAY: Refusal = Refusal::text("ERR a chunk has an entry that does not belong to the move");
@@ -40,9 +38,9 @@ impl Import {
     /// The store must have none of the selected keys.
     pub fn begin(store: &Store, selection: Selection) -> Self {
         Self {
-            _reservation: store.reservations.add(&selection),
+            _reservation: store.reservations().add(&selection),
             selection,
-            flushes: store.flushes.load(Ordering::SeqCst),
+            flushes: store.flush_count(),
             collections: HashSet::new(),
             marks: Vec::new(),
             takes_records: false,
@@ -91,7 +89,7 @@ impl Import {
                     self.put(store, (keyspace, key), (value, expire_at), tally).await?;
                 }
                 Delta::Change(Change::Delete { keyspace, key }) if self.expects(keyspace, key) => {
-                    if store.hooks.cover(keyspace, key) {
+                    if store.needs_overlay(keyspace, key) {
                         Box::pin(store.remove_moved(&[key.into()], tally)).await?;
                     } else {
                         write(store, Write::delete(keyspace, key), tally).await?;
@@ -109,7 +107,7 @@ impl Import {
     /// # Errors
     /// If the database was flushed since the beginning; the engine's errors.
     pub async fn sync(&self, store: &Store) -> Result<()> {
-        if store.flushes.load(Ordering::SeqCst) != self.flushes {
+        if store.flush_count() != self.flushes {
             return Err(FLUSHED);
         }
         Ok(store.engine().sync(store.engine().capabilities().strongest_durability).await?)
@@ -117,7 +115,7 @@ impl Import {
 
     /// Gives the keys to the store's own work, whether they are complete or not.
     pub fn end(&mut self, store: &Store) {
-        self.collections.drain().for_each(|id| store.paging.reclaimer.note_pages(id));
+        self.collections.drain().for_each(|id| store.reclaimer().note_pages(id));
     }
 
     fn expects(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
@@ -147,7 +145,7 @@ impl Import {
                 let mut db = store.db(DATABASE, ClientId::default(), tally);
                 return Box::pin(db.restore(key, value, &options)).await.map(drop);
             }
-            DATABASE if store.hooks.cover(DATABASE, key) => return Err(UNSEEN),
+            DATABASE if store.needs_overlay(DATABASE, key) => return Err(UNSEEN),
             DATABASE if StringHead::id_in(value).is_some() => {
                 self.mark(store, HAS_PAGED_STRINGS, tally).await?
             }
@@ -182,8 +180,8 @@ async fn write<'a>(store: &'a Store, write: Write<'a>, tally: &mut Tally) -> Res
     };
     tally.join(store.commit(write, &options).await?.ticket);
     if let Some((keyspace, key)) = changed {
-        store.followers.note(keyspace, key);
-        store.followers.note_value(keyspace, key, None);
+        store.followers().note(keyspace, key);
+        store.followers().note_value(keyspace, key, None);
     }
     Ok(())
 }

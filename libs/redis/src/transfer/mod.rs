@@ -12,23 +12,20 @@
 mod export;
 mod feed;
 mod import;
-mod reservation;
-
-use std::sync::Arc;
 
 use ferrokit_engine::{
     Change, CommitTicket, Delta, Durability, KeyspaceId, KvEngineExt, WriteOptions, shrinking,
 };
+use ferrokit_protocol::refusal::Result;
 
 pub use self::export::{Export, StillExport, Unread, records_chunk};
 pub use self::feed::VisibleFeed;
 pub use self::import::Import;
-pub(crate) use self::reservation::Reservations;
-use crate::db::Tally;
-use crate::events::ClientId;
-use crate::keyspaces::{SHARD, SPOOL};
-use crate::refusal::Result;
+pub use crate::concurrency::reservation::Selection;
+use crate::layout::keyspaces::{SHARD, SPOOL};
+use crate::listeners::events::ClientId;
 use crate::store::Store;
+use crate::write_path::Tally;
 
 const DATABASE: KeyspaceId = KeyspaceId::DEFAULT;
 /// In a chunk, a put to this keyspace has a payload of DUMP.
@@ -36,13 +33,10 @@ const PAYLOADS: KeyspaceId = SPOOL;
 const SHARD_KEY: &[u8] = b"slots";
 const TERM_KEY: &[u8] = b"term";
 
-/// Says which keys move.
-pub type Selection = Arc<dyn Fn(&[u8]) -> bool + Send + Sync>;
-
 impl Store {
     /// Whether a hook covers this key of database 0.
     pub fn is_hooked(&self, key: &[u8]) -> bool {
-        self.hooks.cover(DATABASE, key)
+        self.needs_overlay(DATABASE, key)
     }
 
     /// Removes keys of database 0 that another store has got. No keyspace event tells of that.

@@ -342,3 +342,47 @@ fn a_hook_is_refused_where_it_could_not_keep_its_entries() {
         assert_eq!(refusal(Case::open(url, SimMachine::new(1))), ErrorKind::Unsupported, "{url}");
     }
 }
+
+/// Covers the key `covered`, and records its calls.
+struct Recorder(Arc<Mutex<Vec<&'static str>>>);
+
+impl CommitHook for Recorder {
+    fn name(&self) -> &str {
+        "recorder"
+    }
+
+    fn covers(&self, _: KeyspaceId, key: &[u8]) -> bool {
+        self.0.lock().unwrap().push("covers");
+        key == b"covered"
+    }
+
+    async fn prepare(&self, _: &mut Commit<'_>, _: &mut HookWrites) -> Result<()> {
+        self.0.lock().unwrap().push("prepare");
+        Ok(())
+    }
+}
+
+/// Such a store has no list of hooks, so a write that looked at it would panic.
+#[test]
+fn no_write_looks_for_hooks_in_a_store_without_any() {
+    let mut case = Case::open("memory:", SimMachine::new(1));
+    case.store = case.store.with_paged_strings();
+    case.store.register_type(Tagged).unwrap();
+    for number in 0..STEPS {
+        case.run(async |db| step(db, number).await).unwrap();
+    }
+}
+
+#[test]
+fn a_write_of_another_key_asks_the_hook_once_and_takes_no_overlay() {
+    let calls = Arc::default();
+    let mut case = Case::open("memory:", SimMachine::new(1));
+    case.host.wait(case.store.register_hook(Recorder(Arc::clone(&calls)))).unwrap();
+    let take_calls = || std::mem::take(&mut *calls.lock().unwrap());
+    case.run(async |db| db.set(b"string", b"1", None).await).unwrap();
+    assert_eq!(take_calls(), ["covers"]);
+    case.run(async |db| db.list_push(b"list", End::Back, &[b"a", b"b"], false).await).unwrap();
+    assert_eq!(take_calls(), ["covers"]);
+    case.run(async |db| db.set(b"covered", b"1", None).await).unwrap();
+    assert_eq!(take_calls().last(), Some(&"prepare"));
+}

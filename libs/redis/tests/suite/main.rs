@@ -9,6 +9,7 @@ mod hooks;
 mod listing;
 mod locks;
 mod parts;
+mod rooms;
 mod store;
 mod strings_as_structures;
 mod transactions;

@@ -1,8 +1,8 @@
 //! The sources keep to one write path.
 
-#![expect(clippy::unwrap_used, reason = "a test")]
+use std::path::Path;
 
-use std::path::{Path, PathBuf};
+use crate::rooms::sources;
 
 /// Only the engine has methods of these names.
 const UNIQUE_CALLS: [&str; 5] =
@@ -10,20 +10,8 @@ const UNIQUE_CALLS: [&str; 5] =
 /// Batches, tables and views have methods of these names too.
 const COMMON_METHODS: [&str; 5] = ["put", "delete", "update", "edit", "write"];
 
-fn sources(directory: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            sources(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push(path);
-        }
-    }
-}
-
-fn writes_to_engine(source: &str) -> bool {
-    let code = source.lines().filter(|line| !line.trim_start().starts_with("//"));
-    let code: String = code.flat_map(str::split_whitespace).collect();
+fn writes_to_engine(code: &str) -> bool {
+    let code: String = code.split_whitespace().collect();
     let calls = |method: &&str| {
         ["engine.", "engine().", "KvEngine::"]
             .iter()
@@ -34,11 +22,21 @@ fn writes_to_engine(source: &str) -> bool {
 
 #[test]
 fn only_the_commit_function_writes_to_the_engine() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut writers = Vec::new();
-    sources(&root, &mut writers);
+    let writers = sources().into_iter().filter(|source| writes_to_engine(&source.code));
+    let mut writers: Vec<_> = writers.map(|source| source.path).collect();
     // It is an engine itself, and passes its calls on.
-    writers.retain(|path| !path.ends_with("replica/twins.rs"));
-    writers.retain(|path| writes_to_engine(&std::fs::read_to_string(path).unwrap()));
-    assert_eq!(writers, [root.join("commit/mod.rs")]);
+    writers.retain(|path| path != Path::new("replica/twins.rs"));
+    assert_eq!(writers, [Path::new("write_path/write.rs")]);
+}
+
+/// So a change of the write path need not touch any data type.
+#[test]
+fn no_data_type_locks_or_commits_by_itself() {
+    for source in sources() {
+        if source.path.starts_with("datatypes") || source.path.starts_with("extensions/types") {
+            for step in ["Write::", ".stripes()", "needs_overlay"] {
+                assert!(!source.code.contains(step), "{:?} uses {step}", source.path);
+            }
+        }
+    }
 }

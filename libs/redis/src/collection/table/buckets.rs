@@ -1,13 +1,14 @@
 //! Linear hashing: which bucket has a key, and how buckets are split and merged.
 
+use ferrokit_protocol::refusal::Result;
+
 use super::{Table, outside};
 use crate::collection::Collection;
-use crate::collection::draft::{Change, Place};
-use crate::collection::element::{element_at, elements};
-use crate::collection::header::Section;
-use crate::collection::pages::{PageKind, PageNumber};
-use crate::db::Boxed;
-use crate::refusal::Result;
+use crate::concurrency::Boxed;
+use crate::drafts::{Change, Place};
+use crate::layout::element::{element_at, elements};
+use crate::layout::header::Section;
+use crate::layout::pages::{PageKind, PageNumber};
 
 /// The most bytes of a bucket on average. Each command copies and searches a bucket, and the engine
 /// spends about 50 bytes on it.
@@ -25,7 +26,7 @@ fn hash_with(key: &[u8], seed: u64) -> u32 {
 
 /// Returns the bucket of a key, in a table of so many.
 #[inline]
-pub(in crate::collection) fn page_of(key: &[u8], seed: u64, buckets: u32) -> PageNumber {
+pub(crate) fn page_of(key: &[u8], seed: u64, buckets: u32) -> PageNumber {
     page(bucket_of(hash_with(key, seed), buckets))
 }
 

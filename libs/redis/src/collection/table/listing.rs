@@ -3,13 +3,15 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
+use ferrokit_protocol::refusal::Result;
+
+use super::Table;
 use super::buckets::{bucket_of, mask_of};
-use super::{Table, resolve};
+use super::outside::resolve;
 use crate::collection::Collection;
-use crate::collection::draft::Place;
-use crate::collection::element::{Element, element_at, elements, len_of_first};
-use crate::collection::pages::{PageKind, PageNumber};
-use crate::refusal::Result;
+use crate::drafts::Place;
+use crate::layout::element::{Element, element_at, elements, len_of_first};
+use crate::layout::pages::{PageKind, PageNumber};
 
 /// A table that is not empty has an element in a random bucket about one time in five, or more.
 const RANDOM_TRIES_MAX: usize = 1000;

@@ -11,14 +11,15 @@ mod outside;
 
 use std::ops::Range;
 
-pub(super) use self::buckets::page_of;
+use ferrokit_protocol::refusal::Result;
+
+pub(crate) use self::buckets::page_of;
 pub(crate) use self::listing::LongValues;
 use self::outside::{Reference, resolve};
 use super::Collection;
-use super::draft::Place;
-use super::element::{Element, element_at, elements, find_key};
-use super::header::{Encoding, Section};
-use crate::refusal::Result;
+use crate::drafts::Place;
+use crate::layout::element::{Element, element_at, elements, find_key};
+use crate::layout::header::{Encoding, Section};
 
 /// A table of the [large](Encoding::Large) encoding leaves the head beyond these.
 const HEAD_BYTES_MAX: usize = 8 << 10;

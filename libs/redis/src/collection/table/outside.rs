@@ -8,14 +8,14 @@
 //! reference = node (4) page_len (4) [key_len (4) key_hash (4)]        little-endian
 //! ```
 
+use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::buckets;
 use crate::collection::Collection;
-use crate::collection::draft::Place;
-use crate::collection::element::{Element, Encoded, element_at, elements};
-use crate::collection::pages::{PageKind, PageNumber};
-use crate::refusal::Result;
+use crate::drafts::Place;
+use crate::layout::element::{Element, Encoded, element_at, elements};
+use crate::layout::pages::{PageKind, PageNumber};
 
 const VALUE_BYTES_MAX: usize = 512;
 pub(super) const KEY_BYTES_MAX: usize = 2048;

@@ -2,14 +2,17 @@
 
 use std::ops::Range;
 
+use ferrokit_protocol::refusal::Result;
+
 use super::Tree;
 use super::descent::{Child, Leaf, Link};
 use super::long_leaf::ROOT_BYTES_MAX;
-use crate::collection::draft::Place;
-use crate::collection::element::{Element, elements};
-use crate::collection::{Collection, End};
-use crate::refusal::Result;
-use crate::value::Type;
+use crate::collection::Collection;
+use crate::collection::deque::End;
+use crate::concurrency::Boxed;
+use crate::drafts::Place;
+use crate::layout::element::{Element, elements};
+use crate::layout::value::Type;
 
 /// The limits of a node, unless it has too few elements to be split. A command copies and searches
 /// each node on its way, so nodes are smaller than a disk would like.
@@ -70,36 +73,39 @@ struct Piece {
 impl Tree {
     /// Replaces bytes of a leaf that has no room for them. The counts are already changed. `end` is
     /// the end of the tree at which this happens, if any.
-    pub(super) async fn overflow(
+    pub(super) fn overflow<'a>(
         self,
-        collection: &mut Collection<'_>,
-        leaf: &mut Leaf,
+        collection: &'a mut Collection<'_>,
+        leaf: &'a mut Leaf,
         range: Range<usize>,
-        encoded: &[u8],
+        encoded: &'a [u8],
         end: Option<End>,
-    ) -> Result<()> {
-        let first_key = elements(encoded).next().map_or(&[][..], |(_, first)| first.key);
-        let last = elements(collection.draft.bytes(leaf.place)).last();
-        let last_key = last.map_or(&[][..], |(_, last)| last.key);
-        // Only a list gets a new first leaf: the link of the old one has no key to be found by.
-        let end = end.filter(|end| range.is_empty() && (*end == End::Back || last_key.is_empty()));
-        let least_key = separator(last_key, first_key);
-        if let Some(end) = end
-            && let Some(mut link) = leaf.path.pop()
-        {
-            // A tree that grows at an end leaves full leaves behind, and logs no element twice.
-            let child = Child {
-                node: collection.allocate(encoded).await?,
-                count: elements(encoded).count(),
-            };
-            link.set_count(collection, link.child.count - child.count);
-            let at = if end == End::Front { link.range.start } else { link.range.end };
-            collection.draft.splice(link.parent, at..at, &child.encode(least_key));
-            return self.split_upwards(collection, leaf, link.parent, Level::Inner).await;
-        }
-        let place = leaf.place;
-        collection.draft.splice(place, range, encoded);
-        self.split_upwards(collection, leaf, place, Level::Leaf).await
+    ) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let first_key = elements(encoded).next().map_or(&[][..], |(_, first)| first.key);
+            let last = elements(collection.draft.bytes(leaf.place)).last();
+            let last_key = last.map_or(&[][..], |(_, last)| last.key);
+            // Only a list gets a new first leaf: the link of the old one has no key to be found by.
+            let end =
+                end.filter(|end| range.is_empty() && (*end == End::Back || last_key.is_empty()));
+            let least_key = separator(last_key, first_key);
+            if let Some(end) = end
+                && let Some(mut link) = leaf.path.pop()
+            {
+                // A tree that grows at an end leaves full leaves behind, and logs no element twice.
+                let child = Child {
+                    node: collection.allocate(encoded).await?,
+                    count: elements(encoded).count(),
+                };
+                link.set_count(collection, link.child.count - child.count);
+                let at = if end == End::Front { link.range.start } else { link.range.end };
+                collection.draft.splice(link.parent, at..at, &child.encode(least_key));
+                return self.split_upwards(collection, leaf, link.parent, Level::Inner).await;
+            }
+            let place = leaf.place;
+            collection.draft.splice(place, range, encoded);
+            self.split_upwards(collection, leaf, place, Level::Leaf).await
+        })
     }
 
     /// Splits the node at the end of a path if it is too long, and then the nodes above it.
@@ -133,25 +139,27 @@ impl Tree {
     }
 
     /// Removes an empty node or merges a small one, and does the same for the nodes above it.
-    pub(super) async fn underflow(
+    pub(super) fn underflow<'a>(
         self,
-        collection: &mut Collection<'_>,
-        leaf: &mut Leaf,
+        collection: &'a mut Collection<'_>,
+        leaf: &'a mut Leaf,
         mut level: Level,
-    ) -> Result<()> {
-        let mut place = leaf.place;
-        while let Some(link) = leaf.path.pop() {
-            let len = collection.draft.bytes(place).len();
-            if len == 0 {
-                collection.free(link.child.node);
-                collection.draft.splice(link.parent, link.range, &[]);
-            } else if Capacity::of(collection, level).is_underfull(len, 0) {
-                merge(collection, &link, level).await?;
+    ) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let mut place = leaf.place;
+            while let Some(link) = leaf.path.pop() {
+                let len = collection.draft.bytes(place).len();
+                if len == 0 {
+                    collection.free(link.child.node);
+                    collection.draft.splice(link.parent, link.range, &[]);
+                } else if Capacity::of(collection, level).is_underfull(len, 0) {
+                    merge(collection, &link, level).await?;
+                }
+                place = link.parent;
+                level = Level::Inner;
             }
-            place = link.parent;
-            level = Level::Inner;
-        }
-        self.lower_root(collection).await
+            self.lower_root(collection).await
+        })
     }
 
     /// Replaces a root of one child by that child, if it will not have to be split again soon.

@@ -3,15 +3,15 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::Tree;
 use crate::collection::Collection;
-use crate::collection::draft::Place;
-use crate::collection::element::{Element, Encoded, element_at, elements, len_of_first};
-use crate::collection::pages::{PageKind, PageNumber};
-use crate::refusal::Result;
-use crate::value::Type;
+use crate::drafts::Place;
+use crate::layout::element::{Element, Encoded, element_at, elements, len_of_first};
+use crate::layout::pages::{PageKind, PageNumber};
+use crate::layout::value::Type;
 
 /// What a descent looks for. The rank behind the last element leads to the last leaf.
 #[derive(Clone, Copy)]
@@ -54,12 +54,12 @@ impl Child {
 }
 
 /// Returns the children of an inner node. `None` if it is damaged.
-pub(in crate::collection) fn children(bytes: &[u8]) -> Option<Vec<u32>> {
+pub(crate) fn children(bytes: &[u8]) -> Option<Vec<u32>> {
     elements(bytes).map(|(_, link)| Some(Child::of(link)?.node)).collect()
 }
 
 /// Replaces the number of each child of an inner node. `None` if it is damaged.
-pub(in crate::collection) fn replace_children(
+pub(crate) fn replace_children(
     bytes: &mut [u8],
     mut replace: impl FnMut(u32) -> u32,
 ) -> Option<()> {

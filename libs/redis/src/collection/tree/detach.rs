@@ -2,12 +2,14 @@
 
 use std::ops::Range;
 
-use super::balance::Level;
+use ferrokit_protocol::refusal::Result;
+
+use super::Tree;
+use super::balance::{Level, NODE_BYTES_MAX};
 use super::descent::{Child, Leaf, Seek};
-use super::{NODE_BYTES_MAX, Tree};
 use crate::collection::Collection;
-use crate::collection::element::elements;
-use crate::refusal::Result;
+use crate::concurrency::Boxed;
+use crate::layout::element::elements;
 
 /// A range is removed element by element, unless it has more elements and bytes than these.
 const REMOVED_ELEMENTS_MAX: usize = 16;
@@ -29,26 +31,28 @@ impl Tree {
             && ranks.len() > REMOVED_ELEMENTS_MAX
             && ranks.len().saturating_mul(section.weight / section.count.max(1))
                 > REMOVED_BYTES_MAX;
-        if is_large { Box::pin(self.detach_all(collection, ranks)).await } else { Ok(ranks) }
+        if is_large { self.detach_all(collection, ranks).await } else { Ok(ranks) }
     }
 
-    async fn detach_all(
+    fn detach_all<'a>(
         self,
-        collection: &mut Collection<'_>,
+        collection: &'a mut Collection<'_>,
         mut ranks: Range<usize>,
-    ) -> Result<Range<usize>> {
-        let mut next = ranks.start;
-        while next < ranks.end && self.section(collection).shape > 0 {
-            let mut leaf = self.find_leaf(collection, Seek::Rank(next)).await?;
-            if leaf.first_rank < next {
-                next = leaf.first_rank + leaf.count;
-            } else if leaf.count <= ranks.end - next {
-                ranks.end -= self.detach_from(collection, &mut leaf, ranks.end - next).await?;
-            } else {
-                break;
+    ) -> Boxed<'a, Range<usize>> {
+        Box::pin(async move {
+            let mut next = ranks.start;
+            while next < ranks.end && self.section(collection).shape > 0 {
+                let mut leaf = self.find_leaf(collection, Seek::Rank(next)).await?;
+                if leaf.first_rank < next {
+                    next = leaf.first_rank + leaf.count;
+                } else if leaf.count <= ranks.end - next {
+                    ranks.end -= self.detach_from(collection, &mut leaf, ranks.end - next).await?;
+                } else {
+                    break;
+                }
             }
-        }
-        Ok(ranks)
+            Ok(ranks)
+        })
     }
 
     /// Detaches the highest subtree that begins with a leaf, and the siblings behind it, as far as

@@ -5,14 +5,17 @@
 
 use std::cmp::Ordering;
 
-use super::balance::{Level, separator};
+use ferrokit_protocol::refusal::Result;
+
+use super::Tree;
+use super::balance::{Level, NODE_BYTES_MAX, separator};
 use super::descent::{Child, Leaf, Seek};
-use super::{NODE_BYTES_MAX, Tree};
-use crate::collection::draft::Change;
-use crate::collection::element::{Element, element_at, elements, start_of_element};
+use crate::collection::Collection;
+use crate::collection::deque::End;
 use crate::collection::pages::Start;
-use crate::collection::{Collection, End};
-use crate::refusal::Result;
+use crate::concurrency::Boxed;
+use crate::drafts::Change;
+use crate::layout::element::{Element, element_at, elements, start_of_element};
 
 /// A leaf is read whole up to this length.
 const READ_BYTES_MAX: usize = 2 * NODE_BYTES_MAX;
@@ -60,51 +63,55 @@ impl Tree {
         Ok((leaf, None))
     }
 
-    pub(super) async fn remove_long(
+    pub(super) fn remove_long<'a>(
         self,
-        collection: &mut Collection<'_>,
-        leaf: &mut Leaf,
-        long: &LongLeaf,
-    ) -> Result<()> {
-        let page = leaf.path.last().ok_or_else(|| collection.damaged())?.child.page();
-        let section = &mut collection.draft.header.sections[self.0];
-        section.count = section.count.saturating_sub(1);
-        section.weight = section.weight.saturating_sub(long.0.page_len);
-        leaf.count_in(collection, -1);
-        leaf.place = collection.draft.set_page(page, &[], Change::Replaced);
-        self.underflow(collection, leaf, Level::Leaf).await
+        collection: &'a mut Collection<'_>,
+        leaf: &'a mut Leaf,
+        long: &'a LongLeaf,
+    ) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let page = leaf.path.last().ok_or_else(|| collection.damaged())?.child.page();
+            let section = &mut collection.draft.header.sections[self.0];
+            section.count = section.count.saturating_sub(1);
+            section.weight = section.weight.saturating_sub(long.0.page_len);
+            leaf.count_in(collection, -1);
+            leaf.place = collection.draft.set_page(page, &[], Change::Replaced);
+            self.underflow(collection, leaf, Level::Leaf).await
+        })
     }
 
     /// Puts encoded elements into a new leaf at one side of a long one.
-    pub(super) async fn insert_beside(
+    pub(super) fn insert_beside<'a>(
         self,
-        collection: &mut Collection<'_>,
-        leaf: &mut Leaf,
-        long: &LongLeaf,
+        collection: &'a mut Collection<'_>,
+        leaf: &'a mut Leaf,
+        long: &'a LongLeaf,
         side: End,
-        encoded: &[u8],
-    ) -> Result<()> {
-        let link = leaf.path.pop().ok_or_else(|| collection.damaged())?;
-        let count = elements(encoded).count();
-        let new = Child { node: collection.allocate(encoded).await?, count };
-        let section = &mut collection.draft.header.sections[self.0];
-        section.count += count;
-        section.weight += encoded.len();
-        leaf.count_in(collection, count.cast_signed());
-        let mut keys = elements(encoded).map(|(_, element)| element.key);
-        let long_key = long.element().key;
-        if side == End::Back {
-            let least_key = just_above(long_key, keys.next().unwrap_or_default());
-            let end = link.range.end;
-            collection.draft.splice(link.parent, end..end, &new.encode(&least_key));
-        } else {
-            let old = element_at(collection.draft.bytes(link.parent), link.range.start);
-            let mut links = new.encode(old.map_or(&[][..], |(_, old)| old.key));
-            let least_key = separator(keys.last().unwrap_or_default(), long_key);
-            links.extend_from_slice(&link.child.encode(least_key));
-            collection.draft.splice(link.parent, link.range, &links);
-        }
-        self.split_upwards(collection, leaf, link.parent, Level::Inner).await
+        encoded: &'a [u8],
+    ) -> Boxed<'a, ()> {
+        Box::pin(async move {
+            let link = leaf.path.pop().ok_or_else(|| collection.damaged())?;
+            let count = elements(encoded).count();
+            let new = Child { node: collection.allocate(encoded).await?, count };
+            let section = &mut collection.draft.header.sections[self.0];
+            section.count += count;
+            section.weight += encoded.len();
+            leaf.count_in(collection, count.cast_signed());
+            let mut keys = elements(encoded).map(|(_, element)| element.key);
+            let long_key = long.element().key;
+            if side == End::Back {
+                let least_key = just_above(long_key, keys.next().unwrap_or_default());
+                let end = link.range.end;
+                collection.draft.splice(link.parent, end..end, &new.encode(&least_key));
+            } else {
+                let old = element_at(collection.draft.bytes(link.parent), link.range.start);
+                let mut links = new.encode(old.map_or(&[][..], |(_, old)| old.key));
+                let least_key = separator(keys.last().unwrap_or_default(), long_key);
+                links.extend_from_slice(&link.child.encode(least_key));
+                collection.draft.splice(link.parent, link.range, &links);
+            }
+            self.split_upwards(collection, leaf, link.parent, Level::Inner).await
+        })
     }
 }
 

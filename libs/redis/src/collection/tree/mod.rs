@@ -11,18 +11,18 @@ mod long_leaf;
 
 use std::ops::{ControlFlow, Range};
 
+use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use self::balance::Level;
-pub(super) use self::balance::{Capacity, NODE_BYTES_MAX};
+pub(crate) use self::balance::{Capacity, NODE_BYTES_MAX};
 use self::descent::{Leaf, Seek};
-pub(super) use self::descent::{children, replace_children};
+pub(crate) use self::descent::{children, replace_children};
 use self::long_leaf::ROOT_BYTES_MAX;
 use super::Collection;
 use super::deque::End;
-use super::element::{Element, element_at, elements};
-use super::header::Section;
-use crate::refusal::Result;
+use crate::layout::element::{Element, element_at, elements};
+use crate::layout::header::Section;
 
 /// Receives elements, and can end the visit.
 pub(super) type Visit<'a> = dyn FnMut(Element<'_>) -> ControlFlow<()> + Send + 'a;
@@ -138,7 +138,7 @@ impl Tree {
             let order = long.compare(key);
             if order.is_ne() {
                 let side = if order.is_lt() { End::Back } else { End::Front };
-                Box::pin(self.insert_beside(collection, &mut leaf, &long, side, &encoded)).await?;
+                self.insert_beside(collection, &mut leaf, &long, side, &encoded).await?;
                 return Ok(true);
             }
             leaf = Box::pin(self.descend(collection, Seek::Key(key))).await?;
@@ -155,7 +155,7 @@ impl Tree {
         if let Some(long) = long {
             let is_found = long.compare(key).is_eq();
             if is_found {
-                Box::pin(self.remove_long(collection, &mut leaf, &long)).await?;
+                self.remove_long(collection, &mut leaf, &long).await?;
             }
             return Ok(is_found);
         }
@@ -190,7 +190,7 @@ impl Tree {
                 self.descend_to_start(collection, Seek::Rank(ranks.start), 0).await?;
             let part = leaf.indexes(&ranks);
             if let Some(long) = long {
-                Box::pin(self.remove_long(collection, &mut leaf, &long)).await?;
+                self.remove_long(collection, &mut leaf, &long).await?;
             } else {
                 let range = leaf.bytes_of(collection, part.clone());
                 self.splice(collection, &mut leaf, range, &[], -part.len().cast_signed()).await?;
@@ -203,7 +203,7 @@ impl Tree {
     }
 
     /// Inserts `count` encoded elements before a rank. Elements with keys can only be appended.
-    pub(super) async fn insert(
+    pub(crate) async fn insert(
         self,
         collection: &mut Collection<'_>,
         rank: usize,
@@ -218,7 +218,7 @@ impl Tree {
         }
         if let Some(long) = long {
             let side = if rank > leaf.first_rank { End::Back } else { End::Front };
-            return Box::pin(self.insert_beside(collection, &mut leaf, &long, side, encoded)).await;
+            return self.insert_beside(collection, &mut leaf, &long, side, encoded).await;
         }
         let range = leaf.bytes_of(collection, leaf.indexes(&(rank..rank)));
         self.splice(collection, &mut leaf, range, encoded, count.cast_signed()).await
@@ -249,13 +249,13 @@ impl Tree {
         let capacity = if is_root { Capacity::FULL } else { Capacity::of(collection, Level::Leaf) };
         let lacks_room = capacity.is_exceeded(len, leaf.count) || is_root && len > ROOT_BYTES_MAX;
         if !encoded.is_empty() && lacks_room && collection.store().may_page() {
-            return Box::pin(self.overflow(collection, leaf, range, encoded, end)).await;
+            return self.overflow(collection, leaf, range, encoded, end).await;
         }
         collection.draft.splice(leaf.place, range, encoded);
         // A leaf at an end is likely to be emptied soon, so merging it would be wasted.
         let is_underfull = len == 0 || end.is_none() && capacity.is_underfull(len, leaf.count);
         if added < 0 && is_underfull && !is_root {
-            Box::pin(self.underflow(collection, leaf, Level::Leaf)).await?;
+            self.underflow(collection, leaf, Level::Leaf).await?;
         }
         Ok(())
     }

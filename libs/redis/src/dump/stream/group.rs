@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 
 use super::{Revision, push_id, raw_id, take_id, take_raw_id};
+use crate::datatypes::streams::transfer::Counters;
+use crate::datatypes::streams::{ConsumerContents, Delivery, GroupContents};
 use crate::dump::budget::Budget;
-use crate::dump::{Compression, DumpError, Input, Source};
-use crate::dump::{push_len, push_number, push_string, require};
-use crate::streams::transfer::Counters;
-use crate::streams::{ConsumerContents, Delivery, GroupContents, StreamId};
+use crate::dump::source::Source;
+use crate::dump::{Compression, DumpError, Input, push_len, push_number, push_string, require};
+use crate::layout::stream_id::StreamId;
 
 /// Stands for a counter that is unknown, or a time that is not set.
 const ABSENT: u64 = u64::MAX;

@@ -6,11 +6,14 @@ pub(crate) mod group;
 pub(crate) mod node;
 
 use super::budget::Budget;
+use super::source::Source;
 use super::type_bytes::{STREAM_1, STREAM_2, STREAM_3, redis};
-use super::{Compression, Dialect, DumpError, Input, Source};
-use super::{packed, push_len, push_number, push_string, require};
-use crate::streams::transfer::Counters;
-use crate::streams::{StreamContents, StreamEntry, StreamId};
+use super::{
+    Compression, Dialect, DumpError, Input, packed, push_len, push_number, push_string, require,
+};
+use crate::datatypes::streams::transfer::Counters;
+use crate::datatypes::streams::{StreamContents, StreamEntry};
+use crate::layout::stream_id::StreamId;
 
 const RAW_ID_BYTES: usize = 16;
 

@@ -7,11 +7,12 @@
 //! | fields with the shared names | the values |
 //! | other fields | their count; names and values in turn |
 
+use crate::datatypes::streams::StreamEntry;
 use crate::dump::budget::Budget;
 use crate::dump::listpack::{ListpackReader, ListpackWriter};
 use crate::dump::packed::Item;
 use crate::dump::{DumpError, require};
-use crate::streams::{StreamEntry, StreamId};
+use crate::layout::stream_id::StreamId;
 
 const DELETED: i64 = 1;
 const SHARES_NAMES: i64 = 2;

@@ -1,9 +1,12 @@
 //! Tests of the payloads of collections: recorded ones, mutations of those, and bombs.
 
-use super::{BYTES_MAX, FOOTER_BYTES, bytes};
+use super::{BYTES_MAX, bytes};
+use crate::datatypes::streams::{StreamContents, StreamEntry};
+use crate::dump::contents::Contents;
 use crate::dump::listpack::ListpackWriter;
-use crate::dump::{Compression, Contents, DumpError, finish, push_len, push_string, read, write};
-use crate::streams::{StreamContents, StreamEntry, StreamId};
+use crate::dump::values::{read, write};
+use crate::dump::{Compression, DumpError, FOOTER_BYTES, finish, push_len, push_string};
+use crate::layout::stream_id::StreamId;
 
 /// The name, the payload and the description of each line of `vectors.txt`.
 fn vectors() -> impl Iterator<Item = (&'static str, Vec<u8>, &'static str)> {

@@ -4,7 +4,9 @@ mod collections;
 
 use proptest::prelude::*;
 
-use super::*;
+use super::type_bytes::STRING;
+use super::{DumpError, FOOTER_BYTES, VERSION, read_string, write_string};
+use crate::algorithms::crc64::crc64;
 
 const BYTES_MAX: usize = 512 << 20;
 

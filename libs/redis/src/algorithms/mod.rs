@@ -1,0 +1,8 @@
+//! Pure functions of bytes: bits, HyperLogLog, patterns, decimals and checksums.
+
+pub mod bits;
+pub(crate) mod crc64;
+pub mod decimal;
+pub mod glob;
+pub mod hyperloglog;
+pub mod lcs;

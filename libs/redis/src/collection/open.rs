@@ -1,0 +1,172 @@
+//! Opens the value of a key as a [`Collection`].
+
+use ferrokit_engine::{Entry, Parts};
+use ferrokit_protocol::refusal::{Refusal, RefusalKind, Result, unless_damaged};
+
+use super::Collection;
+use super::pages::damaged;
+use crate::db::Db;
+use crate::drafts::Sharing;
+use crate::layout::header::Header;
+use crate::layout::kind::Kind;
+use crate::layout::value::{Type, Value};
+use crate::listeners::events::{EventClass, Interest};
+
+const UNKNOWN_TYPE: Refusal = Refusal::text("ERR a later version has written this type of value");
+
+/// A value of any type, as of one moment.
+#[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
+pub(crate) enum Peeked<'c> {
+    String(Vec<u8>),
+    Collection(Collection<'c>),
+}
+
+impl Db<'_> {
+    /// Whether a write whose event has this class may do without a claim.
+    #[inline]
+    pub(crate) fn may_edit_head(&self, class: EventClass) -> bool {
+        // Only a claim sends the events of several writers in the order of their writes.
+        let has_event = self.store.interest().includes(Interest::in_events(class));
+        !has_event && self.overlay.is_none() && !matches!(self.sharing, Sharing::Combined(_))
+    }
+
+    /// Opens a collection for reading, as of one moment. Counts a hit or a miss.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub(crate) async fn read_collection<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: impl Into<Kind>,
+    ) -> Result<Collection<'c>> {
+        let (mut collection, read) = match self.split_sharing() {
+            (db, Sharing::Read(kept)) => Collection::read_again(db, key, kind.into(), kept).await,
+            (db, _) => {
+                let mut collection = Collection::new(db, key, kind.into());
+                let read = collection.read_head_latched().await;
+                (collection, read)
+            }
+        };
+        collection.db.looked_up(key, collection.exists);
+        read.map(|()| collection)
+    }
+
+    /// Copies a string, or opens a collection of any kind for reading. `None` if the key is absent.
+    /// Does not count as an access, a hit or a miss.
+    ///
+    /// # Errors
+    /// A type that this version does not know; the engine's errors.
+    pub(crate) async fn peek_any<'c>(&'c mut self, key: &'c [u8]) -> Result<Option<Peeked<'c>>> {
+        let mut collection = Collection::new(self.at(self.keyspace), key, Type::String.into());
+        collection.db.set_touching(false);
+        loop {
+            let mut kind = None;
+            let mut string = None;
+            let mut visit = |entry: Entry<'_>| {
+                kind = Kind::split(entry.value).map(|(kind, _)| kind);
+                string = Value::decode(entry.value).as_string().map(<[u8]>::to_vec);
+            };
+            if !collection.db.peek(key, &mut visit).await? || string.is_some() {
+                return Ok(string.map(Peeked::String));
+            }
+            collection.kind = kind.ok_or(UNKNOWN_TYPE)?;
+            match collection.read_head_latched().await {
+                Ok(()) => return Ok(collection.exists.then_some(Peeked::Collection(collection))),
+                // Another client has replaced the value since its type was read.
+                Err(refusal) if refusal.kind() == RefusalKind::WrongType => collection.latch = None,
+                Err(refusal) => return Err(refusal),
+            }
+            collection.db.store.pause().await;
+        }
+    }
+
+    /// Reads only the header of a collection, which is empty if the key is absent. Counts a hit or a
+    /// miss.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub(crate) async fn read_header(&mut self, key: &[u8], kind: Type) -> Result<Header> {
+        let mut read = Ok(Header::default());
+        let mut visit = |head: Parts<'_>| {
+            let start = head.span(Header::SPAN).unwrap_or_default();
+            let Some(mut rest) = start.strip_prefix(&[kind.mark()]) else {
+                return read = Err(Refusal::WRONG_TYPE);
+            };
+            let header = Header::take(&mut rest);
+            let contents_len = head.value_len() - (start.len() - rest.len());
+            read =
+                header.filter(|it| it.contents_len() == contents_len).ok_or_else(|| damaged(key));
+        };
+        let exists = self.peek_entry_parts(key, &[Header::SPAN], &mut visit).await?;
+        if exists {
+            self.touch(key);
+        }
+        self.looked_up(key, exists);
+        read
+    }
+
+    /// Opens a collection for changes, and locks its key until the commit. It counts no hit or
+    /// miss, so transactions also use it for a second look at a key.
+    ///
+    /// # Errors
+    /// `WRONG_TYPE`; the engine's errors.
+    pub(crate) async fn write_collection<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: impl Into<Kind>,
+    ) -> Result<Collection<'c>> {
+        let (db, sharing) = self.split_sharing();
+        if let Sharing::Combined(combined) = sharing {
+            return Collection::combine(db, key, kind.into(), combined).await;
+        }
+        let mut collection = Collection::new(db, key, kind.into());
+        collection.lock().await;
+        collection.read_head().await?;
+        Ok(collection)
+    }
+
+    /// Like [`write_collection`](Self::write_collection), but counts a hit or a miss.
+    pub(crate) async fn write_collection_counted<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: impl Into<Kind>,
+    ) -> Result<Collection<'c>> {
+        let (db, sharing) = self.split_sharing();
+        if let Sharing::Combined(combined) = sharing {
+            let mut collection = Collection::combine(db, key, kind.into(), combined).await?;
+            collection.db.looked_up(key, collection.exists);
+            return Ok(collection);
+        }
+        let mut collection = Collection::new(db, key, kind.into());
+        collection.lock().await;
+        let read = collection.read_head().await;
+        collection.db.looked_up(key, collection.exists);
+        read.map(|()| collection)
+    }
+
+    /// Opens an empty collection without an expiry, whose commit replaces whatever the key holds.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub(crate) async fn replace_collection<'c>(
+        &'c mut self,
+        key: &'c [u8],
+        kind: impl Into<Kind>,
+    ) -> Result<Collection<'c>> {
+        let mut collection = Collection::new(self.at(self.keyspace), key, kind.into());
+        collection.lock().await;
+        let mut look = |parts: Parts<'_>| collection.replaced_id = Header::pages_in(parts);
+        let exists = collection.db.peek_entry_parts(key, &[Header::SPAN], &mut look).await;
+        collection.exists = unless_damaged(exists)?.unwrap_or(true);
+        collection.clear_head();
+        Ok(collection)
+    }
+
+    /// Opens an empty collection for a key that is absent, without a lock. It must be
+    /// [locked](Collection::lock_for_pages) before it has pages to write ahead or to commit.
+    pub(crate) fn begin_loading<'c>(&'c mut self, key: &'c [u8], kind: Kind) -> Collection<'c> {
+        let mut collection = Collection::new(self.at(self.keyspace), key, kind);
+        collection.clear_head();
+        collection
+    }
+}

@@ -1,0 +1,9 @@
+//! The commands that belong to no single data type.
+
+mod blocking;
+mod databases;
+pub mod keys;
+mod metadata;
+pub(crate) mod payloads;
+pub mod sort;
+pub mod watch;

@@ -1,0 +1,175 @@
+//! DUMP and RESTORE: values as payloads. The format is in [`dump`].
+
+use ferrokit_engine::UnixMillis;
+use ferrokit_protocol::refusal::{Refusal, Result};
+
+use crate::collection::Peeked;
+use crate::datatypes::hashes::transfer::LiveFields;
+use crate::datatypes::streams;
+use crate::db::Db;
+use crate::dump::expiring_fields::FieldWriter;
+use crate::dump::filling::add_elements;
+use crate::dump::{self, Contents, Dialect, Payload, contents_of};
+use crate::extensions::types::{self, AnyContents};
+use crate::layout::kind::Kind;
+use crate::layout::value::{Type, encode_string};
+use crate::listeners::events::Event;
+
+const RESTORE: Event = Event::generic("restore");
+pub(crate) const TOO_LARGE: Refusal =
+    Refusal::text("ERR an entry of the stream is too large for a payload");
+
+/// The options of RESTORE.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct RestoreOptions {
+    /// When the key expires, if ever.
+    pub expire_at: Option<UnixMillis>,
+    /// Whether an existing key is replaced.
+    pub replaces: bool,
+    /// The idle time of the key, in seconds.
+    pub idle_secs: Option<u32>,
+    /// The logarithmic access counter of the key.
+    pub frequency: Option<u8>,
+}
+
+impl Db<'_> {
+    /// DUMP: the payload of a key. `None` if the key is absent.
+    ///
+    /// # Errors
+    /// A value that has no payload; a type that is not registered; the engine's errors.
+    pub async fn dump(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.dump_for(key, Dialect::Redis).await
+    }
+
+    /// Like [`dump`](Self::dump), for a reader of this dialect. The payloads differ only for a hash
+    /// with field expiries.
+    ///
+    /// # Errors
+    /// Those of [`dump`](Self::dump).
+    pub async fn dump_for(&mut self, key: &[u8], dialect: Dialect) -> Result<Option<Vec<u8>>> {
+        let payload = match self.peek_any(key).await? {
+            Some(value) => payload_of(value, dialect).await?,
+            None => None,
+        };
+        self.looked_up(key, payload.is_some());
+        if payload.is_some() {
+            self.touch(key);
+        }
+        Ok(payload)
+    }
+
+    /// Like [`peek_any_contents`](Self::peek_any_contents), for the built-in types.
+    ///
+    /// # Errors
+    /// A type of a module, or one that this version does not know; the engine's errors.
+    pub async fn peek_contents(&mut self, key: &[u8]) -> Result<Option<Contents>> {
+        match self.peek_any_contents(key).await? {
+            None => Ok(None),
+            Some(AnyContents::Builtin(contents)) => Ok(Some(contents)),
+            Some(AnyContents::Module(contents)) => {
+                Err(Refusal::Text(format!("ERR '{}' is no built-in type", contents.name).into()))
+            }
+        }
+    }
+
+    /// RESTORE: returns whether the key was stored. An existing key is replaced only if `replaces`
+    /// is set. A value that has expired is not stored, but removes the key that it replaces.
+    ///
+    /// # Errors
+    /// A payload that [`dump::read`](crate::dump::read) or the type of a module refuses; a type that is not
+    /// registered; the engine's errors.
+    pub async fn restore(
+        &mut self,
+        key: &[u8],
+        payload: &[u8],
+        options: &RestoreOptions,
+    ) -> Result<bool> {
+        let payload = Payload::parse(payload, self.store.string_bytes_max())?;
+        if let Payload::Module(reader) = &payload {
+            self.store.types().for_payload(reader)?;
+        }
+        let has_passed = |at: &Option<UnixMillis>| at.is_some_and(|at| at <= self.now());
+        let has_no_live_field = matches!(&payload, Payload::Collection(_, elements)
+            if elements.has_expiries() && elements.expiries.iter().all(has_passed));
+        if has_passed(&options.expire_at) || has_no_live_field {
+            return self.restore_expired(key, options).await;
+        }
+        let is_put = if let Payload::String(value) = &payload {
+            let mut scratch = Vec::new();
+            let stored = encode_string(value, &mut scratch);
+            self.put_value(key, stored, options.expire_at, options.replaces, RESTORE).await?
+        } else {
+            self.restore_collection(key, payload, options).await?
+        };
+        if is_put && (options.idle_secs.is_some() || options.frequency.is_some()) {
+            self.set_access(key, options.idle_secs.unwrap_or(0), options.frequency);
+        }
+        Ok(is_put)
+    }
+
+    async fn restore_collection(
+        &mut self,
+        key: &[u8],
+        payload: Payload<'_>,
+        options: &RestoreOptions,
+    ) -> Result<bool> {
+        let kind = match &payload {
+            Payload::String(_) => return Err(Refusal::WRONG_TYPE),
+            Payload::Collection(kind, _) => Kind::Builtin(*kind),
+            Payload::Stream(_) => Kind::Builtin(Type::Stream),
+            Payload::Module(reader) => Kind::Module(reader.type_name()),
+        };
+        let mut collection = self.replace_collection(key, kind).await?;
+        if collection.exists() {
+            if !options.replaces {
+                return Ok(false);
+            }
+            // The key counts as new, because the one before is removed.
+            collection.notify(Event::NEW);
+        }
+        // The contents are freed before the commit needs memory of its own.
+        match payload {
+            Payload::String(_) => return Err(Refusal::WRONG_TYPE),
+            Payload::Collection(_, elements) => {
+                _ = add_elements(&mut collection, &elements).await?
+            }
+            Payload::Stream(stream) => streams::import(&mut collection, &stream).await?,
+            Payload::Module(reader) => collection = types::restore(collection, reader).await?,
+        }
+        collection.expire_at = options.expire_at;
+        collection.notify(RESTORE);
+        collection.commit().await?;
+        Ok(true)
+    }
+
+    async fn restore_expired(&mut self, key: &[u8], options: &RestoreOptions) -> Result<bool> {
+        if !options.replaces {
+            return Ok(!self.has(key).await?);
+        }
+        if self.remove(key).await? {
+            self.happened(Event::generic("del"), key);
+        }
+        Ok(true)
+    }
+}
+
+/// `None` for a hash whose fields have all expired.
+async fn payload_of(value: Peeked<'_>, dialect: Dialect) -> Result<Option<Vec<u8>>> {
+    let contents = match value {
+        Peeked::String(string) => Contents::String(string),
+        Peeked::Collection(mut collection) => match collection.kind() {
+            Kind::Builtin(kind) => match LiveFields::of(&mut collection).await? {
+                None => contents_of(&mut collection, kind).await?,
+                Some(fields) if fields.len == 0 => return Ok(None),
+                Some(fields) => {
+                    return FieldWriter { dialect, fields }
+                        .payload(&mut collection)
+                        .await
+                        .map(Some);
+                }
+            },
+            Kind::Module(name) => return types::dump(collection, name).await.map(Some),
+        },
+    };
+    dump::write(&contents).ok_or(TOO_LARGE).map(Some)
+}

@@ -1,0 +1,19 @@
+//! How tasks share keys and threads: locks, watches and pauses. Nothing here calls an engine.
+
+pub(crate) mod claims;
+pub(crate) mod key_name;
+mod named_locks;
+pub mod pace;
+pub(crate) mod reservation;
+pub(crate) mod stripes;
+pub(crate) mod swap_seqlock;
+
+use std::pin::Pin;
+
+use ferrokit_protocol::refusal::Result;
+
+/// The future of an operation that is rare, recursive, or behind a trait object.
+///
+/// Every crate that awaits an `async fn` compiles its body again, with all that it awaits. A function
+/// that returns this type is compiled once.
+pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;

@@ -1,0 +1,136 @@
+//! Pauses long work, so that other tasks of the thread can run.
+//!
+//! An operation whose data are in memory is ready at once. A task that does thousands of them in a
+//! row would delay every other task of its thread, and would miss its own timeouts. So each thread
+//! counts its work. When a turn is over, the next operation [pauses](pause): it returns pending
+//! once, and is polled again after the other tasks.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use ferrokit_engine::Clock;
+
+/// How long a thread works without a pause. It is short, because an executor may look at its timers
+/// only after some dozens of polls.
+const TURN: Duration = Duration::from_micros(100);
+/// The most work between two pauses, whatever the clock says.
+const TURN_WORK: i64 = 1024;
+/// The work between two readings of the clock.
+const WORK_PER_LOOK: i64 = 32;
+/// Copying this many bytes counts as one unit of work, like an operation on a small value.
+const BYTES_PER_WORK: usize = 4096;
+
+thread_local! {
+    /// The work until the clock is read again.
+    static WORK_LEFT: Cell<i64> = const { Cell::new(WORK_PER_LOOK) };
+    /// The work and the start of this turn, as of the last reading of the clock.
+    static TURN_SO_FAR: Cell<(i64, Duration)> = const { Cell::new((0, Duration::ZERO)) };
+}
+
+/// Counts units of work. An operation on a small value, or an entry, is one.
+#[inline]
+pub fn note_work(work: usize) {
+    WORK_LEFT.set(WORK_LEFT.get().saturating_sub_unsigned(work as u64));
+}
+
+/// Counts the bytes of a value that was copied.
+#[inline]
+pub fn note_bytes(bytes: usize) {
+    if bytes >= BYTES_PER_WORK {
+        note_work(bytes / BYTES_PER_WORK);
+    }
+}
+
+/// Begins an operation: counts it, and pauses first if this thread has worked for a whole turn.
+#[inline]
+pub async fn pause(clock: &dyn Clock) {
+    note_work(1);
+    if WORK_LEFT.get() <= 0 && is_turn_over(clock) {
+        give_way().await;
+    }
+}
+
+#[cold]
+fn is_turn_over(clock: &dyn Clock) -> bool {
+    let (done, began) = TURN_SO_FAR.get();
+    let done = done + WORK_PER_LOOK - WORK_LEFT.get();
+    let now = clock.monotonic();
+    WORK_LEFT.set(WORK_PER_LOOK);
+    // If the thread slept since the last reading, this pause is unnecessary but harmless.
+    let is_over = done >= TURN_WORK || now.saturating_sub(began) >= TURN;
+    TURN_SO_FAR.set(if is_over { (0, now) } else { (done, began) });
+    is_over
+}
+
+/// Lets the other tasks of this thread run once.
+pub async fn give_way() {
+    let mut has_given_way = false;
+    poll_fn(|cx| {
+        if has_given_way || !can_wake(cx.waker()) {
+            return Poll::Ready(());
+        }
+        has_given_way = true;
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// Whether the waker can wake a task. A waker without data, such as [`Waker::noop`], cannot.
+fn can_wake(waker: &Waker) -> bool {
+    !waker.data().is_null()
+}
+
+/// Awaits `work`, unless the deadline passes first.
+pub(crate) async fn before<T>(
+    mut deadline: Pin<&mut (dyn Future<Output = ()> + Send)>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let mut work = pin!(work);
+    poll_fn(|cx| match work.as_mut().poll(cx) {
+        Poll::Ready(done) => Poll::Ready(Some(done)),
+        Poll::Pending => deadline.as_mut().poll(cx).map(|()| None),
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Context, Wake};
+
+    use super::*;
+
+    struct Wakes(AtomicUsize);
+
+    impl Wake for Wakes {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_pause_wakes_its_task_and_one_without_a_waker_goes_on() {
+        let wakes = Arc::new(Wakes(AtomicUsize::new(0)));
+        let waker = Waker::from(Arc::clone(&wakes));
+        let clock = ferrokit_engine::Env::system().clock;
+        let mut pauses = 0;
+        for _ in 0..10_000 {
+            let mut pause = pin!(pause(&*clock));
+            while pause.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+                pauses += 1;
+                assert_eq!(wakes.0.load(Ordering::Relaxed), pauses);
+            }
+        }
+        assert!(pauses >= 10_000 / TURN_WORK as usize, "{pauses}");
+        for _ in 0..10_000 {
+            let mut cx = Context::from_waker(Waker::noop());
+            assert!(pin!(pause(&*clock)).poll(&mut cx).is_ready());
+        }
+    }
+}

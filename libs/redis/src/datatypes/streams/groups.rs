@@ -1,0 +1,84 @@
+//! XGROUP and XACK: the commands that manage consumer groups.
+
+use std::borrow::Cow;
+
+use ferrokit_protocol::refusal::{Refusal, Result};
+
+use super::directory::{Group, Owner};
+use super::state::State;
+use crate::collection::Collection;
+use crate::layout::stream_id::StreamId;
+
+/// Names a consumer within a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConsumerName<'a> {
+    /// The name of its group.
+    pub group: &'a [u8],
+    /// Its name within the group.
+    pub consumer: &'a [u8],
+}
+
+/// How far a group has read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct GroupPosition {
+    /// The group gets the entries after this id. `None` is the stream's last id, `$`.
+    pub last_id: Option<StreamId>,
+    /// How many entries the stream has had up to there, if that is known.
+    pub entries_read: Option<u64>,
+}
+
+/// The words with which a command is refused if its group does not exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupRefusal {
+    /// Those of XGROUP and XINFO.
+    Managing,
+    /// Those of XPENDING, XCLAIM and XAUTOCLAIM.
+    Claiming,
+    /// Those of XREADGROUP.
+    Reading,
+}
+
+impl GroupRefusal {
+    /// The refusal of XGROUP for an absent key.
+    pub const NO_STREAM: Refusal = Refusal::text(
+        "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want \
+         to use the MKSTREAM option to create an empty stream automatically.",
+    );
+
+    /// Returns the refusal, whose code is `NOGROUP`.
+    #[cold]
+    pub fn about(self, key: &[u8], group: &[u8]) -> Refusal {
+        let key = up_to_zero(key);
+        let group = up_to_zero(group);
+        let missing = match self {
+            Self::Managing => format!("consumer group '{group}' for key name '{key}'"),
+            Self::Claiming | Self::Reading => format!("key '{key}' or consumer group '{group}'"),
+        };
+        let place = if self == Self::Reading { " in XREADGROUP with GROUP option" } else { "" };
+        Refusal::Text(format!("NOGROUP No such {missing}{place}").into())
+    }
+
+    /// Returns a group, or this refusal.
+    pub(super) async fn require(
+        self,
+        stream: &mut Collection<'_>,
+        key: &[u8],
+        group: &[u8],
+    ) -> Result<Group> {
+        Group::find(stream, group).await?.ok_or_else(|| self.about(key, group))
+    }
+}
+
+pub(super) fn group_at(
+    stream: &Collection<'_>,
+    owner: Owner,
+    position: GroupPosition,
+) -> Result<Group> {
+    let last_id = position.last_id.unwrap_or(State::of(stream)?.last_id);
+    Ok(Group { owner, last_id, entries_read: position.entries_read })
+}
+
+/// A name as the errors of Redis show it.
+fn up_to_zero(name: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(name.split(|byte| *byte == 0).next().unwrap_or_default())
+}

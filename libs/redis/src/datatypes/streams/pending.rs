@@ -1,0 +1,230 @@
+//! The pending entries of a stream: those that were delivered and are not yet acknowledged.
+//!
+//! Each has two keys in one tree.
+//!
+//! ```text
+//! group id     -> consumer delivered_at count        numbers are unsigned LEB128
+//! consumer id  -> nothing
+//! ```
+
+use std::collections::BTreeMap;
+use std::collections::hash_map::{Entry, HashMap};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use ferrokit_protocol::refusal::Result;
+
+use super::PENDING;
+use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Owner, collect, encode};
+use crate::collection::Collection;
+use crate::layout::element::take_number;
+use crate::layout::stream_id::StreamId;
+
+/// How many pending entries a cursor reads at a time.
+const BATCH: usize = 32;
+
+/// The last delivery of a pending entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub struct Delivery {
+    /// The id of the entry.
+    pub id: StreamId,
+    /// When it was delivered.
+    pub delivered_at: u64,
+    /// How often it has been delivered.
+    pub count: u64,
+}
+
+impl Delivery {
+    /// Returns the milliseconds since the delivery.
+    pub fn idle_ms(self, now: u64) -> u64 {
+        now.saturating_sub(self.delivered_at)
+    }
+}
+
+/// A pending entry with its consumer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingEntry {
+    /// The name of the consumer.
+    pub consumer: Arc<[u8]>,
+    /// The last delivery.
+    pub delivery: Delivery,
+}
+
+/// Which pending entries XPENDING returns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingFilter {
+    /// Their ids.
+    pub ids: RangeInclusive<StreamId>,
+    /// The least time since their delivery.
+    pub idle_ms_min: u64,
+    /// The most entries to return.
+    pub count: usize,
+}
+
+impl PendingFilter {
+    /// Finds the `count` entries with the lowest ids.
+    pub const fn first(count: usize) -> Self {
+        Self { ids: StreamId::MIN..=StreamId::MAX, idle_ms_min: 0, count }
+    }
+}
+
+/// A pending entry as it is stored.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Pending {
+    pub(super) consumer: Owner,
+    pub(super) delivery: Delivery,
+}
+
+impl Pending {
+    pub(super) async fn find(
+        stream: &mut Collection<'_>,
+        group: Owner,
+        id: StreamId,
+    ) -> Result<Option<Self>> {
+        let key = group.key(&id.key());
+        let Some(value) = PENDING.get(stream, &key).await? else { return Ok(None) };
+        Self::decode(&key, value).map(Some).ok_or_else(|| stream.damaged())
+    }
+
+    /// Stores this in place of `old`, which is what the group has had for the id.
+    pub(super) async fn save(
+        self,
+        stream: &mut Collection<'_>,
+        group: Owner,
+        old: Option<Self>,
+    ) -> Result<()> {
+        let Delivery { id, delivered_at, count } = self.delivery;
+        let id = id.key();
+        let value = encode(&[self.consumer.0, delivered_at, count], None);
+        PENDING.put(stream, &group.key(&id), &value).await?;
+        if let Some(old) = old {
+            if old.consumer == self.consumer {
+                return Ok(());
+            }
+            PENDING.remove(stream, &old.consumer.key(&id)).await?;
+        }
+        PENDING.put(stream, &self.consumer.key(&id), &[]).await.map(drop)
+    }
+
+    pub(super) async fn remove(self, stream: &mut Collection<'_>, group: Owner) -> Result<()> {
+        for owner in [group, self.consumer] {
+            PENDING.remove(stream, &owner.key(&self.delivery.id.key())).await?;
+        }
+        Ok(())
+    }
+
+    fn decode(key: &[u8], mut value: &[u8]) -> Option<Self> {
+        let mut next = || take_number(&mut value);
+        Some(Self {
+            consumer: Owner(next()?),
+            delivery: Delivery {
+                id: StreamId::of_key(key)?,
+                delivered_at: next()?,
+                count: next()?,
+            },
+        })
+    }
+}
+
+/// Walks through pending entries in the order of their ids. The caller may change or remove those
+/// that it has got.
+pub(super) struct Cursor {
+    group: Owner,
+    /// The group itself, or one of its consumers.
+    owner: Owner,
+    /// Where the next batch begins. `None` after the last one.
+    next_id: Option<StreamId>,
+    /// The keys of a consumer give only the ids.
+    batch: std::vec::IntoIter<(StreamId, Option<Pending>)>,
+    done: usize,
+}
+
+impl Cursor {
+    pub(super) fn new(group: Owner, owner: Owner, first_id: StreamId) -> Self {
+        Self { group, owner, next_id: Some(first_id), batch: Vec::new().into_iter(), done: 0 }
+    }
+
+    pub(crate) async fn next(&mut self, stream: &mut Collection<'_>) -> Result<Option<Pending>> {
+        if self.batch.as_slice().is_empty() {
+            self.read_batch(stream).await?;
+        }
+        stream.pace(self.done).await;
+        self.done += 1;
+        match self.batch.next() {
+            None => Ok(None),
+            Some((_, Some(pending))) => Ok(Some(pending)),
+            Some((id, None)) => {
+                let pending = Pending::find(stream, self.group, id).await?;
+                pending.map(Some).ok_or_else(|| stream.damaged())
+            }
+        }
+    }
+
+    async fn read_batch(&mut self, stream: &mut Collection<'_>) -> Result<()> {
+        let Some(first_id) = self.next_id else { return Ok(()) };
+        let (start, _) = PENDING.rank(stream, &self.owner.key(&first_id.key())).await?;
+        let (end, has_max) = PENDING.rank(stream, &self.owner.key(&StreamId::MAX.key())).await?;
+        let ranks = start..(end + usize::from(has_max)).min(start + BATCH);
+        let batch: Vec<(StreamId, Option<Pending>)> = collect(stream, PENDING, ranks, |it| {
+            Some((StreamId::of_key(it.key)?, Pending::decode(it.key, it.value)))
+        })
+        .await?;
+        self.next_id = batch.get(BATCH - 1).and_then(|(id, _)| id.successor());
+        self.batch = batch.into_iter();
+        Ok(())
+    }
+}
+
+/// Returns pending entries of `owner`, which is the group or one of its consumers.
+pub(super) async fn list(
+    stream: &mut Collection<'_>,
+    group: Owner,
+    owner: Owner,
+    filter: PendingFilter,
+) -> Result<Vec<PendingEntry>> {
+    let mut cursor = Cursor::new(group, owner, *filter.ids.start());
+    let now = stream.timestamp().0;
+    let mut found = Vec::new();
+    let mut names = HashMap::<Owner, Arc<[u8]>>::new();
+    while found.len() < filter.count
+        && let Some(Pending { consumer, delivery }) = cursor.next(stream).await?
+        && filter.ids.contains(&delivery.id)
+    {
+        if delivery.idle_ms(now) >= filter.idle_ms_min {
+            let name = match names.entry(consumer) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(place) => place.insert(Consumer::name_of(stream, consumer).await?),
+            };
+            found.push(PendingEntry { consumer: Arc::clone(name), delivery });
+        }
+    }
+    Ok(found)
+}
+
+/// Counts the pending entries of each consumer that has some, in one walk. Returns `None` if a search
+/// for each of the group's consumers is cheaper.
+pub(super) async fn count_by_consumer(
+    stream: &mut Collection<'_>,
+    group: Owner,
+    consumer_count: usize,
+) -> Result<Option<BTreeMap<Owner, usize>>> {
+    let ranks = group.ranks(stream, PENDING).await?;
+    if ranks.len() > consumer_count * ELEMENTS_PER_SEARCH {
+        return Ok(None);
+    }
+    let owners = collect(stream, PENDING, ranks, |mut it| take_number(&mut it.value).map(Owner));
+    let mut counts = BTreeMap::<Owner, usize>::new();
+    owners.await?.into_iter().for_each(|owner| *counts.entry(owner).or_default() += 1);
+    Ok(Some(counts))
+}
+
+/// Returns the first `count` pending entries of a consumer.
+pub(super) async fn deliveries(
+    stream: &mut Collection<'_>,
+    group: Owner,
+    consumer: Owner,
+    count: usize,
+) -> Result<Vec<Delivery>> {
+    let found = list(stream, group, consumer, PendingFilter::first(count)).await?;
+    Ok(found.into_iter().map(|entry| entry.delivery).collect())
+}

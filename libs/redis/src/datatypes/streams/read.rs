@@ -1,0 +1,145 @@
+//! XREAD and XREADGROUP: reads of what follows an id, in several streams at once.
+
+use ferrokit_protocol::refusal::Result;
+use smallvec::SmallVec;
+
+use super::directory::{Consumer, Group};
+use super::entries::{self, EntryRef};
+use super::groups::ConsumerName;
+use super::pending::{Cursor, Delivery, Pending};
+use super::state::State;
+use crate::collection::{Collection, Deque, End};
+use crate::layout::stream_id::StreamId;
+
+/// A part of the answer to a read.
+#[derive(Debug, Clone, Copy)]
+pub enum ReadItem<'a> {
+    /// An entry.
+    Entry(EntryRef<'a>),
+    /// An entry that is pending, but no longer in the stream.
+    Deleted(StreamId),
+    /// Follows the entries of each stream that is part of the answer.
+    EndOfStream {
+        /// The key of the stream.
+        key: &'a [u8],
+        /// How many entries it has given.
+        entries: usize,
+    },
+}
+
+/// Receives the answer to a read.
+pub type VisitRead<'a> = dyn FnMut(ReadItem<'_>) + Send + 'a;
+
+/// Where XREAD begins in a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadStart {
+    /// Behind an id.
+    After(StreamId),
+    /// `$`: behind the last id.
+    End,
+    /// `+`: at the last entry.
+    LastEntry,
+}
+
+impl ReadStart {
+    /// The id behind which the read begins, if that is known.
+    pub const fn id(self) -> Option<StreamId> {
+        match self {
+            Self::After(id) => Some(id),
+            Self::End | Self::LastEntry => None,
+        }
+    }
+
+    pub(super) async fn resolve(self, stream: &mut Collection<'_>) -> Result<StreamId> {
+        match (self, Deque::len(stream).checked_sub(1)) {
+            (Self::After(id), _) => Ok(id),
+            (Self::End, _) => Ok(State::of(stream)?.last_id),
+            (Self::LastEntry, None) => Ok(StreamId::MIN),
+            (Self::LastEntry, Some(last)) => {
+                let label = Box::pin(entries::label_at(stream, last)).await?;
+                Ok(label.id.predecessor().unwrap_or_default())
+            }
+        }
+    }
+}
+
+/// The options of XREADGROUP.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupRead<'a> {
+    /// The reader, which is created if necessary.
+    pub name: ConsumerName<'a>,
+    /// The most entries of each stream.
+    pub count: usize,
+    /// NOACK: new entries do not become pending.
+    pub skips_pending: bool,
+    /// Whether the caller has waited. A stream without new entries is then left unchanged, so that
+    /// a turn in vain writes nothing.
+    pub is_retry: bool,
+}
+
+pub(super) async fn deliver_new(
+    stream: &mut Collection<'_>,
+    mut group: Group,
+    read: GroupRead<'_>,
+    visit: &mut VisitRead<'_>,
+) -> Result<usize> {
+    let state = State::of(stream)?;
+    let len = Deque::len(stream);
+    let after = group.last_id;
+    let mut pending_ids = SmallVec::<[StreamId; 16]>::new();
+    let mut deliver = |entry: EntryRef<'_>| {
+        group.entries_read = state.count_read(len, group.last_id, entry.id, group.entries_read);
+        group.last_id = entry.id;
+        if !read.skips_pending {
+            pending_ids.push(entry.id);
+        }
+        visit(ReadItem::Entry(entry));
+    };
+    let delivered = entries::visit_after(stream, after, read.count, &mut deliver).await?;
+    if delivered > 0 {
+        group.save(stream, read.name.group).await?;
+    } else if read.is_retry {
+        return Ok(0);
+    }
+    let mut consumer = Consumer::seen_now(stream, group.owner, read.name.consumer).await?;
+    for (done, &id) in pending_ids.iter().enumerate() {
+        // The entry may be pending already, after XGROUP SETID or a forced XCLAIM.
+        let old = Pending::find(stream, group.owner, id).await?;
+        let delivery = Delivery { id, delivered_at: consumer.seen_at, count: 1 };
+        Pending { consumer: consumer.owner, delivery }.save(stream, group.owner, old).await?;
+        consumer.active_at = Some(consumer.seen_at);
+        stream.pace(done).await;
+    }
+    consumer.save(stream, group.owner, read.name.consumer).await?;
+    Ok(delivered)
+}
+
+pub(super) async fn deliver_again(
+    stream: &mut Collection<'_>,
+    group: Group,
+    after: StreamId,
+    read: GroupRead<'_>,
+    visit: &mut VisitRead<'_>,
+) -> Result<usize> {
+    let consumer = Consumer::seen_now(stream, group.owner, read.name.consumer).await?;
+    consumer.save(stream, group.owner, read.name.consumer).await?;
+    let Some(first_id) = after.successor() else { return Ok(0) };
+    let mut cursor = Cursor::new(group.owner, consumer.owner, first_id);
+    let mut delivered = 0;
+    while delivered < read.count
+        && let Some(old) = cursor.next(stream).await?
+    {
+        delivered += 1;
+        let id = old.delivery.id;
+        let count = old.delivery.count.wrapping_add(1);
+        let Some(ranks) = entries::find(stream, id).await? else {
+            visit(ReadItem::Deleted(id));
+            continue;
+        };
+        let mut pass = |entry: EntryRef<'_>| visit(ReadItem::Entry(entry));
+        entries::visit_ranks(stream, ranks, End::Front, &mut pass).await?;
+        let delivery = Delivery { id, delivered_at: consumer.seen_at, count };
+        Pending { delivery, ..old }.save(stream, group.owner, Some(old)).await?;
+    }
+    Ok(delivered)
+}

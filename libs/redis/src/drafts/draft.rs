@@ -1,0 +1,367 @@
+//! [`Draft`]: the head and the pages that a command has read, with its changes to them.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
+use std::ops::{Deref, DerefMut, Range};
+
+use ferrokit_engine::{Edit, EditBatch, Splices};
+
+use super::size::Size;
+use crate::concurrency::key_name::NameHasher;
+use crate::layout::header::Header;
+use crate::layout::pages::PageNumber;
+use crate::listeners::events::Event;
+
+/// Up to this many pages are searched one by one.
+const SEARCHED_PAGES: usize = 8;
+/// Pages that were only read are dropped when they are so many.
+const READ_PAGES_MAX: usize = 16;
+/// A draft with more buffers, or with a larger head, is not used again.
+const KEPT_BUFFERS_MAX: usize = 320;
+const KEPT_HEAD_BYTES_MAX: usize = 64 << 10;
+/// The buffer of a longer page is not used again.
+const KEPT_PAGE_BYTES_MAX: usize = 8 << 10;
+/// Equal bytes between two changes are written along, up to what another splice would cost.
+const GAP_BYTES_MAX: usize = 3;
+/// A shorter range is logged whole if its length changes.
+const COMPARED_BYTES_MIN: usize = 128;
+
+thread_local! {
+    static SPARE: Cell<Option<Box<Draft>>> = const { Cell::new(None) };
+}
+
+/// How a buffer differs from what is stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Change {
+    #[default]
+    None,
+    Edited,
+    Replaced,
+    Removed,
+}
+
+/// The copy of a stored value.
+#[derive(Debug, Default)]
+pub(crate) struct Buffer {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) change: Change,
+    edit: Edit,
+}
+
+impl Buffer {
+    pub(crate) fn reset(&mut self, bytes: &[u8], change: Change) {
+        self.bytes.clear();
+        self.bytes.extend_from_slice(bytes);
+        self.edit.clear();
+        self.change = change;
+    }
+
+    /// The edit that leads from the stored value to the bytes, if it is shorter than they are.
+    pub(crate) fn splices(&self) -> Option<Splices<'_>> {
+        let splices = self.edit.splices();
+        let is_edit = matches!(self.change, Change::None | Change::Edited);
+        (is_edit && splices.as_bytes().len() < self.bytes.len()).then_some(splices)
+    }
+
+    /// Replaces a range. Only the bytes that differ enter the edit, if the length stays or a long
+    /// range grows or shrinks in one place.
+    pub(crate) fn splice(&mut self, range: Range<usize>, inserted: &[u8]) {
+        if range.len() == inserted.len() {
+            return self.overwrite(range.start, inserted);
+        }
+        let shorter = range.len().min(inserted.len());
+        if shorter < COMPARED_BYTES_MIN || self.change == Change::Replaced {
+            return self.resize(range, inserted);
+        }
+        let kept = common_suffix_len(&self.bytes[range.clone()], inserted);
+        let (front, gained) = inserted[..inserted.len() - kept].split_at(shorter - kept);
+        self.overwrite(range.start, front);
+        self.resize(range.start + front.len()..range.end - kept, gained);
+    }
+
+    fn resize(&mut self, range: Range<usize>, inserted: &[u8]) {
+        self.record(range.clone(), inserted);
+        let len = self.bytes.len();
+        let end = range.start + inserted.len();
+        let new_len = len - range.len() + inserted.len();
+        if new_len > len {
+            // Any bytes make room. These are already right for an append.
+            self.bytes.extend_from_slice(&inserted[range.len()..]);
+        }
+        self.bytes.copy_within(range.end..len, end);
+        self.bytes[range.start..end].copy_from_slice(inserted);
+        self.bytes.truncate(new_len);
+    }
+
+    fn overwrite(&mut self, offset: usize, new: &[u8]) {
+        let mut end = 0;
+        while self.change != Change::Replaced {
+            let old = &self.bytes[offset..][..new.len()];
+            let differs = |index: &usize| old[*index] != new[*index];
+            let Some(equal) = first_difference(&old[end..], &new[end..]) else { break };
+            let start = end + equal;
+            end = start + 1;
+            while let Some(last) = (end..new.len().min(end + GAP_BYTES_MAX + 1)).rfind(differs) {
+                end = last + 1;
+            }
+            self.record(offset + start..offset + end, &new[start..end]);
+        }
+        self.bytes[offset..][..new.len()].copy_from_slice(new);
+    }
+
+    fn record(&mut self, range: Range<usize>, inserted: &[u8]) {
+        if self.change != Change::Replaced {
+            self.edit.splice(range.start, range.len(), inserted);
+            let is_short = self.edit.splices().as_bytes().len() < self.bytes.len() + inserted.len();
+            self.change = if is_short { Change::Edited } else { Change::Replaced };
+        }
+    }
+}
+
+/// Returns the number of equal bytes at the ends of two slices.
+fn common_suffix_len(old: &[u8], new: &[u8]) -> usize {
+    let words = old.as_rchunks::<8>().1.iter().rev().zip(new.as_rchunks::<8>().1.iter().rev());
+    let equal = 8 * words.take_while(|(old, new)| old == new).count();
+    let bytes = old.iter().rev().zip(new.iter().rev()).skip(equal);
+    equal + bytes.take_while(|(old, new)| old == new).count()
+}
+
+/// Returns the index of the first byte in which two slices of one length differ.
+#[inline]
+fn first_difference(old: &[u8], new: &[u8]) -> Option<usize> {
+    let words = old.as_chunks::<8>().0.iter().zip(new.as_chunks::<8>().0);
+    let equal = 8 * words.take_while(|(old, new)| old == new).count();
+    (equal..old.len()).find(|index| old[*index] != new[*index])
+}
+
+/// Where a draft has the elements of a node or a bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// In a section of the head.
+    Section(usize),
+    /// In the page with this index.
+    Page(usize),
+}
+
+/// The state of a collection between its opening and its commit.
+#[derive(Debug, Default)]
+pub(crate) struct Draft {
+    pub(crate) header: Header,
+    /// The head still begins with its old header, of this length.
+    pub(crate) header_len: usize,
+    pub(crate) head: Buffer,
+    /// The size of the collection when it was opened.
+    pub(crate) size_before: Size,
+    /// The number of each page. `buffers` may have more entries, which are spare.
+    numbers: Vec<PageNumber>,
+    pub(crate) buffers: Vec<Buffer>,
+    /// The most buffers that were in use.
+    used_buffers: usize,
+    /// The indexes of the pages beyond [`SEARCHED_PAGES`].
+    indexes: HashMap<PageNumber, usize, BuildHasherDefault<NameHasher>>,
+    pub(crate) events: Vec<Event>,
+    /// The nodes that were allocated.
+    pub(crate) allocations: usize,
+    /// Whether an element was added, whatever else was removed.
+    pub(crate) has_added: bool,
+    revision: u64,
+    /// The bytes that were put into pages and sections.
+    copied_bytes: usize,
+    /// A buffer for the commit.
+    pub(crate) batch: EditBatch,
+}
+
+impl Draft {
+    /// Returns a draft without pages, usually with the buffers of an earlier one.
+    #[inline]
+    pub(crate) fn take() -> Box<Self> {
+        SPARE.try_with(Cell::take).ok().flatten().unwrap_or_default()
+    }
+
+    /// Keeps the buffers for the thread's next command.
+    pub(super) fn give_back(mut self: Box<Self>) {
+        if self.buffers.len() > KEPT_BUFFERS_MAX || self.head.bytes.capacity() > KEPT_HEAD_BYTES_MAX
+        {
+            return;
+        }
+        for buffer in self.buffers.iter_mut().take(self.used_buffers) {
+            if buffer.bytes.capacity() > KEPT_PAGE_BYTES_MAX {
+                *buffer = Buffer::default();
+            }
+        }
+        self.used_buffers = 0;
+        self.numbers.clear();
+        self.indexes.clear();
+        self.events.clear();
+        self.allocations = 0;
+        self.has_added = false;
+        self.copied_bytes = 0;
+        // While the thread ends, the draft is just dropped.
+        let _ = SPARE.try_with(|spare| spare.set(Some(self)));
+    }
+
+    /// Counts the changes of the contents, and the events.
+    #[inline]
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// At least the bytes of the head and the pages, without a look at each.
+    #[inline]
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.head.bytes.len() + self.copied_bytes
+    }
+
+    #[inline]
+    pub(crate) fn add_event(&mut self, event: Event) {
+        self.revision += 1;
+        self.events.push(event);
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&self, place: Place) -> &[u8] {
+        match place {
+            Place::Section(index) => {
+                &self.head.bytes[self.start_of(index)..][..self.header.sections[index].len]
+            }
+            Place::Page(index) => &self.buffers[index].bytes,
+        }
+    }
+
+    pub(crate) fn splice(&mut self, place: Place, range: Range<usize>, inserted: &[u8]) {
+        self.revision += 1;
+        self.copied_bytes += inserted.len();
+        match place {
+            Place::Section(index) => {
+                let start = self.start_of(index);
+                let len = &mut self.header.sections[index].len;
+                *len = *len - range.len() + inserted.len();
+                self.head.splice(start + range.start..start + range.end, inserted);
+            }
+            Place::Page(index) => self.buffers[index].splice(range, inserted),
+        }
+    }
+
+    pub(crate) fn append(&mut self, place: Place, inserted: &[u8]) {
+        let len = self.bytes(place).len();
+        self.splice(place, len..len, inserted);
+    }
+
+    /// Removes and returns the bytes from an offset on.
+    pub(crate) fn split_off(&mut self, place: Place, start: usize) -> Vec<u8> {
+        let rest = self.bytes(place)[start..].to_vec();
+        self.splice(place, start..start + rest.len(), &[]);
+        rest
+    }
+
+    /// The offset of a section's content in the head.
+    #[inline]
+    pub(crate) fn start_of(&self, section: usize) -> usize {
+        self.header.sections[..section].iter().fold(self.header_len, |start, it| start + it.len)
+    }
+
+    #[inline]
+    pub(crate) fn index_of(&self, number: PageNumber) -> Option<usize> {
+        let index = self.numbers.iter().take(SEARCHED_PAGES).position(|it| *it == number);
+        index.or_else(|| self.indexes.get(&number).copied())
+    }
+
+    /// Gives a page its bytes.
+    pub(crate) fn set_page(&mut self, number: PageNumber, bytes: &[u8], change: Change) -> Place {
+        let index = self.index_of(number).unwrap_or(self.numbers.len());
+        self.revision += u64::from(change != Change::None);
+        self.copied_bytes += bytes.len();
+        if index == self.numbers.len() {
+            self.numbers.push(number);
+            self.used_buffers = self.used_buffers.max(self.numbers.len());
+            if index >= SEARCHED_PAGES {
+                self.indexes.insert(number, index);
+            }
+        }
+        if index == self.buffers.len() {
+            self.buffers.push(Buffer::default());
+        }
+        self.buffers[index].reset(bytes, change);
+        Place::Page(index)
+    }
+
+    /// Drops pages that were only read, if there are many. Earlier [places](Place) become invalid.
+    #[inline]
+    pub(crate) fn trim(&mut self) {
+        let Some(start) = self.numbers.len().checked_sub(READ_PAGES_MAX) else { return };
+        let is_changed = |index: &usize| self.buffers[*index].change != Change::None;
+        if (start..self.numbers.len()).rfind(is_changed).is_none() {
+            let kept = (0..start).rfind(is_changed).map_or(0, |last| last + 1);
+            for number in self.numbers.drain(kept..) {
+                self.indexes.remove(&number);
+            }
+        }
+    }
+
+    /// The number of pages, changed or only read.
+    #[inline]
+    pub(crate) fn page_count(&self) -> usize {
+        self.numbers.len()
+    }
+
+    /// The memory of the pages, with an allowance for each one's edit and index.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let pages = &self.buffers[..self.numbers.len()];
+        pages.iter().map(|page| page.bytes.capacity() + 2 * size_of::<Buffer>()).sum()
+    }
+
+    /// Drops all pages with their changes. Earlier [places](Place) become invalid.
+    pub(crate) fn drop_pages(&mut self) {
+        self.numbers.clear();
+        self.indexes.clear();
+        self.buffers.clear();
+    }
+
+    pub(crate) fn is_changed(&self) -> bool {
+        self.head.change != Change::None || self.changed_pages().next().is_some()
+    }
+
+    /// The changed pages. New ones are in ascending order.
+    pub(crate) fn changed_pages(&self) -> impl Iterator<Item = (PageNumber, &Buffer)> + Clone {
+        self.numbers.iter().copied().zip(&self.buffers).filter(|(_, it)| it.change != Change::None)
+    }
+}
+
+/// A draft that goes back to its thread when it is dropped.
+pub(crate) struct LentDraft(Option<Box<Draft>>);
+
+impl LentDraft {
+    #[inline]
+    pub(crate) fn new(draft: Box<Draft>) -> Self {
+        Self(Some(draft))
+    }
+
+    /// Takes the draft away. Only the drop may follow.
+    #[inline]
+    pub(crate) fn take(&mut self) -> Option<Box<Draft>> {
+        self.0.take()
+    }
+}
+
+impl Deref for LentDraft {
+    type Target = Draft;
+
+    #[inline]
+    fn deref(&self) -> &Draft {
+        self.0.as_deref().expect("the draft is taken only at the end")
+    }
+}
+
+impl DerefMut for LentDraft {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Draft {
+        self.0.as_deref_mut().expect("the draft is taken only at the end")
+    }
+}
+
+impl Drop for LentDraft {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Draft::give_back);
+    }
+}

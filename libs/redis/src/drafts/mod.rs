@@ -1,0 +1,11 @@
+//! The copies of a collection that commands work on. They are plain memory, so a frontend can keep
+//! them between commands.
+
+mod draft;
+mod sharing;
+mod size;
+
+pub(crate) use self::draft::{Buffer, Change, Draft, LentDraft, Place};
+pub use self::sharing::{CombinedWrite, Ending, KeptRead};
+pub(crate) use self::sharing::{OpenWrite, ReadSource, Sharing};
+pub(crate) use self::size::{Resize, Size};

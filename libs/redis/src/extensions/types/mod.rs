@@ -1,0 +1,111 @@
+//! [`ValueType`]: a type of value that a module defines.
+//!
+//! Every such value has the same four parts, and its type uses those that it needs:
+//!
+//! | part | holds | finds by |
+//! |---|---|---|
+//! | state | a few bytes, which every command on the value reads | |
+//! | table | keys and values | key, in one page |
+//! | tree | keys and values, in the order of the keys | key or rank |
+//! | deque | a sequence | index, and its ends usually without a page |
+//!
+//! These are the structures of the built-in collections (`docs/collections.md`). So a large value
+//! lies in pages, a command is atomic over a crash and logs about what it changes, and all of it
+//! works inside a transaction. A value exists while any of its parts is not empty.
+//!
+//! A command opens a value with [`Db::read_value`](crate::Db::read_value) or
+//! [`Db::write_value`](crate::Db::write_value):
+//!
+//! ```
+//! use ferrokit_redis::types::{TypeName, ValueType};
+//! use ferrokit_redis::{Db, End, Result};
+//!
+//! struct Ring;
+//!
+//! impl ValueType for Ring {
+//!     const NAME: TypeName = TypeName::new("acme-ring");
+//! }
+//!
+//! async fn push(db: &mut Db<'_>, key: &[u8], element: &[u8]) -> Result<()> {
+//!     let mut ring = db.write_value::<Ring>(key).await?;
+//!     ring.deque_push(End::Back, element).await?;
+//!     ring.deque_remove_range(0..ring.deque_len().saturating_sub(100)).await?;
+//!     ring.commit("ring.push").await
+//! }
+//! ```
+//!
+//! A value owns nothing but its parts. So the store reclaims it without its type, after DEL, SET,
+//! expiry, eviction or a flush, even if that type is not registered.
+
+mod commands;
+mod reader;
+mod registry;
+mod state_edit;
+mod structure;
+mod writer;
+
+use ferrokit_protocol::refusal::Result;
+
+pub(crate) use self::commands::{dump, restore, size};
+pub use self::reader::{ValueReader, VisitEntry};
+pub use self::registry::RegisterTypeError;
+pub use self::state_edit::StateEdit;
+pub(crate) use self::structure::export;
+pub use self::structure::{AnyContents, ModuleContents};
+pub use self::writer::ValueWriter;
+pub use crate::dump::DumpError;
+pub use crate::dump::module::{PayloadReader, PayloadWriter};
+pub use crate::layout::type_name::{KeyType, TypeName};
+
+/// A type of value. [Register](crate::Store::register_type) it before the store serves.
+///
+/// The defaults treat the parts of a value as plain bytes, so only the name is required. An
+/// implementation may write the methods as `async fn`.
+pub trait ValueType: Send + Sync + 'static {
+    /// What TYPE answers. Stored values and payloads name their type by it, so it must not change.
+    const NAME: TypeName;
+
+    /// Whether [followers](crate::follow) learn of an [`edit_state`](crate::Db::edit_state). A type
+    /// whose indexes do not depend on its state can spare them that.
+    const IS_STATE_FOLLOWED: bool = true;
+
+    /// The version of the payloads that [`dump`](Self::dump) writes, up to 1023. RESTORE refuses a
+    /// later one. Stored values have no version, unless the type keeps one in their state.
+    const PAYLOAD_VERSION: u16 = 0;
+
+    /// RESTORE refuses an earlier version, and the import of a file treats it as an unknown type.
+    const OLDEST_PAYLOAD_VERSION: u16 = 0;
+
+    /// DUMP: writes a value as the items of a payload.
+    fn dump(
+        &self,
+        value: &mut ValueReader<'_>,
+        payload: &mut PayloadWriter,
+    ) -> impl Future<Output = Result<()>> + Send {
+        value.dump_parts(payload)
+    }
+
+    /// RESTORE: fills an empty value from all items of a payload. After an error the key is
+    /// unchanged.
+    ///
+    /// A client can send any payload. If the type's commands rely on what the parts hold, call
+    /// [`ValueWriter::restore_parts`], check the result, and fail with [`DumpError::Format`].
+    fn restore(
+        &self,
+        payload: &mut PayloadReader<'_>,
+        value: &mut ValueWriter<'_>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        value.restore_parts(payload)
+    }
+
+    /// COPY: adjusts the new value, which has all parts of the original. An error fails the whole
+    /// transaction that the command is in.
+    fn copy(&self, _copy: &mut ValueWriter<'_>) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    /// MEMORY USAGE: the bytes that a value takes.
+    fn size(&self, value: &mut ValueReader<'_>) -> impl Future<Output = Result<usize>> + Send {
+        std::future::ready(Ok(value.stored_bytes()))
+    }
+}

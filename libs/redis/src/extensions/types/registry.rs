@@ -1,0 +1,172 @@
+//! [`TypeRegistry`]: the types of modules that a store knows.
+
+use std::any::TypeId;
+use std::sync::Arc;
+
+use ferrokit_protocol::refusal::{Refusal, Result};
+
+use super::ValueType;
+use super::reader::ValueReader;
+use super::writer::ValueWriter;
+use crate::concurrency::Boxed;
+use crate::dump::module::{PayloadReader, PayloadWriter};
+use crate::layout::type_name::TypeName;
+use crate::store::Store;
+
+/// Why a type cannot be registered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RegisterTypeError {
+    /// Another type has this name. Case does not count, because it does not for SCAN TYPE.
+    #[error("a value type named '{0}' is registered already")]
+    NameTaken(TypeName),
+    /// No payload can name the type's version.
+    #[error("the payload version of the value type '{0}' is above 1023")]
+    VersionTooHigh(TypeName),
+}
+
+impl Store {
+    /// Makes a type known, so that commands can open its values.
+    ///
+    /// # Errors
+    /// Any [`RegisterTypeError`].
+    pub fn register_type<T: ValueType>(&mut self, value_type: T) -> Result<(), RegisterTypeError> {
+        let registered = Registered {
+            name: T::NAME,
+            payload_version: T::PAYLOAD_VERSION,
+            oldest_payload_version: T::OLDEST_PAYLOAD_VERSION,
+            rust_type: TypeId::of::<T>(),
+            methods: Arc::new(value_type),
+        };
+        self.types_slot_mut().change(|types: &mut TypeRegistry| types.add(registered))
+    }
+
+    /// This store, with the types of another one instead of its own.
+    #[must_use]
+    pub fn with_types_of(mut self, other: &Self) -> Self {
+        *self.types_slot_mut() = other.types_slot().clone();
+        self
+    }
+
+    /// The names of the registered types.
+    pub fn type_names(&self) -> impl Iterator<Item = TypeName> {
+        self.types().0.iter().map(|registered| registered.name)
+    }
+
+    #[inline]
+    pub(crate) fn types(&self) -> &TypeRegistry {
+        static NONE: TypeRegistry = TypeRegistry(Vec::new());
+        self.types_slot().get().unwrap_or(&NONE)
+    }
+}
+
+/// The registered types. They are few, and do not change while the store is shared.
+#[derive(Default, Clone)]
+pub(crate) struct TypeRegistry(Vec<Registered>);
+
+/// A registered type.
+#[derive(Clone)]
+pub(crate) struct Registered {
+    pub(super) name: TypeName,
+    pub(super) payload_version: u16,
+    oldest_payload_version: u16,
+    rust_type: TypeId,
+    pub(super) methods: Arc<dyn Methods>,
+}
+
+impl TypeRegistry {
+    /// Returns the type of a stored value.
+    pub(crate) fn named(&self, name: TypeName) -> Result<&Registered> {
+        self.0.iter().find(|it| it.name == name).ok_or_else(|| not_registered(name))
+    }
+
+    /// Returns the type that can read a payload.
+    pub(crate) fn for_payload(&self, payload: &PayloadReader<'_>) -> Result<&Registered> {
+        let registered = self.named(payload.type_name())?;
+        if payload.version() > registered.payload_version {
+            let name = registered.name;
+            let why = format!("ERR a later version of the type '{name}' has written this payload");
+            return Err(Refusal::Text(why.into()));
+        }
+        if !self.knows(registered.name, payload.version()) {
+            let name = registered.name;
+            let why = format!(
+                "ERR the payload has a format of the type '{name}' that this server cannot read"
+            );
+            return Err(Refusal::Text(why.into()));
+        }
+        Ok(registered)
+    }
+
+    /// Whether a type is registered, and its payloads of that version are not another program's.
+    pub(crate) fn knows(&self, name: TypeName, version: u16) -> bool {
+        self.0.iter().any(|it| it.name == name && version >= it.oldest_payload_version)
+    }
+
+    /// Fails unless `T` itself is registered. Another type of its name would misread the values.
+    pub(crate) fn require<T: ValueType>(&self) -> Result<()> {
+        let is_registered = self.0.iter().any(|it| it.rust_type == TypeId::of::<T>());
+        if is_registered { Ok(()) } else { Err(not_registered(T::NAME)) }
+    }
+
+    fn add(&mut self, new: Registered) -> Result<(), RegisterTypeError> {
+        if self.0.iter().any(|it| it.name.as_bytes().eq_ignore_ascii_case(new.name.as_bytes())) {
+            return Err(RegisterTypeError::NameTaken(new.name));
+        }
+        if new.payload_version > PayloadWriter::VERSION_MAX {
+            return Err(RegisterTypeError::VersionTooHigh(new.name));
+        }
+        self.0.push(new);
+        Ok(())
+    }
+}
+
+#[cold]
+fn not_registered(name: TypeName) -> Refusal {
+    Refusal::Text(format!("ERR the module of the value type '{name}' is not loaded").into())
+}
+
+/// The methods of a [`ValueType`], for a trait object.
+pub(super) trait Methods: Send + Sync {
+    fn dump<'a>(
+        &'a self,
+        value: &'a mut ValueReader<'_>,
+        payload: &'a mut PayloadWriter,
+    ) -> Boxed<'a, ()>;
+
+    fn restore<'a>(
+        &'a self,
+        payload: &'a mut PayloadReader<'_>,
+        value: &'a mut ValueWriter<'_>,
+    ) -> Boxed<'a, ()>;
+
+    fn copy<'a>(&'a self, copy: &'a mut ValueWriter<'_>) -> Boxed<'a, ()>;
+
+    fn size<'a>(&'a self, value: &'a mut ValueReader<'_>) -> Boxed<'a, usize>;
+}
+
+impl<T: ValueType> Methods for T {
+    fn dump<'a>(
+        &'a self,
+        value: &'a mut ValueReader<'_>,
+        payload: &'a mut PayloadWriter,
+    ) -> Boxed<'a, ()> {
+        Box::pin(ValueType::dump(self, value, payload))
+    }
+
+    fn restore<'a>(
+        &'a self,
+        payload: &'a mut PayloadReader<'_>,
+        value: &'a mut ValueWriter<'_>,
+    ) -> Boxed<'a, ()> {
+        Box::pin(ValueType::restore(self, payload, value))
+    }
+
+    fn copy<'a>(&'a self, copy: &'a mut ValueWriter<'_>) -> Boxed<'a, ()> {
+        Box::pin(ValueType::copy(self, copy))
+    }
+
+    fn size<'a>(&'a self, value: &'a mut ValueReader<'_>) -> Boxed<'a, usize> {
+        Box::pin(ValueType::size(self, value))
+    }
+}

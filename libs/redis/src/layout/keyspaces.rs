@@ -1,0 +1,63 @@
+//! The keyspaces of the engine, and what each holds. Stored data depend on these numbers.
+//!
+//! | keyspaces | hold |
+//! |---|---|
+//! | 0 to 15 | the databases |
+//! | 16 | [`PAGES`] |
+//! | 17 | [`OWNERS`] |
+//! | 18 | [`SCAN_CURSORS`] |
+//! | 19 | [`METADATA`] |
+//! | 20 | [`SHARD`] |
+//! | 21 | [`REPLICATION`] |
+//! | 22 | [`SPOOL`] |
+//! | 32 to 47 | [`SPARES`] |
+//! | 48 to 255 | what is [allotted](crate::Store::allot_keyspace) to modules and hooks |
+//! | 256 to 511 | [`TWINS`] |
+//!
+//! One entry of [`METADATA`] has the allotments:
+//!
+//! ```text
+//! record = format (1) | (keyspace (1) | name_len (1) | name)*
+//! ```
+
+use std::ops::{Range, RangeInclusive};
+
+use ferrokit_engine::KeyspaceId;
+
+/// The number of databases, if the engine has as many keyspaces. Database *n* is keyspace *n*.
+pub const DATABASES: u32 = 16;
+/// The pages of collections and of long strings.
+pub const PAGES: KeyspaceId = KeyspaceId(16);
+/// The key of the head, for each id that has pages.
+pub const OWNERS: KeyspaceId = KeyspaceId(17);
+/// The cursors of scans that may continue after a restart.
+pub const SCAN_CURSORS: KeyspaceId = KeyspaceId(18);
+/// The libraries of functions, the intent record of a commit, the allotments, the lineage, and the
+/// [records](crate::records).
+pub const METADATA: KeyspaceId = KeyspaceId(19);
+/// Which slots of a cluster the store holds.
+pub const SHARD: KeyspaceId = KeyspaceId(20);
+/// The records of replication, which stay in their store.
+pub const REPLICATION: KeyspaceId = KeyspaceId(21);
+/// The changes that a replica has received during a full sync, and has yet to apply.
+pub const SPOOL: KeyspaceId = KeyspaceId(22);
+/// One keyspace for each database that a transaction flushes. They are empty between commits.
+pub const SPARES: Range<u32> = 32..32 + DATABASES;
+pub(crate) const ALLOTTED: RangeInclusive<u8> = 48..=255;
+/// A full sync gathers the next contents of keyspace *n* in keyspace 256 + *n*.
+pub const TWINS: Range<u32> = 256..512;
+/// The last keyspace that holds data.
+pub(crate) const LAST: KeyspaceId = KeyspaceId(*ALLOTTED.end() as u32);
+
+pub(crate) const ALLOTMENTS_KEY: &[u8] = b"keyspaces";
+
+/// Whether a keyspace is a database.
+#[inline]
+pub const fn is_database(keyspace: KeyspaceId) -> bool {
+    keyspace.0 < DATABASES
+}
+
+/// The keyspace in which the next contents of `keyspace` gather.
+pub(crate) fn twin_of(keyspace: KeyspaceId) -> KeyspaceId {
+    KeyspaceId(TWINS.start + keyspace.0)
+}

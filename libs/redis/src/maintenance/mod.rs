@@ -1,0 +1,7 @@
+//! The work that no command asks for: expiry, eviction and the reclaiming of pages.
+
+pub mod eviction;
+pub mod expiry;
+mod field_expiry;
+mod idle_cursors;
+mod reclaim;

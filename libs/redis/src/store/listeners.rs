@@ -1,0 +1,224 @@
+//! [`Listeners`]: tells waiters, followers and the observer of the writes that have ended.
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ferrokit_engine::{Error, KeyspaceId};
+use ferrokit_protocol::refusal::Result;
+
+use super::Store;
+use crate::layout::type_name::TypeName;
+use crate::listeners::events::{ClientId, Event, Interest, Observer};
+use crate::listeners::follow::{Follower, Followers, Queue};
+use crate::listeners::waiters::Waiters;
+
+/// All parties that learn of a write after it has taken effect.
+pub(super) struct Listeners {
+    waiters: Arc<Waiters>,
+    followers: Arc<Followers>,
+    observer: OnceLock<Arc<dyn Observer>>,
+    interest: AtomicU32,
+    /// Counts the flushes and swaps of databases.
+    flushes: AtomicU64,
+    /// Counts the changes of the [records](crate::records).
+    records_version: AtomicU64,
+}
+
+impl Listeners {
+    pub(super) fn new() -> Self {
+        Self {
+            waiters: Arc::new(Waiters::new()),
+            followers: Arc::default(),
+            observer: OnceLock::new(),
+            interest: AtomicU32::new(0),
+            flushes: AtomicU64::new(0),
+            records_version: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Store {
+    /// Sets the observer that receives notifications. There can be one.
+    ///
+    /// # Errors
+    /// The given observer, if the store already has one.
+    pub fn set_observer(&self, observer: Arc<dyn Observer>) -> Result<(), Arc<dyn Observer>> {
+        self.listeners.observer.set(observer)
+    }
+
+    /// Sets which notifications the observer receives.
+    pub fn set_interest(&self, interest: Interest) {
+        self.listeners.interest.store(interest.bits(), Ordering::Release);
+    }
+
+    /// The kinds of notification that the observer receives.
+    #[inline]
+    pub fn interest(&self) -> Interest {
+        Interest::from_bits_retain(self.listeners.interest.load(Ordering::Relaxed))
+    }
+
+    /// Notifies the observer of an event, if it is interested.
+    #[inline]
+    pub fn tell_event(&self, event: Event, keyspace: KeyspaceId, key: &[u8]) {
+        if self.interest().includes(Interest::in_events(event.class))
+            && let Some(observer) = self.listeners.observer.get()
+        {
+            observer.event(event, keyspace, key);
+        }
+    }
+
+    /// Tells the reclaimer, the waiters and the observer of a write that has ended.
+    #[inline]
+    pub(crate) fn tell_modified(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
+        self.reclaimer().note_write(key);
+        self.tell_edited(keyspace, key, client);
+    }
+
+    /// Like [`tell_modified`](Self::tell_modified), for a write that has set no new expiry and has
+    /// named any pages that it made orphans.
+    #[inline]
+    pub(crate) fn tell_edited(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
+        self.listeners.waiters.signal(keyspace, key, client);
+        self.tell_observer(keyspace, key, client);
+    }
+
+    /// Like [`tell_modified`](Self::tell_modified), for a write that can serve no waiter.
+    pub(crate) fn tell_modified_without_waking(
+        &self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        client: ClientId,
+    ) {
+        self.reclaimer().note_write(key);
+        self.tell_observer(keyspace, key, client);
+    }
+
+    /// Like [`tell_edited`](Self::tell_edited), for a write that can serve no waiter.
+    #[inline]
+    pub(crate) fn tell_observer(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
+        self.listeners.followers.note(keyspace, key);
+        self.tell_observer_only(keyspace, key, client);
+    }
+
+    /// Like [`tell_observer`](Self::tell_observer), for a write that concerns no follower.
+    #[inline]
+    pub(crate) fn tell_observer_only(&self, keyspace: KeyspaceId, key: &[u8], client: ClientId) {
+        if self.interest().includes(Interest::MODIFICATIONS)
+            && let Some(observer) = self.listeners.observer.get()
+        {
+            observer.modified(keyspace, key, client);
+        }
+    }
+
+    pub(crate) fn tell_flushed(&self, keyspace: Option<KeyspaceId>, client: ClientId) {
+        self.listeners.flushes.fetch_add(1, Ordering::SeqCst);
+        self.listeners.followers.note_gap(keyspace);
+        self.listeners.waiters.signal_all(keyspace, client);
+        if self.interest().includes(Interest::MODIFICATIONS)
+            && let Some(observer) = self.listeners.observer.get()
+        {
+            observer.flushed(keyspace, client);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn waiters(&self) -> &Arc<Waiters> {
+        &self.listeners.waiters
+    }
+
+    #[inline]
+    pub(crate) fn followers(&self) -> &Followers {
+        &self.listeners.followers
+    }
+
+    #[inline]
+    pub(crate) fn flush_count(&self) -> u64 {
+        self.listeners.flushes.load(Ordering::SeqCst)
+    }
+
+    #[inline]
+    pub(crate) fn records_version(&self) -> u64 {
+        self.listeners.records_version.load(Ordering::SeqCst)
+    }
+
+    /// Begins to collect the changed keys that have one of these prefixes. A sweep that begins
+    /// afterwards finds all other keys.
+    ///
+    /// # Errors
+    /// `Unsupported` if the engine evicts entries by itself.
+    pub fn follow(&self, database: KeyspaceId, prefixes: Vec<Box<[u8]>>) -> Result<Follower> {
+        self.add_follower(Queue::new(database, prefixes, None))
+    }
+
+    /// Like [`follow`](Self::follow), for the keys that get or change a value of a module's type.
+    /// It costs the writes of other types almost nothing, and delays no writer.
+    ///
+    /// It notes DEL, but may miss that a value is evicted, or overwritten by another type. So a query
+    /// must read the keys that it finds.
+    ///
+    /// # Errors
+    /// Those of [`follow`](Self::follow).
+    pub fn follow_type(&self, database: KeyspaceId, name: TypeName) -> Result<Follower> {
+        self.add_follower(Queue::new(database, Vec::new(), Some(name)))
+    }
+
+    fn add_follower(&self, queue: Queue) -> Result<Follower> {
+        if self.evicts_by_itself() {
+            let why = "an engine with a data_limit evicts keys unnoticed: use maxmemory";
+            return Err(Error::unsupported("index", why).into());
+        }
+        Ok(self.listeners.followers.add(queue))
+    }
+
+    /// How long the writes of this thread since the last call should be delayed, so that the
+    /// followers keep up.
+    #[inline]
+    pub fn take_write_delay(&self) -> Option<Duration> {
+        Followers::take_delay()
+    }
+
+    /// Ends each [`woken`](Self::woken). A follower does so at its first pending key and at a gap,
+    /// and so does a change of the [records](crate::records).
+    pub fn wake_jobs(&self) {
+        self.followers().wake();
+    }
+
+    /// Waits until the number of [wake-ups](Self::wake_jobs) differs from `seen`, and returns it.
+    pub async fn woken(&self, seen: u64) -> u64 {
+        self.followers().woken(seen).await
+    }
+
+    /// Whether a write has woken waiters that have not had their turn yet.
+    #[inline]
+    pub fn is_serving_waiters(&self) -> bool {
+        self.waiters().are_being_served()
+    }
+
+    /// Completes when the waiters that a client's writes have woken have had their turns. The
+    /// client must hold no lock and no [`Waiter`](crate::Waiter).
+    pub async fn waiters_served(&self, writer: ClientId) {
+        self.waiters().served(writer).await
+    }
+
+    /// Returns how often a waiter was woken to look at a key.
+    pub fn wake_ups(&self) -> u64 {
+        self.waiters().wake_ups()
+    }
+
+    /// Returns how many keys have waiters, and how many of them have one for any write.
+    pub fn awaited_keys(&self) -> (usize, usize) {
+        self.waiters().awaited_keys()
+    }
+
+    pub(crate) fn note_changed_records(&self) {
+        self.listeners.records_version.fetch_add(1, Ordering::SeqCst);
+        self.wake_jobs();
+    }
+
+    /// Tells the background work that a database has lost all its keys.
+    pub(crate) fn note_emptied(&self, keyspace: KeyspaceId) {
+        self.reclaimer().patrol(usize::MAX);
+        self.expiry_schedule().forget_round(keyspace);
+    }
+}

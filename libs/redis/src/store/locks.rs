@@ -1,0 +1,70 @@
+//! [`Locks`]: the locks of a store's keys and databases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferrokit_engine::{KeyspaceId, KeyspaceLen, Result};
+
+use super::Store;
+use crate::concurrency::pace::give_way;
+use crate::concurrency::reservation::Reservations;
+use crate::concurrency::stripes::Stripes;
+use crate::concurrency::swap_seqlock::SwapSeqlock;
+
+/// Such commits are rare and short, so their readers poll.
+const POLL_TIME: Duration = Duration::from_millis(1);
+
+/// What keeps the users of keys apart.
+pub(super) struct Locks {
+    stripes: Stripes,
+    swap_seqlock: SwapSeqlock,
+    reservations: Arc<Reservations>,
+}
+
+impl Locks {
+    pub(super) fn new() -> Self {
+        Self {
+            stripes: Stripes::new(),
+            swap_seqlock: SwapSeqlock::default(),
+            reservations: Arc::default(),
+        }
+    }
+}
+
+impl Store {
+    #[inline]
+    pub(crate) fn stripes(&self) -> &Stripes {
+        &self.locks.stripes
+    }
+
+    #[inline]
+    pub(crate) fn swap_seqlock(&self) -> &SwapSeqlock {
+        &self.locks.swap_seqlock
+    }
+
+    #[inline]
+    pub(crate) fn reservations(&self) -> &Arc<Reservations> {
+        &self.locks.reservations
+    }
+
+    /// Waits until no commit is between its steps.
+    pub async fn swaps_done(&self) {
+        while !self.swap_seqlock().begin_read().is_valid() {
+            // The commit may run on this thread, and a simulated sleep ends at once.
+            give_way().await;
+            self.env().timer.sleep(POLL_TIME).await;
+        }
+    }
+
+    /// The length of a keyspace, but not between the steps of a commit.
+    pub(crate) async fn len_between_commits(&self, keyspace: KeyspaceId) -> Result<KeyspaceLen> {
+        loop {
+            let start = self.swap_seqlock().begin_read();
+            let len = self.engine().keyspace_len(keyspace).await?;
+            if start.is_valid() {
+                return Ok(len);
+            }
+            self.swaps_done().await;
+        }
+    }
+}

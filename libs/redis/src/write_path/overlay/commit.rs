@@ -1,0 +1,222 @@
+//! The commit of an [`Overlay`]: participants add their writes, one batch goes to the engine, and
+//! the listeners are told.
+
+use std::cell::Cell;
+
+use ferrokit_engine::{EditBatch, ErrorKind, WriteBatch, WriteOptions};
+use ferrokit_protocol::refusal::{Refusal, Result};
+
+use super::{Overlay, PendingWrite, SEARCHED_ENTRIES, size};
+use crate::concurrency::key_name::KeyName;
+use crate::concurrency::pace::give_way;
+use crate::layout::header::CollectionId;
+use crate::layout::type_name::KeyType;
+use crate::listeners::events::ClientId;
+use crate::store::Store;
+use crate::write_path::tally::Tally;
+use crate::write_path::write::Write;
+
+/// The pages of new collections are written ahead in batches of this size.
+pub(crate) const WRITTEN_AHEAD_BYTES: usize = 128 << 10;
+/// A longer batch is not kept for the next commit.
+const KEPT_BATCH_WRITES_MAX: usize = 16;
+const KEPT_BATCH_BYTES_MAX: usize = 64 << 10;
+
+thread_local! {
+    static SPARE_BATCH: Cell<EditBatch> = Cell::default();
+}
+
+impl Overlay {
+    /// Writes the overlay as one batch, and sends the notifications.
+    pub(crate) async fn write_out(
+        &mut self,
+        store: &Store,
+        options: &WriteOptions,
+        client: ClientId,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        let mut _passes = Vec::new();
+        if store.followers().has_any() {
+            _passes = store.followers().admit(|| self.written_keys()).await;
+        }
+        if self.written().next().is_some() || self.places.moved().next().is_some() {
+            if self.uncopied.is_due(store) {
+                Box::pin(self.copy_expiring(store)).await?;
+            }
+            let mut prepared = Ok(false);
+            if store.has_participants() {
+                prepared = store.prepare_participants(self, tally).await;
+            }
+            let written = match prepared {
+                Ok(is_joined) => {
+                    // After a crash, a participant's logged entry must not meet an older key.
+                    let options = if is_joined { store.logged(options) } else { *options };
+                    self.write_entries(store, &options, tally).await
+                }
+                Err(refusal) => Err(refusal),
+            };
+            // A write that fails may leave pages too.
+            self.note_new_pages(store);
+            written.map_err(|refusal| self.explain(store, refusal))?;
+        }
+        self.tell_flushes(store, client);
+        for entry in self.written().filter(|it| it.collection().is_none() && !it.is_untold) {
+            let Some(keyspace) = self.places.database_at(entry.name.keyspace) else { continue };
+            let key = &entry.name.key;
+            match entry.value.as_deref().map(KeyType::of) {
+                Some(KeyType::Module(name)) => {
+                    store.followers().note_value(keyspace, key, Some(name))
+                }
+                Some(_) => {}
+                None => store.followers().note_value(keyspace, key, None),
+            }
+            match entry.edit.is_some() && entry.expire_at.is_none() {
+                _ if self.is_told_by_caller => {}
+                true if entry.waking_writes == 0 => store.tell_observer(keyspace, key, client),
+                false if entry.waking_writes == 0 => {
+                    store.tell_modified_without_waking(keyspace, key, client);
+                }
+                true => store.tell_edited(keyspace, key, client),
+                false => store.tell_modified(keyspace, key, client),
+            }
+            entry.expire_at.into_iter().for_each(|at| store.note_expiry(keyspace, key, at));
+        }
+        self.forget_entries();
+        for (event, keyspace, key) in self.events.drain(..) {
+            store.tell_event(event, keyspace, &key);
+        }
+        self.growth = Default::default();
+        Ok(())
+    }
+
+    /// Replaces the engine's refusal of a large batch by one in the terms of the transaction.
+    #[cold]
+    fn explain(&mut self, store: &Store, refusal: Refusal) -> Refusal {
+        self.count_last_change();
+        let is_invalid =
+            matches!(&refusal, Refusal::Engine(it) if it.kind() == ErrorKind::InvalidArgument);
+        if is_invalid && self.size.exceeds_batch(store) {
+            size::too_large(store, self.committed)
+        } else {
+            refusal
+        }
+    }
+
+    fn note_new_pages(&self, store: &Store) {
+        self.new_collections.iter().for_each(|id| store.reclaimer().note_pages(*id));
+    }
+
+    /// Whether a full device should accept the commit.
+    pub(super) fn shrinks(&self) -> bool {
+        ferrokit_engine::is_shrinking() || self.only_removes_elements()
+    }
+
+    async fn write_entries(
+        &self,
+        store: &Store,
+        options: &WriteOptions,
+        tally: &mut Tally,
+    ) -> Result<()> {
+        let mut batch = SPARE_BATCH.try_with(Cell::take).unwrap_or_default();
+        let mut options = *options;
+        let mut _latches = Vec::new();
+        let collections: Vec<CollectionId> =
+            self.entries.iter().filter_map(PendingWrite::collection).collect();
+        if !collections.is_empty() {
+            options = store.logged(&options);
+            Box::pin(self.write_ahead(store, &options, &mut batch.writes)).await?;
+            _latches = store.paging().exclude_readers_of(collections).await;
+        }
+        for entry in self.written().filter(|entry| !self.is_unreachable(entry)) {
+            let KeyName { keyspace, key, .. } = &entry.name;
+            let expire_at = entry.expire_at;
+            match (&entry.edit, &entry.value) {
+                // The engine cannot edit a value that has expired meanwhile.
+                (Some(_), _) if expire_at.is_some_and(|at| at <= store.now()) => {
+                    _ = batch.writes.delete(*keyspace, key)
+                }
+                (Some(pending), _) => {
+                    _ = batch.edit(*keyspace, key, pending.edit.splices(), expire_at)
+                }
+                (None, Some(value)) => _ = batch.writes.put(*keyspace, key, value, expire_at),
+                (None, None) => _ = batch.writes.delete(*keyspace, key),
+            }
+        }
+        if self.places.moved().next().is_some() {
+            tally.join(Box::pin(self.write_and_swap(store, batch, &options)).await?);
+            return Ok(());
+        }
+        let keys = self.written().filter(|entry| entry.collection().is_none());
+        let _under_way = store
+            .stripes()
+            .write_claimed(keys.map(|it| (it.name.hash, it.name.keyspace, &*it.name.key)));
+        let write = async { store.commit(Write::EditBatch(&batch), &options).await };
+        let written = ferrokit_engine::shrinking(self.shrinks(), write).await?;
+        tally.join(written.ticket);
+        keep_batch(batch);
+        Ok(())
+    }
+
+    /// Moves the pages of new collections to the engine, from which later commands read them.
+    pub(super) async fn release_new_pages(
+        &mut self,
+        store: &Store,
+        options: &WriteOptions,
+    ) -> Result<()> {
+        let mut batch = WriteBatch::new();
+        let mut written = self.write_ahead(store, options, &mut batch).await;
+        if written.is_ok() && !batch.is_empty() {
+            written =
+                store.commit(Write::Batch(&batch), options).await.map(drop).map_err(Refusal::from);
+        }
+        self.note_new_pages(store);
+        written?;
+        let mut entries = std::mem::take(&mut self.entries);
+        entries.retain(|entry| !self.is_unreachable(entry));
+        let names = entries.iter().map(|entry| entry.name.clone());
+        self.indexes = names.zip(0..).skip(SEARCHED_ENTRIES).collect();
+        self.entries = entries;
+        self.looked_up = 0;
+        self.size.forget_new_pages();
+        Ok(())
+    }
+
+    /// Writes the pages of new collections, and leaves the last ones in `batch`. So COPY and the
+    /// commands that store a result are not limited by the size of a batch. If the commit does not
+    /// follow, these pages are orphans.
+    async fn write_ahead(
+        &self,
+        store: &Store,
+        options: &WriteOptions,
+        batch: &mut WriteBatch,
+    ) -> Result<()> {
+        for entry in &self.entries {
+            let Some(value) = entry.value.as_ref().filter(|_| self.is_unreachable(entry)) else {
+                continue;
+            };
+            if batch.put(entry.name.keyspace, &entry.name.key, value, None).bytes()
+                >= WRITTEN_AHEAD_BYTES
+            {
+                store.commit(Write::Batch(batch), options).await?;
+                batch.clear();
+                give_way().await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Keeps the buffers of a short batch for the thread's next commit.
+fn keep_batch(mut batch: EditBatch) {
+    let edits = batch.edits().map(|edit| edit.key.len() + edit.splices.as_bytes().len());
+    if batch.writes.len() + edits.len() <= KEPT_BATCH_WRITES_MAX
+        && batch.writes.bytes() + edits.sum::<usize>() <= KEPT_BATCH_BYTES_MAX
+    {
+        batch.clear();
+        // While the thread ends, the batch is just dropped.
+        let _ = SPARE_BATCH.try_with(|spare| spare.set(batch));
+    }
+}
