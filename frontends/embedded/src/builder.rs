@@ -19,6 +19,7 @@ use crate::archive::{Archive, ArchiveOptions, ArchiveSettings, Archiving, Target
 use crate::error::Result;
 use crate::handle::Ferrokit;
 use crate::oneshot::oneshot;
+use crate::rows::stored::TableType;
 use crate::{backup, pages};
 
 /// Snapshots and optimistic transactions that may be open at a time.
@@ -363,7 +364,8 @@ impl Builder {
         let options = MvccOptions { clock: Arc::clone(&env.clock), ..self.mvcc };
         let age_max = self.views.max_age.or(self.age_max);
         let mvcc = Mvcc::transparent(engine, options, self.views, counter)?;
-        let store = Store::without_accesses(Arc::clone(&mvcc) as _, &env);
+        let mut store = Store::without_accesses(Arc::clone(&mvcc) as _, &env);
+        store.register_type(TableType).expect("a new store has no types");
         if let Some(level) = self.durability {
             store.set_durability(level)?;
         }

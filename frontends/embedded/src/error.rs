@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use ferrokit_redis::streams::GroupRefusal;
 use ferrokit_redis::{Refusal, RefusalKind};
 
+use crate::reason::Reason;
+
 /// `Result` with this crate's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -32,12 +34,16 @@ pub enum ErrorKind {
     NotInTransaction,
     /// The store has its maximum number of watches.
     TooManyWatches,
-    /// Another refusal with Redis semantics. The text has the reason.
+    /// Any other refusal. [`Error::reason`] tells which.
     Refused,
     /// An error of the engine: see [`engine_error`](Error::engine_error).
     Engine(ferrokit_engine::ErrorKind),
     /// The stream has no consumer group of this name.
     NoSuchGroup,
+    /// The [table](crate::table) was created with other types, or with another codec.
+    TableTypeMismatch,
+    /// A Rust value cannot be encoded, or stored data cannot be decoded as its type.
+    Codec,
 }
 
 /// The error of an operation. Its text includes that of the cause. So it has no
@@ -54,6 +60,8 @@ pub struct Error {
 enum Cause {
     #[error("{0}")]
     Message(Cow<'static, str>),
+    #[error("{1}")]
+    Refusal(Reason, Cow<'static, str>),
     #[error("{0}")]
     Engine(ferrokit_engine::Error),
 }
@@ -63,9 +71,22 @@ impl Error {
         Self { kind, cause: Cause::Message(message.into()), attempts: None }
     }
 
+    pub(crate) fn refused(reason: Reason, message: impl Into<Cow<'static, str>>) -> Self {
+        let cause = Cause::Refusal(reason, message.into());
+        Self { kind: ErrorKind::Refused, cause, attempts: None }
+    }
+
     /// The kind of the error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
+    }
+
+    /// Why the operation was refused. `None` unless the kind is [`Refused`](ErrorKind::Refused).
+    pub fn reason(&self) -> Option<Reason> {
+        match self.cause {
+            Cause::Refusal(reason, _) => Some(reason),
+            Cause::Message(_) | Cause::Engine(_) => None,
+        }
     }
 
     /// The engine's error with its sources, such as an I/O error. `None` if it is not from the
@@ -73,7 +94,7 @@ impl Error {
     pub fn engine_error(&self) -> Option<&ferrokit_engine::Error> {
         match &self.cause {
             Cause::Engine(error) => Some(error),
-            Cause::Message(_) => None,
+            Cause::Message(_) | Cause::Refusal(..) => None,
         }
     }
 
@@ -195,9 +216,10 @@ impl From<Refusal> for Error {
                 (ErrorKind::NoSuchKey, "there is no such stream")
             }
             _ => {
+                let reason = Reason::of(&refusal);
                 return match refusal {
                     Refusal::Engine(error) => error.into(),
-                    Refusal::Text(text) => Self::new(ErrorKind::Refused, text),
+                    Refusal::Text(text) => Self::refused(reason, text),
                 };
             }
         };

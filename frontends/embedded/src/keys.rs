@@ -31,12 +31,23 @@ in_every_scope! {
         Ok(found > 0)
     }
 
-    /// The type of a key's value. `None` if the key is absent, or has the type of a server's module.
+    /// The type of a key's value. `None` if the key is absent, or has none of Redis' own types.
+    /// [`type_name`](Self::type_name) knows those too.
     ///
     /// # Errors
     /// Those of the engine.
     pub async fn key_type(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<Type>> {
         run!(self, &[key.as_ref()], db => operations::key_type(&mut db, key.as_ref()))
+    }
+
+    /// The name of a key's type, as Redis' `TYPE` gives it: `string`, `hash`, `ReJSON-RL`, or
+    /// `ferro-tbl` for a table. `None` if the key is absent.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub async fn type_name(&self, key: impl AsRef<[u8]> + Send) -> Result<Option<String>> {
+        let found = run!(self, &[key.as_ref()], db => db.type_of(key.as_ref()))?;
+        Ok(found.map(|key_type| key_type.name().to_owned()))
     }
 
     /// Makes a key expire after `ttl`, and returns whether it exists.

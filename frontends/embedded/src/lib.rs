@@ -1,4 +1,5 @@
-//! An embedded key-value store with Redis semantics, over any ferrokit engine.
+//! An embedded key-value store with [typed tables](table) and Redis semantics, over any ferrokit
+//! engine.
 //!
 //! ```
 //! # ferrokit::block_on(async {
@@ -24,18 +25,19 @@
 //! | [`handle`] | [`Ferrokit`]: the handle of a database |
 //! | `strings`, `keys` | its operations on strings, and on keys of any type |
 //! | `call` | defines each of those once, for the handle and for both kinds of transaction |
+//! | [`table`], `rows` | [`Table`]: named, typed and ordered maps; their rows as bytes |
 //! | [`collections`] | handles of lists, hashes, sets, sorted sets and streams |
 //! | `take` | pops, moves and group reads that put their elements back if they are dropped |
 //! | `paged_strings` | reads of the long strings of a server's store |
 //! | `pages`, `upkeep` | the pages of large collections: checks at opening, deletion in the background |
-//! | [`scan`], [`sweep`] | [`Scan`], [`Keys`]: streams over keys, ordered and unordered |
+//! | [`scan`], [`sweep`] | [`Scan`], [`Keys`]: the strings in order, and the keys of all types |
 //! | [`batch`], [`transaction`] | [`Batch`], [`Transaction`]: atomic changes of several keys |
 //! | [`optimistic`] | [`Ferrokit::transact`]: serializable transactions over any keys |
 //! | [`snapshot`], `backup` | [`Snapshot`]; checkpoints, and new stores made from them |
 //! | [`archive`] | recovery to a moment |
 //! | [`watch`] | [`Watch`]: the changes of a key |
 //! | [`blocking`] | the same API without futures |
-//! | [`options`], [`error`] | options and results of operations; [`Error`] |
+//! | [`options`], [`error`], `reason` | options and results of operations; [`Error`], [`Reason`] |
 //!
 //! # Any executor, or none
 //! The futures are `Send`, need no particular runtime and start no task. tokio, smol and
@@ -76,10 +78,13 @@ pub mod optimistic;
 pub mod options;
 mod paged_strings;
 mod pages;
+mod reason;
+mod rows;
 pub mod scan;
 pub mod snapshot;
 mod strings;
 pub mod sweep;
+pub mod table;
 mod take;
 pub mod transaction;
 mod upkeep;
@@ -103,9 +108,11 @@ pub use error::{Error, ErrorKind, Result};
 pub use handle::Ferrokit;
 pub use optimistic::OptimisticTransaction;
 pub use options::{SetOptions, SetOutcome, Swap, Ttl, Update};
+pub use reason::Reason;
 pub use scan::{IntoKeyRange, Scan};
 pub use snapshot::Snapshot;
 pub use sweep::Keys;
+pub use table::{Table, TableDefinition};
 pub use transaction::Transaction;
 pub use watch::Watch;
 

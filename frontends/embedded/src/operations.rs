@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_engine::Entry;
+use ferrokit_engine::{Entry, UnixMillis};
 use ferrokit_redis::decimal::Number;
 use ferrokit_redis::keys::ExpireConditions;
 use ferrokit_redis::{Db, Expiry, ManyVisitor, Refusal, Result, Rewrite, Type, Value, pace};
@@ -66,12 +66,16 @@ pub(crate) async fn mget(db: &mut Db<'_>, keys: &[&[u8]]) -> Result<Vec<Option<B
 
 pub(crate) async fn ttl(db: &mut Db<'_>, key: &[u8]) -> Result<Ttl> {
     let expire_time = db.expire_time(key).await?;
-    let now = db.store().now();
-    Ok(match expire_time {
+    Ok(time_to_live(expire_time, db.store().now()))
+}
+
+/// `expire_time` is `None` for what is absent, and `Some(None)` for what does not expire.
+pub(crate) fn time_to_live(expire_time: Option<Option<UnixMillis>>, now: UnixMillis) -> Ttl {
+    match expire_time {
         None => Ttl::Absent,
         Some(None) => Ttl::Forever,
         Some(Some(at)) => Ttl::Left(Duration::from_millis(at.0.saturating_sub(now.0))),
-    })
+    }
 }
 
 pub(crate) async fn key_type(db: &mut Db<'_>, key: &[u8]) -> Result<Option<Type>> {

@@ -204,7 +204,10 @@ impl Scan {
 }
 
 impl Ferrokit {
-    /// The entries of a range of keys, in key order.
+    /// The strings of a range of keys, in key order.
+    ///
+    /// **It skips every key that holds no string**, such as a collection or a table.
+    /// [`keys`](Self::keys) lists the keys of all types.
     ///
     /// ```
     /// # ferrokit::block_on(async {
@@ -222,7 +225,8 @@ impl Ferrokit {
     /// ```
     ///
     /// # Errors
-    /// `Unsupported` if the engine is unordered: use [`keys`](Self::keys).
+    /// `Unsupported` if the engine is unordered: use a [table](crate::table) or
+    /// [`keys`](Self::keys).
     pub fn scan(&self, range: impl IntoKeyRange) -> Result<Scan> {
         if self.engine().as_ordered().is_none() {
             return Err(no_order(self.capabilities().engine).into());
@@ -230,7 +234,7 @@ impl Ferrokit {
         Ok(Scan::new(Source::Live(self.clone()), range.into_key_range()))
     }
 
-    /// The entries whose keys begin with `prefix`, in key order.
+    /// The strings whose keys begin with `prefix`, in key order. It skips collections and tables.
     ///
     /// # Errors
     /// As [`scan`](Self::scan).
@@ -240,7 +244,8 @@ impl Ferrokit {
 }
 
 impl crate::Snapshot {
-    /// The entries of a range of keys in this snapshot, in key order.
+    /// The strings of a range of keys in this snapshot, in key order. It skips collections and
+    /// tables.
     ///
     /// # Errors
     /// `Unsupported` if the engine is unordered.
@@ -252,7 +257,7 @@ impl crate::Snapshot {
         Ok(Scan::new(source, range.into_key_range()))
     }
 
-    /// The entries of this snapshot whose keys begin with `prefix`, in key order.
+    /// Like [`scan`](Self::scan), for the keys that begin with `prefix`.
     ///
     /// # Errors
     /// As [`scan`](Self::scan).

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ferrokit_engine::{Entry, ReadOptions, SweepCursor, skipping_damage};
 use ferrokit_redis::pace::note_work;
+use ferrokit_redis::types::KeyType;
 use ferrokit_redis::{Tally, glob};
 
 use crate::chunks::{Chunk, Chunks, Fetch, stream_of_chunks};
@@ -20,6 +21,7 @@ const CHUNK_KEYS: usize = 256;
 struct FetchKeys {
     source: Source,
     pattern: Option<Bytes>,
+    key_type: Option<KeyType>,
 }
 
 impl Fetch for FetchKeys {
@@ -30,8 +32,11 @@ impl Fetch for FetchKeys {
         self.source.pause().await;
         let mut keys = VecDeque::new();
         let pattern = self.pattern.as_deref();
-        let mut visit = |key: &[u8], _: Entry<'_>| {
-            if pattern.is_none_or(|pattern| glob::matches(pattern, key)) {
+        let mut visit = |key: &[u8], entry: Entry<'_>| {
+            let may_have = |wanted| entry.value.is_empty() || KeyType::of(entry.value) == wanted;
+            if self.key_type.is_none_or(may_have)
+                && pattern.is_none_or(|pattern| glob::matches(pattern, key))
+            {
                 keys.push_back(owned(key));
             }
         };
@@ -70,7 +75,7 @@ stream_of_chunks!(Keys, Bytes);
 
 impl Keys {
     fn new(source: Source) -> Self {
-        let fetch = FetchKeys { source, pattern: None };
+        let fetch = FetchKeys { source, pattern: None, key_type: None };
         Self { chunks: Chunks::new(fetch, SweepCursor::start()) }
     }
 
@@ -80,10 +85,17 @@ impl Keys {
         self.chunks.fetch.pattern = Some(pattern.into());
         self
     }
+
+    /// Skips the keys of other types, as far as the sweep has their values at hand.
+    pub(crate) fn possibly_of_type(mut self, key_type: KeyType) -> Self {
+        self.chunks.fetch.key_type = Some(key_type);
+        self
+    }
 }
 
 impl Ferrokit {
-    /// The keys of the database, unordered. Every engine supports this.
+    /// All keys of the database, unordered: those of strings, collections, tables and documents.
+    /// Every engine supports this. [`type_name`](Self::type_name) tells what a key holds.
     ///
     /// ```
     /// # ferrokit::block_on(async {

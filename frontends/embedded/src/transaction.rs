@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use crate::call::Call;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handle::Ferrokit;
+use crate::reason::Reason;
 use crate::take::OpenLock;
 
 /// Several locked keys. No other writer changes them until the transaction commits or is dropped.
@@ -102,8 +103,8 @@ impl<'a> Transaction<'a> {
     /// was dropped or failed in the engine.
     pub async fn commit(self) -> Result<()> {
         if self.unfinished.into_inner() > 0 {
-            return Err(Error::new(
-                ErrorKind::Refused,
+            return Err(Error::refused(
+                Reason::OperationUnfinished,
                 "an operation of the transaction did not finish",
             ));
         }

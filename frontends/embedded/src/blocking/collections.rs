@@ -12,7 +12,7 @@ use crate::collections::{
     AddConditions, Added, Combination, ConsumerInfo, Elements, End, GroupInfo, GroupStart,
     PendingEntry, SetOperation, StreamEntry, StreamId,
 };
-use crate::{IntoKeyRange, Result};
+use crate::{IntoKeyRange, Result, Ttl, UnixMillis};
 
 /// Defines blocking handles around the async ones of the same name.
 macro_rules! handles {
@@ -100,6 +100,16 @@ impl<'a> Hash<'a> {
             fields: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send
         ) -> usize;
         set_nx(field: impl AsRef<[u8]> + Send, value: impl AsRef<[u8]> + Send) -> bool;
+        set_ex(field: impl AsRef<[u8]> + Send, value: impl AsRef<[u8]> + Send, ttl: Duration) -> ();
+        set_many_ex(
+            fields: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send,
+            ttl: Duration
+        ) -> ();
+        get_ex(field: impl AsRef<[u8]> + Send, ttl: Duration) -> Option<Bytes>;
+        expire(field: impl AsRef<[u8]> + Send, ttl: Duration) -> bool;
+        expire_at(field: impl AsRef<[u8]> + Send, at: UnixMillis) -> bool;
+        ttl(field: impl AsRef<[u8]> + Send) -> Ttl;
+        persist(field: impl AsRef<[u8]> + Send) -> bool;
         remove(field: impl AsRef<[u8]> + Send) -> bool;
         remove_many(fields: impl IntoIterator<Item: AsRef<[u8]> + Send> + Send) -> usize;
         incr_by(field: impl AsRef<[u8]> + Send, delta: i64) -> i64;

@@ -1,6 +1,8 @@
 //! The handle of a [JSON document](crate::json), blocking.
 
 use ferrokit_engine::block_on;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::{Ferrokit, OptimisticTransaction, blocking};
 use crate::Result;
@@ -61,5 +63,12 @@ impl<'a> Document<'a> {
         insert(path: &str, index: i64, value: &str) -> Outcomes<usize>;
         pop(path: &str, index: i64) -> Outcomes<Option<Value>>;
         trim(path: &str, first: i64, last: i64) -> Outcomes<usize>;
+        get_as<T: DeserializeOwned>(path: &str) -> Option<T>;
+        select_as<T: DeserializeOwned>(path: &str) -> Vec<T>;
+        set_from(path: &str, value: &(impl Serialize + ?Sized)) -> bool;
+        set_if_from(path: &str, value: &(impl Serialize + ?Sized), condition: Condition) -> bool;
+        merge_from(path: &str, patch: &(impl Serialize + ?Sized)) -> bool;
+        push_from(path: &str, value: &(impl Serialize + ?Sized)) -> Outcomes<usize>;
+        insert_from(path: &str, index: i64, value: &(impl Serialize + ?Sized)) -> Outcomes<usize>;
     }
 }

@@ -18,6 +18,7 @@ mod json;
 mod optimistic;
 #[cfg(feature = "search")]
 mod search;
+mod table;
 #[cfg(feature = "timeseries")]
 mod timeseries;
 #[cfg(feature = "vector-sets")]
@@ -36,6 +37,7 @@ pub use self::json::Document;
 pub use self::optimistic::OptimisticTransaction;
 #[cfg(feature = "search")]
 pub use self::search::Index;
+pub use self::table::Table;
 #[cfg(feature = "timeseries")]
 pub use self::timeseries::TimeSeries;
 #[cfg(feature = "vector-sets")]
@@ -72,14 +74,14 @@ impl From<crate::Ferrokit> for Ferrokit {
 /// Defines blocking methods that call the async ones of the same name.
 macro_rules! blocking {
     ($inner:ty: $(
-        $name:ident($($argument:ident: $type:ty),*) -> $answer:ty;
+        $name:ident $(<$generic:ident: $bound:path>)? ($($argument:ident: $type:ty),*) -> $answer:ty;
     )*) => {
         $(
             #[doc = concat!("See [`", stringify!($inner), "::", stringify!($name), "`](", stringify!($inner), "::", stringify!($name), ").")]
             ///
             /// # Errors
             /// Those of the linked method.
-            pub fn $name(&self, $($argument: $type),*) -> Result<$answer> {
+            pub fn $name $(<$generic: $bound>)? (&self, $($argument: $type),*) -> Result<$answer> {
                 block_on(self.0.$name($($argument),*))
             }
         )*
@@ -162,7 +164,8 @@ impl Ferrokit {
         block_on(self.0.transaction(keys))
     }
 
-    /// Iterates over the entries of a range of keys; see [`scan`](crate::Ferrokit::scan).
+    /// Iterates over the strings of a range of keys, and skips collections and tables; see
+    /// [`scan`](crate::Ferrokit::scan).
     ///
     /// # Errors
     /// As [`scan`](crate::Ferrokit::scan).
@@ -170,17 +173,16 @@ impl Ferrokit {
         Ok(Iter(self.0.scan(range)?))
     }
 
-    /// Iterates over the entries whose keys begin with `prefix`; see
+    /// Iterates over the strings whose keys begin with `prefix`; see
     /// [`scan_prefix`](crate::Ferrokit::scan_prefix).
     ///
     /// # Errors
     /// As [`scan_prefix`](crate::Ferrokit::scan_prefix).
-    /// Those of the linked method.
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Iter<crate::Scan>> {
         Ok(Iter(self.0.scan_prefix(prefix)?))
     }
 
-    /// Iterates over the keys of the database, unordered; see [`keys`](crate::Ferrokit::keys).
+    /// Iterates over the keys of all types, unordered; see [`keys`](crate::Ferrokit::keys).
     pub fn keys(&self) -> Iter<crate::Keys> {
         Iter(self.0.keys())
     }
@@ -213,7 +215,7 @@ impl Snapshot {
         exists(key: impl AsRef<[u8]> + Send) -> bool;
     }
 
-    /// The entries of a range of keys; see [`scan`](crate::Snapshot::scan).
+    /// The strings of a range of keys; see [`scan`](crate::Snapshot::scan).
     ///
     /// # Errors
     /// Those of the linked method.

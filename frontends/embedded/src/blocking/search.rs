@@ -1,10 +1,11 @@
 //! The handle of a [search index](crate::search), blocking.
 
 use ferrokit_engine::block_on;
+use serde::de::DeserializeOwned;
 
 use super::{Ferrokit, blocking};
 use crate::Result;
-use crate::search::{self, Aggregation, Definition, Field, Hits, Row, Search, Statistics};
+use crate::search::{self, Aggregation, Definition, Field, Hit, Hits, Row, Search, Statistics};
 
 /// [`search::Index`], blocking.
 #[derive(Debug, Clone)]
@@ -45,5 +46,7 @@ impl Index {
         add_synonyms(group: &str, words: &[&str]) -> ();
         search(search: Search) -> Hits;
         aggregate(aggregation: Aggregation) -> Vec<Row>;
+        search_as<T: DeserializeOwned>(search: Search) -> Vec<(T, Hit)>;
+        aggregate_as<T: DeserializeOwned>(aggregation: Aggregation) -> Vec<T>;
     }
 }

@@ -2,17 +2,24 @@
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bytes::Bytes;
-use ferrokit_redis::Refusal;
+use ferrokit_redis::hashes::{ExpiryOutcome, FieldSetOptions};
+use ferrokit_redis::keys::ExpireConditions;
+use ferrokit_redis::{Expiry, Refusal};
 
 use super::elements::{Cursor, Elements};
 use super::target::{Target, on};
 use super::{pairs, signed, slices};
-use crate::Result;
-use crate::operations::{decimal, owned};
+use crate::operations::{decimal, owned, time_to_live};
+use crate::options::after;
+use crate::{Result, Ttl, UnixMillis};
 
 /// A map of fields to values. The [module](super) describes errors.
+///
+/// A field can have an expiry of its own. Setting the field again removes that, and adding to its
+/// number keeps it. An optimistic transaction sees the fields that were alive at its beginning.
 #[derive(Debug, Clone)]
 pub struct Hash<'a>(pub(super) Target<'a>);
 
@@ -76,6 +83,66 @@ impl<'a> Hash<'a> {
         value: impl AsRef<[u8]> + Send,
     ) -> Result<bool> {
         on!(self.0, |db, key| db.hash_set_if_absent(key, field.as_ref(), value.as_ref()))
+    }
+
+    /// Sets a field that expires after `ttl`.
+    pub async fn set_ex(
+        &self,
+        field: impl AsRef<[u8]> + Send,
+        value: impl AsRef<[u8]> + Send,
+        ttl: Duration,
+    ) -> Result<()> {
+        self.set_many_ex([(field, value)], ttl).await
+    }
+
+    /// Sets several fields that expire after `ttl`.
+    pub async fn set_many_ex(
+        &self,
+        fields: impl IntoIterator<Item = (impl AsRef<[u8]> + Send, impl AsRef<[u8]> + Send)> + Send,
+        ttl: Duration,
+    ) -> Result<()> {
+        let fields = Vec::from_iter(fields);
+        let mut options = FieldSetOptions::default();
+        options.expiry = Expiry::At(after(self.0.kv.now(), ttl));
+        on!(self.0, |db, key| db.hash_set_with(key, &pairs(&fields), &options)).map(drop)
+    }
+
+    /// The value of a field, which from now on expires after `ttl`.
+    pub async fn get_ex(
+        &self,
+        field: impl AsRef<[u8]> + Send,
+        ttl: Duration,
+    ) -> Result<Option<Bytes>> {
+        let expiry = Expiry::At(after(self.0.kv.now(), ttl));
+        let mut found = None;
+        let mut keep = |value: Option<&[u8]>| found = value.map(owned);
+        on!(self.0, |db, key| db.hash_get_ex(key, &[field.as_ref()], expiry, &mut keep))?;
+        Ok(found)
+    }
+
+    /// Makes a field expire after `ttl`, and returns whether it exists.
+    pub async fn expire(&self, field: impl AsRef<[u8]> + Send, ttl: Duration) -> Result<bool> {
+        self.expire_at(field, after(self.0.kv.now(), ttl)).await
+    }
+
+    /// Makes a field expire at a time, or removes it if that time has passed. Returns whether the
+    /// field existed.
+    pub async fn expire_at(&self, field: impl AsRef<[u8]> + Send, at: UnixMillis) -> Result<bool> {
+        let always = ExpireConditions::default();
+        let outcomes = on!(self.0, |db, key| db.hash_expire(key, &[field.as_ref()], at, always))?;
+        Ok(outcomes != [ExpiryOutcome::Absent])
+    }
+
+    /// The remaining time to live of a field. The expiry of the whole key does not count.
+    pub async fn ttl(&self, field: impl AsRef<[u8]> + Send) -> Result<Ttl> {
+        let mut times = on!(self.0, |db, key| db.hash_expire_times(key, &[field.as_ref()]))?;
+        Ok(time_to_live(times.pop().flatten(), self.0.kv.now()))
+    }
+
+    /// Removes the expiry of a field, and returns whether it had one.
+    pub async fn persist(&self, field: impl AsRef<[u8]> + Send) -> Result<bool> {
+        let outcomes = on!(self.0, |db, key| db.hash_persist(key, &[field.as_ref()]))?;
+        Ok(outcomes == [ExpiryOutcome::Changed])
     }
 
     /// Removes a field, and returns whether it existed.

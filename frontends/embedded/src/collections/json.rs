@@ -15,19 +15,23 @@
 //! ```
 //!
 //! Paths and new values are texts, as in the server's `JSON.*` commands. An operation applies to all
-//! values that its path selects.
+//! values that its path selects. The methods that end in `_from` take serde types instead of texts,
+//! and those that end in `_as` return them.
 //!
 //! # Errors
 //! Beside those of all [handles](super): `Refused` for a faulty path or text, at a limit of depth or
-//! size, and for a change within an absent document.
+//! size, and for a change within an absent document. The [reason](Error::reason) tells these apart.
+//! `Codec` if a value does not fit its serde type.
 
 use ferrokit_json::{self as json, Path};
 pub use ferrokit_json::{
     Arithmetic, Condition, Elements, Kind, Members, Number, Outcomes, Value, ValueRef, View,
 };
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::target::{Target, on};
-use crate::{Ferrokit, OptimisticTransaction, Result, Transaction};
+use crate::{Error, ErrorKind, Ferrokit, OptimisticTransaction, Result, Transaction};
 
 /// A JSON document. The [module](self) has an example, and describes errors.
 #[derive(Debug, Clone)]
@@ -190,6 +194,80 @@ impl Document<'_> {
         let path = Path::parse(path)?;
         on!(self.0, |db, key| json::trim(&mut db, key, &path, first, last))
     }
+}
+
+/// Serde types. JSON has no NaN and no infinities, so they are stored as null.
+impl Document<'_> {
+    /// The first value that a path selects, as a `T`. The path of the whole document is `$`.
+    pub async fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>> {
+        self.get(path).await?.map(|value| self.deserialize(path, &value)).transpose()
+    }
+
+    /// All values that a path selects, each as a `T`.
+    pub async fn select_as<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>> {
+        self.select(path).await?.iter().map(|value| self.deserialize(path, value)).collect()
+    }
+
+    /// Like [`set`](Self::set).
+    pub async fn set_from(&self, path: &str, value: &(impl Serialize + ?Sized)) -> Result<bool> {
+        self.set(path, &self.serialize(path, value)?).await
+    }
+
+    /// Like [`set_if`](Self::set_if).
+    pub async fn set_if_from(
+        &self,
+        path: &str,
+        value: &(impl Serialize + ?Sized),
+        condition: Condition,
+    ) -> Result<bool> {
+        self.set_if(path, &self.serialize(path, value)?, condition).await
+    }
+
+    /// Like [`merge`](Self::merge). A field that is `None` removes its member.
+    pub async fn merge_from(&self, path: &str, patch: &(impl Serialize + ?Sized)) -> Result<bool> {
+        self.merge(path, &self.serialize(path, patch)?).await
+    }
+
+    /// Like [`push`](Self::push).
+    pub async fn push_from(
+        &self,
+        path: &str,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<Outcomes<usize>> {
+        self.push(path, &self.serialize(path, value)?).await
+    }
+
+    /// Like [`insert`](Self::insert).
+    pub async fn insert_from(
+        &self,
+        path: &str,
+        index: i64,
+        value: &(impl Serialize + ?Sized),
+    ) -> Result<Outcomes<usize>> {
+        self.insert(path, index, &self.serialize(path, value)?).await
+    }
+
+    fn serialize(&self, path: &str, value: &(impl Serialize + ?Sized)) -> Result<String> {
+        serde_json::to_string(value).map_err(|cause| unfit(self.key(), path, &cause))
+    }
+
+    fn deserialize<T: DeserializeOwned>(&self, path: &str, value: &Value) -> Result<T> {
+        serde_json::from_str(&value.to_json()).map_err(|cause| unfit(self.key(), path, &cause))
+    }
+}
+
+/// Converts a value, such as one that was [popped](Document::pop), to a serde type.
+///
+/// # Errors
+/// `Codec` if it does not fit the type.
+pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T> {
+    let converted = serde_json::from_str(&value.to_json());
+    converted.map_err(|cause| Error::new(ErrorKind::Codec, cause.to_string()))
+}
+
+pub(super) fn unfit(key: &[u8], path: &str, cause: &serde_json::Error) -> Error {
+    let key = key.escape_ascii();
+    Error::new(ErrorKind::Codec, format!("cannot convert {path} of \"{key}\": {cause}"))
 }
 
 async fn parse(text: &str) -> Result<Value> {

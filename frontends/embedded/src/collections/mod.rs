@@ -105,8 +105,7 @@ pub use self::list::List;
 pub use self::set::Set;
 pub use self::sorted_set::SortedSet;
 pub use self::stream::{Stream, StreamEntry};
-use self::target::Target;
-pub(crate) use self::target::{Boxed, boxed};
+pub(crate) use self::target::{Boxed, Target, boxed};
 use crate::{Ferrokit, OptimisticTransaction, Transaction, blocking};
 
 /// Defines the methods that make handles, and those that all handles have.

@@ -22,6 +22,7 @@
 //! # Errors
 //! Beside those of all [handles](super): `Refused` if there is no such index, for a faulty definition
 //! or query, and at the timeout of a query, which is half a second unless [`Query::timeout`] is set.
+//! The [reason](Error::reason) tells these apart. `Codec` if a result does not fit its serde type.
 
 use ferrokit_search as search;
 pub use ferrokit_search::{
@@ -29,15 +30,26 @@ pub use ferrokit_search::{
     Query, Reducer, Reduction, Row, Search, Shape, SortBy, Source, Statistics, Step, Value,
     VectorOptions,
 };
+use serde::de::DeserializeOwned;
 
+use super::json::unfit;
 use super::target::{Target, on};
-use crate::{Ferrokit, Result};
+use crate::{Error, ErrorKind, Ferrokit, Reason, Result};
 
 /// A search index. The [module](self) has an example, and describes errors.
 #[derive(Debug, Clone)]
 pub struct Index {
     target: Target<'static>,
     name: String,
+}
+
+/// A search for the `count` documents whose vectors in `field` are nearest to `vector`, among those
+/// that match `filter`. The filter `*` matches all. The field's elements must be `f32`.
+pub fn nearest(filter: impl Into<Query>, field: &str, vector: &[f32], count: usize) -> Search {
+    let mut query = filter.into().vector("__nearest", vector);
+    let knn = format!(")=>[KNN {count} @{field} $__nearest]");
+    query.text = [b"(", query.text.as_slice(), knn.as_bytes()].concat();
+    Search::new(query).limit(0, count)
 }
 
 impl Ferrokit {
@@ -107,5 +119,51 @@ impl Index {
     /// The rows that result from the documents that match.
     pub async fn aggregate(&self, aggregation: Aggregation) -> Result<Vec<Row>> {
         on!(self.target, |db, _| search::aggregate(&mut db, &self.name, aggregation))
+    }
+
+    /// Like [`search`](Self::search) in an index of JSON documents, but returns each document as a
+    /// `T`, with its hit. The search must load whole documents, as it does by default.
+    pub async fn search_as<T: DeserializeOwned>(&self, search: Search) -> Result<Vec<(T, Hit)>> {
+        let convert = |hit: Hit| {
+            let document = serde_json::from_slice(document_of(&hit)?);
+            Ok((document.map_err(|cause| unfit(&hit.key, "$", &cause))?, hit))
+        };
+        self.search(search).await?.hits.into_iter().map(convert).collect()
+    }
+
+    /// Like [`aggregate`](Self::aggregate), but returns each row as a `T` whose fields are named
+    /// like the row's properties.
+    pub async fn aggregate_as<T: DeserializeOwned>(
+        &self,
+        aggregation: Aggregation,
+    ) -> Result<Vec<T>> {
+        let rows = self.aggregate(aggregation).await?;
+        let converted: serde_json::Result<_> =
+            rows.iter().map(row_to_json).map(T::deserialize).collect();
+        converted
+            .map_err(|cause| Error::new(ErrorKind::Codec, format!("cannot convert a row: {cause}")))
+    }
+}
+
+fn document_of(hit: &Hit) -> Result<&[u8]> {
+    let Some(Value::Text(document)) = hit.properties.get("$") else {
+        let message = "search_as needs an index of JSON documents, and a search that loads them";
+        return Err(Error::refused(Reason::InvalidArgument, message));
+    };
+    Ok(document)
+}
+
+fn row_to_json(row: &Row) -> serde_json::Value {
+    row.iter().map(|(name, value)| (String::from_utf8_lossy(name), value_to_json(value))).collect()
+}
+
+fn value_to_json(value: &Value) -> serde_json::Value {
+    match value {
+        Value::Null => serde_json::Value::Null,
+        // Serde reads an integer into a float, but no float into an integer.
+        Value::Number(number) if *number as i64 as f64 == *number => (*number as i64).into(),
+        Value::Number(number) => (*number).into(),
+        Value::Text(text) => String::from_utf8_lossy(text).into(),
+        Value::List(values) => values.iter().map(value_to_json).collect(),
     }
 }

@@ -37,9 +37,9 @@ pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed
 }
 
 #[derive(Clone)]
-pub(super) struct Target<'a> {
-    pub(super) kv: Ferrokit,
-    pub(super) key: Bytes,
+pub(crate) struct Target<'a> {
+    pub(crate) kv: Ferrokit,
+    pub(crate) key: Bytes,
     scope: Scope<'a>,
 }
 
@@ -66,7 +66,7 @@ struct Borrowed<'a> {
 }
 
 /// One running operation.
-pub(super) struct Call<'t, 'a> {
+pub(crate) struct Call<'t, 'a> {
     pub(super) target: &'t Target<'a>,
     held: Held<'t, 'a>,
     tally: Tally,
@@ -79,18 +79,25 @@ impl std::fmt::Debug for Target<'_> {
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn new(kv: &Ferrokit, key: &[u8]) -> Self {
+    pub(crate) fn new(kv: &Ferrokit, key: &[u8]) -> Self {
         Self { kv: kv.clone(), key: Bytes::copy_from_slice(key), scope: Scope::Store }
     }
 
-    pub(super) fn inside(transaction: &'a mut Transaction<'_>, key: &[u8]) -> Self {
+    pub(crate) fn inside(transaction: &'a mut Transaction<'_>, key: &[u8]) -> Self {
         let Transaction { kv, inner, keys, unfinished, .. } = transaction;
         let borrowed = Borrowed { overlay: Mutex::new(inner.overlay()), keys, unfinished };
         Self { scope: Scope::Locking(Arc::new(borrowed)), ..Self::new(kv, key) }
     }
 
-    pub(super) fn optimistic(transaction: &OptimisticTransaction, key: &[u8]) -> Self {
+    pub(crate) fn optimistic(transaction: &OptimisticTransaction, key: &[u8]) -> Self {
         Self { scope: Scope::Optimistic(transaction.clone()), ..Self::new(transaction.kv(), key) }
+    }
+
+    pub(crate) fn as_optimistic(&self) -> Option<&OptimisticTransaction> {
+        match &self.scope {
+            Scope::Optimistic(transaction) => Some(transaction),
+            Scope::Store | Scope::Locking(_) => None,
+        }
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {
@@ -118,7 +125,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    pub(super) async fn call(&self) -> Result<Call<'_, 'a>> {
+    pub(crate) async fn call(&self) -> Result<Call<'_, 'a>> {
         self.admit(&self.key)?;
         self.kv.shared.store.pause().await;
         let held = match &self.scope {
@@ -212,7 +219,7 @@ impl<'a> Target<'a> {
 }
 
 impl Call<'_, '_> {
-    pub(super) fn view(&mut self) -> (Db<'_>, &[u8]) {
+    pub(crate) fn view(&mut self) -> (Db<'_>, &[u8]) {
         let db = self.target.kv.view(&mut self.tally);
         match &mut self.held {
             Held::Overlay(overlay) => (db.inside(overlay), &self.target.key),
@@ -221,7 +228,7 @@ impl Call<'_, '_> {
         }
     }
 
-    pub(super) async fn settle<T>(self, outcome: ferrokit_redis::Result<T>) -> Result<T> {
+    pub(crate) async fn settle<T>(self, outcome: ferrokit_redis::Result<T>) -> Result<T> {
         if self.tally.changes > 0 {
             self.target.kv.shared.upkeep.start();
         }

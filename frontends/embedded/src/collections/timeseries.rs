@@ -21,7 +21,8 @@
 //! # }).unwrap();
 //! ```
 //!
-//! Unlike a collection, a series exists without samples, and reading an absent one is an error.
+//! Unlike a collection, a series exists without samples, and reading an absent one is an error
+//! with the [reason](crate::Error::reason) `NoSuchSeries`.
 //!
 //! A sample that closes a bucket of a [rule](TimeSeries::create_rule) also writes the rule's
 //! destination. A [`Transaction`] must have locked that key too.

@@ -11,6 +11,7 @@ use ferrokit_redis::optimistic::WriteSet;
 use ferrokit_transact::{Txn, TxnError};
 
 use super::priority::Priority;
+use super::tables::Tables;
 use super::{Conflicts, Mode, Open, OptimisticTransaction, State, TransactionContext};
 use crate::{Error, Ferrokit, Result};
 
@@ -147,6 +148,7 @@ impl Ferrokit {
         let open = Open {
             mvcc: self.shared.mvcc.begin_with(options).await?,
             written: WriteSet::default(),
+            tables: Tables::default(),
             savepoints: Vec::new(),
             has_deferred_values: false,
             is_torn: false,

@@ -21,11 +21,13 @@
 //! locks nothing until it commits. The commit fails with a [retryable](Error::is_retryable) error
 //! if any other writer has changed what the transaction read. A write alone causes no conflict.
 //!
+//! Transactions on different rows of a [table](crate::table#transactions) do not conflict.
 //! Two transactions that change the same collection conflict. For a key that many writers change,
 //! prefer [`incr_at_commit`](OptimisticTransaction::incr_at_commit),
 //! [`mutate`](OptimisticTransaction::mutate), a plain operation or a locking
 //! [`Transaction`](crate::Transaction). Like every write, a commit waits for the locking
-//! transactions that hold its keys. If its own task holds one of those, it waits forever.
+//! transactions that hold its keys, or a table that it has read. If its own task holds one of
+//! those, it waits forever.
 //!
 //! # Retries and priority
 //! [`transact`](Ferrokit::transact) runs its body again after a conflict. It also does so if any
@@ -85,6 +87,7 @@ mod begin;
 mod commands;
 mod priority;
 mod ranges;
+mod tables;
 mod traits;
 mod values;
 
@@ -96,11 +99,14 @@ use async_lock::{Mutex, MutexGuard};
 use ferrokit_engine::ErrorKind::{Conflict, InvalidArgument, Unsupported};
 use ferrokit_engine::{CommitTicket, Savepoint, Transaction as _, Versionstamp, shrinking};
 use ferrokit_mvcc::MvccTransaction;
-use ferrokit_redis::optimistic::{Mark, Reservation, WriteSet};
+use ferrokit_redis::optimistic::{Mark, WriteSet};
 
 pub(crate) use self::begin::{Attempts, caller};
 pub(crate) use self::commands::Command;
-use crate::{EngineError, Error, ErrorKind, Ferrokit, Result};
+use self::priority::Reserved;
+use self::tables::{Tables, TablesMark};
+use crate::collections::boxed;
+use crate::{EngineError, Error, Ferrokit, Reason, Result};
 
 /// A strictly serializable transaction on one database; see the [module](self).
 ///
@@ -149,8 +155,9 @@ struct Open {
     mvcc: MvccTransaction,
     /// Has every key that `mvcc` will write.
     written: WriteSet,
+    tables: Tables,
     /// Ascending.
-    savepoints: Vec<(Savepoint, Mark)>,
+    savepoints: Vec<(Savepoint, Mark, TablesMark)>,
     /// Whether a value is only decided by the commit. Reading such a value may fail.
     has_deferred_values: bool,
     /// Whether an operation is between two of its writes, or has stopped there.
@@ -185,7 +192,8 @@ impl OptimisticTransaction {
     /// of the engine, either all writes took effect or none.
     pub async fn commit(self) -> Result<Option<Versionstamp>> {
         if self.shared.mode == Mode::Managed {
-            return Err(Error::new(ErrorKind::Refused, "transact commits when its body returns"));
+            let message = "transact commits when its body returns";
+            return Err(Error::refused(Reason::CommitInsideTransact, message));
         }
         self.run_commit(None).await
     }
@@ -198,9 +206,10 @@ impl OptimisticTransaction {
     /// Marks the writes so far, for [`rollback_to`](Self::rollback_to).
     pub async fn savepoint(&self) -> Result<Savepoint> {
         let open = &mut *self.turn().await?;
+        let tables = open.mark_tables(self.kv())?;
         let savepoint = open.mvcc.savepoint();
-        if open.savepoints.last().is_none_or(|(last, _)| *last != savepoint) {
-            open.savepoints.push((savepoint, open.written.mark()));
+        if open.savepoints.last().is_none_or(|(last, ..)| *last != savepoint) {
+            open.savepoints.push((savepoint, open.written.mark(), tables));
         }
         Ok(savepoint)
     }
@@ -212,16 +221,17 @@ impl OptimisticTransaction {
     pub async fn rollback_to(&self, savepoint: Savepoint) -> Result<()> {
         let open = &mut *self.turn().await?;
         open.mvcc.rollback_to(savepoint)?;
-        open.savepoints.truncate(open.savepoints.partition_point(|(it, _)| *it <= savepoint));
-        if let Some((_, mark)) = open.savepoints.last() {
+        open.savepoints.truncate(open.savepoints.partition_point(|(it, ..)| *it <= savepoint));
+        if let Some((_, mark, tables)) = open.savepoints.last() {
             open.written.rollback_to(*mark);
+            open.tables.rollback_to(*tables);
         }
         Ok(())
     }
 
     /// A handle of the same transaction whose [`get`](Self::get), [`range`](Self::range) and
-    /// [`has_keys`](Self::has_keys) cause no conflict. Its other operations still do: a collection
-    /// must not be changed on a stale read.
+    /// [`has_keys`](Self::has_keys) cause no conflict, nor do its reads of tables. Its other
+    /// operations still do: a collection must not be changed on a stale read.
     pub fn without_conflicts(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), conflicts: Conflicts::Ignored }
     }
@@ -239,8 +249,8 @@ impl OptimisticTransaction {
         };
         match &state.open {
             None => Err(ended()),
-            Some(Open { is_torn: true, .. }) => Err(Error::new(
-                ErrorKind::Refused,
+            Some(Open { is_torn: true, .. }) => Err(Error::refused(
+                Reason::OperationUnfinished,
                 "an operation of the transaction did not finish",
             )),
             Some(_) => Ok(Turn { shared, state }),
@@ -260,11 +270,15 @@ impl OptimisticTransaction {
         state.seen
     }
 
-    async fn run_commit(&self, reservation: Option<Reservation>) -> Result<Option<Versionstamp>> {
+    async fn run_commit(&self, mut reserved: Option<Reserved>) -> Result<Option<Versionstamp>> {
         let kv = self.kv();
         let store = &*self.kv().shared.store;
-        let Open { mvcc, mut written, .. } =
-            self.turn().await?.state.open.take().ok_or_else(ended)?;
+        let mut open = self.turn().await?.state.open.take().ok_or_else(ended)?;
+        if !open.tables.is_empty() {
+            reserved = boxed(open.write_tables(kv, reserved)).await?;
+        }
+        let Open { mvcc, mut written, .. } = open;
+        let reservation = reserved.map(|reserved| reserved.reservation);
         // The engine checks this only if there are writes.
         mvcc.check_expiry()?;
         let shrinks = written.only_removes();
@@ -358,5 +372,5 @@ impl DerefMut for Turn<'_> {
 }
 
 fn ended() -> Error {
-    Error::new(ErrorKind::Refused, "the transaction has ended")
+    Error::refused(Reason::TransactionEnded, "the transaction has ended")
 }

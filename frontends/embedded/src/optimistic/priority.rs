@@ -47,6 +47,13 @@ pub(super) struct Priority {
     has_lapsed: bool,
 }
 
+/// A reservation that can tell which keys it has.
+pub(super) struct Reserved {
+    pub(super) reservation: Reservation,
+    /// Sorted. `None` stands for all keys.
+    keys: Option<Vec<Vec<u8>>>,
+}
+
 struct Lease {
     reservation: SharedReservation,
     /// Dropping it ends the errand that watches the time.
@@ -55,7 +62,7 @@ struct Lease {
 
 /// A reservation that ends when the first of its clones is dropped: the attempt's or the errand's.
 #[derive(Clone)]
-struct SharedReservation(Arc<Mutex<Option<Reservation>>>);
+struct SharedReservation(Arc<Mutex<Option<Reserved>>>);
 
 impl Priority {
     /// Prepares an attempt.
@@ -74,7 +81,7 @@ impl Priority {
     }
 
     /// Ends the body of an attempt. Returns the reservation for its commit.
-    pub(super) async fn after_body(&mut self, txn: &OptimisticTransaction) -> Option<Reservation> {
+    pub(super) async fn after_body(&mut self, txn: &OptimisticTransaction) -> Option<Reserved> {
         if self.conflicts == 0 {
             return None;
         }
@@ -108,25 +115,42 @@ impl Priority {
         }
         self.keys.extend(open.mvcc.read_keys(keyspace));
         self.keys.extend(open.written.keys_in(keyspace, &KeyRange::ALL).map(<[u8]>::to_vec));
+        self.keys.extend(open.tables.names());
         self.keys.sort_unstable();
         self.keys.dedup();
     }
 
-    async fn reserve(&self, kv: &Ferrokit) -> Option<Reservation> {
-        let store = Arc::clone(&kv.shared.store);
-        let timeout = store.env().timer.sleep(WAIT_MAX);
+    async fn reserve(&self, kv: &Ferrokit) -> Option<Reserved> {
+        let timeout = kv.shared.store.env().timer.sleep(WAIT_MAX);
         let reservation = async {
             match self.reserved_conflicts < CONFLICTS_FOR_ALL {
-                true => Reservation::of_keys(store, kv.keyspace, &self.keys).await,
-                false => Reservation::of_all(store).await,
+                true => Reserved::keys(kv, self.keys.clone()).await,
+                false => Reserved::all(kv).await,
             }
         };
         before(timeout, reservation).await
     }
 }
 
+impl Reserved {
+    pub(super) async fn keys(kv: &Ferrokit, mut keys: Vec<Vec<u8>>) -> Self {
+        keys.sort_unstable();
+        let store = Arc::clone(&kv.shared.store);
+        let reservation = Reservation::of_keys(store, kv.keyspace, &keys).await;
+        Self { reservation, keys: Some(keys) }
+    }
+
+    async fn all(kv: &Ferrokit) -> Self {
+        Self { reservation: Reservation::of_all(Arc::clone(&kv.shared.store)).await, keys: None }
+    }
+
+    pub(super) fn covers(&self, keys: &[Vec<u8>]) -> bool {
+        self.keys.as_ref().is_none_or(|own| keys.iter().all(|key| own.binary_search(key).is_ok()))
+    }
+}
+
 impl Lease {
-    fn new(kv: &Ferrokit, reservation: Reservation, duration: Duration) -> Self {
+    fn new(kv: &Ferrokit, reservation: Reserved, duration: Duration) -> Self {
         let reservation = SharedReservation(Arc::new(Mutex::new(Some(reservation))));
         let (running, ended) = oneshot();
         let timeout = kv.shared.store.env().timer.sleep(duration);
@@ -140,7 +164,7 @@ impl Lease {
 }
 
 impl SharedReservation {
-    fn take(&self) -> Option<Reservation> {
+    fn take(&self) -> Option<Reserved> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

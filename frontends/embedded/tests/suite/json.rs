@@ -46,3 +46,22 @@ fn a_transaction_commits_or_discards_the_changes_of_a_document() {
         }
     });
 }
+
+#[test]
+fn serde_types_go_in_and_come_out() -> ferrokit::Result<()> {
+    let document = ferrokit::blocking::open("memory:")?.json("document");
+    assert_eq!(document.get_as::<u8>("$")?, None);
+    let value = ("a \"text\"".to_owned(), u64::MAX, i64::MIN, 0.1 + 0.2, vec![2]);
+    document.set_from("$", &value)?;
+    assert_eq!(document.get_as("$")?, Some(value));
+    assert!(!document.set_if_from("$[0]", "other", Condition::IfAbsent)?);
+    document.push_from("$[4]", &3)?;
+    document.insert_from("$[4]", 0, &0)?;
+    document.merge_from("$[4][0]", &1)?;
+    assert_eq!(document.select_as::<u8>("$[4][*]")?, [1, 2, 3]);
+    assert_eq!(ferrokit::json::from_value::<u8>(&document.select("$[4][2]")?[0])?, 3);
+    let error = document.get_as::<u8>("$[0]").unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Codec);
+    assert!(error.to_string().contains("$[0] of \"document\""), "{error}");
+    Ok(())
+}

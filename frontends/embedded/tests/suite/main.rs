@@ -11,6 +11,7 @@ mod durability;
 mod examples;
 mod executors;
 mod fairness;
+mod field_expiry;
 #[cfg(feature = "json")]
 mod json;
 mod keys;
@@ -23,11 +24,13 @@ mod pages;
 mod put_backs;
 mod races;
 mod ranges;
+mod reasons;
 #[cfg(feature = "search")]
 mod search;
 mod several_keys;
 mod strings;
 mod strings_in_transactions;
+mod tables;
 #[cfg(feature = "timeseries")]
 mod timeseries;
 #[cfg(feature = "vector-sets")]

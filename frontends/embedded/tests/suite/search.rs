@@ -1,5 +1,7 @@
 //! The handle of search indexes.
 
+use std::collections::HashMap;
+
 use ferrokit::ErrorKind;
 use ferrokit::search::{
     Aggregation, Definition, Field, Metric, Query, Reducer, Reduction, Search, Source, Step,
@@ -24,6 +26,8 @@ fn documents_are_found_by_words_and_by_vectors() {
     let total = Step::Group(Vec::new(), vec![Reducer::new(Reduction::Sum, "cost", "total")]);
     let rows = notes.aggregate(Aggregation::new("*", [total])).unwrap();
     assert_eq!(rows[0].get("total"), Some(&7.0.into()));
+    let by_cost = Aggregation::new("@cost:[4 4]", [Step::Group(vec!["cost".into()], Vec::new())]);
+    assert_eq!(notes.aggregate_as::<HashMap<String, u8>>(by_cost).unwrap()[0]["cost"], 4);
 
     assert_eq!(notes.search(Search::new("@cost:[")).unwrap_err().kind(), ErrorKind::Refused);
     assert_eq!(notes.describe().unwrap().1.documents, 2);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ferrokit::engine::{KeyspaceId, KvEngineExt};
-use ferrokit::{Builder, EngineErrorKind, ErrorKind, Ferrokit, Host, Result, Ttl};
+use ferrokit::{Builder, EngineErrorKind, ErrorKind, Ferrokit, Host, Result, TableDefinition, Ttl};
 
 use crate::common::{many_names, text};
 
@@ -21,6 +21,7 @@ pub(super) const DURABLE: [&str; 8] = [
 ];
 
 const LAST_KEYSPACE: KeyspaceId = KeyspaceId(700);
+const TABLE: TableDefinition<'_, String, u8> = TableDefinition::new("table");
 const LONG_BYTES: usize = 100_000;
 
 pub(super) fn open(host: &Host, url: &str, directory: &str) -> Result<Ferrokit> {
@@ -45,6 +46,7 @@ pub(super) async fn fill(kv: &Ferrokit) -> Result<()> {
     }
     kv.hash("hash").set_many(many_names().iter().map(|name| (name, "v"))).await?;
     kv.unordered_set("set").add_many(many_names()).await?;
+    kv.table(TABLE).insert_many(many_names().into_iter().take(50).zip(0..)).await?;
     kv.sorted_set("board").add("ada", 1.5).await?;
     kv.stream("events").add([("field", "v")]).await?;
     kv.set_ex("expiring", "v", Duration::from_secs(3600)).await?;
@@ -55,7 +57,8 @@ pub(super) async fn fill(kv: &Ferrokit) -> Result<()> {
 }
 
 pub(super) async fn check(kv: &Ferrokit) -> Result<()> {
-    assert_eq!(kv.keys().to_vec().await?.len(), 9);
+    assert_eq!(kv.keys().to_vec().await?.len(), 10);
+    assert_eq!(kv.open_table(TABLE).await?.keys().to_vec().await?, many_names()[..50]);
     assert_eq!(text(kv.get("plain").await?).unwrap(), "new");
     assert_eq!(text(kv.get("").await?).unwrap(), "");
     assert!(kv.get("long").await?.unwrap() == vec![5; LONG_BYTES]);
