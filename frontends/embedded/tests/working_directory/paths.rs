@@ -1,5 +1,4 @@
-//! Tests that a store's path is taken literally, and resolved when the store is opened. The test
-//! changes the working directory, so it has a process of its own.
+//! Tests that a store's path is taken literally, and resolved when the store is opened.
 
 #![expect(clippy::disallowed_methods, reason = "a test of the real file system")]
 
@@ -10,7 +9,10 @@ use ferrokit::{Builder, block_on};
 
 #[test]
 fn a_change_of_directory_moves_no_store() {
-    let base = std::env::temp_dir().join(format!("ferrokit-directories-{}", std::process::id()));
+    crate::in_new_directory(change_directories);
+}
+
+fn change_directories(base: &Path) {
     let enter = |name: &str| {
         std::fs::create_dir_all(base.join(name)).unwrap();
         set_current_dir(base.join(name)).unwrap();
@@ -49,6 +51,4 @@ fn a_change_of_directory_moves_no_store() {
             assert!(base.join("odd").join(name).join("CURRENT").exists());
         }
     });
-    set_current_dir("/").unwrap();
-    std::fs::remove_dir_all(base).unwrap();
 }

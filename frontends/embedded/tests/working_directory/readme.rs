@@ -1,11 +1,10 @@
 //! Runs the example of the README, and checks that the README shows the same code.
 
-#![expect(clippy::unwrap_used, reason = "a test")]
-
-use std::path::Path;
 use std::time::Duration;
 
 use ferrokit::{Result, block_on};
+
+use crate::{in_new_directory, page};
 
 const THIS: &str = include_str!("readme.rs");
 
@@ -43,28 +42,20 @@ fn words<'t>(source: &'t str, begin: &str, end: &str) -> Vec<&'t str> {
 
 #[test]
 fn the_readme_shows_what_is_run_here() {
-    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    // `cargo package` leaves this file. The repository's README is no part of a package.
-    if package.join("Cargo.toml.orig").exists() {
-        return;
-    }
-    let readme = std::fs::read_to_string(package.join("../../README.md")).unwrap();
+    let Some(readme) = page("README.md") else { return };
     let begin = "    // It begins here:\n";
     let run = words(THIS, begin, "    // It ends here.\n");
     assert_eq!(words(&readme, "```rust,ignore\n", "```"), run);
 }
 
-/// The only test that cares for the working directory, in a process of its own.
 #[test]
 fn what_the_readme_shows_works() {
-    let directory = std::env::temp_dir().join(format!("ferrokit-readme-{}", std::process::id()));
-    std::fs::DirBuilder::new().recursive(true).create(&directory).unwrap();
-    std::env::set_current_dir(&directory).unwrap();
-    block_on(shown()).unwrap();
-    let kv = block_on(ferrokit::open("lsm:./backup")).unwrap();
-    assert_eq!(block_on(kv.get("greeting")).unwrap().unwrap(), "hello");
-    assert!(block_on(kv.exists("session:7")).unwrap());
-    assert_eq!(block_on(kv.list("outbox").pop_front()).unwrap().unwrap(), "hello");
-    block_on(kv.close()).unwrap();
-    std::fs::remove_dir_all(directory).unwrap();
+    in_new_directory(|_| {
+        block_on(shown()).unwrap();
+        let kv = block_on(ferrokit::open("lsm:./backup")).unwrap();
+        assert_eq!(block_on(kv.get("greeting")).unwrap().unwrap(), "hello");
+        assert!(block_on(kv.exists("session:7")).unwrap());
+        assert_eq!(block_on(kv.list("outbox").pop_front()).unwrap().unwrap(), "hello");
+        block_on(kv.close()).unwrap();
+    });
 }
