@@ -61,17 +61,15 @@ impl Words {
         if start >= end {
             return;
         }
-        #[cfg(target_os = "linux")]
+        // Only on Linux does `DontNeed` drop the pages.
+        let advice = match cfg!(target_os = "linux") {
+            true => memmap2::UncheckedAdvice::DontNeed,
+            false => memmap2::UncheckedAdvice::Free,
+        };
         // SAFETY: the range lies within this private anonymous mapping, whose pages come back
         // zeroed: valid words, reached as atomics alone, so that a late reader reads an old or a
         // zero word. A range beyond the mapping would zero memory of others.
-        let _ = unsafe {
-            self.mapping.unchecked_advise_range(
-                memmap2::UncheckedAdvice::DontNeed,
-                start,
-                end - start,
-            )
-        };
+        let _ = unsafe { self.mapping.unchecked_advise_range(advice, start, end - start) };
     }
 }
 

@@ -106,6 +106,7 @@ impl<I: Send + 'static> BoundedQueue<I> {
     }
 
     /// Returns the next item, if there is one.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only io_uring needs it"))]
     pub(crate) fn try_pop(&self) -> Option<I> {
         let mut state = self.lock();
         let item = state.items.pop_front()?;
@@ -125,6 +126,7 @@ impl<I: Send + 'static> BoundedQueue<I> {
     }
 
     /// Returns whether the queue is closed and empty.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only io_uring needs it"))]
     pub(crate) fn is_finished(&self) -> bool {
         let state = self.lock();
         state.is_closed && state.items.is_empty()

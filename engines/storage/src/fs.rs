@@ -347,7 +347,8 @@ pub trait File: Send + Sync {
     /// `Io`, `OutOfSpace`.
     fn set_len(&self, len: u64) -> Op<'static, ()>;
 
-    /// Reserves space for a range, extending the file with zeros.
+    /// Reserves space for a range, extending the file with zeros. Write the added bytes only after
+    /// it has completed.
     ///
     /// # Errors
     /// `OutOfSpace`, `Io`.

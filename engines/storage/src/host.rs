@@ -57,6 +57,7 @@ impl IoBackend {
         match self {
             Self::Threads => Ok(Arc::new(ThreadsFs::new(env, ThreadsOptions::default())?)),
             Self::Uring => uring(env),
+            Self::Auto if cfg!(not(target_os = "linux")) => Self::Threads.open(env),
             Self::Auto => match uring(env) {
                 Err(error) if error.kind() == ErrorKind::Unsupported => {
                     tracing::warn!(%error, "io_uring is refused; files go through threads");

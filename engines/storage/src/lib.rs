@@ -68,6 +68,7 @@ pub use notify::Notify;
 pub use object::ObjectTier;
 pub use pending_commits::PendingCommits;
 pub use pmem::{Pmem, PmemKind, PmemProvider, PmemRegion};
+pub use posix::open_files::raise_open_files_limit;
 pub use reserve::{Reserve, ReserveLoan};
 pub use threads::{ThreadsFs, ThreadsOptions};
 #[cfg(target_os = "linux")]

@@ -6,6 +6,10 @@
 mod descriptor;
 pub(crate) mod mapped;
 pub(crate) mod namespace;
+pub(crate) mod open_files;
+pub(crate) mod platform;
 mod window;
 
-pub(crate) use descriptor::{CACHED_READ_BYTES_MAX, Cached, Descriptor, check_range};
+#[cfg(target_os = "linux")]
+pub(crate) use descriptor::CACHED_READ_BYTES_MAX;
+pub(crate) use descriptor::{Cached, Descriptor, check_range};

@@ -1,4 +1,4 @@
-//! io_uring refused for real, by a seccomp filter such as those of containers.
+//! Calls of Linux refused for real, by a seccomp filter such as those of containers.
 #![cfg(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64")))]
 
 mod common;
@@ -8,8 +8,8 @@ use ferrokit_engine::{Env, ErrorKind};
 use ferrokit_storage::testing::fs_suite::{self, Blocking};
 use ferrokit_storage::{Host, IoBackend, UringFs, UringOptions};
 
-/// Lets `io_uring_setup` fail with `EPERM` on this thread and those it starts.
-fn refuse_io_uring() {
+/// Lets a system call fail with `errno` on this thread and those it starts.
+fn refuse(call: libc::c_long, errno: libc::c_int) {
     const fn statement(code: u32, k: u32) -> libc::sock_filter {
         libc::sock_filter { code: code as u16, jt: 0, jf: 0, k }
     }
@@ -20,9 +20,9 @@ fn refuse_io_uring() {
             code: (libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K) as u16,
             jt: 0,
             jf: 1,
-            k: libc::SYS_io_uring_setup as u32,
+            k: call as u32,
         },
-        statement(libc::BPF_RET, libc::SECCOMP_RET_ERRNO | libc::EPERM as u32),
+        statement(libc::BPF_RET, libc::SECCOMP_RET_ERRNO | errno as u32),
         statement(libc::BPF_RET, libc::SECCOMP_RET_ALLOW),
     ];
     let filter = libc::sock_fprog { len: program.len() as u16, filter: program.as_mut_ptr() };
@@ -37,6 +37,26 @@ fn refuse_io_uring() {
     assert_eq!(answers, [0, 0], "{}", std::io::Error::last_os_error());
 }
 
+/// macOS has none of these calls.
+#[test]
+fn threads_work_without_the_calls_that_only_linux_has() {
+    let directory = TempDir::new("io-portable");
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for call in [
+                libc::SYS_io_uring_setup,
+                libc::SYS_eventfd2,
+                libc::SYS_fallocate,
+                libc::SYS_preadv2,
+            ] {
+                refuse(call, libc::ENOSYS);
+            }
+            let host = Host::system(IoBackend::Threads).expect("threads");
+            fs_suite::run(&*host.fs, &Blocking, directory.path());
+        });
+    });
+}
+
 #[test]
 fn threads_take_over_where_io_uring_is_refused() {
     // The environment of the test run may have decided already.
@@ -47,7 +67,7 @@ fn threads_take_over_where_io_uring_is_refused() {
     let directory = TempDir::new("io-refused");
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            refuse_io_uring();
+            refuse(libc::SYS_io_uring_setup, libc::EPERM);
             let error = UringFs::new(&Env::system(), UringOptions::default()).err();
             let error = error.expect("a filter that refuses io_uring");
             assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");

@@ -73,6 +73,12 @@ impl Mapping {
 
     #[cfg(not(target_os = "linux"))]
     fn remap(&mut self, bytes: usize) -> io::Result<()> {
+        self.map_anew(bytes)
+    }
+
+    /// Stands in for `mremap`.
+    #[cfg(any(test, not(target_os = "linux")))]
+    fn map_anew(&mut self, bytes: usize) -> io::Result<()> {
         if let Some(file) = &self.file {
             // SAFETY: the file has no name and at least `bytes`. The old map goes at once.
             self.map = unsafe { MmapOptions::new().len(bytes).map_mut(file)? };
@@ -99,7 +105,12 @@ impl Mapping {
 fn allocate(file: &File, start: usize, end: usize) -> io::Result<()> {
     let length = (end - start) as u64;
     let allocate = || rustix::fs::fallocate(file, FallocateFlags::empty(), start as u64, length);
-    let outcome = match rustix::io::retry_on_intr(allocate) {
+    // On macOS, `rustix` would reserve the length of the whole file once more.
+    let allocated = match cfg!(target_os = "linux") {
+        true => rustix::io::retry_on_intr(allocate),
+        false => Err(Errno::OPNOTSUPP),
+    };
+    let outcome = match allocated {
         Err(Errno::OPNOTSUPP) => write_zeros(file, start, end),
         outcome => outcome.map_err(io::Error::from),
     };
@@ -121,25 +132,56 @@ fn write_zeros(file: &File, start: usize, end: usize) -> io::Result<()> {
 }
 
 fn unnamed_file(directory: &Path) -> io::Result<File> {
+    DirBuilder::new().recursive(true).create(directory)?;
+    #[cfg(target_os = "linux")]
+    if let Ok(file) = open(directory, OFlags::TMPFILE) {
+        return Ok(file);
+    }
+    unlinked_file(directory)
+}
+
+/// Stands in for `O_TMPFILE`.
+fn unlinked_file(directory: &Path) -> io::Result<File> {
     static FILES: AtomicU64 = AtomicU64::new(0);
 
-    DirBuilder::new().recursive(true).create(directory)?;
-    let flags = OFlags::RDWR | OFlags::CLOEXEC;
-    let mode = Mode::RUSR | Mode::WUSR;
-    #[cfg(target_os = "linux")]
-    if let Ok(file) = rustix::fs::open(directory, flags | OFlags::TMPFILE, mode) {
-        return Ok(file.into());
-    }
     loop {
         let name = format!("spill-{}-{}", std::process::id(), FILES.fetch_add(1, Relaxed));
         let path = directory.join(name);
-        match rustix::fs::open(&path, flags | OFlags::CREATE | OFlags::EXCL, mode) {
+        match open(&path, OFlags::CREATE | OFlags::EXCL) {
             Ok(file) => {
                 rustix::fs::unlink(&path)?;
-                return Ok(file.into());
+                return Ok(file);
             }
             Err(Errno::EXIST) => {}
             Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+fn open(path: &Path, flags: OFlags) -> Result<File, Errno> {
+    let flags = flags | OFlags::RDWR | OFlags::CLOEXEC;
+    rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR).map(File::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn a_mapping_keeps_its_bytes_without_the_calls_that_only_linux_has() {
+        let file = unlinked_file(&std::env::temp_dir()).unwrap();
+        write_zeros(&file, 0, 3 * PAGE).unwrap();
+        assert_eq!(file.metadata().unwrap().nlink(), 0);
+        for file in [None, Some(file)] {
+            let mut mapping = Mapping { file, ..Mapping::anonymous(PAGE).unwrap() };
+            mapping.map_anew(2 * PAGE).unwrap();
+            mapping.bytes_mut().fill(7);
+            mapping.map_anew(3 * PAGE).unwrap();
+            assert!(mapping.bytes() == [[7; PAGE], [7; PAGE], [0; PAGE]].as_flattened());
+            mapping.map_anew(PAGE).unwrap();
+            assert!(mapping.bytes() == [7; PAGE]);
         }
     }
 }

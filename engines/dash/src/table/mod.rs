@@ -21,7 +21,7 @@ pub(crate) mod placement;
 mod raw;
 pub(crate) mod record;
 pub(crate) mod segment;
-#[expect(unsafe_code, reason = "vector instructions")]
+#[cfg_attr(target_arch = "x86_64", expect(unsafe_code, reason = "vector instructions"))]
 mod simd;
 pub(crate) mod slot;
 

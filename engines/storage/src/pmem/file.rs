@@ -7,11 +7,12 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate, flock};
+use rustix::fs::{FlockOperation, flock};
 
 use super::emulated::{check_growth, whole_pages};
 use super::mapped::{MappedWords, page_bytes};
 use super::{Pmem, PmemKind, StoreObserver, WORD_BYTES};
+use crate::posix::platform;
 
 /// A shared mapping of a file. `flush` notes the pages touched; `fence` writes them with `msync`
 /// and waits for the device. Blocks its caller: for recovery and maintenance threads.
@@ -66,7 +67,7 @@ impl FilePmem {
             file.set_len(bytes as u64).map_err(failed)?;
         }
         // Sync the length, and any unfenced stores of an earlier process, which reads will now see.
-        file.sync_all().map_err(failed)?;
+        platform::sync_all(&file).map_err(failed)?;
         // Sync the name too: a fence guarantees nothing if the file can vanish.
         crate::posix::namespace::sync_parent(path)?;
         let mapping = MappedWords::shared(&file, bytes).map_err(failed)?;
@@ -78,6 +79,15 @@ impl FilePmem {
             flushed: Mutex::default(),
             syncing: Mutex::default(),
         })
+    }
+
+    fn sync(&self, syncing: &mut Syncing, pages: &BTreeSet<u64>) -> Result<()> {
+        let failed = |error| Error::io("pmem.fence", error).with_file(&self.path);
+        for (first, count) in runs(pages) {
+            self.sync_pages(syncing, first, count)
+                .map_err(|error| failed(error).with_offset(first * self.page_bytes))?;
+        }
+        platform::finish_msync(&self.file).map_err(failed)
     }
 
     fn sync_pages(&self, syncing: &mut Syncing, first: u64, pages: u64) -> io::Result<()> {
@@ -114,8 +124,8 @@ impl Pmem for FilePmem {
         check_growth(self.words(), bytes)?;
         // Allocate now, so that a full device causes an error here instead of a SIGBUS on a later
         // store.
-        fallocate(&self.file, FallocateFlags::KEEP_SIZE, 0, bytes)
-            .map_err(|error| Error::io("pmem.grow", error.into()).with_file(&self.path))
+        platform::allocate(&self.file, 0, bytes)
+            .map_err(|error| Error::io("pmem.grow", error).with_file(&self.path))
     }
 
     fn flush(&self, offset: u64, len: u64) {
@@ -137,16 +147,12 @@ impl Pmem for FilePmem {
             return Err(failure.clone().into_poison());
         }
         let pages = std::mem::take(&mut *locked(&self.flushed));
-        for (first, count) in runs(&pages) {
-            if let Err(error) = self.sync_pages(&mut syncing, first, count) {
-                let failure = Error::io("pmem.fence", error)
-                    .with_file(&self.path)
-                    .with_offset(first * self.page_bytes);
-                syncing.failure = Some(failure.clone());
-                return Err(failure);
-            }
+        if pages.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let synced = self.sync(&mut syncing, &pages);
+        syncing.failure = synced.clone().err();
+        synced
     }
 
     fn stream(&self, first_word: usize, values: &[u64]) {

@@ -28,6 +28,26 @@ enum Advice {
     Populate,
 }
 
+impl Advice {
+    /// The argument of `madvise`, if the system has one.
+    #[cfg(target_os = "linux")]
+    fn code(self) -> Option<libc::c_int> {
+        /// Linux 6.1 has it; the crate `libc` names it only for some targets.
+        const MADV_COLLAPSE: libc::c_int = 25;
+        Some(match self {
+            Self::Discard => libc::MADV_DONTNEED,
+            Self::PreferHugePages => libc::MADV_HUGEPAGE,
+            Self::MakeHugePages => MADV_COLLAPSE,
+            Self::Populate => libc::MADV_POPULATE_WRITE,
+        })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn code(self) -> Option<libc::c_int> {
+        matches!(self, Self::Discard).then_some(libc::MADV_FREE)
+    }
+}
+
 /// A mapping, unmapped when dropped.
 ///
 /// Invariant: `base` is the start of a live mapping of `words` words that only this value unmaps.
@@ -105,9 +125,14 @@ impl MappedWords {
         Ok(unsafe { mprotect(base, bytes as usize, MprotectFlags::READ | MprotectFlags::WRITE) }?)
     }
 
-    /// Gives the pages of an anonymous range back. They then read as zeros.
+    /// Gives back the pages that lie wholly in an anonymous range. They then read as zeros, or keep
+    /// their content. The caller's pages may be smaller than those of the system.
     pub(super) fn discard(&self, range: Range<u64>) {
-        self.advise(range, Advice::Discard);
+        let page = page_bytes();
+        let pages = range.start.next_multiple_of(page)..range.end / page * page;
+        if !pages.is_empty() {
+            self.advise(pages, Advice::Discard);
+        }
     }
 
     /// Backs a range of a file in memory with huge pages, as DAX would, if the system can.
@@ -121,25 +146,14 @@ impl MappedWords {
     }
 
     /// A system that refuses advice is only slower, so its answer is ignored.
-    #[cfg(target_os = "linux")]
     fn advise(&self, range: Range<u64>, advice: Advice) {
-        /// Linux 6.1 has it; the crate `libc` names it only for some targets.
-        const MADV_COLLAPSE: libc::c_int = 25;
-        let advice = match advice {
-            Advice::Discard => libc::MADV_DONTNEED,
-            Advice::PreferHugePages => libc::MADV_HUGEPAGE,
-            Advice::MakeHugePages => MADV_COLLAPSE,
-            Advice::Populate => libc::MADV_POPULATE_WRITE,
-        };
+        let Some(advice) = advice.code() else { return };
         // SAFETY: within the mapping, by `address_of`. Only `Discard` changes words, which are
         // atomic and valid as zeros; on foreign memory it would destroy data.
         unsafe {
             libc::madvise(self.address_of(&range), (range.end - range.start) as usize, advice)
         };
     }
-
-    #[cfg(not(target_os = "linux"))]
-    fn advise(&self, _: Range<u64>, _: Advice) {}
 
     fn address_of(&self, range: &Range<u64>) -> *mut std::ffi::c_void {
         assert!(range.start <= range.end && range.end <= self.words as u64 * WORD_BYTES);
@@ -210,4 +224,21 @@ pub(super) fn page_bytes() -> u64 {
     // SAFETY: sysconf reads a constant of the system and touches no memory of ours.
     let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
     u64::try_from(bytes).unwrap_or(4096)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
+    use super::*;
+
+    /// This is how a page of 4 KiB lies in one of 16 KiB.
+    #[test]
+    fn discarding_a_quarter_of_a_page_keeps_the_rest() {
+        let mapping = MappedWords::anonymous(page_bytes() as usize).unwrap();
+        let last = mapping.words().last().unwrap();
+        last.store(7, Relaxed);
+        mapping.discard(0..page_bytes() / 4);
+        assert_eq!(last.load(Relaxed), 7);
+    }
 }

@@ -24,7 +24,7 @@
 mod direct;
 mod emulated;
 mod file;
-#[expect(unsafe_code, reason = "instructions of the CPU")]
+#[cfg_attr(target_arch = "x86_64", expect(unsafe_code, reason = "instructions of the CPU"))]
 mod intrinsics;
 #[expect(unsafe_code, reason = "memory mappings")]
 mod mapped;

@@ -2,14 +2,15 @@
 
 use std::fs::File;
 use std::io;
+use std::num::NonZero;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
-use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use super::window::{Window, begin_writeback};
+use super::platform::{self, portable};
+use super::window::Window;
 use crate::fs::WriteMapping;
 
 /// Reads up to this length are first tried on the caller's thread, where they cost a copy out of
@@ -32,6 +33,7 @@ pub(crate) enum Cached {
     },
 }
 
+#[cfg(target_os = "linux")]
 impl Cached {
     /// The result for a read of `len` bytes that has not asked the page cache.
     pub(crate) fn nothing(len: usize) -> Result<Self> {
@@ -92,7 +94,7 @@ impl Descriptor {
             return Ok(Cached::Miss { buffer, filled });
         }
         while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-            match read_without_wait(&self.file, rest, offset + filled as u64) {
+            match platform::read_without_wait(&self.file, rest, offset + filled as u64) {
                 // This should mean end of file, but Linux 5.9 and 5.10 also return 0 for uncached
                 // pages. A blocking read decides.
                 Ok(0) => return Ok(Cached::Miss { buffer, filled }),
@@ -136,7 +138,7 @@ impl Descriptor {
 
     /// Maps the window around `offset` for writing, if that is safe for this file.
     pub(crate) fn map_for_writing(&self, offset: u64) -> Result<Option<Box<dyn WriteMapping>>> {
-        if !Window::suits(&self.file) {
+        if !platform::is_written_in_place(&self.file) {
             return Ok(None);
         }
         let window = Window::around(&self.file, self.len()?, offset);
@@ -146,22 +148,21 @@ impl Descriptor {
 
     /// Starts the writeback of a range.
     pub(crate) fn begin_writeback(&self, offset: u64, len: u64) {
-        if let Err(error) = begin_writeback(&self.file, offset, len) {
+        if let Err(error) = platform::begin_writeback(&self.file, offset, len) {
             tracing::debug!(%error, path = %self.path, "the system writes it when it likes");
         }
     }
 
     /// Starts prefetching a range.
     pub(crate) fn begin_read(&self, offset: u64, len: u64) {
-        // A length of 0 would stand for the rest of the file.
-        if len > 0 {
-            self.advised(advise(&self.file, offset, len, Reads::Soon));
+        if let Some(len) = NonZero::new(len) {
+            self.advised(platform::begin_read(&self.file, offset, len));
         }
     }
 
     /// Turns read-ahead off.
     pub(crate) fn expect_random_reads(&self) {
-        self.advised(advise(&self.file, 0, 0, Reads::Random));
+        self.advised(platform::expect_random_reads(&self.file));
     }
 
     fn advised(&self, result: io::Result<()>) {
@@ -170,15 +171,15 @@ impl Descriptor {
         }
     }
 
-    /// `fdatasync`; blocks. Not repeated when interrupted or failed: a second call could report
-    /// success for pages whose writing has failed.
+    /// Syncs the content; blocks. Not repeated when interrupted or failed: a second call could
+    /// report success for pages whose writing has failed.
     pub(crate) fn sync_data(&self) -> Result<()> {
-        self.synced(sync_data(&self.file))
+        self.synced(platform::sync_data(&self.file))
     }
 
-    /// `fsync`; blocks. As [`sync_data`](Self::sync_data).
+    /// Syncs content and metadata; blocks. As [`sync_data`](Self::sync_data).
     pub(crate) fn sync_all(&self) -> Result<()> {
-        self.synced(sync_all(&self.file))
+        self.synced(platform::sync_all(&self.file))
     }
 
     fn synced(&self, result: io::Result<()>) -> Result<()> {
@@ -208,15 +209,10 @@ impl Descriptor {
         self.file.set_len(len).map_err(|error| self.error("file.set_len", len, error))
     }
 
-    /// `fallocate`; blocks. If the file system lacks it, the file is only extended.
+    /// Reserves space; blocks. If the file system cannot, the file is only extended.
     pub(crate) fn allocate(&self, offset: u64, len: u64) -> Result<()> {
-        match self.fallocate(FallocateFlags::empty(), offset, len) {
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                let end = offset + len;
-                if self.len()? < end { self.set_len(end) } else { Ok(()) }
-            }
-            other => other.map_err(|errno| self.error("file.allocate", offset, errno.into())),
-        }
+        platform::allocate(&self.file, offset, len)
+            .map_err(|error| self.error("file.allocate", offset, error))
     }
 
     /// As [`allocate`](Self::allocate), but a failure gives back what it has added to the file.
@@ -227,80 +223,14 @@ impl Descriptor {
 
     /// Gives the space of a range back; blocks.
     pub(crate) fn punch_hole(&self, offset: u64, len: u64) -> Result<()> {
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        self.fallocate(flags, offset, len).map_err(|errno| match errno {
-            Errno::OPNOTSUPP | Errno::NOSYS => Error::unsupported(
-                "file.punch_hole",
-                "the file system cannot give space back inside a file",
-            )
-            .with_file(&self.path),
-            _ => self.error("file.punch_hole", offset, errno.into()),
+        platform::punch_hole(&self.file, offset, len).map_err(|error| {
+            if !portable::is_unsupported(&error) {
+                return self.error("file.punch_hole", offset, error);
+            }
+            let message = "the file system cannot give space back inside a file";
+            Error::unsupported("file.punch_hole", message).with_file(&self.path)
         })
     }
-
-    fn fallocate(&self, flags: FallocateFlags, offset: u64, len: u64) -> Result<(), Errno> {
-        loop {
-            match rustix::fs::fallocate(&self.file, flags, offset, len) {
-                Err(Errno::INTR) => {}
-                other => return other,
-            }
-        }
-    }
-}
-
-/// The access pattern to announce to the kernel.
-enum Reads {
-    Soon,
-    Random,
-}
-
-/// Calls `posix_fadvise` for `len` bytes. A length of 0 means the rest of the file.
-#[cfg(target_os = "linux")]
-fn advise(file: &File, offset: u64, len: u64, reads: Reads) -> io::Result<()> {
-    let advice = match reads {
-        Reads::Soon => rustix::fs::Advice::WillNeed,
-        Reads::Random => rustix::fs::Advice::Random,
-    };
-    Ok(rustix::fs::fadvise(file, offset, std::num::NonZero::new(len), advice)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn advise(_: &File, _: u64, _: u64, _: Reads) -> io::Result<()> {
-    Ok(())
-}
-
-/// Reads cached bytes with one call. Returns `EAGAIN` if the read would wait for the device.
-#[cfg(target_os = "linux")]
-fn read_without_wait(file: &File, buffer: &mut [u8], offset: u64) -> Result<usize, Errno> {
-    let mut slices = [io::IoSliceMut::new(buffer)];
-    rustix::io::preadv2(file, &mut slices, offset, rustix::io::ReadWriteFlags::NOWAIT)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn read_without_wait(_: &File, _: &mut [u8], _: u64) -> Result<usize, Errno> {
-    Err(Errno::OPNOTSUPP)
-}
-
-// Avoids the sync functions of `std`, which retry when interrupted.
-#[cfg(not(target_vendor = "apple"))]
-fn sync_data(file: &File) -> io::Result<()> {
-    Ok(rustix::fs::fdatasync(file)?)
-}
-
-#[cfg(not(target_vendor = "apple"))]
-fn sync_all(file: &File) -> io::Result<()> {
-    Ok(rustix::fs::fsync(file)?)
-}
-
-// On Apple systems `fsync` leaves the bytes in the device's cache; `std` requests a full flush.
-#[cfg(target_vendor = "apple")]
-fn sync_data(file: &File) -> io::Result<()> {
-    file.sync_data()
-}
-
-#[cfg(target_vendor = "apple")]
-fn sync_all(file: &File) -> io::Result<()> {
-    file.sync_all()
 }
 
 /// Refuses a range that no file can have.

@@ -12,6 +12,8 @@ use ferrokit_engine::{Error, ErrorKind, Result};
 use rustix::io::Errno;
 
 use super::Descriptor;
+use super::open_files::with_descriptor;
+use super::platform::{self, portable};
 use crate::fs::{BootId, DirEntry, OpenMode};
 
 /// Names the file in a failure.
@@ -71,14 +73,7 @@ fn give_access(file: &fs::File, wanted: &fs::Metadata) -> io::Result<()> {
 }
 
 fn open_file(options: &fs::OpenOptions, path: &str) -> Result<fs::File> {
-    let file = match options.open(path) {
-        Err(error) if error.raw_os_error() == Some(Errno::MFILE.raw_os_error()) => {
-            raise_descriptors();
-            options.open(path)
-        }
-        other => other,
-    };
-    let file = file.map_err(failed("fs.open", path))?;
+    let file = with_descriptor(|| options.open(path)).map_err(failed("fs.open", path))?;
     if file.metadata().map_err(failed("fs.open", path))?.is_dir() {
         let error = io::Error::from(io::ErrorKind::IsADirectory);
         return Err(Error::io("fs.open", error).with_file(path));
@@ -86,20 +81,11 @@ fn open_file(options: &fs::OpenOptions, path: &str) -> Result<fs::File> {
     Ok(file)
 }
 
-/// Raises the soft limit on open files to the hard limit, which is usually far higher. A store
-/// keeps a file open for each of its tables.
-fn raise_descriptors() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // If this fails, the retried open reports the error.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-}
-
-/// Returns the id that Linux assigns to each boot.
+/// Returns the id that the system assigns to each boot.
 pub(crate) fn boot_id() -> BootId {
     static BOOT: OnceLock<BootId> = OnceLock::new();
     *BOOT.get_or_init(|| {
-        let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let text = platform::boot_uuid().unwrap_or_default();
         let digits = text.chars().filter(char::is_ascii_hexdigit).collect::<String>();
         BootId(u128::from_str_radix(&digits, 16).unwrap_or_default().to_be_bytes())
     })
@@ -156,7 +142,8 @@ fn is_denied(error: &Error) -> bool {
 }
 
 fn sync(directory: &Path) -> io::Result<()> {
-    match fs::File::open(directory)?.sync_all() {
+    // On macOS, `std` syncs with `F_FULLFSYNC`.
+    match with_descriptor(|| fs::File::open(directory))?.sync_all() {
         Err(error) if has_no_sync(&error) => {
             static IS_TOLD: AtomicBool = AtomicBool::new(false);
             if !IS_TOLD.swap(true, Ordering::Relaxed) {
@@ -174,9 +161,7 @@ fn sync(directory: &Path) -> io::Result<()> {
 /// Returns whether the error means that the file system cannot sync directories. Examples are
 /// shared folders of virtual machines and some network file systems.
 fn has_no_sync(error: &io::Error) -> bool {
-    [Errno::INVAL, Errno::OPNOTSUPP, Errno::NOSYS]
-        .iter()
-        .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+    portable::is_unsupported(error) || Errno::from_io_error(error) == Some(Errno::INVAL)
 }
 
 /// Makes the name `path` durable.
@@ -187,7 +172,7 @@ pub(crate) fn sync_parent(path: &str) -> Result<()> {
 pub(crate) fn list(path: &str) -> Result<Vec<DirEntry>> {
     let failed = || failed("fs.list", path);
     let mut entries = Vec::new();
-    for entry in fs::read_dir(path).map_err(failed())? {
+    for entry in with_descriptor(|| fs::read_dir(path)).map_err(failed())? {
         let entry = entry.map_err(failed())?;
         let metadata = match entry.metadata() {
             // Removed since its name was read.
@@ -216,8 +201,9 @@ pub(crate) fn rename(from: &str, to: &str) -> Result<()> {
 
 pub(crate) fn hard_link(from: &str, to: &str) -> Result<()> {
     fs::hard_link(from, to).map_err(|error| {
-        let unsupported = [Errno::PERM, Errno::OPNOTSUPP, Errno::XDEV, Errno::NOSYS, Errno::MLINK];
-        if unsupported.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error())) {
+        let is_refused =
+            matches!(Errno::from_io_error(&error), Some(Errno::PERM | Errno::XDEV | Errno::MLINK));
+        if is_refused || portable::is_unsupported(&error) {
             return Error::new(
                 ErrorKind::Unsupported,
                 "fs.hard_link",
@@ -235,7 +221,7 @@ pub(crate) fn remove_file(path: &str) -> Result<()> {
 }
 
 pub(crate) fn remove_dir_all(path: &str) -> Result<()> {
-    match fs::remove_dir_all(path) {
+    match with_descriptor(|| fs::remove_dir_all(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other.map_err(failed("fs.remove_dir", path)),
     }

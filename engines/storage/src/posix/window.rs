@@ -1,7 +1,7 @@
 //! [`Window`]: a writable memory mapping of part of a file. A short write reaches the operating
 //! system by a copy, without a system call.
 //!
-//! Unsafe code: copies into the mapping, prefetches, and a system call that `rustix` lacks.
+//! Unsafe code: copies into the mapping, and prefetches.
 //!
 //! Touching a page that the kernel cannot provide raises SIGBUS. So the pages are populated before
 //! the first write, with `MADV_POPULATE_WRITE`, which returns an error instead. Windows are used
@@ -20,6 +20,7 @@ use std::io;
 use ferrokit_engine::Result;
 use memmap2::{MmapOptions, MmapRaw};
 
+use super::platform;
 use crate::fs::WriteMapping;
 
 /// Bytes of a window; a multiple of every page size.
@@ -36,26 +37,6 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Returns whether a file can be written through memory, and never lacks space for it.
-    #[cfg(target_os = "linux")]
-    pub(crate) fn suits(file: &File) -> bool {
-        use std::os::unix::fs::MetadataExt;
-        /// The unit of `st_blocks`.
-        const BLOCK_BYTES: u64 = 512;
-        const EXT4: i64 = 0xEF53;
-        const TMPFS: i64 = 0x0102_1994;
-        // The field's type differs between machines.
-        #[allow(clippy::useless_conversion, clippy::unnecessary_cast)]
-        let keeps_space = rustix::fs::fstatfs(file)
-            .is_ok_and(|system| [EXT4, TMPFS].contains(&(system.f_type as i64)));
-        keeps_space && file.metadata().is_ok_and(|of| of.blocks() * BLOCK_BYTES >= of.len())
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    pub(crate) fn suits(_: &File) -> bool {
-        false
-    }
-
     /// Returns the window around an offset that lies before the file's end.
     pub(crate) fn around(file: &File, file_bytes: u64, offset: u64) -> io::Result<Self> {
         let start = offset - offset % WINDOW_BYTES;
@@ -64,25 +45,8 @@ impl Window {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let pages = MmapOptions::new().offset(start).len(len).map_raw(file)?;
-        let window = Self { pages, offset: start };
-        window.populate()?;
-        Ok(window)
-    }
-
-    #[cfg(target_os = "linux")]
-    fn populate(&self) -> io::Result<()> {
-        use memmap2::Advice;
-        // `Random` keeps folios small: ext4 visits all blocks of a large folio whenever a part
-        // becomes writable. `WillNeed` fetches any old content with a single read.
-        for advice in [Advice::Random, Advice::WillNeed, Advice::PopulateWrite] {
-            self.pages.advise(advice)?;
-        }
-        Ok(())
-    }
-
-    #[cfg(not(target_os = "linux"))]
-    fn populate(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        platform::populate_for_writing(&pages)?;
+        Ok(Self { pages, offset: start })
     }
 
     fn write_part(&mut self, offset: u64, data: &[u8]) -> usize {
@@ -122,28 +86,8 @@ impl WriteMapping for Window {
     }
 }
 
-/// Starts the writeback of a range without waiting for it. The next sync reports any I/O failure.
-#[cfg(target_os = "linux")]
-pub(crate) fn begin_writeback(file: &File, offset: u64, len: u64) -> io::Result<()> {
-    use std::os::fd::AsRawFd;
-    let too_far = |_| io::Error::from(io::ErrorKind::InvalidInput);
-    let offset = offset.try_into().map_err(too_far)?;
-    let len = len.try_into().map_err(too_far)?;
-    // SAFETY: the descriptor is open as long as `file` is borrowed, and the call touches no memory
-    // of this process. If the file were closed, the number could belong to another file, which
-    // would only be written sooner.
-    let answer = unsafe {
-        libc::sync_file_range(file.as_raw_fd(), offset, len, libc::SYNC_FILE_RANGE_WRITE)
-    };
-    if answer == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn begin_writeback(_: &File, _: u64, _: u64) -> io::Result<()> {
-    Ok(())
-}
-
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::os::unix::fs::FileExt;
 
@@ -170,7 +114,7 @@ mod tests {
         assert_eq!(second.write_part(WINDOW_BYTES - 1, b"x"), 0);
         assert_eq!(second.write_part(file_bytes - 1, b"xy"), 1);
         drop((first, second));
-        begin_writeback(&file, 0, file_bytes).unwrap();
+        platform::begin_writeback(&file, 0, file_bytes).unwrap();
         let mut read = [0; 4];
         options().open(&path).unwrap().read_exact_at(&mut read, WINDOW_BYTES - 2).unwrap();
         assert_eq!(&read, b"abcd");
