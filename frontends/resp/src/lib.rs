@@ -68,7 +68,11 @@ macro_rules! main {
             // SAFETY: the loader calls each entry of this section as a C function before `main`.
             // This one only sets an atomic. One that used the Rust runtime would find it not yet
             // set up.
-            #[unsafe(link_section = ".init_array")]
+            #[cfg_attr(target_os = "linux", unsafe(link_section = ".init_array"))]
+            #[cfg_attr(
+                target_os = "macos",
+                unsafe(link_section = "__DATA,__mod_init_func,mod_init_funcs")
+            )]
             #[used]
             static CHOOSE_ALLOCATOR: extern "C" fn() = choose_allocator;
         }

@@ -1,6 +1,7 @@
 //! [`Systemd`]: the notifications of a service with `Type=notify`.
 
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
@@ -54,8 +55,9 @@ impl Systemd {
 }
 
 fn address(name: &str) -> io::Result<SocketAddr> {
-    match name.strip_prefix('@') {
-        Some(name) => SocketAddr::from_abstract_name(name),
-        None => SocketAddr::from_pathname(name),
+    #[cfg(target_os = "linux")]
+    if let Some(name) = name.strip_prefix('@') {
+        return SocketAddr::from_abstract_name(name);
     }
+    SocketAddr::from_pathname(name)
 }

@@ -1,7 +1,8 @@
 //! [`Listening`]: the listening sockets. Each worker has one for each address and port.
 //!
-//! The kernel spreads connections over the workers. The sockets can be replaced while the server
-//! runs: the new ones listen before the old ones are closed.
+//! Linux spreads connections over the sockets of a port. macOS would give them all to one, so there
+//! the workers share one socket. The sockets can be replaced while the server runs: the new ones
+//! listen before the old ones are closed.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::num::NonZeroUsize;
@@ -25,6 +26,20 @@ pub(crate) enum Listener {
     Unix(UnixListener, Arc<str>),
 }
 
+impl Listener {
+    /// A handle of the same socket for another worker.
+    fn share(&self) -> Result<Self> {
+        let shared = match self {
+            Self::Tcp(socket) => socket.try_clone().map(Self::Tcp),
+            Self::Tls(socket) => socket.try_clone().map(Self::Tls),
+            Self::Unix(socket, path) => {
+                socket.try_clone().map(|it| Self::Unix(it, Arc::clone(path)))
+            }
+        };
+        shared.map_err(|error| Error::io("server.listen", error))
+    }
+}
+
 /// Where the server listens by TCP.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Endpoints {
@@ -45,6 +60,8 @@ pub(crate) struct Listening {
     endpoints: Mutex<Endpoints>,
     unix: Option<SocketFile>,
     handovers: Box<[Handover]>,
+    /// Whether all workers accept from the same TCP sockets.
+    shares_sockets: bool,
 }
 
 /// Hands new sockets to a worker.
@@ -76,7 +93,14 @@ impl Listening {
     /// Listens nowhere.
     pub(crate) fn nowhere(workers: usize) -> Self {
         let handovers = (0..workers).map(|_| Handover::default()).collect();
-        Self { tls: Tls::default(), endpoints: Mutex::default(), unix: None, handovers }
+        let shares_sockets = cfg!(not(target_os = "linux"));
+        Self {
+            tls: Tls::default(),
+            endpoints: Mutex::default(),
+            unix: None,
+            handovers,
+            shares_sockets,
+        }
     }
 
     pub(crate) fn workers(&self) -> usize {
@@ -118,8 +142,14 @@ impl Listening {
     }
 
     fn hand_out(&self, settings: &Settings, endpoints: Endpoints) -> Result<()> {
-        let per_worker = self.handovers.iter().map(|_| self.sockets(settings, &endpoints));
-        let per_worker: Vec<Vec<Listener>> = per_worker.collect::<Result<_>>()?;
+        let mut per_worker: Vec<Vec<Listener>> = Vec::new();
+        for _ in &self.handovers {
+            let listeners = match per_worker.first() {
+                Some(first) if self.shares_sockets => first.iter().map(Listener::share).collect(),
+                _ => self.sockets(settings, &endpoints),
+            };
+            per_worker.push(listeners?);
+        }
         *lock(&self.endpoints) = endpoints;
         for (handover, listeners) in self.handovers.iter().zip(per_worker) {
             *lock(&handover.listeners) = Some(listeners);
@@ -271,4 +301,31 @@ fn cannot_listen(address: IpAddr, port: u16, error: std::io::Error) -> Error {
 
 fn default_workers() -> usize {
     std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpStream};
+    use std::time::Duration;
+
+    use socket2::SockRef;
+
+    use super::*;
+
+    #[test]
+    fn any_worker_can_accept_any_connection_from_a_shared_socket() {
+        let listening = Listening { shares_sockets: true, ..Listening::nowhere(3) };
+        let plain = vec![(Ipv4Addr::LOCALHOST, 0).into()];
+        listening.hand_out(&Settings::default(), Endpoints { plain, tls: Vec::new() }).unwrap();
+        let mut first_address = None;
+        for handover in &listening.handovers {
+            let listeners = lock(&handover.listeners).take().unwrap();
+            let [Listener::Tcp(socket)] = &listeners[..] else { panic!("one TCP socket") };
+            let address = *first_address.get_or_insert(socket.local_addr().unwrap());
+            let client = TcpStream::connect(address).unwrap();
+            socket.set_nonblocking(false).unwrap();
+            SockRef::from(socket).set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+            assert_eq!(socket.accept().unwrap().1, client.local_addr().unwrap());
+        }
+    }
 }

@@ -17,7 +17,6 @@ pub(crate) mod outgoing;
 #[expect(unsafe_code, reason = "the descriptor of a ring is polled by the runtime")]
 pub(crate) mod polled_ring;
 pub(crate) mod socket;
-#[expect(unsafe_code, reason = "the kernel reads and writes buffers through a ring")]
 pub(crate) mod socket_ring;
 pub(crate) mod tcp;
 pub(crate) mod tls;

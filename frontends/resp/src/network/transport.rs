@@ -33,6 +33,7 @@ pub(crate) trait Detached: Send {
 
 /// A socket that never waits.
 pub(crate) trait PlainSocket {
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only io_uring needs it"))]
     fn descriptor(&self) -> RawFd;
 
     /// Reads what has arrived.

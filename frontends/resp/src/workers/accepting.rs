@@ -111,6 +111,8 @@ async fn accept(acceptor: Acceptor, worker: Rc<Worker>) {
                 }
                 turn.rest(&worker.fair_share);
             }
+            // This is how macOS reports a client that has left while it was in the queue.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 tracing::warn!(%error, "a connection was not accepted");
                 tokio::time::sleep(ACCEPT_PAUSE).await;

@@ -10,6 +10,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// The allocator uses no huge pages, because they are taken and given back only as a whole. For that
 /// it turns them off for the whole process, but engines ask for them for their own maps.
 pub(crate) fn configure() {
+    #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(false) {
         tracing::debug!(%error, "huge pages stay off");
     }

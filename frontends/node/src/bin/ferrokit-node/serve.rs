@@ -10,7 +10,7 @@ use ferrokit_service::log::Log;
 use ferrokit_service::metrics::{MetricsSocket, Observed, metric};
 use ferrokit_service::signals::Signals;
 use ferrokit_service::systemd::{SOCKET_VARIABLE, Systemd};
-use rustix::process::{Resource, getrlimit, setrlimit};
+use ferrokit_storage::raise_open_files_limit;
 use tokio::sync::Notify;
 
 use crate::options::Options;
@@ -28,7 +28,8 @@ pub(crate) fn run(options: &Options) -> Outcome {
     if !unknown.is_empty() {
         tracing::warn!(names = %unknown.join(","), "unknown variables are ignored");
     }
-    raise_file_limit();
+    // Under the usual soft limit, connections could leave the engine no file to open.
+    raise_open_files_limit(u64::MAX);
     allocator::configure();
     let systemd =
         Systemd::from_environment().map_err(|error| format!("{SOCKET_VARIABLE}: {error}"))?;
@@ -93,15 +94,6 @@ async fn until_signal(
     };
     tracing::info!(?signal, "stopping");
     Ok(Some(node))
-}
-
-/// Under the usual soft limit of 1024, connections could leave the engine no file to open.
-fn raise_file_limit() {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "the limit of open files is not raised");
-    }
 }
 
 /// Answers for the node, also before its engine is open.

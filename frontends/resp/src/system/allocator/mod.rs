@@ -64,7 +64,11 @@ pub(crate) fn allocated_bytes() -> u64 {
 pub(crate) fn configure() {
     if !is_mimalloc() {
         configure_system();
-    } else if let Err(error) = rustix::thread::disable_transparent_huge_pages(false) {
+    }
+    #[cfg(target_os = "linux")]
+    if is_mimalloc()
+        && let Err(error) = rustix::thread::disable_transparent_huge_pages(false)
+    {
         tracing::debug!(%error, "huge pages stay off");
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     out.field("os", format_args!("{} {}", std::env::consts::OS, std::env::consts::ARCH));
     out.field("arch_bits", usize::BITS);
     out.field("monotonic_clock", "POSIX clock_gettime");
-    out.field("multiplexing_api", "epoll");
+    out.field("multiplexing_api", if cfg!(target_os = "linux") { "epoll" } else { "kqueue" });
     out.field("io_backend", services.host.fs.backend());
     out.field("worker_threads", services.listening.workers());
     out.field("process_id", std::process::id());

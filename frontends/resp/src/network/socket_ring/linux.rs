@@ -1,4 +1,4 @@
-//! [`SocketRing`] reads or writes many sockets with one system call, through io_uring.
+//! The [`SocketRing`] of Linux: io_uring.
 //!
 //! The ring is used synchronously. A transfer never waits for its socket, and none is in flight
 //! when a call returns. So the kernel needs the bytes only while they are borrowed.
@@ -12,10 +12,8 @@ use io_uring::squeue::Entry;
 use io_uring::types::Fd;
 use io_uring::{EnterFlags, IoUring, opcode};
 
-use super::socket::Socket;
-
-/// The most transfers of one call.
-pub(crate) const TRANSFERS_MAX: usize = 64;
+use super::{TRANSFERS_MAX, portable};
+use crate::network::socket::Socket;
 
 /// The ring of a thread, if it has one.
 #[derive(Default)]
@@ -38,10 +36,7 @@ impl SocketRing {
         counts: &mut [usize],
     ) {
         if !self.is_used_for(counts.len()) {
-            for ((socket, bytes), count) in sends.zip(counts) {
-                *count = socket.plain().try_write(bytes).unwrap_or(0);
-            }
-            return;
+            return portable::SocketRing.send(sends, counts);
         }
         let entries = sends.map(|(socket, bytes)| {
             opcode::Send::new(descriptor(socket), bytes.as_ptr(), bytes.len() as u32)
@@ -60,10 +55,7 @@ impl SocketRing {
         counts: &mut [usize],
     ) {
         if !self.is_used_for(counts.len()) {
-            for ((socket, buffer), count) in reads.zip(counts) {
-                *count = socket.plain().try_read(buffer).unwrap_or(0);
-            }
-            return;
+            return portable::SocketRing.receive(reads, counts);
         }
         let entries = reads.map(|(socket, buffer)| {
             opcode::Recv::new(descriptor(socket), buffer.as_mut_ptr(), buffer.len() as u32)

@@ -1,13 +1,6 @@
-//! [`ProcessMemory`] and [`ProcessTime`]: memory and processor time of the process, from `/proc`.
+//! Memory and processor time of the process, from `/proc`.
 
-/// Memory of the process.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ProcessMemory {
-    pub(crate) resident_bytes: u64,
-    /// The part of the resident bytes that belongs to no file.
-    pub(crate) anonymous_bytes: u64,
-    pub(crate) peak_bytes: u64,
-}
+use super::{ProcessMemory, ProcessTime};
 
 impl ProcessMemory {
     /// The current values; zeros if the system does not tell.
@@ -36,15 +29,6 @@ pub(crate) fn system_memory_bytes() -> u64 {
 
 /// Ticks per second of the times in `/proc`: part of Linux' interface.
 const TICKS_PER_SECOND: f64 = 100.0;
-
-/// Processor time of the process, in seconds.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ProcessTime {
-    pub(crate) system_secs: f64,
-    pub(crate) user_secs: f64,
-    pub(crate) children_system_secs: f64,
-    pub(crate) children_user_secs: f64,
-}
 
 impl ProcessTime {
     /// The current values; zeros if the system does not tell.
