@@ -7,7 +7,8 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use ferrokit_engine::{EngineUrl, Error, ErrorKind, Result};
+use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::units;
 use serde::de::DeserializeOwned;
 
 use crate::advise::{Advice, Need};
@@ -225,11 +226,7 @@ pub(crate) fn default_directory() -> String {
 
 /// Sizes are written as in engine URLs.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
-    let parse = || EngineUrl::parse(&format!("size:?size={text}"))?.take_bytes("size");
-    match parse() {
-        Ok(Some(bytes)) => Ok(bytes),
-        _ => Err("a size is a number of bytes, or as 64MiB".to_owned()),
-    }
+    units::BYTES.parse(text).ok_or_else(|| "a size is a number of bytes, or as 64MiB".to_owned())
 }
 
 /// Runs the program, with `adapters` beside the ferrokit engines.
@@ -468,6 +465,8 @@ impl Options {
 
 #[cfg(test)]
 mod tests {
+    use ferrokit_engine::EngineUrl;
+
     use clap::CommandFactory;
 
     use super::*;

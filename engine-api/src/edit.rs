@@ -6,6 +6,8 @@
 //! splices = (offset removed inserted_len inserted)*      numbers are unsigned LEB128
 //! ```
 
+use ferrokit_primitives::leb128;
+
 /// One step of an edit: replaces some bytes of a value by others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Splice<'a> {
@@ -58,15 +60,10 @@ impl Edit {
 
     /// Adds a [splice](Splice).
     pub fn splice(&mut self, offset: usize, removed: usize, inserted: &[u8]) -> &mut Self {
-        self.encoded.reserve(3 * NUMBER_BYTES_MAX + inserted.len());
-        for mut number in [offset, removed, inserted.len()] {
-            while number >= 0x80 {
-                self.encoded.push(number as u8 | 0x80);
-                number >>= 7;
-            }
-            self.encoded.push(number as u8);
-        }
-        self.encoded.extend_from_slice(inserted);
+        self.encoded.reserve(3 * leb128::BYTES_MAX + inserted.len());
+        leb128::push(&mut self.encoded, offset as u64);
+        leb128::push(&mut self.encoded, removed as u64);
+        leb128::push_bytes(&mut self.encoded, inserted);
         self
     }
 
@@ -109,8 +106,6 @@ impl From<Splices<'_>> for Edit {
     }
 }
 
-/// The longest encoding of a number.
-const NUMBER_BYTES_MAX: usize = 10;
 /// A value that is at most so much longer than its edit is logged whole.
 const SAVED_BYTES_MIN: usize = 64;
 
@@ -188,15 +183,7 @@ fn take_splice<'a>(bytes: &mut &'a [u8]) -> Option<Splice<'a>> {
 
 #[inline]
 fn take_number(bytes: &mut &[u8]) -> Option<usize> {
-    let mut number = 0_u64;
-    for place in 0..NUMBER_BYTES_MAX {
-        let byte = *bytes.split_off_first()?;
-        number |= u64::from(byte & 0x7F) << (7 * place);
-        if byte < 0x80 {
-            return Some(usize::try_from(number).unwrap_or(usize::MAX));
-        }
-    }
-    None
+    leb128::take(bytes).map(|number| usize::try_from(number).unwrap_or(usize::MAX))
 }
 
 #[cfg(test)]

@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use ferrokit_primitives::units;
+
 use crate::error::{Error, Result};
 
 /// The longest URL accepted, in bytes.
@@ -262,17 +264,7 @@ fn hex_digit(byte: u8) -> Option<u8> {
 }
 
 fn parse_bytes(text: &str) -> Option<u64> {
-    let digits_end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits_end);
-    let shift = match unit {
-        "" | "B" => 0,
-        "KiB" => 10,
-        "MiB" => 20,
-        "GiB" => 30,
-        "TiB" => 40,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(1 << shift)
+    units::BYTES.parse(text)
 }
 
 fn parse_duration(text: &str) -> Option<Duration> {

@@ -1,5 +1,7 @@
 //! Converts figures to text with units, and parameters to words.
 
+use ferrokit_primitives::calendar::Date;
+
 use crate::dataset::KEY_BYTES;
 use crate::plan::Caller;
 use crate::record::Parameters;
@@ -109,21 +111,11 @@ pub(super) fn short(name: &str) -> String {
     begin.chain([&'…']).chain(end).collect()
 }
 
-/// A moment in milliseconds since 1970, as a date and a time in UTC (Hinnant, "chrono-compatible
-/// low-level date algorithms").
+/// A moment in milliseconds since 1970, as a date and a time in UTC.
 pub(super) fn moment(unix_ms: u64) -> String {
     let days = unix_ms / 86_400_000;
     let seconds = unix_ms / 1000 % 86_400;
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let day_of_era = shifted % 146_097;
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
+    let Date { year, month, day } = Date::from_unix_days(days as i64);
     format!("{year}-{month:02}-{day:02} {:02}:{:02} UTC", seconds / 3600, seconds / 60 % 60)
 }
 

@@ -11,6 +11,8 @@
 //!
 //! Numbers are unsigned LEB128. A string of bytes has its length in front. There is no checksum.
 
+use ferrokit_primitives::leb128;
+
 use super::{Delta, DeltaBatch};
 use crate::changes::{Change, ChangePosition};
 use crate::edit::Splices;
@@ -41,12 +43,11 @@ pub fn encode_batch(out: &mut Vec<u8>, batch: &DeltaBatch<'_>) {
 pub fn encode_delta(out: &mut Vec<u8>, delta: &Delta<'_>) {
     let mut push = |tag, keyspace: KeyspaceId, strings: &[&[u8]], number: Option<u64>| {
         out.push(tag);
-        push_number(out, keyspace.0.into());
+        leb128::push(out, keyspace.0.into());
         for string in strings {
-            push_number(out, string.len() as u64);
-            out.extend_from_slice(string);
+            leb128::push_bytes(out, string);
         }
-        number.into_iter().for_each(|number| push_number(out, number));
+        number.into_iter().for_each(|number| leb128::push(out, number));
     };
     let change = match *delta {
         Delta::Change(change) => change,
@@ -77,7 +78,7 @@ pub fn encode_delta(out: &mut Vec<u8>, delta: &Delta<'_>) {
 #[inline]
 pub fn encode_batch_end(out: &mut Vec<u8>, next: ChangePosition) {
     out.push(END);
-    push_number(out, next.0);
+    leb128::push(out, next.0);
 }
 
 /// Takes one batch from the front of `bytes`, and appends its deltas to `deltas`. Returns the
@@ -92,7 +93,7 @@ pub fn decode_batch<'a>(
     let damaged = || Error::new(ErrorKind::Corruption, "deltas", "a batch is damaged or cut off");
     loop {
         match *bytes.split_off_first().ok_or_else(damaged)? {
-            END => return take_number(bytes).map(ChangePosition).ok_or_else(damaged),
+            END => return leb128::take(bytes).map(ChangePosition).ok_or_else(damaged),
             tag => deltas.push(take_delta(tag, bytes).ok_or_else(damaged)?),
         }
     }
@@ -103,11 +104,11 @@ fn take_delta<'a>(tag: u8, bytes: &mut &'a [u8]) -> Option<Delta<'a>> {
     let keyspace = take_keyspace(bytes)?;
     let change = match tag {
         PUT | EXPIRING_PUT | EDIT | EXPIRING_EDIT => {
-            let key = take_string(bytes)?;
-            let value = take_string(bytes)?;
+            let key = leb128::take_bytes(bytes)?;
+            let value = leb128::take_bytes(bytes)?;
             let expire_at = match tag {
                 PUT | EDIT => None,
-                _ => Some(UnixMillis(take_number(bytes)?)),
+                _ => Some(UnixMillis(leb128::take(bytes)?)),
             };
             if matches!(tag, EDIT | EXPIRING_EDIT) {
                 let splices = Splices::from_bytes(value)?;
@@ -115,14 +116,14 @@ fn take_delta<'a>(tag: u8, bytes: &mut &'a [u8]) -> Option<Delta<'a>> {
             }
             Change::Put { keyspace, key, value, expire_at }
         }
-        DELETE => Change::Delete { keyspace, key: take_string(bytes)? },
-        EXPIRED => Change::Expired { keyspace, key: take_string(bytes)? },
+        DELETE => Change::Delete { keyspace, key: leb128::take_bytes(bytes)? },
+        EXPIRED => Change::Expired { keyspace, key: leb128::take_bytes(bytes)? },
         CLEAR => Change::Clear { keyspace },
         SWAP => Change::Swap { a: keyspace, b: take_keyspace(bytes)? },
-        DELETE_FROM => Change::DeleteRange { keyspace, from: take_string(bytes)?, to: None },
+        DELETE_FROM => Change::DeleteRange { keyspace, from: leb128::take_bytes(bytes)?, to: None },
         DELETE_RANGE => {
-            let from = take_string(bytes)?;
-            Change::DeleteRange { keyspace, from, to: Some(take_string(bytes)?) }
+            let from = leb128::take_bytes(bytes)?;
+            Change::DeleteRange { keyspace, from, to: Some(leb128::take_bytes(bytes)?) }
         }
         _ => return None,
     };
@@ -130,36 +131,8 @@ fn take_delta<'a>(tag: u8, bytes: &mut &'a [u8]) -> Option<Delta<'a>> {
 }
 
 #[inline]
-fn push_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-#[inline]
-fn take_number(bytes: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let byte = *bytes.split_off_first()?;
-        number |= u64::from(byte & 0x7F) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
-}
-
-#[inline]
 fn take_keyspace(bytes: &mut &[u8]) -> Option<KeyspaceId> {
-    take_number(bytes)?.try_into().ok().map(KeyspaceId)
-}
-
-#[inline]
-fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let len = take_number(bytes)?.try_into().ok()?;
-    bytes.split_off(..len)
+    leb128::take(bytes)?.try_into().ok().map(KeyspaceId)
 }
 
 #[cfg(test)]

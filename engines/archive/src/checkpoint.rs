@@ -8,14 +8,14 @@
 use std::collections::BTreeSet;
 
 use ferrokit_engine::Result;
+use ferrokit_primitives::leb128;
 use ferrokit_storage::atomic_file::{join, split};
 use ferrokit_storage::{Host, LOCK_FILE_NAME, OpenMode};
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 
 use crate::catalog::Catalog;
 use crate::names::Name;
-use crate::numbers::{put_bytes, put_number, take_array, take_bytes, take_number};
-use crate::objects::Objects;
+use crate::objects::{Objects, take_array};
 
 const CHUNK_BYTES: u64 = 4 << 20;
 /// Stands for a chunk of zeros, which has no object. The engines' files are sparse.
@@ -103,8 +103,8 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for file in &self.files {
-            put_bytes(&mut out, file.path.as_bytes());
-            put_number(&mut out, file.bytes);
+            leb128::push_bytes(&mut out, file.path.as_bytes());
+            leb128::push(&mut out, file.bytes);
             out.extend(file.chunks.iter().flat_map(|hash| hash.to_le_bytes()));
         }
         out
@@ -113,12 +113,12 @@ impl Manifest {
     fn decode(mut rest: &[u8]) -> Option<Self> {
         let mut manifest = Self::default();
         while !rest.is_empty() {
-            let path = str::from_utf8(take_bytes(&mut rest)?).ok()?.to_owned();
+            let path = str::from_utf8(leb128::take_bytes(&mut rest)?).ok()?.to_owned();
             // A restore must not write outside its directory.
             if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
                 return None;
             }
-            let bytes = take_number(&mut rest)?;
+            let bytes = leb128::take(&mut rest)?;
             let mut chunks = Vec::new();
             for _ in 0..bytes.div_ceil(CHUNK_BYTES) {
                 chunks.push(u128::from_le_bytes(take_array(&mut rest)?));

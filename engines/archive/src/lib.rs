@@ -8,7 +8,7 @@
 //! | `location` | [`Archive`]: where an archive is, and its key |
 //! | `listing`, `restore` | what an archive can restore; the restore |
 //! | `catalog`, `retention` | which objects a moment needs; which ones no moment needs |
-//! | `names`, `objects`, `segment`, `checkpoint`, `numbers` | the stored format |
+//! | `names`, `objects`, `segment`, `checkpoint` | the stored format |
 //! | `store_files` | what the archiver keeps in the store's directory |
 //! | [`time`] | moments as RFC 3339 text |
 //!
@@ -22,7 +22,6 @@ mod checkpoint;
 mod listing;
 mod location;
 mod names;
-mod numbers;
 mod objects;
 mod restore;
 mod retention;

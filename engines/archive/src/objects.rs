@@ -11,13 +11,13 @@
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
+use ferrokit_primitives::leb128;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{BlockCodec, BlockContext, Compression, Host, KeyRing, ObjectTier};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::catalog::Catalog;
 use crate::names::Name;
-use crate::numbers::{put_number, take_array, take_number};
 
 const MAGIC: &[u8; 8] = b"FKARCHIV";
 const FORMAT: u8 = 1;
@@ -105,7 +105,7 @@ impl Objects {
 
     pub(crate) fn put_owner(&self, owner: &Owner) -> Result<()> {
         let mut plain = Vec::new();
-        put_number(&mut plain, owner.seed);
+        leb128::push(&mut plain, owner.seed);
         plain.extend_from_slice(owner.layers.as_bytes());
         self.put(Name::Archive(owner.id), &plain)
     }
@@ -128,7 +128,7 @@ impl Objects {
         let plain = self.get(catalog, name)?;
         let mut rest = plain.as_slice();
         let malformed = || self.damaged(name, "the object is malformed");
-        let seed = take_number(&mut rest).ok_or_else(malformed)?;
+        let seed = leb128::take(&mut rest).ok_or_else(malformed)?;
         let layers = String::from_utf8(rest.to_vec()).map_err(|_| malformed())?;
         Ok(Some(Owner { id, seed, layers }))
     }
@@ -211,4 +211,8 @@ impl Objects {
 
 fn id_of(name: Name, head: &[u8]) -> u64 {
     xxh3_64(&[name.to_string().as_bytes(), head].concat())
+}
+
+pub(crate) fn take_array<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+    rest.split_off(..N)?.try_into().ok()
 }

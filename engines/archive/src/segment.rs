@@ -6,8 +6,7 @@
 
 use ferrokit_engine::deltas::{decode_batch, encode_batch};
 use ferrokit_engine::{Change, Delta, DeltaBatch, Sequence, UnixMillis};
-
-use crate::numbers::{put_number, take_number};
+use ferrokit_primitives::leb128;
 
 /// A segment that is being filled.
 #[derive(Default)]
@@ -22,8 +21,8 @@ impl SegmentWriter {
     pub(crate) fn push(&mut self, batch: &DeltaBatch<'_>, time: UnixMillis) {
         let before = self.last_time.unwrap_or(UnixMillis(0));
         let time = time.max(before);
-        put_number(&mut self.bytes, time.0 - before.0);
-        put_number(&mut self.bytes, batch.sequence.map_or(0, |sequence| sequence.0));
+        leb128::push(&mut self.bytes, time.0 - before.0);
+        leb128::push(&mut self.bytes, batch.sequence.map_or(0, |sequence| sequence.0));
         encode_batch(&mut self.bytes, batch);
         self.last_time = Some(time);
         self.has_flush |= is_flush(batch.deltas);
@@ -56,8 +55,8 @@ impl<'a> SegmentReader<'a> {
     /// Replaces `deltas` with those of the next record. Returns `None` for a malformed one.
     pub(crate) fn next(&mut self, deltas: &mut Vec<Delta<'a>>) -> Option<Record> {
         deltas.clear();
-        self.time = self.time.checked_add(take_number(&mut self.rest)?)?;
-        let sequence = Sequence(take_number(&mut self.rest)?);
+        self.time = self.time.checked_add(leb128::take(&mut self.rest)?)?;
+        let sequence = Sequence(leb128::take(&mut self.rest)?);
         let next = decode_batch(&mut self.rest, deltas).ok()?.0;
         Some(Record { time: UnixMillis(self.time), sequence, next })
     }

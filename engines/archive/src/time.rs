@@ -1,6 +1,7 @@
 //! Moments as RFC 3339 text, such as `2027-01-05T10:00:00Z`.
 
 use ferrokit_engine::{Error, Result, UnixMillis};
+use ferrokit_primitives::calendar::Date;
 
 const DAY_MS: i64 = 86_400_000;
 /// The last millisecond of the year 9999.
@@ -26,13 +27,7 @@ pub fn parse(text: &str) -> Result<UnixMillis> {
 /// Formats a time in UTC, with milliseconds: `2027-01-05T10:00:00.000Z`.
 pub fn format(time: UnixMillis) -> String {
     let millis = i64::try_from(time.0).unwrap_or(LAST_MS).min(LAST_MS);
-    let days = millis / DAY_MS;
-    let mut year = 1970 + days / 366;
-    while days_before(year + 1, 1) <= days {
-        year += 1;
-    }
-    let month = (1..=12).rfind(|month| days_before(year, *month) <= days).unwrap_or(1);
-    let day = days - days_before(year, month) + 1;
+    let Date { year, month, day } = Date::from_unix_days(millis / DAY_MS);
     let seconds = millis % DAY_MS / 1000;
     format!(
         "{year}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:03}Z",
@@ -46,9 +41,10 @@ pub fn format(time: UnixMillis) -> String {
 fn parse_millis(rest: &mut &[u8]) -> Option<i64> {
     let year = take_number(rest, 4, 9999)?;
     take_one_of(rest, b"-")?;
-    let month = take_number(rest, 2, 12).filter(|month| *month >= 1)?;
+    let month = take_number(rest, 2, 12)?;
     take_one_of(rest, b"-")?;
-    let day = take_number(rest, 2, days_of_month(year, month)).filter(|day| *day >= 1)?;
+    let day = take_number(rest, 2, 31)?;
+    let date = Date { year, month, day };
     take_one_of(rest, b"Tt ")?;
     let minutes = take_minutes(rest)?;
     take_one_of(rest, b":")?;
@@ -63,7 +59,7 @@ fn parse_millis(rest: &mut &[u8]) -> Option<i64> {
         b'-' => -take_minutes(rest)?,
         _ => 0,
     };
-    let days = days_before(year, month) + day - 1;
+    let days = date.exists().then(|| date.unix_days())?;
     let seconds = (minutes - offset_minutes) * 60 + seconds;
     rest.is_empty().then_some(days * DAY_MS + seconds * 1000 + fraction_ms)
 }
@@ -92,20 +88,4 @@ fn take_one_of(rest: &mut &[u8], choices: &[u8]) -> Option<u8> {
     let first = *rest.first().filter(|first| choices.contains(first))?;
     *rest = &rest[1..];
     Some(first)
-}
-
-/// The days from the beginning of 1970 to that of a month.
-fn days_before(year: i64, month: i64) -> i64 {
-    let leap_years_before = |year: i64| (year - 1) / 4 - (year - 1) / 100 + (year - 1) / 400;
-    let of_years = (year - 1970) * 365 + leap_years_before(year) - leap_years_before(1970);
-    of_years + (1..month).map(|month| days_of_month(year, month)).sum::<i64>()
-}
-
-fn days_of_month(year: i64, month: i64) -> i64 {
-    match month {
-        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
 }

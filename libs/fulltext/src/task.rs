@@ -5,7 +5,8 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll, Wake, Waker};
 
 /// The work of one step. A unit is about one posting, or 10 ns.
 const STEP: usize = 10_000;
@@ -25,7 +26,7 @@ impl<'a, T> Task<'a, T> {
     ///
     /// If the outcome was already returned.
     pub fn step(&mut self) -> Option<T> {
-        match self.0.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        match self.0.as_mut().poll(&mut Context::from_waker(&STEPPER)) {
             Poll::Ready(outcome) => Some(outcome),
             Poll::Pending => None,
         }
@@ -48,38 +49,15 @@ impl<T> fmt::Debug for Task<'_, T> {
 }
 
 /// Counts the work of a [`Task`], and ends its steps.
-#[derive(Default)]
-pub(crate) struct Pacer {
-    spent: usize,
-}
+pub(crate) type Pacer = ferrokit_primitives::pace::Pacer<STEP>;
 
-impl Pacer {
-    #[inline]
-    pub(crate) fn spend(&mut self, units: usize) -> Pause {
-        self.spent += units;
-        let due = self.spent >= STEP;
-        if due {
-            self.spent = 0;
-        }
-        Pause { due }
-    }
+/// The caller steps a task without being woken. Under `Waker::noop`, a pacer would not pause.
+static STEPPER: LazyLock<Waker> = LazyLock::new(|| Arc::new(Stepper).into());
 
-    pub(crate) fn end_step(&mut self) -> Pause {
-        self.spend(STEP)
-    }
-}
+struct Stepper;
 
-/// Ends the step if it has done enough.
-#[must_use]
-pub(crate) struct Pause {
-    due: bool,
-}
+impl Wake for Stepper {
+    fn wake(self: Arc<Self>) {}
 
-impl Future for Pause {
-    type Output = ();
-
-    #[inline]
-    fn poll(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<()> {
-        if std::mem::take(&mut self.due) { Poll::Pending } else { Poll::Ready(()) }
-    }
+    fn wake_by_ref(self: &Arc<Self>) {}
 }

@@ -3,6 +3,7 @@
 //! An integer is in LEB128. Bytes and lists follow their length.
 
 use ferrokit_module::Result;
+use ferrokit_primitives::leb128;
 
 use crate::refusals::DAMAGED;
 
@@ -10,12 +11,8 @@ use crate::refusals::DAMAGED;
 pub(crate) struct Encoder(pub(crate) Vec<u8>);
 
 impl Encoder {
-    pub(crate) fn integer(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.0.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        self.0.push(number as u8);
+    pub(crate) fn integer(&mut self, number: u64) {
+        leb128::push(&mut self.0, number);
     }
 
     pub(crate) fn count(&mut self, count: usize) {
@@ -58,15 +55,7 @@ impl<'a> Decoder<'a> {
     }
 
     pub(crate) fn integer(&mut self) -> Result<u64> {
-        let mut number = 0;
-        for shift in (0..u64::BITS).step_by(7) {
-            let byte = *self.0.split_off_first().ok_or(DAMAGED)?;
-            number |= u64::from(byte & 0x7F) << shift;
-            if byte < 0x80 {
-                return Ok(number);
-            }
-        }
-        Err(DAMAGED)
+        leb128::take(&mut self.0).ok_or(DAMAGED)
     }
 
     pub(crate) fn count<T: TryFrom<u64>>(&mut self) -> Result<T> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ferrokit_fulltext::Task;
 use ferrokit_module::env::Clock;
 use ferrokit_module::{Refusal, Result, pace};
+use ferrokit_primitives::pace::Pacer;
 
 use crate::refusals::{self, TIMEOUT, refusal};
 
@@ -16,7 +17,7 @@ pub(crate) const STEP: usize = 32;
 pub(crate) struct Pace {
     clock: Arc<dyn Clock>,
     deadline: Option<Duration>,
-    unchecked_work: usize,
+    pacer: Pacer<STEP>,
     has_timed_out: bool,
 }
 
@@ -24,7 +25,7 @@ impl Pace {
     /// A timeout of zero is none.
     pub(crate) fn new(clock: &Arc<dyn Clock>, timeout: Duration) -> Self {
         let deadline = (!timeout.is_zero()).then(|| clock.monotonic().saturating_add(timeout));
-        Self { clock: Arc::clone(clock), deadline, unchecked_work: 0, has_timed_out: false }
+        Self { clock: Arc::clone(clock), deadline, pacer: Pacer::default(), has_timed_out: false }
     }
 
     pub(crate) fn has_timed_out(&self) -> bool {
@@ -38,11 +39,8 @@ impl Pace {
 
     /// Counts work that has been done.
     pub(crate) async fn after(&mut self, work: usize) -> Result<()> {
-        self.unchecked_work += work;
-        if self.unchecked_work < STEP {
-            return Ok(());
-        }
-        pace::note_work(std::mem::take(&mut self.unchecked_work));
+        let Some(done) = self.pacer.count(work) else { return Ok(()) };
+        pace::note_work(done);
         pace::pause(&*self.clock).await;
         if self.deadline.is_some_and(|deadline| self.clock.monotonic() >= deadline) {
             self.has_timed_out = true;

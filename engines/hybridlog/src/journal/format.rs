@@ -19,6 +19,7 @@
 //! keyspace instead. No tag is 1, the first byte of a record of [format 1](super::format1).
 
 use ferrokit_engine::{KeyEdit, KeyspaceId, Splices, UnixMillis};
+use ferrokit_primitives::leb128;
 
 use super::Change;
 
@@ -60,12 +61,8 @@ impl Head {
     }
 
     #[inline]
-    fn push_number(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        self.push(number as u8);
+    fn push_number(&mut self, number: u64) {
+        leb128::encode(number, |byte| self.push(byte));
     }
 
     #[inline]
@@ -238,15 +235,7 @@ fn take_key_form(tag: u8, input: &mut &[u8]) -> Option<(usize, usize)> {
 }
 
 fn take_number<T: TryFrom<u64>>(input: &mut &[u8]) -> Option<T> {
-    let mut number = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let byte = *input.split_off_first()?;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return number.try_into().ok();
-        }
-    }
-    None
+    leb128::take(input)?.try_into().ok()
 }
 
 #[cfg(test)]

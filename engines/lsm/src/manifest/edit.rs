@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::leb128;
 use ferrokit_storage::LogPosition;
 
 use crate::config::LEVELS;
-use crate::records::encoding::{Malformed, Reader, put_varint};
+use crate::records::encoding::{Malformed, Reader};
 use crate::records::key::PhysicalKeyspace;
 use crate::records::keyspaces::KeyspaceMap;
 use crate::records::range_deletes::RangeDeletes;
@@ -56,29 +57,29 @@ impl Edit {
         let mut out = Vec::new();
         for table in &self.added {
             out.push(if table.sequence.is_some() { TAG_ADD_INGESTED } else { TAG_ADD });
-            put_varint(&mut out, table.level as u64);
-            put_varint(&mut out, table.id);
-            put_varint(&mut out, table.bytes);
+            leb128::push(&mut out, table.level as u64);
+            leb128::push(&mut out, table.id);
+            leb128::push(&mut out, table.bytes);
             if let Some(sequence) = table.sequence {
-                put_varint(&mut out, sequence);
+                leb128::push(&mut out, sequence);
             }
         }
         for id in &self.removed {
             out.push(TAG_REMOVE);
-            put_varint(&mut out, *id);
+            leb128::push(&mut out, *id);
         }
         if let Some(progress) = &self.progress {
             out.push(TAG_PROGRESS);
-            put_varint(&mut out, progress.log.0);
-            put_varint(&mut out, progress.last_sequence);
-            put_varint(&mut out, progress.next_table_id);
-            put_varint(&mut out, progress.time.0);
-            put_varint(&mut out, u64::from(progress.keyspaces.next));
+            leb128::push(&mut out, progress.log.0);
+            leb128::push(&mut out, progress.last_sequence);
+            leb128::push(&mut out, progress.next_table_id);
+            leb128::push(&mut out, progress.time.0);
+            leb128::push(&mut out, u64::from(progress.keyspaces.next));
             let moved: Vec<_> = progress.keyspaces.moved().collect();
-            put_varint(&mut out, moved.len() as u64);
+            leb128::push(&mut out, moved.len() as u64);
             for (id, physical) in moved {
-                put_varint(&mut out, u64::from(id));
-                put_varint(&mut out, u64::from(physical.0));
+                leb128::push(&mut out, u64::from(id));
+                leb128::push(&mut out, u64::from(physical.0));
             }
         }
         if let Some(range_deletes) = &self.range_deletes {

@@ -8,6 +8,7 @@ use ferrokit_engine::{
     CommitTicket, Completion, Direction, Entry, Error, KeyRange, KeyspaceId, Op, Parts,
     ReadOptions, Result, ScanLimits, Scanned, Seen, Span, SweepCursor, Swept, UnixMillis, damage,
 };
+use ferrokit_primitives::leb128;
 use smallvec::SmallVec;
 
 use super::expiry;
@@ -16,7 +17,7 @@ use crate::lookup::get_many::{GROUP_MAX, get_group};
 use crate::lookup::scan::{Scan, ScanEnd};
 use crate::lookup::{self, View};
 use crate::records::Kind;
-use crate::records::encoding::{Reader, put_bytes};
+use crate::records::encoding::Reader;
 use crate::records::key::{HashedKey, StoredKey, StoredRange, user_key};
 use crate::records::keyspaces::KeyspaceMap;
 use crate::tables::{Fault, Found, HeldBlocks, Missing};
@@ -560,7 +561,7 @@ impl Sweep {
     fn cursor(&self) -> Option<SweepCursor> {
         let at = self.scan.last.as_ref()?;
         let mut bytes = vec![SWEEP_CURSOR];
-        put_bytes(&mut bytes, &self.last);
+        leb128::push_bytes(&mut bytes, &self.last);
         bytes.extend_from_slice(user_key(at));
         Some(SweepCursor::from_bytes(&bytes))
     }

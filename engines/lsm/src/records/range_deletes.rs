@@ -7,9 +7,10 @@
 //! once it was applied to every table with older versions of its keys.
 
 use ferrokit_engine::{CommitTicket, UnixMillis};
+use ferrokit_primitives::leb128;
 use smallvec::SmallVec;
 
-use super::encoding::{Malformed, Reader, put_bytes, put_varint};
+use super::encoding::{Malformed, Reader};
 use super::key::{PhysicalKeyspace, StoredKey, stored_key};
 
 /// The most range deletes that a tree may have. One that was cut into several fragments counts once
@@ -231,14 +232,14 @@ impl RangeDeletes {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.fragments.len() as u64);
+        leb128::push(out, self.fragments.len() as u64);
         for Fragment { from, to, deletes } in &self.fragments {
-            put_bytes(out, from);
-            put_bytes(out, to);
-            put_varint(out, deletes.len() as u64);
+            leb128::push_bytes(out, from);
+            leb128::push_bytes(out, to);
+            leb128::push(out, deletes.len() as u64);
             for delete in deletes {
-                put_varint(out, delete.sequence);
-                put_varint(out, delete.made_at.0);
+                leb128::push(out, delete.sequence);
+                leb128::push(out, delete.made_at.0);
             }
         }
     }

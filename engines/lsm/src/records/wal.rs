@@ -22,9 +22,10 @@
 use ferrokit_engine::{
     BatchOp, Change, Delta, Error, ErrorKind, KeyEdit, KeyspaceId, Splices, UnixMillis,
 };
+use ferrokit_primitives::leb128;
 use ferrokit_storage::LogPosition;
 
-use super::encoding::{Malformed, Reader, put_bytes, put_expiry, put_varint};
+use super::encoding::{Malformed, Reader, put_expiry};
 use super::key::PhysicalKeyspace;
 
 /// The directory of the log's segments, within that of the tree.
@@ -110,8 +111,8 @@ impl<'a> IngestedTables<'a> {
     /// Encodes ids and lengths into `out`.
     pub(crate) fn encode(out: &'a mut Vec<u8>, tables: impl Iterator<Item = (u64, u64)>) -> Self {
         for (id, bytes) in tables {
-            put_varint(out, id);
-            put_varint(out, bytes);
+            leb128::push(out, id);
+            leb128::push(out, bytes);
         }
         Self(out)
     }
@@ -182,16 +183,16 @@ pub(crate) fn encode<'a>(
 ) {
     out.clear();
     out.push(if run == Run::Begins { BEGINS } else { CONTINUES });
-    put_varint(out, time.0);
-    put_varint(out, first_sequence);
-    put_varint(out, changes.len() as u64);
+    leb128::push(out, time.0);
+    leb128::push(out, first_sequence);
+    leb128::push(out, changes.len() as u64);
     for change in changes {
         match change {
             LogChange::Edit { edit, base } => {
                 put_keyed(out, EDIT, edit.keyspace, edit.key);
                 put_expiry(out, edit.expire_at);
-                put_varint(out, base);
-                put_bytes(out, edit.splices.as_bytes());
+                leb128::push(out, base);
+                leb128::push_bytes(out, edit.splices.as_bytes());
             }
             LogChange::Put { keyspace, key, value, expire_at }
             | LogChange::Edited { keyspace, key, value, expire_at } => {
@@ -201,23 +202,23 @@ pub(crate) fn encode<'a>(
                 } else {
                     put_keyed(out, LASTING_PUT, keyspace, key);
                 }
-                put_bytes(out, value);
+                leb128::push_bytes(out, value);
             }
             LogChange::Delete { keyspace, key } => put_keyed(out, DELETE, keyspace, key),
             LogChange::Expired { keyspace, key } => put_keyed(out, EXPIRED, keyspace, key),
             LogChange::Clear { keyspace, fresh } => {
                 out.push(CLEAR);
-                put_varint(out, u64::from(keyspace.0));
-                put_varint(out, u64::from(fresh.0));
+                leb128::push(out, u64::from(keyspace.0));
+                leb128::push(out, u64::from(fresh.0));
             }
             LogChange::Swap { a, b } => {
                 out.push(SWAP);
-                put_varint(out, u64::from(a.0));
-                put_varint(out, u64::from(b.0));
+                leb128::push(out, u64::from(a.0));
+                leb128::push(out, u64::from(b.0));
             }
             LogChange::DeleteRange { keyspace, from, to } => {
                 put_keyed(out, DELETE_RANGE, keyspace, from);
-                put_varint(out, to.map_or(0, |to| to.len() as u64 + 1));
+                leb128::push(out, to.map_or(0, |to| to.len() as u64 + 1));
                 out.extend_from_slice(to.unwrap_or_default());
             }
             LogChange::Ingest { keyspace, tables } => put_keyed(out, INGEST, keyspace, tables.0),
@@ -227,8 +228,8 @@ pub(crate) fn encode<'a>(
 
 fn put_keyed(out: &mut Vec<u8>, tag: u8, keyspace: KeyspaceId, key: &[u8]) {
     out.push(tag);
-    put_varint(out, u64::from(keyspace.0));
-    put_bytes(out, key);
+    leb128::push(out, u64::from(keyspace.0));
+    leb128::push_bytes(out, key);
 }
 
 /// A decoded record.

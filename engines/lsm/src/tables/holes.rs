@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ferrokit_engine::{Error, ErrorKind, Result, block_on};
+use ferrokit_primitives::leb128;
 use ferrokit_storage::atomic_file::{join, read_file};
 use ferrokit_storage::{Fs, replace_file};
 
@@ -15,7 +16,7 @@ use super::sst;
 use super::sst::filter::Filter;
 use super::sst::hole::{Hole, HoleFilter};
 use super::value_log::ValueFiles;
-use crate::records::encoding::{Malformed, Reader, put_bytes, put_varint};
+use crate::records::encoding::{Malformed, Reader};
 use crate::records::key::{StoredKey, split_stored_key, user_key};
 use crate::records::keyspaces::KeyspaceMap;
 
@@ -80,22 +81,22 @@ fn encode(holes: &[Hole]) -> Vec<u8> {
     let mut out = [&MAGIC[..], &VERSION.to_le_bytes()].concat();
     let mut tables = Vec::new();
     for hole in holes {
-        put_varint(&mut out, hole.table);
+        leb128::push(&mut out, hole.table);
         if !tables.contains(&hole.table) {
             tables.push(hole.table);
             match &hole.filter {
-                HoleFilter::Saved(saved) => put_bytes(&mut out, &saved.1),
-                HoleFilter::OfTable(_) | HoleFilter::Absent => put_bytes(&mut out, &[]),
+                HoleFilter::Saved(saved) => leb128::push_bytes(&mut out, &saved.1),
+                HoleFilter::OfTable(_) | HoleFilter::Absent => leb128::push_bytes(&mut out, &[]),
             }
         }
-        put_varint(&mut out, hole.error.offset().unwrap_or(0));
-        put_bytes(&mut out, &hole.from);
-        put_bytes(&mut out, &hole.to);
-        put_varint(&mut out, hole.first_sequence_max);
-        put_varint(&mut out, hole.sequence_max);
+        leb128::push(&mut out, hole.error.offset().unwrap_or(0));
+        leb128::push_bytes(&mut out, &hole.from);
+        leb128::push_bytes(&mut out, &hole.to);
+        leb128::push(&mut out, hole.first_sequence_max);
+        leb128::push(&mut out, hole.sequence_max);
         let spared = hole.spared.get().map_or(&[][..], Vec::as_slice);
-        put_varint(&mut out, spared.len() as u64);
-        spared.iter().for_each(|sequence| put_varint(&mut out, *sequence));
+        leb128::push(&mut out, spared.len() as u64);
+        spared.iter().for_each(|sequence| leb128::push(&mut out, *sequence));
     }
     out.extend_from_slice(&crc32c::crc32c(&out).to_le_bytes());
     out

@@ -19,6 +19,7 @@
 //! [`FrameWriter`]: super::frame_writer::FrameWriter
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::leb128;
 
 use super::header::{u32_at, u64_at};
 use super::{Appended, LogPosition, version1};
@@ -240,29 +241,16 @@ enum Entry<'a> {
 
 #[inline]
 fn take_entry<'a>(bytes: &mut &'a [u8]) -> Option<Entry<'a>> {
-    let first = take_number(bytes)?;
+    let first = leb128::take(bytes)?;
     if let Some(length) = first.checked_sub(RECORD) {
         return bytes.split_off(..usize::try_from(length).ok()?).map(Entry::Record);
     }
     match first as u8 {
-        TIME => take_number(bytes).map(Entry::Time),
-        TIME_STEP => take_number(bytes).map(Entry::TimeStep),
-        SYNCED => take_number(bytes).map(Entry::Synced),
+        TIME => leb128::take(bytes).map(Entry::Time),
+        TIME_STEP => leb128::take(bytes).map(Entry::TimeStep),
+        SYNCED => leb128::take(bytes).map(Entry::Synced),
         _ => Some(Entry::Unknown),
     }
-}
-
-#[inline]
-fn take_number(bytes: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let byte = *bytes.split_off_first()?;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
 }
 
 /// A record of a frame.

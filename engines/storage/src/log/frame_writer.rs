@@ -4,6 +4,7 @@
 //! has a fixed length, so a record has its final position at once.
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::leb128;
 
 use super::frame::{
     BLOCK_BYTES, CLOSING, ENTRIES_BYTES_MAX, HEADER_BYTES, LONG_HEADER_BYTES, RECORD, SYNCED, Seed,
@@ -158,12 +159,8 @@ impl FrameWriter {
     }
 
     #[inline]
-    fn push_number(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.bytes.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        self.bytes.push(number as u8);
+    fn push_number(&mut self, number: u64) {
+        leb128::push(&mut self.bytes, number);
     }
 
     #[inline]

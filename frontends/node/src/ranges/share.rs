@@ -44,7 +44,7 @@ enum Step {
 }
 
 /// Decides when the share changes.
-struct Pacer {
+struct Hysteresis {
     short_periods: u32,
     calm_periods: u32,
     calm_periods_needed: u32,
@@ -56,7 +56,7 @@ struct Pacer {
 impl Context {
     /// Runs for ever on a node that stores ranges.
     pub(super) async fn keep_share(&self) {
-        let mut pacer = Pacer::new();
+        let mut hysteresis = Hysteresis::new();
         while self.config.roles.contains(&Role::Storage) {
             sleep((self.config.failure_timeout / 2).min(PERIOD_MAX)).await;
             let usage = self.usage();
@@ -68,7 +68,7 @@ impl Context {
             }
             let Some(member) = self.catalog().member(self.cluster.id()) else { continue };
             let current = member.share.unwrap_or(Placement::WHOLE_SHARE);
-            let share = match pacer.next_step(usage) {
+            let share = match hysteresis.next_step(usage) {
                 Some(Step::Lower(bytes)) if current > 0 => self.share_for(bytes).min(current),
                 Some(Step::Raise(bytes)) if current < Placement::WHOLE_SHARE => {
                     self.share_for(bytes).max(current)
@@ -78,7 +78,7 @@ impl Context {
             if share != current && self.cluster.set_share(share).await.is_ok() {
                 let percent = u64::from(share) * 100 / u64::from(Placement::WHOLE_SHARE);
                 tracing::info!(percent, "the node has fitted its share of ranges to its device");
-                pacer.note_change(current, share);
+                hysteresis.note_change(current, share);
             }
         }
     }
@@ -134,7 +134,7 @@ impl Context {
     }
 }
 
-impl Pacer {
+impl Hysteresis {
     fn new() -> Self {
         Self {
             short_periods: 0,
@@ -179,28 +179,28 @@ impl Pacer {
 mod tests {
     use super::*;
 
-    fn steps(pacer: &mut Pacer, free: &[u64]) -> Vec<Step> {
+    fn steps(hysteresis: &mut Hysteresis, free: &[u64]) -> Vec<Step> {
         let usage =
             |free_bytes| Usage { free_bytes, held_bytes: 1000, awaited_bytes: 0, low_bytes: 100 };
-        free.iter().filter_map(|free| pacer.next_step(usage(*free))).collect()
+        free.iter().filter_map(|free| hysteresis.next_step(usage(*free))).collect()
     }
 
     #[test]
     fn only_a_lasting_shortage_or_surplus_changes_the_share() {
-        let pacer = &mut Pacer::new();
-        assert_eq!(steps(pacer, &[10, 10, 500, 500, 500].repeat(9)), []);
-        assert_eq!(steps(pacer, &[100, 150].repeat(9)), []);
-        assert_eq!(steps(pacer, &[25; 3]), [Step::Lower(900)]);
-        assert_eq!(steps(pacer, &[900, 250, 900, 900, 900, 900]), [Step::Raise(1100)]);
+        let hysteresis = &mut Hysteresis::new();
+        assert_eq!(steps(hysteresis, &[10, 10, 500, 500, 500].repeat(9)), []);
+        assert_eq!(steps(hysteresis, &[100, 150].repeat(9)), []);
+        assert_eq!(steps(hysteresis, &[25; 3]), [Step::Lower(900)]);
+        assert_eq!(steps(hysteresis, &[900, 250, 900, 900, 900, 900]), [Step::Raise(1100)]);
     }
 
     #[test]
     fn a_raise_that_was_undone_is_tried_less_often() {
-        let pacer = &mut Pacer::new();
+        let hysteresis = &mut Hysteresis::new();
         for raises in [4, 2, 1] {
-            assert_eq!(steps(pacer, &[900; 24]).len(), raises);
-            pacer.note_change(1, 2);
-            pacer.note_change(2, 1);
+            assert_eq!(steps(hysteresis, &[900; 24]).len(), raises);
+            hysteresis.note_change(1, 2);
+            hysteresis.note_change(2, 1);
         }
     }
 }

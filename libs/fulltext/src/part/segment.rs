@@ -99,7 +99,7 @@ impl Segment {
         let mut found = 0;
         for chunk in bytes.chunks(CHUNK_BYTES) {
             found = crc32c::crc32c_append(found, chunk);
-            pacer.end_step().await;
+            pacer.end_turn().await;
         }
         if found != checksum {
             return Err(Error::Damaged("a segment has a wrong checksum"));
@@ -120,7 +120,7 @@ impl Segment {
         let (handle, mut file) = folder.create()?;
         for chunk in self.bytes.chunks(CHUNK_BYTES) {
             file.write_all(chunk)?;
-            pacer.end_step().await;
+            pacer.end_turn().await;
         }
         handle.sync()?;
         Ok(Arc::clone(self.file.get_or_init(|| Arc::new(handle))))

@@ -60,7 +60,7 @@ impl SegmentWriter {
             *length = bytes.len() as u64;
             for chunk in bytes.chunks(CHUNK_BYTES) {
                 self.output.append(chunk)?;
-                pacer.end_step().await;
+                pacer.end_turn().await;
             }
         }
         self.output.append(&self.trailer.encode())?;

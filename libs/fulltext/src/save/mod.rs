@@ -74,7 +74,7 @@ async fn save(state: Arc<State>) -> Result<Saved> {
         let deleted = deleted.since(&Deleted::default()).collect();
         manifest.entries.push(Entry { file: file.number(), checksum: segment.checksum, deleted });
         files.push(file);
-        pacer.end_step().await;
+        pacer.end_turn().await;
     }
     folder.sync()?;
     folder.keep(&files);

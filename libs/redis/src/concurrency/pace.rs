@@ -8,7 +8,7 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::task::{Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use ferrokit_engine::Clock;
@@ -65,25 +65,6 @@ fn is_turn_over(clock: &dyn Clock) -> bool {
     is_over
 }
 
-/// Lets the other tasks of this thread run once.
-pub async fn give_way() {
-    let mut has_given_way = false;
-    poll_fn(|cx| {
-        if has_given_way || !can_wake(cx.waker()) {
-            return Poll::Ready(());
-        }
-        has_given_way = true;
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
-}
-
-/// Whether the waker can wake a task. A waker without data, such as [`Waker::noop`], cannot.
-fn can_wake(waker: &Waker) -> bool {
-    !waker.data().is_null()
-}
-
 /// Awaits `work`, unless the deadline passes first.
 pub(crate) async fn before<T>(
     mut deadline: Pin<&mut (dyn Future<Output = ()> + Send)>,
@@ -97,12 +78,17 @@ pub(crate) async fn before<T>(
     .await
 }
 
+/// Lets the other tasks of this thread run once.
+pub async fn give_way() {
+    ferrokit_primitives::pace::give_way().await;
+}
+
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::task::{Context, Wake};
+    use std::task::{Context, Wake, Waker};
 
     use super::*;
 

@@ -6,13 +6,13 @@
 
 use std::ops::Range;
 
+use ferrokit_primitives::leb128;
 use smallvec::SmallVec;
 
 /// Encoded elements that are about to be inserted.
 pub(crate) type Encoded = SmallVec<[u8; INLINE_BYTES]>;
 
 const INLINE_BYTES: usize = 160;
-const NUMBER_BYTES_MAX: usize = 10;
 
 /// An element of a table or a tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl<'a> Element<'a> {
 
     fn encode_long(self, value_word: usize) -> Encoded {
         let mut encoded =
-            Vec::with_capacity(2 * NUMBER_BYTES_MAX + self.key.len() + self.value.len());
+            Vec::with_capacity(2 * leb128::BYTES_MAX + self.key.len() + self.value.len());
         push_number(&mut encoded, self.key.len() as u64);
         push_number(&mut encoded, value_word as u64);
         encoded.extend_from_slice(self.key);
@@ -107,8 +107,8 @@ pub(crate) fn element_at(bytes: &[u8], start: usize) -> Option<(Range<usize>, El
 #[cold]
 fn long_lengths(bytes: &[u8], start: usize) -> Option<(usize, usize, usize)> {
     let mut rest = bytes.get(start..)?;
-    let key_len = usize::try_from(take_number(&mut rest)?).ok()?;
-    let value_word = usize::try_from(take_number(&mut rest)?).ok()?;
+    let key_len = usize::try_from(leb128::take(&mut rest)?).ok()?;
+    let value_word = usize::try_from(leb128::take(&mut rest)?).ok()?;
     let fits = key_len <= rest.len() && value_word / 2 <= rest.len();
     fits.then_some((bytes.len() - rest.len(), key_len, value_word))
 }
@@ -132,8 +132,8 @@ pub(crate) fn find_key(
 
 /// Returns as much of the first element as the start of a page has.
 pub(crate) fn start_of_element(mut bytes: &[u8]) -> Option<Element<'_>> {
-    let key_len = take_number(&mut bytes)? as usize;
-    let value_len = (take_number(&mut bytes)? / 2) as usize;
+    let key_len = leb128::take(&mut bytes)? as usize;
+    let value_len = (leb128::take(&mut bytes)? / 2) as usize;
     let (key, rest) = bytes.split_at(key_len.min(bytes.len()));
     Some(Element::new(key, &rest[..value_len.min(rest.len())]))
 }
@@ -145,28 +145,6 @@ pub(crate) fn len_of_first(count: usize, bytes: &[u8]) -> usize {
 
 /// Appends a number as unsigned LEB128.
 #[inline]
-pub(crate) fn push_number(out: &mut impl Extend<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.extend([number as u8 | 0x80]);
-        number >>= 7;
-    }
-    out.extend([number as u8]);
-}
-
-/// Takes a number that [`push_number`] has written.
-#[inline(always)]
-pub(crate) fn take_number(bytes: &mut &[u8]) -> Option<u64> {
-    let first = *bytes.split_off_first()?;
-    if first < 0x80 {
-        return Some(first.into());
-    }
-    let mut number = u64::from(first & 0x7F);
-    for shift in (7..64).step_by(7) {
-        let byte = *bytes.split_off_first()?;
-        number |= u64::from(byte & 0x7F) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
+pub(crate) fn push_number(out: &mut impl Extend<u8>, number: u64) {
+    leb128::encode(number, |byte| out.extend([byte]));
 }

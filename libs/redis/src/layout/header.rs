@@ -17,8 +17,9 @@
 use std::ops::Deref;
 
 use ferrokit_engine::{Parts, Span, UnixMillis};
+use ferrokit_primitives::leb128;
 
-use super::element::{push_number, take_number};
+use super::element::push_number;
 use super::kind::{KIND_BYTES_MAX, Kind};
 use super::paged_strings::StringHead;
 use super::value::Type;
@@ -104,7 +105,7 @@ impl Header {
             2 => Encoding::Large,
             _ => return None,
         };
-        let mut header = Self { encoding, id: take_number(bytes)?, ..Self::default() };
+        let mut header = Self { encoding, id: leb128::take(bytes)?, ..Self::default() };
         if header.id != 0 {
             header.seed = take(bytes)?;
             header.nodes = take(bytes)?;
@@ -252,5 +253,5 @@ impl Deref for EncodedHeader {
 
 #[inline(always)]
 fn take<T: TryFrom<u64>>(bytes: &mut &[u8]) -> Option<T> {
-    take_number(bytes)?.try_into().ok()
+    leb128::take(bytes)?.try_into().ok()
 }

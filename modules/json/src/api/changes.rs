@@ -163,7 +163,7 @@ impl Change for Insert<'_> {
         for value in self.values {
             check_depth(spot.steps.len() + 1, value)?;
             inserted.extend_from_slice(&editor.store(value.0[..].into()).await?);
-            pacer.step(value.0.len()).await;
+            pacer.spend(value.0.len()).await;
         }
         let array = editor.splice(&spot.value, index..index, &inserted).await?;
         editor.put(spot, array).await.map(|()| len + self.values.len())

@@ -49,7 +49,7 @@ struct Answer {
 impl Answer {
     async fn add(&mut self, bytes: usize) -> Result<()> {
         self.bytes += bytes;
-        self.pacer.step(bytes).await;
+        self.pacer.spend(bytes).await;
         if self.bytes > ANSWER_BYTES_MAX { Err(ANSWER_TOO_LARGE) } else { Ok(()) }
     }
 }
@@ -94,7 +94,7 @@ pub async fn lengths(
     let mut outcomes = Vec::with_capacity(values.len());
     for value in values {
         outcomes.push(require(kind, &value).map(|()| stored::len(&value)));
-        pacer.step(value.len()).await;
+        pacer.spend(value.len()).await;
     }
     Ok(Some(outcomes))
 }
@@ -179,7 +179,7 @@ async fn position(
             }
             position += 1;
         }
-        pacer.step(leaf.len()).await;
+        pacer.spend(leaf.len()).await;
     }
     Ok(None)
 }

@@ -92,7 +92,7 @@ async fn collect(
     let mut pacer = Pacer::default();
     for value in values {
         stored::load_into(selection.reader, &value, answer).await?;
-        pacer.step(value.len()).await;
+        pacer.spend(value.len()).await;
     }
     array.end(answer);
     Ok(())

@@ -86,7 +86,7 @@ async fn set_all_in(writer: &mut ValueWriter<'_>, writes: &[(&Path, &Value)]) ->
         if !set_in(writer, path, value, Condition::Always).await? {
             return Err(no_such_path(path, ""));
         }
-        pacer.step(writer.state().len()).await;
+        pacer.spend(writer.state().len()).await;
     }
     Ok(())
 }
@@ -205,7 +205,7 @@ fn patched<'a>(
         let mut pacer = Pacer::default();
         for (name, patch) in Pairs(packed::contents(patch)) {
             target = patch_member(editor, target, name, patch).await?;
-            pacer.step(target.len()).await;
+            pacer.spend(target.len()).await;
         }
         Ok(target.into())
     })

@@ -196,7 +196,7 @@ async fn write_nested(reply: &mut Reply, value: ValueRef<'_>, pacer: &mut Pacer)
             Some(child) => containers.extend(begin_nested(reply, child)),
             None => _ = containers.pop(),
         }
-        pacer.step(0).await;
+        pacer.spend(0).await;
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) async fn set_many(call: &mut Call<'_>) -> Outcome {
         let path = Path::parse(args.at(index + 1))?;
         let text = args.at(index + 2);
         writes.push((args.at(index), path, Value::parse_paced(text, None).await?));
-        pacer.step(text.len()).await;
+        pacer.spend(text.len()).await;
     }
     api::set_many(&mut call.db, &writes).await?;
     call.reply.ok();
@@ -143,7 +143,7 @@ async fn values_from(args: Command<'_>, first: usize) -> Result<Vec<Value>> {
     let mut pacer = Pacer::default();
     for text in args.from(first) {
         values.push(Value::parse_paced(text, None).await?);
-        pacer.step(text.len()).await;
+        pacer.spend(text.len()).await;
     }
     Ok(values)
 }

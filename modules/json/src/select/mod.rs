@@ -176,7 +176,7 @@ impl<'s, 'c> Selection<'s, 'c> {
         let is_copy = packed::tag_of(&parent.value) >= tag::LONG_STRING;
         self.spend(found.as_ref().filter(|_| is_copy).map_or(0, Bytes::len)).await?;
         // The search within a short parent is bounded, so it counts only for the pauses.
-        self.pacer.step(parent.value.len() / 4).await;
+        self.pacer.spend(parent.value.len() / 4).await;
         let normalized = || match step {
             Step::Index(index @ ..0) => Step::Index(from_start(*index, arrays::len(&parent.value))),
             _ => step.clone(),
@@ -244,7 +244,7 @@ impl<'s, 'c> Selection<'s, 'c> {
     async fn spend(&mut self, bytes: usize) -> Result<()> {
         let work = (VISIT_BYTES + bytes) as u64;
         self.work_left = self.work_left.checked_sub(work).ok_or(TOO_MUCH_WORK)?;
-        self.pacer.step(bytes).await;
+        self.pacer.spend(bytes).await;
         Ok(())
     }
 }

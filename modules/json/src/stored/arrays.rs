@@ -159,7 +159,7 @@ impl Editor<'_, '_> {
             for element in Values(&leaf) {
                 self.free(element).await?;
             }
-            pacer.step(leaf.len()).await;
+            pacer.spend(leaf.len()).await;
         }
         self.splice(array, indexes, &[]).await
     }

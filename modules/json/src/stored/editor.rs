@@ -74,7 +74,7 @@ impl<'e, 'c> Editor<'e, 'c> {
         let mut parents = SmallVec::new();
         for step in steps {
             // Each change begins here, and copies the values on its way.
-            self.pacer.step(value.len() / 8 + 64).await;
+            self.pacer.spend(value.len() / 8 + 64).await;
             let Some(next) = child(self.writer, &value, step).await? else { return Ok(None) };
             parents.push(std::mem::replace(&mut value, next));
         }

@@ -81,7 +81,7 @@ async fn long_members(
     let mut pacer = Pacer::default();
     for (_, place) in places {
         members.extend_from_slice(&by_name[place]);
-        pacer.step(0).await;
+        pacer.spend(0).await;
     }
     Ok(Some(members))
 }
@@ -181,7 +181,7 @@ impl Editor<'_, '_> {
         let mut pacer = Pacer::default();
         for (_, value) in Pairs(&members) {
             self.free(value).await?;
-            pacer.step(value.len()).await;
+            pacer.spend(value.len()).await;
         }
         if packed::tag_of(object) == tag::LONG_OBJECT {
             self.remove_member_entries(Part::of(object)?, &members).await?;

@@ -64,7 +64,7 @@ fn load_parts<'a>(
                     for element in Values(&leaf) {
                         load_into(reader, element, out).await?;
                     }
-                    pacer.step(leaf.len()).await;
+                    pacer.spend(leaf.len()).await;
                 }
             }
             Kind::Object => {
@@ -72,7 +72,7 @@ fn load_parts<'a>(
                 for (name, child) in Pairs(&objects::members(reader, value).await?) {
                     packed::push_sized(out, name);
                     load_into(reader, child, out).await?;
-                    pacer.step(child.len()).await;
+                    pacer.spend(child.len()).await;
                 }
             }
             _ => {
@@ -105,14 +105,14 @@ impl Editor<'_, '_> {
                 tag::ARRAY => {
                     for element in Values(contents) {
                         children.extend_from_slice(&self.store(element.into()).await?);
-                        pacer.step(0).await;
+                        pacer.spend(0).await;
                     }
                     self.make_array(0, children).await
                 }
                 tag::OBJECT => {
                     for (name, child) in Pairs(contents) {
                         packed::push_member(&mut children, name, &self.store(child.into()).await?);
-                        pacer.step(0).await;
+                        pacer.spend(0).await;
                     }
                     self.make_object(&children).await
                 }

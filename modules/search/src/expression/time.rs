@@ -3,6 +3,8 @@
 use std::fmt::Write;
 use std::ops::RangeInclusive;
 
+use ferrokit_primitives::calendar;
+
 const SECONDS_PER_DAY: i64 = 86_400;
 const TIMESTAMP_MAX: f64 = 1e15;
 const PATTERN_BYTES_MAX: usize = 1024;
@@ -40,21 +42,13 @@ impl Date {
     pub(super) fn at(timestamp: f64) -> Option<Self> {
         let timestamp = (timestamp.abs() < TIMESTAMP_MAX).then(|| timestamp.floor() as i64)?;
         let days = timestamp.div_euclid(SECONDS_PER_DAY);
-        // The estimate is wrong by a year at most.
-        let estimate = 1970 + (days as f64 / 365.2425).floor() as i64;
-        let years = (estimate - 1..=estimate + 1).rev().map(|year| Self { year, ..Self::EPOCH });
-        let months = |year| (1..=12).rev().map(move |month| Self { month, ..year });
-        let month = years.flat_map(months).find(|first| first.days() <= days)?;
-        let second = timestamp.rem_euclid(SECONDS_PER_DAY);
-        Some(Self { day: 1 + days - month.days(), second, ..month })
+        let calendar::Date { year, month, day } = calendar::Date::from_unix_days(days);
+        Some(Self { year, month, day, second: timestamp.rem_euclid(SECONDS_PER_DAY) })
     }
 
-    /// The days since 1970. Years are counted from March, so that a leap day ends one.
+    /// The days since 1970.
     fn days(self) -> i64 {
-        let year = self.year - i64::from(self.month < 3);
-        let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-        let since_march = (153 * ((self.month + 9) % 12) + 2) / 5 + self.day - 1;
-        year * 365 + leap_days + since_march - 719_468
+        calendar::Date { year: self.year, month: self.month, day: self.day }.unix_days()
     }
 
     pub(super) fn timestamp(self) -> i64 {

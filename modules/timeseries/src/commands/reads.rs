@@ -87,7 +87,7 @@ pub(super) async fn info(call: &mut Call<'_>) -> Outcome {
         let mut pacer = Pacer::default();
         for chunk in chunks {
             write_chunk(call.reply, chunk);
-            pacer.count(5).await;
+            pacer.spend(5).await;
         }
     }
     Ok(())

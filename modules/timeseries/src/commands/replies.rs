@@ -55,7 +55,7 @@ impl Values {
             if reply.has_overflowed() {
                 return;
             }
-            self.pacer.count(values.len()).await;
+            self.pacer.spend(values.len()).await;
         }
     }
 }

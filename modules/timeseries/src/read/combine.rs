@@ -2,27 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use ferrokit_module::{Result, pace};
+use ferrokit_module::Result;
 
 use super::query::{Budget, Query, Rows};
 use crate::aggregate::{Aggregator, Statistics};
 
+const VALUES_PER_TURN: usize = 1024;
+
 /// Lets other tasks run during a long loop that has no store.
-#[derive(Default)]
-pub(crate) struct Pacer(usize);
-
-impl Pacer {
-    const VALUES_PER_TURN: usize = 1024;
-
-    #[inline]
-    pub(crate) async fn count(&mut self, values: usize) {
-        self.0 += values;
-        if self.0 >= Self::VALUES_PER_TURN {
-            self.0 = 0;
-            pace::give_way().await;
-        }
-    }
-}
+pub(crate) type Pacer = ferrokit_primitives::pace::Pacer<VALUES_PER_TURN>;
 
 /// The series that have one value of a label. It holds only the figures of each timestamp.
 #[derive(Default)]
@@ -43,7 +31,7 @@ impl Group {
             let len = self.figures.len();
             self.figures.entry(sample.timestamp).or_default().add(sample.value);
             budget.spend((self.figures.len() - len) * Self::VALUES_PER_ROW)?;
-            pacer.count(1).await;
+            pacer.spend(1).await;
         }
         Ok(())
     }
@@ -56,7 +44,7 @@ impl Group {
             let next = if query.is_reversed { figures.pop_last() } else { figures.pop_first() };
             let Some((timestamp, statistics)) = next else { break };
             rows.push(timestamp, [statistics.value(reducer)]);
-            pacer.count(1).await;
+            pacer.spend(1).await;
         }
         rows
     }
@@ -81,7 +69,7 @@ pub(crate) async fn join(series: &[Rows], query: &Query) -> Result<Rows> {
             }
         }
         joined.push(timestamp, row.drain(..));
-        pacer.count(joined.width()).await;
+        pacer.spend(joined.width()).await;
     }
     Ok(joined)
 }

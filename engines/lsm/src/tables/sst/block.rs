@@ -20,11 +20,12 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::leb128;
 
 use crate::config::MAX_KEY_BYTES;
 use crate::memory::raw::{prefetch, prefetch_slice};
 use crate::records::Kind;
-use crate::records::encoding::{Malformed, Reader, put_varint, varint_len};
+use crate::records::encoding::{Malformed, Reader};
 use crate::records::key::{HashedKey, KEYSPACE_BYTES, compare_versions, key_hash};
 
 bitflags::bitflags! {
@@ -192,8 +193,8 @@ impl BlockBuilder {
     ) -> usize {
         let tag = if self.is_data { 1 } else { HEAD_BYTES };
         let flags = if expire_at.is_some() { 1 + 8 } else { 1 };
-        let lengths = varint_len(key_len as u64) + varint_len(value_len as u64);
-        tag + SLOT_BYTES + flags + lengths + varint_len(sequence)
+        let lengths = leb128::len(key_len as u64) + leb128::len(value_len as u64);
+        tag + SLOT_BYTES + flags + lengths + leb128::len(sequence)
     }
 
     /// An upper limit for the size of a block with this prefix length.
@@ -296,9 +297,9 @@ fn put_record(out: &mut Vec<u8>, record: &Pending, suffix: &[u8], value: &[u8]) 
     if let Some(at) = record.expire_at {
         out.extend_from_slice(&at.0.to_le_bytes());
     }
-    put_varint(out, suffix.len() as u64);
-    put_varint(out, value.len() as u64);
-    put_varint(out, record.sequence);
+    leb128::push(out, suffix.len() as u64);
+    leb128::push(out, value.len() as u64);
+    leb128::push(out, record.sequence);
     out.extend_from_slice(suffix);
     out.extend_from_slice(value);
 }

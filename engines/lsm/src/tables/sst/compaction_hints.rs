@@ -9,9 +9,10 @@
 //! All numbers are varints.
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::leb128;
 use ferrokit_storage::Compression;
 
-use crate::records::encoding::{Malformed, Reader, put_varint};
+use crate::records::encoding::{Malformed, Reader};
 
 /// What a compaction could gain by rewriting a table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -32,7 +33,7 @@ pub(crate) struct CompactionHints {
 
 impl CompactionHints {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        put_varint(
+        leb128::push(
             out,
             match self.compression {
                 Compression::None => 0,
@@ -40,21 +41,21 @@ impl CompactionHints {
                 Compression::Zstd(level) => 1 + u64::from(level.unsigned_abs()),
             },
         );
-        put_varint(out, self.keys);
-        put_varint(out, self.deletes_since.map_or(0, |at| at.0.max(1)));
-        put_varint(out, self.range_deletes_done);
-        put_varint(out, self.digest);
-        put_varint(out, self.expiries.0.len() as u64);
+        leb128::push(out, self.keys);
+        leb128::push(out, self.deletes_since.map_or(0, |at| at.0.max(1)));
+        leb128::push(out, self.range_deletes_done);
+        leb128::push(out, self.digest);
+        leb128::push(out, self.expiries.0.len() as u64);
         let mut last = 0;
         for (second, bytes) in &self.expiries.0 {
-            put_varint(out, second - last);
-            put_varint(out, *bytes);
+            leb128::push(out, second - last);
+            leb128::push(out, *bytes);
             last = *second;
         }
-        put_varint(out, self.sample.0.len() as u64);
+        leb128::push(out, self.sample.0.len() as u64);
         let mut last = 0;
         for hash in &self.sample.0 {
-            put_varint(out, u64::from(hash - last));
+            leb128::push(out, u64::from(hash - last));
             last = *hash;
         }
     }

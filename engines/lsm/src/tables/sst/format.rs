@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use ferrokit_engine::UnixMillis;
+use ferrokit_primitives::leb128;
 
 use super::compaction_hints::CompactionHints;
-use crate::records::encoding::{Malformed, Reader, put_bytes, put_varint};
+use crate::records::encoding::{Malformed, Reader};
 use crate::records::key::PhysicalKeyspace;
 use crate::tables::value_log::ValueUse;
 
@@ -61,8 +62,8 @@ impl BlockHandle {
     /// The encoding that index records use as their value.
     pub(crate) fn to_index_value(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(15);
-        put_varint(&mut out, self.offset);
-        put_varint(&mut out, u64::from(self.len));
+        leb128::push(&mut out, self.offset);
+        leb128::push(&mut out, u64::from(self.len));
         out
     }
 
@@ -191,25 +192,25 @@ impl Properties {
             self.sequence_max,
             self.expire_at_min.map_or(0, |at| at.0.max(1)),
         ] {
-            put_varint(&mut out, number);
+            leb128::push(&mut out, number);
         }
-        put_bytes(&mut out, &self.smallest);
-        put_bytes(&mut out, &self.largest);
-        put_varint(&mut out, self.keyspaces.len() as u64);
+        leb128::push_bytes(&mut out, &self.smallest);
+        leb128::push_bytes(&mut out, &self.largest);
+        leb128::push(&mut out, self.keyspaces.len() as u64);
         for (keyspace, counts) in &self.keyspaces {
-            put_varint(&mut out, u64::from(keyspace.0));
-            put_varint(&mut out, counts.puts);
-            put_varint(&mut out, counts.deletes);
+            leb128::push(&mut out, u64::from(keyspace.0));
+            leb128::push(&mut out, counts.puts);
+            leb128::push(&mut out, counts.deletes);
         }
         if let Some(hints) = &self.hints {
             hints.encode(&mut out);
         }
         if !self.values.is_empty() {
-            put_varint(&mut out, self.values.len() as u64);
+            leb128::push(&mut out, self.values.len() as u64);
             for (file, used) in &self.values {
-                put_varint(&mut out, *file);
-                put_varint(&mut out, used.file_bytes);
-                put_varint(&mut out, used.used_bytes);
+                leb128::push(&mut out, *file);
+                leb128::push(&mut out, used.file_bytes);
+                leb128::push(&mut out, used.used_bytes);
             }
         }
         out

@@ -26,11 +26,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_primitives::leb128;
 use ferrokit_storage::atomic_file::join;
 use ferrokit_storage::{Fs, OpenMode};
 
 use super::sst::{BlockHandle, TableContext};
-use crate::records::encoding::{Malformed, Reader, put_varint};
+use crate::records::encoding::{Malformed, Reader};
 use footer::{Footer, VERSION};
 
 const SUFFIX: &str = ".val";
@@ -57,11 +58,11 @@ pub(crate) struct ValuePointer {
 impl ValuePointer {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(20);
-        put_varint(&mut out, self.file);
-        put_varint(&mut out, self.block.offset);
-        put_varint(&mut out, u64::from(self.block.len));
+        leb128::push(&mut out, self.file);
+        leb128::push(&mut out, self.block.offset);
+        leb128::push(&mut out, u64::from(self.block.len));
         if let Some(len) = self.value_len {
-            put_varint(&mut out, u64::from(len));
+            leb128::push(&mut out, u64::from(len));
         }
         out
     }

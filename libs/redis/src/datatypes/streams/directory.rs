@@ -12,13 +12,14 @@
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::state::State;
 use super::{DIRECTORY, PENDING, notify};
 use crate::collection::{Collection, End, Tree};
-use crate::layout::element::{Element, push_number, take_number};
+use crate::layout::element::{Element, push_number};
 use crate::layout::stream_id::StreamId;
 
 /// A search in a tree costs about as much as a walk over this many elements.
@@ -103,7 +104,7 @@ impl Group {
     }
 
     fn decode(mut value: &[u8]) -> Option<Self> {
-        let mut next = || take_number(&mut value);
+        let mut next = || leb128::take(&mut value);
         Some(Self {
             owner: Owner(next()?),
             last_id: StreamId::new(next()?, next()?),
@@ -194,7 +195,7 @@ impl Consumer {
     }
 
     fn decode(mut value: &[u8]) -> Option<Self> {
-        let mut next = || take_number(&mut value);
+        let mut next = || leb128::take(&mut value);
         Some(Self { owner: Owner(next()?), seen_at: next()?, active_at: next() })
     }
 }
@@ -224,6 +225,6 @@ pub(super) async fn collect<T: Send>(
 }
 
 fn name_in(mut key: &[u8]) -> Option<Vec<u8>> {
-    take_number(&mut key)?;
+    leb128::take(&mut key)?;
     Some(key.to_vec())
 }

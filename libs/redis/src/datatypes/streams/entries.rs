@@ -7,6 +7,7 @@
 
 use std::ops::{ControlFlow, Range, RangeInclusive};
 
+use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
@@ -14,7 +15,7 @@ use super::node::NODE_BYTES_MAX;
 use super::state::State;
 use super::trim::Run;
 use crate::collection::{Collection, Deque, End};
-use crate::layout::element::{Element, push_number, take_number};
+use crate::layout::element::{Element, push_number};
 use crate::layout::stream_id::StreamId;
 
 /// A removal of up to this many entries visits them all to count their nodes.
@@ -55,7 +56,7 @@ impl<'a> EntryRef<'a> {
     fn decode(element: Element<'a>) -> Option<Self> {
         let mut rest = element.value;
         let id = StreamId::of_key(element.key)?;
-        let _node = take_number(&mut rest)?;
+        let _node = leb128::take(&mut rest)?;
         let mut entry = Self { id, field_count: 0, encoded_fields: rest };
         while !rest.is_empty() {
             take_field(&mut rest)?;
@@ -200,7 +201,7 @@ pub(super) async fn search_labels(
 ) -> Result<()> {
     let mut is_damaged = false;
     let mut decode = |mut element: Element<'_>| {
-        let Some((id, node)) = StreamId::of_key(element.key).zip(take_number(&mut element.value))
+        let Some((id, node)) = StreamId::of_key(element.key).zip(leb128::take(&mut element.value))
         else {
             is_damaged = true;
             return ControlFlow::Break(());
@@ -338,7 +339,7 @@ fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
 }
 
 fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let len = usize::try_from(take_number(bytes)?).ok()?;
+    let len = usize::try_from(leb128::take(bytes)?).ok()?;
     bytes.split_off(..len)
 }
 

@@ -12,12 +12,12 @@ use std::collections::hash_map::{Entry, HashMap};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ferrokit_primitives::leb128;
 use ferrokit_protocol::refusal::Result;
 
 use super::PENDING;
 use super::directory::{Consumer, ELEMENTS_PER_SEARCH, Owner, collect, encode};
 use crate::collection::Collection;
-use crate::layout::element::take_number;
 use crate::layout::stream_id::StreamId;
 
 /// How many pending entries a cursor reads at a time.
@@ -114,7 +114,7 @@ impl Pending {
     }
 
     fn decode(key: &[u8], mut value: &[u8]) -> Option<Self> {
-        let mut next = || take_number(&mut value);
+        let mut next = || leb128::take(&mut value);
         Some(Self {
             consumer: Owner(next()?),
             delivery: Delivery {
@@ -212,7 +212,7 @@ pub(super) async fn count_by_consumer(
     if ranks.len() > consumer_count * ELEMENTS_PER_SEARCH {
         return Ok(None);
     }
-    let owners = collect(stream, PENDING, ranks, |mut it| take_number(&mut it.value).map(Owner));
+    let owners = collect(stream, PENDING, ranks, |mut it| leb128::take(&mut it.value).map(Owner));
     let mut counts = BTreeMap::<Owner, usize>::new();
     owners.await?.into_iter().for_each(|owner| *counts.entry(owner).or_default() += 1);
     Ok(Some(counts))

@@ -23,7 +23,7 @@ impl Found {
         for (timestamp, values) in self.rows.iter() {
             answer.put_u64(timestamp);
             values.iter().for_each(|value| answer.put_f64(*value));
-            pacer.count(1).await;
+            pacer.spend(1).await;
         }
     }
 
@@ -37,9 +37,9 @@ impl Found {
             let timestamp = answer.u64()?;
             let (values, _) = answer.0.split_off(..8 * width)?.as_chunks();
             rows.push(timestamp, values.iter().copied().map(f64::from_le_bytes));
-            pacer.count(1).await;
+            pacer.spend(1).await;
         }
-        pacer.count(1).await;
+        pacer.spend(1).await;
         Some(Self { key, labels, rows })
     }
 }

@@ -63,7 +63,7 @@ impl<'r> Results<'r> {
         reply.set(self.words.len());
         for word in self.words {
             reply.bulk(&word);
-            pacer.count(1).await;
+            pacer.spend(1).await;
         }
     }
 
@@ -85,7 +85,7 @@ impl<'r> Results<'r> {
                 Some(_) => values.rows(reply, &rows, false).await,
                 None => values.sample(reply, rows.samples().next()),
             }
-            pacer.count(4 + shown.len()).await;
+            pacer.spend(4 + shown.len()).await;
         }
     }
 
@@ -118,7 +118,7 @@ impl<'r> Results<'r> {
                 replies::labels(reply, &self.request.shown.of(&labels));
             }
             values.rows(reply, &group.reduce(reducer, query).await, false).await;
-            pacer.count(4 + group.keys.len()).await;
+            pacer.spend(4 + group.keys.len()).await;
         }
     }
 }
