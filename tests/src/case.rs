@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use ferrokit_engine::{Durability, Isolation};
 
+use crate::cases::{damage, limits};
+use crate::crash::CUTS;
 use crate::factory::EngineFactory;
 use crate::lab::{Lab, Machine, Offers};
 
@@ -116,15 +118,20 @@ impl Need {
     }
 }
 
-/// Why a case does not run: a missing need, or an exclusion by the factory.
+/// Why a case does not run: a missing need, an exclusion by the factory, or a reason of its group.
 pub(crate) fn obstacle(lab: &Lab, group: &Group, case: &Case, facts: &Offers) -> Option<String> {
     let factory = lab.factory();
     let machine = lab.machine();
     let missing = case.needs.iter().find_map(|need| need.missing(factory, machine, facts));
-    missing.or_else(|| {
+    let exclusion = || {
         let is_excluded = |name: &str| name.split_once("::") == Some((group.name, case.name));
         let exclusion = factory.exclusions().iter().find(|(name, _)| is_excluded(name));
         exclusion.map(|(_, reason)| (*reason).to_owned())
+    };
+    missing.or_else(exclusion).or_else(|| match group.name {
+        "damage" => damage::obstacle(lab),
+        "limits" => limits::obstacle(case.name, &facts.capabilities),
+        _ => None,
     })
 }
 
@@ -232,7 +239,8 @@ pub(crate) fn run_on_thread(lab: Lab, run: fn(&Lab)) -> std::thread::Result<Outc
 }
 
 /// Runs one case and returns its outcome. Tests of the suite itself use it, with engines that are
-/// broken on purpose. A case whose needs are missing counts as failed.
+/// broken on purpose, so it crashes at as many places as a thorough run. A case whose needs are
+/// missing counts as failed.
 ///
 /// # Errors
 /// The message of the failed case.
@@ -243,7 +251,8 @@ pub fn check_case<F: EngineFactory>(
     name: &str,
 ) -> Result<(), String> {
     let case = group.cases.iter().find(|case| case.name == name).ok_or("no such case")?;
-    let lab = Lab::new(Arc::new(factory), machine, format!("{}::{name}", group.name));
+    let mut lab = Lab::new(Arc::new(factory), machine, format!("{}::{name}", group.name));
+    lab.cuts = CUTS;
     lab.check_machine()?;
     let facts = lab.offers();
     let outcome = match obstacle(&lab, group, case, &facts) {

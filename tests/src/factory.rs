@@ -53,7 +53,7 @@ pub trait EngineFactory: Send + Sync + 'static {
     }
 
     /// Cases that the engine cannot pass by design, although its capabilities do not say so. Each
-    /// is `group::case` with a reason, which the summary prints. No ferrokit engine has any.
+    /// is `group::case` with a reason, which `--left-out` prints.
     fn exclusions(&self) -> &[(&'static str, &'static str)] {
         &[]
     }

@@ -11,14 +11,13 @@
 //! missing, no batch is there in part, and no other value appears. What was read after one recovery
 //! must survive every later kill.
 //!
-//! `FERROKIT_KILL9_ROUNDS` sets the number of rounds (3 by default), `FERROKIT_KILL9_SEED` repeats
-//! the random moments of a run.
+//! `FERROKIT_KILL9_ROUNDS` sets the number of rounds (2 short ones, or 3 if thorough).
+//! `FERROKIT_KILL9_SEED` chooses the random moments of a run.
 //!
 //! An engine's crate calls [`run`] from the `main` of a test without harness. That program starts
 //! itself again as the process to be killed.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -31,6 +30,7 @@ use ferrokit_engine::{
     Entry, KeyspaceId, KvEngine, ReadOptions, SweepCursor, WriteBatch, WriteOptions, block_on,
 };
 use ferrokit_storage::{Host, IoBackend};
+use ferrokit_testing::{PATIENCE, effort, seed, variable};
 
 const ROUNDS_VARIABLE: &str = "FERROKIT_KILL9_ROUNDS";
 const SEED_VARIABLE: &str = "FERROKIT_KILL9_SEED";
@@ -38,12 +38,9 @@ const SEED_VARIABLE: &str = "FERROKIT_KILL9_SEED";
 /// recovers.
 const CHILD_VARIABLES: [&str; 2] = ["FERROKIT_KILL9_DIRECTORY", "FERROKIT_KILL9_ROUND"];
 
-const ROUNDS: u64 = 3;
 const THREADS: u64 = 4;
 const BATCH_KEYS: u64 = 6;
 const KEYSPACE: KeyspaceId = KeyspaceId(0);
-/// A child that acknowledges nothing for this long counts as hanging.
-const PATIENCE: Duration = Duration::from_secs(120);
 const SIGKILL: i32 = 9;
 
 type State = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -331,11 +328,6 @@ fn check(open: Open, directory: &str, round: u64, counts: &mut BTreeMap<Stream, 
     entries
 }
 
-fn number_from(variable: &str) -> Option<u64> {
-    let text = std::env::var(variable).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{variable} must be a number, not {text:?}")))
-}
-
 /// Whether the arguments of `cargo test` select this test.
 fn is_chosen() -> bool {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -354,8 +346,10 @@ pub fn run(open: Open, directory: &str) {
     if !is_chosen() {
         return;
     }
-    let rounds = number_from(ROUNDS_VARIABLE).unwrap_or(ROUNDS);
-    let seed = number_from(SEED_VARIABLE).unwrap_or_else(|| RandomState::new().hash_one(0));
+    let asked_rounds = variable(ROUNDS_VARIABLE).or(effort(None, Some(3)));
+    let rounds: u64 = asked_rounds.unwrap_or(2);
+    let work_micros_max = if asked_rounds.is_some() { 800_000 } else { 200_000 };
+    let seed = variable(SEED_VARIABLE).unwrap_or_else(seed);
     println!("kill9: {rounds} rounds, {SEED_VARIABLE}={seed}");
     let mut random = Random(seed);
     let name = format!("kill9-{}", std::process::id());
@@ -363,7 +357,7 @@ pub fn run(open: Open, directory: &str) {
     let path = directory.to_str().expect("a path in UTF-8");
     let mut counts = BTreeMap::new();
     for round in 0..rounds {
-        let work = Duration::from_micros(random.below(800_000));
+        let work = Duration::from_micros(random.below(work_micros_max));
         let acknowledged = kill_at_work(path, round, work);
         let total: u64 = acknowledged.values().sum();
         counts.extend(acknowledged);

@@ -7,8 +7,10 @@ use std::time::Duration;
 use ferrokit_engine::{Capabilities, Clock, Env, UnixMillis};
 use ferrokit_storage::sim::SimMachine;
 use ferrokit_storage::{Host, IoBackend, ThreadBackground};
+use ferrokit_testing::variable;
 
-use crate::effort::effort;
+use crate::crash::{CUTS, QUICK_CUTS};
+use crate::effort;
 use crate::factory::{EngineFactory, Options};
 use crate::random::Rng;
 use crate::world::{World, WorldMachine};
@@ -30,6 +32,8 @@ pub struct Lab {
     machine: Machine,
     title: String,
     seed: u64,
+    /// At how many places a workload crashes.
+    pub(crate) cuts: u64,
     skipped: OnceLock<String>,
 }
 
@@ -43,11 +47,15 @@ pub(crate) struct Offers {
 impl Lab {
     /// A lab for the case called `title`.
     pub fn new(factory: Arc<dyn EngineFactory>, machine: Machine, title: String) -> Self {
-        let seed = std::env::var("FERROKIT_SEED")
-            .ok()
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(0x5eed_f0e5);
-        Self { factory, machine, title, seed, skipped: OnceLock::new() }
+        let seed = variable("FERROKIT_SEED").unwrap_or(0x5eed_f0e5);
+        Self {
+            factory,
+            machine,
+            title,
+            seed,
+            cuts: effort(QUICK_CUTS, CUTS),
+            skipped: OnceLock::new(),
+        }
     }
 
     /// Records that the case cannot check anything here, so that it does not count as passed.
@@ -86,15 +94,12 @@ impl Lab {
 
     /// Whether `FERROKIT_SOAK=1` asks for exhaustive runs.
     pub fn is_soak(&self) -> bool {
-        std::env::var("FERROKIT_SOAK").is_ok_and(|value| value == "1")
+        ferrokit_testing::is_soak()
     }
 
     /// How many random sequences to run, from `FERROKIT_CASES`.
     pub fn random_cases(&self) -> u32 {
-        std::env::var("FERROKIT_CASES")
-            .ok()
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(effort(4, 12))
+        variable("FERROKIT_CASES").unwrap_or(effort(4, 12))
     }
 
     /// The default sizes of cases. They are tiny on a simulated machine, so that maintenance takes

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Each case is a test such as `lsm::point::put_then_get`. A case that needs what the engine lacks
-//! is ignored, with the reason. [`suite!`] is for programs with Rust's own harness.
+//! is not a test; the argument `--left-out` lists such cases, each with its reason.
+//! [`suite!`] is for programs with Rust's own harness.
 //!
 //! | module | subject |
 //! |---|---|
@@ -42,7 +43,6 @@
 pub mod case;
 pub mod cases;
 pub mod crash;
-mod effort;
 pub mod factory;
 pub mod faults;
 pub mod isolation;
@@ -58,8 +58,8 @@ mod runner;
 pub mod world;
 
 pub use case::{Case, Group, Need, check_case, run_case, summarize};
-pub use effort::effort;
 pub use factory::{EngineFactory, Options, Size};
+pub use ferrokit_testing::effort;
 pub use lab::{Lab, Machine};
 pub use random::Rng;
 pub use runner::{Suite, run};

@@ -1,8 +1,9 @@
 //! [`Suite`] and [`run`]: the `main` of a test program.
 //!
-//! Whether a case applies is known only after the engine has been opened. Rust's own harness cannot
-//! call a test ignored at that point, so this one does. It takes the same arguments.
+//! Whether a case applies is known only after the engine has been opened. Rust's own harness fixes
+//! its tests at compile time, so this one lists them at the start. It takes the same arguments.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
 
@@ -12,6 +13,8 @@ use crate::case::{Case, Group, Outcome, check_exclusions, obstacle, panic_text, 
 use crate::cases::GROUPS;
 use crate::factory::EngineFactory;
 use crate::lab::{Lab, Machine, Offers};
+
+const LEFT_OUT_FLAG: &str = "--left-out";
 
 /// The cases of some groups, for one engine on one kind of machine.
 pub struct Suite {
@@ -24,11 +27,34 @@ pub struct Suite {
     offers: OnceLock<Result<Offers, String>>,
 }
 
-/// Runs the cases that the program's arguments select, as tests like `lsm::point::put_then_get`. A
-/// case that does not apply counts as ignored, with its reason.
+/// The cases that the program's arguments select.
+#[derive(Default)]
+struct Selection {
+    tests: Vec<Trial>,
+    /// The cases that do not apply, as `name: reason`.
+    left_out: Vec<String>,
+}
+
+/// Runs the cases that the program's arguments select, as tests like `lsm::point::put_then_get`.
+///
+/// A case that does not apply to its engine is not a test. With the argument `--left-out`, the
+/// program runs nothing, and lists those cases with their reasons. A case that applies, but whose
+/// machine this system refuses, counts as ignored.
 pub fn run(suites: impl IntoIterator<Item = Suite>) -> ExitCode {
-    let trials = suites.into_iter().flat_map(Suite::into_trials).collect();
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    let arguments = Arguments::from_iter(std::env::args_os().filter(|it| it != LEFT_OUT_FLAG));
+    let mut selection = Selection::default();
+    for suite in suites {
+        suite.select(&arguments, &mut selection);
+    }
+    if std::env::args_os().any(|it| it == LEFT_OUT_FLAG) {
+        selection.left_out.iter().for_each(|line| println!("{line}"));
+        return ExitCode::SUCCESS;
+    }
+    if !selection.left_out.is_empty() && !arguments.list {
+        let count = selection.left_out.len();
+        eprintln!("{count} cases do not apply; the argument {LEFT_OUT_FLAG} lists them");
+    }
+    libtest_mimic::run(&arguments, selection.tests).exit_code()
 }
 
 impl Suite {
@@ -65,41 +91,56 @@ impl Suite {
         self
     }
 
-    /// Runs only with `--ignored` or `--include-ignored`. It is for further combinations of options
-    /// and machines, beside a suite that runs every case.
+    /// Is listed and run only with `--ignored` or `--include-ignored`. It is for further
+    /// combinations of options and machines, beside a suite that runs every case.
     #[must_use]
     pub fn extended(mut self) -> Self {
         self.is_extended = true;
         self
     }
 
-    fn into_trials(self) -> Vec<Trial> {
+    fn select(self, arguments: &Arguments, selection: &mut Selection) {
         check_exclusions(&*self.factory, GROUPS);
         let suite = Arc::new(self);
-        let mut trials = Vec::new();
         for group in suite.groups.iter().copied() {
             for case in group.cases {
                 let name = format!("{}::{}::{}", suite.name, group.name, case.name);
                 let shared = Arc::clone(&suite);
-                let trial = Trial::ignorable_test(name, move || shared.run_case(group, case));
-                trials.push(trial.with_ignored_flag(suite.is_extended));
+                let test = Trial::ignorable_test(name, move || shared.run_case(group, case));
+                let test = test.with_ignored_flag(suite.is_extended);
+                if arguments.is_ignored(&test) || arguments.is_filtered_out(&test) {
+                    continue;
+                }
+                // If the engine does not open, the case is listed, and fails as a test.
+                match catch_unwind(AssertUnwindSafe(|| suite.obstacle(group, case))) {
+                    Ok(Some(reason)) => {
+                        selection.left_out.push(format!("{}: {reason}", test.name()))
+                    }
+                    Ok(None) | Err(_) => selection.tests.push(test),
+                }
             }
         }
-        trials
+    }
+
+    fn lab(&self, group: &Group, case: &Case) -> Lab {
+        Lab::new(Arc::clone(&self.factory), self.machine, format!("{}::{}", group.name, case.name))
+    }
+
+    fn offers(&self, lab: &Lab) -> &Result<Offers, String> {
+        self.offers.get_or_init(|| lab.check_machine().map(|()| lab.offers()))
+    }
+
+    fn obstacle(&self, group: &Group, case: &Case) -> Option<String> {
+        let lab = self.lab(group, case);
+        obstacle(&lab, group, case, self.offers(&lab).as_ref().ok()?)
     }
 
     fn run_case(&self, group: &Group, case: &Case) -> Result<Completion, Failed> {
-        let title = format!("{}::{}", group.name, case.name);
-        let lab = Lab::new(Arc::clone(&self.factory), self.machine, title);
-        let obstacle = match self.offers.get_or_init(|| lab.check_machine().map(|()| lab.offers()))
-        {
-            Ok(offers) => obstacle(&lab, group, case, offers),
-            Err(reason) => Some(reason.clone()),
-        };
+        let lab = self.lab(group, case);
         let seed = lab.seed();
-        let outcome = match obstacle {
-            Some(reason) => Ok(Outcome::Skipped(reason)),
-            None => run_on_thread(lab, case.run),
+        let outcome = match self.offers(&lab) {
+            Ok(_) => run_on_thread(lab, case.run),
+            Err(reason) => Ok(Outcome::Skipped(reason.clone())),
         };
         match outcome {
             Ok(Outcome::Passed) => Ok(Completion::Completed),
@@ -135,15 +176,46 @@ mod tests {
         }
     }
 
+    /// The names of the tests, and the cases that are left out.
+    fn select(suite: Suite, arguments: &str) -> (Vec<String>, Vec<String>) {
+        static GROUP: Group = Group {
+            name: "group",
+            cases: &[
+                Case { name: "plain", needs: &[], run: |_| {} },
+                Case { name: "durable", needs: &[Need::Durable], run: |_| {} },
+            ],
+        };
+        let arguments = Arguments::from_iter(format!("program {arguments}").split_whitespace());
+        let mut selection = Selection::default();
+        Suite { groups: vec![&GROUP], ..suite }.select(&arguments, &mut selection);
+        (selection.tests.iter().map(|test| test.name().to_owned()).collect(), selection.left_out)
+    }
+
+    #[test]
+    fn a_case_that_does_not_apply_is_left_out_with_its_reason() {
+        let (tests, left_out) = select(Suite::new("it", Volatile), "");
+        assert_eq!(tests, ["it::group::plain"]);
+        assert_eq!(left_out, ["it::group::durable: Durable: the engine does not have it"]);
+    }
+
+    #[test]
+    fn an_extended_suite_is_listed_only_on_request() {
+        for (arguments, expected) in
+            [("", [1, 0]), ("--ignored", [0, 1]), ("--include-ignored", [1, 1])]
+        {
+            let suites = [Suite::new("it", Volatile), Suite::new("it", Volatile).extended()];
+            assert_eq!(suites.map(|suite| select(suite, arguments).0.len()), expected);
+        }
+    }
+
     #[test]
     fn only_a_case_that_has_run_to_its_end_passes() {
         let suite = Suite::new("volatile", Volatile);
         let group = Group { name: "group", cases: &[] };
-        let run = |needs, run| suite.run_case(&group, &Case { name: "case", needs, run });
-        assert!(matches!(run(&[], |_| {}), Ok(Completion::Completed)));
-        assert!(matches!(run(&[Need::Durable], |_| {}), Ok(Completion::Ignored { .. })));
-        assert!(matches!(run(&[], |lab| lab.skip("too large")), Ok(Completion::Ignored { .. })));
-        let failed = run(&[], |_| panic!("wrong value")).err().unwrap();
+        let run = |run| suite.run_case(&group, &Case { name: "case", needs: &[], run });
+        assert!(matches!(run(|_| {}), Ok(Completion::Completed)));
+        assert!(matches!(run(|lab| lab.skip("too large")), Ok(Completion::Ignored { .. })));
+        let failed = run(|_| panic!("wrong value")).err().unwrap();
         assert!(failed.message().unwrap().starts_with("wrong value\nFERROKIT_SEED="));
     }
 }

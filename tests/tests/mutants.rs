@@ -2,20 +2,29 @@
 
 mod journal;
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
 use ferrokit_conformance::{Machine, cases, check_case};
+use ferrokit_testing::Deadline;
 use journal::{Fault, JournalFactory};
 
-/// How often a case is repeated if it finds the fault only in some thread interleavings.
-const RUNS_MAX: usize = 50;
+/// The cases that have been run on the whole engine.
+static TRIED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Asserts that each of these cases passes on the whole engine and fails on the broken one.
 fn assert_found(fault: Fault, found_by: &[(&'static ferrokit_conformance::Group, &str)]) {
     for (group, name) in found_by {
-        let whole = check_case(JournalFactory(None), Machine::Sim, group, name);
-        assert_eq!(whole, Ok(()), "{}::{name} fails on the whole engine", group.name);
+        let is_new = TRIED.lock().expect("no panic").insert(format!("{}::{name}", group.name));
+        if is_new {
+            let whole = check_case(JournalFactory(None), Machine::Sim, group, name);
+            assert_eq!(whole, Ok(()), "{}::{name} fails on the whole engine", group.name);
+        }
         let races = ["concurrency", "linearizability"].contains(&group.name);
-        let finds = |_| check_case(JournalFactory(Some(fault)), Machine::Sim, group, name).is_err();
-        let is_found = (0..if races { RUNS_MAX } else { 1 }).any(finds);
+        let mut finds =
+            || check_case(JournalFactory(Some(fault)), Machine::Sim, group, name).is_err();
+        // A race shows only in some interleavings, which are rare on a busy machine.
+        let is_found = if races { Deadline::start().wait(&mut finds) } else { finds() };
         assert!(is_found, "{}::{name} does not find {fault:?}", group.name);
     }
 }

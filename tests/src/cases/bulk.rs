@@ -6,7 +6,7 @@ use ferrokit_engine::{Change, ChangeBatch, Durability, Ingest, WriteOptions};
 use ferrokit_storage::sim::CrashMode;
 
 use super::prelude::*;
-use crate::effort::effort;
+use crate::effort;
 
 group! { bulk, __suite_bulk:
     there_is_none_without_the_capability: NotBulk,

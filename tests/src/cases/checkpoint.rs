@@ -7,7 +7,7 @@ use ferrokit_storage::OpenMode;
 use ferrokit_storage::sim::CrashMode;
 
 use super::prelude::*;
-use crate::effort::effort;
+use crate::effort;
 
 group! { checkpoint, __suite_checkpoint:
     it_holds_what_was_there: Checkpoint,

@@ -22,6 +22,14 @@ const KEYS: usize = 300;
 /// No block holds more of the keys.
 const LOST_KEYS_MAX: usize = KEYS / 3;
 
+/// Returns why these cases do not apply to a durable engine on a simulated machine.
+pub(crate) fn obstacle(lab: &Lab) -> Option<String> {
+    let mut world = lab.open();
+    world.close();
+    let repair = lab.factory().repair(&world.sim().host(), DIRECTORY, &lab.default_options());
+    repair.is_none().then(|| "the engine has no repair".to_owned())
+}
+
 /// A closed store with data in every place that its engine has.
 struct Sample {
     machine: SimMachine,
@@ -40,8 +48,7 @@ struct Flip {
 }
 
 impl Sample {
-    /// Returns `None` and skips the case if the engine has no repair.
-    fn new(lab: &Lab) -> Option<Self> {
+    fn new(lab: &Lab) -> Self {
         let mut world = lab.open();
         let mut contents = Contents::new();
         let mut written = BTreeSet::new();
@@ -64,14 +71,9 @@ impl Sample {
         }
         world.close();
         let machine = world.sim().clone();
-        match lab.factory().repair(&machine.host(), DIRECTORY, &lab.default_options()) {
-            Some(damage) => assert!(damage.unwrap().is_empty(), "a sound store needs no repair"),
-            None => {
-                lab.skip("the engine has no repair");
-                return None;
-            }
-        }
-        Some(Self { machine, contents, written })
+        let damage = lab.factory().repair(&machine.host(), DIRECTORY, &lab.default_options());
+        assert!(damage.unwrap().unwrap().is_empty(), "a sound store needs no repair");
+        Self { machine, contents, written }
     }
 
     /// Chooses bits in each kind of file: at its start, at its end, anywhere, and in values.
@@ -240,7 +242,7 @@ fn check_healing(mut world: World, lost: &BTreeSet<Vec<u8>>, first_way: usize) {
 }
 
 fn a_flipped_bit_costs_only_its_block(lab: &Lab) {
-    let Some(sample) = Sample::new(lab) else { return };
+    let sample = Sample::new(lab);
     for (number, flip) in sample.flips(lab).iter().enumerate() {
         let _context = Context(flip);
         let mut world = match open(lab, &sample.with(flip)) {
@@ -271,7 +273,7 @@ fn a_flipped_bit_costs_only_its_block(lab: &Lab) {
 }
 
 fn a_repair_saves_the_rest(lab: &Lab) {
-    let Some(sample) = Sample::new(lab) else { return };
+    let sample = Sample::new(lab);
     for flip in &sample.flips(lab) {
         let _context = Context(flip);
         let machine = sample.with(flip);

@@ -1,5 +1,7 @@
 //! Limits: up to them everything works, beyond them an operation changes nothing.
 
+use ferrokit_engine::Capabilities;
+
 use super::prelude::*;
 
 group! { limits, __suite_limits:
@@ -14,6 +16,23 @@ group! { limits, __suite_limits:
 
 /// The most bytes that a case writes to reach a limit.
 const AFFORDABLE_BYTES: usize = 16 << 20;
+
+/// Returns why a case cannot reach its limit at a bearable cost.
+pub(crate) fn obstacle(case: &str, facts: &Capabilities) -> Option<String> {
+    let (limit, affordable, what) = match case {
+        "a_longer_key_is_refused_everywhere" => {
+            (facts.max_key_bytes, AFFORDABLE_BYTES, "bytes in a key")
+        }
+        "a_batch_of_too_many_writes_is_refused" => {
+            (facts.max_batch_ops, 1 << 21, "writes in a batch")
+        }
+        "a_batch_of_too_many_bytes_is_refused" => {
+            (facts.max_batch_bytes, 4 * AFFORDABLE_BYTES, "bytes in a batch")
+        }
+        _ => return None,
+    };
+    (limit > affordable).then(|| format!("the limit of {limit} {what} is too large to reach"))
+}
 
 fn the_longest_key_works(lab: &Lab) {
     let mut world = lab.open();
@@ -42,9 +61,6 @@ fn the_longest_key_works(lab: &Lab) {
 fn a_longer_key_is_refused_everywhere(lab: &Lab) {
     let world = lab.open();
     let max = world.capabilities().max_key_bytes;
-    if max > AFFORDABLE_BYTES {
-        return lab.skip(&format!("keys may have {max} bytes"));
-    }
     world.put(b"k", b"v");
     let long = vec![b'k'; max + 1];
     let engine = world.engine();
@@ -113,9 +129,6 @@ fn the_largest_batch_works(lab: &Lab) {
 fn a_batch_of_too_many_writes_is_refused(lab: &Lab) {
     let world = lab.open();
     let max = world.capabilities().max_batch_ops;
-    if max > 1 << 21 {
-        return lab.skip(&format!("a batch may have {max} writes"));
-    }
     let mut batch = WriteBatch::new();
     for n in 0..=max {
         batch.put(KS, &(n as u32).to_be_bytes(), &[], None);
@@ -128,9 +141,6 @@ fn a_batch_of_too_many_writes_is_refused(lab: &Lab) {
 fn a_batch_of_too_many_bytes_is_refused(lab: &Lab) {
     let world = lab.open();
     let facts = world.capabilities().clone();
-    if facts.max_batch_bytes > 4 * AFFORDABLE_BYTES {
-        return lab.skip(&format!("a batch may have {} bytes", facts.max_batch_bytes));
-    }
     let value = vec![7; facts.max_value_bytes.min(1 << 20)];
     let mut batch = WriteBatch::new();
     while batch.bytes() <= facts.max_batch_bytes {

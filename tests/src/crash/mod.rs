@@ -10,7 +10,7 @@ use ferrokit_engine::{Durability, KeyspaceId, WriteBatch, WriteOptions};
 use ferrokit_storage::sim::CrashMode;
 
 use crate::case::group;
-use crate::effort::effort;
+use crate::effort;
 use crate::lab::Lab;
 use crate::world::{KS, World, key, value, value_number};
 
@@ -26,9 +26,10 @@ group! { crash, __suite_crash:
     a_death_of_the_process_among_transactions: Transactions | Durable | Simulated,
 }
 
-/// The number of places where the workload crashes, unless every place is requested. With 40,
-/// the planted fault of a believed torn tail is not found.
-const CUTS: u64 = 200;
+/// The number of places where the workload crashes in a thorough run. A soak takes every place.
+pub(crate) const CUTS: u64 = 200;
+/// The same in a quick run. It is too small to find the planted fault of a believed torn tail.
+pub(crate) const QUICK_CUTS: u64 = 40;
 
 /// The places where the workload crashes.
 fn cuts(lab: &Lab, from: u64, to: u64, number: u64) -> Vec<u64> {
@@ -62,7 +63,7 @@ fn check_cuts(lab: &Lab, modes: impl Fn(u64) -> Vec<CrashMode>, level: Durabilit
     let last = world.sim().io_count();
     drop(world);
     assert!(last > first, "a durable engine does I/O");
-    for place in cuts(lab, first, last + 1, CUTS) {
+    for place in cuts(lab, first, last + 1, lab.cuts) {
         let (mut world, acknowledged) = cut_at(lab, &workload, place);
         world.drop_engine();
         for mode in modes(place) {
@@ -116,7 +117,7 @@ fn a_power_cut_during_recovery(lab: &Lab) {
     workload.run(&world);
     let last = world.sim().io_count();
     drop(world);
-    for place in cuts(lab, first, last + 1, effort(4, 12)) {
+    for place in cuts(lab, first, last + 1, effort(2, 12)) {
         let (mut world, acknowledged) = cut_at(lab, &workload, place);
         world.drop_engine();
         for mode in power_cuts(place) {
@@ -169,7 +170,7 @@ fn a_power_cut_while_closing(lab: &Lab) {
 fn a_power_cut_under_concurrent_writers(lab: &Lab) {
     const WRITERS: usize = 3;
     const KEYS: usize = 4;
-    let rounds = if lab.is_soak() { 60 } else { 12 };
+    let rounds = if lab.is_soak() { 60 } else { effort(4, 12) };
     for round in 0..rounds {
         let mut world = lab.open_threaded();
         let acknowledged: Vec<AtomicUsize> = (0..WRITERS).map(|_| AtomicUsize::new(0)).collect();

@@ -7,7 +7,7 @@ use ferrokit_engine::{Durability, ErrorKind, KeyRange, Span, Update, WriteBatch,
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind};
 
 use crate::case::group;
-use crate::effort::effort;
+use crate::effort;
 use crate::lab::Lab;
 use crate::parts::{edited, random_edit};
 use crate::random::Rng;

@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
+use ferrokit_testing::PATIENCE;
 use porcupine_rs::{CheckResult, Model, Operation, check_operations_timeout};
-
-/// How long the checker may search.
-const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// An operation on one key and its result. Values are numbers, each of which is written once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +93,7 @@ impl History {
     pub fn check(&self) -> Verdict {
         let operations = self.operations.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, operations) in &*operations {
-            match check_operations_timeout(operations, TIME_LIMIT) {
+            match check_operations_timeout(operations, PATIENCE) {
                 CheckResult::Ok => {}
                 CheckResult::Unknown => return Verdict::Undecided,
                 CheckResult::Illegal => {
@@ -118,7 +115,7 @@ fn show(operations: &[Operation<Register>]) -> String {
     let mut bad = operations.len();
     while bad - good > 1 {
         let middle = good.midpoint(bad);
-        match check_operations_timeout(&operations[..middle], TIME_LIMIT) {
+        match check_operations_timeout(&operations[..middle], PATIENCE) {
             CheckResult::Illegal => bad = middle,
             _ => good = middle,
         }
