@@ -95,7 +95,7 @@ test-conformance: ## conformance under further options and on real files; more r
 
 test-threads: ## files through threads, as without io_uring; kill -9 under synced writes
 	FERROKIT_IO=threads FERROKIT_KILL9_ROUNDS=5 cargo test $(WORKSPACE) \
-	  --test kill9 --test fs_backends --test io_stress --test cold_reads
+	  --test kill9 --test files
 	FERROKIT_IO=threads cargo test $(WORKSPACE) --test suite -- \
 	  failures:: recovery:: checkpoints:: keyspaces:: ingest:: saves:: lifecycle:: faults::
 

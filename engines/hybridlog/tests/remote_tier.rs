@@ -35,12 +35,7 @@ fn segments_move_to_a_store_by_url_and_are_read_from_there() {
             block_on(engine.put(KS, &key(n), &value(n, round), None, options)).unwrap();
         }
         // The upkeep job's requests are on their way; each completion wakes it.
-        for _ in 0..10_000 {
-            if stat(&engine, "segments_disk") <= 5 {
-                break;
-            }
-            block_on(host.env.timer.sleep(std::time::Duration::from_millis(1)));
-        }
+        ferrokit_testing::until("the segments have moved", || stat(&engine, "segments_disk") <= 5);
         assert!(stat(&engine, "segments_moved") > 3, "{:?}", engine.stats());
         for n in 0..keys {
             assert_eq!(

@@ -9,10 +9,10 @@ use std::time::Duration;
 use ferrokit_engine::{Durability, KeyspaceId, KvEngine, KvEngineExt, WriteOptions, block_on};
 use ferrokit_lsm::{LsmConfig, LsmEngine};
 use ferrokit_storage::{Host, IoBackend};
+use ferrokit_testing::effort;
 
 const MEMORY: WriteOptions = WriteOptions::with_durability(Durability::Memory);
 const BUDGET: u64 = 64 << 20;
-const ENTRIES: u64 = 600_000;
 
 /// The resident memory of the process that is not backed by a file.
 fn resident_bytes() -> u64 {
@@ -32,6 +32,7 @@ fn the_process_keeps_within_the_budget() {
     let before = resident_bytes();
     let engine =
         LsmEngine::open(&host, LsmConfig::new(directory.as_str()).with_memory(BUDGET)).unwrap();
+    let entries = effort(400_000, 600_000);
     let most = AtomicU64::new(0);
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -41,11 +42,11 @@ fn the_process_keeps_within_the_budget() {
                 block_on(host.env.timer.sleep(Duration::from_micros(200)));
             }
         });
-        for number in 0..ENTRIES {
+        for number in 0..entries {
             let key = key(number);
             engine.put(KeyspaceId::DEFAULT, &key, &[7; 200], None, &MEMORY).wait().unwrap();
         }
-        for number in (0..ENTRIES).step_by(3) {
+        for number in (0..entries).step_by(3) {
             assert!(host.wait(engine.get(KeyspaceId::DEFAULT, &key(number))).unwrap().is_some());
         }
         is_done.store(true, Ordering::Relaxed);

@@ -19,8 +19,7 @@ use pending_commits::PendingCommits;
 fn a_reader_of_the_value_sees_its_ticket() {
     // Without a bound on preemptions the model has too many interleavings to visit.
     let mut model = loom::model::Builder::new();
-    let is_thorough = std::env::var("FERROKIT_THOROUGH").is_ok_and(|value| value == "1");
-    model.preemption_bound = Some(if is_thorough { 2 } else { 1 });
+    model.preemption_bound = Some(ferrokit_testing::effort(1, 2));
     model.check(|| {
         let pending = Arc::new(PendingCommits::with_stripes(1));
         let value = Arc::new(AtomicU64::new(0));

@@ -27,13 +27,17 @@ fn used_bytes(client: &mut Client) -> u64 {
 /// Writes 200 bytes under keys in a row, until one is refused or there are `count`.
 fn fill(client: &mut Client, prefix: &str, count: usize) -> Option<usize> {
     let value = "x".repeat(200);
-    (0..count).find(|number| match client.ask(&format!("SET {prefix}{number} {value}")) {
-        Value::Error(text) => {
-            assert_eq!(text, OOM);
-            true
+    for first in (0..count).step_by(100) {
+        let numbers = first..count.min(first + 100);
+        let set = |number| format!("SET {prefix}{number} {value}\r\n");
+        client.send(numbers.clone().map(set).collect::<String>().as_bytes());
+        let replies: Vec<_> = numbers.map(|_| client.read_value()).collect();
+        if let Some(index) = replies.iter().position(|reply| matches!(reply, Value::Error(_))) {
+            assert_eq!(replies[index], Value::Error(OOM.to_owned()));
+            return Some(first + index);
         }
-        _ => false,
-    })
+    }
+    None
 }
 
 #[test]
@@ -42,7 +46,7 @@ fn without_eviction_writes_are_refused_and_reads_and_deletions_are_not() {
     let server = TestServer::on("memory:");
     let mut client = server.client();
     client.check("SET kept 1", "+OK\r\n");
-    let limit = used_bytes(&mut client) + (4 << 20);
+    let limit = used_bytes(&mut client) + (effort(1, 4) << 20);
     client.check(&format!("CONFIG SET maxmemory {limit}"), "+OK\r\n");
     let refused = fill(&mut client, "k", 100_000);
     assert!(refused.is_some_and(|count| count > 1000), "{refused:?}");
@@ -213,7 +217,7 @@ fn deletions_make_room_for_writes() {
         let _alone = alone();
         let server = TestServer::on(engine);
         let mut client = server.client();
-        client.check("CONFIG SET maxmemory 4mb", "+OK\r\n");
+        client.check(&format!("CONFIG SET maxmemory {}", effort("1mb", "4mb")), "+OK\r\n");
         let fill = |client: &mut Client, prefix: &str| {
             let value = "x".repeat(200);
             for batch in 0..1000 {
@@ -224,7 +228,7 @@ fn deletions_make_room_for_writes() {
                     return batch;
                 }
             }
-            panic!("{engine}: 20 MB went into a limit of 4 MB");
+            panic!("{engine}: 20 MB went into a small limit");
         };
         let batches = fill(&mut client, "a");
         client.check("FLUSHALL", "+OK\r\n");
@@ -248,24 +252,27 @@ fn a_search_without_result_blocks_no_other_client() {
     });
     let mut client = server.client();
     let mut other = server.client();
-    client.check("CONFIG SET maxmemory 8mb maxmemory-policy volatile-lru", "+OK\r\n");
+    let limit = effort("2mb", "8mb");
+    client.check(&format!("CONFIG SET maxmemory {limit} maxmemory-policy volatile-lru"), "+OK\r\n");
     client.check("SET volatile 1 EX 1000", "+OK\r\n");
-    let clock = ferrokit_engine::Env::system().clock;
+    // Unlike the time of a reply, the processor time before it does not depend on other programs.
+    let mut cpu_secs = || {
+        let secs = |field| info_field(&mut other, field).parse::<f64>().unwrap();
+        ["used_cpu_user", "used_cpu_sys"].map(secs).iter().sum::<f64>()
+    };
     let mut refused = 0;
-    let mut longest = std::time::Duration::ZERO;
     for round in 0.. {
         let set = |number| request(&["SET", &format!("k{round}:{number}"), &"x".repeat(200)]);
+        let before = cpu_secs();
         client.send(&(0..100).flat_map(set).collect::<Vec<u8>>());
-        let start = clock.monotonic();
-        other.check("PING", "+PONG\r\n");
-        longest = longest.max(clock.monotonic() - start);
+        let worked = cpu_secs() - before;
+        assert!(worked < 1.0, "the other client has waited for {worked} s of work");
         refused += (0..100).filter(|_| matches!(client.read_value(), Value::Error(_))).count();
         if refused > 3000 {
             break;
         }
         assert!(round < 2000, "nothing is refused");
     }
-    assert!(longest < std::time::Duration::from_secs(1), "{longest:?}");
     client.check("EXISTS volatile", ":0\r\n");
     // One that may go now makes room.
     client.ask("EXPIRE k0:0 1000");

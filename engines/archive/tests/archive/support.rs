@@ -13,6 +13,7 @@ use ferrokit_storage::atomic_file::{join, read_file};
 use ferrokit_storage::object::DirectoryTier;
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, SimClock, SimMachine};
 use ferrokit_storage::{Fs, Host, replace_file};
+pub(crate) use ferrokit_testing::PATIENCE;
 
 pub(crate) const LSM: &str = "lsm:data?memory=1MiB&memtable=16KiB&log_segment=8KiB";
 pub(crate) const HYBRIDLOG: &str = "hybridlog:data?memory=256KiB&page=4KiB&index=1KiB\
@@ -20,7 +21,6 @@ pub(crate) const HYBRIDLOG: &str = "hybridlog:data?memory=256KiB&page=4KiB&index
 pub(crate) const KEYSPACES: u32 = 3;
 pub(crate) const KEYS: u64 = 12;
 pub(crate) const OS: WriteOptions = WriteOptions::with_durability(Durability::Os);
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 const DIRECTORY: &str = "archive";
 
 /// Values and expiries, by keyspace and number of the key.

@@ -4,9 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ferrokit_archive::{Archive, Archiver};
-use ferrokit_engine::{Env, ErrorKind, KeyspaceId, Op, Result, block_on};
+use ferrokit_engine::{Env, ErrorKind, KeyspaceId, Op, Result};
 use ferrokit_storage::object::{DirectoryTier, Object, ObjectEntry, Upload};
 use ferrokit_storage::{Host, ObjectTier};
+use ferrokit_testing::until;
 
 use crate::support::{Case, LSM, OS, PATIENCE, key, values};
 
@@ -41,15 +42,6 @@ impl ObjectTier for Gated {
     fn remove_unfinished(&self, prefix: &str) -> Op<'static, ()> {
         self.tier.remove_unfinished(prefix)
     }
-}
-
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let timer = Env::system().timer;
-    let mut pause = || {
-        block_on(timer.sleep(Duration::from_millis(5)));
-        is_so()
-    };
-    assert!((0..4000).any(|_| pause()), "it never happened that {what}");
 }
 
 #[test]

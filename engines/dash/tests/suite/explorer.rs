@@ -132,17 +132,32 @@ struct Explorer {
     exhaustive_lines: usize,
     /// Beyond that, one store in so many is a crash point.
     store_stride: usize,
+    /// The seeded images of a store that a flush follows.
+    samples_before_flush: u64,
+    /// Whether to crash at stores and in recoveries, or only at fences and after operations.
+    is_deep: bool,
     figures: Figures,
 }
 
 impl Explorer {
     /// It crashes at the fences and at few stores.
     fn coarse() -> Self {
-        Self { exhaustive_lines: 4, store_stride: 97, figures: Figures::default() }
+        Self {
+            exhaustive_lines: 4,
+            store_stride: 97,
+            samples_before_flush: 4,
+            is_deep: true,
+            figures: Figures::default(),
+        }
     }
 
     fn new() -> Self {
-        Self { exhaustive_lines: effort(5, 10), store_stride: effort(23, 1), ..Self::coarse() }
+        Self {
+            exhaustive_lines: effort(5, 10),
+            store_stride: effort(149, 1),
+            samples_before_flush: effort(1, 4),
+            ..Self::coarse()
+        }
     }
 
     fn run(
@@ -185,6 +200,7 @@ impl Explorer {
             let stored_line = match event {
                 _ if result.is_err() => return,
                 _ if is_an_end => None,
+                ShadowEvent::Store { .. } if !self.is_deep => return,
                 ShadowEvent::Store { word, .. } => Some(word as u64 / 8),
                 ShadowEvent::Fence { .. } => None,
                 ShadowEvent::Flush { .. } => return,
@@ -221,7 +237,11 @@ impl Explorer {
             return Box::new(std::iter::empty());
         }
         let alone = std::iter::once_with(move || state.image_keeping(stored_line.as_slice()));
-        Box::new(alone.chain((0..if is_before_flush { 4 } else { 1 }).map(seeded)))
+        Box::new(
+            alone.chain(
+                (0..if is_before_flush { self.samples_before_flush } else { 1 }).map(seeded),
+            ),
+        )
     }
 
     fn check(
@@ -255,7 +275,7 @@ impl Explorer {
         let is_store = |event: &&ShadowEvent| matches!(event, ShadowEvent::Store { .. });
         let stores =
             shadow.trace().map_or(0, |it| it.events().iter().filter(is_store).count() as u64);
-        if stores == 0 || !self.figures.images.is_multiple_of(stores.div_ceil(5)) {
+        if !self.is_deep || stores == 0 || !self.figures.images.is_multiple_of(stores.div_ceil(5)) {
             return Ok(());
         }
         let nested = self.crash_everywhere(&shadow, &[found], &|_| 0..1, true);
@@ -439,7 +459,11 @@ fn a_power_cut_after_a_kill_undoes_nothing() {
 /// Leaves out these calls of an operation in turn. The explorer must notice each.
 fn assert_needed(name: &str, pool: &[u64], operation: Operation, calls: &[(Call, u64)]) {
     let is_missed = |call: &&(Call, u64)| {
-        Explorer::coarse().run(pool.to_vec(), &[operation], Some(**call)).is_ok()
+        // Most show at a fence, so the many images of the stores are seldom needed.
+        [false, true].into_iter().all(|is_deep| {
+            let mut explorer = Explorer { is_deep, ..Explorer::coarse() };
+            explorer.run(pool.to_vec(), &[operation], Some(**call)).is_ok()
+        })
     };
     let missed: Vec<_> = calls.iter().filter(is_missed).collect();
     assert!(missed.is_empty(), "{name} does not need {missed:?}");
@@ -447,7 +471,7 @@ fn assert_needed(name: &str, pool: &[u64], operation: Operation, calls: &[(Call,
 
 /// Returns the number of the operation's flushes and fences.
 fn assert_each_call_is_needed(name: &str, pool: &[u64], operation: Operation) -> usize {
-    let mut sound = Explorer::coarse();
+    let mut sound = Explorer { is_deep: effort(false, true), ..Explorer::coarse() };
     sound.run(pool.to_vec(), &[operation], None).unwrap();
     let flushes = (0..sound.figures.flush_calls).map(|number| (Call::Flush, number));
     let fences = (0..sound.figures.fences).map(|number| (Call::Fence, number));

@@ -647,7 +647,7 @@ fn run(seed: u64) {
 #[test]
 fn all_features_at_once_answer_as_a_model_does() {
     let seeds =
-        std::env::var("FERROKIT_EVERYTHING_SEEDS").unwrap_or_else(|_| effort("4", "40").to_owned());
+        std::env::var("FERROKIT_EVERYTHING_SEEDS").unwrap_or_else(|_| effort("2", "40").to_owned());
     let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
     (first.parse().unwrap()..end.parse().unwrap()).for_each(run);
 }

@@ -10,6 +10,7 @@ use ferrokit_engine::{Durability, KeyspaceId, KvEngine, KvEngineExt, WriteOption
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Fs;
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
+use ferrokit_testing::effort;
 
 const SYNCED: WriteOptions = WriteOptions::with_durability(Durability::Synced);
 
@@ -197,7 +198,7 @@ fn disk_space_follows_the_live_data_across_openings() {
 /// Their space numbers are none that clears used while the checkpoint was taken.
 #[test]
 fn added_keyspaces_are_empty() {
-    for seed in 0..400 {
+    for seed in 0..effort(40, 400) {
         let machine = SimMachine::new(seed);
         let host = machine.threaded_host();
         let few = HybridLogConfig {
@@ -312,7 +313,7 @@ fn what_was_written_at_the_limit_of_the_index_is_opened() {
         checkpoint_bytes: 256 << 10,
         ..config()
     };
-    for seed in 0..10_u64 {
+    for seed in 0..effort(1, 10_u64) {
         let mut machine = SimMachine::new(seed);
         let mut r = seed + 1;
         let mut next = 0_u64;

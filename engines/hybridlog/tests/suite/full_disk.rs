@@ -123,7 +123,7 @@ fn deletes_give_room_in_a_store_smaller_than_a_segment() {
 /// `split` divides the keys that fill the device into deleted and kept ones.
 fn deletes_give_room(config: HybridLogConfig, split: fn(u64) -> (Range<u64>, Range<u64>)) {
     let config = || config.clone();
-    for seed in 0..16 {
+    for seed in (0..16).step_by(effort(6, 1)) {
         // So that it is full at another moment each time.
         let capacity_bytes = CAPACITY_BYTES - seed * 123_456;
         let machine = SimMachine::new(seed);

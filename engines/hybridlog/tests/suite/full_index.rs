@@ -13,6 +13,7 @@ use ferrokit_engine::{
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_testing::effort;
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const MEMORY: WriteOptions = WriteOptions::with_durability(Durability::Memory);
@@ -121,7 +122,7 @@ fn shared_buckets(engine: &HybridLogEngine) -> u64 {
 
 #[test]
 fn all_keys_are_found_in_memory() {
-    for seed in 0..10 {
+    for seed in 0..effort(2, 10) {
         let host = SimMachine::new(seed).host();
         let engine = HybridLogEngine::open(&host, config("")).unwrap();
         let mut random = Random(seed);
@@ -137,7 +138,7 @@ fn all_keys_are_found_in_memory() {
 
 #[test]
 fn all_keys_are_found_on_disk_after_crashes_too() {
-    for seed in 0..10 {
+    for seed in 0..effort(2, 10) {
         let mut machine = SimMachine::new(seed);
         let mut random = Random(seed);
         let mut model = Model::new();

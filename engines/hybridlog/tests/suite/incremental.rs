@@ -12,6 +12,7 @@ use ferrokit_engine::{Checkpoint, KeyspaceId, KvEngine, SweepCursor, WriteBatch,
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Fs, Host};
+use ferrokit_testing::effort;
 
 /// No automatic checkpoints, and an index that is large compared with the data.
 fn quiet() -> HybridLogConfig {
@@ -120,7 +121,7 @@ fn write_some(
 /// last checkpoint exist only in the pages. The journal has nothing older than that checkpoint.
 #[test]
 fn random_writes_survive_by_pages_alone() {
-    for seed in 0..60 {
+    for seed in 0..effort(10, 60) {
         let mut machine = SimMachine::new(seed);
         let config = quiet();
         let mut random = Random(seed);

@@ -14,6 +14,7 @@ use ferrokit_engine::{
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::OpenMode;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_testing::effort;
 
 const OTHER: KeyspaceId = KeyspaceId(1);
 
@@ -303,7 +304,7 @@ fn disk_space_of_long_values_that_expire_unread_is_reclaimed() {
     for len in [1000, 50_000] {
         let machine = SimMachine::new(1);
         let begin = Clock::now(machine.clock()).0;
-        let used = used_after(600, |n, batch| {
+        let used = used_after(effort(200, 600), |n, batch| {
             let expire_at = base.plus(begin + n * 5000 + 6000);
             batch.put(KS, &n.to_le_bytes(), &vec![7; len], Some(expire_at));
         });

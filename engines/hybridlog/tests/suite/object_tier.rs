@@ -307,7 +307,7 @@ fn damage_in_an_object_is_reported_with_its_name_and_offset() {
         let other = &paths[2];
         let bytes = bytes_of(&machine, path);
         let other_bytes = bytes_of(&machine, other);
-        let step = bytes.len() / 23;
+        let step = bytes.len() / effort(4, 23);
         for at in (3..bytes.len()).step_by(step) {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;

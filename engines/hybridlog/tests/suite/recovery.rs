@@ -10,6 +10,7 @@ use ferrokit_engine::{
 };
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_testing::effort;
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const OS: WriteOptions = WriteOptions::with_durability(Durability::Os);
@@ -53,7 +54,8 @@ fn entries_are_counted_once_whatever_happens_during_a_checkpoint() {
     };
     let options = OS.reporting_existed();
     let all = [Meanwhile::Added, Meanwhile::Deleted, Meanwhile::PutAgain, Meanwhile::MetExpired];
-    for (meanwhile, pace) in all.into_iter().flat_map(|it| (1..30).map(move |pace| (it, pace))) {
+    let paces = || (1..30).step_by(effort(6, 1));
+    for (meanwhile, pace) in all.into_iter().flat_map(|it| paces().map(move |pace| (it, pace))) {
         let machine = SimMachine::new(pace);
         let host = machine.host();
         let engine = HybridLogEngine::open(&host, config.clone()).unwrap();

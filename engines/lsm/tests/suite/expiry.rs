@@ -103,15 +103,9 @@ fn exact_counts_follow_expiry() {
     })
     .unwrap();
     // The entries are not read.
-    let mut left = u64::MAX;
-    for _ in 0..1000 {
-        left = host.wait(engine.keyspace_len(KS)).unwrap().entries;
-        if left == 1 {
-            break;
-        }
-        host.wait(host.env.timer.sleep(std::time::Duration::from_millis(20)));
-    }
-    assert_eq!(left, 1);
+    ferrokit_testing::until("only one entry counts", || {
+        host.wait(engine.keyspace_len(KS)).unwrap().entries == 1
+    });
     host.wait(engine.close()).unwrap();
     drop(engine);
     host.fs.remove_dir_all(&directory).unwrap();

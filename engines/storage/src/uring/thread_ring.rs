@@ -324,7 +324,6 @@ mod tests {
 
     #[test]
     #[cfg_attr(miri, ignore = "Miri has no io_uring")]
-    #[expect(clippy::disallowed_methods, reason = "the watchdog is a real thread")]
     fn the_watchdog_rests_with_the_ring_and_resumes_at_its_next_request() {
         let options = UringOptions { reads_cached_inline: false, ..UringOptions::default() };
         let Ok(fs) = UringFs::new(&Env::system(), options) else {
@@ -332,16 +331,12 @@ mod tests {
         };
         let _ring = fs.register_thread().unwrap();
         let core = CURRENT.with_borrow(|current| Arc::clone(&current.as_ref().unwrap().core));
-        let wait_until = |what: &str, is_so: &mut dyn FnMut() -> bool| {
-            let pause = || std::thread::sleep(std::time::Duration::from_millis(20));
-            assert!((0..500).inspect(|_| pause()).any(|_| is_so()), "{what}");
-        };
         let program = std::env::current_exe().unwrap();
         let file = fs.open(program.to_str().unwrap(), OpenMode::Read).unwrap();
-        wait_until("it rests", &mut || core.is_resting.load(Ordering::SeqCst));
+        ferrokit_testing::until("it rests", || core.is_resting.load(Ordering::SeqCst));
 
         let mut read = Box::pin(async { file.read_at(0, 1).await });
         let cx = &mut Context::from_waker(Waker::noop());
-        wait_until("it drives the ring", &mut || read.as_mut().poll(cx).is_ready());
+        ferrokit_testing::until("it drives the ring", || read.as_mut().poll(cx).is_ready());
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use ferrokit::archive::{Archive, ArchiveOptions, Target};
 use ferrokit::{Builder, Clock, Durability, Ferrokit, UnixMillis};
 use ferrokit_storage::sim::{FaultKind, FaultPlan, SimMachine};
+use ferrokit_testing::PATIENCE;
 
 use crate::common::{many_names, text};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const URLS: [&str; 3] =
     ["lsm:?memtable=64KiB", "hybridlog:?memory=1MiB&page=16KiB&segment=128KiB", "mvcc+lsm:"];
 

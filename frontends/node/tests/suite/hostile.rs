@@ -162,6 +162,7 @@ async fn an_unread_watch_skips_to_the_newest_value_and_delays_no_drain() {
     for byte in 100..=120 {
         fill(&client, 1, byte).await;
     }
+    // The fault is a reader that stalls for longer than the timeout.
     tokio::time::sleep(Duration::from_millis(700)).await;
     let mut received = Vec::new();
     while !received.ends_with(&[120; 8]) {

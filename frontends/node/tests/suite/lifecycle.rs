@@ -88,6 +88,7 @@ async fn a_node_is_unhealthy_while_its_engine_refuses_writes() {
         while client.set(keys.next().unwrap().to_be_bytes(), vec![7; 100_000]).await.is_ok() {}
         assert!(served.node.monitor().health().unwrap_err().contains("space"));
         assert_eq!(next().await, ServingStatus::NotServing);
+        // The device stays full for longer than the period of the probes.
         tokio::time::sleep(Duration::from_millis(600)).await;
         let checked = health.check(HealthCheckRequest::default()).await.unwrap();
         assert_eq!(

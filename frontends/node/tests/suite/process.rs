@@ -5,12 +5,10 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 use std::{fs, thread};
 
+pub(crate) use ferrokit_testing::{PATIENCE, eventually};
 use rustix::process::{Pid, Signal, kill_process};
-
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Directory(pub(crate) PathBuf);
 
@@ -125,14 +123,4 @@ pub(crate) fn ends(command: &mut Command, code: i32, complaint: &str) -> Vec<u8>
     );
     assert_eq!(said.is_empty(), code <= 1, "{command:?}: {said}");
     stdout
-}
-
-pub(crate) fn eventually<T>(mut look: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..PATIENCE.as_millis() / 5 {
-        if let Some(found) = look() {
-            return found;
-        }
-        thread::sleep(Duration::from_millis(5));
-    }
-    panic!("it did not happen within {PATIENCE:?}");
 }

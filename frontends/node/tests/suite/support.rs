@@ -2,7 +2,6 @@
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use ferrokit_client::{Bytes, Client, ErrorKind, Options, connect_with};
 use ferrokit_engine::Env;
@@ -11,9 +10,9 @@ use ferrokit_proto::v1::node_client::NodeClient;
 use ferrokit_proto::v1::{CommitRequest, Operation, Reason, Write};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
+pub(crate) use ferrokit_testing::seed;
+use ferrokit_testing::{Deadline, is_soak};
 use tonic::transport::{Channel, Endpoint};
-
-use crate::process::PATIENCE;
 
 pub(crate) const LSM: &str = "lsm:/data";
 
@@ -103,12 +102,13 @@ pub(crate) async fn connect(
 
 #[track_caller]
 pub(crate) fn until(holds: &dyn Fn() -> bool) -> impl Future<Output = ()> {
-    let start = Instant::now();
+    let deadline = Deadline::start();
     let place = std::panic::Location::caller();
     async move {
         while !holds() {
-            assert!(start.elapsed() < PATIENCE, "waited in vain at {place}");
-            tokio::time::sleep(Duration::from_millis(3)).await;
+            let pause =
+                deadline.next_pause().unwrap_or_else(|| panic!("waited in vain at {place}"));
+            tokio::time::sleep(pause).await;
         }
     }
 }
@@ -142,13 +142,6 @@ pub(crate) async fn fill(client: &Client, keys: u8, byte: u8) {
     }
 }
 
-pub(crate) fn seed() -> u64 {
-    let given = std::env::var("FERROKIT_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seed = given.unwrap_or_else(|| Env::system().random.next_u64());
-    println!("FERROKIT_SEED={seed}");
-    seed
-}
-
 pub(crate) fn rounds(usual: usize) -> usize {
-    if std::env::var_os("FERROKIT_SOAK").is_some() { 20 * usual } else { usual }
+    if is_soak() { 20 * usual } else { usual }
 }

@@ -182,7 +182,9 @@ async fn a_watch_waits_for_another_writer() {
     let early = txn.watch("early").await.unwrap();
     txn.set("own", "1").await.and(txn.commit().await).unwrap();
     client.set("early", "1").await.and(early.await).unwrap();
-    timeout(Duration::from_millis(100), &mut own).await.unwrap_err();
+    until(&|| served.metric("engine_mvcc_watches") == 1).await;
+    client.get("own").await.unwrap();
+    assert!(futures_util::FutureExt::now_or_never(&mut own).is_none());
     client.clear_range(KeyRange::ALL).await.and(own.await).unwrap();
     until(&|| served.metric("engine_mvcc_watches") == 0).await;
 }
@@ -191,10 +193,15 @@ async fn a_watch_waits_for_another_writer() {
 async fn a_transaction_lasts_for_its_age_unless_writers_need_the_memory() {
     let served = Served::new("memory:?mvcc_versions=20");
     let client = served.client().await;
+    let older = client.begin().await.unwrap();
+    older.read_timestamp().await.unwrap();
+    client.set("a", "").await.unwrap();
+    served.machine.clock().advance(Duration::from_secs(2));
     let txn = client.begin().await.unwrap();
     txn.read_timestamp().await.unwrap();
     served.machine.clock().advance(Duration::from_secs(5));
-    tokio::time::sleep(Duration::from_millis(150)).await;
+    // The end of the older one shows that the node has seen the time.
+    timeout(PATIENCE, async { while older.get("a").await.is_ok() {} }).await.unwrap();
     txn.get("a").await.unwrap();
     for key in 0..40 {
         client.set([key], "").await.unwrap();

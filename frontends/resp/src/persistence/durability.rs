@@ -185,13 +185,7 @@ mod tests {
 
     /// Waits for a thread of the server.
     fn wait_until(is_so: impl Fn() -> bool) {
-        for _ in 0..10_000_000 {
-            if is_so() {
-                return;
-            }
-            std::thread::yield_now();
-        }
-        panic!("it does not come to pass");
+        ferrokit_testing::until("the thread has done its work", is_so);
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl Honest {
         let clock = Env::system().clock;
         let start = clock.monotonic();
         let mut latencies = Latencies::default();
-        while clock.monotonic() - start < time {
+        while latencies.0.is_empty() || clock.monotonic() - start < time {
             self.ask(&mut latencies);
         }
         latencies.0.sort_unstable();

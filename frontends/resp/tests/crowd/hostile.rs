@@ -154,7 +154,10 @@ fn stand_back() {
 
 /// Runs `count` clients of a kind until the test is over.
 pub(crate) fn harass(kind: &Kind, count: usize, port: u16, is_over: &AtomicBool) {
-    stand_back();
+    // Only a soak has the machine to itself. Beside other programs, the thread would never run.
+    if ferrokit_testing::is_soak() {
+        stand_back();
+    }
     let body = (kind.body)();
     let mut foes: Vec<Foe> = (0..count).map(|_| Foe::default()).collect();
     let mut sent = 0_u64;

@@ -18,8 +18,8 @@ pub(crate) struct Device {
 
 impl Device {
     #[expect(clippy::disallowed_methods, reason = "a real device for a real process")]
-    pub(crate) fn mount() -> Self {
-        let name = format!("ferrokit-hardship-{}", std::process::id());
+    pub(crate) fn mount(number: u64) -> Self {
+        let name = format!("ferrokit-hardship-{}-{number}", std::process::id());
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&directory).unwrap();
         let mounted = Command::new("mount")

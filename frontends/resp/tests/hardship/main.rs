@@ -3,7 +3,7 @@
 //! it may be lost, nothing may be applied twice, and no refused write may take effect later.
 //!
 //! # Environment
-//! - `FERROKIT_HARDSHIP_SECONDS`: how long each engine is tried (2, or 8 if thorough).
+//! - `FERROKIT_HARDSHIP_SECONDS`: how long the engines are tried, side by side (2, or 8 if thorough).
 //! - `FERROKIT_HARDSHIP_ENGINES`: engine URLs between spaces, `{}` standing for a directory.
 //! - `FERROKIT_SEED`: repeats the choices of a run.
 //!
@@ -19,14 +19,13 @@ mod server;
 mod steady;
 mod wire;
 
-use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ferrokit_conformance::effort;
 use ferrokit_engine::{Env, block_on};
+use ferrokit_testing::{Deadline, effort, seed, variable};
 
 use crate::client::Client;
 use crate::device::Device;
@@ -34,8 +33,6 @@ use crate::server::ServerProcess;
 use crate::wire::{Connection, Reply};
 
 const CLIENTS: u64 = 3;
-/// How long a server may take to accept writes again once its device has room.
-const RECOVERY: Duration = Duration::from_secs(20);
 const HOUR_MS: i64 = 3_600_000;
 /// The default sizes, and sizes with which the data outgrow the memory.
 const ENGINES: &str = "hybridlog:{} \
@@ -127,19 +124,19 @@ fn serves_if_it_is_the_server() {
 
 #[test]
 fn acknowledged_writes_survive_kills_full_devices_and_clock_jumps() {
-    let variable = |name: &str| std::env::var(name).ok();
-    let secs = variable("FERROKIT_HARDSHIP_SECONDS").map_or(effort(2, 8), |it| it.parse().unwrap());
-    let seed = variable("FERROKIT_SEED")
-        .map_or_else(|| RandomState::new().hash_one(0), |it| it.parse().unwrap());
+    let duration =
+        Duration::from_secs(variable("FERROKIT_HARDSHIP_SECONDS").unwrap_or(effort(2, 8)));
     let engines = variable("FERROKIT_HARDSHIP_ENGINES").unwrap_or_else(|| ENGINES.to_owned());
-    for engine in engines.split_whitespace() {
-        println!("engine {engine}, FERROKIT_SEED={seed}");
-        endure(engine, Duration::from_secs(secs), seed);
-    }
+    std::thread::scope(|scope| {
+        for (engine, seed) in engines.split_whitespace().zip(seed()..) {
+            let thread = std::thread::Builder::new().name(engine.to_owned());
+            thread.spawn_scoped(scope, move || endure(engine, duration, seed)).unwrap();
+        }
+    });
 }
 
 fn endure(engine: &str, duration: Duration, seed: u64) {
-    let device = Device::mount();
+    let device = Device::mount(seed);
     let engine = engine.replace("{}", &device.data_directory());
     let world = World::new(device.directory().to_owned());
     let mut server = ServerProcess::start(&world, &engine);
@@ -161,7 +158,7 @@ fn endure(engine: &str, duration: Duration, seed: u64) {
         }
         drop(end);
         let written: u64 = clients.into_iter().map(|it| it.join().unwrap()).sum();
-        println!("{written} writes acknowledged; {counts:?}");
+        println!("{engine}: {written} writes acknowledged; {counts:?}");
         assert!(written > 0, "nothing was written");
     });
 }
@@ -237,17 +234,9 @@ fn disturb(
 
 /// The device has room: writes are accepted soon.
 fn expect_writes(world: &World) {
-    let until = world.env.clock.monotonic() + RECOVERY;
-    loop {
-        let reply =
-            world.connect().and_then(|mut connection| connection.ask(&["SET", "probe", "1"]));
-        if matches!(&reply, Ok(Reply::Text(text)) if text == "OK") {
-            return;
-        }
-        assert!(
-            world.env.clock.monotonic() < until,
-            "{RECOVERY:?} after the device got room a write is answered {reply:?}"
-        );
-        world.sleep_ms(100);
-    }
+    let probe =
+        || world.connect().and_then(|mut connection| connection.ask(&["SET", "probe", "1"]));
+    let is_accepted =
+        Deadline::start().wait(&mut || matches!(probe(), Ok(Reply::Text(text)) if text == "OK"));
+    assert!(is_accepted, "the device has room, but a write is answered {:?}", probe());
 }

@@ -2,10 +2,8 @@
 
 use std::io::{BufRead, BufReader, Error, ErrorKind, Read, Result, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
-/// A server that takes longer for a reply hangs.
-const PATIENCE: Duration = Duration::from_secs(30);
+use ferrokit_testing::PATIENCE;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reply {

@@ -7,7 +7,8 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
 use crate::support::{
-    ChildServer, Client, Directory, TestServer, Value, command, info_field, refusal, sleep, until,
+    ChildServer, Client, Directory, TestServer, Value, command, info_field, refusal, server_millis,
+    until,
 };
 
 const OK: &str = "+OK\r\n";
@@ -117,7 +118,8 @@ fn the_moment_before_a_flushall_is_restored_and_served() {
         fill(&mut client, 2);
         let before = digest(&mut client);
         // The listing takes a flush and the swap just before it for one command.
-        sleep(150);
+        let swapped_at = server_millis(&mut client);
+        until("the swap is past", || server_millis(&mut client) > swapped_at + 150);
         client.check("FLUSHALL", OK);
         client.check("SET after flush", OK);
         until_archived(&mut client);

@@ -2,16 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Client, TestServer, info_field, until};
-use ferrokit_engine::Env;
-
-/// How long something takes.
-fn time(act: impl FnOnce()) -> Duration {
-    let clock = Env::system().clock;
-    let start = clock.monotonic();
-    act();
-    clock.monotonic() - start
-}
+use crate::support::{Client, TestServer, elapsed, info_field, until};
 
 fn id_of(client: &mut Client) -> i64 {
     client.ask("CLIENT ID").integer()
@@ -25,20 +16,17 @@ fn blocked(client: &mut Client, count: u32) {
 fn wait_waits_for_replicas_until_its_time_is_over() {
     let server = TestServer::on("memory:");
     let mut client = server.client();
-    let took = time(|| {
+    let took = elapsed(|| {
         client.send(b"SET k v\r\nWAIT 1 300\r\nGET k\r\n");
         client.expect(b"+OK\r\n:0\r\n$1\r\nv\r\n");
     });
     assert!(took >= Duration::from_millis(300), "{took:?}");
-    let took = time(|| {
-        // No replica is asked for, or the command may not block.
-        client.check("WAIT 0 10000", ":0\r\n");
-        client.check("WAIT -1 10000", ":0\r\n");
-        client.check_in_multi("MULTI", "+OK\r\n");
-        client.check_in_multi("WAIT 1 10000", "+QUEUED\r\n");
-        client.check("EXEC", "*1\r\n:0\r\n");
-    });
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    // No replica is asked for, or the command may not block.
+    client.check("WAIT 0 0", ":0\r\n");
+    client.check("WAIT -1 0", ":0\r\n");
+    client.check_in_multi("MULTI", "+OK\r\n");
+    client.check_in_multi("WAIT 1 0", "+QUEUED\r\n");
+    client.check("EXEC", "*1\r\n:0\r\n");
     client.check("WAIT x 1", "-ERR value is not an integer or out of range\r\n");
     client.check("WAIT 1 x", "-ERR timeout is not an integer or out of range\r\n");
     client.check("WAIT 1 -1", "-ERR timeout is negative\r\n");
@@ -109,6 +97,6 @@ fn waitaof_waits_for_the_device_and_for_replicas_until_its_time_is_over() {
     let mut client = server.client();
     client.check("SET k v", "+OK\r\n");
     client.check("WAITAOF 1 0 0", "*2\r\n:1\r\n:0\r\n");
-    let took = time(|| client.check("WAITAOF 1 1 200", "*2\r\n:1\r\n:0\r\n"));
+    let took = elapsed(|| client.check("WAITAOF 1 1 200", "*2\r\n:1\r\n:0\r\n"));
     assert!(took >= Duration::from_millis(200), "{took:?}");
 }

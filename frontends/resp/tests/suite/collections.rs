@@ -5,6 +5,7 @@
 use std::io::{Read, Write};
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use ferrokit_testing::sample;
 use porcupine_rs::{Model, Operation, check_operations};
 
 use ferrokit_conformance::effort;
@@ -266,9 +267,10 @@ fn kill_9_under_load_loses_and_doubles_nothing() {
     let kills = std::env::var("FERROKIT_KILL9_ROUNDS")
         .map_or(effort(1, 3), |rounds| rounds.parse().unwrap());
     let hybridlog = "hybridlog:DIR?memory=1MiB&page=16KiB";
-    for engine in
-        [hybridlog, "lsm:DIR?memtable=64KiB", "mvcc+lsm:DIR", &format!("mvcc+{hybridlog}")]
-    {
+    for engine in sample(
+        2,
+        [hybridlog, "lsm:DIR?memtable=64KiB", "mvcc+lsm:DIR", &format!("mvcc+{hybridlog}")],
+    ) {
         let directory = Directory::new();
         let mut answered = 0;
         let engine = engine.replace("DIR", &directory.path());

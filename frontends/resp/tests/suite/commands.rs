@@ -1,10 +1,12 @@
 //! Every command, with the exact bytes of its reply, on every engine.
 
-use crate::support::{Client, TestServer, on_each_engine, request, sleep};
+use crate::support::{
+    Client, TestServer, on_each_engine, on_each_engine_with_stopped_clock, request,
+};
 
 /// Runs a script of requests and replies on one connection of a fresh server, engine by engine.
 fn script(steps: &[(&str, &str)]) {
-    on_each_engine(|server| {
+    on_each_engine_with_stopped_clock(|server| {
         let mut client = server.client();
         let engine = server.server.engine();
         let is_exact = engine.capabilities().exact_len || engine.as_ordered().is_some();
@@ -231,12 +233,13 @@ fn expiry() {
 
 #[test]
 fn a_key_is_gone_once_its_time_has_come() {
-    on_each_engine(|server| {
+    on_each_engine_with_stopped_clock(|server| {
         let mut client = server.client();
         client.check("SET k v PX 60", OK);
         client.check("SET stays v", OK);
-        assert!((1..=60).contains(&client.ask("PTTL k").integer()));
-        sleep(80);
+        server.clock.skip(59);
+        client.check("PTTL k", ":1\r\n");
+        server.clock.skip(1);
         client.check("MGET k stays", "*2\r\n$-1\r\n$1\r\nv\r\n");
         client.check("TTL k", ":-2\r\n");
         assert_eq!(client.scan(""), ["stays"]);

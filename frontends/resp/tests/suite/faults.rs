@@ -1,5 +1,7 @@
 //! The server on a simulated machine, with power failures and failing syncs.
 
+use std::time::Duration;
+
 use crate::support::{Client, Value, health, info_field, until};
 use ferrokit_server::{AppendFsync, Config, Server};
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
@@ -121,7 +123,12 @@ fn a_full_device_is_reported_until_there_is_space() {
     assert_eq!(info_field(&mut client, "aof_last_write_status"), "err");
     assert!(health(&server).starts_with("HTTP/1.1 503 "));
     // Without any write the server still probes for space, in vain.
-    crate::support::sleep(5000);
+    // It probes in the third round of its jobs, and each round shows the new uptime.
+    for _ in 0..4 {
+        let before = info_field(&mut client, "uptime_in_seconds");
+        machine.clock().advance(Duration::from_secs(1));
+        until("the next round begins", || info_field(&mut client, "uptime_in_seconds") != before);
+    }
     assert_eq!(info_field(&mut client, "aof_last_write_status"), "err");
     machine.set_capacity_bytes(1 << 30);
     until("there is space", || health(&server).starts_with("HTTP/1.1 200 "));

@@ -4,7 +4,7 @@
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use crate::support::{ChildServer, Client, TestServer, info_field, request, sleep, until};
+use crate::support::{ChildServer, Client, TestServer, info_field, request, until};
 use ferrokit_server::Limits;
 
 #[test]
@@ -54,8 +54,8 @@ fn an_announced_length_takes_no_memory_and_a_partial_request_blocks_no_client() 
     let after: u64 = info_field(&mut other, "used_memory_rss").parse().unwrap();
     assert!(after.saturating_sub(before) < 8 << 20, "200 clients hold {} bytes", after - before);
     let mut patient = server.client();
-    patient.send(b"*2\r\n$3\r\nGE");
-    sleep(300);
+    patient.send(b"PING\r\n*2\r\n$3\r\nGE");
+    patient.expect(b"+PONG\r\n");
     patient.send(b"T\r\n$1\r\nk\r\n");
     patient.expect(b"$1\r\nv\r\n");
     assert!(halves.iter_mut().all(|client| client.0.write_all(b"c").is_ok()));
@@ -110,17 +110,8 @@ fn replies_that_wait_cost_no_time() {
     let count = 300;
     client.send(&b"GET big\r\n".repeat(count));
     let mut other = server.client();
-    let mut cpu_secs = || -> f64 {
-        ["used_cpu_user", "used_cpu_sys"]
-            .map(|field| info_field(&mut other, field).parse::<f64>().unwrap())
-            .iter()
-            .sum()
-    };
-    sleep(500);
-    let before = cpu_secs();
-    sleep(1500);
-    let used = cpu_secs() - before;
-    assert!(used < 0.4, "{used} of 1.5 s");
+    until("all replies wait", || info_field(&mut other, "keyspace_hits") == count.to_string());
+    until("the server rests", || server.is_asleep());
     let reply = format!("$100000\r\n{value}\r\n");
     (0..count).for_each(|_| client.expect(reply.as_bytes()));
 }
@@ -246,10 +237,7 @@ fn a_thousand_idle_connections_cost_little() {
 /// Random bytes cause no panic and no hang, and the server still answers.
 #[test]
 fn random_bytes_do_no_harm() {
-    let env = ferrokit_engine::Env::system();
-    let seed = env.random.next_u64();
-    println!("seed {seed}");
-    let mut state = seed;
+    let mut state = ferrokit_testing::seed();
     let mut next = move || {
         state =
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

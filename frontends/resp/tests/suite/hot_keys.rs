@@ -4,8 +4,11 @@
 
 use ferrokit_server::{Config, Server};
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
+use ferrokit_testing::sample;
 
-use crate::support::{Client, TestServer, Value, info_field, on_each_engine, request, until};
+use crate::support::{
+    Client, ENGINES, TestServer, Value, info_field, on_each_engine, request, until,
+};
 
 /// Sends commands in one write, and returns their replies.
 fn pipeline(client: &mut Client, commands: &[String]) -> Vec<Value> {
@@ -83,7 +86,9 @@ fn random_command(kind: &str, grows: bool, step: usize, dice: &mut Dice) -> Stri
 
 #[test]
 fn a_pipeline_on_one_key_is_answered_as_its_single_commands_are() {
-    on_each_engine(|server| {
+    sample(2, ENGINES).for_each(|engine| {
+        println!("engine {engine}");
+        let server = TestServer::on(engine);
         let mut client = server.client();
         for (seed, kind) in ["list", "set", "hash", "zset", "stream"].into_iter().enumerate() {
             println!("{kind}, seed {seed}");

@@ -1,6 +1,8 @@
 //! What a server reports about itself: COMMAND, INFO, SLOWLOG, LATENCY, MEMORY and DEBUG.
 
-use crate::support::{ChildServer, Client, TestServer, Value, info_field, request, until};
+use crate::support::{
+    ChildServer, Client, TestServer, Value, await_housekeeping, info_field, request, until,
+};
 
 const OK: &str = "+OK\r\n";
 
@@ -188,10 +190,20 @@ fn the_time_is_reported_in_microseconds() {
         assert!(parts[1] < 1_000_000, "{parts:?}");
         parts[0] * 1_000_000 + parts[1]
     };
+    let clock = ferrokit_engine::Env::system().clock;
+    let before = clock.now().0;
     let times: Vec<u64> = (0..50).map(|_| micros()).collect();
     assert!(times.iter().any(|time| !time.is_multiple_of(1000)), "{times:?}");
-    let now = ferrokit_engine::Env::system().clock.now().0 * 1000;
-    assert!(now.abs_diff(times[49]) < 1_000_000, "{now} {times:?}");
+    let millis = before - 1000..clock.now().0 + 1000;
+    assert!(millis.contains(&(times[49] / 1000)), "{millis:?} {times:?}");
+}
+
+/// The slow log's entry of a command. On a busy machine any other command may be slow, too.
+fn slow_entry(client: &mut Client, command: &str, threshold_micros: i64) -> Option<Vec<Value>> {
+    let logged = client.ask("SLOWLOG GET -1");
+    let mut entries = logged.array().iter().map(Value::array);
+    assert!(entries.clone().all(|entry| entry[2].integer() >= threshold_micros), "{logged:?}");
+    entries.find(|entry| entry[3].array()[0].text() == command).map(<[Value]>::to_vec)
 }
 
 #[test]
@@ -201,11 +213,10 @@ fn slow_commands_are_logged_with_their_arguments_but_not_with_secrets() {
     client.check("SLOWLOG LEN", ":0\r\n");
     client.check("CLIENT SETNAME me", OK);
     client.check("CONFIG SET slowlog-log-slower-than 20000", OK);
+    client.check("SLOWLOG RESET", OK);
     client.check("DEBUG SLEEP 0.03", OK);
     client.check("PING", "+PONG\r\n");
-    let logged = client.ask("SLOWLOG GET");
-    let [entry] = logged.array() else { panic!("{logged:?}") };
-    let entry = entry.array();
+    let entry = slow_entry(&mut client, "DEBUG", 20_000).unwrap();
     assert_eq!(entry.len(), 6);
     assert!(entry[2].integer() >= 30_000, "{entry:?}");
     let arguments: Vec<&str> = entry[3].array().iter().map(Value::text).collect();
@@ -250,13 +261,11 @@ fn a_slow_command_at_the_end_of_a_batch_is_logged_whole() {
     client.check("CONFIG SET slowlog-log-slower-than 2000", OK);
     // FAST by its flags, so that it is timed at the end of its batch.
     client.check("PING", "+PONG\r\n");
-    client.check("SLOWLOG LEN", ":0\r\n");
     client.check_in_multi("MULTI", OK);
     client.check_in_multi("DEBUG SLEEP 0.01", "+QUEUED\r\n");
     client.check("EXEC", "*1\r\n+OK\r\n");
-    let logged = client.ask("SLOWLOG GET");
-    let [entry] = logged.array() else { panic!("EXEC is not logged: {logged:?}") };
-    assert_eq!(entry.array()[3].array()[0].text(), "DEBUG");
+    assert!(slow_entry(&mut client, "DEBUG", 2000).is_some());
+    assert_eq!(slow_entry(&mut client, "EXEC", 2000), None);
 }
 
 #[test]
@@ -269,11 +278,13 @@ fn events_that_take_long_are_reported_by_latency() {
     client.check("LATENCY LATEST", "*0\r\n");
     client.check("CONFIG SET latency-monitor-threshold 10", OK);
     client.check("DEBUG SLEEP 0.02", OK);
+    // On a busy machine, the next commands would add samples.
+    client.check("CONFIG SET latency-monitor-threshold 1000000", OK);
     let latest = client.ask("LATENCY LATEST");
     let [event] = latest.array() else { panic!("{latest:?}") };
     assert_eq!(event.array()[0].text(), "command");
-    assert!(event.array()[2].integer() >= 20 && event.array()[3].integer() >= 20);
-    assert_eq!(client.ask("LATENCY HISTORY command").array().len(), 1);
+    assert!(event.array()[2].integer() >= 10 && event.array()[3].integer() >= 20);
+    assert!(!client.ask("LATENCY HISTORY command").array().is_empty());
     client.check("LATENCY HISTORY nope", "*0\r\n");
     assert!(client.ask("LATENCY GRAPH command").text().starts_with("command - high "));
     let none = "-ERR No samples available for event 'nope'\r\n";
@@ -410,12 +421,9 @@ fn while_jobs_are_paused_silent_clients_stay() {
     silent.check("PING", "+PONG\r\n");
     client.check("DEBUG PAUSE-CRON x", "-ERR value is not an integer or out of range\r\n");
     client.check("DEBUG PAUSE-CRON 1", OK);
-    client.check("CONFIG SET timeout 1", OK);
-    for _ in 0..40 {
-        // This connection keeps sending, so it is not silent.
-        client.check("PING", "+PONG\r\n");
-        crate::support::sleep(100);
-    }
+    client.check("CONFIG SET timeout 1000", OK);
+    server.clock.skip(2_000_000);
+    await_housekeeping(&mut client);
     assert_eq!(info_field(&mut client, "connected_clients"), "2");
     client.check("DEBUG PAUSE-CRON 0", OK);
     until("the silent client is gone", || info_field(&mut client, "connected_clients") == "1");

@@ -2,7 +2,9 @@
 
 use std::io::Write;
 
-use crate::support::{ChildServer, Directory, TestServer, Value, refusal, request, until};
+use crate::support::{
+    ChildServer, Directory, TestServer, Value, await_housekeeping, refusal, request, until,
+};
 use ferrokit_engine::KvEngineExt;
 
 #[test]
@@ -161,7 +163,7 @@ fn every_second_means_a_sync_every_second() {
     };
     until("the log rests", || {
         let before = syncs(&mut client);
-        crate::support::sleep(1200);
+        await_housekeeping(&mut client);
         before == syncs(&mut client)
     });
     let before = syncs(&mut client);
@@ -170,7 +172,7 @@ fn every_second_means_a_sync_every_second() {
     client.check("CONFIG SET appendfsync no", "+OK\r\n");
     let before = syncs(&mut client);
     client.check("SET k w", "+OK\r\n");
-    crate::support::sleep(2500);
+    await_housekeeping(&mut client);
     assert_eq!(syncs(&mut client), before);
     client.check("CONFIG SET appendfsync always", "+OK\r\n");
     client.check("SET k x", "+OK\r\n");

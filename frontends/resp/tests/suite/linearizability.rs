@@ -6,9 +6,9 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 
 use crate::support::{Client, ENGINES, TestServer, Value};
+use ferrokit_testing::{PATIENCE, effort};
 use porcupine_rs::{CheckResult, Model, Operation, check_operations_timeout};
 
 const KEYS: usize = 3;
@@ -16,8 +16,6 @@ const CLIENTS: usize = 6;
 /// Commands of one client in a history. Short histories are searched fast, and many of them find
 /// more.
 const COMMANDS: usize = 12;
-const HISTORIES: usize = 40;
-const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 type State = [Option<i64>; KEYS];
 
@@ -237,7 +235,7 @@ fn is_linearizable(port: u16, seed: u64, mset_nx: MSetNx) -> bool {
         }
     });
     let history = history.into_inner().unwrap();
-    match check_operations_timeout(&history, TIME_LIMIT) {
+    match check_operations_timeout(&history, PATIENCE) {
         CheckResult::Ok => true,
         CheckResult::Illegal => false,
         CheckResult::Unknown => panic!("seed {seed}: the checker ran out of time"),
@@ -248,7 +246,7 @@ fn is_linearizable(port: u16, seed: u64, mset_nx: MSetNx) -> bool {
 fn commands_of_several_keys_are_linearizable() {
     for engine in ENGINES {
         let server = TestServer::on(engine);
-        for seed in 0..HISTORIES as u64 {
+        for seed in 0..effort(5, 40) {
             let is_right = is_linearizable(server.server.port(), seed, MSetNx::ByTheServer);
             assert!(is_right, "{engine}, seed {seed}: no order explains the answers");
         }

@@ -1,6 +1,6 @@
 //! What came after Redis 7.2: the expiry of fields, conditional writes, and further options.
 
-use crate::support::{Client, TestServer, Value, until};
+use crate::support::{Client, TestClock, TestServer, Value, until};
 
 const LATER: &str = "7000000000000";
 
@@ -24,13 +24,13 @@ fn run(client: &mut Client, lines: &str) {
 }
 
 fn with_debug(engine: &str) -> TestServer {
-    TestServer::with(engine, |config| {
+    TestServer::with_clock(engine, TestClock::stopped(), |config| {
         config.set("enable-debug-command", "yes").expect("it is known");
     })
 }
 
 fn in_memory(lines: &str) {
-    run(&mut TestServer::on("memory:").client(), lines);
+    run(&mut TestServer::with_clock("memory:", TestClock::stopped(), |_| {}).client(), lines);
 }
 
 #[test]
@@ -79,7 +79,8 @@ fn an_expired_field_is_hidden_at_once_and_its_removal_is_announced() {
              RPUSH names h -> 1
              HSETEX h PX 200 FIELDS 1 f 1 -> 1",
         );
-        until("the field has expired", || client.ask("HLEN h").integer() == 0);
+        server.clock.skip(200);
+        run(&mut client, "HLEN h -> 0");
         run(
             &mut client,
             "SORT names BY NOSORT GET *->f -> [null]

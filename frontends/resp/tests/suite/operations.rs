@@ -9,6 +9,7 @@ use crate::support::{
     ChildServer, Client, Directory, TestServer, Value, command, refusal, refusal_of, until,
 };
 use ferrokit_engine::Env;
+use ferrokit_testing::PATIENCE;
 
 const OK: &str = "+OK\r\n";
 
@@ -16,7 +17,7 @@ const OK: &str = "+OK\r\n";
 #[expect(clippy::unwrap_used, reason = "a helper of tests")]
 fn http(address: std::net::SocketAddr, request: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream
         .write_all(format!("{request}\r\nHost: x\r\nConnection: close\r\n\r\n").as_bytes())
         .unwrap();
@@ -79,7 +80,7 @@ fn requests_that_do_not_end_keep_no_scraper_out() {
     let address = server.server.metrics_address().unwrap();
     let half = || {
         let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(15))).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.write_all(b"GET /health HTTP/1.1\r\nHost:").unwrap();
         stream
     };
@@ -94,13 +95,16 @@ fn requests_that_do_not_end_keep_no_scraper_out() {
     assert!(ended(&mut last), "half a request may last");
     assert!(clock.monotonic() - begun >= Duration::from_secs(1), "it had no time");
 
-    let mut all: Vec<_> = (0..33).map(|_| half()).collect();
-    assert_eq!(http(address, "GET /health HTTP/1.1").1, "ok\n");
-    let mut last = all.pop().unwrap();
-    assert!(ended(&mut all[0]), "the oldest one keeps its place");
-    // It was not ended by its own timeout, since the last scraper's comes hardly later.
-    last.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
-    assert!(!ended(&mut last), "the youngest one lost its place");
+    let has_ended = |stream: &mut TcpStream| {
+        stream.set_nonblocking(true).unwrap();
+        ended(stream)
+    };
+    // On a busy machine, a try may last until all its connections have timed out.
+    until("the oldest one gives its place up, and the youngest keeps it", || {
+        let mut all: Vec<_> = (0..33).map(|_| half()).collect();
+        assert_eq!(http(address, "GET /health HTTP/1.1").1, "ok\n");
+        has_ended(&mut all[0]) && !has_ended(&mut all[32])
+    });
 }
 
 #[test]
@@ -122,7 +126,7 @@ fn systemd_is_notified_and_the_pid_file_is_written() {
     let path = format!("{}/notify", directory.path());
     let number = format!("{}/pid", directory.path());
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let told = || {
         let mut buffer = [0; 256];
         let len = socket.recv(&mut buffer).unwrap();

@@ -2,6 +2,8 @@
 
 use std::io::{Read, Write};
 
+use ferrokit_testing::{effort, sample};
+
 use crate::support::{TestServer, on_each_engine, request};
 
 #[test]
@@ -86,7 +88,7 @@ fn values_of_many_megabytes_go_in_and_out() {
     on_each_engine(|server| {
         let limit = server.server.engine().capabilities().max_value_bytes;
         let mut client = server.client();
-        for len in [100_000, 3_000_000, 20_000_000] {
+        for len in sample(2, [100_000, 3_000_000, 20_000_000]) {
             let mut value = "abcdefghijklmnopqrstuvw".repeat(len / 23 + 1);
             value.truncate(len);
             client.send(&request(&["SET", "big", &value]));
@@ -122,7 +124,7 @@ fn a_long_pipeline_may_be_sent_before_its_replies_are_read() {
 fn a_counter_counts_every_increment_of_sixteen_connections() {
     on_each_engine(|server| {
         let connections = 16;
-        let rounds = 20;
+        let rounds = effort(5, 20);
         let batch = 25;
         std::thread::scope(|scope| {
             for _ in 0..connections {
@@ -152,7 +154,7 @@ fn no_reader_sees_half_an_mset() {
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
                 let mut client = server.client();
-                for number in 0..500 {
+                for number in 0..effort(150, 500) {
                     client.ask(&format!("MSET a {number} b {number}"));
                 }
             });

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{ChildServer, Client, TestServer, Value, info_field, request, sleep, until};
+use crate::support::{ChildServer, Client, TestServer, Value, info_field, request, until};
 
 /// An array of strings, or a push, as bytes.
 fn frame(kind: char, words: &[&str]) -> String {
@@ -249,7 +249,7 @@ fn a_subscriber_that_does_not_read_is_cut_off_and_others_go_on() {
     let mut normal = server.client();
     normal.check(&format!("SET big {message}"), "+OK\r\n");
     normal.send(&b"GET big\r\n".repeat(100));
-    sleep(100);
+    until("all replies wait", || info_field(&mut publisher, "keyspace_hits") == "100");
     (0..100).for_each(|_| normal.expect(format!("$100000\r\n{message}\r\n").as_bytes()));
 }
 
@@ -305,7 +305,7 @@ fn subscribers_may_leave_at_any_moment() {
 
 #[test]
 fn an_idle_subscriber_does_not_time_out_and_costs_little() {
-    let server = ChildServer::start(&["--engine", "memory:", "--timeout", "1"]);
+    let server = ChildServer::start(&["--engine", "memory:"]);
     let channels = ["a", "b", "c", "d", "e"];
     let publish = |channel| server.client().ask(&format!("PUBLISH {channel} m")).integer();
     let mut idle = Vec::new();
@@ -325,8 +325,12 @@ fn an_idle_subscriber_does_not_time_out_and_costs_little() {
     assert!(bytes_each[2] < 5 << 10, "{bytes_each:?} bytes each");
     // Others are disconnected when they are silent for too long.
     let mut plain = server.client();
-    sleep(3000);
+    let mut admin = server.client();
+    admin.ask("HELLO 3");
+    admin.ask("SUBSCRIBE exempt");
+    admin.check("CONFIG SET timeout 1", "+OK\r\n");
     plain.expect_end();
+    admin.check("CONFIG SET timeout 0", "+OK\r\n");
     assert_eq!(channels.map(publish), [100; 5]);
     for (channel, mut client) in idle {
         client.expect(frame('*', &["message", channel, "m"]).repeat(2).as_bytes());

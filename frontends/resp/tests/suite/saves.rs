@@ -1,6 +1,8 @@
 //! Checkpoints by SAVE, BGSAVE, save points, SHUTDOWN and signals.
 
-use crate::support::{ChildServer, Client, Directory, Value, info_field, until};
+use crate::support::{
+    ChildServer, Client, Directory, Value, await_housekeeping, info_field, server_millis, until,
+};
 
 const OK: &str = "+OK\r\n";
 
@@ -86,7 +88,7 @@ fn a_saved_server_can_be_opened_elsewhere() {
     saving.restored().client().check("GET k", "$2\r\nv1\r\n");
     // The next checkpoint replaces it.
     let before = client.ask("LASTSAVE").integer();
-    crate::support::sleep(1100);
+    until("the next second begins", || server_millis(&mut client) / 1000 > before);
     client.check("BGSAVE", "+Background saving started\r\n");
     until("it is saved", || idle(&mut client));
     assert!(client.ask("LASTSAVE").integer() > before);
@@ -153,7 +155,9 @@ fn a_save_point_triggers_a_save() {
     let mut client = saving.server.client();
     assert_eq!(client.ask("CONFIG GET save").array()[1].text(), "3600 1 1 2");
     client.check("SET a 1", OK);
-    crate::support::sleep(2500);
+    let saved_at = client.ask("LASTSAVE").integer();
+    until("the time of the point is over", || server_millis(&mut client) / 1000 > saved_at);
+    await_housekeeping(&mut client);
     assert!(!std::path::Path::new(&saving.checkpoint()).exists(), "one change is not two");
     client.check("SET b 1", OK);
     until("it is saved", || info_field(&mut client, "rdb_changes_since_last_save") == "0");

@@ -95,7 +95,7 @@ fn a_key_does_not_expire_between_two_commands() {
         // Only INFO shows the time that passes.
         let wait = "local at = redis.call('pexpiretime', 'counter') * 1000
             while at >= 0 + redis.call('info', 'server'):match('server_time_usec:(%d+)') do end";
-        client.check("SET counter 1 PX 300", OK);
+        client.check("SET counter 1 PX 60", OK);
         let script = format!(
             "if not redis.call('get', 'counter') then return 2 end {wait} return redis.call('incr', 'counter')"
         );

@@ -1,8 +1,11 @@
 //! Search indexes in the server. `ferrokit-search` tests what queries find, and
 //! `scripts/redis-module-clients` the usual replies.
 
+use ferrokit_testing::effort;
+
 use crate::support::{
-    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, request, until,
+    ChildServer, Client, Directory, TestServer, Value, await_housekeeping, info_field,
+    on_each_engine, request, until,
 };
 
 const OK: &str = "+OK\r\n";
@@ -274,7 +277,7 @@ fn a_search_sees_all_of_an_mset_or_del_or_nothing() {
     let mut searcher = server.client();
     std::thread::scope(|scope| {
         let writing = scope.spawn(|| {
-            for removal in removals.iter().cycle().take(600) {
+            for removal in removals.iter().cycle().take(effort(120, 600)) {
                 writer.send(&request(&["EVAL", restore, "0"]));
                 assert_eq!(writer.read_value(), Value::Null);
                 writer.ask(removal);
@@ -368,13 +371,18 @@ fn a_temporary_index_tells_its_time_to_live() {
 fn writes_keep_a_temporary_index_alive() {
     let server = TestServer::on("memory:");
     let mut client = server.client();
-    client.check("FT.CREATE index PREFIX 1 item: TEMPORARY 2 SCHEMA color TAG", OK);
+    client.check("FT.CREATE index PREFIX 1 item: TEMPORARY 1000 SCHEMA color TAG", OK);
     client.check("HSET item:first color red", ":1\r\n");
-    client.check("SET clock 1 PX 4000", OK);
-    until("the index has been written to for twice its time", || {
+    // The job of the index notices a write, or its absence, within a second.
+    for _ in 0..2 {
+        await_housekeeping(&mut client);
+        server.clock.skip(600_000);
         client.ask("HINCRBY item:busy color 1");
-        client.ask("EXISTS clock") == Value::Integer(0)
-    });
+    }
+    await_housekeeping(&mut client);
     client.check("EXISTS item:first", ":1\r\n");
-    until("the idle index has gone", || client.ask("DBSIZE") == Value::Integer(0));
+    until("the idle index has gone", || {
+        server.clock.skip(600_000);
+        client.ask("DBSIZE") == Value::Integer(0)
+    });
 }

@@ -2,11 +2,11 @@
 //! replies, on every engine. The replies are those of redis-server 7.0.15, unless a comment says
 //! otherwise. The text of OBJECT HELP is the server's own.
 
-use crate::support::{Client, on_each_engine, request};
+use crate::support::{Client, on_each_engine, on_each_engine_with_stopped_clock, request};
 
 /// Runs a script of requests and replies on one connection of a fresh server, engine by engine.
 fn script(steps: &[(&str, &str)]) {
-    on_each_engine(|server| {
+    on_each_engine_with_stopped_clock(|server| {
         let mut client = server.client();
         steps.iter().for_each(|(words, reply)| client.check(words, reply));
     });
@@ -333,7 +333,7 @@ fn restore(client: &mut Client, millis: &str, payload: &[u8], options: &[&str], 
 
 #[test]
 fn a_payload_is_restored_with_its_time_to_live() {
-    on_each_engine(|server| {
+    on_each_engine_with_stopped_clock(|server| {
         let mut client = server.client();
         client.check("SET k abc", "+OK\r\n");
         client.send(&request(&["DUMP", "k"]));

@@ -129,9 +129,10 @@ fn the_index_follows_copy_rename_restore_expiry_and_flushes() {
     }
     client.check("MOVE renamed 1", ":1\r\n");
     // An addition keeps the expiry.
-    client.check("PEXPIRE restored 300", ":1\r\n");
+    client.check("PEXPIRE restored 1000000", ":1\r\n");
     client.check("TS.ADD restored 9001 1", ":9001\r\n");
-    until("it has expired", || client.ask("EXISTS restored").integer() == 0);
+    server.clock.skip(1_000_000);
+    client.check("EXISTS restored", ":0\r\n");
     check_filled(client);
     until("the job has dropped it", || {
         client.ask("TS.QUERYINDEX unit=watt");
@@ -267,7 +268,7 @@ fn series_and_rules_reach_a_replica_a_checkpoint_and_a_restart() {
     client.check("TS.ADD raw 2501 1", ":2501\r\n");
     client.check("TS.ADD raw 3000 1", ":3000\r\n");
     client.check("TS.ALTER counts LABELS unit samples", OK);
-    client.check("WAIT 1 20000", ":1\r\n");
+    client.check("WAIT 1 0", ":1\r\n");
     check(reader, "TS.MGET FILTER unit=samples", "[[counts [] [2000 502]]]");
     refused(reader, "TS.ADD raw 3001 1", "READONLY");
 

@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{Client, TestServer, Value, info_field, request, until};
+use ferrokit_testing::effort;
+
+use crate::support::{Client, TestClock, TestServer, Value, info_field, request, until};
 
 fn invalidation(keys: &[&str]) -> String {
     let keys: String = keys.iter().map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
@@ -44,7 +46,7 @@ fn a_key_written_then_read_in_a_transaction_is_invalidated_by_the_next_change_on
 
 #[test]
 fn a_read_of_an_expired_key_publishes_its_expiry() {
-    let server = TestServer::with("memory:", |config| {
+    let server = TestServer::with_clock("memory:", TestClock::stopped(), |config| {
         config.set("enable-debug-command", "yes").expect("a value of the parameter");
     });
     let mut one = in_resp3(&server);
@@ -54,7 +56,7 @@ fn a_read_of_an_expired_key_publishes_its_expiry() {
     for (reader, request) in [("itself", "MGET x k"), ("another", "GET k"), ("another", "TTL k")] {
         one.check("SET k v PX 100", "+OK\r\n");
         one.check("GET k", "$1\r\nv\r\n");
-        crate::support::sleep(400);
+        server.clock.skip(100);
         if reader == "itself" {
             one.send(format!("{request}\r\n").as_bytes());
             one.expect(b"*2\r\n_\r\n_\r\n");
@@ -303,7 +305,7 @@ fn a_cache_that_applies_invalidations_never_stays_stale() {
             let over = &over;
             scope.spawn(move || {
                 let mut client = server.client();
-                for round in 0..3000 {
+                for round in 0..effort(600, 3000) {
                     let key = (round * 7 + writer) % KEYS;
                     client.ask(&format!("SET key{key} {writer}-{round}"));
                 }

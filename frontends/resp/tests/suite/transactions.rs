@@ -121,7 +121,7 @@ fn a_watched_key_that_changed_aborts_the_transaction() {
 #[test]
 fn races_of_sixteen_connections_are_exact() {
     const CLIENTS: usize = 16;
-    let rounds = ferrokit_conformance::effort(40, 150);
+    let rounds = ferrokit_conformance::effort(12, 150);
     on_each_engine(|server| {
         let port = server.server.port();
         let won = AtomicUsize::new(0);

@@ -12,7 +12,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::support::{Client, Directory, TestServer, Value, refusal, request, sleep};
+use crate::support::{Client, Directory, TestServer, Value, info_field, refusal, request, until};
 
 /// Each has a key and its self-signed certificate for `node.test`.
 const OWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/tests/fixtures/self-signed.pem");
@@ -89,7 +89,7 @@ fn long_values_pipelines_and_messages_pass_a_slow_reader() {
     assert_eq!(exchange(&mut client, &request(&["SET", "k", &value]), 5).unwrap(), "+OK\r\n");
     client.write_all(&b"GET k\r\nPING\r\n".repeat(4)).unwrap();
     // The server meets a full socket meanwhile.
-    sleep(200);
+    until("all replies wait", || info_field(&mut admin, "keyspace_hits") == "4");
     let replies = format!("${}\r\n{value}\r\n+PONG\r\n", value.len()).repeat(4);
     assert!(exchange(&mut client, b"", replies.len()).unwrap() == replies);
     exchange(&mut client, b"SUBSCRIBE c\r\n", 30).unwrap();

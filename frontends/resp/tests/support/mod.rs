@@ -3,19 +3,23 @@
 #![allow(dead_code, reason = "each test file uses its part")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod clock;
+
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use ferrokit_engine::{Env, block_on};
 use ferrokit_server::{Config, Limits, Server};
 use ferrokit_storage::{Host, IoBackend};
+pub(crate) use ferrokit_testing::until;
+use ferrokit_testing::{Deadline, PATIENCE};
 
-/// The longest time that a test waits for a reply.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) use self::clock::TestClock;
 
 /// A directory that is removed at the end.
 pub(crate) struct Directory(PathBuf);
@@ -42,6 +46,7 @@ impl Drop for Directory {
 /// A server in this process.
 pub(crate) struct TestServer {
     pub(crate) server: Server,
+    pub(crate) clock: Arc<TestClock>,
     _directory: Directory,
 }
 
@@ -61,6 +66,14 @@ impl TestServer {
     }
 
     pub(crate) fn with(engine: &str, change: impl FnOnce(&mut Config)) -> Self {
+        Self::with_clock(engine, TestClock::running(), change)
+    }
+
+    pub(crate) fn with_clock(
+        engine: &str,
+        clock: TestClock,
+        change: impl FnOnce(&mut Config),
+    ) -> Self {
         let directory = Directory::new();
         let mut config = Config::default();
         let engine = engine.replace("{}", &directory.path());
@@ -68,9 +81,11 @@ impl TestServer {
             config.set(name, value).unwrap();
         }
         change(&mut config);
-        let host = Host::system(IoBackend::Auto).unwrap();
+        let clock = Arc::new(clock);
+        let mut host = Host::system(IoBackend::Auto).unwrap();
+        host.env.clock = clock.clone();
         let server = Server::start(&host, &config).unwrap();
-        Self { server, _directory: directory }
+        Self { server, clock, _directory: directory }
     }
 
     pub(crate) fn memory_with(limits: Limits) -> Self {
@@ -90,6 +105,15 @@ pub(crate) fn on_each_engine(test: impl Fn(&TestServer)) {
     }
 }
 
+/// The same, with a [stopped](TestClock::stopped) clock.
+pub(crate) fn on_each_engine_with_stopped_clock(test: impl Fn(&TestServer)) {
+    for engine in ENGINES {
+        println!("engine {engine}");
+        test(&TestServer::with_clock(engine, TestClock::stopped(), |_| {}));
+    }
+}
+
+/// For the length of a fault and the rate of a load. To wait for something, use [`until`].
 pub(crate) fn sleep(millis: u64) {
     block_on(Env::system().timer.sleep(Duration::from_millis(millis)));
 }
@@ -103,15 +127,27 @@ pub(crate) fn health(server: &Server) -> String {
     reply
 }
 
-/// Waits until `is_so`.
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    for _ in 0..400 {
-        if is_so() {
-            return;
-        }
-        sleep(50);
+/// Waits until the jobs that run once a second have begun and ended a round. A test can then assert
+/// that they have not done something.
+pub(crate) fn await_housekeeping(client: &mut Client) {
+    // Each round begins by updating the uptime.
+    for _ in 0..2 {
+        let before = info_field(client, "uptime_in_seconds");
+        until("the next round begins", || info_field(client, "uptime_in_seconds") != before);
     }
-    panic!("in vain: {what}");
+}
+
+/// The server's wall clock, in milliseconds.
+pub(crate) fn server_millis(client: &mut Client) -> i64 {
+    info_field(client, "server_time_usec").parse::<i64>().unwrap() / 1000
+}
+
+/// How long `work` takes. A busy machine makes it longer, so tests assert only lower bounds.
+pub(crate) fn elapsed(work: impl FnOnce()) -> Duration {
+    let clock = Env::system().clock;
+    let start = clock.monotonic();
+    work();
+    clock.monotonic() - start
 }
 
 /// A connection of raw bytes.
@@ -212,10 +248,18 @@ impl Client {
 
     fn read_line(&mut self) -> String {
         let mut line = Vec::new();
-        let mut byte = [0];
+        let mut ahead = [0; 128];
         while !line.ends_with(b"\r\n") {
-            self.0.read_exact(&mut byte).unwrap();
-            line.push(byte[0]);
+            // Tests also read the socket themselves, so no byte beyond the line may be taken.
+            let arrived = match self.0.peek(&mut ahead) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                arrived => arrived.unwrap(),
+            };
+            assert!(arrived > 0, "the connection has ended");
+            let end = ahead[..arrived].iter().position(|byte| *byte == b'\n');
+            let taken = &mut ahead[..end.map_or(arrived, |end| end + 1)];
+            self.0.read_exact(taken).unwrap();
+            line.extend_from_slice(taken);
         }
         String::from_utf8(line[..line.len() - 2].to_vec()).unwrap()
     }
@@ -349,6 +393,13 @@ impl ChildServer {
         Client::connect(self.port)
     }
 
+    /// Whether no thread runs or waits for a core.
+    pub(crate) fn is_asleep(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).unwrap();
+        let paths = threads.flatten().map(|thread| thread.path().join("status"));
+        paths.flat_map(std::fs::read_to_string).all(|status| !status.contains("R (running)"))
+    }
+
     /// As `kill -9`.
     pub(crate) fn kill(mut self) {
         self.child.kill().unwrap();
@@ -378,12 +429,7 @@ pub(crate) fn refusal(options: &[&str]) -> String {
 /// The same, of a command.
 pub(crate) fn refusal_of(mut command: Command) -> String {
     let mut child = command.spawn().unwrap();
-    for _ in 0..400 {
-        if child.try_wait().unwrap().is_some() {
-            break;
-        }
-        sleep(50);
-    }
+    Deadline::start().wait(&mut || child.try_wait().unwrap().is_some());
     // A server that starts after all would run forever.
     let _ = child.kill();
     let output = child.wait_with_output().unwrap();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ferrokit_fulltext::{
     Hit, Index, Language, Merged, Options, Query, Result, Schema, Scorer, Snapshot, StopWords, Task,
 };
+use ferrokit_testing::{effort, variable};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -19,7 +20,7 @@ const IDS: u32 = 250;
 
 #[test]
 fn every_search_equals_brute_force() {
-    let seeds = std::env::var("FERROKIT_FULLTEXT_SEEDS").map_or(2, |text| text.parse().unwrap());
+    let seeds = variable("FERROKIT_FULLTEXT_SEEDS").unwrap_or(effort(1, 2));
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut run = Run::new(seed);

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use ferrokit_engine::{KeyspaceId, block_on};
 use ferrokit_storage::sim::SimMachine;
+use ferrokit_testing::effort;
 
 use super::Collection;
 use super::deque::{Deque, End};
@@ -30,6 +31,7 @@ fn run<M: Default>(levels_min: u32, step: impl AsyncFn(&mut Collection<'_>, &mut
     for (seed, lengths) in [[0, 1, 3, 5], [5, 30, 100, 300], [3, 200, 700, 3000], [0, 9, 40, 9000]]
         .into_iter()
         .enumerate()
+        .step_by(effort(2, 1))
     {
         println!("seed {seed}");
         let host = SimMachine::new(seed as u64).host();

@@ -252,6 +252,7 @@ mod tests {
         let locks = &Stripes::new();
         let users: &Vec<AtomicI64> = &keys.iter().map(|_| AtomicI64::new(0)).collect();
         let claims = &AtomicUsize::new(0);
+        let steps = ferrokit_testing::effort(2000, 20_000);
         let write = async |random: u64| {
             let index = random as usize % keys.len();
             let key = &keys[index];
@@ -290,7 +291,7 @@ mod tests {
             for seed in 1..=4_u64 {
                 scope.spawn(move || {
                     let mut random = seed;
-                    for _ in 0..20_000 {
+                    for _ in 0..steps {
                         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(seed);
                         let chance = random >> 32;
                         if chance & 0x3000 == 0 {
@@ -308,7 +309,7 @@ mod tests {
                 });
             }
         });
-        assert!(claims.load(Ordering::Relaxed) >= 15_000);
+        assert!(claims.load(Ordering::Relaxed) >= steps * 3 / 4);
         assert!(users.iter().all(|users| users.load(Ordering::SeqCst) == 0));
         // No lock may be left.
         for key in keys {

@@ -32,7 +32,7 @@ mod schedule;
 mod store;
 mod world;
 
-use ferrokit_engine::Env;
+use ferrokit_testing::{effort, sample, seed, variable};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
@@ -45,10 +45,6 @@ const TRIES_MAX: u64 = 30;
 const TWO_SERVERS: &str = "has two servers";
 const LOSS: &str = "is lost";
 
-fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 fn first_seed() -> u64 {
     if let Some(level) = variable::<LevelFilter>("FERROKIT_LOG") {
         let targets = Targets::new()
@@ -59,14 +55,12 @@ fn first_seed() -> u64 {
             .with(targets)
             .try_init();
     }
-    let seed = variable("FERROKIT_SEED").unwrap_or_else(|| Env::system().random.next_u64() >> 32);
-    println!("FERROKIT_SEED={seed}");
-    seed
+    seed()
 }
 
 #[test]
 fn random_schedules_keep_one_owner_and_all_awaited_writes() {
-    let usual = if std::env::var_os("FERROKIT_THOROUGH").is_some() { 8 } else { 1 };
+    let usual = effort(1, 8);
     let schedules = variable("FERROKIT_SCHEDULES").unwrap_or(usual);
     let first = first_seed();
     for seed in first..first + schedules {
@@ -77,6 +71,7 @@ fn random_schedules_keep_one_owner_and_all_awaited_writes() {
 
 /// The menu has the strikes that bring the fault out, so that few schedules are needed.
 fn find(fault: Fault, menu: &Menu, symptoms: &[&str]) {
+    println!("{fault:?} is planted");
     PLANTED.set(Some(fault));
     let first = first_seed();
     let has_symptom = |why: &String| symptoms.iter().any(|symptom| why.contains(symptom));
@@ -87,91 +82,42 @@ fn find(fault: Fault, menu: &Menu, symptoms: &[&str]) {
 }
 
 #[test]
-fn a_promotion_within_the_lease_is_found() {
-    let menu = Menu { layouts: &[(4, 1)], timeout_secs: &[3], strikes: &[Strike::IsolatePrimary] };
-    find(Fault::PromotionWithinLease, &menu, &[TWO_SERVERS]);
+fn faults_in_leases_and_moves_are_found() {
+    let menu = |layouts, timeout_secs, strikes| Menu { layouts, timeout_secs, strikes };
+    let failovers = || menu(&[(4, 1)], EVERYTHING.timeout_secs, &[Strike::Failover]);
+    let faults = [
+        (
+            Fault::PromotionWithinLease,
+            menu(&[(4, 1)], &[3], &[Strike::IsolatePrimary]),
+            &[TWO_SERVERS][..],
+        ),
+        (Fault::NoInheritedLeases, menu(&[(5, 1)], &[5], &[Strike::IsolateLeader]), &[TWO_SERVERS]),
+        (Fault::WaitWithoutCandidates, menu(&[(6, 2)], &[2], &[Strike::LeaveLaggard]), &[LOSS]),
+        (Fault::SwitchWithoutHold, failovers(), &[TWO_SERVERS, LOSS]),
+        (Fault::SwitchWithoutDrain, failovers(), &[TWO_SERVERS, LOSS]),
+    ];
+    for (fault, menu, symptoms) in sample(1, faults) {
+        find(fault, &menu, symptoms);
+    }
 }
 
 #[test]
-fn a_leader_that_ignores_inherited_leases_is_found() {
-    let menu = Menu { layouts: &[(5, 1)], timeout_secs: &[5], strikes: &[Strike::IsolateLeader] };
-    find(Fault::NoInheritedLeases, &menu, &[TWO_SERVERS]);
-}
-
-#[test]
-fn a_wait_that_passes_a_candidate_over_is_found() {
-    let menu = Menu { layouts: &[(6, 2)], timeout_secs: &[2], strikes: &[Strike::LeaveLaggard] };
-    find(Fault::WaitWithoutCandidates, &menu, &[LOSS]);
-}
-
-#[test]
-fn a_switch_of_slots_that_are_not_held_is_found() {
-    let menu = Menu { layouts: &[(4, 1)], strikes: &[Strike::Failover], ..EVERYTHING };
-    find(Fault::SwitchWithoutHold, &menu, &[TWO_SERVERS, LOSS]);
-}
-
-#[test]
-fn a_switch_while_commands_run_is_found() {
-    let menu = Menu { layouts: &[(4, 1)], strikes: &[Strike::Failover], ..EVERYTHING };
-    find(Fault::SwitchWithoutDrain, &menu, &[TWO_SERVERS, LOSS]);
-}
-
-#[test]
-fn a_restarted_primary_that_is_not_compared_is_found() {
-    let strikes = &[Strike::Make(Mistake::OlderPrimary)];
-    find(
-        Fault::RestartedPrimaryStays,
-        &Menu { layouts: &[(4, 1)], timeout_secs: &[2], strikes },
-        &[LOSS],
-    );
-}
-
-#[test]
-fn a_restarted_replica_that_stays_a_candidate_is_found() {
-    let strikes = &[Strike::Make(Mistake::OlderCandidate)];
-    find(
-        Fault::RestartedCandidateStays,
-        &Menu { layouts: &[(4, 1)], timeout_secs: &[2], strikes },
-        &[LOSS],
-    );
-}
-
-#[test]
-fn a_replica_that_gives_up_the_better_copy_is_found() {
-    let strikes = &[Strike::Make(Mistake::OlderPrimaryAlone)];
-    find(
-        Fault::ForksIgnored,
-        &Menu { layouts: &[(4, 1)], timeout_secs: &[2], strikes },
-        &["takes a worse copy"],
-    );
-}
-
-#[test]
-fn a_clone_that_ends_the_lease_of_its_original_is_found() {
-    let strikes = &[Strike::Make(Mistake::CloneOfSilentPrimary)];
-    find(
-        Fault::CloneWithinLease,
-        &Menu { layouts: &[(4, 1)], timeout_secs: &[8], strikes },
-        &[TWO_SERVERS],
-    );
-}
-
-#[test]
-fn a_member_that_ignores_its_seeds_is_found() {
-    let strikes = &[Strike::Make(Mistake::NewAddresses)];
-    find(
-        Fault::SeedsIgnored,
-        &Menu { layouts: &[(4, 1)], timeout_secs: &[2], strikes },
-        &["do not find each other"],
-    );
-}
-
-#[test]
-fn a_rebalancing_that_counts_only_live_servers_is_found() {
-    let strikes = &[Strike::Make(Mistake::RebalanceWithoutReplica)];
-    find(
-        Fault::ShardsFollowLiveServers,
-        &Menu { layouts: &[(4, 1)], timeout_secs: &[2], strikes },
-        &["is dissolved"],
-    );
+fn faults_in_the_handling_of_mistakes_are_found() {
+    use Strike::Make;
+    let faults = [
+        (Fault::RestartedPrimaryStays, &[Make(Mistake::OlderPrimary)], &[2], LOSS),
+        (Fault::RestartedCandidateStays, &[Make(Mistake::OlderCandidate)], &[2], LOSS),
+        (Fault::ForksIgnored, &[Make(Mistake::OlderPrimaryAlone)], &[2], "takes a worse copy"),
+        (Fault::CloneWithinLease, &[Make(Mistake::CloneOfSilentPrimary)], &[8], TWO_SERVERS),
+        (Fault::SeedsIgnored, &[Make(Mistake::NewAddresses)], &[2], "do not find each other"),
+        (
+            Fault::ShardsFollowLiveServers,
+            &[Make(Mistake::RebalanceWithoutReplica)],
+            &[2],
+            "is dissolved",
+        ),
+    ];
+    for (fault, strikes, timeout_secs, symptom) in sample(1, faults) {
+        find(fault, &Menu { layouts: &[(4, 1)], timeout_secs, strikes }, &[symptom]);
+    }
 }

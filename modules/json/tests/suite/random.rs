@@ -2,7 +2,6 @@
 //! `FERROKIT_SOAK` makes it longer.
 
 use ferrokit_json::{self as json, Arithmetic, Condition, Path, Value};
-use ferrokit_module::env::Env;
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use rand::rngs::SmallRng;
@@ -203,10 +202,8 @@ fn begin_anew(case: &Case, dice: &mut Dice) -> Tree {
 }
 
 fn check(url: &str, crashes: bool) {
-    let seed = std::env::var("FERROKIT_SEED").map(|text| text.parse().unwrap());
-    let seed = seed.unwrap_or_else(|_| Env::system().random.next_u64());
-    println!("FERROKIT_SEED={seed}");
-    let steps = if std::env::var_os("FERROKIT_SOAK").is_some() { 8000 } else { 400 };
+    let seed = ferrokit_testing::seed();
+    let steps = if ferrokit_testing::is_soak() { 8000 } else { 400 };
     let mut dice = Dice(SmallRng::seed_from_u64(seed));
     let mut case = Case::open(url, SimMachine::new(seed));
     case.set("$", "{}").unwrap();

@@ -14,6 +14,7 @@ use ferrokit_module::{Db, Jobs, Result, Site};
 use ferrokit_search::{Definition, Field, Search, Source, Statistics};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
+pub(crate) use ferrokit_testing::until;
 
 pub(crate) const LSM: &str = "lsm:PATH?memtable=256KiB";
 pub(crate) const INDEX: &str = "index";
@@ -189,17 +190,6 @@ impl Case {
         let figures = ferrokit_search::module().report.unwrap()(self.store());
         figures.iter().find(|(known, _)| *known == name).unwrap().1
     }
-}
-
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let timer = Env::system().timer;
-    for _ in 0..6000 {
-        if is_so() {
-            return;
-        }
-        block_on(timer.sleep(Duration::from_millis(5)));
-    }
-    panic!("it never happened that {what}");
 }
 
 pub(crate) fn blob(vector: &[f32]) -> Vec<u8> {

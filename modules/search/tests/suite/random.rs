@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use ferrokit_json::Path;
-use ferrokit_module::env::{Env, UnixMillis};
+use ferrokit_module::env::UnixMillis;
 use ferrokit_module::store::{KeySet, KeyspaceId};
 use ferrokit_module::{Db, Result};
 use ferrokit_search::{
@@ -278,10 +278,8 @@ fn restart(case: &mut Case, dice: &mut SmallRng, old_files: &Directory) {
 }
 
 fn run(url: &str) {
-    let seed = std::env::var("FERROKIT_SEED").map(|text| text.parse().unwrap());
-    let seed = seed.unwrap_or_else(|_| Env::system().random.next_u64());
-    println!("FERROKIT_SEED={seed}");
-    let steps = if std::env::var_os("FERROKIT_SOAK").is_some() { 3000 } else { 150 };
+    let seed = ferrokit_testing::seed();
+    let steps = if ferrokit_testing::is_soak() { 3000 } else { 150 };
     let dice = &mut SmallRng::seed_from_u64(seed);
     let mut case = Case::new(url, seed);
     let old_files = Directory::new();

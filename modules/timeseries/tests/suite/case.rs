@@ -1,10 +1,10 @@
 //! [`Case`]: a store with the module, on a simulated machine.
 
-use ferrokit_module::env::Env;
 use ferrokit_module::store::{ClientId, KeyspaceId, Store, Tally};
 use ferrokit_module::{Db, Result};
 use ferrokit_storage::Host;
 use ferrokit_storage::sim::SimMachine;
+use ferrokit_testing::{seed, variable};
 use ferrokit_timeseries::{
     self as series, Aggregator, Buckets, Change, DuplicatePolicy, Info, Options, Query, Write,
     any_key,
@@ -19,11 +19,10 @@ pub(crate) struct Case {
     pub(crate) machine: SimMachine,
 }
 
-/// The seeds of a random test: FERROKIT_SEED, or `count` new ones, times FERROKIT_SOAK.
+/// The seeds of a random test: `count` in a row, times FERROKIT_SOAK.
 pub(crate) fn seeds(count: u64) -> impl Iterator<Item = u64> {
-    let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = variable("FERROKIT_SEED").unwrap_or_else(|| Env::system().random.next_u64() >> 1);
-    let count = count * variable("FERROKIT_SOAK").unwrap_or(1);
+    let first = seed();
+    let count = count * variable::<u64>("FERROKIT_SOAK").unwrap_or(1);
     (first..first + count).inspect(|seed| println!("FERROKIT_SEED={seed}"))
 }
 

@@ -152,10 +152,8 @@ async fn fork(db: &mut Db<'_>, model: &Model, random: &mut SmallRng) {
 }
 
 fn check(url: &str, cache_bytes: usize) {
-    let seed = std::env::var("FERROKIT_SEED").map(|seed| seed.parse().unwrap());
-    let seed = seed.unwrap_or_else(|_| ferrokit_module::env::Env::system().random.next_u64());
-    println!("FERROKIT_SEED={seed}");
-    let steps = if std::env::var_os("FERROKIT_SOAK").is_some() { 20_000 } else { 400 };
+    let seed = ferrokit_testing::seed();
+    let steps = if ferrokit_testing::is_soak() { 20_000 } else { 400 };
     let random = &mut SmallRng::seed_from_u64(seed);
     let mut machine = SimMachine::new(seed);
     let mut case = Case::open(url, &machine);

@@ -2,13 +2,13 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Waker};
-use std::time::Duration;
 
 use ferrokit_engine::{
     Bulk, Checkpoint, Direction, Env, KeyRange, KvEngine, KvEngineExt, KvRead, Ordered,
     ReadOptions, ScanLimits, block_on,
 };
 use ferrokit_storage::sim::SimMachine;
+use ferrokit_testing::PATIENCE;
 
 use super::modify::try_modify;
 use super::newest::read_tables;
@@ -107,7 +107,7 @@ fn reads_take_no_lock_of_writers() {
         answers.send(count).unwrap();
     };
     threads.spawn("reads", Box::new(read)).unwrap();
-    assert_eq!(seen.recv_timeout(Duration::from_secs(60)), Ok(6), "readers wait for writers");
+    assert_eq!(seen.recv_timeout(PATIENCE), Ok(6), "readers wait for writers");
     drop(writer);
     // A manifest may be being written to the device: the thread that asks for a checkpoint must not
     // block on it.
@@ -119,6 +119,6 @@ fn reads_take_no_lock_of_writers() {
         answers.send(polled.is_pending()).unwrap();
     };
     threads.spawn("asks", Box::new(ask)).unwrap();
-    assert_eq!(seen.recv_timeout(Duration::from_secs(60)), Ok(true), "it waits for the manifest");
+    assert_eq!(seen.recv_timeout(PATIENCE), Ok(true), "it waits for the manifest");
     drop(manifest);
 }

@@ -22,8 +22,8 @@ mod world;
 
 use std::time::Duration;
 
-use ferrokit_engine::Env;
 use ferrokit_proto::v1::{DescribeResponse, GroupDescription};
+use ferrokit_testing::{effort, seed, variable};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
@@ -33,10 +33,6 @@ use crate::ClusterConfig;
 
 /// Schedules that a planted fault may pass before one finds it.
 const TRIES_MAX: u64 = 100;
-
-fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
-    std::env::var(name).ok()?.parse().ok()
-}
 
 fn first_seed() -> u64 {
     if let Some(level) = variable::<LevelFilter>("FERROKIT_LOG") {
@@ -48,9 +44,7 @@ fn first_seed() -> u64 {
             .with(targets)
             .try_init();
     }
-    let seed = variable("FERROKIT_SEED").unwrap_or_else(|| Env::system().random.next_u64() >> 32);
-    println!("FERROKIT_SEED={seed}");
-    seed
+    seed()
 }
 
 fn small_ranges() -> ClusterConfig {
@@ -104,11 +98,7 @@ fn await_health(world: &mut World, node: usize) -> DescribeResponse {
 
 #[test]
 fn random_schedules_stay_strictly_serializable() {
-    let usual = if std::env::var_os("FERROKIT_THOROUGH").is_some() {
-        schedule::TRIALS.len() as u64
-    } else {
-        1
-    };
+    let usual = effort(1, schedule::TRIALS.len() as u64);
     let schedules = variable("FERROKIT_SCHEDULES").unwrap_or(usual);
     let first = first_seed();
     let mut commits = 0;

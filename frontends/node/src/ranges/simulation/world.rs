@@ -11,8 +11,10 @@ use ferrokit_engine::{Clock, Error};
 use ferrokit_proto::v1::node_server::Node as _;
 use ferrokit_proto::v1::{BackupRequest, CommitRequest, GetRangeRequest, GetRequest, KeyValue};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
-use futures_util::{TryStreamExt, stream};
+use futures_util::future::LocalBoxFuture;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::sleep;
 use tonic::{Request, Result, Status};
 use turmoil::net::TcpListener;
@@ -36,6 +38,8 @@ pub(super) struct World {
     pub(super) sim: turmoil::Sim<'static>,
     pub(super) nodes: Nodes,
     pub(super) rates: Rates,
+    /// All clients share one host, because turmoil keeps every host and its links for ever.
+    clients: UnboundedSender<LocalBoxFuture<'static, ()>>,
     seed: u64,
     template: ClusterConfig,
     replicas: u32,
@@ -85,8 +89,24 @@ impl World {
             .tick_duration(tick)
             .tcp_capacity(1 << 14)
             .simulation_duration(Duration::MAX);
-        let sim = builder.min_message_latency(Duration::ZERO).max_message_latency(3 * TICK).build();
-        Self { sim, nodes: Nodes::default(), rates: Rates::default(), seed, template, replicas }
+        let mut sim =
+            builder.min_message_latency(Duration::ZERO).max_message_latency(3 * TICK).build();
+        let (clients, mut arrivals) = unbounded_channel::<LocalBoxFuture<'static, ()>>();
+        sim.client("clients", async move {
+            // They are not spawned, so that the panic of a client fails the test.
+            let arrivals = stream::poll_fn(|cx| arrivals.poll_recv(cx));
+            arrivals.for_each_concurrent(None, |client| client).await;
+            Ok(())
+        });
+        Self {
+            sim,
+            nodes: Nodes::default(),
+            rates: Rates::default(),
+            clients,
+            seed,
+            template,
+            replicas,
+        }
     }
 
     /// Starts a node with an empty disk. The first founds the cluster.
@@ -177,19 +197,18 @@ impl World {
         }
     }
 
-    /// Runs a client on a host of its own, which reaches all nodes whatever the network does.
+    /// Runs a client that reaches all nodes whatever the network does.
     pub(super) fn spawn<T: 'static>(
         &mut self,
         client: impl Future<Output = T> + 'static,
     ) -> Rc<RefCell<Option<T>>> {
         let outcome = Rc::new(RefCell::new(None));
         let slot = Rc::clone(&outcome);
-        let host = format!("client-{:p}-{:?}", Rc::as_ptr(&slot), self.sim.elapsed());
-        self.sim.client(host, async move {
+        let client = async move {
             let value = client.await;
             slot.replace(Some(value));
-            Ok(())
-        });
+        };
+        self.clients.send(Box::pin(client)).unwrap();
         outcome
     }
 

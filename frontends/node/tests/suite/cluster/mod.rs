@@ -17,6 +17,7 @@ use ferrokit_conformance::Rng;
 use ferrokit_node::{ClusterConfig, Config, Node};
 use ferrokit_proto::v1::node_client::NodeClient;
 use ferrokit_proto::v1::{BackupRequest, CommitRequest, GetRangeRequest, GetRequest, KeyValue};
+use ferrokit_testing::effort;
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
@@ -48,7 +49,8 @@ async fn histories_stay_strictly_serializable_while_nodes_are_killed_and_paused(
     let mut rng = Rng::new(seed());
     let hosts: Vec<_> = (0..MOST_NODES).map(|index| Host::Loopback(loopback(index))).collect();
     for _ in 0..rounds(1) {
-        endure(&hosts, &[Fault::Kill, Fault::Pause, Fault::KillAll], &mut rng).await;
+        let faults = [Fault::Kill, Fault::Pause, Fault::KillAll];
+        endure(&hosts, effort(&faults[..1], &faults), &mut rng).await;
     }
 }
 

@@ -50,8 +50,8 @@ fn a_primary_that_stood_still_acknowledges_nothing_after_its_successor_has_begun
 
     // This one is admitted before the pause, and would be answered after it.
     let mut straggler = old.client();
-    straggler.send(b"MULTI\r\nSET {b}late 1\r\nDEBUG SLEEP 1\r\nEXEC\r\n");
-    crate::support::sleep(300);
+    straggler.send(b"MULTI\r\nSET {b}late 1\r\nDEBUG SLEEP 3\r\nEXEC\r\n");
+    until("it has written", || client.ask("INFO commandstats").text().contains("_set:calls=2,"));
     pause(old);
     client.send(b"SET {b} stale\r\n");
     until("the replica serves", || new.ask("GET {b}") == text("waited"));
@@ -112,15 +112,15 @@ fn a_primary_that_restarts_empty_waits_for_a_replica_that_is_no_candidate() {
     client.ask("SET {b} 1");
     assert_eq!(client.ask("WAIT 1 0"), Value::Integer(1));
 
+    // The password keeps the replica out until the restart.
+    client.ask("CONFIG SET requirepass secret");
+    client.ask("CLIENT KILL TYPE replica");
+    let shards = || format!("{:?}", other.ask("CLUSTER SHARDS"));
+    until("it is no candidate", || shards().contains("loading"));
     pause(&replica);
-    until("it is no candidate", || {
-        let shards = format!("{:?}", primary.ask("CLUSTER SHARDS"));
-        shards.contains("fail") || shards.contains("loading")
-    });
-    // The loss of its candidacy may come after that.
-    crate::support::sleep(1500);
+    until("it has failed", || shards().contains("fail"));
     primary.restart();
-    crate::support::sleep(500);
+    until("the primary waits", || !primary.info("cluster_waiting").is_empty());
     signal(&replica, Signal::CONT);
     until("the replica serves", || replica.ask("GET {b}") == text("1"));
 }
@@ -131,10 +131,8 @@ fn a_replica_is_not_ready_while_it_cannot_follow() {
     primary.order("CONFIG SET requirepass secret");
     replica.restart();
     replica.await_info("cluster_state", "ok");
-    for _ in 0..10 {
-        assert_eq!(replica.info("cluster_my_shard_ready"), "0");
-        crate::support::sleep(100);
-    }
+    until("it is refused", || !replica.info("master_link_error").is_empty());
+    assert_eq!(replica.info("cluster_my_shard_ready"), "0");
     replica.order("CONFIG SET masterauth secret");
     replica.await_info("cluster_my_shard_ready", "1");
 }

@@ -94,9 +94,17 @@ impl Member {
     }
 
     fn info(&self, field: &str) -> String {
+        let [value] = self.infos([field]);
+        value
+    }
+
+    fn infos<const N: usize>(&self, fields: [&str; N]) -> [String; N] {
         let info = self.ask("INFO cluster replication");
-        let value = info.text().lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
-        value.unwrap_or_default().to_owned()
+        fields.map(|field| {
+            let mut lines = info.text().lines();
+            let value = lines.find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+            value.unwrap_or_default().to_owned()
+        })
     }
 
     #[track_caller]
@@ -149,8 +157,12 @@ fn cluster<const N: usize>(options: &[&str]) -> [Member; N] {
 /// Waits until all servers know each other, and all replicas could take over.
 fn await_whole(members: &[Member]) {
     let state = |member: &Member| {
-        ["cluster_state", "cluster_known_nodes", "cluster_failed_nodes", "cluster_my_shard_ready"]
-            .map(|it| member.info(it))
+        member.infos([
+            "cluster_state",
+            "cluster_known_nodes",
+            "cluster_failed_nodes",
+            "cluster_my_shard_ready",
+        ])
     };
     let whole = ["ok", &members.len().to_string(), "0", "1"].map(str::to_owned);
     let epoch = |member: &Member| member.info("cluster_current_epoch");

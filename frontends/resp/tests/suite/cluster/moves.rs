@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferrokit_conformance::Rng;
+use ferrokit_testing::{effort, seed};
 
 use super::*;
 use crate::support::TestServer;
@@ -48,10 +49,7 @@ fn random_write(rng: &mut Rng) -> String {
 
 #[test]
 fn a_slot_moves_back_and_forth_under_writes_without_an_error_or_a_loss() {
-    let seed = std::env::var("FERROKIT_SEED").map(|text| text.parse().unwrap());
-    let seed = seed.unwrap_or_else(|_| ferrokit_engine::Env::system().random.next_u64());
-    println!("FERROKIT_SEED={seed}");
-    let mut rng = Rng::new(seed);
+    let mut rng = Rng::new(seed());
     let [low, high, replica] = cluster(&[]);
     let witness = TestServer::with("memory:", |config| {
         config.set("enable-debug-command", "yes").unwrap();
@@ -60,6 +58,7 @@ fn a_slot_moves_back_and_forth_under_writes_without_an_error_or_a_loss() {
     fill(&mut expected);
     fill(&mut low.client());
 
+    let rounds = effort(1, 2);
     let is_done = AtomicBool::new(false);
     let mut writer = Follower::of(&low);
     std::thread::scope(|scope| {
@@ -70,7 +69,7 @@ fn a_slot_moves_back_and_forth_under_writes_without_an_error_or_a_loss() {
             }
         });
         let _stop = SetOnDrop(&is_done);
-        for _ in 0..2 {
+        for _ in 0..rounds {
             low.give("3000 3999", &high);
             // As the tools of Redis do it.
             high.order(&format!("CLUSTER SETSLOT 3300 MIGRATING {}", low.id()));
@@ -78,7 +77,7 @@ fn a_slot_moves_back_and_forth_under_writes_without_an_error_or_a_loss() {
             assert_eq!(high.ask("KEYS *").array(), []);
         }
     });
-    assert!(writer.redirections >= 3, "the writer saw {} moves", writer.redirections);
+    assert!(writer.redirections >= 2 * rounds - 1, "the writer saw {} moves", writer.redirections);
 
     until("the old copy is purged", || high.ask("DBSIZE") == Value::Integer(0));
     assert_eq!(low.ask("WAIT 1 0"), Value::Integer(1));

@@ -2,7 +2,7 @@
 //!
 //! Each [row](row::Row) runs without ballast and with each [ballast](Ballast). Its [`Cost`] may grow
 //! only with what the complexity of the command in Redis names. Everything is counted, and nothing
-//! is timed.
+//! is timed. A thorough run also calls each command from a script, and gives lsm all ballasts.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -17,6 +17,7 @@ mod world;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrokit_redis::paged_strings::INLINE_BYTES_MAX;
+use ferrokit_testing::effort;
 
 use self::ballast::Ballast;
 use self::row::{Growth, Row};
@@ -90,8 +91,10 @@ fn lines_of(table: &'static str) -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns the rows that cost too much, as `ballast | row`, each with its figures.
-fn excesses(url: &str) -> BTreeMap<String, String> {
-    let rows = Row::all();
+fn excesses(url: &str, ballasts: &[Ballast]) -> BTreeMap<String, String> {
+    let mut rows = Row::all();
+    let includes_scripts = effort(false, true);
+    rows.retain(|row| includes_scripts || !row.is_in_script);
     let measure = |ballast| -> Vec<Cost> {
         let mut world = World::new(url, ballast);
         let cost =
@@ -100,7 +103,7 @@ fn excesses(url: &str) -> BTreeMap<String, String> {
     };
     let mut costs = BTreeMap::from([(Ballast::None.name(), measure(Ballast::None))]);
     let mut found = BTreeMap::new();
-    for ballast in Ballast::ALL {
+    for &ballast in ballasts {
         let loaded = measure(ballast);
         for ((row, with), without) in
             rows.iter().zip(&loaded).zip(&costs[&ballast.baseline().name()])
@@ -116,8 +119,8 @@ fn excesses(url: &str) -> BTreeMap<String, String> {
     found
 }
 
-fn check(engine: &str, options: &str) {
-    let found = excesses(&format!("{engine}:data?{options}"));
+fn check(engine: &str, options: &str, ballasts: &[Ballast]) {
+    let found = excesses(&format!("{engine}:data?{options}"), ballasts);
     let report: String = found
         .iter()
         .map(|(name, costs)| format!("costs too much: {engine} | {name}\n    {costs}\n"))
@@ -127,12 +130,17 @@ fn check(engine: &str, options: &str) {
 
 #[test]
 fn commands_cost_what_they_touch_on_hybridlog() {
-    check("hybridlog", "memory=512MiB");
+    check("hybridlog", "memory=512MiB", &Ballast::ALL);
 }
 
 #[test]
 fn commands_cost_what_they_touch_on_lsm() {
-    check("lsm", "memory=512MiB&memtable=128MiB");
+    // The engines differ most in how they edit long values.
+    check(
+        "lsm",
+        "memory=512MiB&memtable=128MiB",
+        effort(&[Ballast::Long, Ballast::Huge][..], &Ballast::ALL),
+    );
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::io::{BufReader, Read};
 
-use ferrokit_engine::{Env, block_on};
+use ferrokit_engine::block_on;
 use ferrokit_redis::rdb::{self, Format, LoadOptions, RdbError, SaveOptions, SkipReason};
 use ferrokit_redis::{Store, dump};
 use ferrokit_storage::sim::SimMachine;
@@ -179,9 +179,7 @@ fn a_cut_or_a_flipped_bit_is_found_at_any_offset() {
 /// Without a checksum, the damage reaches the readers of values and the store.
 #[test]
 fn the_fuzz_target_survives_mutated_files() {
-    let seed = Env::system().random.next_u64();
-    println!("seed {seed}");
-    let random = SimMachine::new(seed).host().env.random;
+    let random = SimMachine::new(ferrokit_testing::seed()).host().env.random;
     let store = store_in_memory();
     let mut outcomes = [0; 2];
     let files = [

@@ -3,6 +3,8 @@
 use std::io::Read;
 use std::net::TcpListener;
 
+use ferrokit_testing::PATIENCE;
+
 use super::{comparison, filled, printed};
 use crate::support::{Client, TestServer, Value, info_field, request};
 
@@ -11,7 +13,7 @@ const REFUSED: &str = "-ERR Target instance replied with error:";
 /// Plays the target, until a connection has selected its database.
 fn accept(listener: &TcpListener) -> Client {
     let mut target = Client(listener.accept().unwrap().0);
-    target.0.set_read_timeout(Some(std::time::Duration::from_secs(20))).unwrap();
+    target.0.set_read_timeout(Some(PATIENCE)).unwrap();
     assert_eq!(target.read_value().array()[0].text(), "SELECT");
     target.send(b"+OK\r\n");
     target

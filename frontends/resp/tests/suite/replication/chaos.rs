@@ -7,7 +7,7 @@ use ferrokit_storage::sim::CrashMode;
 use super::load::{Background, Dice};
 use super::proxy::Proxy;
 use super::{HYBRIDLOG, LSM, Node, seed_and_rounds};
-use crate::support::{Value, sleep};
+use crate::support::{Value, sleep, until};
 
 struct World {
     dice: Dice,
@@ -28,8 +28,12 @@ fn all_end_with_the_same_data_and_nothing_that_wait_acknowledged_is_lost() {
     for _ in 0..rounds {
         world.round();
     }
+    // On a busy machine, few writes are acknowledged within a round.
+    until("there are receipts", || {
+        world.round();
+        world.receipts.len() > 5
+    });
     world.check();
-    assert!(world.receipts.len() > 5, "{} receipts", world.receipts.len());
 }
 
 impl World {

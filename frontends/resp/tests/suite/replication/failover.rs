@@ -109,9 +109,10 @@ fn a_promoted_replica_expires_and_reclaims_what_it_has_got() {
     for field in 0..300 {
         client.ask(&format!("HSET big {field} {}", "v".repeat(100)));
     }
-    client.ask("PEXPIRE big 700");
+    client.ask("PEXPIRE big 200000");
     client.check("WAIT 1 0", ":1\r\n");
     replica.follow(None);
+    replica.clock.skip(200_000);
     let engine = replica.server.as_ref().unwrap().engine();
     let pages = || engine.keyspace_len(ferrokit_redis::keyspaces::PAGES).wait().unwrap().entries;
     replica.wait_until("the pages go", || pages() == 0);

@@ -3,7 +3,7 @@
 use super::load::{Background, Dice, write};
 use super::proxy::Proxy;
 use super::{HYBRIDLOG, LSM, Node, expect_error};
-use crate::support::{Value, request, sleep};
+use crate::support::{Value, await_housekeeping, request};
 
 fn pair() -> (Node, Node) {
     let primary = Node::on(HYBRIDLOG);
@@ -90,13 +90,14 @@ fn a_replica_hides_an_expired_key_but_keeps_it_for_a_late_change() {
         let mut replica = Node::replica_of(link.port, engine);
         let mut writer = primary.client();
         let long = "v".repeat(2000);
-        writer.ask(&format!("SET kept {long} PX 1000"));
-        writer.ask("SET gone v PX 1000");
+        writer.ask(&format!("SET kept {long} PX 200000"));
+        writer.ask("SET gone v PX 200000");
         writer.check("WAIT 1 0", ":1\r\n");
         link.lead_to(0);
         writer.check("PERSIST kept", ":1\r\n");
         writer.check("APPEND kept !", ":2001\r\n");
-        sleep(1000);
+        primary.clock.skip(200_000);
+        replica.clock.skip(200_000);
         replica.client().check("EXISTS kept gone", ":0\r\n");
         replica.stop();
         replica.start();
@@ -116,7 +117,7 @@ fn a_replica_does_not_evict_until_it_is_promoted() {
     replica.ask("CONFIG SET maxmemory 1 maxmemory-policy allkeys-random");
     primary.ask("MSET a 1 b 2");
     replica.expect_same_as(&primary);
-    sleep(150);
+    await_housekeeping(&mut replica.client());
     replica.client().check("DBSIZE", ":2\r\n");
     replica.follow(None);
     replica.wait_until("eviction", || replica.ask("DBSIZE") == Value::Integer(0));
@@ -125,13 +126,13 @@ fn a_replica_does_not_evict_until_it_is_promoted() {
 #[test]
 fn waits_and_writes_count_only_replicas_that_answer() {
     let primary =
-        Node::with(HYBRIDLOG, &[("min-replicas-to-write", "1"), ("min-replicas-max-lag", "1")]);
+        Node::with(HYBRIDLOG, &[("min-replicas-to-write", "1"), ("min-replicas-max-lag", "1000")]);
     let mut writer = primary.client();
     expect_error(writer.ask("SET k v"), "NOREPLICAS");
     expect_error(writer.ask("EVAL return(redis.call('set','k','v')) 0"), "NOREPLICAS");
     let link = Proxy::to(primary.port());
     let replica = Node::replica_of(link.port, HYBRIDLOG);
-    replica.ask("CONFIG SET appendonly no replica-serve-stale-data no repl-timeout 1");
+    replica.ask("CONFIG SET appendonly no replica-serve-stale-data no");
     primary.wait_for("min_slaves_good_slaves", "1");
     writer.check("SET k v", "+OK\r\n");
     writer.check("WAIT 1 0", ":1\r\n");
@@ -141,6 +142,8 @@ fn waits_and_writes_count_only_replicas_that_answer() {
     link.stall(true);
     writer.check("SET k w", "+OK\r\n");
     writer.check("WAIT 1 50", ":0\r\n");
+    primary.ask("CONFIG SET min-replicas-max-lag 1");
+    replica.ask("CONFIG SET repl-timeout 1");
     primary.wait_for("min_slaves_good_slaves", "0");
     expect_error(writer.ask("SET k x"), "NOREPLICAS");
     replica.wait_for("master_link_error", "silent");
@@ -161,7 +164,7 @@ fn a_far_replica_gets_a_compressed_stream_and_keeps_up() {
         writer.send(&request(&["SET", &format!("k{number}"), &value]));
         writer.expect(b"+OK\r\n");
     }
-    writer.check("WAIT 1 5000", ":1\r\n");
+    writer.check("WAIT 1 0", ":1\r\n");
     replica.expect_same_as(&primary);
     let sent: usize = primary.info("total_net_repl_output_bytes").parse().unwrap();
     assert!(sent < 3000 * value.len() / 2, "{sent}");

@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use ferrokit_engine::Random;
 use ferrokit_storage::sim::SimRandom;
+use ferrokit_testing::PATIENCE;
 
 use super::proxy::spawn;
 use crate::support::{Client, Value, request};
@@ -93,7 +93,7 @@ impl Doomed {
     fn connect(port: u16) -> Option<Self> {
         let socket = TcpStream::connect(("127.0.0.1", port)).ok()?;
         socket.set_nodelay(true).ok()?;
-        socket.set_read_timeout(Some(Duration::from_secs(20))).ok()?;
+        socket.set_read_timeout(Some(PATIENCE)).ok()?;
         Some(Self(BufReader::new(socket)))
     }
 

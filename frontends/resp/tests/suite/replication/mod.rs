@@ -13,12 +13,15 @@ mod proxy;
 mod random_mistakes;
 mod syncing;
 
+use std::sync::Arc;
+
 use ferrokit_engine::Env;
 use ferrokit_server::{Config, Server};
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 use ferrokit_storage::{Host, IoBackend};
+use ferrokit_testing::{Deadline, effort, seed, variable};
 
-use crate::support::{Client, Value, info_field, sleep};
+use crate::support::{Client, TestClock, Value, info_field};
 
 const HYBRIDLOG: &str = "hybridlog:/data?memory=8MiB&page=64KiB&segment=1MiB&log_segment=256KiB";
 const LSM: &str = "lsm:/data?memory=8MiB";
@@ -28,6 +31,7 @@ const DASH: &str = "dash:/data";
 /// A server with a real clock. Its disk is simulated, unless it has the parameter `dir`.
 struct Node {
     machine: SimMachine,
+    clock: Arc<TestClock>,
     server: Option<Server>,
     parameters: Vec<(String, String)>,
 }
@@ -48,7 +52,8 @@ impl Node {
         ];
         let all = usual.iter().chain(parameters);
         let parameters = all.map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let mut node = Self { machine: SimMachine::new(1), server: None, parameters };
+        let clock = Arc::new(TestClock::running());
+        let mut node = Self { machine: SimMachine::new(1), clock, server: None, parameters };
         node.start();
         node
     }
@@ -67,6 +72,7 @@ impl Node {
         if self.parameters.iter().any(|(name, _)| name == "dir") {
             host = Host::system(IoBackend::Auto).unwrap();
         }
+        host.env.clock = self.clock.clone();
         self.server = Some(Server::start(&host, &config).unwrap());
     }
 
@@ -127,13 +133,8 @@ impl Node {
 
     #[track_caller]
     fn wait_until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
-        for _ in 0..4000 {
-            if is_so() {
-                return;
-            }
-            sleep(5);
-        }
-        panic!("in vain: {what}\n{}", self.ask("INFO replication").text());
+        let has_happened = Deadline::start().wait(&mut is_so);
+        assert!(has_happened, "in vain: {what}\n{}", self.ask("INFO replication").text());
     }
 
     /// Waits until a field of INFO has this text.
@@ -152,21 +153,14 @@ impl Node {
         let mut own = self.client();
         let mut theirs = primary.client();
         self.wait_for("master_link_status", "up");
-        let mut digests = Vec::new();
         // A digest may meet an expiry, or a link that has not noticed its end yet.
-        for _ in 0..30 {
-            self.wait_until("equal offsets", || {
-                let offset = |client: &mut Client| info_field(client, "master_repl_offset");
-                offset(&mut own) == offset(&mut theirs)
-            });
-            digests = vec![own.ask("DEBUG DIGEST"), theirs.ask("DEBUG DIGEST")];
-            if digests[0] == digests[1] {
-                assert_eq!(digests[0].text().len(), 40);
-                return assert_eq!(self.info("sync_divergences"), "0");
-            }
-            sleep(100);
-        }
-        panic!("the data differ: {digests:?}");
+        self.wait_until("equal offsets and equal data", || {
+            let offset = |client: &mut Client| info_field(client, "master_repl_offset");
+            let digest = |client: &mut Client| client.ask("DEBUG DIGEST");
+            offset(&mut own) == offset(&mut theirs)
+                && matches!((digest(&mut own), digest(&mut theirs)), (Value::Text(a), Value::Text(b)) if a == b)
+        });
+        assert_eq!(self.info("sync_divergences"), "0");
     }
 
     /// The full syncs and the resumptions that it has served since its start.
@@ -177,11 +171,7 @@ impl Node {
 
 /// The seed of a random test, and the number of its rounds.
 fn seed_and_rounds(usual_rounds: u64) -> (u64, u64) {
-    let variable = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
-    let seed = variable("FERROKIT_SEED").unwrap_or_else(|| Env::system().random.next_u64());
-    println!("FERROKIT_SEED={seed}");
-    let factor = if std::env::var_os("FERROKIT_THOROUGH").is_some() { 4 } else { 1 };
-    (seed, variable("FERROKIT_ROUNDS").unwrap_or(factor * usual_rounds))
+    (seed(), variable("FERROKIT_ROUNDS").unwrap_or(effort(1, 4) * usual_rounds))
 }
 
 #[track_caller]

@@ -200,6 +200,7 @@ fn the_kept_log_has_a_cap_which_a_full_sync_does_not_need() {
     link.stall(false);
     primary.wait_until("the log is let go", || {
         fill(&primary, 1);
+        // The load must be slower than the job that shortens the log.
         sleep(250);
         primary.info("repl_backlog_histlen").parse::<u64>().unwrap() < 2 << 20
     });

@@ -125,9 +125,7 @@ fn fields(mut message: &[u8], number: u64) -> Vec<&[u8]> {
 }
 
 fn varint(bytes: &mut &[u8]) -> u64 {
-    let len = bytes.iter().position(|byte| *byte < 0x80).unwrap() + 1;
-    let digits = bytes.split_off(..len).unwrap();
-    digits.iter().rev().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7F))
+    ferrokit_primitives::leb128::take(bytes).unwrap()
 }
 
 fn text(bytes: &[u8]) -> String {

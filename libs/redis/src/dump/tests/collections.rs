@@ -1,5 +1,7 @@
 //! Tests of the payloads of collections: recorded ones, mutations of those, and bombs.
 
+use ferrokit_testing::effort;
+
 use super::{BYTES_MAX, bytes};
 use crate::datatypes::streams::{StreamContents, StreamEntry};
 use crate::dump::contents::Contents;
@@ -100,13 +102,14 @@ fn a_mutated_payload_is_refused_or_survives_a_round_trip() {
     const SEED: u64 = 1;
     const TAGS: [u8; 10] = [0, 1, 0x7F, 0x80, 0x81, 0xC3, 0xF0, 0xF4, 0xFE, 0xFF];
     let mut state = SEED;
+    let rounds = effort(100, 500);
     let mut accepted = 0;
     let mut below = |bound: usize| {
         state = state.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(1);
         (state >> 33) as usize % bound
     };
     for (name, payload, _) in vectors() {
-        for round in 0..500 {
+        for round in 0..rounds {
             let mut body = payload[..payload.len() - FOOTER_BYTES].to_vec();
             for _ in 0..=below(2) {
                 let at = below(body.len());
@@ -124,7 +127,7 @@ fn a_mutated_payload_is_refused_or_survives_a_round_trip() {
             }
         }
     }
-    assert!(accepted > 500, "only {accepted} mutations were valid");
+    assert!(accepted > rounds, "only {accepted} mutations were valid");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ferrokit_engine::{Durability, KeyspaceId};
 use ferrokit_redis::End;
 use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, SimMachine};
+use ferrokit_testing::{effort, is_soak};
 
 use super::history::{STATES, STEPS};
 use super::{Case, DURABLE, LSM, elements, slices};
@@ -23,13 +24,7 @@ fn at_each_io(points: u64, spoil: impl Fn(&SimMachine, u64)) {
         assert_eq!(run_history(&case), STEPS);
         assert!(case.state() == STATES[STEPS]);
         let end = case.machine.io_count();
-        let stride = if std::env::var_os("FERROKIT_SOAK").is_some() {
-            1
-        } else if std::env::var_os("FERROKIT_THOROUGH").is_some() {
-            ((end - first) / points) | 1
-        } else {
-            ((end - first) / (points / 4)) | 1
-        };
+        let stride = if is_soak() { 1 } else { ((end - first) / effort(points / 4, points)) | 1 };
         for io in (first..end).step_by(stride as usize) {
             println!("{url}, seed 1, I/O {io}");
             let case = Case::open(url, SimMachine::new(1));

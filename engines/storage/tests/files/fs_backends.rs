@@ -1,12 +1,11 @@
 //! The shared behaviour of file systems, on the real backends.
 
-mod common;
-
-use common::TempDir;
 use ferrokit_engine::{Env, block_on};
 use ferrokit_storage::atomic_file::rewrite_file;
 use ferrokit_storage::testing::fs_suite::{self, Blocking};
 use ferrokit_storage::{Fs, ThreadsFs, ThreadsOptions};
+
+use crate::common::TempDir;
 
 #[test]
 fn threads() {
@@ -60,7 +59,7 @@ fn a_rewritten_file_keeps_its_access_whatever_the_umask() {
     let child = std::process::Command::new("sh")
         .args(["-c", "umask 077 && exec \"$0\" \"$@\""])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "a_rewritten_file_keeps_its_access_whatever_the_umask"])
+        .args(["--exact", "fs_backends::a_rewritten_file_keeps_its_access_whatever_the_umask"])
         .env(OF_CHILD, directory.path())
         .output()
         .unwrap();

@@ -1,16 +1,15 @@
 //! Many operations of many threads at once, some of them dropped, on both real backends.
 
-mod common;
-
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use common::TempDir;
 use ferrokit_engine::{Env, Op};
 use ferrokit_storage::testing::fs_suite::pattern;
 use ferrokit_storage::{File, Fs, OpenMode, ThreadsFs, ThreadsOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+
+use crate::common::TempDir;
 
 const BLOCK_BYTES: usize = 1024;
 const BLOCKS: u64 = 64;

@@ -1,15 +1,14 @@
 //! Reads of bytes that were dropped from the page cache, wholly or in part.
 
-mod common;
-
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use common::TempDir;
 use ferrokit_storage::testing::fs_suite::pattern;
 use ferrokit_storage::{Fs, Host, IoBackend, OpenMode};
 use rustix::fs::{Advice, fadvise};
+
+use crate::common::TempDir;
 
 const FILE_BYTES: usize = 4 << 20;
 

@@ -3,12 +3,13 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::support::{Client, TestServer, Value, info_field, sleep};
+use crate::support::{Client, TestServer, Value, elapsed, until};
 
 /// A key and its self-signed certificate for `node.test`.
 const PEM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/tests/fixtures/self-signed.pem");
@@ -42,15 +43,15 @@ fn only_a_client_that_stalls_in_the_handshake_is_dropped() {
     let port = (0..10).map(free_port).find(is_set).unwrap();
 
     let mut idle = secured(port);
-    let mut silent = Client::connect(port);
-    let mut slow = Client::connect(port);
-    // The head of a long record of the handshake.
-    slow.send(&[22, 3, 1, 1, 0]);
-    sleep(3000);
-    slow.send(&[1]);
-    assert_eq!(info_field(&mut admin, "connected_clients"), "4");
-    silent.expect_end();
-    slow.expect_end();
+    let allowed = elapsed(|| {
+        let mut silent = Client::connect(port);
+        let mut slow = Client::connect(port);
+        // The head of a record that is too long to be completed at this pace.
+        slow.send(&[22, 3, 1, 0x3f, 0]);
+        until("the slow client is dropped", || slow.0.write_all(&[1]).is_err());
+        silent.expect_end();
+    });
+    assert!(allowed >= Duration::from_secs(10), "{allowed:?}");
 
     idle.write_all(b"PING\r\n").unwrap();
     let mut reply = [0; 7];

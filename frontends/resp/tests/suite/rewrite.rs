@@ -1,10 +1,8 @@
 //! CONFIG REWRITE: the file keeps its comments and gets the current values.
 
-mod support;
-
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use support::{ChildServer, Client, Directory, TestServer, command, request};
+use crate::support::{ChildServer, Client, Directory, TestServer, command, request};
 
 const OK: &str = "+OK\r\n";
 
@@ -140,7 +138,9 @@ fn without_a_file_or_a_place_to_write_it_says_so() {
     let server = file.start();
     #[expect(clippy::disallowed_methods, reason = "as an operator might")]
     std::fs::remove_file(&file.path).unwrap();
-    let support::Value::Error(error) = server.client().ask("CONFIG REWRITE") else { panic!() };
+    let crate::support::Value::Error(error) = server.client().ask("CONFIG REWRITE") else {
+        panic!()
+    };
     assert!(error.starts_with("ERR Rewriting config file: "), "{error}");
     assert!(!std::path::Path::new(&file.path).exists());
 }
