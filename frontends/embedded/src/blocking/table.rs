@@ -123,6 +123,14 @@ impl<K, V, C> std::fmt::Debug for Table<'_, K, V, C> {
     }
 }
 
+impl<T> Iter<Rows<'_, T>> {
+    /// The last of the remaining rows. Unlike [`Iterator::last`], it does not walk through the others.
+    pub fn last(mut self) -> Option<Result<T>> {
+        // With a limit, the stream may end before its range does.
+        if self.0.has_limit() { self.reduce(|_, later| later) } else { self.next_back() }
+    }
+}
+
 impl<T> DoubleEndedIterator for Iter<Rows<'_, T>> {
     fn next_back(&mut self) -> Option<Result<T>> {
         block_on(self.0.next_back())

@@ -60,9 +60,11 @@ impl OptimisticTransaction {
         Ok(Command { turn: self.turn().await?, overlay: Overlay::default() })
     }
 
-    /// It may use any key.
-    pub(crate) async fn call(&self, _keys: &[&[u8]]) -> Result<OptimisticCall<'_>> {
-        Ok(OptimisticCall { command: self.command().await?, tally: Tally::default() })
+    /// It may use any key but that of a new table.
+    pub(crate) async fn call(&self, keys: &[&[u8]]) -> Result<OptimisticCall<'_>> {
+        let command = self.command().await?;
+        command.turn.tables.check_keys(|name| keys.contains(&name))?;
+        Ok(OptimisticCall { command, tally: Tally::default() })
     }
 }
 

@@ -141,6 +141,7 @@ impl OptimisticTransaction {
         let mut turn = self.turn().await?;
         let keyspace = self.kv().keyspace;
         turn.mvcc.as_ordered().ok_or_else(|| self.no_order())?;
+        turn.tables.check_keys(|name| range.contains(name))?;
         turn.begin_writes();
         let mut keys = Vec::new();
         // The scan could fail on these values, so they go first.

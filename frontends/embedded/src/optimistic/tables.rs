@@ -48,6 +48,17 @@ impl Tables {
         self.used.keys().map(|name| name.to_vec())
     }
 
+    /// Fails if an operation on keys would use the name of a table that this transaction has
+    /// created. That key is absent until the commit, so the operation would silently miss it.
+    pub(super) fn check_keys(&self, uses: impl Fn(&[u8]) -> bool) -> Result<()> {
+        for (name, Used { draft, reads }) in &self.used {
+            if reads.was_absent() && draft.schema().is_some() && uses(name) {
+                return Err(used_as_key(name));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn rollback_to(&mut self, mark: TablesMark) {
         self.bytes = mark.bytes;
         for (name, replaced) in self.undo.get_or_insert_default().drain(mark.edits..).rev() {
@@ -219,7 +230,7 @@ fn conflict(name: &[u8]) -> Error {
 
 fn used_as_key(name: &[u8]) -> Error {
     let message = format!(
-        "the transaction uses \"{}\" as a table, and also writes it as a key; to remove a table, \
+        "the transaction uses \"{}\" as a table, and also as a key; to remove a table, \
          call `drop_table`",
         String::from_utf8_lossy(name)
     );

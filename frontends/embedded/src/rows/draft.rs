@@ -20,6 +20,8 @@ pub(crate) struct Draft {
     summary: Summary,
     removed: SpanSet,
     rows: BTreeMap<Bytes, OwnRow>,
+    /// Spans in which a read has found only removed rows. Later reads skip them.
+    vacant: SpanSet,
 }
 
 /// The table as a whole, as the transaction sees it.
@@ -75,7 +77,12 @@ impl Draft {
             is_changed: false,
             is_dropped: false,
         };
-        Self { summary, removed: SpanSet::default(), rows: BTreeMap::new() }
+        Self {
+            summary,
+            removed: SpanSet::default(),
+            rows: BTreeMap::new(),
+            vacant: SpanSet::default(),
+        }
     }
 
     pub(crate) fn schema(&self) -> Option<&Schema> {
@@ -86,7 +93,11 @@ impl Draft {
         self.summary.is_changed
     }
 
-    pub(crate) async fn read(&self, snapshot: &mut ValueReader<'_>, read: &Read) -> Result<Found> {
+    pub(crate) async fn read(
+        &mut self,
+        snapshot: &mut ValueReader<'_>,
+        read: &Read,
+    ) -> Result<Found> {
         let mut found = Found::default();
         match read {
             Read::Nothing => {}
@@ -143,6 +154,9 @@ impl Draft {
     }
 
     pub(crate) fn undo(&mut self, mut replaced: Edit) {
+        if !replaced.removed.is_empty() {
+            self.vacant = SpanSet::default();
+        }
         replaced.removed.iter().for_each(|span| self.removed.remove(span));
         self.swap(&mut replaced);
     }
@@ -171,7 +185,7 @@ impl Draft {
     }
 
     async fn read_rows(
-        &self,
+        &mut self,
         snapshot: &mut ValueReader<'_>,
         span: &Span,
         from: End,
@@ -179,19 +193,32 @@ impl Draft {
     ) -> Result<Found> {
         let mut rest = Some(span.clone());
         let mut stored_limit = limit;
-        while let Some(span) = rest {
-            let stored = self.stored_rows(snapshot, &span, from, stored_limit).await?;
+        let mut rows = Vec::new();
+        let mut steps = 0;
+        while rows.is_empty()
+            && let Some(gap) = rest.and_then(|rest| self.vacant.first_gap(&rest, from))
+        {
+            let stored = self.stored_rows(snapshot, &gap, from, stored_limit).await?;
             // An own row beyond the last stored one must wait for the stored rows before it.
-            let part = stored.last().map_or(span.clone(), |(key, _)| span.through(key, from));
-            let rows = self.merge(stored, &part, from, limit);
-            if let Some((last, _)) = rows.last() {
-                let rest = span.beyond(&Span::only(last), from);
-                return Ok(Found { rows, rest, ..Found::default() });
-            }
+            let part = stored.last().map_or(gap.clone(), |(key, _)| gap.through(key, from));
+            rows = self.merge(stored, &part, from, limit);
             rest = span.beyond(&part, from);
             stored_limit = (2 * stored_limit).min(CHUNK_ENTRIES);
+            steps += 1;
         }
-        Ok(Found::default())
+        let opposite = if from == End::Front { End::Back } else { End::Front };
+        let passed = match rows.first() {
+            Some((first, _)) => span.beyond(&Span::only(first), opposite),
+            None => Some(span.clone()),
+        };
+        // Only removals make a span worth remembering, so mere reads take no memory.
+        if let Some(passed) = passed
+            && (steps > 1 || self.rows.range(passed.bounds()).next().is_some())
+        {
+            self.vacant.insert(passed);
+        }
+        let rest = rows.last().and_then(|(last, _)| span.beyond(&Span::only(last), from));
+        Ok(Found { rows, rest, ..Found::default() })
     }
 
     /// The first stored rows of a span that lie outside the removed spans.
@@ -269,6 +296,9 @@ impl Draft {
     fn swap(&mut self, edit: &mut Edit) {
         std::mem::swap(&mut self.summary, &mut edit.summary);
         for (key, row) in &mut edit.rows {
+            if self.vacant.contains(key) {
+                self.vacant.remove(&Span::only(key));
+            }
             *row = match row.take() {
                 Some(row) => self.rows.insert(key.clone(), row),
                 None => self.rows.remove(key),

@@ -41,6 +41,10 @@ impl ReadSet {
         }
     }
 
+    pub(crate) fn was_absent(&self) -> bool {
+        self.original.is_none()
+    }
+
     /// Whether the table has left the snapshot, as it does when its key expires.
     pub(crate) fn has_lost(&self, snapshot: &ValueReader<'_>) -> bool {
         self.original.is_some() && !snapshot.exists()

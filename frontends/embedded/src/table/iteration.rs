@@ -38,6 +38,7 @@ pub struct Rows<'a, T> {
     cursor: Cursor<'a>,
     fetching: Fetching<'a>,
     decode: Decode<T>,
+    has_limit: bool,
 }
 
 /// The rows that are left: those of `near.rows`, of `unread`, and of `far.rows` in reverse.
@@ -64,7 +65,7 @@ enum Step {
 
 impl<'a, T> Rows<'a, T> {
     pub(super) fn new(table: &RawTable<'a>, span: Span, decode: Decode<T>) -> Self {
-        Self { cursor: Cursor::new(table, span), fetching: None, decode }
+        Self { cursor: Cursor::new(table, span), fetching: None, decode, has_limit: false }
     }
 
     /// Reverses the order of the remaining rows.
@@ -77,6 +78,7 @@ impl<'a, T> Rows<'a, T> {
     /// Ends the stream after so many rows, from whichever end they are taken, and reads no others.
     pub fn limit(mut self, rows: usize) -> Self {
         self.fetching = None;
+        self.has_limit = true;
         self.cursor.limit = rows;
         self.cursor.near.chunk_rows = CHUNK_ENTRIES;
         self.cursor.far.chunk_rows = CHUNK_ENTRIES;
@@ -105,6 +107,10 @@ impl<'a, T> Rows<'a, T> {
         Ok(rows)
     }
 
+    pub(crate) fn has_limit(&self) -> bool {
+        self.has_limit
+    }
+
     async fn step(&mut self, step: Step) -> Option<Result<T>> {
         // This future owns its read, so that dropping it lets writers go on.
         self.fetching = None;
@@ -118,7 +124,7 @@ impl<T> futures_core::Stream for Rows<'_, T> {
     type Item = Result<T>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<T>>> {
-        let Self { cursor, fetching, decode } = self.get_mut();
+        let Self { cursor, fetching, decode, .. } = self.get_mut();
         let row = ready!(cursor.poll_row(Step::Next, fetching, cx));
         Poll::Ready(row.map(|row| decode(&cursor.table, &row?)))
     }

@@ -35,7 +35,8 @@
 //! An [optimistic transaction](crate::optimistic) conflicts only if a row, a range or a length that
 //! it has read is different at its commit. Its changes reach the table's key at that commit. So its
 //! own operations on keys, such as `exists`, do not see them, and it is refused if it both uses a
-//! table and writes that key, as with `del` or `expire`.
+//! table and writes that key, as with `del` or `expire`. If it has created the table, these three
+//! are refused at once.
 //!
 //! A locking [`Transaction`](crate::Transaction) must have the table's name among its keys.
 //!

@@ -155,3 +155,44 @@ fn threads_lose_no_row_and_no_increment() {
     assert!(kv.table(TEXTS).keys().map(Result::unwrap).eq(0..200));
     assert_eq!(kv.table(NUMBERS).get(0).unwrap(), Some(400));
 }
+
+#[test]
+fn a_table_that_the_transaction_has_created_is_not_taken_for_an_absent_key() -> Result<()> {
+    let kv = open();
+    let txn = kv.begin()?;
+    txn.table(NUMBERS).insert(1, 1)?;
+    for refused in [
+        txn.del(NUMBERS).map(drop),
+        txn.expire(NUMBERS, Duration::from_secs(1)).map(drop),
+        txn.clear_range("a".."z"),
+    ] {
+        assert_eq!(refused.unwrap_err().reason(), Some(Reason::InvalidArgument));
+    }
+    txn.clear_range("a".."b")?;
+    txn.commit()?;
+    assert_eq!(kv.table(NUMBERS).len()?, 1);
+    Ok(())
+}
+
+#[test]
+fn the_last_row_of_an_iterator_is_all_that_it_reads() {
+    let last: Action = |table| table.range(..55).last().unwrap().map(|row| assert_eq!(row.0, 50));
+    assert!(conflicts(last, |table| table.insert(51, 0)));
+    assert!(!conflicts(last, |table| table.insert(49, 0)));
+
+    let table = open().table(NUMBERS);
+    table.insert_many([(1, 0), (2, 0), (3, 0)]).unwrap();
+    assert_eq!(table.keys().with(|keys| keys.limit(2)).last().unwrap().unwrap(), 2);
+}
+
+#[test]
+fn a_swap_of_databases_changes_the_rows_that_were_read() -> Result<()> {
+    let kv = open();
+    kv.table(NUMBERS).insert(1, 1)?;
+    kv.db(1)?.table(NUMBERS).insert(1, 2)?;
+    let txn = kv.begin()?;
+    txn.table(NUMBERS).update(1, |count| count.map(|count| count + 10))?;
+    kv.swap_databases(0, 1)?;
+    assert!(txn.commit().unwrap_err().is_retryable());
+    Ok(())
+}

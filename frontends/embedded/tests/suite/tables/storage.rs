@@ -133,3 +133,33 @@ async fn append(kv: &Ferrokit) -> Result<()> {
     txn.table(NUMBERS).insert(0, appends + 1).await?;
     txn.commit().await.map(drop)
 }
+
+#[test]
+fn a_transaction_steps_over_its_removed_rows_only_once() {
+    let case = Case::open(SMALL_HYBRIDLOG, SimMachine::new(7));
+    case.run(async {
+        for start in (0..1500).step_by(50) {
+            let rows = (start..start + 50).map(|key| (key, long_text(key)));
+            case.kv.table(TEXTS).insert_many(rows).await?;
+        }
+        let txn = case.kv.begin().await?;
+        let texts = txn.table(TEXTS);
+        let first_key = async || texts.first().await.unwrap().unwrap().0;
+        let untouched = txn.savepoint().await?;
+        for key in 0..600 {
+            texts.remove(key).await?;
+        }
+        assert_eq!(first_key().await, 600);
+        let before = case.machine.read_count();
+        texts.insert(7, "again").await?;
+        for key in [7, 600] {
+            assert_eq!(first_key().await, key);
+            texts.remove(key).await?;
+        }
+        let reads = case.machine.read_count() - before;
+        assert!(reads <= 20, "{reads} reads");
+        txn.rollback_to(untouched).await?;
+        assert_eq!(first_key().await, 0);
+        Ok(())
+    });
+}
