@@ -4,6 +4,7 @@ pub mod background;
 pub mod fuzzing;
 mod metrics;
 mod program;
+mod setups;
 pub mod supervisor;
 mod tools;
 
@@ -14,12 +15,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use ferrokit_engine::{Error, KvEngine, Result};
-use ferrokit_module::{JobBody, Jobs, Module, StoreSetup};
+use ferrokit_module::{JobBody, Jobs, Module};
 use ferrokit_redis::Store;
 use ferrokit_storage::Host;
 use tokio::sync::{Notify, oneshot, watch};
 
 use self::metrics::{MetricsServer, MetricsSocket};
+use self::setups::take_setups;
 use crate::commands::{Services, with_bundled};
 use crate::configuration::config::{AppendFsync, Config};
 use crate::configuration::settings::paths::absolute;
@@ -126,7 +128,7 @@ impl Server {
         resolve_max_clients(config)?;
         settings.resolve("port", &listening.port().to_string())?;
         settings.resolve("io-threads", &workers.to_string())?;
-        let opening = Opening { wrap, setups: modules.iter_mut().flat_map(take_setups).collect() };
+        let opening = Opening { wrap, setups: take_setups(&mut modules) };
         let mut services = Services::new(host, config, listening, modules)?;
         let cluster = settings
             .cluster_enabled
@@ -332,12 +334,6 @@ fn resolve_max_clients(config: &Config) -> Result<()> {
         );
     }
     config.settings.resolve("maxclients", &allowed.to_string())
-}
-
-/// Takes the setups out of a module, each with the module's name.
-fn take_setups(module: &mut Module) -> impl Iterator<Item = (&'static str, StoreSetup)> {
-    let name = module.name;
-    module.setups.drain(..).map(move |setup| (name, setup))
 }
 
 /// Begins to open the engine on a thread of its own, which then is the thread of replication. The

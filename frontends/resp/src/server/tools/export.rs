@@ -18,7 +18,7 @@ use super::{Arguments, Tool};
 use crate::commands::importing::{error_of, file_error};
 use crate::links::append_only::HEADER_BYTES;
 use crate::links::redis_files::RedisFiles;
-use crate::server::take_setups;
+use crate::server::setups::take_setups;
 
 pub(super) const TOOL: Tool = Tool {
     name: "export",
@@ -50,7 +50,7 @@ fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
     let host = Host::system(config.settings.io_backend())?;
     let mut store = open_read_only(&host, &config.settings.engine.to_text())?;
     if options.keeps_module_values {
-        for (_, setup) in modules.iter_mut().flat_map(take_setups) {
+        for (_, setup) in take_setups(&mut modules) {
             host.wait(setup(&mut store)).map_err(error_of)?;
         }
     }

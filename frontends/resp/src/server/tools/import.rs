@@ -23,7 +23,7 @@ use crate::commands::importing::{Import, error_of};
 use crate::links::append_only::{self, Replay, Replayed};
 use crate::network::listening::Listening;
 use crate::persistence::opening::Opening;
-use crate::server::take_setups;
+use crate::server::setups::take_setups;
 use crate::system::allocator;
 
 pub(super) const TOOL: Tool = Tool {
@@ -49,7 +49,7 @@ fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
     let config = arguments.configure()?;
     allocator::configure();
     let host = Host::system(config.settings.io_backend())?;
-    let setups = modules.iter_mut().flat_map(take_setups).collect();
+    let setups = take_setups(&mut modules);
     let services = Arc::new(Services::new(&host, &config, Listening::nowhere(1), modules)?);
     let mut ticker = Ticker::new(&*host.env.clock);
     let mut summary = String::new();

@@ -24,7 +24,7 @@ use crate::commands::importing::error_of;
 use crate::configuration::settings::Settings;
 use crate::configuration::settings::paths::absolute;
 use crate::persistence::archive::archive_at;
-use crate::server::take_setups;
+use crate::server::setups::take_setups;
 
 pub(in super::super) const TOOL: Tool = Tool {
     name: "cluster-restore",
@@ -150,7 +150,7 @@ impl Inputs {
 /// An empty store with the types and hooks of the modules.
 fn store_with(host: &Host, mut modules: Vec<Module>) -> Result<Store> {
     let mut store = Store::without_accesses(ferrokit_engines::open(host, "memory:")?, &host.env);
-    for (_, setup) in modules.iter_mut().flat_map(take_setups) {
+    for (_, setup) in take_setups(&mut modules) {
         host.wait(setup(&mut store)).map_err(error_of)?;
     }
     Ok(store)
