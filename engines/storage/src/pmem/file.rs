@@ -124,7 +124,7 @@ impl Pmem for FilePmem {
         check_growth(self.words(), bytes)?;
         // Allocate now, so that a full device causes an error here instead of a SIGBUS on a later
         // store.
-        platform::allocate(&self.file, 0, bytes)
+        platform::fill_holes(&self.file, bytes)
             .map_err(|error| Error::io("pmem.grow", error).with_file(&self.path))
     }
 

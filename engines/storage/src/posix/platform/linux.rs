@@ -38,6 +38,11 @@ pub(crate) fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
     }
 }
 
+/// Reserves the space of the holes in a file's first bytes.
+pub(crate) fn fill_holes(file: &File, len: u64) -> io::Result<()> {
+    Ok(retry_on_intr(|| fallocate(file, FallocateFlags::KEEP_SIZE, 0, len))?)
+}
+
 /// Gives the space of a range back. It then reads as zeros.
 pub(crate) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
     let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;

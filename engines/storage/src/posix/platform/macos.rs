@@ -10,6 +10,7 @@ use std::fs::File;
 use std::io;
 use std::num::NonZero;
 use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
 
 use libc::{c_int, off_t};
 use memmap2::MmapRaw;
@@ -50,6 +51,16 @@ pub(crate) fn allocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
         // smaller type it would write foreign memory.
         checked(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_PREALLOCATE, &raw mut request) })
     })
+}
+
+/// APFS cannot reserve them, so this only checks that the volume has the room now.
+pub(crate) fn fill_holes(file: &File, len: u64) -> io::Result<()> {
+    /// The unit of `st_blocks`.
+    const BLOCK_BYTES: u64 = 512;
+    let missing = len.saturating_sub(file.metadata()?.blocks() * BLOCK_BYTES);
+    let volume = rustix::fs::fstatvfs(file)?;
+    let free = volume.f_bavail.saturating_mul(volume.f_frsize);
+    if missing > free { Err(Errno::NOSPC.into()) } else { Ok(()) }
 }
 
 pub(crate) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
