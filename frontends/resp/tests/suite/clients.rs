@@ -143,7 +143,7 @@ fn a_pause_puts_off_writes_or_everything() {
         ),
         ("SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"),
         ("RESET", "+RESET\r\n"),
-        ("CLIENT PAUSE 100000 WRITE", "+OK\r\n"),
+        ("CLIENT PAUSE 100000000 WRITE", "+OK\r\n"),
     ] {
         one.send(format!("{request}\r\n").as_bytes());
         one.expect(reply.as_bytes());
@@ -171,7 +171,7 @@ fn a_pause_puts_off_writes_or_everything() {
     assert!(paused >= Duration::from_millis(290), "{paused:?}");
     one.check("GET k", "$1\r\nv\r\n");
     // A client that disconnects while it waits is removed.
-    one.check("CLIENT PAUSE 100000 WRITE", "+OK\r\n");
+    one.check("CLIENT PAUSE 100000000 WRITE", "+OK\r\n");
     let mut leaving = server.client();
     leaving.check("PING", "+PONG\r\n");
     let connected = info_field(&mut one, "connected_clients");
@@ -190,7 +190,7 @@ fn a_pause_of_writes_delays_an_exec_whose_write_was_queued_before() {
     let mut writer = server.client();
     writer.send(b"MULTI\r\nSET k v\r\n");
     writer.expect(b"+OK\r\n+QUEUED\r\n");
-    admin.check("CLIENT PAUSE 100000 WRITE", "+OK\r\n");
+    admin.check("CLIENT PAUSE 100000000 WRITE", "+OK\r\n");
     writer.send(b"EXEC\r\n");
     until("EXEC waits", || info_field(&mut admin, "blocked_clients") == "1");
     admin.check_in_multi("GET k", "$-1\r\n");

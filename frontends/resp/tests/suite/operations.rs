@@ -87,7 +87,8 @@ fn requests_that_do_not_end_keep_no_scraper_out() {
     let clock = Env::system().clock;
     let begun = clock.monotonic();
     let mut last = half();
-    // It is the only connection, and ends at its timeout.
+    // It is the only connection, and ends at its timeout. Any connection ends after 30 s.
+    last.set_read_timeout(Some(Duration::from_secs(25))).unwrap();
     let ended = |stream: &mut TcpStream| match stream.read(&mut [0; 64]) {
         Ok(_) => true,
         Err(error) => error.kind() == std::io::ErrorKind::ConnectionReset,

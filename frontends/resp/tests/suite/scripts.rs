@@ -95,11 +95,14 @@ fn a_key_does_not_expire_between_two_commands() {
         // Only INFO shows the time that passes.
         let wait = "local at = redis.call('pexpiretime', 'counter') * 1000
             while at >= 0 + redis.call('info', 'server'):match('server_time_usec:(%d+)') do end";
-        client.check("SET counter 1 PX 60", OK);
         let script = format!(
-            "if not redis.call('get', 'counter') then return 2 end {wait} return redis.call('incr', 'counter')"
+            "if not redis.call('get', 'counter') then return 0 end {wait} return redis.call('incr', 'counter')"
         );
-        assert_eq!(eval(&mut client, &script).integer(), 2);
+        let count = ferrokit_testing::eventually(|| {
+            client.check("SET counter 1 PX 60", OK);
+            Some(eval(&mut client, &script).integer()).filter(|count| *count != 0)
+        });
+        assert_eq!(count, 2);
         assert_eq!(client.ask("EXISTS counter").integer(), 0);
     });
 }

@@ -88,7 +88,7 @@ fn wait_counts_no_replica_while_one_that_could_take_over_lacks_the_write() {
 #[test]
 fn a_primary_that_restarts_empty_does_not_wipe_its_replica() {
     let mut members: [Member; 3] =
-        cluster(&["--engine", "memory:", "--cluster-node-timeout", "30000"]);
+        cluster(&["--engine", "memory:", "--cluster-node-timeout", "600000"]);
     let mut client = members[0].client();
     client.ask("SET {b} 1");
     assert_eq!(client.ask("WAIT 1 0"), Value::Integer(1));

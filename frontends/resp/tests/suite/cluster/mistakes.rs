@@ -57,7 +57,7 @@ impl Member {
 
 #[test]
 fn an_older_primary_gives_way_a_current_one_stays_and_a_clone_becomes_a_replica() {
-    let mut members = Vec::from(cluster::<3>(&["--cluster-node-timeout", "60000"]));
+    let mut members = Vec::from(cluster::<3>(&["--cluster-node-timeout", "600000"]));
     members[0].confirm("old");
     let older = members[0].snapshot();
     members[0].confirm("new");

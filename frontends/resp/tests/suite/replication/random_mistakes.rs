@@ -12,8 +12,8 @@ use crate::support::{Value, sleep};
 
 const SERVERS: usize = 3;
 
-struct World {
-    dice: Dice,
+struct World<'d> {
+    dice: &'d Dice,
     nodes: [Node; SERVERS],
     addresses: [Proxy; SERVERS],
     /// Whom each server is told to follow.
@@ -27,9 +27,16 @@ struct World {
 
 #[test]
 fn no_server_gives_up_its_data_for_a_worse_copy() {
-    let (seed, rounds) = seed_and_rounds(10);
+    let (seed, rounds) = seed_and_rounds(5);
     let dice = Dice::new(seed);
-    let engine = [HYBRIDLOG, LSM, DASH][dice.below(3) as usize];
+    let mut engines = [HYBRIDLOG, LSM, DASH];
+    engines.rotate_left(dice.below(3) as usize);
+    for engine in engines {
+        make_mistakes(engine, &dice, rounds);
+    }
+}
+
+fn make_mistakes(engine: &str, dice: &Dice, rounds: u64) {
     println!("{engine}");
     let nodes = [(); SERVERS].map(|()| Node::with(engine, &[("repl-startup-wait", "300")]));
     let addresses = nodes.each_ref().map(|node| Proxy::to(node.port()));
@@ -56,7 +63,7 @@ fn no_server_gives_up_its_data_for_a_worse_copy() {
     }
 }
 
-impl World {
+impl World<'_> {
     fn any(&self) -> usize {
         self.dice.below(SERVERS as u64) as usize
     }
@@ -94,7 +101,7 @@ impl World {
         let primary = &self.nodes[primary];
         self.round += 1;
         primary.wait_for("master_starting", "0");
-        write(&mut primary.client(), &self.dice, 10);
+        write(&mut primary.client(), self.dice, 10);
         assert_eq!(primary.ask("RPUSH rounds +").integer(), self.round);
         for replica in self.nodes.iter().filter(|it| it.port() != primary.port()) {
             replica.expect_same_as(primary);
