@@ -76,7 +76,7 @@ impl Db<'_> {
     /// is set. A value that has expired is not stored, but removes the key that it replaces.
     ///
     /// # Errors
-    /// A payload that [`dump::read`](crate::dump::read) or the type of a module refuses; a type that is not
+    /// A payload that [`dump::read`] or the type of a module refuses; a type that is not
     /// registered; the engine's errors.
     pub async fn restore(
         &mut self,
