@@ -1,7 +1,7 @@
 //! [`Host`]: the machine an engine is opened on.
 
 use std::future::Future;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -101,13 +101,17 @@ impl Host {
     /// # Panics
     /// On a stepped machine, if the future waits and no job is awake: it would wait forever.
     pub fn wait<F: Future>(&self, future: F) -> F::Output {
+        self.wait_for_any(pin!(future))
+    }
+
+    /// Compiled once for each type of output, and not for each future.
+    fn wait_for_any<T>(&self, mut future: Pin<&mut dyn Future<Output = T>>) -> T {
         if !self.background.is_stepped() {
             return block_on(future);
         }
         let woken = Arc::new(Woken::default());
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);
-        let mut future = pin!(future);
         loop {
             if let Poll::Ready(output) = future.as_mut().poll(&mut cx) {
                 return output;

@@ -10,6 +10,7 @@ use ferrokit_cluster::{
     Application, Catalog, Cluster, GroupId, Lane, Machine, MapLeader, MapSession,
 };
 use ferrokit_engine::Error;
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 
 use super::Agent;
@@ -90,10 +91,13 @@ impl Agent {
     }
 
     /// Completes when all servers that answer in time have this server's map.
-    pub async fn spread_map(&self) {
-        let view = self.gate.view();
-        let others = view.map.servers.values().filter(|it| it.node != view.node && !it.is_failed);
-        join_all(others.map(|server| self.send_map_to(server.node))).await;
+    pub fn spread_map(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let view = self.gate.view();
+            let others =
+                view.map.servers.values().filter(|it| it.node != view.node && !it.is_failed);
+            join_all(others.map(|server| self.send_map_to(server.node))).await;
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ferrokit_cluster::wire::member::State;
 use ferrokit_cluster::{CallError, Cluster};
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -62,37 +63,39 @@ impl Agent {
     ///
     /// # Errors
     /// If the other does not answer, if neither is alone, or if keys would be lost.
-    pub async fn meet(&self, address: &str) -> Result<(), MapError> {
-        if self.greet(address).await {
-            return Ok(());
-        }
-        let deadline = Instant::now() + READY_TIME;
-        let mut has_answered = false;
-        loop {
-            let met = match self.visit(address, Purpose::Look).await {
-                Ok(other) => {
-                    has_answered = true;
-                    // Either server may still be starting, and a majority may need this greeting.
-                    tokio::select! {
-                        biased;
-                        admitted = self.await_admission() => admitted?,
-                        () = self.greet_until_answered(address) => return Ok(()),
-                    }
-                    self.try_to_meet(address, other).await
-                }
-                // Its links end while it changes its cluster, perhaps for this one.
-                Err(fault) if has_answered => Err(Fault::busy(fault.why)),
-                Err(fault) => Err(fault),
-            };
-            match met {
-                Err(fault) if fault.is_busy && Instant::now() < deadline => {
-                    let chance = self.config.host.env.random.next_u64();
-                    sleep(Duration::from_millis(chance % RETRY_PAUSE_MAX_MILLIS)).await;
-                }
-                met => break met?,
+    pub fn meet<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<(), MapError>> {
+        Box::pin(async move {
+            if self.greet(address).await {
+                return Ok(());
             }
-        }
-        self.await_admission().await
+            let deadline = Instant::now() + READY_TIME;
+            let mut has_answered = false;
+            loop {
+                let met = match self.visit(address, Purpose::Look).await {
+                    Ok(other) => {
+                        has_answered = true;
+                        // Either server may still be starting, and a majority may need this greeting.
+                        tokio::select! {
+                            biased;
+                            admitted = self.await_admission() => admitted?,
+                            () = self.greet_until_answered(address) => return Ok(()),
+                        }
+                        self.try_to_meet(address, other).await
+                    }
+                    // Its links end while it changes its cluster, perhaps for this one.
+                    Err(fault) if has_answered => Err(Fault::busy(fault.why)),
+                    Err(fault) => Err(fault),
+                };
+                match met {
+                    Err(fault) if fault.is_busy && Instant::now() < deadline => {
+                        let chance = self.config.host.env.random.next_u64();
+                        sleep(Duration::from_millis(chance % RETRY_PAUSE_MAX_MILLIS)).await;
+                    }
+                    met => break met?,
+                }
+            }
+            self.await_admission().await
+        })
     }
 
     /// Exchanges addresses with a server of this cluster. Returns whether one has answered.

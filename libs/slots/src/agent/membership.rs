@@ -11,6 +11,7 @@ use bytes::Bytes;
 use ferrokit_cluster::wire::Member;
 use ferrokit_cluster::{CONTROLLER_ROLE, Cluster, Founding, found, is_clone, is_removal};
 use ferrokit_engine::{Durability, KeyspaceId, KvEngineExt, Result, WriteBatch, WriteOptions};
+use futures_util::future::BoxFuture;
 use prost::Message;
 use tokio::time::sleep;
 
@@ -137,46 +138,50 @@ impl Agent {
     }
 
     /// Opens the stored cluster. Without one, it joins as the record says, or founds one.
-    pub(super) async fn enter_cluster(&self) -> Result<Arc<Cluster>> {
-        self.renew_route().await?;
-        let Record { is_leaving, mut joining, origin, .. } = lock(&self.record).clone();
-        if is_leaving {
-            self.erase_cluster().await?;
-            self.change_record(|record| record.is_leaving = false).await?;
-        }
-        if let Some(origin) = &origin
-            && !self.is_member().await?
-        {
-            joining = self.find_cluster_of(origin).await;
-        }
-        let cluster = match self.open_cluster(&joining).await {
-            Err(error) if is_clone(&error) => {
-                self.give_up_identity().await?;
-                return Box::pin(self.enter_cluster()).await;
-            }
-            Err(error) if origin.is_none() && !joining.is_empty() && !self.is_member().await? => {
-                tracing::error!(seed = joining, %error, "the server cannot join, and stays alone");
-                self.open_cluster("").await?
-            }
-            Err(error) if is_removal(&error) => {
-                tracing::warn!(
-                    "the cluster has forgotten this server: it begins alone, without slots"
-                );
-                self.change_record(|record| record.claim = Some(Slots::default())).await?;
+    pub(super) fn enter_cluster(&self) -> BoxFuture<'_, Result<Arc<Cluster>>> {
+        Box::pin(async move {
+            self.renew_route().await?;
+            let Record { is_leaving, mut joining, origin, .. } = lock(&self.record).clone();
+            if is_leaving {
                 self.erase_cluster().await?;
-                self.open_cluster("").await?
+                self.change_record(|record| record.is_leaving = false).await?;
             }
-            opened => opened?,
-        };
-        cluster.slow_gossip_to(GOSSIP_ROUND);
-        let stored = self.config.load(CLUSTER_KEYSPACE, MAP_KEY).await?;
-        let map = match stored {
-            Some(map) => map,
-            None => self.lone_map(&cluster).await?,
-        };
-        self.begin_in(&cluster, map);
-        lock(&self.company).settle();
-        Ok(cluster)
+            if let Some(origin) = &origin
+                && !self.is_member().await?
+            {
+                joining = self.find_cluster_of(origin).await;
+            }
+            let cluster = match self.open_cluster(&joining).await {
+                Err(error) if is_clone(&error) => {
+                    self.give_up_identity().await?;
+                    return self.enter_cluster().await;
+                }
+                Err(error)
+                    if origin.is_none() && !joining.is_empty() && !self.is_member().await? =>
+                {
+                    tracing::error!(seed = joining, %error, "the server cannot join, and stays alone");
+                    self.open_cluster("").await?
+                }
+                Err(error) if is_removal(&error) => {
+                    tracing::warn!(
+                        "the cluster has forgotten this server: it begins alone, without slots"
+                    );
+                    self.change_record(|record| record.claim = Some(Slots::default())).await?;
+                    self.erase_cluster().await?;
+                    self.open_cluster("").await?
+                }
+                opened => opened?,
+            };
+            cluster.slow_gossip_to(GOSSIP_ROUND);
+            let stored = self.config.load(CLUSTER_KEYSPACE, MAP_KEY).await?;
+            let map = match stored {
+                Some(map) => map,
+                None => self.lone_map(&cluster).await?,
+            };
+            self.begin_in(&cluster, map);
+            lock(&self.company).settle();
+            Ok(cluster)
+        })
     }
 
     /// In another network there may be no route to the host that has told this server's address.

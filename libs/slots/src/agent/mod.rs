@@ -15,6 +15,8 @@
 //! | `restoring` | takes the keys of a backup |
 //! | `publishing` | messages of pub/sub |
 //! | `meeting`, `recovery` | two clusters become one; a cluster without a majority |
+//!
+//! An `async fn` is compiled in each crate that awaits it. So the large futures here are boxed.
 
 mod arrival;
 mod calls;
@@ -40,6 +42,7 @@ use std::time::Duration;
 use ferrokit_cluster::{Cluster, Incoming, METADATA, Network, Security};
 use ferrokit_engine::{KvEngine, Result};
 use ferrokit_storage::Host;
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -148,12 +151,32 @@ impl Agent {
             cluster = self.enter_cluster() => cluster?,
             () = &mut stop => return Ok(()),
         };
-        cluster.run(Arc::new(Answering::new(self, &cluster)), Vec::new(), incoming).await?;
-        self.outboxes.open(&cluster);
-        self.cluster.send_replace(Some(Arc::clone(&cluster)));
-        let work = async {
+        self.serve(&cluster, incoming).await?;
+        tokio::select! {
+            () = self.work(&cluster) => {}
+            () = self.wants_restart.notified() => sleep(LINGER).await,
+            () = stop => cluster.drain(Duration::from_secs(1)).await,
+        }
+        cluster.close().await
+    }
+
+    fn serve<'a>(
+        self: &'a Arc<Self>,
+        cluster: &'a Arc<Cluster>,
+        incoming: Incoming,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            cluster.run(Arc::new(Answering::new(self, cluster)), Vec::new(), incoming).await?;
+            self.outboxes.open(cluster);
+            self.cluster.send_replace(Some(Arc::clone(cluster)));
+            Ok(())
+        })
+    }
+
+    fn work<'a>(self: &'a Arc<Self>, cluster: &'a Cluster) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
             tokio::join!(
-                self.follow_catalog(&cluster),
+                self.follow_catalog(cluster),
                 self.keep_map_stored(),
                 self.report_for_ever(),
                 self.keep_duty(),
@@ -162,14 +185,8 @@ impl Agent {
                 self.in_bulk(async |agent| agent.send_slots().await),
                 self.in_bulk(async |agent| agent.keep_record().await),
                 self.in_bulk(async |agent| agent.keep_tidy().await),
-            )
-        };
-        tokio::select! {
-            _ = work => {}
-            () = self.wants_restart.notified() => sleep(LINGER).await,
-            () = stop => cluster.drain(Duration::from_secs(1)).await,
-        }
-        cluster.close().await
+            );
+        })
     }
 
     /// The server's id for clients.
@@ -238,13 +255,16 @@ impl Agent {
     }
 
     /// Returns the lease, which only the answer to a report has.
-    async fn ask_leader(&self, order: Order) -> Result<Duration, MapError> {
-        let cluster = self.current_cluster()?;
-        let request = Request { node: cluster.id(), epoch: self.map().epoch, order: Some(order) };
-        let answer = cluster.ask(METADATA, encode(&request)).await?;
-        let answer: Answer = decode(answer).map_err(|_| MapError::Unavailable)?;
-        answer.map.into_iter().for_each(|map| self.adopt(&cluster, map));
-        Ok(Duration::from_micros(answer.lease_micros))
+    fn ask_leader(&self, order: Order) -> BoxFuture<'_, Result<Duration, MapError>> {
+        Box::pin(async move {
+            let cluster = self.current_cluster()?;
+            let request =
+                Request { node: cluster.id(), epoch: self.map().epoch, order: Some(order) };
+            let answer = cluster.ask(METADATA, encode(&request)).await?;
+            let answer: Answer = decode(answer).map_err(|_| MapError::Unavailable)?;
+            answer.map.into_iter().for_each(|map| self.adopt(&cluster, map));
+            Ok(Duration::from_micros(answer.lease_micros))
+        })
     }
 
     fn current_cluster(&self) -> Result<Arc<Cluster>, MapError> {

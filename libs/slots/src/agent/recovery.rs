@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ferrokit_cluster::wire::ReplicaReport;
 use ferrokit_cluster::{Cluster, METADATA};
+use futures_util::future::BoxFuture;
 use prost::Message;
 use tokio::time::Instant;
 
@@ -24,51 +25,56 @@ impl Agent {
     ///
     /// # Errors
     /// If the cluster has a majority, or no member of the Raft group is left. It can be repeated.
-    pub async fn recover(&self) -> Result<Vec<String>, MapError> {
-        let cluster = self.current_cluster()?;
-        if !self.gate.is_down(self.now()) {
-            return refuse("The cluster has a majority, or had one within cluster-node-timeout");
-        }
-        let surveys = cluster.survey().await;
-        let survivors: Vec<NodeId> =
-            surveys.iter().filter(|(_, it)| it.is_ok()).map(|(node, _)| *node).collect();
-        let replicas = surveys.iter().filter_map(|(node, survey)| {
-            let is_whole = |it: &&ReplicaReport| it.group == METADATA && it.applied.is_some();
-            Some((survey.as_ref().ok()?.replicas.iter().find(is_whole)?.last, *node))
-        });
-        let Some((_, furthest)) = replicas.max() else {
-            return refuse("No member of the Raft group answers: see the manual");
-        };
-
-        let mut newest = SlotMap::clone(&self.map());
-        let mut progress = BTreeMap::from([(cluster.id(), self.progress().await)]);
-        for node in survivors.iter().copied().filter(|node| *node != cluster.id()) {
-            let map: SlotMap = ask(&cluster, node, Subject::Map(true)).await?;
-            newest = std::cmp::max_by_key(newest, map, |map| map.epoch);
-            progress.insert(node, ask(&cluster, node, Subject::Progress(true)).await?);
-        }
-        let mut lost: Vec<NodeId> = surveys.keys().chain(newest.servers.keys()).copied().collect();
-        lost.retain(|node| !survivors.contains(node));
-        let gone = newest.servers.values().filter(|server| lost.contains(&server.node));
-        let names = gone.map(|server| server.name.clone()).collect();
-
-        for node in survivors {
-            let groups: &[_] = if node == furthest { &[METADATA] } else { &[] };
-            cluster
-                .seize(node, &lost, groups)
-                .await
-                .map_err(|error| Fault::new(error.to_string()))?;
-        }
-        let order = Order::Recover(Recovery { map: Some(newest), lost, progress });
-        let deadline = Instant::now() + ELECTION_TIME;
-        loop {
-            match self.ask_leader(order.clone()).await {
-                Err(MapError::Unavailable) if Instant::now() < deadline => {}
-                decided => break decided.map(drop)?,
+    pub fn recover(&self) -> BoxFuture<'_, Result<Vec<String>, MapError>> {
+        Box::pin(async move {
+            let cluster = self.current_cluster()?;
+            if !self.gate.is_down(self.now()) {
+                return refuse(
+                    "The cluster has a majority, or had one within cluster-node-timeout",
+                );
             }
-        }
-        self.wants_report.notify_one();
-        Ok(names)
+            let surveys = cluster.survey().await;
+            let survivors: Vec<NodeId> =
+                surveys.iter().filter(|(_, it)| it.is_ok()).map(|(node, _)| *node).collect();
+            let replicas = surveys.iter().filter_map(|(node, survey)| {
+                let is_whole = |it: &&ReplicaReport| it.group == METADATA && it.applied.is_some();
+                Some((survey.as_ref().ok()?.replicas.iter().find(is_whole)?.last, *node))
+            });
+            let Some((_, furthest)) = replicas.max() else {
+                return refuse("No member of the Raft group answers: see the manual");
+            };
+
+            let mut newest = SlotMap::clone(&self.map());
+            let mut progress = BTreeMap::from([(cluster.id(), self.progress().await)]);
+            for node in survivors.iter().copied().filter(|node| *node != cluster.id()) {
+                let map: SlotMap = ask(&cluster, node, Subject::Map(true)).await?;
+                newest = std::cmp::max_by_key(newest, map, |map| map.epoch);
+                progress.insert(node, ask(&cluster, node, Subject::Progress(true)).await?);
+            }
+            let mut lost: Vec<NodeId> =
+                surveys.keys().chain(newest.servers.keys()).copied().collect();
+            lost.retain(|node| !survivors.contains(node));
+            let gone = newest.servers.values().filter(|server| lost.contains(&server.node));
+            let names = gone.map(|server| server.name.clone()).collect();
+
+            for node in survivors {
+                let groups: &[_] = if node == furthest { &[METADATA] } else { &[] };
+                cluster
+                    .seize(node, &lost, groups)
+                    .await
+                    .map_err(|error| Fault::new(error.to_string()))?;
+            }
+            let order = Order::Recover(Recovery { map: Some(newest), lost, progress });
+            let deadline = Instant::now() + ELECTION_TIME;
+            loop {
+                match self.ask_leader(order.clone()).await {
+                    Err(MapError::Unavailable) if Instant::now() < deadline => {}
+                    decided => break decided.map(drop)?,
+                }
+            }
+            self.wants_report.notify_one();
+            Ok(names)
+        })
     }
 }
 
