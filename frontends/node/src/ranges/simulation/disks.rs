@@ -283,7 +283,7 @@ fn a_majority_that_fills_up_refuses_commits_across_ranges_as_a_whole() {
     assert!(has(world, first, written - 1) && has(world, second, 1000 + written - 1));
     world.write_once(second, clear_from(0)).unwrap();
     await_recovery(world, roomy);
-    world.write_once(first, pair(0)).unwrap();
+    eventually(world, |world| world.write_once(first, pair(0)).is_ok());
 }
 
 #[test]
@@ -316,7 +316,8 @@ fn devices_without_a_free_byte_restart_elect_read_split_and_clear() {
     split(world, 30);
     world.write_once(first, clear_from(1)).unwrap();
     await_recovery(world, leader);
-    grow(world, leader, 1..2);
+    // A leader remembers a follower's shortage for some seconds.
+    eventually(world, |world| world.write_once(leader, vec![bulk(1, VALUE_BYTES)]).is_ok());
     assert!(has(world, second, 0));
 }
 
