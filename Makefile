@@ -70,7 +70,7 @@ clippy: ## all crates, with tests and benchmarks
 	cargo clippy $(LINTED) --all-targets --keep-going -- -D warnings
 
 rustdoc: ## the documentation of all crates
-	RUSTDOCFLAGS="-D warnings" cargo doc $(LINTED) --no-deps --keep-going
+	RUSTDOCFLAGS="-D warnings" .cargo/huge-pages cargo doc $(LINTED) --no-deps --keep-going
 
 ## Tests in Rust
 
@@ -78,6 +78,10 @@ build: ## the tests, examples and programs, with the optional features
 	cargo test $(WORKSPACE) --no-run
 
 $(TARGET)/debug/ferrokit-server $(TARGET)/debug/ferrokit-node: build ;
+
+# Otherwise the benchmark's tests would build the programs again, without the optional features.
+test test-thorough: export FERROKIT_SERVER = $(abspath $(SERVER))
+test test-thorough: export FERROKIT_NODE = $(abspath $(NODE))
 
 test: ## all tests, with few seeds and crash points
 	cargo test $(WORKSPACE)
@@ -204,6 +208,9 @@ node-upgrade: $(NODE) ## a rolling upgrade under load: make node-upgrade OLD_NOD
 	$(if $(OLD_NODE),,$(error Name the released program, as in `make node-upgrade OLD_NODE=path`))
 	PYTHONPATH=frontends/python/src "$$(scripts/python-tools)" \
 	  scripts/node-upgrade --old $(OLD_NODE) --new $(NODE)
+
+planted-faults: ## the node's simulation finds each fault that is put in
+	cargo test $(WORKSPACE) --lib -- --ignored is_found
 
 slowdown: ## whether the benchmark notices a slower engine (on an idle machine)
 	cargo bench --locked -p ferrokit-bench --bench slowdown
