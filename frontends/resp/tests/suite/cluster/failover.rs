@@ -82,7 +82,8 @@ fn wait_counts_no_replica_while_one_that_could_take_over_lacks_the_write() {
     primary.kill();
     signal(&behind, Signal::CONT);
     until("a replica has taken over", || other.ask("GET {b}") == ahead.moved(LOW.1));
-    assert_eq!(Follower::of(&ahead).ask("GET {b}"), text("1"));
+    // Another server may hear of that first.
+    until("that replica serves", || ahead.ask("GET {b}") == text("1"));
 }
 
 #[test]
