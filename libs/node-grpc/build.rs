@@ -31,6 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Config::new()
         .bytes(["."])
         .btree_map(["."])
+        // Programs rely on these traits, which prost leaves out if a message has a list of messages.
+        .message_attribute(".ferrokit.v1.RecoverResponse", "#[derive(Eq, Hash)]")
         .service_generator(Box::new(Services))
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())

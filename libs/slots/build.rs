@@ -10,6 +10,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         .btree_map(".")
         .type_attribute("Position", "#[derive(PartialOrd, Ord)]")
+        // Programs rely on these traits, which prost leaves out if a message has a list of messages.
+        .message_attribute(".ferrokit.slots.v1.Holdings", "#[derive(Eq, Hash)]")
+        .message_attribute(".ferrokit.slots.v1.Shard", "#[derive(Eq, Hash)]")
+        .message_attribute(".ferrokit.slots.v1.Transfer", "#[derive(Eq, Hash)]")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }
