@@ -423,7 +423,11 @@ fn replicas_leave_a_node_that_fills_up_and_return_when_it_has_room() {
     eventually(world, |world| is_placed(&world.nodes));
     let usual = held(&world.nodes);
 
-    world.leave_free(small, 1100 << 10);
+    // What the node frees by itself could end the shortage, so that is taken too.
+    eventually(world, |world| {
+        world.leave_free(small, world.free_bytes(small).min(1100 << 10));
+        share(&world.nodes).is_some()
+    });
     eventually(world, |world| held(&world.nodes) < usual && is_placed(&world.nodes));
     world.pass(6 * SECOND);
     let settled = share(&world.nodes);
