@@ -116,10 +116,11 @@ impl Member {
         Value::Error(format!("MOVED {slot} 127.0.0.1:{}", self.port()))
     }
 
-    /// Moves slots to another primary, and waits until the keys are gone here.
+    /// Moves slots to another primary, and waits until both have seen the end of the move.
     fn give(&self, slots: &str, to: &Self) {
         self.order(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slots} NODE {}", to.id()));
         self.await_info("cluster_slot_moves", "0");
+        to.await_info("cluster_slot_moves", "0");
     }
 }
 
