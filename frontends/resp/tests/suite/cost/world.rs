@@ -1,7 +1,7 @@
 //! [`World`]: a server with one ballast, on which rows are measured.
 //!
-//! Only the measured command works on it: the wall clock stands still, and the server's periodic
-//! jobs are paused. The engine's own jobs run below the [meter](super::meter).
+//! The wall clock stands still, and the server's periodic jobs are paused. The engine's own jobs run
+//! below the [meter](super::meter). The jobs of modules go on, and can add a few reads to a row.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
