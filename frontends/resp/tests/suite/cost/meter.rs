@@ -10,6 +10,8 @@ use ferrokit_engine::*;
 /// A step of a sweep does bounded work for each entry of its budget. With a small budget, the
 /// number of steps shows the work that an engine spends on entries that it does not visit.
 const SWEEP_BUDGET_MAX: usize = 16;
+/// These jobs of modules work at their own pace, so their reads would be charged to any later row.
+const UNCOUNTED_JOBS: [&str; 2] = ["ferrokit-labels", "ferrokit-vsets"];
 
 #[derive(Default)]
 pub(super) struct Counters {
@@ -24,19 +26,25 @@ pub(super) struct Meter {
     pub(super) counters: Arc<Counters>,
 }
 
+fn add(counter: &AtomicU64, amount: usize) {
+    if !std::thread::current().name().is_some_and(|name| UNCOUNTED_JOBS.contains(&name)) {
+        counter.fetch_add(amount as u64, Ordering::Relaxed);
+    }
+}
+
 impl Meter {
     fn count(&self, operations: usize) -> &dyn KvEngine {
-        self.counters.operations.fetch_add(operations as u64, Ordering::Relaxed);
+        add(&self.counters.operations, operations);
         &*self.inner
     }
 
     fn count_step(&self) -> &dyn KvEngine {
-        self.counters.sweep_steps.fetch_add(1, Ordering::Relaxed);
+        add(&self.counters.sweep_steps, 1);
         &*self.inner
     }
 
     fn count_bytes(&self, bytes: usize) {
-        self.counters.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        add(&self.counters.read_bytes, bytes);
     }
 
     fn count_spans(&self, parts: Parts<'_>, spans: &[Span]) {

@@ -1,7 +1,7 @@
 //! [`World`]: a server with one ballast, on which rows are measured.
 //!
 //! The wall clock stands still, and the server's periodic jobs are paused. The engine's own jobs run
-//! below the [meter](super::meter). The jobs of modules go on, and can add a few reads to a row.
+//! below the [meter](super::meter). Of the modules' jobs, it counts only those of search.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
