@@ -79,11 +79,14 @@ fn wait_counts_no_replica_while_one_that_could_take_over_lacks_the_write() {
     // Now that one is no candidate any more.
     assert_eq!(client.ask("WAIT 1 0"), Value::Integer(1));
 
+    let to_primary = primary.moved(LOW.1);
     primary.kill();
     signal(&behind, Signal::CONT);
     until("a replica has taken over", || other.ask("GET {b}") == ahead.moved(LOW.1));
     // Another server may hear of that first.
-    until("that replica serves", || ahead.ask("GET {b}") == text("1"));
+    let answer =
+        ferrokit_testing::eventually(|| Some(ahead.ask("GET {b}")).filter(|it| *it != to_primary));
+    assert_eq!(answer, text("1"));
 }
 
 #[test]
