@@ -12,7 +12,7 @@ use ferrokit_redis::{Db, Tally};
 
 use super::wait::Wait;
 use crate::optimistic::Command;
-use crate::rows::ChangeCount;
+use crate::rows::ChangeCounts;
 use crate::take::{Kind, Round, Take, Taken};
 use crate::transaction::check_locked;
 use crate::{Ferrokit, OptimisticTransaction, Result, Transaction};
@@ -64,7 +64,7 @@ struct Borrowed<'a> {
     overlay: Mutex<&'a mut Overlay>,
     keys: &'a [Bytes],
     unfinished: &'a AtomicUsize,
-    table_changes: ChangeCount,
+    table_changes: ChangeCounts,
 }
 
 /// One running operation.
@@ -91,7 +91,7 @@ impl<'a> Target<'a> {
             overlay: Mutex::new(inner.overlay()),
             keys,
             unfinished,
-            table_changes: ChangeCount::default(),
+            table_changes: ChangeCounts::default(),
         };
         Self { scope: Scope::Locking(Arc::new(borrowed)), ..Self::new(kv, key) }
     }
@@ -108,12 +108,17 @@ impl<'a> Target<'a> {
     }
 
     /// `None` outside a transaction.
-    pub(crate) fn table_changes(&self) -> Option<&ChangeCount> {
+    pub(crate) fn table_changes(&self) -> Option<&ChangeCounts> {
         match &self.scope {
             Scope::Store => None,
             Scope::Locking(borrowed) => Some(&borrowed.table_changes),
             Scope::Optimistic(transaction) => Some(transaction.table_changes()),
         }
+    }
+
+    /// How often the transaction, if there is one, has changed this table.
+    pub(crate) fn change_count(&self) -> Option<usize> {
+        Some(self.table_changes()?.of(&self.key))
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {

@@ -106,7 +106,7 @@ pub(crate) use self::commands::Command;
 use self::priority::Reserved;
 use self::tables::{Tables, TablesMark};
 use crate::collections::boxed;
-use crate::rows::ChangeCount;
+use crate::rows::ChangeCounts;
 use crate::{EngineError, Error, Ferrokit, Reason, Result};
 
 /// A strictly serializable transaction on one database; see the [module](self).
@@ -134,7 +134,7 @@ struct TransactionContext {
     state: Mutex<State>,
     /// The first retryable error of an operation.
     failure: OnceLock<Error>,
-    table_changes: ChangeCount,
+    table_changes: ChangeCounts,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -227,7 +227,7 @@ impl OptimisticTransaction {
         if let Some((_, mark, tables)) = open.savepoints.last() {
             open.written.rollback_to(*mark);
             open.tables.rollback_to(*tables);
-            self.table_changes().count_one();
+            self.table_changes().note_rollback();
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! Operations of a transaction on ranges of keys.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use ferrokit_engine::{
     CommitTicket, Direction, Entry, KeyRange, KvRead, ReadOptions, ScanLimits, Scanned,
@@ -21,6 +23,8 @@ impl OptimisticTransaction {
     /// The strings of a range of keys, in key order. Collections are skipped. The transaction
     /// depends on the part that was fetched. On an unordered engine the stream has the error
     /// `Unsupported`.
+    ///
+    /// As in FoundationDB, each fetched chunk has the writes that the transaction made before it.
     pub fn range(&self, range: impl IntoKeyRange) -> Entries<Error> {
         self.range_with(range, RangeOptions::default())
     }
@@ -37,27 +41,26 @@ impl OptimisticTransaction {
     /// # Errors
     /// `Unsupported` if the engine is unordered.
     pub async fn has_keys(&self, range: impl IntoKeyRange + Send) -> Result<bool> {
-        let mut rest = Some(range.into_key_range());
-        while let Some(range) = rest {
-            let turn = self.turn().await?;
-            turn.mvcc.as_ordered().ok_or_else(|| self.no_order())?;
-            let mut dropped = Vec::new();
-            for (name, change) in turn.tables.key_changes(&range) {
-                match change {
-                    KeyChange::Created => return Ok(true),
-                    KeyChange::Dropped => dropped.push(name.clone()),
-                }
-            }
-            let mut has_key = false;
-            let mut visit = |key: &[u8], _: Entry<'_>| {
-                has_key = !dropped.iter().any(|name| name == key);
+        let mut range = range.into_key_range();
+        let mut turn = self.turn().await?;
+        turn.mvcc.as_ordered().ok_or_else(|| self.no_order())?;
+        let mut dropped = BTreeSet::new();
+        for (name, change) in turn.tables.key_changes(&range) {
+            match change {
+                KeyChange::Created => return Ok(true),
+                KeyChange::Dropped => dropped.insert(name.clone()),
             };
-            rest = self.scan(turn, &range, Direction::Forward, 1, &mut visit).await?.rest;
-            if has_key {
-                return Ok(true);
-            }
         }
-        Ok(false)
+        loop {
+            let mut has_key = false;
+            let mut visit = |key: &[u8], _: Entry<'_>| has_key = !dropped.contains(key);
+            let scanned = self.scan(turn, &range, Direction::Forward, 1, &mut visit).await?;
+            match scanned.rest {
+                Some(rest) if !has_key => range = rest,
+                _ => return Ok(has_key),
+            }
+            turn = self.turn().await?;
+        }
     }
 
     /// Removes the keys of a range, of any type. That reads the range, and each key counts towards

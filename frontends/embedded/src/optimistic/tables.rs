@@ -15,7 +15,7 @@ use ferrokit_redis::{Db, RefusalKind, Tally};
 use super::priority::Reserved;
 use super::{Conflicts, Mode, Open, OptimisticTransaction};
 use crate::rows::stored::TableType;
-use crate::rows::{ChangeCount, Draft, Edit, Found, ReadSet, Request, Span};
+use crate::rows::{ChangeCounts, Draft, Edit, Found, ReadSet, Request, Span};
 use crate::{EngineError, Error, Ferrokit, Reason, Result};
 
 #[derive(Default)]
@@ -121,12 +121,12 @@ impl OptimisticTransaction {
         let (found, edit) = prepared.inspect_err(|error| self.shared.note_failure(error))?;
         if let Some(edit) = edit {
             turn.tables.apply(name, edit);
-            self.table_changes().count_one();
+            self.table_changes().note_change(name);
         }
         Ok(found)
     }
 
-    pub(crate) fn table_changes(&self) -> &ChangeCount {
+    pub(crate) fn table_changes(&self) -> &ChangeCounts {
         &self.shared.table_changes
     }
 

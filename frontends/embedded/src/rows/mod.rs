@@ -7,7 +7,7 @@
 //!
 //! Nothing here is generic, so a program compiles it once for all its tables.
 
-mod change_count;
+mod change_counts;
 mod draft;
 mod read_set;
 mod schema;
@@ -16,7 +16,7 @@ pub(crate) mod stored;
 
 use bytes::Bytes;
 
-pub(crate) use self::change_count::ChangeCount;
+pub(crate) use self::change_counts::ChangeCounts;
 pub(crate) use self::draft::{Draft, Edit};
 pub(crate) use self::read_set::ReadSet;
 pub(crate) use self::schema::Schema;

@@ -83,7 +83,7 @@ pub(super) async fn rows(
     };
     table.tree_visit(ranks.clone(), from, &mut keep).await?;
     let last = rows.last().filter(|_| rows.len() < ranks.len());
-    let rest = last.and_then(|(key, _)| span.beyond(&Span::only(key), from));
+    let rest = last.and_then(|(key, _)| span.beyond_key(key, from));
     Ok(Found { rows, rest, ..Found::default() })
 }
 

@@ -10,7 +10,7 @@ use ferrokit_redis::pace::note_work;
 
 use super::raw::RawTable;
 use crate::collections::Boxed;
-use crate::rows::{ChangeCount, Found, Read, Row, Span};
+use crate::rows::{Found, Read, Row, Span};
 use crate::scan::CHUNK_ENTRIES;
 use crate::{End, Result};
 
@@ -27,7 +27,7 @@ type Fetching<'a> = Option<Boxed<'a, Result<Found>>>;
 /// The rows are read in chunks, when they are needed. Outside a transaction, writers may come
 /// between two chunks; a row that exists throughout is still returned exactly once. To see one
 /// moment, iterate in a [read-only transaction](crate::Ferrokit::read_only). In a transaction,
-/// each row reflects the changes that the transaction has made until the row is taken.
+/// each row reflects the changes that the transaction has made until the row is asked for.
 ///
 /// An optimistic transaction depends on the chunks that were read. They have less than twice the
 /// rows that were taken, or up to the [`limit`](Self::limit) if there is one.
@@ -154,7 +154,7 @@ impl<'a> Cursor<'a> {
             far: side(End::Back),
             limit: usize::MAX,
             whole: span,
-            seen_changes: table.target.table_changes().map(ChangeCount::get),
+            seen_changes: table.target.change_count(),
         }
     }
 
@@ -180,7 +180,8 @@ impl<'a> Cursor<'a> {
         if self.limit == 0 {
             return Poll::Ready(None);
         }
-        let changes = self.table.target.table_changes().map(ChangeCount::get);
+        let changes = self.table.target.change_count();
+        // A read that has begun goes on, or a steady writer could starve it. It gives only one row.
         if changes != self.seen_changes && fetching.is_none() {
             self.seen_changes = changes;
             self.discard_read_ahead();

@@ -53,7 +53,7 @@ pub(super) fn run<'r>(target: &'r Target<'_>, request: Request<'r>) -> Boxed<'r,
     Box::pin(async move {
         let mut call = target.call().await?;
         if let Some(changes) = target.table_changes().filter(|_| request.decide.is_some()) {
-            changes.count_one();
+            changes.note_change(&target.key);
         }
         let (mut db, name) = call.view();
         let outcome = stored::run(&mut db, name, request).await;
