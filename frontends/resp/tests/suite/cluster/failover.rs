@@ -38,6 +38,11 @@ fn planned_failovers_lose_no_write_and_need_no_full_sync() {
     signal(&members[0], Signal::TERM);
     members[0].process.take().unwrap().expect_success();
     assert_eq!(members[2].ask("INCR {b}"), Value::Integer(count + 1));
+    // That write needed only the long lease. A change of the map needs a leader.
+    until("the others have a leader", || {
+        members[1].ask("CLUSTER DELSLOTS 16383");
+        members[2].info("cluster_slots_assigned") == "16383"
+    });
 }
 
 #[test]
