@@ -135,7 +135,7 @@ pub(crate) fn release_idle_pages() {
     }
 }
 
-/// Gives back all free pages now, except for the few that other threads keep at hand.
+/// Gives back all free pages now, except for those that belong to other threads.
 pub(crate) fn purge() {
     if is_mimalloc() {
         mimalloc::collect(true);
