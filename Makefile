@@ -15,7 +15,8 @@ NODE = $(TARGET)/debug/ferrokit-node
 FEATURES = ferrokit-engines/cli ferrokit-hybridlog/cli ferrokit-lsm/cli \
   ferrokit-server/object-store ferrokit-server/opentelemetry
 WORKSPACE = --locked --workspace --features "$(FEATURES)"
-LINTED = --locked --workspace --all-features
+LINTED = --locked --workspace --all-features --keep-going
+LINTER = RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/.cargo/clippy"
 
 help:
 	@awk -F ':.*## ' '/^##/ { print "\n" substr($$0, 4) } /^[a-z]/ && NF == 2 { printf "  %-22s %s\n", $$1, $$2 }' Makefile
@@ -66,11 +67,14 @@ python-lint: ## ruff and mypy
 dependencies: ## licences, bans, sources and advisories
 	scripts/check-dependencies
 
+# The steps lean and nested find the checked libraries in the list.
 clippy: ## all crates, with tests and benchmarks
-	cargo clippy $(LINTED) --all-targets --keep-going -- -D warnings
+	mkdir -p "$(TARGET)"
+	$(LINTER) cargo check $(LINTED) --all-targets --message-format json-render-diagnostics >"$(TARGET)/linted.jsonl"
 
+# With an example, the dependencies get the features that they had for clippy. No program has pages of its own.
 rustdoc: ## the documentation of all crates
-	RUSTDOCFLAGS="-D warnings" .cargo/huge-pages cargo doc $(LINTED) --no-deps --keep-going
+	$(LINTER) RUSTDOCFLAGS="-D warnings" .cargo/huge-pages cargo doc $(LINTED) --lib --example bank --no-deps
 
 ## Tests in Rust
 
@@ -84,7 +88,7 @@ test test-thorough: export FERROKIT_SERVER = $(abspath $(SERVER))
 test test-thorough: export FERROKIT_NODE = $(abspath $(NODE))
 
 test: ## all tests, with few seeds and crash points
-	cargo test $(WORKSPACE)
+	cargo test $(WORKSPACE) --no-fail-fast
 
 test-thorough: ## all tests, with more seeds, rounds and crash points
 	FERROKIT_THOROUGH=1 PROPTEST_CASES=256 cargo test $(WORKSPACE) --tests --no-fail-fast
@@ -110,13 +114,13 @@ test-scaling: ## the model of scaling against the calls of a simulated cluster
 
 LEAN = --locked --profile unoptimized --target-dir $(TARGET)/lean --no-default-features
 
-lean: ## the library without zstd and encryption, and the server without modules
+lean: clippy ## the library without zstd and encryption, and the server without modules
 	cargo check $(LEAN) -p ferrokit --features "lsm-lean hybridlog-lean"
-	cargo check $(LEAN) -p ferrokit-server
+	scripts/check-lean-server
 	cargo test $(LEAN) -p ferrokit-storage -p ferrokit-lsm --lib missing_feature
 
-nested: ## type-check the crates outside the workspace, such as fuzz and the benchmark's peers
-	scripts/check-nested
+nested: clippy ## type-check the crates outside the workspace, such as fuzz and the benchmark's peers
+	scripts/check-nested --linted
 
 # The models do not run the storage layer, so optimizing it would only cost time.
 loom: ## the loom models of the hybrid log
@@ -191,6 +195,10 @@ packaging-tools: ## only install the tools for that
 
 macos: ## the library, the server and the node compile for a Mac
 	scripts/check-macos
+
+own-features: ## as lean and nested, but each crate gets only the features that it asks for
+	cargo check $(LEAN) -p ferrokit-server
+	scripts/check-nested
 
 api: ## no public item of the last release is missing
 	scripts/check-api

@@ -13,7 +13,7 @@ from harness.project import ROOT
 
 TOOLS = ROOT / "target/check-packaging"
 # CI installs them at the lowest priority.
-INSTALL_SECONDS = 3600
+INSTALL_SECONDS = 7200
 
 
 def provide(program: str, install: Callable[[Path], object], needed_for: str) -> bool:
@@ -58,6 +58,7 @@ def provide_cargo_deb() -> bool:
     # Not optimized, which would take longer than its few runs.
     def install(prefix: Path) -> None:
         cargo = ["cargo", "install", "cargo-deb", "--locked", "--debug", "--no-default-features"]
+        cargo += ["--config=profile.dev.debug=false", "--config=profile.dev.codegen-units=1"]
         run(*cargo, "--root", prefix, cwd=Path("/"), seconds=INSTALL_SECONDS)
 
     return provide("cargo-deb", install, "the Debian packages")
