@@ -33,6 +33,30 @@ impl Ratio {
     }
 }
 
+/// The ratio that stands beside two medians in a table. A reader who divides them must arrive at
+/// it, which the median of the rounds' ratios does not ensure.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TableRatio {
+    pub(crate) of_medians: f64,
+    /// The spread is taken round by round, so that a drift of the machine does not widen it.
+    #[serde(flatten)]
+    pub(crate) by_round: Ratio,
+}
+
+impl TableRatio {
+    /// `None` if no round has both, or if the median of `baseline` is zero.
+    pub(crate) fn of(subject: &[f64], baseline: &[f64]) -> Option<Self> {
+        let of_medians = ratio_of_medians(subject, baseline)?;
+        let by_round = Ratio::of(subject, baseline)?;
+        Some(Self { of_medians, by_round })
+    }
+}
+
+pub(crate) fn ratio_of_medians(subject: &[f64], baseline: &[f64]) -> Option<f64> {
+    let divisor = median(baseline).filter(|divisor| *divisor > 0.0)?;
+    Some(median(subject)? / divisor)
+}
+
 /// The round and the subject of each turn. Another subject begins each round.
 pub(crate) fn turns(rounds: usize, subjects: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..rounds * subjects).map(move |turn| {
@@ -70,6 +94,14 @@ mod tests {
         assert_eq!(median(&[3.0]), Some(3.0));
         assert_eq!(median(&[9.0, 1.0, 5.0]), Some(5.0));
         assert_eq!(median(&[9.0, 1.0, 5.0, 2.0]), Some(3.5));
+    }
+
+    #[test]
+    fn json_has_the_ratio_of_the_medians_beside_the_median_of_the_ratios() {
+        let ratio = TableRatio::of(&[2.0, 6.0, 10.0], &[1.0, 4.0, 5.0]).unwrap();
+        let expected = r#"{"of_medians":1.5,"median":2.0,"min":1.5,"max":2.0,"rounds":3}"#;
+        assert_eq!(serde_json::to_string(&ratio).unwrap(), expected);
+        assert_eq!(TableRatio::of(&[1.0; 3], &[0.0, 0.0, 1.0]), None);
     }
 
     #[test]

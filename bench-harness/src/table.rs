@@ -6,7 +6,7 @@ use crate::compare::{Comparison, Series};
 use crate::dataset::KEY_BYTES;
 use crate::measurement::Measurement;
 use crate::plan::Caller;
-use crate::ratio::{Ratio, median};
+use crate::ratio::{TableRatio, median};
 use crate::record::Parameters;
 use crate::workload::Workload;
 
@@ -46,7 +46,11 @@ pub fn table(comparison: &Comparison, workload: &Workload, series: &[Series]) ->
         };
         let ratio = match series.get(comparison.baseline) {
             _ if index == comparison.baseline => "baseline".to_owned(),
-            Some(baseline) => own.ratio(baseline).map_or_else(|| "-".to_owned(), shown),
+            Some(baseline) => {
+                let speed = |measurement: &Measurement| measurement.ops_per_s;
+                let ratio = TableRatio::of(&own.figures(speed), &baseline.figures(speed));
+                ratio.map_or_else(|| "-".to_owned(), shown)
+            }
             None => "-".to_owned(),
         };
         let _ = writeln!(
@@ -100,6 +104,6 @@ fn heading(comparison: &Comparison, workload: &Workload) -> String {
     )
 }
 
-pub(crate) fn shown(ratio: Ratio) -> String {
-    format!("{:.2} ({:.2}-{:.2})", ratio.median, ratio.min, ratio.max)
+pub(crate) fn shown(ratio: TableRatio) -> String {
+    format!("{:.2} ({:.2}-{:.2})", ratio.of_medians, ratio.by_round.min, ratio.by_round.max)
 }

@@ -343,3 +343,31 @@ fn named_figures_are_reported_and_compared_as_speeds() {
     assert_eq!(bench(&["diff", &quick, &slow]).status.code(), Some(1));
     assert_eq!(bench(&["diff", &slow, &quick]).status.code(), Some(0));
 }
+
+#[test]
+fn a_ratio_is_that_of_the_medians_beside_it() {
+    let time = |subject: &str, round: u64, seconds: f64| {
+        json!({
+            "record": "figure", "benchmark": "cluster", "figure": "move", "better": "lower",
+            "subject": subject, "is_peer": subject == "valkey", "round": round, "value": seconds,
+        })
+    };
+    let mut lines = Vec::new();
+    // The median of the rounds' ratios is 3.
+    for (round, low, high) in [(0, 10.0, 40.0), (1, 30.0, 60.0)] {
+        lines.push(run("base", "ycsb-c", 10, round, low));
+        lines.push(run("ours", "ycsb-c", 10, round, high));
+        lines.push(time("ferrokit", round, low));
+        lines.push(time("valkey", round, high));
+    }
+    let place = Place::new("medians");
+    let file = place.write("results.jsonl", &lines);
+    let (_, markdown) = report(&place.0, &[&file]);
+    for row in [
+        "| 20 | 2.50× (50) |",
+        "| ours | 50 | 2.50× | 2.00×–4.00× |",
+        "| move | 20 | valkey | 50 | 2.50 ",
+    ] {
+        assert!(markdown.contains(row), "{row}: {markdown}");
+    }
+}

@@ -8,7 +8,7 @@ use super::servers::ServerLoad;
 use super::tables::Table;
 use super::words::phrases;
 use crate::measurement::Measurement;
-use crate::ratio::{Ratio, median};
+use crate::ratio::{Ratio, TableRatio, median, ratio_of_medians};
 use crate::record::{Machine, Parameters, RunRecord};
 
 /// The content of a report.
@@ -94,21 +94,18 @@ impl Spread {
     }
 }
 
-/// The ratio of figures of `own` to those of `baseline` at the same moments. Without common moments
-/// it is the ratio of the medians, with no rounds.
-pub(super) fn ratio_of(own: &[(Moment, f64)], baseline: &[(Moment, f64)]) -> Option<Ratio> {
+/// The ratio of the medians of `own` and `baseline`. Its spread is that of their common moments.
+/// Without any, it has no rounds.
+pub(super) fn ratio_of(own: &[(Moment, f64)], baseline: &[(Moment, f64)]) -> Option<TableRatio> {
+    let figures =
+        |runs: &[(Moment, f64)]| -> Vec<f64> { runs.iter().map(|(_, figure)| *figure).collect() };
+    let of_medians = ratio_of_medians(&figures(own), &figures(baseline))?;
     let at = |moment: Moment| baseline.iter().find(|(other, _)| *other == moment);
-    let pairs: Vec<(f64, f64)> =
-        own.iter().filter_map(|(moment, figure)| Some((*figure, at(*moment)?.1))).collect();
-    if !pairs.is_empty() {
-        let (own, baseline): (Vec<f64>, Vec<f64>) = pairs.into_iter().unzip();
-        return Ratio::of(&own, &baseline);
-    }
-    let middle = |figures: &[(Moment, f64)]| {
-        median(&figures.iter().map(|(_, figure)| *figure).collect::<Vec<_>>())
-    };
-    let ratio = Ratio::of(&[middle(own)?], &[middle(baseline)?])?;
-    Some(Ratio { rounds: 0, ..ratio })
+    let pairs = own.iter().filter_map(|(moment, figure)| Some((*figure, at(*moment)?.1)));
+    let (own, baseline): (Vec<f64>, Vec<f64>) = pairs.unzip();
+    let no_rounds = Ratio { median: of_medians, min: of_medians, max: of_medians, rounds: 0 };
+    let by_round = Ratio::of(&own, &baseline).unwrap_or(no_rounds);
+    Some(TableRatio { of_medians, by_round })
 }
 
 impl Series {
@@ -150,7 +147,7 @@ impl Series {
 
 impl Group {
     /// Operations per second of a series, relative to the baseline.
-    pub(super) fn ratio(&self, series: &Series, baseline: usize) -> Option<Ratio> {
+    pub(super) fn ratio(&self, series: &Series, baseline: usize) -> Option<TableRatio> {
         let baseline = self.series.iter().find(|series| series.engine == baseline)?;
         ratio_of(&series.speeds(), &baseline.speeds())
     }

@@ -1,7 +1,7 @@
 //! The tables of named figures, with a row for each figure and peer.
 
 use super::data::{Moment, ratio_of};
-use super::input::FigureRecord;
+use super::input::{Better, FigureRecord};
 use super::tables::Table;
 use crate::ratio::median;
 use crate::table::shown;
@@ -48,12 +48,18 @@ fn grouped(lines: Vec<&Line>, name_of: fn(&FigureRecord) -> &str) -> Vec<(&str, 
 }
 
 fn row(figure: &str, own: &[&Line], peer: &str, theirs: &[&Line]) -> Vec<String> {
-    let ratio = ratio_of(&speeds(own), &speeds(theirs)).map(shown).unwrap_or_default();
+    let ratio = match own.first().map(|(_, it)| it.better) {
+        Some(Better::Higher) => ratio_of(&values(own), &values(theirs)),
+        // Not by way of speeds: with an even number of rounds, their median is not that of the times.
+        Some(Better::Lower) => ratio_of(&values(theirs), &values(own)),
+        Some(Better::Unranked) | None => None,
+    };
+    let ratio = ratio.map(shown).unwrap_or_default();
     vec![figure.to_owned(), middle(own), peer.to_owned(), middle(theirs), ratio]
 }
 
-fn speeds(lines: &[&Line]) -> Vec<(Moment, f64)> {
-    lines.iter().filter_map(|(process, it)| Some(((*process, it.round), it.speed()?))).collect()
+fn values(lines: &[&Line]) -> Vec<(Moment, f64)> {
+    lines.iter().map(|(process, it)| ((*process, it.round), it.value)).collect()
 }
 
 fn middle(lines: &[&Line]) -> String {

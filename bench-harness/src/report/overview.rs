@@ -4,7 +4,7 @@ use super::data::{Engine, Moment, Report, colour, ratio_of};
 use super::markup::Markup;
 use super::tables::{Table, ratio_words};
 use super::words::{count, ratio};
-use crate::ratio::{Ratio, median};
+use crate::ratio::{TableRatio, median};
 
 /// The ratio at which the colour is strongest.
 const FULL_COLOUR: f64 = 8.0;
@@ -133,20 +133,20 @@ impl<'a> Overview<'a> {
                 let Some(of) = ratio_of else {
                     return out.leaf("td", &[("class", &"plain"), ("title", &title)], middle);
                 };
-                let (class, share) = heat(of.median);
+                let (class, share) = heat(of.of_medians);
                 let style = format!("--heat:{share}%");
                 let class = if number == self.baseline { "heat-none" } else { class };
                 let attributes: &[super::markup::Attribute<'_>] =
                     &[("class", &class), ("style", &style), ("title", &title)];
                 out.element("td", attributes, |out| {
-                    out.text(ratio(of.median));
+                    out.text(ratio(of.of_medians));
                     out.leaf("small", &[], middle);
                 });
             }
         }
     }
 
-    fn hover(&self, name: &str, figures: &[(Moment, f64)], of: Option<Ratio>) -> String {
+    fn hover(&self, name: &str, figures: &[(Moment, f64)], of: Option<TableRatio>) -> String {
         let speed = middle(figures).map_or_else(String::new, count);
         let [_, spread] = ratio_words(of);
         let rounds = figures.len();
@@ -155,7 +155,7 @@ impl<'a> Overview<'a> {
             .replace(" 1 rounds", " 1 round")
     }
 
-    fn ratio(&self, row: &OverviewRow, number: usize, own: &[(Moment, f64)]) -> Option<Ratio> {
+    fn ratio(&self, row: &OverviewRow, number: usize, own: &[(Moment, f64)]) -> Option<TableRatio> {
         match row.cells.get(self.baseline) {
             Some(Some(Cell::Figures(baseline))) => ratio_of(own, baseline),
             _ if number == self.baseline => ratio_of(own, own),
@@ -175,7 +175,7 @@ impl<'a> Overview<'a> {
                     let speed = middle(figures).map_or_else(String::new, count);
                     match self.ratio(row, number, figures) {
                         Some(of) if number != self.baseline => {
-                            format!("{} ({speed})", ratio(of.median))
+                            format!("{} ({speed})", ratio(of.of_medians))
                         }
                         _ => speed,
                     }

@@ -12,8 +12,8 @@ const STYLE: &str = include_str!("style.css");
 pub(super) const READING: &[(&str, &str)] = &[
     (
         "Ratios",
-        "An engine's operations per second by those of the baseline, taken round by round, since \
-         the machine's speed drifts; shown is the median of the rounds. Above 1 is faster. With \
+        "An engine's median operations per second by those of the baseline. The least and the \
+         greatest are taken round by round, since the machine's speed drifts. Above 1 is faster. With \
          two or three rounds, differences below some ten percent say nothing.",
     ),
     (
@@ -112,7 +112,7 @@ fn draw_overview(out: &mut Markup, report: &Report) {
         out.leaf("h2", &[], "Overview");
         let baseline = report.engine_name(report.baseline);
         let words = format!(
-            "Operations per second relative to {baseline}, the median of the rounds; below it, \
+            "Operations per second relative to {baseline}, as the ratio of the medians; below it, \
              operations per second. Point at a cell for its spread, or for the reason why an \
              engine cannot do the workload."
         );

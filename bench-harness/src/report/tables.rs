@@ -6,7 +6,7 @@ use super::data::{Group, Report};
 use super::markup::Markup;
 use super::words::{bytes, count, factor, ratio, time_ns};
 use crate::measurement::Measurement;
-use crate::ratio::Ratio;
+use crate::ratio::TableRatio;
 
 /// A table. The first cell of a row is its name.
 pub(super) struct Table {
@@ -112,12 +112,15 @@ impl Table {
 
 /// A ratio and its spread. A ratio between different measuring processes has no spread, and the
 /// text says so.
-pub(super) fn ratio_words(of: Option<Ratio>) -> [String; 2] {
-    match of {
-        None => ["–".to_owned(), String::new()],
-        Some(of) if of.rounds == 0 => [ratio(of.median), "of other rounds".to_owned()],
-        Some(of) => [ratio(of.median), format!("{}–{}", ratio(of.min), ratio(of.max))],
-    }
+pub(super) fn ratio_words(of: Option<TableRatio>) -> [String; 2] {
+    let Some(TableRatio { of_medians, by_round }) = of else {
+        return ["–".to_owned(), String::new()];
+    };
+    let spread = match by_round.rounds {
+        0 => "of other rounds".to_owned(),
+        _ => format!("{}–{}", ratio(by_round.min), ratio(by_round.max)),
+    };
+    [ratio(of_medians), spread]
 }
 
 /// Escapes text from a file, so that nothing of it is markup in Markdown or in a table cell.

@@ -13,7 +13,7 @@ use super::plan::ServerPlan;
 use super::subject::Subject;
 use crate::distribution::Distribution;
 use crate::measurement::Latency;
-use crate::ratio::{Ratio, median};
+use crate::ratio::{TableRatio, median};
 
 const MIB: f64 = (1 << 20) as f64;
 
@@ -38,8 +38,12 @@ impl ServerSeries {
         self.measurements.iter().map(figure).collect()
     }
 
-    fn ratio(&self, baseline: &Self, figure: impl Fn(&ServerMeasurement) -> f64) -> Option<Ratio> {
-        Ratio::of(&self.figures(&figure), &baseline.figures(&figure))
+    fn ratio(
+        &self,
+        baseline: &Self,
+        figure: impl Fn(&ServerMeasurement) -> f64,
+    ) -> Option<TableRatio> {
+        TableRatio::of(&self.figures(&figure), &baseline.figures(&figure))
     }
 }
 
@@ -76,8 +80,8 @@ enum Line<'a> {
         server: &'a str,
         baseline: &'a str,
         parameters: Parameters,
-        ops_per_s: Option<Ratio>,
-        ops_per_cpu_s: Option<Ratio>,
+        ops_per_s: Option<TableRatio>,
+        ops_per_cpu_s: Option<TableRatio>,
     },
 }
 
@@ -258,7 +262,7 @@ pub(super) fn table_of(
         };
         let shown = |figure: fn(&ServerMeasurement) -> f64| match own.ratio(baseline, figure) {
             _ if own.name == baseline.name => "baseline".to_owned(),
-            Some(Ratio { median, min, max, .. }) => format!("{median:.2} ({min:.2}-{max:.2})"),
+            Some(ratio) => crate::table::shown(ratio),
             None => "-".to_owned(),
         };
         let _ = writeln!(

@@ -7,7 +7,7 @@ use ferrokit_engine::Result;
 
 use super::client::Client;
 use super::rig::{Rig, Step, Timed};
-use crate::ratio::{Ratio, median, turns};
+use crate::ratio::{TableRatio, median, turns};
 use crate::table::shown;
 
 /// A line of a table: an operation on a store, and its rounds so far.
@@ -77,7 +77,7 @@ pub(super) fn print(title: &str, all: &[Contender<'_>], baselines: usize, rate: 
         let per_s = median(&rates).unwrap_or(f64::NAN);
         print!("{:18} {per_s:>11.0} {cpu_us:>9.2} {refused:>9.2}", contender.name);
         for baseline in all.iter().take(baselines) {
-            let ratio = Ratio::of(&rates, &baseline.figures(rate));
+            let ratio = TableRatio::of(&rates, &baseline.figures(rate));
             print!(" {:>24}", ratio.map_or_else(|| "-".to_owned(), shown));
         }
         println!();

@@ -11,7 +11,7 @@ use super::figures::{Figure, Measure, Sample};
 use super::summary::{Row, Summary};
 use super::trial::Trial;
 use crate::cgroup::{self, MemoryGroup};
-use crate::ratio::Ratio;
+use crate::ratio::TableRatio;
 use crate::server::output::{Parameters, ServerSeries, write_line, write_measurement_of};
 use crate::server::plan::ServerPlan;
 use crate::server::product::Product;
@@ -47,7 +47,7 @@ struct RatioLine<'a> {
     server: &'a str,
     peer: Option<&'a str>,
     parameters: Parameters,
-    ratio: Ratio,
+    ratio: TableRatio,
 }
 
 impl Comparison<'_> {

@@ -88,6 +88,7 @@ pub(super) struct Figure {
     pub(super) name: &'static str,
     pub(super) title: &'static str,
     pub(super) sense: Sense,
+    /// Enough that dividing two printed figures gives the printed ratio.
     pub(super) decimals: usize,
     pub(super) of: fn(&Sample) -> Option<f64>,
 }
@@ -96,7 +97,7 @@ const CPU: Figure = Figure {
     name: "cpu_us",
     title: "us of server CPU per operation",
     sense: Sense::Time,
-    decimals: 2,
+    decimals: 3,
     of: |sample| Some(1e6 / sample.run.ops_per_cpu_s()),
 };
 const RATE: Figure = Figure {
@@ -110,14 +111,14 @@ const LOG: Figure = Figure {
     name: "log_bytes",
     title: "log bytes per operation",
     sense: Sense::Cost,
-    decimals: 1,
+    decimals: 2,
     of: |sample| Some(sample.of_load.log_bytes? as f64 / sample.run.operations as f64),
 };
 const MEMORY: Figure = Figure {
     name: "rss_mib",
     title: "resident MiB",
     sense: Sense::Cost,
-    decimals: 1,
+    decimals: 2,
     of: |sample| Some(sample.run.rss_bytes as f64 / f64::from(1 << 20)),
 };
 const HITS: Figure = Figure {
@@ -143,7 +144,7 @@ const PING_LONGEST: Figure =
     wait("ping_max_ms", "longest PING in ms", |it| millis(it.of_load.ping_latency_ns?.max));
 
 const fn wait(name: &'static str, title: &'static str, of: fn(&Sample) -> Option<f64>) -> Figure {
-    Figure { name, title, sense: Sense::Cost, decimals: 3, of }
+    Figure { name, title, sense: Sense::Cost, decimals: 4, of }
 }
 
 fn millis(nanos: u64) -> Option<f64> {

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::figures::{Figure, Sense};
-use crate::ratio::{Ratio, median};
+use crate::ratio::{Ratio, TableRatio, median};
 use crate::table::shown;
 
 /// The values of a load: by server, then by round.
@@ -46,38 +46,40 @@ impl Summary<'_> {
         Some(if self.figure.sense == Sense::Time { (peer, own) } else { (own, peer) })
     }
 
-    pub(super) fn ratio(&self, row: &Row, server: usize) -> Option<Ratio> {
+    pub(super) fn ratio(&self, row: &Row, server: usize) -> Option<TableRatio> {
         let (numerators, denominators) = self.terms(row, server)?;
-        Ratio::of(numerators, denominators)
+        TableRatio::of(numerators, denominators)
     }
 
-    /// The geometric mean of the loads' median ratios. Its spread is that of the rounds' means.
+    /// The geometric mean of the loads' ratios. Its spread is that of the rounds' means.
     /// Loads without a ratio in each round, such as reads in a table of log bytes, are left out.
-    pub(super) fn geometric_mean(&self, server: usize) -> Option<Ratio> {
-        let mut medians = Vec::new();
+    pub(super) fn geometric_mean(&self, server: usize) -> Option<TableRatio> {
+        let mut of_loads = Vec::new();
         let mut by_load: Vec<Vec<f64>> = Vec::new();
         for row in &self.rows {
             let (numerators, denominators) = self.terms(row, server)?;
             let ratios: Vec<f64> =
                 numerators.iter().zip(denominators).map(|(a, b)| a / b).collect();
             if ratios.iter().all(|ratio| ratio.is_normal()) {
-                medians.push(median(&ratios)?);
+                of_loads.push(self.ratio(row, server)?);
                 by_load.push(ratios);
             }
         }
         let rounds = by_load.iter().map(Vec::len).min()?;
         let of_round = |round: usize| geometric_mean(by_load.iter().map(|ratios| ratios[round]));
-        Some(Ratio {
-            median: geometric_mean(medians.into_iter()),
+        let by_round = Ratio {
+            median: geometric_mean(of_loads.iter().map(|ratio| ratio.by_round.median)),
             min: (0..rounds).map(of_round).fold(f64::INFINITY, f64::min),
             max: (0..rounds).map(of_round).fold(0.0, f64::max),
             rounds,
-        })
+        };
+        let of_medians = geometric_mean(of_loads.iter().map(|ratio| ratio.of_medians));
+        Some(TableRatio { of_medians, by_round })
     }
 
     pub(super) fn table(&self) -> String {
         let compared = self.compared();
-        let ratio_cell = |ratio: Option<Ratio>| ratio.map_or_else(|| "-".to_owned(), shown);
+        let ratio_cell = |ratio: Option<TableRatio>| ratio.map_or_else(|| "-".to_owned(), shown);
         let mut header = vec!["load".to_owned()];
         header.extend(self.names.iter().map(|name| (*name).to_owned()));
         header.extend(compared.iter().map(|server| format!("ratio of {}", self.names[*server])));
@@ -166,6 +168,18 @@ mod tests {
 
         let rate = summary(Measure::Throughput);
         assert_eq!(rate.best_peer(&rate.rows[0]), Some(2));
-        assert_eq!(rate.ratio(&rate.rows[0], 0).unwrap().median, 0.1);
+        assert_eq!(rate.ratio(&rate.rows[0], 0).unwrap().by_round.median, 0.1);
+    }
+
+    #[test]
+    fn the_printed_ratio_is_that_of_the_printed_medians() {
+        // The rounds' ratios are 2, 1.5 and 2.
+        let values = vec![vec![1.0, 4.0, 5.0], vec![2.0, 6.0, 10.0], vec![9.0; 3]];
+        let mut cpu = summary(Measure::Cpu);
+        cpu.rows[0].values = values;
+        let table = cpu.table();
+        assert!(table.contains("4.000  6.000  9.000  1.50 (1.50-2.00)"), "{table}");
+        // The other load has 0.5.
+        assert!(table.ends_with("0.87 (0.87-1.00)\n"), "{table}");
     }
 }
