@@ -477,6 +477,7 @@ fn mistakes_end_with_an_error() {
         ("measure", "--measure log", "--loads"),
         ("few", "--loads core --records 109", "zrange: it needs --records 110"),
         ("short", "--loads get --value-size 15", "--value-size 15"),
+        ("sizes", "--loads get --value-size 100,15", "--value-size 15"),
         ("evicted", "--loads get --maxmemory 1MiB", "would evict its data"),
         ("hits", "--loads get --measure hits", "is for cache"),
     ] {

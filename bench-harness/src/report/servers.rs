@@ -72,16 +72,15 @@ impl ServerLoad {
             _ => format!("{connections} connections"),
         };
         let rate = self.parameters.rate_per_s.map(|rate| format!(", {}/s offered", count(rate)));
-        format!("{connections}, {depth}{}", rate.unwrap_or_default())
+        let values = bytes(self.parameters.value_bytes as f64);
+        format!("{connections}, {depth}{}, {values} values", rate.unwrap_or_default())
     }
 
     fn with(&self) -> String {
-        let ServerParameters { value_bytes, records, durability, distribution, .. } =
-            &self.parameters;
+        let ServerParameters { records, durability, distribution, .. } = &self.parameters;
         let accesses = distribution.as_ref().map(|name| format!(" · {name}")).unwrap_or_default();
-        let values = bytes(*value_bytes as f64);
         let records = count(*records as f64);
-        format!("{records} records · {values} values{accesses} · durability {durability}")
+        format!("{records} records{accesses} · durability {durability}")
     }
 
     /// Its figures: medians over the rounds.

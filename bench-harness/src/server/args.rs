@@ -69,9 +69,10 @@ pub struct ServerArgs {
     /// Records loaded before each run.
     #[arg(long, default_value_t = 100_000)]
     records: u64,
-    /// Bytes of a value. Keys have 16.
-    #[arg(long, default_value_t = 100)]
-    value_size: usize,
+    /// Bytes of a value. Keys have 16. Several sizes are separated by commas; with --loads, a last
+    /// table then has the geometric mean at each.
+    #[arg(long, value_delimiter = ',', default_value = "100")]
+    value_size: Vec<usize>,
     /// The distribution of accesses over records.
     #[arg(long, value_enum, default_value = "uniform")]
     distribution: Distribution,
@@ -213,7 +214,8 @@ impl ServerArgs {
             rounds: self.rounds,
             directory,
         };
-        plans.iter().try_for_each(|plan| comparison.run(plan, &mut json))
+        let mut sweeps = plans.chunks(self.value_size.len());
+        sweeps.try_for_each(|sweep| comparison.run(sweep, &mut json))
     }
 
     fn run_plans(&self, host: &Host, directory: &Path, plans: Vec<ServerPlan>) -> Result<()> {
@@ -283,24 +285,27 @@ impl ServerArgs {
         Ok((json, stop))
     }
 
+    /// Plans that differ only in the size of their values follow each other.
     fn plans(&self, workloads: &[Workload]) -> Vec<ServerPlan> {
         let mut plans = Vec::new();
         for command in workloads.iter().map(|workload| workload.command()) {
             for &connections in &self.connections {
                 for &pipeline in &self.pipeline {
-                    plans.extend(self.rate.iter().map(|rate| ServerPlan {
-                        command,
-                        connections,
-                        pipeline,
-                        rate_per_s: rate.0,
-                        operations: self.operations(pipeline),
-                        threads: self.client_threads,
-                        records: self.records,
-                        value_bytes: self.value_size,
-                        distribution: self.distribution,
-                        durability: self.durability(),
-                        seed: self.seed,
-                    }));
+                    for rate in &self.rate {
+                        plans.extend(self.value_size.iter().map(|&value_bytes| ServerPlan {
+                            command,
+                            connections,
+                            pipeline,
+                            rate_per_s: rate.0,
+                            operations: self.operations(pipeline),
+                            threads: self.client_threads,
+                            records: self.records,
+                            value_bytes,
+                            distribution: self.distribution,
+                            durability: self.durability(),
+                            seed: self.seed,
+                        }));
+                    }
                 }
             }
         }

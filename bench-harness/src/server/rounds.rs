@@ -105,9 +105,10 @@ impl Interleaved<'_> {
                     continue;
                 }
                 eprint!(
-                    "{}, {}, round {}/{} {} ... ",
+                    "{}, {}, {} B, round {}/{} {} ... ",
                     workload,
                     plan.driving(),
+                    plan.value_bytes,
                     round + 1,
                     self.rounds,
                     series.name

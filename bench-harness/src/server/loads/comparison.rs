@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::args::LoadArgs;
 use super::figures::{Figure, Measure, Sample};
-use super::summary::{Row, Summary};
+use super::summary::{Row, Summary, table_of_sizes};
 use super::trial::Trial;
 use crate::cgroup::{self, MemoryGroup};
 use crate::ratio::TableRatio;
@@ -51,17 +51,37 @@ struct RatioLine<'a> {
 }
 
 impl Comparison<'_> {
-    /// Prints a table for each figure of the measure. Progress goes to stderr.
-    pub(in crate::server) fn run(&self, plan: &ServerPlan, json: &mut dyn Write) -> Result<()> {
+    /// Runs plans that differ only in the size of their values. Prints a table for each of them and
+    /// each figure of the measure, and one of its first figure over the sizes.
+    pub(in crate::server) fn run(&self, sweep: &[ServerPlan], json: &mut dyn Write) -> Result<()> {
+        let figures = self.options.measure.figures();
+        let mut by_size = Vec::new();
+        for plan in sweep {
+            let all = self.measure(plan, json)?;
+            println!("\n{}", self.heading(plan));
+            for figure in figures {
+                self.report(json, plan, &self.summary(figure, &all))?;
+            }
+            by_size.push((plan.value_bytes, self.summary(&figures[0], &all)));
+        }
+        if let Some(table) = table_of_sizes(&by_size) {
+            print!("\nall sizes: {}\n{table}", self.driving(&sweep[0]));
+        }
+        Ok(())
+    }
+
+    /// Progress goes to stderr.
+    fn measure(&self, plan: &ServerPlan, json: &mut dyn Write) -> Result<Vec<Samples>> {
         let loads = self.options.loads();
         let empty = |load| Samples { load, of_servers: vec![Vec::new(); self.subjects.len()] };
         let mut all: Vec<Samples> = loads.iter().map(|load| empty(load.name)).collect();
         for round in 0..self.rounds {
             for (load, samples) in loads.iter().zip(&mut all) {
                 eprint!(
-                    "{}, {}, round {}/{} ... ",
+                    "{}, {}, {} B, round {}/{} ... ",
                     load.name,
                     plan.driving(),
+                    plan.value_bytes,
                     round + 1,
                     self.rounds
                 );
@@ -74,11 +94,7 @@ impl Comparison<'_> {
                 }
             }
         }
-        println!("\n{}", self.heading(plan));
-        for figure in self.options.measure.figures() {
-            self.report(json, plan, figure, &all)?;
-        }
-        Ok(())
+        Ok(all)
     }
 
     fn progress(&self, trial: &[Sample]) -> String {
@@ -110,11 +126,16 @@ impl Comparison<'_> {
         )
     }
 
-    fn heading(&self, plan: &ServerPlan) -> String {
+    fn driving(&self, plan: &ServerPlan) -> String {
         let mut driving = plan.driving();
         if self.options.measure.is_open_loop() {
             driving = driving.replace("closed loop", "half of the slowest server's peak");
         }
+        driving
+    }
+
+    fn heading(&self, plan: &ServerPlan) -> String {
+        let driving = self.driving(plan);
         let mut heading = format!(
             "{}: {driving}, durability {}\n{} records, values of {} bytes, {} accesses, {} \
              operations, seed {}",
@@ -144,13 +165,7 @@ impl Comparison<'_> {
         heading
     }
 
-    fn report(
-        &self,
-        json: &mut dyn Write,
-        plan: &ServerPlan,
-        figure: &Figure,
-        all: &[Samples],
-    ) -> Result<()> {
+    fn summary(&self, figure: &'static Figure, all: &[Samples]) -> Summary<'_> {
         let values = |samples: &Vec<Sample>| samples.iter().filter_map(figure.of).collect();
         let row = |it: &Samples| Row {
             load: it.load,
@@ -160,19 +175,22 @@ impl Comparison<'_> {
             Some(baseline) => index == baseline,
             None => self.subjects[index].product != Product::Ferrokit,
         };
-        let summary = Summary {
+        Summary {
             figure,
             names: self.subjects.iter().map(|subject| subject.name.as_str()).collect(),
             peers: (0..self.subjects.len()).filter(|index| is_peer(*index)).collect(),
             rows: all.iter().map(row).collect(),
-        };
+        }
+    }
+
+    fn report(&self, json: &mut dyn Write, plan: &ServerPlan, summary: &Summary<'_>) -> Result<()> {
         print!("\n{}", summary.table());
         for server in summary.compared() {
             let mut write = |load, peer: Option<usize>, ratio| {
                 let line = RatioLine {
                     load,
                     measure: self.options.measure,
-                    figure: figure.name,
+                    figure: summary.figure.name,
                     server: summary.names[server],
                     peer: peer.map(|peer| summary.names[peer]),
                     parameters: Parameters::of(plan),

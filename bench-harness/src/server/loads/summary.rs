@@ -77,9 +77,18 @@ impl Summary<'_> {
         Some(TableRatio { of_medians, by_round })
     }
 
+    /// The load in which a server compares worst.
+    fn worst(&self, server: usize) -> Option<(&'static str, f64)> {
+        let of_row = |row: &Row| Some((row.load, self.ratio(row, server)?.of_medians));
+        let ratios = self.rows.iter().filter_map(of_row);
+        match self.figure.sense {
+            Sense::Cost => ratios.max_by(|a, b| a.1.total_cmp(&b.1)),
+            Sense::Gain | Sense::Time => ratios.min_by(|a, b| a.1.total_cmp(&b.1)),
+        }
+    }
+
     pub(super) fn table(&self) -> String {
         let compared = self.compared();
-        let ratio_cell = |ratio: Option<TableRatio>| ratio.map_or_else(|| "-".to_owned(), shown);
         let mut header = vec!["load".to_owned()];
         header.extend(self.names.iter().map(|name| (*name).to_owned()));
         header.extend(compared.iter().map(|server| format!("ratio of {}", self.names[*server])));
@@ -99,14 +108,50 @@ impl Summary<'_> {
             cells.extend(compared.iter().map(|server| ratio_cell(self.geometric_mean(*server))));
             lines.push(cells);
         }
+        format!("{}\n{}", self.title(), aligned(&lines))
+    }
+
+    fn title(&self) -> String {
         let legend = match self.figure.sense {
-            _ if compared.is_empty() => "",
+            _ if self.compared().is_empty() => "",
             Sense::Time => "; speed relative to the fastest peer (min-max), higher is better",
             Sense::Gain => "; ratio to the best peer (min-max), higher is better",
             Sense::Cost => "; ratio to the best peer (min-max), lower is better",
         };
-        format!("{}{legend}\n{}", self.figure.title, aligned(&lines))
+        format!("{}{legend}", self.figure.title)
     }
+}
+
+/// The geometric mean and the worst load at each size of values. `None` without several sizes, or
+/// without a peer.
+pub(super) fn table_of_sizes(by_size: &[(usize, Summary<'_>)]) -> Option<String> {
+    let (_, first) = by_size.first()?;
+    let compared = first.compared();
+    if by_size.len() == 1 || compared.is_empty() {
+        return None;
+    }
+    let mut header = vec!["value bytes".to_owned()];
+    for &server in &compared {
+        header.push(format!("geometric mean of {}", first.names[server]));
+        header.push("worst load".to_owned());
+    }
+    let mut lines = vec![header];
+    for (value_bytes, summary) in by_size {
+        let mut cells = vec![value_bytes.to_string()];
+        for &server in &compared {
+            cells.push(ratio_cell(summary.geometric_mean(server)));
+            cells.push(match summary.worst(server) {
+                Some((load, ratio)) => format!("{load} {ratio:.2}"),
+                None => "-".to_owned(),
+            });
+        }
+        lines.push(cells);
+    }
+    Some(format!("{}\n{}", first.title(), aligned(&lines)))
+}
+
+fn ratio_cell(ratio: Option<TableRatio>) -> String {
+    ratio.map_or_else(|| "-".to_owned(), shown)
 }
 
 fn geometric_mean(values: impl ExactSizeIterator<Item = f64>) -> f64 {
@@ -169,6 +214,17 @@ mod tests {
         let rate = summary(Measure::Throughput);
         assert_eq!(rate.best_peer(&rate.rows[0]), Some(2));
         assert_eq!(rate.ratio(&rate.rows[0], 0).unwrap().by_round.median, 0.1);
+    }
+
+    #[test]
+    fn each_size_has_its_mean_and_its_worst_load() {
+        let mut large = summary(Measure::Cpu);
+        large.rows[0].values[0] = vec![64.0, 64.0, 128.0];
+        let table = table_of_sizes(&[(16, summary(Measure::Cpu)), (4096, large)]).unwrap();
+        let words: Vec<&str> = table.lines().skip(2).flat_map(str::split_whitespace).collect();
+        assert_eq!(words.join(" "), "16 2.00 (1.41-2.83) b 0.50 4096 0.25 (0.25-0.25) a 0.12");
+        assert_eq!(summary(Measure::Log).worst(0), Some(("b", 2.0)));
+        assert_eq!(table_of_sizes(&[(16, summary(Measure::Cpu))]), None);
     }
 
     #[test]
