@@ -100,6 +100,8 @@ enum Command {
     EmptyGrpc(crate::server::grpc::EmptyArgs),
     /// Make an HTML page with plots, or Markdown, from the results that `--json` wrote.
     Report(ReportOptions),
+    /// Draw the README's picture, and the plot of the server's ratio over the value size.
+    Pictures(report::pictures::PictureArgs),
     /// Tell whether engines or servers have become slower. The exit code is 1 if one has, and 2 if
     /// there are too few rounds to tell.
     Diff(DiffOptions),
@@ -256,6 +258,7 @@ pub fn main_with_transactions(adapters: &[Adapter], peers: &[TransactionAdapter]
         Command::Outage(arguments) => arguments.run(),
         Command::EmptyGrpc(arguments) => arguments.run(),
         Command::Report(options) => report::write(&options),
+        Command::Pictures(arguments) => arguments.run(),
         Command::Diff(options) => return diff_results(&options),
         Command::List => {
             list(adapters);

@@ -371,3 +371,111 @@ fn a_ratio_is_that_of_the_medians_beside_it() {
         assert!(markdown.contains(row), "{row}: {markdown}");
     }
 }
+
+/// The lines of `server --loads get,zadd`. GET has twice the mean's ratio, and ZADD half of it.
+fn loads(value_bytes: u64, mean: f64) -> Vec<Value> {
+    let mut lines = vec![machine("bench"), server("ours", 1.0)];
+    for (name, version) in [
+        ("ours", "ferrokit-server 0.2.0"),
+        ("redis", "Redis server v=8.8.0 bits=64"),
+        ("valkey", "Valkey server v=9.1.0 bits=64"),
+    ] {
+        lines.push(json!({"record": "server_version", "server": name, "version": version}));
+    }
+    let mut parameters = lines[1]["parameters"].clone();
+    parameters["value_bytes"] = value_bytes.into();
+    for (load, ratio) in [(Some("get"), mean * 2.0), (Some("zadd"), mean / 2.0), (None, mean)] {
+        lines.push(json!({
+            "record": "load_ratio", "load": load, "measure": "cpu", "server": "ours",
+            "parameters": parameters,
+            "ratio": {"of_medians": ratio, "median": 0.7, "min": 0.5, "max": 4.0, "rounds": 5},
+        }));
+    }
+    lines
+}
+
+impl Place {
+    fn for_pictures(name: &str) -> Self {
+        let place = Self::new(name);
+        std::fs::create_dir(place.0.join("results")).unwrap();
+        let headlines = json!({
+            "server": [
+                {"load": "zadd", "pipeline": 16, "connections": 50, "value_bytes": 100},
+                {"pipeline": 16, "connections": 50, "value_bytes": 100},
+            ],
+            "quoted": [{"title": "a <peer>", "source": "a page", "bars": [["reads", 4.3]]}],
+        });
+        place.write("results/headlines.json", &[headlines]);
+        place
+    }
+
+    fn pictures(&self, arguments: &[&str]) -> Output {
+        bench(&[&["pictures", "--directory", self.0.to_str().unwrap()], arguments].concat())
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.0.join(name)).unwrap()
+    }
+}
+
+#[test]
+fn pictures_show_the_ratios_and_are_drawn_again_from_what_is_stored() {
+    let place = Place::for_pictures("pictures");
+    let large = place.write("large.jsonl", &loads(4096, 2.0));
+    let small = place.write("small.jsonl", &loads(100, 1.0));
+    let output = place.pictures(&["--import", &large, &small]);
+    assert!(output.status.success(), "{output:?}");
+    let headlines = place.read("headlines.svg");
+    for part in [
+        "the faster of Redis 8.8 and Valkey 9.1",
+        ">2 loads, pipeline 16, 100 B<",
+        ">1.00×<",
+        ">0.50×<",
+        // The longest bar makes 1× 100 units long, so ZADD has 50, and is orange.
+        r##""210.0,29.0 260.0,29.0" fill="none" stroke="#d9772b""##,
+        "a &lt;peer&gt;",
+        ">4.3×<",
+    ] {
+        assert!(headlines.contains(part), "{part}: {headlines}");
+    }
+    let plot = place.read("value-sizes.svg");
+    // The mean rises by a third of the axis from 0.5× to 4×.
+    let mean = r##""125.0,176.0 633.0,126.0" fill="none" stroke="#3987d6""##;
+    for part in [">4 KiB<", ">2.00×<", ">ZADD 0.50×<", mean] {
+        assert!(plot.contains(part), "{part}: {plot}");
+    }
+    assert!(!place.read("results/server.jsonl").contains("latency_ns"), "rounds are stored");
+
+    place.write("headlines.svg", &[]);
+    place.write("value-sizes.svg", &[]);
+    assert!(place.pictures(&[]).status.success());
+    assert_eq!(place.read("headlines.svg"), headlines);
+    assert_eq!(place.read("value-sizes.svg"), plot);
+}
+
+#[test]
+fn results_that_would_make_a_wrong_picture_change_no_file() {
+    let place = Place::for_pictures("wrong-pictures");
+    let second_run_without = |word: &str| {
+        let mut second = loads(300, 1.0);
+        second.retain(|line| !line.to_string().contains(word));
+        [loads(100, 1.0), second].concat()
+    };
+    for (lines, part) in [
+        (everything(), "no ratios to a peer"),
+        (loads(100, 1.0), "several --value-size"),
+        (loads(100, 0.0), "line 6: the ratio is not above 0"),
+        (loads(16, 1.0), "needs a run with --pipeline 16 --connections 50 --value-size 100"),
+        ([loads(100, 1.0), loads(100, 2.0)].concat(), "measured twice"),
+        (second_run_without("zadd"), "has other loads"),
+        (second_run_without("valkey"), "its peers"),
+    ] {
+        let file = place.write("run.jsonl", &lines);
+        let output = place.pictures(&["--import", &file]);
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{part}");
+        assert!(text.contains(part), "{part}: {text}");
+        assert!(!place.0.join("headlines.svg").exists(), "{part}");
+        assert!(!place.0.join("results/server.jsonl").exists(), "{part}");
+    }
+}

@@ -646,6 +646,44 @@ fn another_build_is_the_baseline_of_loads() {
     assert_eq!(of(&lines, "load_ratio")[0]["peer"], "baseline");
 }
 
+#[test]
+fn a_sweep_of_sizes_has_the_same_means_in_its_table_and_in_the_plot() {
+    let server = ferrokit_server();
+    let arguments = "--servers ferrokit:memory --durability memory --loads get --connections 2 \
+                     --pipeline 4 --value-size 16,300 --rounds 1 --turns 1";
+    let mut bench = Bench::new("sweep", arguments);
+    bench.command.arg("--baseline-server").arg(&server);
+    let (output, lines) = bench.run_with(&server);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8_lossy(&output.stdout);
+    let (_, table) = text.split_once("all sizes").unwrap();
+    let plot = plot_of(&lines, &bench.directory);
+    let mut means = of(&lines, "load_ratio");
+    means.retain(|line| line["load"].is_null());
+    assert_eq!(means.len(), 2);
+    for (line, size) in means.into_iter().zip([16, 300]) {
+        assert_eq!(line["parameters"]["value_bytes"], size);
+        let mean = line["ratio"]["of_medians"].as_f64().unwrap();
+        let row = table.lines().find(|row| row.starts_with(&format!("{size} "))).unwrap();
+        assert!(row.contains(&format!(" {mean:.2} (")), "{mean}: {table}");
+        assert!(plot.contains(&format!(">{mean:.2}×<")), "{mean}: {plot}");
+    }
+}
+
+fn plot_of(lines: &[Value], directory: &Path) -> String {
+    let results = directory.join("results");
+    std::fs::create_dir_all(&results).unwrap();
+    let lines: Vec<String> = lines.iter().map(Value::to_string).collect();
+    std::fs::write(results.join("server.jsonl"), lines.join("\n")).unwrap();
+    std::fs::write(results.join("headlines.json"), r#"{"server": [], "quoted": []}"#).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ferrokit-bench"));
+    let output = command.args(["pictures", "--directory"]).arg(directory).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let plot = std::fs::read_to_string(directory.join("value-sizes.svg")).unwrap();
+    std::fs::remove_dir_all(directory).unwrap();
+    plot
+}
+
 /// Runs a command at a tiny size, and returns the number of its figures.
 fn figures(name: &str, command: &str) -> usize {
     let line = format!("{command} --peers none --scale 0.001 --rounds 1 --connections 2");

@@ -10,6 +10,7 @@
 //! | `overview`, `section`, `trends`, `servers`, `figures` | the parts of the page |
 //! | `tables` | tables for both formats |
 //! | `page`, `markdown` | the complete documents |
+//! | `pictures` | the pictures of the README and the manual |
 //!
 //! The page is self-contained, without network, scripts or fonts, and follows the reader's colour
 //! scheme. The same input gives the same bytes.
@@ -24,6 +25,7 @@ mod markdown;
 mod markup;
 mod overview;
 mod page;
+pub(crate) mod pictures;
 mod section;
 mod servers;
 mod tables;
