@@ -203,6 +203,14 @@ impl Deque {
             splice_buffer(collection, end, range, &[], -1);
             return Ok(1);
         }
+        if count == 1 && MIDDLE.len(collection) > 0 {
+            let len = MIDDLE.pop(collection, end, visit).await?;
+            // The neighbours of a long element are likely to be long too.
+            if len <= SHORT_BYTES_MAX && MIDDLE.section(collection).shape > 0 {
+                refill(collection, end).await?;
+            }
+            return Ok(1);
+        }
         let ranks = end.ranks(count, Self::len(collection));
         let reaches_pages = ranks.len() > end.buffer().len(collection);
         let mut visit = |element: Element<'_>| {

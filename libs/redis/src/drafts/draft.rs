@@ -85,8 +85,15 @@ impl Buffer {
         let len = self.bytes.len();
         let end = range.start + inserted.len();
         let new_len = len - range.len() + inserted.len();
+        if new_len > self.bytes.capacity() && new_len <= KEPT_PAGE_BYTES_MAX {
+            // Doubling any other capacity could make the buffer too long to be used again.
+            self.bytes.reserve_exact(new_len.next_power_of_two() - len);
+        }
+        if range.start == len {
+            return self.bytes.extend_from_slice(inserted);
+        }
         if new_len > len {
-            // Any bytes make room. These are already right for an append.
+            // Any bytes make room.
             self.bytes.extend_from_slice(&inserted[range.len()..]);
         }
         self.bytes.copy_within(range.end..len, end);
@@ -227,6 +234,12 @@ impl Draft {
             }
             Place::Page(index) => &self.buffers[index].bytes,
         }
+    }
+
+    /// Whether this is a page that the commit writes whole.
+    #[inline]
+    pub(crate) fn is_replaced(&self, place: Place) -> bool {
+        matches!(place, Place::Page(index) if self.buffers[index].change == Change::Replaced)
     }
 
     pub(crate) fn splice(&mut self, place: Place, range: Range<usize>, inserted: &[u8]) {

@@ -8,7 +8,7 @@ use super::Tree;
 use super::descent::{Child, Leaf, Link};
 use super::long_leaf::ROOT_BYTES_MAX;
 use crate::collection::Collection;
-use crate::collection::deque::End;
+use crate::collection::deque::{End, MIDDLE};
 use crate::concurrency::Boxed;
 use crate::drafts::Place;
 use crate::layout::element::{Element, elements};
@@ -21,6 +21,10 @@ const LEAF_ELEMENTS_MAX: usize = 128;
 /// A sorted set is changed at random places. So each command finds its leaves in no cache, and pays
 /// for their length when it reads, searches and edits them.
 const SCATTERED_LEAF_BYTES_MAX: usize = 1024;
+/// The limits of a *packed* leaf, which one write fills at an end of a list or a stream. The engine
+/// spends as much on a page as on some kilobytes, so longer elements should share one too.
+const PACKED_LEAF_BYTES_MAX: usize = 8 << 10;
+const PACKED_LEAF_ELEMENTS_MAX: usize = 16;
 
 /// The most bytes of a certain node.
 #[derive(Clone, Copy)]
@@ -71,6 +75,22 @@ struct Piece {
 }
 
 impl Tree {
+    /// The capacity of a leaf that is a page, and grows at an end of the tree. A stored leaf is not
+    /// packed, since each later push would copy it, and often make the engine move it.
+    #[inline]
+    pub(super) fn capacity_at_end(self, collection: &Collection<'_>, leaf: &Leaf) -> Capacity {
+        let is_packed = self.0 == MIDDLE.0
+            && (collection.kind == Type::List || collection.kind == Type::Stream)
+            && leaf.count <= PACKED_LEAF_ELEMENTS_MAX
+            && collection.draft.is_replaced(leaf.place);
+        if is_packed {
+            let value_bytes_max = collection.store().engine().capabilities().max_value_bytes;
+            Capacity(value_bytes_max.clamp(NODE_BYTES_MAX, PACKED_LEAF_BYTES_MAX))
+        } else {
+            Capacity::of(collection, Level::Leaf)
+        }
+    }
+
     /// Replaces bytes of a leaf that has no room for them. The counts are already changed. `end` is
     /// the end of the tree at which this happens, if any.
     pub(super) fn overflow<'a>(

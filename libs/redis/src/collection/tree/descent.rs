@@ -18,6 +18,9 @@ use crate::layout::value::Type;
 pub(super) enum Seek<'a> {
     Rank(usize),
     Key(&'a [u8]),
+    /// The place behind the last element. The links to it are read from the backs of their nodes,
+    /// so their ranges leave out the keys. They serve only for an append.
+    End,
 }
 
 /// The value of an inner node's element: `node (4) | count (6)`, little-endian.
@@ -90,12 +93,20 @@ impl Link {
     }
 }
 
-/// A leaf, and the links that lead to it from the root.
+/// A leaf, and the links that lead to it from the root. A descent fills in its caller's, because
+/// each future that returned one would copy it twice.
 pub(super) struct Leaf {
     pub(super) place: Place,
     pub(super) first_rank: usize,
     pub(super) count: usize,
     pub(super) path: SmallVec<[Link; 3]>,
+}
+
+impl Default for Leaf {
+    #[inline]
+    fn default() -> Self {
+        Self { place: Place::Section(0), first_rank: 0, count: 0, path: SmallVec::new() }
+    }
 }
 
 impl Tree {
@@ -104,12 +115,13 @@ impl Tree {
         self,
         collection: &mut Collection<'_>,
         seek: Seek<'_>,
-    ) -> Result<Leaf> {
-        let mut leaf = self.find_leaf(collection, seek).await?;
+        leaf: &mut Leaf,
+    ) -> Result<()> {
+        self.find_leaf(collection, seek, leaf).await?;
         if let Some(link) = leaf.path.last() {
             leaf.place = collection.load(link.child.page()).await?;
         }
-        Ok(leaf)
+        Ok(())
     }
 
     /// Like [`descend`](Self::descend), but does not read a leaf that is a page. The place is then
@@ -119,18 +131,23 @@ impl Tree {
         self,
         collection: &mut Collection<'_>,
         seek: Seek<'_>,
-    ) -> Result<Leaf> {
+        leaf: &mut Leaf,
+    ) -> Result<()> {
         collection.draft.trim();
-        let place = Place::Section(self.0);
-        let count = self.len(collection);
-        let mut leaf = Leaf { place, first_rank: 0, count, path: SmallVec::new() };
+        leaf.place = Place::Section(self.0);
+        leaf.first_rank = 0;
+        leaf.count = self.len(collection);
+        leaf.path.clear();
         for levels_below in (0..self.section(collection).shape).rev() {
             let child = leaf.choose_child(collection, seek).ok_or_else(|| collection.damaged())?;
             if levels_below > 0 {
-                leaf.place = collection.load(child.page()).await?;
+                leaf.place = match collection.draft.index_of(child.page()) {
+                    Some(index) => Place::Page(index),
+                    None => collection.load(child.page()).await?,
+                };
             }
         }
-        Ok(leaf)
+        Ok(())
     }
 }
 
@@ -152,6 +169,7 @@ impl Leaf {
                 choose_from_back(bytes, end, sought)?
             }
             Seek::Rank(sought) => choose(bytes, 0, self.first_rank, |_, rank| rank > sought)?,
+            Seek::End => choose_last(bytes, end)?,
         };
         self.first_rank = rank;
         self.count = child.count;
@@ -279,6 +297,13 @@ fn choose_from_back(bytes: &[u8], mut rank: usize, sought: usize) -> Option<Choi
         }
         end = range.start;
     }
+}
+
+/// Each link ends with its child, so a node does too.
+fn choose_last(bytes: &[u8], end_rank: usize) -> Option<Choice> {
+    let start = bytes.len().checked_sub(CHILD_BYTES)?;
+    let child = Child::of(Element::new(&[], &bytes[start..]))?;
+    Some(Choice { range: start..bytes.len(), child, rank: end_rank.checked_sub(child.count)? })
 }
 
 /// Compares by bytes. Scores and stream ids mostly differ in their first word, which needs no call.

@@ -42,7 +42,8 @@ impl Tree {
         Box::pin(async move {
             let mut next = ranks.start;
             while next < ranks.end && self.section(collection).shape > 0 {
-                let mut leaf = self.find_leaf(collection, Seek::Rank(next)).await?;
+                let mut leaf = Leaf::default();
+                self.find_leaf(collection, Seek::Rank(next), &mut leaf).await?;
                 if leaf.first_rank < next {
                     next = leaf.first_rank + leaf.count;
                 } else if leaf.count <= ranks.end - next {

@@ -14,7 +14,7 @@ use crate::collection::Collection;
 use crate::collection::deque::End;
 use crate::collection::pages::Start;
 use crate::concurrency::Boxed;
-use crate::drafts::Change;
+use crate::drafts::{Change, Place};
 use crate::layout::element::{Element, element_at, elements, start_of_element};
 
 /// A leaf is read whole up to this length.
@@ -47,20 +47,27 @@ impl Tree {
         collection: &mut Collection<'_>,
         seek: Seek<'_>,
         needed_bytes: usize,
-    ) -> Result<(Leaf, Option<LongLeaf>)> {
-        let mut leaf = self.find_leaf(collection, seek).await?;
-        let Some(page) = leaf.path.last().map(|link| link.child.page()) else {
-            return Ok((leaf, None));
+        leaf: &mut Leaf,
+    ) -> Result<Option<LongLeaf>> {
+        self.find_leaf(collection, seek, leaf).await?;
+        let Some(page) = leaf.path.last().map(|link| link.child.page()) else { return Ok(None) };
+        let bytes_max = match leaf.count {
+            1 => READ_BYTES_MAX.saturating_add(needed_bytes),
+            _ => usize::MAX,
         };
-        let bytes_max = READ_BYTES_MAX.saturating_add(needed_bytes);
-        if leaf.count == 1
-            && needed_bytes != usize::MAX
+        if let Some(place) = collection.draft.index_of(page).map(Place::Page)
+            && collection.draft.bytes(place).len() <= bytes_max
+        {
+            leaf.place = place;
+            return Ok(None);
+        }
+        if bytes_max != usize::MAX
             && let Some(start) = Box::pin(collection.load_unless_longer(page, bytes_max)).await?
         {
-            return Ok((leaf, Some(LongLeaf(start))));
+            return Ok(Some(LongLeaf(start)));
         }
         leaf.place = collection.load(page).await?;
-        Ok((leaf, None))
+        Ok(None)
     }
 
     pub(super) fn remove_long<'a>(

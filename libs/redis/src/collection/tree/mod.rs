@@ -46,7 +46,8 @@ impl Tree {
         collection: &mut Collection<'_>,
         key: &[u8],
     ) -> Result<(usize, bool)> {
-        let (leaf, long) = self.descend_to_start(collection, Seek::Key(key), key.len()).await?;
+        let mut leaf = Leaf::default();
+        let long = self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
         if let Some(order) = long.map(|long| long.compare(key)) {
             return Ok((leaf.first_rank + usize::from(order.is_lt()), order.is_eq()));
         }
@@ -59,11 +60,12 @@ impl Tree {
         collection: &'a mut Collection<'_>,
         key: &[u8],
     ) -> Result<Option<&'a [u8]>> {
-        let leaf = match self.descend_to_start(collection, Seek::Key(key), key.len()).await? {
-            (leaf, None) => leaf,
-            (_, Some(long)) if long.compare(key).is_ne() => return Ok(None),
-            _ => Box::pin(self.descend(collection, Seek::Key(key))).await?,
-        };
+        let mut leaf = Leaf::default();
+        match self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await? {
+            None => {}
+            Some(long) if long.compare(key).is_ne() => return Ok(None),
+            Some(_) => Box::pin(self.descend(collection, Seek::Key(key), &mut leaf)).await?,
+        }
         let (_, range) = leaf.find(collection, key);
         Ok(element_at(&collection.draft.bytes(leaf.place)[range], 0).map(|(_, it)| it.value))
     }
@@ -74,7 +76,8 @@ impl Tree {
         collection: &'a mut Collection<'_>,
         rank: usize,
     ) -> Result<Element<'a>> {
-        let leaf = self.descend(collection, Seek::Rank(rank)).await?;
+        let mut leaf = Leaf::default();
+        self.descend(collection, Seek::Rank(rank), &mut leaf).await?;
         let found = elements(collection.draft.bytes(leaf.place)).nth(rank - leaf.first_rank);
         found.map(|(_, element)| element).ok_or_else(|| collection.damaged())
     }
@@ -105,8 +108,10 @@ impl Tree {
         let mut leaves = 0;
         while !ranks.is_empty() {
             let next = if from == End::Front { ranks.start } else { ranks.end - 1 };
-            let (leaf, long) =
-                self.descend_to_start(collection, Seek::Rank(next), needed_bytes).await?;
+            let mut leaf = Leaf::default();
+            let long = self
+                .descend_to_start(collection, Seek::Rank(next), needed_bytes, &mut leaf)
+                .await?;
             let part = leaf.indexes(&ranks);
             let flow = match long {
                 Some(long) => visit(long.element()),
@@ -133,7 +138,8 @@ impl Tree {
         value: &[u8],
     ) -> Result<bool> {
         let encoded = Element::new(key, value).encode();
-        let (mut leaf, long) = self.descend_to_start(collection, Seek::Key(key), key.len()).await?;
+        let mut leaf = Leaf::default();
+        let long = self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
         if let Some(long) = long {
             let order = long.compare(key);
             if order.is_ne() {
@@ -141,7 +147,7 @@ impl Tree {
                 self.insert_beside(collection, &mut leaf, &long, side, &encoded).await?;
                 return Ok(true);
             }
-            leaf = Box::pin(self.descend(collection, Seek::Key(key))).await?;
+            Box::pin(self.descend(collection, Seek::Key(key), &mut leaf)).await?;
         }
         let (_, range) = leaf.find(collection, key);
         let is_new = range.is_empty();
@@ -151,7 +157,8 @@ impl Tree {
 
     /// Removes a key, and returns whether it existed.
     pub(crate) async fn remove(self, collection: &mut Collection<'_>, key: &[u8]) -> Result<bool> {
-        let (mut leaf, long) = self.descend_to_start(collection, Seek::Key(key), key.len()).await?;
+        let mut leaf = Leaf::default();
+        let long = self.descend_to_start(collection, Seek::Key(key), key.len(), &mut leaf).await?;
         if let Some(long) = long {
             let is_found = long.compare(key).is_eq();
             if is_found {
@@ -186,8 +193,9 @@ impl Tree {
     ) -> Result<()> {
         let mut leaves = 0;
         while !ranks.is_empty() {
-            let (mut leaf, long) =
-                self.descend_to_start(collection, Seek::Rank(ranks.start), 0).await?;
+            let mut leaf = Leaf::default();
+            let long =
+                self.descend_to_start(collection, Seek::Rank(ranks.start), 0, &mut leaf).await?;
             let part = leaf.indexes(&ranks);
             if let Some(long) = long {
                 self.remove_long(collection, &mut leaf, &long).await?;
@@ -202,6 +210,24 @@ impl Tree {
         Ok(())
     }
 
+    /// Visits and removes the element at an end, which the tree has. Returns the length of its value.
+    pub(super) async fn pop(
+        self,
+        collection: &mut Collection<'_>,
+        end: End,
+        visit: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<usize> {
+        let ranks = end.ranks(1, self.len(collection));
+        let mut leaf = Leaf::default();
+        self.descend(collection, Seek::Rank(ranks.start), &mut leaf).await?;
+        let found = elements(collection.draft.bytes(leaf.place)).nth(leaf.indexes(&ranks).start);
+        let (range, popped) = found.ok_or_else(|| collection.damaged())?;
+        let len = popped.value.len();
+        visit(popped.value);
+        self.splice(collection, &mut leaf, range, &[], -1).await?;
+        Ok(len)
+    }
+
     /// Inserts `count` encoded elements before a rank. Elements with keys can only be appended.
     pub(crate) async fn insert(
         self,
@@ -210,11 +236,13 @@ impl Tree {
         encoded: &[u8],
         count: usize,
     ) -> Result<()> {
-        let (mut leaf, mut long) = self.descend_to_start(collection, Seek::Rank(rank), 0).await?;
+        let seek = if rank == self.len(collection) { Seek::End } else { Seek::Rank(rank) };
+        let mut leaf = Leaf::default();
+        let mut long = self.descend_to_start(collection, seek, 0, &mut leaf).await?;
         if long.is_some() && rank == leaf.first_rank && rank > 0 {
             // The leaf before may have room.
-            (leaf, long) =
-                Box::pin(self.descend_to_start(collection, Seek::Rank(rank - 1), 0)).await?;
+            let before = Seek::Rank(rank - 1);
+            long = Box::pin(self.descend_to_start(collection, before, 0, &mut leaf)).await?;
         }
         if let Some(long) = long {
             let side = if rank > leaf.first_rank { End::Back } else { End::Front };
@@ -246,7 +274,11 @@ impl Tree {
         leaf.count_in(collection, added);
         let len = len - range.len() + encoded.len();
         let is_root = leaf.path.is_empty();
-        let capacity = if is_root { Capacity::FULL } else { Capacity::of(collection, Level::Leaf) };
+        let capacity = match end {
+            _ if is_root => Capacity::FULL,
+            Some(_) if range.is_empty() => self.capacity_at_end(collection, leaf),
+            _ => Capacity::of(collection, Level::Leaf),
+        };
         let lacks_room = capacity.is_exceeded(len, leaf.count) || is_root && len > ROOT_BYTES_MAX;
         if !encoded.is_empty() && lacks_room && collection.store().may_page() {
             return self.overflow(collection, leaf, range, encoded, end).await;

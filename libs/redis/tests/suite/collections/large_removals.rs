@@ -20,10 +20,16 @@ fn numbered(numbers: impl Iterator<Item = usize>, width: usize) -> Vec<Vec<u8>> 
 }
 
 impl Case {
+    /// Elements above 1 KiB are pushed one by one, so that each gets a page.
     fn push_all(&self, elements: &[Vec<u8>]) {
-        for chunk in slices(elements).chunks(50) {
-            self.run(async |db| db.list_push(KEY, End::Back, chunk, false).await).unwrap();
-        }
+        let at_once = if elements.iter().all(|it| it.len() > 1024) { 1 } else { 50 };
+        let push = async |db: &mut Db<'_>| {
+            for chunk in slices(elements).chunks(at_once) {
+                db.list_push(KEY, End::Back, chunk, false).await?;
+            }
+            Ok(())
+        };
+        self.run(push).unwrap();
     }
 
     fn list(&self) -> Vec<Vec<u8>> {

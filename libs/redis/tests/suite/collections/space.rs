@@ -45,6 +45,31 @@ fn pages_follow_their_head_and_go_when_it_goes() {
     }
 }
 
+#[test]
+fn only_the_elements_of_one_write_are_packed_into_long_leaves() {
+    let jobs: Vec<_> = (0..400).map(|number| format!("{number:1000}").into_bytes()).collect();
+    for (tail, head) in [(End::Front, End::Back), (End::Back, End::Front)] {
+        for (pushed_at_once, pages, page_bytes_max) in
+            [(1, 200..210, 2 << 10), (80, 50..60, 8 << 10)]
+        {
+            let case = Case::open(HYBRIDLOG, SimMachine::new(1));
+            for pushed in slices(&jobs).chunks(pushed_at_once) {
+                case.run(async |db| db.list_push(b"queue", tail, pushed, false).await).unwrap();
+            }
+            let stored = case.entries(PAGES);
+            assert!(pages.contains(&stored.len()), "{} pages", stored.len());
+            assert!(stored.iter().all(|(_, page)| page.len() <= page_bytes_max));
+            let mut popped = Vec::new();
+            let mut keep = |job: &[u8]| popped.push(job.to_vec());
+            for _ in &jobs {
+                case.run(async |db| db.list_pop(b"queue", head, 1, &mut keep).await).unwrap();
+            }
+            assert!(popped == jobs);
+            case.assert_all_reclaimed();
+        }
+    }
+}
+
 /// Gives pages to 300 lists, whose keys are their numbers, and lets the reclaimer come to rest.
 fn with_many_lists(url: &str) -> Case {
     let case = Case::open(url, SimMachine::new(1));
@@ -135,12 +160,12 @@ fn a_reader_that_pauses_keeps_its_pages() {
     }
     let case = Case::open("memory:", SimMachine::new(1));
     let waker = Waker::from(Arc::new(Task));
-    case.run(async |db| db.list_push(b"k", End::Back, &[&[7; 2000][..]; 1200], false).await)
+    case.run(async |db| db.list_push(b"k", End::Back, &[&[7; 5000][..]; 1200], false).await)
         .unwrap();
     let mut tallies = [Tally::default(); 2];
     let [mut reader, mut writer] =
         tallies.each_mut().map(|it| case.store.db(KeyspaceId(0), ClientId(1), it));
-    let mut read = pin!(reader.list_range(b"k", 0, -1, |element| assert_eq!(element, [7; 2000])));
+    let mut read = pin!(reader.list_range(b"k", 0, -1, |element| assert_eq!(element, [7; 5000])));
     assert!(read.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
     assert!(
         pin!(writer.list_set(b"k", -1, b"new")).poll(&mut Context::from_waker(&waker)).is_pending()
