@@ -107,9 +107,12 @@ impl Collection<'_> {
         if store.is_too_long(key) {
             return Err(store.too_long(key));
         }
-        if self.db.overlay.is_some() || self.has_new_id || self.db.needs_overlay(key) {
-            self.write_by_overlay().await?;
+        if let Some(overlay) = self.db.overlay.take() {
+            self.add_to_overlay(overlay);
+            self.db.overlay = Some(overlay);
             self.db.note_pending_write(key);
+        } else if self.has_new_id || self.db.needs_overlay(key) {
+            self.write_by_overlay().await?;
         } else {
             self.write_directly(pages).await?;
             if let Kind::Module(name) = self.kind {
@@ -212,27 +215,27 @@ impl Collection<'_> {
         }
     }
 
-    /// Writes to the caller's transaction. A collection that gets its first pages uses an overlay
-    /// in any case, because that can write more pages than one batch holds. So does one that a hook
-    /// covers.
+    fn add_to_overlay(&self, overlay: &mut Overlay) {
+        let store = self.db.store;
+        let id = self.draft.header.id;
+        if self.has_new_id && self.keeps_pages() {
+            overlay.new_collections.insert(id);
+            overlay.put(OWNERS, &id.to_be_bytes(), self.key, None);
+        }
+        self.for_each_page_write(|write| write.add_to_overlay(store, overlay));
+        self.head_write().add_to_overlay(store, overlay);
+        let head = overlay.stamp(self.db.keyspace, self.key);
+        overlay.growth.add(self.resize(), head);
+    }
+
+    /// A collection that gets its first pages uses an overlay of its own, because that can write
+    /// more pages than one batch holds. So does one that a hook covers.
     fn write_by_overlay(&mut self) -> Boxed<'_, ()> {
         Box::pin(async move {
-            let store = self.db.store;
-            let id = self.draft.header.id;
-            let resize = self.resize();
-            let mut callers = self.db.overlay.take();
-            let mut own = Overlay::default();
-            let overlay = callers.as_deref_mut().unwrap_or(&mut own);
-            if self.has_new_id && self.keeps_pages() {
-                overlay.new_collections.insert(id);
-                overlay.put(OWNERS, &id.to_be_bytes(), self.key, None);
-            }
-            self.for_each_page_write(|write| write.add_to_overlay(store, overlay));
-            self.head_write().add_to_overlay(store, overlay);
-            let head = overlay.stamp(self.db.keyspace, self.key);
-            overlay.growth.add(resize, head);
-            self.db.overlay = callers;
-            own.write_out(store, &self.db.write_options(), self.db.client, self.db.tally).await
+            let mut overlay = Overlay::default();
+            self.add_to_overlay(&mut overlay);
+            let options = self.db.write_options();
+            overlay.write_out(self.db.store, &options, self.db.client, self.db.tally).await
         })
     }
 

@@ -278,25 +278,21 @@ impl<'s> Db<'s> {
         key: &[u8],
         change: &mut Change<'_>,
     ) -> Result<()> {
-        let mut current: Option<(Vec<u8>, Option<UnixMillis>)> = None;
-        self.peek_entry(key, &mut |entry: Entry<'_>| {
-            current = Some((entry.value.to_vec(), entry.expire_at));
-        })
-        .await?;
-        let entry = current.as_ref().map(|(value, expire_at)| Entry {
-            value,
-            expire_at: *expire_at,
-            sequence: None,
-        });
         let mut out = Vec::new();
-        let update = change(entry, &mut out);
+        let mut update = Update::Keep;
+        let mut decide = |entry: Entry<'_>| {
+            update = change(Some(Entry { sequence: None, ..entry }), &mut out);
+        };
+        let exists = self.peek_entry(key, &mut decide).await?;
+        if !exists {
+            update = change(None, &mut out);
+        }
         let keyspace = self.keyspace;
-        let exists = entry.is_some();
         let Some(overlay) = self.overlay.as_deref_mut() else { return Ok(()) };
         match update {
             Update::Delete if exists => overlay.delete(keyspace, key),
             Update::Keep | Update::Delete => {}
-            Update::Put { expire_at } => overlay.put(keyspace, key, &out, expire_at),
+            Update::Put { expire_at } => overlay.put_owned(keyspace, key, out, expire_at),
         }
         Ok(())
     }

@@ -180,6 +180,12 @@ impl<'s> Db<'s> {
         self.overlay.as_deref()?.frozen_unix_micros()
     }
 
+    /// Gives the frozen time its microseconds, unless it has some. See
+    /// [`Overlay::freeze_time_exactly`].
+    pub fn freeze_micros(&mut self, unix_micros: u64) {
+        self.overlay.iter_mut().for_each(|overlay| overlay.freeze_micros(unix_micros));
+    }
+
     /// The tally that this view adds to.
     pub fn tally(&mut self) -> &mut Tally {
         self.tally
@@ -344,7 +350,7 @@ impl<'s> Db<'s> {
     /// This view, inside the scope's transaction or inside the one that it already has.
     pub fn within<'a>(&'a mut self, scope: &'a mut Scope<'s>) -> Db<'a> {
         let overlay = match &mut scope.0 {
-            Some(transaction) => Some(&mut transaction.overlay),
+            Some(transaction) => Some(transaction.overlay()),
             None => self.overlay.as_deref_mut(),
         };
         Db {

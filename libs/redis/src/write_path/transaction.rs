@@ -48,7 +48,8 @@ impl KeySet {
 /// Atomic changes of several keys. Dropping a transaction without a commit discards its writes.
 pub struct Transaction<'s> {
     store: &'s Store,
-    pub(crate) overlay: Overlay,
+    /// Boxed, because a transaction moves through several futures.
+    pub(crate) overlay: Box<Overlay>,
     /// `None` uses the store's durability.
     pub(crate) durability: Option<Durability>,
     locked: Claim<'s>,
@@ -70,7 +71,7 @@ impl<'s> Transaction<'s> {
     }
 
     pub(crate) fn over(store: &'s Store, locked: Claim<'s>) -> Self {
-        Self { store, overlay: Overlay::default(), durability: None, locked, added: HashMap::new() }
+        Self { store, overlay: Box::default(), durability: None, locked, added: HashMap::new() }
     }
 
     /// This transaction, but its writes are durable at `level` instead of the store's.

@@ -102,7 +102,7 @@ pub struct Overlay {
     failure: Option<Refusal>,
     pub(crate) frozen_at: Option<UnixMillis>,
     /// The microseconds by which the frozen time is later than `frozen_at`.
-    frozen_micros: u16,
+    frozen_micros: Option<u16>,
     pub(crate) uncopied: Uncopied,
     size: Size,
     /// The entry that was last handed out for a change. The counts do not have that change yet.
@@ -139,11 +139,19 @@ impl Overlay {
     /// microseconds. They are moved into the millisecond `now`, so that both times agree.
     pub fn freeze_time_exactly(&mut self, now: UnixMillis, unix_micros: u64) {
         self.freeze_time(now);
-        self.frozen_micros = unix_micros.saturating_sub(now.0.saturating_mul(1000)).min(999) as u16;
+        self.frozen_micros = None;
+        self.freeze_micros(unix_micros);
+    }
+
+    pub(crate) fn freeze_micros(&mut self, unix_micros: u64) {
+        let Some(now) = self.frozen_at else { return };
+        let micros = unix_micros.saturating_sub(now.0.saturating_mul(1000)).min(999);
+        self.frozen_micros.get_or_insert(micros as u16);
     }
 
     pub(crate) fn frozen_unix_micros(&self) -> Option<u64> {
-        Some(self.frozen_at?.0.saturating_mul(1000).saturating_add(self.frozen_micros.into()))
+        let micros = self.frozen_micros.unwrap_or(0);
+        Some(self.frozen_at?.0.saturating_mul(1000).saturating_add(micros.into()))
     }
 
     /// See [`Db::maintain_transaction`](crate::Db::maintain_transaction).
@@ -223,8 +231,18 @@ impl Overlay {
         value: &[u8],
         expire_at: Option<UnixMillis>,
     ) {
+        self.put_owned(keyspace, key, value.to_vec(), expire_at);
+    }
+
+    pub(crate) fn put_owned(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        value: Vec<u8>,
+        expire_at: Option<UnixMillis>,
+    ) {
         let pending = self.write_to(keyspace, key);
-        pending.value = Some(value.to_vec());
+        pending.value = Some(value);
         pending.edit = None;
         pending.expire_at = expire_at;
     }
