@@ -10,6 +10,10 @@ pub(crate) fn push_header(out: &mut Vec<u8>, kind: u8, number: i64) {
         return out.extend_from_slice(&[kind, tens, ones, b'\r', b'\n']);
     }
     out.push(kind);
+    push_line(out, number);
+}
+
+fn push_line(out: &mut Vec<u8>, number: i64) {
     if number < 0 {
         out.push(b'-');
     }
@@ -30,6 +34,22 @@ pub(crate) fn push_bulk(out: &mut Vec<u8>, kind: u8, bytes: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
+/// Appends the [shortest] form of a number as a string of RESP.
+pub(crate) fn push_bulk_number(out: &mut Vec<u8>, number: f64) {
+    let Some(integer) = as_integer(number) else {
+        return push_bulk(out, b'$', shortest(number).as_bytes());
+    };
+    let digits = integer.unsigned_abs().checked_ilog10().unwrap_or(0) + 1;
+    push_header(out, b'$', i64::from(digits) + i64::from(integer < 0));
+    push_line(out, integer);
+}
+
+/// Returns the number, if Redis writes it as an integer.
+fn as_integer(number: f64) -> Option<i64> {
+    let integer = number as i64;
+    (integer as f64 == number && number.abs() <= (i64::MAX / 2) as f64).then_some(integer)
+}
+
 /// Drops the fraction. What does not fit becomes the lowest integer, as in Redis on x86-64.
 pub(crate) fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }
@@ -37,8 +57,8 @@ pub(crate) fn truncate(number: f64) -> i64 {
 
 /// The fewest digits that parse to the same number, with an exponent where Redis has one.
 pub(crate) fn shortest(number: f64) -> String {
-    if number.fract() == 0.0 && number.abs() <= (i64::MAX / 2) as f64 {
-        return (number as i64).to_string();
+    if let Some(integer) = as_integer(number) {
+        return integer.to_string();
     }
     let scientific = format!("{number:e}");
     let Some((mantissa, exponent)) = split(&scientific) else { return scientific.to_lowercase() };
@@ -80,4 +100,20 @@ fn split(scientific: &str) -> Option<(&str, i32)> {
 
 fn trim(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_sent_with_its_length() {
+        let numbers = [0.0, -0.0, 9.0, 10.0, -100.0, 1e15, 0.5, 1e300];
+        let texts = ["0", "0", "9", "10", "-100", "1000000000000000", "0.5", "1e+300"];
+        for (number, text) in numbers.into_iter().zip(texts) {
+            let mut out = Vec::new();
+            push_bulk_number(&mut out, number);
+            assert_eq!(out, format!("${}\r\n{text}\r\n", text.len()).into_bytes());
+        }
+    }
 }

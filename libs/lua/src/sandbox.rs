@@ -37,6 +37,8 @@ pub(crate) struct Sandbox {
     pub(crate) loading: Reference,
     /// The metatable that decides which of the two is seen.
     switch: Reference,
+    /// The one that it shows.
+    shown: Reference,
     handler: Reference,
 }
 
@@ -71,14 +73,17 @@ impl Sandbox {
             stack.keep()
         });
         stack.pop();
-        Some(Self { running, loading, switch, handler: stack.keep() })
+        Some(Self { running, loading, switch, shown: running, handler: stack.keep() })
     }
 
     /// Shows these globals to the next call, and leaves only its error handler on the stack.
-    pub(crate) fn prepare(&self, stack: &mut Stack<'_>, globals: Reference) {
-        stack.push_kept(self.switch);
-        stack.push_kept(globals);
-        stack.set_field("__index");
+    pub(crate) fn prepare(&mut self, stack: &mut Stack<'_>, globals: Reference) {
+        if self.shown != globals {
+            stack.push_kept(self.switch);
+            stack.push_kept(globals);
+            stack.set_field("__index");
+            self.shown = globals;
+        }
         stack.truncate(0);
         stack.push_kept(self.handler);
     }

@@ -28,7 +28,7 @@ pub(crate) enum Value<'s> {
 }
 
 /// A value that is kept until its state is closed.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reference(i32);
 
 /// The stack of the running function, or of a state that runs nothing.

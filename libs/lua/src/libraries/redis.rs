@@ -5,7 +5,7 @@ use std::mem::take;
 use super::{Functions, register};
 use crate::ffi::{Raise, Returned, Stack, Value};
 use crate::host::Suspension;
-use crate::numbers::{push_bulk, push_header, shortest};
+use crate::numbers::{push_bulk, push_bulk_number, push_header};
 use crate::{LogLevel, Protocol, digest, from_resp};
 
 pub(super) const FUNCTIONS: Functions = &[
@@ -53,7 +53,7 @@ fn encode_request(stack: &Stack<'_>) -> Result<(), &'static str> {
                 return Err("not enough memory");
             }
             Value::String(bytes) => push_bulk(request, b'$', bytes),
-            Value::Number(number) => push_bulk(request, b'$', shortest(number).as_bytes()),
+            Value::Number(number) => push_bulk_number(request, number),
             _ => return Err("Lua redis lib command arguments must be strings or integers"),
         }
     }
