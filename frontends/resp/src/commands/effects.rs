@@ -31,8 +31,10 @@ impl Effect {
         match self {
             Self::Ran(taken, request) => {
                 stats.commands.add(1);
-                let request = request.as_ref().map(OwnedCommand::as_command);
-                metering::account(services, session, taken, request);
+                metering::count(services, session, taken);
+                if let Some(request) = request {
+                    metering::note_slow(services, session, taken, request.as_command());
+                }
             }
             Self::Failed(number, text) => {
                 stats.count_errors(&text, 1);

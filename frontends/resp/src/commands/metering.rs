@@ -18,7 +18,7 @@ const EXACT_MICROS: i64 = 1000;
 /// When a command began.
 #[derive(Clone, Copy)]
 pub(super) struct Began {
-    /// Absent if the session's meter times the command.
+    /// Absent if the session's meter times the command, or if a sample stands for it.
     timed: Option<Duration>,
     /// Present if the command gets a span.
     #[cfg(feature = "opentelemetry")]
@@ -37,6 +37,9 @@ pub(super) fn begin(cx: &mut Context<'_>) -> Began {
 
 #[inline]
 fn begin_timing(cx: &mut Context<'_>) -> Option<Duration> {
+    if cx.origin.is_script() && try_use_sample(cx) {
+        return None;
+    }
     if !matches!(cx.origin, Origin::Client | Origin::Run) {
         return Some(cx.services.monotonic());
     }
@@ -44,6 +47,14 @@ fn begin_timing(cx: &mut Context<'_>) -> Option<Duration> {
         close(cx.services, cx.session, None);
     }
     None
+}
+
+/// Most quick commands of scripts are not timed: the two readings of the clock are a large part of
+/// such a call.
+fn try_use_sample(cx: &Context<'_>) -> bool {
+    is_quick(cx.entry)
+        && !is_exact_time_asked(cx.services)
+        && cx.stats().of(cx.entry.number).in_scripts.try_use()
 }
 
 /// Called after a handler has run, with what [`begin`] has returned.
@@ -56,6 +67,11 @@ pub(super) fn end(cx: &mut Context<'_>, began: Began, outcome: &Outcome) {
     }
     if let Some(began) = began.timed {
         return end_timed(cx, cx.services.monotonic().saturating_sub(began));
+    }
+    if cx.origin.is_script() {
+        let number = cx.entry.number;
+        let time = cx.stats().of(number).in_scripts.time();
+        return cx.record(Effect::Ran(TimedCalls { number, calls: 1, time }, None));
     }
     let calls = u32::try_from(cx.calls()).unwrap_or(u32::MAX);
     let is_full = cx.session.meter.count(cx.entry.number, calls);
@@ -71,7 +87,10 @@ fn end_timed(cx: &mut Context<'_>, time: Duration) {
     let taken = TimedCalls { number: cx.entry.number, calls: 1, time };
     let is_slow = is_slow(cx.services, time);
     match cx.origin {
-        Origin::Script(_) => cx.record(Effect::Ran(taken, is_slow.then(|| cx.args.to_owned()))),
+        Origin::Script(_) => {
+            cx.stats().of(taken.number).in_scripts.set(taken);
+            cx.record(Effect::Ran(taken, is_slow.then(|| cx.args.to_owned())));
+        }
         // It was counted at its first run.
         Origin::Retry if is_slow => note(cx.services, cx.session, taken, Some(cx.args)),
         Origin::Retry => {}
@@ -111,7 +130,7 @@ pub(crate) fn note_slow(
 }
 
 /// Whether a command usually takes microseconds.
-fn is_quick(entry: &CommandEntry) -> bool {
+pub(super) fn is_quick(entry: &CommandEntry) -> bool {
     // The time of PUBLISH depends on the number of subscribers.
     let is_fast = entry.flags & (Flags::FAST | Flags::PUBSUB) == Flags::FAST;
     is_fast || entry.treatment.contains(Treatment::QUICK)
@@ -130,19 +149,14 @@ fn close(services: &Services, session: &mut Session, args: Option<Command<'_>>) 
 }
 
 /// Counts calls, and records them if they were slow.
-pub(super) fn account(
-    services: &Services,
-    session: &Session,
-    taken: TimedCalls,
-    args: Option<Command<'_>>,
-) {
+fn account(services: &Services, session: &Session, taken: TimedCalls, args: Option<Command<'_>>) {
     count(services, session, taken);
     if is_slow(services, taken.time) {
         note(services, session, taken, args);
     }
 }
 
-fn count(services: &Services, session: &Session, taken: TimedCalls) {
+pub(super) fn count(services: &Services, session: &Session, taken: TimedCalls) {
     let stats = &services.statistics.workers[session.worker];
     stats.count_calls(taken);
     if services.settings.latency_tracking.get() {

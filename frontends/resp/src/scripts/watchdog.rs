@@ -18,6 +18,8 @@ use crate::system::lock;
 
 /// How long a script runs before the other tasks of its worker do.
 const SLICE: Duration = Duration::from_millis(1);
+/// Only a few, because a script may spend any time in libraries between its commands.
+const UNCHECKED_COMMANDS_MAX: u8 = 3;
 const KILLED: Stop = Stop("Script killed by user with SCRIPT KILL...");
 /// Ends a busy script when the server stops. Its writes must be discarded.
 pub(crate) const SHUTDOWN: Stop = Stop("the server is shutting down");
@@ -126,6 +128,7 @@ pub(crate) struct Watchdog<'s> {
     request: Command<'s>,
     /// When the slice began. The first one begins with the first check.
     resumed_at: Option<Duration>,
+    unchecked_commands: u8,
     has_written: bool,
     running: Option<Arc<RunningScript>>,
 }
@@ -145,6 +148,7 @@ impl<'s> Watchdog<'s> {
             kind,
             request,
             resumed_at: None,
+            unchecked_commands: 0,
             has_written: false,
             running: None,
         }
@@ -167,8 +171,17 @@ impl<'s> Watchdog<'s> {
         }
     }
 
+    /// Counts a short command. Returns whether the [check](Self::check) after it may be left out,
+    /// with its reading of the clock.
+    #[inline]
+    pub(crate) fn try_skip_check(&mut self) -> bool {
+        self.unchecked_commands += 1;
+        self.unchecked_commands <= UNCHECKED_COMMANDS_MAX && self.running.is_none()
+    }
+
     /// Gives way if the slice is over.
     pub(crate) async fn check(&mut self) -> Result<(), Stop> {
+        self.unchecked_commands = 0;
         let now = self.clock.monotonic();
         let resumed_at = *self.resumed_at.get_or_insert(now);
         if now < resumed_at + SLICE {

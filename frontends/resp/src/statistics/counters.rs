@@ -6,6 +6,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 use ferrokit_redis::Tally;
 
+use super::sample::Sample;
 use super::{Histogram, TimedCalls};
 
 /// A counter that one thread adds to and any thread reads.
@@ -38,10 +39,12 @@ pub(crate) struct CommandStats {
     pub(crate) rejected: Counter,
     /// Created when the first time is counted.
     pub(crate) latencies: OnceLock<Histogram>,
+    pub(crate) in_scripts: Sample,
 }
 
 impl CommandStats {
     fn reset(&self) {
+        self.in_scripts.reset();
         for counter in [&self.calls, &self.nanos, &self.failed, &self.rejected] {
             counter.set(0);
         }

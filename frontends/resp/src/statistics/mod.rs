@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`counters`] | the counters of a worker |
 //! | [`meter`] | times the commands of a session |
+//! | [`sample`] | times some of the commands of scripts |
 //! | [`histogram`] | the distribution of times |
 //! | [`slow_log`] | the last slow commands |
 //! | [`latency`] | events that took longer than a threshold |
@@ -12,6 +13,7 @@ pub(crate) mod counters;
 mod histogram;
 mod latency;
 mod meter;
+mod sample;
 pub(crate) mod slow_log;
 #[cfg(feature = "opentelemetry")]
 pub(crate) mod traces;

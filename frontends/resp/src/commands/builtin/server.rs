@@ -31,8 +31,9 @@ pub(super) fn declare(commands: &mut Commands) {
 /// is busy.
 fn time(cx: &mut Context<'_>) -> Outcome {
     let is_busy = matches!(cx.origin, Origin::Script(script) if script.is_busy);
-    let frozen = cx.db.frozen_unix_micros().filter(|_| !is_busy);
-    let unix_micros = frozen.unwrap_or_else(|| cx.services.instance.unix_micros());
+    let now = cx.services.instance.unix_micros();
+    cx.db.freeze_micros(now);
+    let unix_micros = cx.db.frozen_unix_micros().filter(|_| !is_busy).unwrap_or(now);
     cx.reply.array(2);
     cx.reply.bulk((unix_micros / 1_000_000).to_string().as_bytes());
     cx.reply.bulk((unix_micros % 1_000_000).to_string().as_bytes());

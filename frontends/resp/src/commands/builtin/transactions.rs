@@ -163,9 +163,7 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
 /// waits for its commit.
 pub(super) fn prepare(services: &Services, transaction: &mut Transaction<'_>) {
     transaction.overlay().defer_database_changes();
-    transaction
-        .overlay()
-        .freeze_time_exactly(services.store().now(), services.instance.unix_micros());
+    transaction.overlay().freeze_time(services.store().now());
 }
 
 /// Commits the transaction of EXEC or of a script, and then sends the messages of its scripts.

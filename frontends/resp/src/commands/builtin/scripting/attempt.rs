@@ -13,7 +13,7 @@ use crate::commands::context::{Context, Origin, Request, ScriptState};
 use crate::commands::effects::{Effect, Effects};
 use crate::commands::entry::{CommandEntry, Treatment};
 use crate::commands::registry::NotFound;
-use crate::commands::{admission, invocation, permission};
+use crate::commands::{admission, invocation, metering, permission};
 use crate::scripts::{Kind, Watchdog};
 
 pub(super) const CONFLICT: Stop = Stop("a key of the script is locked");
@@ -25,6 +25,8 @@ const CANNOT_COMMIT: Stop = Stop("the writes of the script cannot be committed")
 const HELD_BYTES_MAX: usize = 4 << 20;
 /// More keys than this cost more than a lock on all keys.
 const UNDECLARED_KEYS_MAX: usize = 8192;
+/// A quick command is short if its request and its reply have up to this many bytes.
+const SHORT_COMMAND_BYTES_MAX: usize = 4 << 10;
 const REPLY_BYTES_MAX: usize = 1 << 30;
 
 /// The keys that an attempt holds.
@@ -103,10 +105,10 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         (self.stop, self.effects)
     }
 
-    async fn answer(&mut self, args: Command<'_>) -> Result<(), Stop> {
+    async fn answer(&mut self, args: Command<'_>, request_bytes: usize) -> Result<(), Stop> {
         let services = self.cx.services;
         match services.registry.find(args) {
-            Ok(entry) => self.run(entry, args).await?,
+            Ok(entry) => self.run(entry, args, request_bytes).await?,
             Err(NotFound::Arity(entry)) => {
                 let text = "ERR Wrong number of args calling Redis command from script";
                 self.reject(Some(entry), Refusal::text(text).into());
@@ -147,7 +149,12 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         Ok(())
     }
 
-    async fn run(&mut self, entry: &CommandEntry, args: Command<'_>) -> Result<(), Stop> {
+    async fn run(
+        &mut self,
+        entry: &CommandEntry,
+        args: Command<'_>,
+        request_bytes: usize,
+    ) -> Result<(), Stop> {
         let services = self.cx.services;
         let origin = Origin::Script(ScriptState {
             is_read_only: self.is_read_only,
@@ -180,7 +187,11 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
             held: Some(&mut self.effects),
         };
         invocation::invoke(&mut inner, admitted).await;
-        self.watchdog.check().await?;
+        let bytes = request_bytes + self.reply.unsent().len();
+        let is_short = metering::is_quick(entry) && bytes <= SHORT_COMMAND_BYTES_MAX;
+        if !(is_short && self.watchdog.try_skip_check()) {
+            self.watchdog.check().await?;
+        }
         self.maintain_transaction().await
     }
 
@@ -214,7 +225,10 @@ impl Host for Attempt<'_, '_, '_> {
         self.reply.prepare(protocol, REPLY_BYTES_MAX);
         let mut arguments = std::mem::take(&mut self.arguments);
         match parse(request, &mut arguments) {
-            Some(args) => self.answer(args).await.inspect_err(|stop| self.stop = Some(*stop))?,
+            Some(args) => self
+                .answer(args, request.len())
+                .await
+                .inspect_err(|stop| self.stop = Some(*stop))?,
             None => self.reply.error(&Refusal::TOO_LONG.into_text()),
         }
         self.arguments = arguments;
