@@ -9,10 +9,10 @@ use std::ops::Range;
 use crate::arguments::{Arguments, Place};
 use crate::parse::{ParseLimits, Parsed, ProtocolError, parse_within};
 
-/// The most requests that are parsed ahead, and how long each may be. These bound the work, which
-/// the connection's turn does not.
+/// The most requests that are parsed ahead, and how many arguments each may have. These bound the
+/// work, which the connection's turn does not. The parser skips the bytes of an argument.
 const REQUESTS_MAX: usize = 15;
-const REQUEST_BYTES_MAX: usize = 1 << 10;
+const ARGUMENTS_MAX: u32 = 128;
 
 /// Consecutive whole requests, the next one to run first.
 #[derive(Default)]
@@ -47,11 +47,11 @@ impl Lookahead {
         mut visit: impl FnMut(&Arguments, &'i [u8]),
     ) -> usize {
         self.clear();
+        let limits = &ParseLimits { arguments: limits.arguments.min(ARGUMENTS_MAX), ..*limits };
         let mut at = 0;
         // An inline request ends the lookahead, since its arguments are not in the input.
         while self.requests.len() < REQUESTS_MAX
             && let Some(rest @ [b'*', ..]) = input.get(at..)
-            && let rest = rest.get(..REQUEST_BYTES_MAX).unwrap_or(rest)
             && let Ok(Parsed::Request { len }) = parse_within(limits, rest, &mut self.parser)
         {
             visit(&self.parser, rest);
@@ -122,6 +122,15 @@ mod tests {
         assert_eq!(parsed, Ok(Parsed::Request { len: INCR.len() }));
         assert_eq!(arguments.command(INCR).at(1), b"k");
         assert!(lookahead.parse(&limits, b"*?\r\n", &mut arguments).is_err());
+    }
+
+    #[test]
+    fn it_passes_a_long_argument_but_not_many() {
+        let long = format!("*2\r\n$4\r\nECHO\r\n$5000\r\n{:5000}\r\n", "");
+        let many = format!("*200\r\n{}", "$1\r\nk\r\n".repeat(200));
+        let input = [long.as_bytes(), INCR, many.as_bytes()].concat();
+        let len = Lookahead::default().fill(&ParseLimits::default(), &input, |_| {});
+        assert_eq!(len, long.len() + INCR.len());
     }
 
     #[test]

@@ -24,6 +24,9 @@ use tokio::task::yield_now;
 
 /// How long a connection may run before it lets others go on.
 const TURN_TIME: Duration = Duration::from_micros(100);
+/// How much longer it may run to finish its last few requests. Coming back for them would cost a poll
+/// of the sockets, and what was prefetched for them.
+const GRACE_TIME: Duration = Duration::from_micros(300);
 /// An admitted connection is charged at least this much.
 const TURN_COST_MIN: Duration = Duration::from_micros(20);
 /// A connection with a larger debt is queued.
@@ -39,6 +42,8 @@ const PERIOD_LOG2: u32 = 27;
 pub(crate) struct Turn {
     ends_at: Option<Duration>,
     is_over: bool,
+    /// It has run beyond a turn, and was not queued since.
+    had_grace: bool,
     /// The connection was admitted from the queue, and may run whatever its debt.
     is_admitted: bool,
     /// Time before this is already counted.
@@ -66,7 +71,7 @@ impl Turn {
     /// Whether the connection had taken too much when it last ran.
     #[inline]
     pub(crate) fn is_in_debt(&self) -> bool {
-        self.debt > DEBT_ALLOWED
+        self.had_grace || self.debt > DEBT_ALLOWED
     }
 
     /// The connection waits for its client. The next batch begins another turn.
@@ -88,7 +93,7 @@ impl Turn {
         self.count(now);
         if self.ends_at.is_none() {
             self.pay(fair_share, now);
-            let is_free = std::mem::take(&mut self.is_admitted) || self.debt <= DEBT_ALLOWED;
+            let is_free = std::mem::take(&mut self.is_admitted) || !self.is_in_debt();
             self.ends_at = Some(if is_free { now + TURN_TIME } else { Duration::ZERO });
         }
     }
@@ -111,6 +116,14 @@ impl Turn {
     pub(crate) fn is_over_at(&mut self, seen: Duration) -> bool {
         self.is_over = self.ends_at.is_some_and(|ends_at| seen > ends_at);
         self.is_over
+    }
+
+    /// Whether a turn that is over may go on with its last few requests at the time `seen`. If so,
+    /// the connection is queued before its next ones.
+    pub(crate) fn try_grace_at(&mut self, seen: Duration) -> bool {
+        let has_grace = self.ends_at.is_some_and(|ends_at| seen <= ends_at + GRACE_TIME);
+        self.had_grace |= has_grace;
+        has_grace
     }
 
     #[inline]
@@ -195,6 +208,7 @@ impl FairShare {
         // The queue is served until the worker ends, and its connections with it.
         let _ = is_admitted.await;
         turn.renew();
+        turn.had_grace = false;
         turn.is_admitted = true;
         turn.counted_until = self.clock.monotonic();
     }
@@ -285,6 +299,17 @@ mod tests {
         assert!(turn.is_over_at(at(106)) && turn.is_over());
         turn.resume(at(1000));
         assert!(!turn.is_over_at(at(1010)) && !turn.is_over());
+    }
+
+    #[test]
+    fn a_connection_that_had_grace_is_queued_before_its_next_requests() {
+        let (clock, fair_share) = fair_share();
+        let mut turn = Turn::default();
+        turn.begin_batch(&fair_share, at(0));
+        assert!(turn.is_over_at(at(200)) && turn.try_grace_at(at(200)));
+        turn.renew();
+        clock.0.store(1_000_000, Ordering::Relaxed);
+        assert!(turn.wake(&fair_share));
     }
 
     /// Whether a connection is ever queued that is busy for `busy` of every `cycle` microseconds,

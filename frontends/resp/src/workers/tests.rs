@@ -3,8 +3,10 @@
 use std::io::{self, Read, Write};
 use std::net::{TcpListener as StdListener, TcpStream as Peer};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
+use ferrokit_engine::{Clock, UnixMillis};
 use ferrokit_storage::sim::{FaultKind, FaultPlan, OpKind, SimMachine};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -21,12 +23,34 @@ use crate::network::tcp;
 use crate::network::transport::{Detached, PlainSocket, Transport};
 use crate::persistence::opening::Opening;
 
+/// Counts the readings of the monotonic time, and can let time pass with each.
+struct TickingClock {
+    simulated: Arc<dyn Clock>,
+    readings: AtomicU64,
+    tick_micros: AtomicU64,
+    ticked_micros: AtomicU64,
+}
+
+impl Clock for TickingClock {
+    fn now(&self) -> UnixMillis {
+        self.simulated.now()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.readings.fetch_add(1, Ordering::Relaxed);
+        let tick = self.tick_micros.load(Ordering::Relaxed);
+        let ticked = self.ticked_micros.fetch_add(tick, Ordering::Relaxed);
+        self.simulated.monotonic() + Duration::from_micros(ticked)
+    }
+}
+
 /// Two workers of one server.
 struct Rig {
     tasks: LocalSet,
     workers: Vec<Rc<Worker>>,
     runtime: Runtime,
     machine: SimMachine,
+    clock: Arc<TickingClock>,
 }
 
 impl Rig {
@@ -36,9 +60,16 @@ impl Rig {
         for (name, value) in [("engine", "memory:")].iter().chain(settings) {
             config.settings.set(name, value).unwrap();
         }
-        let services = Arc::new(
-            Services::new(&machine.host(), &config, Listening::nowhere(2), Vec::new()).unwrap(),
-        );
+        let mut host = machine.host();
+        let clock = Arc::new(TickingClock {
+            simulated: Arc::clone(&host.env.clock),
+            readings: 0.into(),
+            tick_micros: 0.into(),
+            ticked_micros: 0.into(),
+        });
+        host.env.clock = Arc::<TickingClock>::clone(&clock);
+        let services =
+            Arc::new(Services::new(&host, &config, Listening::nowhere(2), Vec::new()).unwrap());
         services.open(Opening::default(), |_| Ok(())).unwrap();
         machine.clock().advance(Duration::from_secs(1));
         let (placement, arrivals) = Placement::new(2);
@@ -48,9 +79,11 @@ impl Rig {
         for (index, arrivals) in arrivals.into_iter().enumerate() {
             workers.push(Worker::new(&services, Arc::clone(&placement), index));
             tasks.spawn_local(adopt(arrivals, Rc::clone(&workers[index])));
+            let worker = Rc::clone(&workers[index]);
+            tasks.spawn_local(async move { worker.fair_share.admit_queued().await });
         }
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Self { tasks, workers, runtime, machine }
+        Self { tasks, workers, runtime, machine, clock }
     }
 
     /// A client that `worker` has accepted and answered. Its socket has little room.
@@ -223,6 +256,47 @@ fn a_reply_waits_neither_for_a_long_round_nor_behind_a_later_reply() {
         rig.run_tasks();
         rig.check(&peers[0], "QUIT\r\n", "+PONG\r\n$1\r\na\r\n+OK\r\n");
     });
+}
+
+#[test]
+fn a_pipeline_outlasts_its_turn_only_briefly_and_for_its_last_requests() {
+    let finished = "$1\r\nv\r\n";
+    let interrupted = "$-1\r\n";
+    for (reads, micros_each, seen) in
+        [(15, 15, finished), (15, 50, interrupted), (40, 7, interrupted)]
+    {
+        let rig = Rig::new(&[("engine", "hybridlog:?memory=16MiB")]);
+        let [busy, other] = [rig.client(1), rig.client(1)];
+        rig.clock.tick_micros.store(micros_each, Ordering::Relaxed);
+        let mut pipeline = "*2\r\n$7\r\nHGETALL\r\n$1\r\nh\r\n".repeat(reads);
+        pipeline += "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
+        send(&busy, &pipeline);
+        rig.check(&other, "GET k\r\n", seen);
+    }
+}
+
+#[test]
+fn a_script_reads_the_clock_for_few_of_its_quick_commands_but_counts_all() {
+    let rig = Rig::new(&[]);
+    let peer = rig.client(1);
+    let script = "EVAL \"for i = 1, 1000 do redis.call('incr', 'n') end return 7\" 0\r\n";
+    rig.clock.tick_micros.store(1, Ordering::Relaxed);
+    rig.clock.readings.store(0, Ordering::Relaxed);
+    rig.check(&peer, script, ":7\r\n");
+    let readings = rig.clock.readings.load(Ordering::Relaxed);
+    assert!(readings < 500, "{readings}");
+
+    rig.clock.tick_micros.store(0, Ordering::Relaxed);
+    let stats = rig.workers[1].stats();
+    let mut commands =
+        (0..rig.workers[1].services.registry.entries().len()).map(|it| stats.of(it as u16));
+    let increments = commands.find(|it| it.calls.get() == 1000).unwrap();
+    assert_eq!(increments.nanos.get(), 1000 * 1000);
+
+    let log_all = "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 1000\r\n";
+    rig.check(&peer, log_all, "+OK\r\n");
+    rig.check(&peer, script, ":7\r\n");
+    rig.check(&peer, "SLOWLOG LEN\r\n", ":1000\r\n");
 }
 
 #[test]

@@ -170,7 +170,7 @@ impl<'b> Batch<'b> {
             // Only the output of this batch counts. Replies that the client has not read yet are no
             // reason to stop before the soft bound.
             let written = self.workspace.reply.mark() - self.mark;
-            if self.turn.is_over_at(self.session.meter.seen()) || written > SEND_AT_BYTES {
+            if self.must_pass_turn() || written > SEND_AT_BYTES {
                 self.finish_run().await;
                 return BatchEnd::Paused;
             }
@@ -244,6 +244,16 @@ impl<'b> Batch<'b> {
                 return BatchEnd::Blocked;
             }
         }
+    }
+
+    #[inline]
+    fn must_pass_turn(&mut self) -> bool {
+        let seen = self.session.meter.seen();
+        if !self.turn.is_over_at(seen) {
+            return false;
+        }
+        let is_end_near = self.prefetched >= self.workspace.input.unread().len();
+        !(is_end_near && self.turn.try_grace_at(seen))
     }
 
     /// The parsed request, which begins at `offset`.

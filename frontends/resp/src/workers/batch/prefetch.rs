@@ -12,6 +12,8 @@ use crate::workers::workspace::Workspace;
 const GUESSED_ARGUMENTS_MAX: usize = 3;
 /// The most keys of one request that are prefetched.
 const REQUEST_KEYS_MAX: usize = 8;
+/// A longer key would take more time to hash than its prefetch saves.
+const KEY_BYTES_MAX: usize = 1 << 10;
 
 impl Batch<'_> {
     /// Prefetches for the request of `len` bytes at the offset, and for the requests after it.
@@ -31,6 +33,7 @@ impl Batch<'_> {
         let ahead = lookahead.fill_with(limits, rest, |request, bytes| keys.add(request, bytes));
         self.prefetched = self.offset + len + ahead;
         let mut keys = keys.found;
+        keys.retain(|key| key.len() <= KEY_BYTES_MAX);
         keys.dedup();
         if keys.len() > 1 {
             engine.prefetch(keyspace, &keys);
