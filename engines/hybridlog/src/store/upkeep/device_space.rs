@@ -26,6 +26,11 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// as many tombstones, so deletes start it before they run out of space.
 pub(super) const GARBAGE_PERCENT_WHEN_SHORT: u64 = 2;
 
+/// The unit in which file systems usually give out space.
+const BLOCK_BYTES: u64 = 4096;
+/// The index, the facts, `CURRENT`, and the next file of the log.
+const CHECKPOINT_FILES: u64 = 4;
+
 /// The bytes that it takes to empty a full device.
 struct Needs {
     /// For a checkpoint, also after a crash: the unflushed pages, the index, the key lists, and the
@@ -130,9 +135,16 @@ impl DeviceSpace {
         disk: DiskStore<'_>,
         checkpointer: &Checkpointer,
     ) -> bool {
-        !self.is_short()
-            || !checkpointer.is_busy(disk.tiers)
-                && disk.has_space_for(Needs::of(disk).checkpoint + disk.oldest_page_bytes())
+        if !self.is_short() {
+            return true;
+        }
+        let mut needed = Needs::of(disk).checkpoint + disk.oldest_page_bytes();
+        // A checkpoint that lacks one block frees nothing, and is a dead end. The first page after
+        // a checkpoint may take that risk, because it is the only way on.
+        if checkpointer.would_free_pages(disk) {
+            needed += disk.checkpoint_padding_bytes();
+        }
+        !checkpointer.is_busy(disk.tiers) && disk.has_space_for(needed)
     }
 
     /// Asks for a checkpoint if space is needed, and the checkpoint frees some. Compacted pages are
@@ -198,6 +210,13 @@ impl DiskStore<'_> {
     /// Whether the device and the reserve together have so many bytes, as far as is known.
     fn has_space_for(self, bytes: u64) -> bool {
         self.journal.log().reserve().has_with_free(bytes)
+    }
+
+    /// The most that a checkpoint takes beyond its bytes: each page and file ends within a block.
+    fn checkpoint_padding_bytes(self) -> u64 {
+        let pages =
+            (self.store.log.tail_page() + 1).saturating_sub(self.tiers.paging.flushed_page());
+        (pages + CHECKPOINT_FILES) * BLOCK_BYTES
     }
 
     /// The most that compacting the oldest page can copy.

@@ -43,7 +43,11 @@ impl Case {
 
     /// Fills the device with a queue, and returns the queue's length.
     fn fill_device(&self) -> usize {
-        self.machine.set_capacity_bytes(self.machine.used_bytes() + (2 << 20));
+        self.fill_free_bytes(2 << 20)
+    }
+
+    fn fill_free_bytes(&self, free_bytes: u64) -> usize {
+        self.machine.set_capacity_bytes(self.machine.used_bytes() + free_bytes);
         loop {
             while self.push_jobs().is_ok() {
                 self.host.settle();
@@ -192,6 +196,20 @@ fn a_large_trim_frees_a_full_device() {
         case.run(async |db| db.list_trim(b"queue", -50, -1).await).expect(&url);
         case.free_removed_pages();
         case.push_jobs().expect(&url);
+    }
+}
+
+/// The trim starts a compaction. Whether that leaves the last blocks to its checkpoint depends on
+/// the size of the device.
+#[test]
+fn a_compaction_of_a_full_device_is_no_dead_end() {
+    for free_bytes in ((2 << 20)..).step_by(8 << 10).take(20) {
+        println!("{free_bytes} bytes");
+        let case = Case::open(&format!("mvcc+{HYBRIDLOG}"), SimMachine::new(4));
+        case.fill_free_bytes(free_bytes);
+        case.run(async |db| db.list_trim(b"queue", -50, -1).await).unwrap();
+        case.free_removed_pages();
+        case.push_jobs().unwrap();
     }
 }
 
