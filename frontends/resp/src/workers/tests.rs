@@ -265,7 +265,7 @@ fn a_pipeline_outlasts_its_turn_only_briefly_and_for_its_last_requests() {
     for (reads, micros_each, seen) in
         [(15, 15, finished), (15, 50, interrupted), (40, 7, interrupted)]
     {
-        let rig = Rig::new(&[("engine", "hybridlog:?memory=16MiB")]);
+        let rig = Rig::new(&[("engine", "hybridlog:?memory=16MiB&page=64KiB")]);
         let [busy, other] = [rig.client(1), rig.client(1)];
         rig.clock.tick_micros.store(micros_each, Ordering::Relaxed);
         let mut pipeline = "*2\r\n$7\r\nHGETALL\r\n$1\r\nh\r\n".repeat(reads);

@@ -234,7 +234,9 @@ fn results_larger_than_memory_are_written_ahead() {
             }
             .unwrap();
         });
-        assert!(case.pages() > pages + 500, "command {command}");
+        // The packed leaves of a list have 16 of these members each.
+        let written_min = if command == 3 { 2500 / 16 } else { 500 };
+        assert!(case.pages() > pages + written_min, "command {command}");
         drop(transaction);
         case.reclaim();
         assert_eq!(case.pages(), pages, "command {command}");
