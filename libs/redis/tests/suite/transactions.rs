@@ -221,6 +221,8 @@ fn results_larger_than_memory_are_written_ahead() {
     let case = Case::open(HYBRIDLOG, SimMachine::new(1));
     case.run(async |db| add(db, b"a", &members(0..6000)).await);
     case.run(async |db| add(db, b"b", &members(5000..7000)).await);
+    // A list packs more members into a page than a set does.
+    case.run(async |db| add(db, b"large", &members(0..12_000)).await);
     let pages = case.pages();
     let both: &[&[u8]] = &[b"a", b"b"];
     let union = Combination::from(SetOperation::Union);
@@ -230,13 +232,11 @@ fn results_larger_than_memory_are_written_ahead() {
                 0 => db.set_combine_into(SetOperation::Union, both, b"to").await.map(drop),
                 1 => db.sorted_set_combine_into(&union, both, b"to").await.map(drop),
                 2 => db.copy(b"a", (KeyspaceId(0), b"to"), true).await.map(drop),
-                _ => db.sort_into(b"a", &SortOptions::default(), b"to").await.map(drop),
+                _ => db.sort_into(b"large", &SortOptions::default(), b"to").await.map(drop),
             }
             .unwrap();
         });
-        // The packed leaves of a list have 16 of these members each.
-        let written_min = if command == 3 { 2500 / 16 } else { 500 };
-        assert!(case.pages() > pages + written_min, "command {command}");
+        assert!(case.pages() > pages + 500, "command {command}");
         drop(transaction);
         case.reclaim();
         assert_eq!(case.pages(), pages, "command {command}");

@@ -361,6 +361,13 @@ fn a_crash_leaves_a_trim_whole_and_loses_no_node() {
 }
 
 #[test]
+fn a_crash_leaves_a_trim_of_packed_leaves_whole() {
+    let all = numbered(0..400, 1000);
+    let trim = async |db: &mut Db<'_>| db.list_trim(KEY, 303, -54).await;
+    assert_whole_after_crashes(HYBRIDLOG, &all, &all[303..347], trim);
+}
+
+#[test]
 fn a_crash_leaves_a_compaction_whole_and_loses_no_page() {
     let all = numbered(0..1100, 1100);
     let trim = async |db: &mut Db<'_>| db.list_trim(KEY, 0, 99).await;
