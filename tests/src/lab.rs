@@ -7,7 +7,7 @@ use std::time::Duration;
 use ferrokit_engine::{Capabilities, Clock, Env, UnixMillis};
 use ferrokit_storage::sim::SimMachine;
 use ferrokit_storage::{Host, IoBackend, ThreadBackground};
-use ferrokit_testing::variable;
+use ferrokit_testing::{seed_or, variable};
 
 use crate::crash::{CUTS, QUICK_CUTS};
 use crate::effort;
@@ -47,7 +47,7 @@ pub(crate) struct Offers {
 impl Lab {
     /// A lab for the case called `title`.
     pub fn new(factory: Arc<dyn EngineFactory>, machine: Machine, title: String) -> Self {
-        let seed = variable("FERROKIT_SEED").unwrap_or(0x5eed_f0e5);
+        let seed = seed_or(0x5eed_f0e5);
         Self {
             factory,
             machine,

@@ -32,8 +32,8 @@
 //! - `FERROKIT_CASES`: how many random sequences the model cases run (4, or 12 if thorough).
 //! - `FERROKIT_SEED`: the seed of random choices. Every failure prints its seed.
 //! - `FERROKIT_THOROUGH=1`: more random sequences, and a denser sample of crashes and faults.
-//! - `FERROKIT_SOAK=1`: crash and fault cases visit every I/O instead of an even sample, and
-//!   histories of transactions are longer.
+//! - `FERROKIT_SOAK=1`: crash and fault cases visit every I/O instead of an even sample,
+//!   histories of transactions are longer, and each run has a fresh seed.
 //! - `FERROKIT_CASE_SECONDS`: when a case counts as hanging (default 600).
 
 #![forbid(unsafe_code)]

@@ -15,5 +15,5 @@
 mod sample;
 mod wait;
 
-pub use sample::{effort, is_soak, sample, seed, variable};
+pub use sample::{effort, is_soak, sample, seed, seed_or, variable};
 pub use wait::{Deadline, PATIENCE, eventually, until};

@@ -2,8 +2,12 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 const USUAL_SEED: u64 = 1;
+
+/// Half of the bits leave room for tests that count up from the seed.
+static FRESH_SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0) >> 32);
 
 /// Returns `thorough` under `FERROKIT_THOROUGH=1`, which CI sets, or in a [soak](is_soak), and `quick`
 /// otherwise.
@@ -24,11 +28,16 @@ pub fn is_soak() -> bool {
 /// Returns and prints the seed of a random test: `FERROKIT_SEED`, or else a fresh one in a
 /// [soak](is_soak), or else always the same one.
 pub fn seed() -> u64 {
-    // Half of the bits leave room for tests that count up from the seed.
-    let unasked = if is_soak() { RandomState::new().hash_one(0) >> 32 } else { USUAL_SEED };
-    let seed = variable("FERROKIT_SEED").unwrap_or(unasked);
+    let seed = seed_or(USUAL_SEED);
     println!("FERROKIT_SEED={seed}");
     seed
+}
+
+/// Like [`seed`], for a suite that has its own usual seed and prints it with a failure. All calls
+/// of one process return the same.
+pub fn seed_or(usual: u64) -> u64 {
+    let unasked = if is_soak() { *FRESH_SEED } else { usual };
+    variable("FERROKIT_SEED").unwrap_or(unasked)
 }
 
 /// Returns the value of an environment variable.
