@@ -13,6 +13,7 @@ use ferrokit_lsm::{CompactionStyle, LsmConfig, LsmEngine};
 use ferrokit_storage::Host;
 use ferrokit_storage::background::ThreadBackground;
 use ferrokit_storage::sim::SimMachine;
+use ferrokit_testing::Deadline;
 
 const KS: KeyspaceId = KeyspaceId::DEFAULT;
 const SYNCED: WriteOptions = WriteOptions::with_durability(ferrokit_engine::Durability::Synced);
@@ -129,10 +130,7 @@ fn a_clear_makes_room() {
     let host = Host { env, fs: Arc::new(machine.fs()), background };
     let (machine, host, engine, _) = full_on(machine, host);
     host.wait(engine.clear_keyspace(KS, &SYNCED)).unwrap();
-    let is_half_empty = (0..100).any(|_| {
-        host.wait(host.env.timer.sleep(Duration::from_millis(100)));
-        machine.used_bytes() < CAPACITY_BYTES / 2
-    });
+    let is_half_empty = Deadline::start().wait(&mut || machine.used_bytes() < CAPACITY_BYTES / 2);
     assert!(is_half_empty, "{} bytes are left: {:?}", machine.used_bytes(), engine.stats());
     host.wait(engine.put(KS, b"new", b"v", None, &SYNCED)).unwrap();
 }
