@@ -93,6 +93,10 @@ test: ## all tests, with few seeds and crash points
 test-thorough: ## all tests, with more seeds, rounds and crash points
 	FERROKIT_THOROUGH=1 PROPTEST_CASES=256 cargo test $(WORKSPACE) --tests --no-fail-fast
 
+test-scenarios: ## of those, the tests whose quick run leaves out kinds of faults or commands
+	FERROKIT_THOROUGH=1 cargo test $(WORKSPACE) --tests --no-fail-fast -- \
+	  simulation::faults_in_ killed_and_paused cost::
+
 # --doc overrides `doctest = false`, so it also finds the first example of such a crate.
 test-docs: ## the examples in the documentation
 	cargo test $(WORKSPACE) --doc
@@ -195,6 +199,9 @@ packaging-tools: ## only install the tools for that
 
 macos: ## the library, the server and the node compile for a Mac
 	scripts/check-macos
+
+test-default: ## the README's test command, whose server must refuse the options of absent features
+	cargo test --locked --workspace --no-fail-fast
 
 own-features: ## as lean and nested, but each crate gets only the features that it asks for
 	cargo check $(LEAN) -p ferrokit-server
