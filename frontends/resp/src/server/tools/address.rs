@@ -1,5 +1,7 @@
 //! [`Address`]: where a server is, and how to log in.
 
+use std::os::unix::ffi::OsStringExt;
+
 const DEFAULT_PORT: u16 = 6379;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -33,6 +35,18 @@ impl Address {
         let has_port = place.contains(':') && !place.ends_with(']');
         let place = if has_port { place.to_owned() } else { format!("{place}:{DEFAULT_PORT}") };
         Ok(Self { place, login })
+    }
+
+    /// The arguments of AUTH. `REDISCLI_AUTH` supplies a password that the address lacks.
+    pub(super) fn completed_login(&self) -> Vec<Vec<u8>> {
+        let mut login = self.login.clone();
+        if login.last().is_none_or(Vec::is_empty)
+            && let Some(password) = std::env::var_os("REDISCLI_AUTH")
+        {
+            login.pop();
+            login.push(password.into_vec());
+        }
+        login
     }
 }
 

@@ -96,6 +96,28 @@ fn a_reading_user_suffices_and_no_password_is_shown() {
     }
 }
 
+#[test]
+fn the_variable_supplies_a_password_only_where_one_is_lacking() {
+    let servers = [(); 2].map(|()| filled("memory:", 7.4));
+    let [open, guarded] = servers.each_ref().map(|it| format!("127.0.0.1:{}", it.server.port()));
+    let mut client = servers[1].client();
+    client.check("ACL SETUSER ann on >hers ~* +@all", "+OK\r\n");
+    client.check("CONFIG SET requirepass secret", "+OK\r\n");
+    for (login, variable, code, expected) in [
+        ("", Some("secret"), 0, "equal"),
+        ("ann:@", Some("hers"), 0, "equal"),
+        ("ann:hers@", Some("wrong"), 0, "equal"),
+        ("", Some("wrong"), 2, "WRONGPASS"),
+        ("", None, 2, "needs a password: set REDISCLI_AUTH"),
+    ] {
+        let mut compare = command(&["compare", &open, &format!("redis://{login}{guarded}")]);
+        compare.env_remove("REDISCLI_AUTH");
+        compare.envs(variable.map(|password| ("REDISCLI_AUTH", password)));
+        let text = printed(&compare.stdout(Stdio::piped()).output().unwrap(), code);
+        assert!(text.contains(expected), "{login} with {variable:?}: {text}");
+    }
+}
+
 /// Compares through a proxy, behind which the first server does not say that it is ferrokit.
 fn compare_as_redis(first: u16, second: u16, code: i32) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,7 +1,6 @@
 //! [`Connection`]: requests to one server, whose replies are no arrays.
 
 use std::io::{self, Write};
-use std::os::unix::ffi::OsStringExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,20 +34,15 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) fn new(address: &[u8], tls: Option<Arc<Settings>>) -> Result<Self> {
-        let Address { place, mut login, .. } = Address::parse(address).map_err(refused)?;
-        if login.last().is_none_or(Vec::is_empty)
-            && let Some(password) = std::env::var_os("REDISCLI_AUTH")
-        {
-            login.pop();
-            login.push(password.into_vec());
-        }
+        let address = Address::parse(address).map_err(refused)?;
+        let login = address.completed_login();
         if tls
             .as_ref()
             .is_some_and(|it| it.tls_ca_cert_file.is_empty() && it.tls_ca_cert_dir.is_empty())
         {
             return Err(refused("--tls needs a --tls-ca-cert-file or a --tls-ca-cert-dir"));
         }
-        Ok(Self { seed: place, login, tls })
+        Ok(Self { seed: address.place, login, tls })
     }
 
     pub(super) async fn connect(&self, place: &str) -> Result<Connection> {

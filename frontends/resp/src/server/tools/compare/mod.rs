@@ -31,6 +31,7 @@ pub(super) const TOOL: Tool = Tool {
     details: "\
 An ADDRESS is HOST:PORT, or redis://[[USER]:PASSWORD@]HOST[:PORT]. Each server may be Redis, Valkey or
 ferrokit-server. All databases and the libraries of functions are compared.
+REDISCLI_AUTH supplies a password that a server demands and its ADDRESS lacks.
 The exit code is 0 if they are equal, 1 if they differ, and 2 after a failure.
 
   --tolerance MILLISECONDS  By how much two expiries may differ [default: 1000]

@@ -76,14 +76,31 @@ impl Peer {
         let stream = open(&name).map_err(|error| Error::io(TOOL.name, error).with_file(&name))?;
         let mut peer =
             Self { name, is_redis: false, stream: BufReader::new(stream), requests: Vec::new() };
-        if !address.login.is_empty() {
-            let mut words = vec![b"AUTH".as_slice()];
-            words.extend(address.login.iter().map(Vec::as_slice));
-            peer.ask(&words)?;
-        }
-        let info = peer.ask(&[b"INFO", b"server"])?;
+        let info = peer.greet(address)?;
         peer.is_redis = !String::from_utf8_lossy(info.bytes()).contains("ferrokit_version:");
         Ok(peer)
+    }
+
+    /// Logs in if that is needed, and returns what the server says about itself.
+    fn greet(&mut self, address: &Address) -> Result<Value> {
+        let question: &[&[u8]] = &[b"INFO", b"server"];
+        // REDISCLI_AUTH serves both addresses, but one of the servers may have no password.
+        if address.login.is_empty() {
+            self.send(question);
+            self.flush()?;
+            match self.receive_any()? {
+                Value::Error(text) if text.starts_with("NOAUTH") => {}
+                reply => return self.unless_refused(reply),
+            }
+        }
+        let login = address.completed_login();
+        if login.is_empty() {
+            return Err(self.failure("it needs a password: set REDISCLI_AUTH, or see --help"));
+        }
+        let mut words = vec![b"AUTH".as_slice()];
+        words.extend(login.iter().map(Vec::as_slice));
+        self.ask(&words)?;
+        self.ask(question)
     }
 
     pub(super) fn send(&mut self, words: &[&[u8]]) {
