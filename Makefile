@@ -94,7 +94,7 @@ test-thorough: ## all tests, with more seeds, rounds and crash points
 	FERROKIT_THOROUGH=1 PROPTEST_CASES=256 cargo test $(WORKSPACE) --tests --no-fail-fast
 
 test-scenarios: ## of those, the tests whose quick run leaves out kinds of faults or commands
-	FERROKIT_THOROUGH=1 cargo test $(WORKSPACE) --tests --no-fail-fast -- \
+	FERROKIT_THOROUGH=1 cargo test $(WORKSPACE) --lib --test suite --no-fail-fast -- \
 	  simulation::faults_in_ killed_and_paused cost::
 
 # --doc overrides `doctest = false`, so it also finds the first example of such a crate.
