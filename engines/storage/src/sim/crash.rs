@@ -55,6 +55,10 @@ impl Disk {
                 image.inodes.insert(*id, survived);
             }
         }
+        // The crash may bring back a file whose blocks were used again. A real file system makes a
+        // removal durable before it does that, so its device never holds more than its size.
+        let excess = image.used_bytes().saturating_sub(self.capacity_bytes.max(self.used_bytes()));
+        image.capacity_bytes += excess;
         image
     }
 }

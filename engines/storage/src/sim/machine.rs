@@ -114,7 +114,8 @@ impl SimMachine {
     }
 
     /// Freezes this machine, and boots another from what its disk holds. Directory locks are
-    /// released, faults are gone, the wall clock goes on from where it stood.
+    /// released, faults are gone, the wall clock goes on from where it stood. If the crash brings
+    /// back removed bytes that no longer fit, the disk grows by them and is full.
     pub fn crash(&self, mode: CrashMode) -> SimMachine {
         let seed = mix(self.seed ^ 4);
         let mut disk = self.disk.lock();

@@ -170,6 +170,25 @@ fn a_disk_has_a_size() {
 }
 
 #[test]
+fn a_crash_leaves_no_more_on_a_disk_than_it_holds() {
+    let machine = SimMachine::new(1);
+    machine.set_capacity_bytes(2 * 4096);
+    let old = file_with(&machine, "old", &[1; 8192]);
+    let new = file_with(&machine, "new", &[]);
+    old.sync_all().wait().unwrap();
+    machine.fs().sync_dir("").unwrap();
+    old.set_len(0).wait().unwrap();
+    new.write_at(0, vec![2; 8192]).wait().unwrap();
+    new.sync_all().wait().unwrap();
+
+    let machine = machine.crash(CrashMode::DropUnsynced);
+    assert_eq!(content(&machine, "old").unwrap(), [1; 8192]);
+    assert_eq!(machine.fs().free_bytes(""), Some(0));
+    machine.fs().remove_file("new").unwrap();
+    assert_eq!(machine.fs().free_bytes(""), Some(8192));
+}
+
+#[test]
 fn a_slow_operation_happens_at_its_end_or_when_dropped_perhaps() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..20 {
