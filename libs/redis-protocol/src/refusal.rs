@@ -67,6 +67,15 @@ impl Refusal {
         Self::Text(Cow::Borrowed(text))
     }
 
+    /// Whether the write that has ended in this refusal may have taken effect all the same.
+    pub fn may_have_written(&self) -> bool {
+        let Self::Engine(error) = self else { return false };
+        !matches!(
+            error.kind(),
+            ErrorKind::OutOfSpace | ErrorKind::InvalidArgument | ErrorKind::Busy
+        )
+    }
+
     /// A wrong number of arguments for a command.
     pub fn wrong_arity(name: &str) -> Self {
         Self::Text(format!("ERR wrong number of arguments for '{name}' command").into())

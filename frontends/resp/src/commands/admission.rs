@@ -69,11 +69,11 @@ pub(super) fn admit(
         routing::check(services, session, request).map_err(Rejection::redirecting)?;
     }
     match request.origin {
-        Origin::Client | Origin::Run if is_usual(services, session) => {}
+        Origin::Client | Origin::Run(_) if is_usual(services, session) => {}
         Origin::Client if forwarding::shard_for_write(services, session, request).is_some() => {
             return Err(Rejection::redirecting(READ_ONLY));
         }
-        Origin::Client | Origin::Run => check_state(services, session, request)?,
+        Origin::Client | Origin::Run(_) => check_state(services, session, request)?,
         Origin::Script(script) => check_script(services, request.entry, script)?,
         // The state of the server was checked when the client sent the request, and again for EXEC.
         Origin::Exec | Origin::Retry => {}

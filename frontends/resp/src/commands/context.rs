@@ -41,7 +41,7 @@ impl<'c> Context<'c> {
     /// How many requests the call answers.
     #[inline]
     pub(super) fn calls(&self) -> usize {
-        if matches!(self.origin, Origin::Run) { self.args.len() - 1 } else { 1 }
+        if let Origin::Run(calls) = self.origin { calls } else { 1 }
     }
 
     /// Applies an effect, or holds it back for a script.
@@ -66,8 +66,8 @@ pub(super) struct Request<'r> {
 pub(super) enum Origin {
     /// The client has just sent it.
     Client,
-    /// The client has sent it as one of a [`Run`](super::run::Run).
-    Run,
+    /// The client has sent it in a [`Run`](super::run::Run) of so many requests.
+    Run(usize),
     /// It has waited for a key, and runs again.
     Retry,
     /// MULTI has queued it, and EXEC runs it.

@@ -15,7 +15,7 @@
 use ferrokit_module::{Arity, Categories, Declaration, Outcome};
 
 use super::context::Context;
-use super::entry::{CommandEntry, Handler, Immediate, ScriptSource, Treatment};
+use super::entry::{CommandEntry, CountPuts, Handler, Immediate, ScriptSource, Treatment};
 
 /// The commands that are declared so far.
 #[derive(Default)]
@@ -26,7 +26,8 @@ pub(super) struct Commands {
 impl Commands {
     /// Begins commands that have this section of the documentation and these categories.
     pub(super) fn group(&mut self, name: &'static str, categories: Categories) -> Group<'_> {
-        Group { commands: self, name, categories, treatment: Treatment::empty(), script: None }
+        let treatment = Treatment::empty();
+        Group { commands: self, name, categories, treatment, script: None, count_puts: None }
     }
 }
 
@@ -37,6 +38,7 @@ pub(super) struct Group<'c> {
     categories: Categories,
     treatment: Treatment,
     script: Option<ScriptSource>,
+    count_puts: Option<CountPuts>,
 }
 
 impl Group<'_> {
@@ -49,6 +51,12 @@ impl Group<'_> {
     /// Says that the next command runs Lua.
     pub(super) fn running(&mut self, source: ScriptSource) -> &mut Self {
         self.script = Some(source);
+        self
+    }
+
+    /// Says that requests of the next command can be written together.
+    pub(super) fn putting(&mut self, count_puts: CountPuts) -> &mut Self {
+        self.count_puts = Some(count_puts);
         self
     }
 
@@ -83,6 +91,7 @@ impl Group<'_> {
         let mut entry = CommandEntry::new(Declaration::new(name, arity), handler);
         entry.treatment = std::mem::replace(&mut self.treatment, Treatment::empty());
         entry.script = self.script.take();
+        entry.count_puts = self.count_puts.take();
         entries.push(entry);
         entries[index].declaration.group(self.name).categories(self.categories)
     }

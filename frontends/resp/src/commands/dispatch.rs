@@ -74,15 +74,16 @@ impl<'c> Caller<'c> {
         }
     }
 
-    /// Runs the requests of a run, which lie in `input`. If there are several and the reply
-    /// overflows, none of them counts as run.
-    pub(crate) async fn execute_run(self, run: &'c mut Run, input: &'c [u8]) {
-        let Some((number, args, admitted)) = run.take(input) else { return };
+    /// Runs the requests of a run, which lie in `input`. Returns `false` if the handler has declined
+    /// them. Then none of them counts as run, and neither do several reads whose reply overflows.
+    pub(crate) async fn execute_run(self, run: &'c mut Run, input: &'c [u8]) -> bool {
+        let origin = Origin::Run(run.len());
+        let Some((number, args, admitted)) = run.take(input) else { return true };
         self.session.client.set_last_command(number);
         let entry = self.services.registry.by_number(number);
-        let cx =
-            &mut self.into_context(Request { entry, args, origin: Origin::Run }, Sharing::None);
+        let cx = &mut self.into_context(Request { entry, args, origin }, Sharing::None);
         invocation::invoke(cx, admitted).await;
+        !std::mem::take(&mut cx.scratch.is_run_declined)
     }
 
     /// Runs a waiting command again, and returns whether it is answered.

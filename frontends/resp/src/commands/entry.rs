@@ -20,6 +20,8 @@ pub(crate) struct CommandEntry {
     pub(super) treatment: Treatment,
     /// Present if the command runs a script or a function.
     pub(super) script: Option<ScriptSource>,
+    /// Present if its handler also takes a [`Run`](super::run::Run) of requests that only put strings.
+    pub(super) count_puts: Option<CountPuts>,
     /// The module that a program has added it with.
     pub(super) module: Option<&'static str>,
 }
@@ -34,6 +36,7 @@ impl CommandEntry {
             handler,
             treatment: Treatment::empty(),
             script: None,
+            count_puts: None,
             module: None,
         }
     }
@@ -113,6 +116,9 @@ bitflags! {
         const CONNECTS = 1 << 15;
     }
 }
+
+/// Returns the number of strings that a request puts. `None` if it does more than that.
+pub(super) type CountPuts = fn(Command<'_>) -> Option<usize>;
 
 /// What the first argument of a command that runs Lua is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

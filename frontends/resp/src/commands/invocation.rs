@@ -38,10 +38,13 @@ pub(super) async fn invoke(cx: &mut Context<'_>, admitted: Admitted) {
         Handler::Module(handler) => Box::pin(module_call::run(cx, &**handler)).await,
         Handler::Container => Err(Refusal::wrong_arity(entry.name)),
     };
+    if cx.scratch.is_run_declined {
+        return;
+    }
     if cx.reply.has_overflowed() {
         match cx.origin {
             // The requests run again, fewer at a time.
-            Origin::Run if cx.calls() > 1 => return,
+            Origin::Run(2..) if entry.flags.contains(Flags::READONLY) => return,
             Origin::Script(_) => {
                 cx.reply.recover(mark);
                 outcome = Err(Refusal::text("ERR the reply is too large for a script"));
@@ -112,7 +115,7 @@ fn show_to_monitors(cx: &mut Context<'_>) {
     let origin: &dyn Display = match cx.origin {
         _ if cx.entry.flags.contains(Flags::ADMIN) => return,
         // A retry was shown when it came, and a run began before the monitor did.
-        Origin::Retry | Origin::Run => return,
+        Origin::Retry | Origin::Run(_) => return,
         Origin::Script(_) => &"lua",
         Origin::Client | Origin::Exec => &client.peer,
     };

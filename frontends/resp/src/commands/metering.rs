@@ -40,7 +40,7 @@ fn begin_timing(cx: &mut Context<'_>) -> Option<Duration> {
     if cx.origin.is_script() && try_use_sample(cx) {
         return None;
     }
-    if !matches!(cx.origin, Origin::Client | Origin::Run) {
+    if !matches!(cx.origin, Origin::Client | Origin::Run(_)) {
         return Some(cx.services.monotonic());
     }
     if cx.session.meter.must_close_before(cx.entry.number) {
@@ -76,9 +76,13 @@ pub(super) fn end(cx: &mut Context<'_>, began: Began, outcome: &Outcome) {
     let calls = u32::try_from(cx.calls()).unwrap_or(u32::MAX);
     let is_full = cx.session.meter.count(cx.entry.number, calls);
     let is_due = is_full || !is_quick(cx.entry) || is_exact_time_asked(cx.services);
-    // The arguments of a run are no request that the slow log could show.
-    if is_due && !matches!(cx.origin, Origin::Run) {
-        close(cx.services, cx.session, Some(cx.args));
+    match cx.origin {
+        _ if !is_due => {}
+        // The arguments of a run are no request that the slow log could show. The replies of reads
+        // end their batch, but only the clock ends one of writes.
+        Origin::Run(_) if cx.entry.count_puts.is_none() => {}
+        Origin::Run(_) => close(cx.services, cx.session, None),
+        _ => close(cx.services, cx.session, Some(cx.args)),
     }
 }
 
@@ -136,7 +140,7 @@ pub(super) fn is_quick(entry: &CommandEntry) -> bool {
     is_fast || entry.treatment.contains(Treatment::QUICK)
 }
 
-fn is_exact_time_asked(services: &Services) -> bool {
+pub(super) fn is_exact_time_asked(services: &Services) -> bool {
     let threshold = services.settings.slowlog_log_slower_than.get();
     (0..EXACT_MICROS).contains(&threshold) || services.settings.latency_monitor_threshold.get() > 0
 }

@@ -200,7 +200,7 @@ impl Lack {
             ),
         };
         let text = match origin {
-            Origin::Client | Origin::Run | Origin::Retry => format!("NOPERM {why}"),
+            Origin::Client | Origin::Run(_) | Origin::Retry => format!("NOPERM {why}"),
             Origin::Script(_) => format!("ERR ACL failure in script: {why}"),
             Origin::Exec => format!(
                 "NOPERM ACLs rules changed between the moment the transaction was accumulated and \

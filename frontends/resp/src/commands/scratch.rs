@@ -10,6 +10,8 @@ const KEPT_ENTRIES: usize = 1024;
 pub(crate) struct Scratch {
     /// When the request began that counts for its slot, and where its reply begins.
     pub(super) metered_from: Option<(std::time::Duration, usize)>,
+    /// The handler of a run has done nothing, so that each request must run by itself.
+    pub(super) is_run_declined: bool,
     keys: Vec<&'static [u8]>,
     pub(super) segments: Vec<ReplySegment>,
 }

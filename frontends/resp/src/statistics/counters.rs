@@ -79,6 +79,9 @@ pub(crate) struct WorkerStats {
     /// Commands that have taken part in combined writes, and those writes.
     pub(crate) combined_commands: Counter,
     pub(crate) combined_writes: Counter,
+    /// Commands whose strings were written in runs, and those runs.
+    pub(crate) batched_commands: Counter,
+    pub(crate) batched_writes: Counter,
     /// Writes that have read their pages before they locked their key.
     pub(crate) read_aheads: Counter,
     /// Requests that other servers of the cluster have answered.
@@ -176,6 +179,8 @@ impl WorkerStats {
             &self.output_disconnections,
             &self.combined_commands,
             &self.combined_writes,
+            &self.batched_commands,
+            &self.batched_writes,
             &self.read_aheads,
             &self.forwarded,
         ] {

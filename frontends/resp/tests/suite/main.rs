@@ -33,6 +33,7 @@ mod newer_commands;
 mod operations;
 mod pipelining;
 mod pubsub;
+mod put_runs;
 mod replication;
 mod rewrite;
 mod rooms;

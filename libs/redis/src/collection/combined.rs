@@ -10,7 +10,7 @@
 //! - It gets no answer before the end.
 //! - It runs no command outside the write before the end. That would also wait for its own claim.
 
-use ferrokit_engine::{CommitTicket, ErrorKind, KeyspaceId};
+use ferrokit_engine::{CommitTicket, KeyspaceId};
 use ferrokit_protocol::refusal::{Refusal, Result};
 use smallvec::SmallVec;
 
@@ -194,7 +194,7 @@ impl<'c> Collection<'c> {
         let read = combined.open.as_ref().map_or(CommitTicket::NONE, |open| open.ticket);
         combined.end(match committed {
             Ok(()) => Ending::Written(read.join(self.db.tally.ticket)),
-            Err(refusal) if may_have_written(refusal) => Ending::Failed(refusal.clone()),
+            Err(refusal) if refusal.may_have_written() => Ending::Failed(refusal.clone()),
             Err(_) => Ending::Discarded,
         });
     }
@@ -213,9 +213,4 @@ impl<'c> Collection<'c> {
             _ => combined.end(Ending::Discarded),
         }
     }
-}
-
-fn may_have_written(refusal: &Refusal) -> bool {
-    let Refusal::Engine(error) = refusal else { return false };
-    !matches!(error.kind(), ErrorKind::OutOfSpace | ErrorKind::InvalidArgument | ErrorKind::Busy)
 }

@@ -15,6 +15,7 @@ mod inside;
 pub(crate) mod orphan;
 pub(crate) mod ownership;
 mod paged;
+mod plain_puts;
 mod read;
 pub(crate) mod reclaim;
 mod sweeps;
@@ -23,9 +24,9 @@ mod write;
 use ferrokit_engine::{Durability, KeyspaceId, KvRead, UnixMillis, WriteOptions};
 use ferrokit_protocol::refusal::{Refusal, Result};
 
+pub use self::plain_puts::{PLAIN_BYTES_MAX, PLAIN_PUTS_MAX, PlainPut};
 pub(crate) use self::read::whole;
 pub use self::read::{KeyInfo, ManyVisitor};
-pub(crate) use self::write::SET_WITHOUT_PAUSE;
 use crate::concurrency::key_name::KeyHash;
 use crate::drafts::{CombinedWrite, KeptRead, Sharing};
 use crate::layout::header::CollectionId;

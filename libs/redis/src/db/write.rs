@@ -4,31 +4,17 @@
 //! whether the key needs an overlay, gives one [`Write`] to the engine, and notes the ticket and the
 //! expiry. The command then sends the notifications.
 
-use std::cell::Cell;
-
-use ferrokit_engine::{Edit, EditValue, Entry, Parts, Span, UnixMillis, Update, WriteBatch};
+use ferrokit_engine::{Edit, EditValue, Entry, Parts, Span, UnixMillis, Update};
 use ferrokit_protocol::refusal::{Result, unless_damaged};
-use smallvec::SmallVec;
 
 use super::Db;
 use crate::concurrency::key_name::KeyHash;
 use crate::concurrency::pace::note_bytes;
 use crate::concurrency::stripes::KeyWrite;
 use crate::layout::header::Header;
-use crate::layout::paged_strings::{self, INLINE_BYTES_MAX, StringHead, has_heads};
-use crate::layout::value::encode_string;
-use crate::listeners::events::{Event, EventClass, Interest};
+use crate::layout::paged_strings::{INLINE_BYTES_MAX, StringHead, has_heads};
+use crate::listeners::events::Event;
 use crate::write_path::{Change, Write};
-
-/// An MSET of so many keys does not pause, because other writers of its keys would have to wait.
-pub(crate) const SET_WITHOUT_PAUSE: usize = 32;
-/// The most bytes of an MSET without a claim. No string in it needs a page.
-const PLAIN_BYTES_MAX: usize = 64 << 10;
-const _: () = assert!(PLAIN_BYTES_MAX <= paged_strings::INLINE_BYTES_MAX);
-
-thread_local! {
-    static SPARE_BATCH: Cell<WriteBatch> = Cell::default();
-}
 
 /// Whether a put reports that its key existed. That may cost a read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,8 +48,6 @@ pub(crate) enum Target {
     Value,
     Entry,
 }
-
-type KeyWrites<'w> = SmallVec<[KeyWrite<'w>; 8]>;
 
 impl<'s> Db<'s> {
     /// Stores an encoded value, and sends a notification if the key is new. Returns whether the key
@@ -136,7 +120,7 @@ impl<'s> Db<'s> {
     }
 
     /// Records an expiry that this write has set.
-    fn note_expiry(&self, write: &mut KeyWrite<'_>, key: &[u8], at: UnixMillis) {
+    pub(super) fn note_expiry(&self, write: &mut KeyWrite<'_>, key: &[u8], at: UnixMillis) {
         self.store.expiry_schedule().note_database(self.keyspace);
         if self.store.keeps_deadlines() {
             write.modified();
@@ -423,74 +407,5 @@ impl<'s> Db<'s> {
             self.tally.changes += 1;
         }
         Ok(decision.changes())
-    }
-
-    /// Begins a write of each key, if no pair needs more than a put and no claim is in the way.
-    /// The writes read nothing, so the engine's batch alone makes them atomic.
-    pub(crate) fn begin_plain_writes<'w>(
-        &self,
-        pairs: &[(&'w [u8], &[u8])],
-    ) -> Option<KeyWrites<'w>>
-    where
-        's: 'w,
-    {
-        let store = self.store;
-        let limits = store.engine().capabilities();
-        let bytes: usize = pairs.iter().map(|(key, value)| key.len() + value.len() + 1).sum();
-        let is_small = pairs.len() <= SET_WITHOUT_PAUSE.min(limits.max_batch_ops)
-            && bytes <= PLAIN_BYTES_MAX.min(limits.max_batch_bytes);
-        // Only a claim sends the events of several writers in the order of their writes.
-        let has_events = store.interest().includes(Interest::in_events(EventClass::STRING));
-        if !is_small || has_events || self.tells_of_new_keys() || self.overlay.is_some() {
-            return None;
-        }
-        // Only a transaction lets an index see all of these writes or none.
-        let keys = pairs.iter().map(|(key, _)| (self.keyspace, *key));
-        if store.followers().has_any() && store.followers().follow_several(keys) {
-            return None;
-        }
-        let mut writes = KeyWrites::new();
-        for (key, _) in pairs {
-            let hash = KeyHash::of(self.keyspace, key);
-            match store.stripes().try_write(self.keyspace, key, hash) {
-                Some(write) => writes.push(write),
-                None => break,
-            }
-        }
-        let is_plain = |(key, _): &(&[u8], _)| !store.is_too_long(key) && !self.needs_overlay(key);
-        if writes.len() < pairs.len() || !pairs.iter().all(is_plain) {
-            writes.into_iter().for_each(KeyWrite::abandon);
-            return None;
-        }
-        Some(writes)
-    }
-
-    pub(crate) async fn put_together(
-        &mut self,
-        pairs: &[(&[u8], &[u8])],
-        mut writes: KeyWrites<'_>,
-    ) -> Result<()> {
-        let store = self.store;
-        let mut batch = SPARE_BATCH.try_with(Cell::take).unwrap_or_default();
-        let mut scratch = Vec::new();
-        for (key, value) in pairs {
-            batch.put(self.keyspace, key, encode_string(value, &mut scratch), None);
-        }
-        note_bytes(batch.bytes());
-        let put = store.commit(Write::Batch(&batch), &self.write_options());
-        if !put.is_ready() {
-            writes.iter_mut().for_each(KeyWrite::prepare_to_wait);
-        }
-        let written = put.await;
-        batch.clear();
-        // While the thread ends, the batch is just dropped.
-        let _ = SPARE_BATCH.try_with(|spare| spare.set(batch));
-        if written.is_ok() {
-            writes.iter().for_each(|write| store.note_access(write.hash()));
-        }
-        drop(writes);
-        self.tally.join(written?.ticket);
-        pairs.iter().for_each(|(key, _)| self.modified(key));
-        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! [`Batch`] runs the whole requests of an input in order.
 //!
-//! Consecutive GETs are collected in a [run](crate::commands::Run). A run writes no more reply
-//! bytes than are sent at once. If the values are larger, it is given up before any of it is
+//! Consecutive GETs, or SETs, are collected in a [run](crate::commands::Run). A run writes no more
+//! reply bytes than are sent at once. If the values are larger, it is given up before any of it is
 //! answered, and shorter runs follow.
 //!
 //! Writes of a hot collection are [combined](combining).
@@ -74,6 +74,8 @@ pub(crate) struct Batch<'b> {
     unsettled: Option<Unsettled<'b>>,
     /// Bytes after `offset` that belong to the run.
     deferred: usize,
+    /// Requests before this offset run one by one, because their run was declined.
+    declined: usize,
     /// Requests before this offset were parsed ahead.
     prefetched: usize,
     /// The same for the pages of a hot collection.
@@ -108,6 +110,7 @@ impl<'b> Batch<'b> {
             has_followed: false,
             unsettled: None,
             deferred: 0,
+            declined: 0,
             prefetched: 0,
             prefetched_pages: 0,
             tally: Tally::default(),
@@ -188,17 +191,17 @@ impl<'b> Batch<'b> {
             if !is_end && self.must_settle_before(slot) && self.settle().await.is_err() {
                 continue;
             }
-            let Workspace { input, arguments, run, .. } = &mut *self.workspace;
-            if let (Ok(Parsed::Request { len }), Ok(entry)) = (parsed, lookup)
-                && run.try_add(services, self.session, entry, arguments, input.unread(), next)
-            {
-                self.deferred += len;
-                if run.len() >= *self.run_len_max {
+            let mut is_in_run = self.try_add_to_run(&parsed, lookup);
+            if !is_in_run && self.deferred > 0 {
+                if !self.finish_run().await {
+                    continue;
+                }
+                is_in_run = self.try_add_to_run(&parsed, lookup);
+            }
+            if is_in_run {
+                if self.workspace.run.len() >= *self.run_len_max {
                     self.finish_run().await;
                 }
-                continue;
-            }
-            if self.deferred > 0 && !self.finish_run().await {
                 continue;
             }
             match parsed {
@@ -244,6 +247,22 @@ impl<'b> Batch<'b> {
                 return BatchEnd::Blocked;
             }
         }
+    }
+
+    /// Adds the parsed request, which follows those of the run.
+    #[inline]
+    fn try_add_to_run<E>(&mut self, parsed: &Result<Parsed, E>, lookup: Lookup<'_>) -> bool {
+        let (&Ok(Parsed::Request { len }), Ok(entry)) = (parsed, lookup) else { return false };
+        let Workspace { input, arguments, run, .. } = &mut *self.workspace;
+        let start = self.offset + self.deferred;
+        let services = &self.worker.services;
+        let bytes = start..start + len;
+        let is_added = start >= self.declined
+            && run.try_add(services, self.session, entry, arguments, input.unread(), bytes);
+        if is_added {
+            self.deferred += len;
+        }
+        is_added
     }
 
     #[inline]
@@ -345,8 +364,8 @@ impl<'b> Batch<'b> {
         }
     }
 
-    /// Answers the requests of the run. Returns false if their values are too large for one run:
-    /// then nothing was answered, and the requests are to be parsed again.
+    /// Answers the requests of the run. Returns false if their values are too large for one run,
+    /// or if it is declined. Then nothing was answered, and the requests are to be parsed again.
     async fn finish_run(&mut self) -> bool {
         if self.deferred == 0 {
             return true;
@@ -354,6 +373,7 @@ impl<'b> Batch<'b> {
         let Workspace { input, arguments, lookahead, reply, run, scratch } = &mut *self.workspace;
         let services = &self.worker.services;
         let len = run.len();
+        let only_reads = run.only_reads();
         let limit_bytes = reply.limit();
         let mark = reply.mark();
         if len > 1 {
@@ -363,14 +383,19 @@ impl<'b> Batch<'b> {
         let misses = self.tally.misses;
         let caller =
             Caller { services, session: self.session, tally: &mut self.tally, reply, scratch };
-        caller.execute_run(run, input.unread()).await;
+        let is_declined = !caller.execute_run(run, input.unread()).await;
         reply.set_limit(limit_bytes);
         let deferred = std::mem::take(&mut self.deferred);
-        if len > 1 && reply.has_overflowed() {
-            reply.recover(mark);
+        let is_too_large = only_reads && len > 1 && reply.has_overflowed();
+        if is_declined || is_too_large {
+            if is_too_large {
+                reply.recover(mark);
+                *self.run_len_max = (len / 8).max(1);
+            } else {
+                self.declined = self.offset + deferred;
+            }
             arguments.reset();
             lookahead.clear();
-            *self.run_len_max = (len / 8).max(1);
             return false;
         }
         self.last = self.offset;
@@ -379,6 +404,9 @@ impl<'b> Batch<'b> {
         self.offset += deferred;
         if self.tally.misses > misses && services.store().has_due_expiries() {
             self.publish_expired().await;
+        }
+        if !only_reads {
+            self.finish_request().await;
         }
         true
     }

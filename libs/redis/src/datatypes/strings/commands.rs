@@ -3,6 +3,7 @@
 use ferrokit_engine::{Entry, Parts, Span, UnixMillis, Update};
 use ferrokit_protocol::integer::{parse_integer, push_integer};
 use ferrokit_protocol::refusal::{Refusal, Result};
+use smallvec::SmallVec;
 
 use super::compared::Comparison;
 use super::parts::{
@@ -12,7 +13,7 @@ use super::{Edit, Rewrite, SetOptions, StringEntry};
 use crate::algorithms::bits::span_between;
 use crate::algorithms::decimal::{self, Number};
 use crate::concurrency::Boxed;
-use crate::db::{Db, ManyVisitor, SET_WITHOUT_PAUSE, whole};
+use crate::db::{Db, ManyVisitor, PLAIN_PUTS_MAX, PlainPut, whole};
 use crate::layout::value::{StringWriter, Value, encode_string};
 use crate::listeners::events::Event;
 use crate::write_path::{Condition, Expiry};
@@ -371,8 +372,12 @@ impl Db<'_> {
         pairs: &[(&[u8], &[u8])],
         only_if_absent: bool,
     ) -> Result<bool> {
-        if !only_if_absent && let Some(writes) = self.begin_plain_writes(pairs) {
-            return self.put_together(pairs, writes).await.map(|()| true);
+        if !only_if_absent && pairs.len() <= PLAIN_PUTS_MAX {
+            let puts = pairs.iter().map(|&(key, value)| PlainPut { key, value, expire_at: None });
+            let puts: SmallVec<[_; 8]> = puts.collect();
+            if self.try_put_together(&puts).await? {
+                return Ok(true);
+            }
         }
         let condition = if only_if_absent { Condition::IfAbsent } else { Condition::Always };
         Box::pin(self.set_many_with(pairs, condition, Expiry::Remove)).await
@@ -393,7 +398,7 @@ impl Db<'_> {
         let mut db = self.within(&mut scope);
         if condition != Condition::Always {
             for (done, (key, _)) in pairs.iter().enumerate() {
-                if done >= SET_WITHOUT_PAUSE {
+                if done >= PLAIN_PUTS_MAX {
                     db.store.pause().await;
                 }
                 if !condition.holds(db.has(key).await?) {
@@ -407,7 +412,7 @@ impl Db<'_> {
         }
         let mut scratch = Vec::new();
         for (done, (key, value)) in pairs.iter().enumerate() {
-            if done >= SET_WITHOUT_PAUSE {
+            if done >= PLAIN_PUTS_MAX {
                 db.store.pause().await;
             }
             let kept =

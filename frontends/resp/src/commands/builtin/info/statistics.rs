@@ -83,6 +83,8 @@ pub(super) fn stats(cx: &Context<'_>, out: &mut Text) {
         ("client_output_buffer_limit_disconnections", sum(cx, |it| &it.output_disconnections)),
         ("combined_commands", sum(cx, |it| &it.combined_commands)),
         ("combined_writes", sum(cx, |it| &it.combined_writes)),
+        ("batched_commands", sum(cx, |it| &it.batched_commands)),
+        ("batched_writes", sum(cx, |it| &it.batched_writes)),
         ("read_aheads", sum(cx, |it| &it.read_aheads)),
     ] {
         out.field(name, value);

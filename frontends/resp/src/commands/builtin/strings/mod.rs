@@ -2,6 +2,7 @@
 
 mod conditional;
 mod options;
+mod put_runs;
 
 use ferrokit_engine::Entry;
 use ferrokit_module::Arity::{AtLeast, Exactly};
@@ -12,6 +13,7 @@ use ferrokit_redis::strings::{Condition, Expiry, SetOptions, StringEntry};
 use ferrokit_redis::{Db, ManyVisitor, Refusal};
 
 use self::options::{ExpiryOption, merge};
+use self::put_runs::Form;
 use super::expire_time::{self, Unit};
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
@@ -89,6 +91,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of keys to retrieve.")
         .since("1.0.0");
     group
+        .putting(put_runs::count_in_mset)
         .command("mset", AtLeast(3), mset)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::of_pairs(1, Access::WRITTEN))
@@ -106,6 +109,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(N) where N is the number of keys to set.")
         .since("1.0.1");
     group
+        .putting(|_| Some(1))
         .command("psetex", Exactly(4), pset_ex)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
@@ -116,6 +120,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .replaced("2.6.12", "`SET` with `PX`");
     group
         .treated(Treatment::QUICK)
+        .putting(put_runs::count_in_set)
         .command("set", AtLeast(3), set)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(
@@ -142,6 +147,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .changed("8.4.0", "`IFEQ`, `IFNE`, `IFDEQ` and `IFDNE` compare the old string.");
     group
         .treated(Treatment::QUICK)
+        .putting(|_| Some(1))
         .command("setex", Exactly(4), set_ex)
         .flags(Flags::WRITE | Flags::DENYOOM)
         .keys(Keys::at(1, Access::WRITTEN))
@@ -311,6 +317,9 @@ async fn mget(cx: &mut Context<'_>) -> Outcome {
 
 /// MSET, as one batch: all keys change at once, or none.
 async fn mset(cx: &mut Context<'_>) -> Outcome {
+    if cx.calls() > 1 {
+        return put_runs::run(cx, Form::Pairs).await;
+    }
     set_many(cx, Condition::Always).await?;
     cx.reply.ok();
     Ok(())
@@ -330,6 +339,9 @@ async fn set_many(cx: &mut Context<'_>, condition: Condition) -> Result<bool, Re
 }
 
 async fn set(cx: &mut Context<'_>) -> Outcome {
+    if cx.calls() > 1 {
+        return put_runs::run(cx, Form::Set).await;
+    }
     if cx.args.len() == 3 {
         cx.db.set(cx.args.at(1), cx.args.at(2), None).await?;
         cx.reply.ok();
@@ -388,6 +400,9 @@ async fn pset_ex(cx: &mut Context<'_>) -> Outcome {
 }
 
 async fn set_until(cx: &mut Context<'_>, unit: Unit) -> Outcome {
+    if cx.calls() > 1 {
+        return put_runs::run(cx, Form::TimeFirst(unit)).await;
+    }
     let at = expire_time::positive(cx.args.at(2), unit, cx.db.timestamp(), cx.entry.name)?;
     cx.db.set(cx.args.at(1), cx.args.at(3), Some(at)).await?;
     cx.reply.ok();

@@ -1,0 +1,141 @@
+//! [`PlainPut`]: a write of a string that reads nothing and sends no event.
+//!
+//! Several of them need no claim, because the engine's batch alone makes them atomic. A short MSET
+//! is written this way, and so are the SETs of a pipeline.
+
+use std::cell::Cell;
+
+use ferrokit_engine::{UnixMillis, WriteBatch};
+use ferrokit_protocol::refusal::Result;
+use smallvec::SmallVec;
+
+use super::Db;
+use crate::concurrency::key_name::KeyHash;
+use crate::concurrency::pace::note_bytes;
+use crate::concurrency::stripes::KeyWrite;
+use crate::layout::paged_strings::INLINE_BYTES_MAX;
+use crate::layout::value::encode_string;
+use crate::listeners::events::{EventClass, Interest};
+use crate::store::Store;
+use crate::write_path::Write;
+
+/// The most puts that are written together. Their batch does not pause.
+pub const PLAIN_PUTS_MAX: usize = 64;
+/// The most bytes of their keys and values. So no string needs a page.
+pub const PLAIN_BYTES_MAX: usize = 80 << 10;
+const _: () = assert!(PLAIN_BYTES_MAX < INLINE_BYTES_MAX);
+
+thread_local! {
+    static SPARE_BATCH: Cell<WriteBatch> = Cell::default();
+}
+
+/// A string that replaces whatever its key holds.
+#[derive(Debug, Clone, Copy)]
+pub struct PlainPut<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// The string.
+    pub value: &'a [u8],
+    /// When it expires, if ever.
+    pub expire_at: Option<UnixMillis>,
+}
+
+type KeyWrites<'w> = SmallVec<[KeyWrite<'w>; 8]>;
+
+impl Store {
+    /// Whether the observer would hear of no event of a [`PlainPut`] that `expires` or not. Only a
+    /// claim sends the events of several writers in the order of their writes.
+    #[inline]
+    pub fn puts_without_events(&self, expires: bool) -> bool {
+        let is_told = |class| self.interest().includes(Interest::in_events(class));
+        let has_event = is_told(EventClass::STRING)
+            || is_told(EventClass::NEW)
+            || expires && is_told(EventClass::GENERIC);
+        !has_event
+    }
+}
+
+impl<'s> Db<'s> {
+    /// Stores strings in one batch, in their order. Returns `false`, and writes nothing, if they are
+    /// too many or too long, if they have events or hooks, or if a transaction is in the way.
+    ///
+    /// # Errors
+    /// The engine's errors.
+    pub async fn try_put_together(&mut self, puts: &[PlainPut<'_>]) -> Result<bool> {
+        let store = self.store;
+        let Some(mut writes) = self.begin_plain_writes(puts) else { return Ok(false) };
+        let mut batch = SPARE_BATCH.try_with(Cell::take).unwrap_or_default();
+        let mut scratch = Vec::new();
+        for put in puts {
+            let stored = encode_string(put.value, &mut scratch);
+            batch.put(self.keyspace, put.key, stored, put.expire_at);
+        }
+        note_bytes(batch.bytes());
+        let commit = store.commit(Write::Batch(&batch), &self.write_options());
+        if !commit.is_ready() {
+            writes.iter_mut().for_each(KeyWrite::prepare_to_wait);
+        }
+        let written = commit.await;
+        batch.clear();
+        // While the thread ends, the batch is just dropped.
+        let _ = SPARE_BATCH.try_with(|spare| spare.set(batch));
+        self.tally.join(written?.ticket);
+        for (put, write) in puts.iter().zip(&mut writes) {
+            store.note_access(write.hash());
+            // Now, because the end of this write would outdate the deadline of a later put of its key.
+            write.modified();
+            if let Some(at) = put.expire_at {
+                self.note_expiry(write, put.key, at);
+            }
+        }
+        drop(writes);
+        puts.iter().for_each(|put| self.modified(put.key));
+        Ok(true)
+    }
+
+    /// Begins a write of each key, if no put needs more and no claim is in the way.
+    fn begin_plain_writes<'w>(&self, puts: &[PlainPut<'w>]) -> Option<KeyWrites<'w>>
+    where
+        's: 'w,
+    {
+        if !self.are_plain(puts) {
+            return None;
+        }
+        let store = self.store;
+        let hashes: SmallVec<[KeyHash; PLAIN_PUTS_MAX]> =
+            puts.iter().map(|put| KeyHash::of(self.keyspace, put.key)).collect();
+        store.prefetch_hashed(&hashes);
+        let mut writes = KeyWrites::with_capacity(puts.len());
+        for (put, hash) in puts.iter().zip(&hashes) {
+            match store.stripes().try_write(self.keyspace, put.key, *hash) {
+                Some(write) => writes.push(write),
+                None => break,
+            }
+        }
+        // A hook can only be ruled out while the key is held.
+        let needs_more =
+            |put: &PlainPut<'_>| store.is_too_long(put.key) || self.needs_overlay(put.key);
+        if writes.len() < puts.len() || puts.iter().any(needs_more) {
+            writes.into_iter().for_each(KeyWrite::abandon);
+            return None;
+        }
+        Some(writes)
+    }
+
+    fn are_plain(&self, puts: &[PlainPut<'_>]) -> bool {
+        let store = self.store;
+        let limits = store.engine().capabilities();
+        let bytes: usize = puts.iter().map(|put| put.key.len() + put.value.len()).sum();
+        let is_small = puts.len() <= PLAIN_PUTS_MAX.min(limits.max_batch_ops)
+            && bytes <= PLAIN_BYTES_MAX
+            // Each value may gain a mark.
+            && bytes + puts.len() <= limits.max_batch_bytes;
+        let expires = puts.iter().any(|put| put.expire_at.is_some());
+        // Only a transaction lets an index see all of these writes or none.
+        let keys = puts.iter().map(|put| (self.keyspace, put.key));
+        is_small
+            && self.overlay.is_none()
+            && store.puts_without_events(expires)
+            && !(store.followers().has_any() && store.followers().follow_several(keys))
+    }
+}
