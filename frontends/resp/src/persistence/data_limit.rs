@@ -38,6 +38,10 @@ const HEADROOM_SHARE: u64 = 2048;
 /// What an empty store counts. So `maxmemory 1` refuses every write, as in Redis.
 const EMPTY_BYTES: u64 = 1024;
 
+/// Resident pages take at most so much, and this share of the engine's memory and of `maxmemory`.
+const RESIDENT_BYTES_MAX: u64 = 32 << 20;
+const RESIDENT_SHARE: u64 = 16;
+
 /// How long a command may evict at a tenacity: a little, more and more, without an end.
 fn eviction_time_max(tenacity: i64) -> Option<Duration> {
     let micros = match tenacity {
@@ -163,6 +167,7 @@ impl Persistence {
             return Err("this engine does not count its data");
         }
         self.data_limit.counts_usage.store(counts_usage, Ordering::Relaxed);
+        self.limit_resident_pages(stats.get("memory_limit_bytes"), counts_usage);
         let can_be_full = self.engine().as_inventory().and_then(Inventory::room_bytes).is_some();
         let evicts_when_full = can_be_full && policy != EvictionPolicy::NoEviction;
         self.data_limit.evicts_when_full.store(evicts_when_full, Ordering::Relaxed);
@@ -173,6 +178,15 @@ impl Persistence {
         self.store().set_frequency_counting(policy.counts_frequencies().then_some(options));
         self.data_limit.evictor.clear_exhaustion();
         Ok(())
+    }
+
+    /// Where all allocated memory counts against `maxmemory`, resident pages would displace keys.
+    fn limit_resident_pages(&self, engine_memory: Option<u64>, counts_usage: bool) {
+        let engine_memory = engine_memory.filter(|bytes| *bytes > 0).unwrap_or(u64::MAX);
+        let share = engine_memory.min(self.maxmemory_bytes()) / RESIDENT_SHARE;
+        let would_displace = !counts_usage && self.settings.maxmemory.get() != 0;
+        let bytes = if would_displace { 0 } else { share.min(RESIDENT_BYTES_MAX) };
+        self.store().set_resident_bytes_max(bytes as usize);
     }
 
     /// Whether the data is within its limit.

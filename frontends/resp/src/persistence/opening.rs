@@ -56,6 +56,8 @@ impl OpenEngine {
     fn new(engine: Arc<dyn KvEngine>, saves: Saves, host: &Host, settings: &Settings) -> Self {
         let databases = u32::try_from(settings.databases.get()).unwrap_or(1);
         let store = Store::new(engine, &host.env).limited_to(databases).with_paged_strings();
+        // The limit is set with `maxmemory`.
+        let store = store.with_resident_pages(0);
         Self { store, saves: Arc::new(saves), startup_bytes: allocated_bytes() }
     }
 }

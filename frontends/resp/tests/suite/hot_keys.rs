@@ -302,3 +302,19 @@ fn on_a_full_device_each_command_gets_its_own_answer() {
         refused == 8
     });
 }
+
+#[test]
+fn the_pages_of_a_busy_set_are_resident_unless_they_would_count_against_maxmemory() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    let adds: Vec<_> = (0..400).map(|number| format!("SADD set {number:0>70}")).collect();
+    until("pages are resident", || {
+        pipeline(&mut client, &adds);
+        counter(&mut client, "mem_resident_pages") > 0
+    });
+    client.ask("CONFIG SET maxmemory 100gb");
+    until("no page is resident", || {
+        pipeline(&mut client, &adds);
+        counter(&mut client, "mem_resident_pages") == 0
+    });
+}

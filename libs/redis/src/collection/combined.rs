@@ -59,8 +59,13 @@ impl CombinedWrite {
         // The member of a sorted set follows its score.
         let members =
             commands.map(|[first, last]| if *kind == Type::SortedSet { last } else { first });
-        let pages = members.map(|member| page_of(member, header.seed, buckets).key(header.id));
-        let pages: SmallVec<[_; 16]> = pages.collect();
+        let numbers: SmallVec<[_; 16]> =
+            members.map(|member| page_of(member, header.seed, buckets)).collect();
+        if let Some(resident) = self.draft.as_ref().and_then(|draft| draft.resident.as_ref()) {
+            resident.prefetch(&numbers);
+        }
+        // The commit needs the engine's copy of a resident page too.
+        let pages: SmallVec<[_; 16]> = numbers.iter().map(|page| page.key(header.id)).collect();
         let keys: SmallVec<[&[u8]; 16]> = pages.iter().map(|key| &**key).collect();
         store.engine().prefetch(PAGES, &keys);
     }

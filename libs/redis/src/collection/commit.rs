@@ -259,7 +259,10 @@ impl Collection<'_> {
             }
             _ => shrinking(shrinks, pin!(self.write_batch(&options))).await?,
         };
-        written.into_iter().for_each(|written| self.db.tally.join(written.ticket));
+        if let Some(written) = written {
+            self.db.tally.join(written.ticket);
+            self.leave_resident(pages > 0);
+        }
         if let Some(at) = self.expire_at.filter(|_| self.draft.head.change != Change::Removed) {
             store.note_expiry(keyspace, self.key, at);
         }

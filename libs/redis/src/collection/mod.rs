@@ -26,6 +26,7 @@ mod open;
 mod pages;
 pub mod read_ahead;
 mod relocation;
+mod resident;
 pub(crate) mod scored;
 pub(crate) mod sections;
 mod table;
@@ -88,6 +89,7 @@ impl Drop for Collection<'_> {
     #[inline]
     fn drop(&mut self) {
         match std::mem::take(&mut self.sharing) {
+            Sharing::None if self.draft.resident.is_some() => self.leave_resident(false),
             Sharing::None => {}
             Sharing::Combined(combined) => self.leave_combined(combined),
             Sharing::Read(kept) => self.keep_read(kept),
@@ -181,6 +183,7 @@ impl<'c> Collection<'c> {
         self.draft.header_len = self.draft.head.bytes.len() - contents.len();
         self.draft.size_before = Size::of(&header, self.kind);
         self.draft.header = header;
+        self.take_resident();
         Ok(())
     }
 

@@ -29,6 +29,9 @@ impl Collection<'_> {
         if let Some(index) = self.draft.index_of(number) {
             return Ok(Place::Page(index));
         }
+        if let Some(place) = self.draft.take_resident(number) {
+            return Ok(place);
+        }
         let key = number.key(self.draft.header.id);
         let draft = &mut *self.draft;
         let mut place = None;

@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut, Range};
 
 use ferrokit_engine::{Edit, EditBatch, Splices};
 
+use super::resident::{self, ResidentPages};
 use super::size::Size;
 use crate::concurrency::key_name::NameHasher;
 use crate::layout::header::Header;
@@ -175,6 +176,8 @@ pub(crate) struct Draft {
     revision: u64,
     /// The bytes that were put into pages and sections.
     copied_bytes: usize,
+    /// The pages that earlier writes have left. The draft has none of them.
+    pub(crate) resident: Option<Box<ResidentPages>>,
     /// A buffer for the commit.
     pub(crate) batch: EditBatch,
 }
@@ -198,6 +201,7 @@ impl Draft {
             }
         }
         self.used_buffers = 0;
+        self.resident = None;
         self.numbers.clear();
         self.indexes.clear();
         self.events.clear();
@@ -282,21 +286,56 @@ impl Draft {
 
     /// Gives a page its bytes.
     pub(crate) fn set_page(&mut self, number: PageNumber, bytes: &[u8], change: Change) -> Place {
-        let index = self.index_of(number).unwrap_or(self.numbers.len());
+        let index = self.index_of(number).unwrap_or_else(|| {
+            self.resident.iter_mut().for_each(|resident| drop(resident.take(number)));
+            self.add_page(number)
+        });
         self.revision += u64::from(change != Change::None);
         self.copied_bytes += bytes.len();
-        if index == self.numbers.len() {
-            self.numbers.push(number);
-            self.used_buffers = self.used_buffers.max(self.numbers.len());
-            if index >= SEARCHED_PAGES {
-                self.indexes.insert(number, index);
-            }
+        self.buffers[index].reset(bytes, change);
+        Place::Page(index)
+    }
+
+    /// Moves a page into the draft, if it is resident.
+    #[inline]
+    pub(crate) fn take_resident(&mut self, number: PageNumber) -> Option<Place> {
+        let resident = self.resident.as_mut().filter(|it| it.id == self.header.id)?;
+        let bytes = resident.take(number)?;
+        resident::load(&bytes);
+        let index = self.add_page(number);
+        self.copied_bytes += bytes.len();
+        let buffer = &mut self.buffers[index];
+        buffer.reset(&[], Change::None);
+        buffer.bytes = bytes;
+        Some(Place::Page(index))
+    }
+
+    /// Returns the index of a buffer for a page that the draft does not have.
+    #[inline]
+    fn add_page(&mut self, number: PageNumber) -> usize {
+        let index = self.numbers.len();
+        self.numbers.push(number);
+        self.used_buffers = self.used_buffers.max(self.numbers.len());
+        if index >= SEARCHED_PAGES {
+            self.indexes.insert(number, index);
         }
         if index == self.buffers.len() {
             self.buffers.push(Buffer::default());
         }
-        self.buffers[index].reset(bytes, change);
-        Place::Page(index)
+        index
+    }
+
+    /// Moves the pages that are as stored to the resident ones, and returns those. `is_written` says
+    /// whether the engine has the changes. The draft is left without pages.
+    pub(crate) fn leave_resident(&mut self, is_written: bool) -> Option<Box<ResidentPages>> {
+        let mut resident = self.resident.take().filter(|it| it.id == self.header.id)?;
+        for (number, page) in self.numbers.drain(..).zip(&mut self.buffers) {
+            if page.change == Change::None || is_written && page.change != Change::Removed {
+                resident.offer(number, &mut page.bytes);
+            }
+        }
+        self.indexes.clear();
+        Some(resident)
     }
 
     /// Drops pages that were only read, if there are many. Earlier [places](Place) become invalid.
@@ -306,8 +345,12 @@ impl Draft {
         let is_changed = |index: &usize| self.buffers[*index].change != Change::None;
         if (start..self.numbers.len()).rfind(is_changed).is_none() {
             let kept = (0..start).rfind(is_changed).map_or(0, |last| last + 1);
-            for number in self.numbers.drain(kept..) {
+            for (number, page) in self.numbers.drain(kept..).zip(&mut self.buffers[kept..]) {
                 self.indexes.remove(&number);
+                if let Some(resident) = self.resident.as_mut().filter(|it| it.id == self.header.id)
+                {
+                    resident.offer(number, &mut page.bytes);
+                }
             }
         }
     }
@@ -329,6 +372,7 @@ impl Draft {
         self.numbers.clear();
         self.indexes.clear();
         self.buffers.clear();
+        self.resident = None;
     }
 
     pub(crate) fn is_changed(&self) -> bool {

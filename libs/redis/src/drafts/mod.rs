@@ -2,10 +2,12 @@
 //! them between commands.
 
 mod draft;
+mod resident;
 mod sharing;
 mod size;
 
 pub(crate) use self::draft::{Buffer, Change, Draft, LentDraft, Place};
+pub(crate) use self::resident::{Budget, ResidentPages};
 pub use self::sharing::{CombinedWrite, Ending, KeptRead};
 pub(crate) use self::sharing::{OpenWrite, ReadSource, Sharing};
 pub(crate) use self::size::{Resize, Size};

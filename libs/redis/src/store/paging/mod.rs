@@ -4,6 +4,7 @@ mod backlog;
 mod cold_keys;
 mod reclaimer;
 mod registry;
+mod residence;
 mod strings;
 
 use std::sync::OnceLock;
@@ -16,6 +17,7 @@ pub(crate) use self::backlog::StepOutcome;
 use self::cold_keys::ColdKeys;
 use self::reclaimer::Reclaimer;
 pub(crate) use self::reclaimer::{Judged, Orphan, Progress, Task};
+use self::residence::Residence;
 use self::strings::StringPaging;
 use super::Store;
 use crate::layout::header::CollectionId;
@@ -32,6 +34,7 @@ pub(crate) struct Paging {
     backlog: Backlog,
     cold_keys: ColdKeys,
     strings: StringPaging,
+    residence: Residence,
     is_possible: OnceLock<bool>,
     /// Whether a write may have bypassed the log of a durable engine.
     has_unlogged_writes: AtomicBool,
@@ -45,6 +48,7 @@ impl Paging {
             backlog: Backlog::default(),
             cold_keys: ColdKeys::default(),
             strings: StringPaging::default(),
+            residence: Residence::default(),
             is_possible: OnceLock::new(),
             has_unlogged_writes: AtomicBool::new(false),
         }
@@ -64,10 +68,12 @@ impl Paging {
 
     #[inline]
     pub(crate) async fn exclude_readers(&self, id: CollectionId) -> RwLockWriteGuard<'_, ()> {
-        match self.latch(id).try_write() {
+        let exclusive = match self.latch(id).try_write() {
             Some(exclusive) => exclusive,
             None => Box::pin(self.latch(id).write()).await,
-        }
+        };
+        self.residence.note_commit(id);
+        exclusive
     }
 
     /// Takes the latches of several collections, in ascending order.

@@ -11,6 +11,7 @@ mod large_removals;
 mod long_elements;
 mod module_values;
 mod paged_strings;
+mod resident_pages;
 mod shared_drafts;
 mod space;
 mod unlogged;

@@ -105,6 +105,7 @@ pub(super) fn memory(cx: &Context<'_>, out: &mut Text) {
     out.field("mem_clients_normal", clients);
     out.field("mem_cluster_links", 0);
     out.field("mem_aof_buffer", 0);
+    out.field("mem_resident_pages", cx.services.store().resident_bytes());
     out.field("mem_allocator", allocator::name());
     // Databases are emptied in constant time, and keys are freed where they are removed.
     out.field("active_defrag_running", 0);

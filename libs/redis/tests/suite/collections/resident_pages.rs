@@ -1,0 +1,164 @@
+//! Pages that stay in memory between the writes of a busy collection.
+
+use std::ops::Range;
+
+use ferrokit_engine::WriteOptions;
+use ferrokit_redis::sorted_sets::{AddConditions, Interval};
+use ferrokit_redis::{ClientId, CombinedWrite, Db, End, Ending, KeySet, Result};
+use ferrokit_storage::sim::SimMachine;
+use ferrokit_testing::effort;
+
+use super::{Case, HYBRIDLOG, LSM, PAGES, elements, slices};
+
+const BUDGET: usize = 1 << 20;
+
+impl Case {
+    fn with_resident_pages(url: &str, machine: SimMachine, budget: usize) -> Self {
+        let Self { store, host, machine } = Self::open(url, machine);
+        Self { store: store.with_resident_pages(budget), host, machine }
+    }
+
+    /// Adds members to the set one by one, and returns how many were new.
+    fn add_members(&self, numbers: Range<usize>) -> Result<usize> {
+        let add = |member: &Vec<u8>| self.run(async |db| db.set_add(b"set", &[member]).await);
+        elements(numbers).iter().map(add).sum()
+    }
+}
+
+/// A set whose pages are all resident.
+fn with_set(budget: usize) -> Case {
+    let case = Case::with_resident_pages(LSM, SimMachine::new(1), budget);
+    case.add_members(0..500).unwrap();
+    assert_eq!(case.add_members(0..500).unwrap(), 0);
+    case
+}
+
+#[test]
+fn a_write_reads_no_page_that_an_earlier_one_has_left_until_a_tick_finds_it_idle() {
+    let case = with_set(BUDGET);
+    case.host.wait(case.store.engine().clear_keyspace(PAGES, &WriteOptions::default())).unwrap();
+    case.store.tick();
+    assert_eq!(case.add_members(0..500).unwrap(), 0);
+    case.store.tick();
+    assert!(case.store.resident_bytes() > 0);
+    case.store.tick();
+    assert_eq!(case.store.resident_bytes(), 0);
+    case.add_members(0..1).unwrap_err();
+}
+
+#[test]
+fn all_collections_together_stay_within_the_budget() {
+    let budget = 100 << 10;
+    let case = Case::with_resident_pages(LSM, SimMachine::new(1), budget);
+    let members = elements(0..300);
+    let mut most = 0;
+    for (member, key) in members.iter().flat_map(|it| (0..12).map(move |key| (it, [key]))) {
+        case.run(async |db| db.set_add(&key, &[member]).await).unwrap();
+        most = most.max(case.store.resident_bytes());
+    }
+    assert!((budget / 2..=budget).contains(&most), "{most} bytes");
+}
+
+#[test]
+fn a_collection_that_does_not_fit_is_not_resident() {
+    let case = with_set(BUDGET);
+    case.store.set_resident_bytes_max(case.store.resident_bytes());
+    for _ in 0..2 {
+        case.add_members(0..2).unwrap();
+        case.store.tick();
+    }
+    assert_eq!(case.store.resident_bytes(), 0);
+}
+
+#[test]
+fn a_write_sees_what_a_transaction_has_changed() {
+    let case = with_set(BUDGET);
+    let members = elements(0..50);
+    let remove = async |db: &mut Db<'_>| {
+        let mut scope = db.begin(KeySet::all()).await;
+        db.within(&mut scope).set_remove(b"set", &slices(&members)).await?;
+        db.commit(scope).await
+    };
+    case.run(remove).unwrap();
+    assert_eq!(case.add_members(0..500).unwrap(), 50);
+}
+
+#[test]
+fn a_write_that_a_full_device_has_refused_leaves_no_trace() {
+    let case = with_set(BUDGET);
+    case.machine.set_capacity_bytes(case.machine.used_bytes());
+    let refused = (500..).find(|number| case.add_members(*number..number + 1).is_err()).unwrap();
+    case.machine.set_capacity_bytes(u64::MAX);
+    let added = (0..100).find_map(|_| {
+        case.machine.clock().advance(std::time::Duration::from_secs(1));
+        case.host.settle();
+        case.add_members(refused..refused + 1).ok()
+    });
+    assert_eq!(added, Some(1));
+}
+
+/// One command on the sorted set, with its answer. Some fail after their first change.
+async fn command(db: &mut Db<'_>, roll: u64) -> Result<usize> {
+    let number = (roll >> 8) as usize % 1500;
+    let members = elements(number..number + 1 + (roll >> 24) as usize % 12);
+    let score = |index: usize| ((roll >> 32) as usize * (index + 1) % 400) as f64;
+    let mut scored: Vec<_> =
+        members.iter().enumerate().map(|(index, it)| (it.as_slice(), score(index))).collect();
+    match roll % 64 {
+        0 => db.sorted_set_remove_range(b"set", Interval::Ranks(20, number as i64)).await,
+        1..4 => db.sorted_set_pop(b"set", End::Back, members.len(), &mut |_, _| {}).await,
+        4..12 => db.sorted_set_remove(b"set", &slices(&members)).await,
+        kind => {
+            scored.extend((kind == 12).then_some((b"last".as_slice(), f64::NAN)));
+            Ok(db.sorted_set_add(b"set", &scored, AddConditions::default()).await?.changed)
+        }
+    }
+}
+
+/// Runs some commands in the way that `roll` selects. Returns their answers, if they took effect.
+fn step(case: &Case, roll: u64) -> Option<Vec<usize>> {
+    let next = |roll: &u64| Some(roll.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(23));
+    let mut rolls = std::iter::successors(Some(roll), next).skip(1).take(4);
+    match roll % 16 {
+        0 => {
+            let in_transaction = async |db: &mut Db<'_>| {
+                let mut scope = db.begin(KeySet::all()).await;
+                let answer = command(&mut db.within(&mut scope), roll >> 4).await?;
+                db.commit(scope).await.map(|()| vec![answer])
+            };
+            case.run(in_transaction).ok()
+        }
+        1 => case.reclaim().ok().map(|()| Vec::new()),
+        2..8 => {
+            let mut write = CombinedWrite::default();
+            let mut answers = Vec::new();
+            let ending = rolls.find_map(|roll| {
+                answers.extend(case.combine(&mut write, async |db| command(db, roll).await));
+                write.take_ending()
+            });
+            let commit = || case.host.wait(write.commit(&case.store, ClientId(0)));
+            matches!(ending.unwrap_or_else(commit), Ending::Written(_)).then_some(answers)
+        }
+        _ => rolls.map(|roll| case.run(async |db| command(db, roll).await).ok()).collect(),
+    }
+}
+
+#[test]
+fn random_writes_give_the_same_answers_and_data_with_and_without_resident_pages() {
+    for (seed, url, budget) in [(1, HYBRIDLOG, BUDGET), (2, LSM, 150 << 10)] {
+        println!("seed {seed}");
+        let resident = Case::with_resident_pages(url, SimMachine::new(seed), budget);
+        let plain = Case::open(url, SimMachine::new(seed));
+        let mut random = seed;
+        let mut most = 0;
+        for number in 0..effort(400, 4000) {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let roll = random >> 16;
+            assert_eq!(step(&resident, roll), step(&plain, roll), "step {number}");
+            most = most.max(resident.store.resident_bytes());
+        }
+        assert!(most > 0);
+        let contents = |case: &Case| case.run(async |db| db.peek_contents(b"set").await).unwrap();
+        assert!(contents(&resident) == contents(&plain));
+    }
+}
