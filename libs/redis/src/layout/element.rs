@@ -123,11 +123,27 @@ pub(crate) fn find_key(
     // Keys tend to share their start, so their end tells most of them apart without a call.
     let found = match key.last_chunk::<4>() {
         Some(end) => elements(bytes)
+            .starting_at(pass_other_keys(bytes, *end))
             .find(|(_, it)| it.key.last_chunk() == Some(end) && it.key == key && is_eligible(*it)),
         None => elements(bytes)
             .find(|(_, it)| it.key.len() == key.len() && it.key.iter().eq(key) && is_eligible(*it)),
     };
     found.map(|(range, _)| range)
+}
+
+/// Returns the length of the short elements at the start whose keys do not end in `end`.
+#[inline]
+fn pass_other_keys(bytes: &[u8], end: [u8; 4]) -> usize {
+    let mut start = 0;
+    while let Some(&[key_len, value_word]) = bytes.get(start..start + 2)
+        && key_len | value_word < 0x80
+        && let key_end = start + 2 + usize::from(key_len)
+        // The last four bytes may include the lengths of a shorter key, which is not sought anyway.
+        && bytes.get(..key_end).is_some_and(|up_to_end| up_to_end.last_chunk() != Some(&end))
+    {
+        start = key_end + usize::from(value_word / 2);
+    }
+    start
 }
 
 /// Returns as much of the first element as the start of a page has.

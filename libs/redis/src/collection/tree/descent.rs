@@ -158,7 +158,7 @@ impl Leaf {
         let end = self.first_rank + self.count;
         let Choice { range, child, rank } = match seek {
             Seek::Key(key) => {
-                let (start, passed) = pass_short_links(bytes, key);
+                let (start, passed) = pass_lower_links(bytes, key);
                 choose(bytes, start, self.first_rank + passed, |next, _| {
                     compare(next, key).is_gt()
                 })?
@@ -184,7 +184,8 @@ impl Leaf {
     /// lies where the key belongs.
     pub(super) fn find(&self, collection: &Collection<'_>, key: &[u8]) -> (usize, Range<usize>) {
         let bytes = collection.draft.bytes(self.place);
-        for (index, (range, element)) in elements(bytes).enumerate() {
+        let (start, passed) = pass_lower_elements(bytes, key);
+        for (index, (range, element)) in (passed..).zip(elements(bytes).starting_at(start)) {
             match compare(element.key, key) {
                 Ordering::Less => {}
                 Ordering::Equal => return (index, range),
@@ -258,30 +259,57 @@ fn choose(
     Some(Choice { range, child, rank })
 }
 
-/// Most links of a sorted set have a key of one word. So the place of the next one need not wait
-/// for the length of this one. Returns the offset of the last link in such a row that is not beyond
-/// `key`, and the elements before it.
+/// Passes the links whose first word shows that they are not beyond `key`. Returns the offset of the
+/// last of them, and the elements before it.
 #[inline]
-fn pass_short_links(bytes: &[u8], key: &[u8]) -> (usize, usize) {
-    const LINK_BYTES: usize = 2 + 8 + CHILD_BYTES;
-    let (Some(word), Some((first, link))) = (key.first_chunk(), element_at(bytes, 0)) else {
+fn pass_lower_links(bytes: &[u8], key: &[u8]) -> (usize, usize) {
+    const WORD_LINK_BYTES: usize = 2 + 8 + CHILD_BYTES;
+    let (Some(sought), Some((first, link))) = (first_word(key), element_at(bytes, 0)) else {
         return (0, 0);
     };
-    let word = u64::from_be_bytes(*word);
-    let mut start = 0;
-    let mut passed = 0;
+    let count_in = |end: &[u8; 8]| (u64::from_le_bytes(*end) >> 16) as usize;
     let mut count = Child::of(link).map_or(0, |child| child.count);
-    for (index, link) in bytes[first.end..].as_chunks::<LINK_BYTES>().0.iter().enumerate() {
-        let (lengths, rest) = link.split_at(2);
-        let (least, value) = rest.split_at(8);
-        let is_short = lengths == [8, 2 * CHILD_BYTES as u8];
-        let is_passed = least.first_chunk().is_some_and(|it| u64::from_be_bytes(*it) <= word);
-        let child = Child::of(Element::new(least, value)).filter(|_| is_short && is_passed);
-        let Some(child) = child else { break };
-        start = first.end + index * LINK_BYTES;
-        passed += std::mem::replace(&mut count, child.count);
+    let mut passed = 0_usize;
+    let mut last = bytes;
+    let mut rest = &bytes[first.end..];
+    while let Some(start @ [key_len, value_word, ..]) = rest.first_chunk::<WORD_LINK_BYTES>()
+        && usize::from(*value_word) == 2 * CHILD_BYTES
+        && let Some(least) = first_word(&start[2..])
+    {
+        // Most keys are one word. With a branch for them, the next link need not wait for a length.
+        let len = match *key_len {
+            8 if least <= sought => WORD_LINK_BYTES,
+            9..0x80 if least < sought => 2 + usize::from(*key_len) + CHILD_BYTES,
+            _ => break,
+        };
+        let Some((link, behind)) = rest.split_at_checked(len) else { break };
+        let next_count = link.last_chunk().map_or(0, count_in);
+        passed = passed.wrapping_add(std::mem::replace(&mut count, next_count));
+        last = std::mem::replace(&mut rest, behind);
     }
-    (start, passed)
+    (bytes.len() - last.len(), passed)
+}
+
+/// Passes the short elements whose first word is below that of `key`. Returns their bytes and their
+/// number.
+#[inline]
+fn pass_lower_elements(bytes: &[u8], key: &[u8]) -> (usize, usize) {
+    let Some(sought) = first_word(key) else { return (0, 0) };
+    let mut passed = 0;
+    let mut rest = bytes;
+    while let Some(start @ [key_len @ 8..0x80, value_word @ ..0x80, ..]) = rest.first_chunk::<10>()
+        && first_word(&start[2..]).is_some_and(|word| word < sought)
+        && let Some(behind) = rest.get(2 + usize::from(*key_len) + usize::from(value_word / 2)..)
+    {
+        rest = behind;
+        passed += 1;
+    }
+    (bytes.len() - rest.len(), passed)
+}
+
+#[inline(always)]
+fn first_word(key: &[u8]) -> Option<u64> {
+    key.first_chunk().copied().map(u64::from_be_bytes)
 }
 
 /// The links of a list have no keys. So they have one length, and can be read from the back.
