@@ -56,11 +56,13 @@ type Stored<'a> = (&'a [u8], Option<UnixMillis>);
 
 impl Db<'_> {
     /// Reads spans of a key that has just shown a head, and returns whether the key exists.
+    /// `version` is that of the key's stripe before then, if it is known.
     #[cold]
     pub(crate) fn peek_paged<'a>(
         &'a mut self,
         key: &'a [u8],
         mut seen: Option<StringHead>,
+        mut version: Option<u64>,
         spans: &'a [Span],
         visit: &'a mut VisitParts<'_>,
     ) -> Boxed<'a, bool> {
@@ -74,7 +76,12 @@ impl Db<'_> {
                     Some(head) => Some(paging.share(head.id).await),
                     None => None,
                 };
-                match self.peek_unless_paged(key, spans, visit).await? {
+                let version = version.take().filter(|_| !is_protected);
+                let found = match seen.filter(|head| self.still_has(key, *head, version)) {
+                    Some(head) => Found::Paged(head),
+                    None => self.peek_unless_paged(key, spans, visit).await?,
+                };
+                match found {
                     Found::Absent => return Ok(false),
                     Found::Inline => return Ok(true),
                     Found::Paged(head)
@@ -86,6 +93,13 @@ impl Db<'_> {
                 }
             }
         })
+    }
+
+    /// Whether a key surely has the head that it had at a version of its stripe.
+    fn still_has(&self, key: &[u8], head: StringHead, version: Option<u64>) -> bool {
+        version.is_some()
+            && self.store.stripes().version(KeyHash::of(self.keyspace, key)) == version
+            && head.expire_at.is_none_or(|at| self.store.now() < at)
     }
 
     /// Returns what a key holds, without reading a string.

@@ -134,7 +134,7 @@ impl Db<'_> {
             return Ok(is_there);
         }
         let mut visit = |parts: Parts<'_>| visit(whole(parts));
-        self.peek_paged(key, head, &[Span::ALL], &mut visit).await
+        self.peek_paged(key, head, None, &[Span::ALL], &mut visit).await
     }
 
     /// Like [`peek`](Self::peek), but a paged string shows its head.
@@ -185,6 +185,7 @@ impl Db<'_> {
         visit: &mut VisitParts<'_>,
     ) -> Result<bool> {
         let keyspace = self.keyspace;
+        let version = self.store.stripes().version(KeyHash::of(keyspace, key));
         let mut detour = None;
         let mut unless_paged = |parts: Parts<'_>| {
             if StringHead::may_be_in(parts) && has_heads(keyspace) {
@@ -195,7 +196,7 @@ impl Db<'_> {
         };
         let is_there = self.peek_entry_parts(key, spans, &mut unless_paged).await?;
         let Some(head) = detour else { return Ok(is_there) };
-        self.peek_paged(key, head, spans, visit).await
+        self.peek_paged(key, head, version, spans, visit).await
     }
 
     /// Like [`peek_parts`](Self::peek_parts), but a paged string shows its head.
@@ -331,7 +332,7 @@ impl Db<'_> {
             found += seen.found - paged.len();
             for (index, head) in paged {
                 let mut visit = |parts: Parts<'_>| visitor.visit(first + index, whole(parts));
-                let read = self.peek_paged(keys[index], head, &[Span::ALL], &mut visit);
+                let read = self.peek_paged(keys[index], head, None, &[Span::ALL], &mut visit);
                 found += usize::from(read.await?);
             }
         }
