@@ -80,6 +80,10 @@ impl Effects {
         self.bytes
     }
 
+    pub(super) fn shrink_to(&mut self, effects: usize) {
+        self.held.shrink_to(effects);
+    }
+
     pub(super) fn push(&mut self, effect: Effect) {
         self.bytes += effect.bytes();
         self.held.push(effect);

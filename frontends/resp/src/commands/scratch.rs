@@ -1,9 +1,14 @@
 //! [`Scratch`]: memory that commands reuse.
 
-use ferrokit_protocol::ReplySegment;
+use ferrokit_protocol::{Arguments, Reply, ReplySegment};
+
+use super::effects::Effects;
 
 /// How many keys and replies it keeps room for.
 const KEPT_ENTRIES: usize = 1024;
+/// The same for the commands of a script, and for the bytes of their replies.
+const KEPT_SCRIPT_ENTRIES: usize = 64;
+const KEPT_SCRIPT_BYTES: usize = 4 << 10;
 
 /// Memory that commands reuse.
 #[derive(Default)]
@@ -14,6 +19,15 @@ pub(crate) struct Scratch {
     pub(super) is_run_declined: bool,
     keys: Vec<&'static [u8]>,
     pub(super) segments: Vec<ReplySegment>,
+    pub(super) script: ScriptBuffers,
+}
+
+/// What the commands of a script need.
+#[derive(Default)]
+pub(super) struct ScriptBuffers {
+    pub(super) effects: Effects,
+    pub(super) arguments: Arguments,
+    pub(super) reply: Reply,
 }
 
 impl Scratch {
@@ -21,6 +35,16 @@ impl Scratch {
     pub(crate) fn shrink(&mut self) {
         self.segments.clear();
         self.segments.shrink_to(KEPT_ENTRIES);
+    }
+
+    /// Keeps the buffers of a script whose effects are applied.
+    pub(super) fn give_back_script(&mut self, mut buffers: ScriptBuffers) {
+        buffers.effects.shrink_to(KEPT_SCRIPT_ENTRIES);
+        buffers.arguments.reset();
+        buffers.arguments.shrink_to(KEPT_SCRIPT_ENTRIES);
+        buffers.reply.rewind(0);
+        buffers.reply.shrink_to(KEPT_SCRIPT_BYTES);
+        self.script = buffers;
     }
 
     /// An empty vector of keys, which must be given back.

@@ -24,6 +24,9 @@ use super::stripes::{STRIPES, Stripe, Stripes};
 const TURNS_GIVEN: usize = 64;
 /// How many times a claim waits for a release before later ones give way to it.
 const WAITS_UNANNOUNCED: usize = 3;
+/// The id of each claim that others do not give way to. A number of its own would make all threads
+/// write one counter.
+const UNANNOUNCED: ClaimId = ClaimId::MAX;
 /// Comparing so many keys costs less than a hash.
 const SEARCHED_KEYS_MAX: usize = 4;
 
@@ -104,8 +107,8 @@ impl Drop for OwnedClaim {
 impl Stripes {
     /// Locks keys. Waits until no other claim holds one of them and their writes have ended.
     pub(crate) async fn claim(&self, keys: Claimed) -> Claim<'_> {
-        let id = self.next_claim();
-        let mut claim = Claim { all: self, id, keys, is_held: false, is_wanting: false };
+        let mut claim =
+            Claim { all: self, id: UNANNOUNCED, keys, is_held: false, is_wanting: false };
         let mut turns_left = TURNS_GIVEN;
         let mut waits = 0;
         let is_quiet = loop {
@@ -134,8 +137,8 @@ impl Stripes {
 
     /// Locks keys if no other claim holds one of them.
     pub(crate) async fn try_claim(&self, keys: Claimed) -> Option<Claim<'_>> {
-        let id = self.next_claim();
-        let mut claim = Claim { all: self, id, keys, is_held: false, is_wanting: false };
+        let mut claim =
+            Claim { all: self, id: UNANNOUNCED, keys, is_held: false, is_wanting: false };
         if !claim.try_take(Patience::GoesAhead).ok()? {
             claim.quiet().await;
         }
@@ -203,6 +206,9 @@ impl Claim<'_> {
     }
 
     fn want(&mut self) {
+        if self.id == UNANNOUNCED {
+            self.id = self.all.next_claim();
+        }
         self.is_wanting = true;
         self.keys.parts(self.all).for_each(|(stripe, part)| stripe.want(part, self.id));
     }

@@ -118,10 +118,10 @@ impl<'s> Db<'s> {
             let read = store.engine().get_with(keyspace, key, &ReadOptions::APPLIED, &mut keep);
             is_there = read.await?.found > 0;
         } else if let Some(at) = expire_at {
-            overlay.uncopied.insert(KeyName::new(keyspace, key), at);
+            overlay.uncopied.insert(keyspace, key, at);
         }
         // To go on without the key would make an APPEND, for example, begin a value without expiry.
-        if !is_there && overlay.uncopied.contains(&KeyName::new(keyspace, key)) {
+        if !is_there && overlay.uncopied.contains(keyspace, key) {
             return Err(vanished(key));
         }
         Ok((!needs_copy).then_some(is_there))

@@ -247,8 +247,15 @@ impl Db<'_> {
                 }
             };
             let options = ReadOptions::APPLIED;
-            let seen =
-                store.engine().get_parts_with(place, key, spans, &options, &mut if_valid).await?;
+            let mut of_whole;
+            let read = if spans == [Span::ALL] {
+                // An engine does less for a whole value than for a span that covers it.
+                of_whole = |entry: Entry<'_>| if_valid(Parts::of(entry, spans));
+                store.engine().get_with(place, key, &options, &mut of_whole)
+            } else {
+                store.engine().get_parts_with(place, key, spans, &options, &mut if_valid)
+            };
+            let seen = read.await?;
             if is_visited || start.is_valid() {
                 self.tally.join(seen.ticket);
                 return Ok(seen.found > 0);

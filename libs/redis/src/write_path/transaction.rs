@@ -11,6 +11,7 @@
 //! them. No other writer comes in between.
 
 use std::collections::HashMap;
+use std::hash::BuildHasherDefault;
 
 use ferrokit_engine::{Durability, KeyspaceId};
 use ferrokit_protocol::refusal::{Refusal, Result};
@@ -18,7 +19,7 @@ use ferrokit_protocol::refusal::{Refusal, Result};
 pub use super::overlay::{Overlay, WriteStamp};
 use super::tally::Tally;
 use crate::concurrency::claims::{Claim, Claimed};
-use crate::concurrency::key_name::KeyName;
+use crate::concurrency::key_name::{KeyName, NameHasher};
 use crate::layout::keyspaces::is_database;
 use crate::listeners::events::ClientId;
 use crate::store::Store;
@@ -54,7 +55,7 @@ pub struct Transaction<'s> {
     pub(crate) durability: Option<Durability>,
     locked: Claim<'s>,
     /// Keys that were locked after the beginning.
-    added: HashMap<KeyName, Claim<'s>>,
+    added: HashMap<KeyName, Claim<'s>, BuildHasherDefault<NameHasher>>,
 }
 
 impl<'s> Transaction<'s> {
@@ -71,7 +72,7 @@ impl<'s> Transaction<'s> {
     }
 
     pub(crate) fn over(store: &'s Store, locked: Claim<'s>) -> Self {
-        Self { store, overlay: Box::default(), durability: None, locked, added: HashMap::new() }
+        Self { store, overlay: Box::default(), durability: None, locked, added: HashMap::default() }
     }
 
     /// This transaction, but its writes are durable at `level` instead of the store's.
@@ -83,7 +84,8 @@ impl<'s> Transaction<'s> {
 
     /// Whether the transaction may read and write a key.
     pub fn covers(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
-        self.locked.covers(keyspace, key) || self.added.contains_key(&KeyName::new(keyspace, key))
+        self.locked.covers(keyspace, key)
+            || !self.added.is_empty() && self.added.contains_key(&KeyName::new(keyspace, key))
     }
 
     /// Locks one more key. Returns `false` if another transaction holds it, because waiting with

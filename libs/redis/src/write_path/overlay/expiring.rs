@@ -6,17 +6,23 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 
-use ferrokit_engine::{Entry, ReadOptions, UnixMillis};
+use ferrokit_engine::{Entry, KeyspaceId, ReadOptions, UnixMillis};
 use ferrokit_protocol::refusal::Result;
+use smallvec::SmallVec;
 
 use super::Overlay;
 use crate::concurrency::key_name::KeyName;
 use crate::store::Store;
 
+/// So many keys are searched one by one.
+const SEARCHED_KEYS: usize = 2;
+
 /// The keys with an expiry that were read in frozen time, and not copied.
 #[derive(Debug, Default)]
 pub(crate) struct Uncopied {
-    names: BTreeSet<KeyName>,
+    /// Most transactions have no more.
+    first: SmallVec<[KeyName; SEARCHED_KEYS]>,
+    further: BTreeSet<KeyName>,
     by_expiry: BinaryHeap<Reverse<(UnixMillis, KeyName)>>,
 }
 
@@ -24,14 +30,23 @@ impl Uncopied {
     /// A value is copied this long before it expires, at the latest.
     pub(crate) const MARGIN_MILLIS: u64 = 1000;
 
-    pub(crate) fn insert(&mut self, name: KeyName, expire_at: UnixMillis) {
-        if self.names.insert(name.clone()) {
-            self.by_expiry.push(Reverse((expire_at, name)));
+    pub(crate) fn insert(&mut self, keyspace: KeyspaceId, key: &[u8], expire_at: UnixMillis) {
+        if self.contains(keyspace, key) {
+            return;
+        }
+        let name = KeyName::new(keyspace, key);
+        self.by_expiry.push(Reverse((expire_at, name.clone())));
+        if self.first.len() < SEARCHED_KEYS {
+            self.first.push(name);
+        } else {
+            self.further.insert(name);
         }
     }
 
-    pub(crate) fn contains(&self, name: &KeyName) -> bool {
-        self.names.contains(name)
+    #[inline]
+    pub(crate) fn contains(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        self.first.iter().any(|name| name.is(keyspace, key))
+            || !self.further.is_empty() && self.further.contains(&KeyName::new(keyspace, key))
     }
 
     pub(super) fn is_due(&self, store: &Store) -> bool {

@@ -13,6 +13,7 @@ use crate::commands::context::{Context, Origin, Request, ScriptState};
 use crate::commands::effects::{Effect, Effects};
 use crate::commands::entry::{CommandEntry, Treatment};
 use crate::commands::registry::NotFound;
+use crate::commands::scratch::ScriptBuffers;
 use crate::commands::{admission, invocation, metering, permission};
 use crate::scripts::{Kind, Watchdog};
 
@@ -79,6 +80,7 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
             if matches!(program.entry, Entry::Script(_)) { Kind::Eval } else { Kind::Function };
         let services = cx.services;
         let is_full = cx.session.found_no_room && !services.persistence.is_within_data_limit();
+        let ScriptBuffers { effects, arguments, reply } = std::mem::take(&mut cx.scratch.script);
         Self {
             locks,
             watchdog: Watchdog::new(
@@ -88,9 +90,9 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
                 kind,
                 cx.args,
             ),
-            effects: Effects::default(),
-            arguments: Arguments::new(),
-            reply: Reply::default(),
+            effects,
+            arguments,
+            reply,
             is_read_only: cx.entry.flags.contains(Flags::READONLY)
                 || !program.flags.is_none_or(ScriptFlags::may_write),
             lacks_memory: is_full && !program.flags.is_some_and(ScriptFlags::allows_oom),
@@ -100,9 +102,10 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         }
     }
 
-    /// Why the script was stopped, if it was, and the effects that are still held back.
-    pub(super) fn finish(self) -> (Option<Stop>, Effects) {
-        (self.stop, self.effects)
+    /// Why the script was stopped, if it was. The buffers have the effects that are still held back.
+    pub(super) fn finish(self) -> (Option<Stop>, ScriptBuffers) {
+        let Self { stop, effects, arguments, reply, .. } = self;
+        (stop, ScriptBuffers { effects, arguments, reply })
     }
 
     async fn answer(&mut self, args: Command<'_>, request_bytes: usize) -> Result<(), Stop> {
@@ -189,9 +192,10 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
         invocation::invoke(&mut inner, admitted).await;
         let bytes = request_bytes + self.reply.unsent().len();
         let is_short = metering::is_quick(entry) && bytes <= SHORT_COMMAND_BYTES_MAX;
-        if !(is_short && self.watchdog.try_skip_check()) {
-            self.watchdog.check().await?;
+        if is_short && self.watchdog.try_skip_check() {
+            return Ok(());
         }
+        self.watchdog.check().await?;
         self.maintain_transaction().await
     }
 

@@ -103,7 +103,7 @@ async fn attempt(
     let mut attempt = Attempt::new(cx, program, locks);
     let answer = lease.interpreter.run(call, &mut attempt).await;
     lease.give_back();
-    let (stop, mut effects) = attempt.finish();
+    let (stop, mut buffers) = attempt.finish();
 
     // A SELECT lasts only as long as the script.
     cx.session.keyspace = keyspace;
@@ -114,7 +114,8 @@ async fn attempt(
         Some(SHUTDOWN) => cx.session.modes.insert(Modes::ABANDONED),
         _ => {}
     }
-    effects.apply(cx.services, cx.session);
+    buffers.effects.apply(cx.services, cx.session);
+    cx.scratch.give_back_script(buffers);
     write_answer(cx, &answer);
     Ok(Ending::Answered)
 }
