@@ -23,6 +23,7 @@ impl Segments {
         if !self.read_state().files.contains_key(&segment) {
             return Ok(None);
         }
+        self.write_state().share(segment);
         let from = join(&self.directory, &name);
         match self.fs.hard_link(&from, &join(directory, &name)) {
             Ok(()) => Ok(Some(self.file_bytes())),

@@ -2,7 +2,8 @@
 //!
 //! Recently written pages are usually in the page cache, and a mapping reads them without a system
 //! call. These rules make that safe:
-//! - A segment is mapped only after all its pages are written, so a mapped file does not change.
+//! - A segment is mapped only after all its pages are written. No page is punched out of it
+//!   afterwards, so a mapped file does not change.
 //! - Files are created at full length, and truncated only while the engine opens.
 //! - Readers touch only the written part of a page, never a hole.
 //! - A reader keeps its mapping alive.
@@ -44,6 +45,7 @@ impl Segments {
         };
         let Ok(len) = usize::try_from(self.pages_bytes()) else { return };
         for (segment, file) in missing {
+            self.write_state().share(segment);
             match file.map(HEADER_BYTES, len) {
                 Ok(mapping) => {
                     mapping.expect_random_reads();

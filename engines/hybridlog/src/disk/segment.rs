@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
@@ -54,6 +54,8 @@ pub(crate) struct Segments {
     pub(crate) damage: DamageLog,
     /// Pages before this one were removed, and may read as zeros.
     first_page: AtomicU64,
+    /// The file system has refused to punch a hole.
+    lacks_punching: AtomicBool,
     state: RwLock<State>,
 }
 
@@ -73,6 +75,16 @@ pub(super) struct State {
     used_bytes: u64,
     /// Counts writes.
     writes: u64,
+    /// The segments before this one may be mapped, or linked into a backup, so their files must not
+    /// change.
+    shared_before: u64,
+}
+
+impl State {
+    /// Notes that the file of a complete segment must not change any more.
+    pub(super) fn share(&mut self, segment: u64) {
+        self.shared_before = self.shared_before.max(segment + 1);
+    }
 }
 
 /// From where a record is read.
@@ -132,6 +144,7 @@ impl Segments {
             counts: TierCounts::default(),
             damage: DamageLog::default(),
             first_page: AtomicU64::new(Span::EMPTY.begin),
+            lacks_punching: AtomicBool::new(false),
             state: RwLock::default(),
         }
     }
@@ -225,6 +238,8 @@ impl Segments {
         }
         let mut state = self.write_state();
         state.used_bytes = sum_of_used_bytes(&pages);
+        // An earlier opening may have linked any complete segment.
+        state.shared_before = pages.last_key_value().map_or(0, |(it, _)| self.segment_of(it + 1));
         state.files = files;
         state.packed = packed;
         state.pages = pages;
@@ -529,20 +544,43 @@ impl Segments {
         self.punch_before(page)
     }
 
-    /// Frees the space of the pages before `page` in its own segment, if that is still being
-    /// written. Otherwise a store smaller than a segment could never free any. A complete segment
-    /// stays as it is: it may be mapped, or linked into a backup.
+    /// Returns the used bytes of the pages before `page`, and the part of them that
+    /// [`remove_before`](Self::remove_before) would give back to the device.
+    pub(crate) fn bytes_before(&self, page: u64) -> (u64, u64) {
+        let state = self.read_state();
+        let sum_before =
+            |end| state.pages.range(..end).map(|(_, it)| u64::from(it.used_bytes)).sum();
+        let freed_before = match self.is_punchable(&state, self.segment_of(page)) {
+            true => page,
+            false => self.pages_around(page).start,
+        };
+        (sum_before(page), sum_before(freed_before))
+    }
+
+    /// Whether pages may be punched out of a segment's file. With an object tier, a complete
+    /// segment may be on its way there.
+    fn is_punchable(&self, state: &State, segment: u64) -> bool {
+        segment >= state.shared_before
+            && !(self.objects.is_some() && self.is_complete(state, segment))
+            && !self.lacks_punching.load(Ordering::Relaxed)
+    }
+
+    /// Frees the space of the pages before `page` in its own segment, if that file may change.
+    /// Otherwise a store smaller than a segment could never free any.
     fn punch_before(&self, page: u64) -> Result<()> {
         let segment = self.segment_of(page);
         let is_new = self.first_page.fetch_max(page, Ordering::SeqCst) < page;
         let bytes = self.offset_of(page) - HEADER_BYTES;
         let file = {
             let state = self.read_state();
-            state.files.get(&segment).filter(|_| !self.is_complete(&state, segment)).cloned()
+            state.files.get(&segment).filter(|_| self.is_punchable(&state, segment)).cloned()
         };
         let Some(file) = file.filter(|_| is_new && bytes > 0) else { return Ok(()) };
         match file.punch_hole(HEADER_BYTES, bytes).wait() {
-            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(()),
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                self.lacks_punching.store(true, Ordering::Relaxed);
+                Ok(())
+            }
             punched => punched,
         }
     }
@@ -571,7 +609,7 @@ impl Segments {
         self.layout.pages_per_segment * self.layout.page_bytes
     }
 
-    /// Returns whether all pages of a segment are written: its file does not change any more.
+    /// Returns whether all pages of a segment are written.
     pub(super) fn is_complete(&self, state: &State, segment: u64) -> bool {
         state.pages.contains_key(&((segment + 1) * self.layout.pages_per_segment - 1))
     }
@@ -635,6 +673,33 @@ mod tests {
         let wanted: BTreeMap<_, _> = again.into_iter().filter(|(page, _)| *page == 8).collect();
         let error = Segments::open(fs, "d", other, wanted, (None, None)).err().unwrap();
         assert_eq!(error.kind(), ErrorKind::Corruption);
+    }
+
+    #[test]
+    fn pages_are_punched_out_of_a_complete_segment_unless_its_file_is_shared() {
+        for sharing in ["none", "link", "mapping", "earlier opening"] {
+            let machine = SimMachine::new(1);
+            let fs = machine.host().fs;
+            fs.create_dir_all("d/backup").unwrap();
+            let mut segments = Segments::new(Arc::clone(&fs), "d", LAYOUT);
+            for page in 4..8 {
+                segments.write_page(page, vec![7; LAYOUT.page_bytes as usize]).unwrap();
+            }
+            match sharing {
+                "link" => assert!(segments.link(1, "d/backup").unwrap().is_some()),
+                "mapping" => segments.remap(8, u64::MAX),
+                "earlier opening" => {
+                    let pages = segments.facts_between(4, 8).into_iter().collect();
+                    segments = Segments::open(fs, "d", LAYOUT, pages, (None, None)).unwrap();
+                }
+                _ => {}
+            }
+            let freed = if sharing == "none" { 2 * LAYOUT.page_bytes } else { 0 };
+            assert_eq!(segments.bytes_before(6), (2 * LAYOUT.page_bytes, freed), "{sharing}");
+            let before = machine.used_bytes();
+            segments.remove_before(6).unwrap();
+            assert_eq!(before - machine.used_bytes(), freed, "{sharing}");
+        }
     }
 
     /// A late reader of a dropped page gets `None`, not zeros.

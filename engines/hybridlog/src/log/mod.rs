@@ -466,8 +466,13 @@ impl RecordLog {
     pub(crate) fn words_from(&self, first: u64) -> u64 {
         let tail = self.tail();
         let log2 = self.page_words_log2;
-        let used = |page| (1 << log2) - self.page(page).unused_words.load(Ordering::Relaxed);
-        (first..tail.page(log2)).map(used).sum::<u64>() + tail.offset(log2) as u64
+        let closed = (first..tail.page(log2)).map(|page| self.used_words_of(page));
+        closed.sum::<u64>() + tail.offset(log2) as u64
+    }
+
+    /// Returns the words of the records in a closed page that is in memory.
+    pub(crate) fn used_words_of(&self, page: u64) -> u64 {
+        (1 << self.page_words_log2) - self.page(page).unused_words.load(Ordering::Relaxed)
     }
 
     /// Makes the pages before `page` read-only. Returns an epoch; in-place updates have ended once

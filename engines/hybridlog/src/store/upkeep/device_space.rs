@@ -26,6 +26,11 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// as many tombstones, so deletes start it before they run out of space.
 pub(super) const GARBAGE_PERCENT_WHEN_SHORT: u64 = 2;
 
+/// The margins of the reserve count in pages. A page larger than this size counts as no more than
+/// one part in so many of the store, or the margins would be most of a small store's reserve.
+const MARGIN_PAGE_BYTES: u64 = 1 << 20;
+const MARGIN_PAGE_PARTS: u64 = 64;
+
 /// The unit in which file systems usually give out space.
 const BLOCK_BYTES: u64 = 4096;
 /// The index, the facts, `CURRENT`, and the next file of the log.
@@ -37,6 +42,7 @@ struct Needs {
     /// growth of the tail page.
     checkpoint: u64,
     /// For the live records of a whole segment, which compaction copies before the file is removed.
+    /// The checkpoint comes first, so the compacted pages that it frees count towards this.
     segment: u64,
     /// The same for the pages of the oldest segment that are not compacted yet.
     rest_of_segment: u64,
@@ -54,14 +60,18 @@ impl Needs {
         // A small store has a small reserve.
         let size = stored + journal.uncovered_bytes();
         let page = tiers.config.page_bytes.min(size / 4);
+        let margin = 2 * page.min(MARGIN_PAGE_BYTES.max(size / MARGIN_PAGE_PARTS));
         let index = store.index.tables(&store.epochs.enter()).current.bytes().min(size);
         let begin = store.log.begin_page();
         let rest = (tiers.segments.pages_around(begin).end - begin) * tiers.config.page_bytes;
+        let (_, freed) = tiers.segments.bytes_before(begin);
+        let live = disk.live_bytes_max();
+        let copying = |bytes: u64| bytes.min(live).saturating_sub(freed) + margin;
         Self {
             checkpoint: unflushed + index + store.key_list_bytes() + page,
-            segment: tiers.segments.pages_bytes().min(stored) + 2 * page,
-            rest_of_segment: rest.min(stored) + 2 * page,
-            deletes: stored / 100 * GARBAGE_PERCENT_WHEN_SHORT + 2 * page,
+            segment: copying(tiers.segments.pages_bytes()),
+            rest_of_segment: copying(rest),
+            deletes: stored / 100 * GARBAGE_PERCENT_WHEN_SHORT + margin,
             index_growth: (3 * index).min(size),
         }
     }
@@ -113,9 +123,9 @@ impl DeviceSpace {
         let free_bytes = || reserve.free_bytes().unwrap_or(u64::MAX);
         if !reserve.is_whole() || self.is_short() {
             reserve.set_goal(total);
-        } else if !(total..=total + total / 2).contains(&reserve.goal_bytes()) {
+        } else if !(total..=total + total / 4).contains(&reserve.goal_bytes()) {
             // Growing takes a sync, so the reserve grows in steps.
-            reserve.set_goal(total + total.min(free_bytes()) / 4);
+            reserve.set_goal(total + total.min(free_bytes()) / 8);
         }
         // Deletes leave the job its part, if the job can finish with it. Otherwise they may have
         // it: a clear is the way out then.
@@ -230,7 +240,14 @@ impl DiskStore<'_> {
         self.store.log.words_from(self.tiers.paging.flushed_page()) * 8
     }
 
-    /// The same after a crash, whose replay also brings back the garbage that was dropped.
+    /// An upper limit for the bytes of the live records. It includes the garbage on disk.
+    pub(crate) fn live_bytes_max(self) -> u64 {
+        let (compacted, _) = self.tiers.segments.bytes_before(self.store.log.begin_page());
+        let kept = self.tiers.segments.used_bytes() - compacted + self.unflushed_bytes();
+        kept.saturating_sub(self.store.log.dead_words() * 8)
+    }
+
+    /// The unflushed bytes after a crash, whose replay also brings back the garbage that was dropped.
     pub(super) fn replayed_bytes(self) -> u64 {
         self.unflushed_bytes() + self.tiers.garbage.dropped_words.load(Ordering::Relaxed) * 8
     }

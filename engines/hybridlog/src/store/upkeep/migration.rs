@@ -115,7 +115,9 @@ impl Migration {
         checkpoint: Range<u64>,
     ) -> Result<Progress> {
         self.checkpoint = checkpoint;
-        let mapped_bytes = tiers.limits().mapped_bytes;
+        // While all pages are in memory, a mapping would only keep compacted ones in their file.
+        let is_resident = store.log.begin_page() == store.log.head_page();
+        let mapped_bytes = if is_resident { 0 } else { tiers.limits().mapped_bytes };
         tiers.segments.remap(store.log.head_page(), mapped_bytes);
         let Some(objects) = tiers.segments.objects() else { return Ok(Progress::Idle) };
         if self.pause.is_on(tiers) {

@@ -89,6 +89,11 @@ impl ResidentCompaction {
         if begin != log.head_page() || log.tail_page() < begin + MIN_PAGES || !has_room {
             return false;
         }
+        // Such a page costs few copies, and would take space on disk through another checkpoint.
+        let is_flushed = begin < disk.tiers.paging.flushed_page();
+        if is_flushed && log.dead_words_of(begin) * 3 > log.used_words_of(begin) * 2 {
+            return true;
+        }
         let parts = if self.has_small_records { GARBAGE_PARTS - 1 } else { GARBAGE_PARTS };
         // Not the share that eviction has lowered: a cache would copy its keys all the time.
         let percent = u64::from(disk.tiers.config.garbage_percent);
