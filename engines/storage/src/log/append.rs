@@ -112,7 +112,7 @@ impl LogState {
         total: u64,
         effect: Effect,
     ) -> Result<MutexGuard<'_, Buffer>> {
-        let usual = buffer.next_file_bytes(self.store.segment_bytes);
+        let usual = buffer.next_file_bytes(self.full_file_bytes());
         drop(buffer);
         let spare = self.find_spare(total, usual, effect)?;
         let mut buffer = self.open_buffer()?;

@@ -60,6 +60,7 @@ mod wait;
 mod waiters;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ferrokit_engine::{
     ChangePosition, CommitTicket, Completion, Durability, Error, ErrorKind, Op, Result, Stats,
@@ -79,6 +80,8 @@ use crate::host::Host;
 use crate::reserve::Reserve;
 use append::Commit;
 use state::{Effect, LogState};
+
+const SEGMENT_BYTES_MIN: u64 = 4096;
 
 /// How a [`Log`] is laid out and bounded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +111,7 @@ impl Default for LogConfig {
 impl LogConfig {
     fn check(&self) -> Result<()> {
         let wrong = |message: &'static str| Err(Error::invalid("log.open", message));
-        if !(4096..=1 << 40).contains(&self.segment_bytes) {
+        if !(SEGMENT_BYTES_MIN..=1 << 40).contains(&self.segment_bytes) {
             return wrong("segment_bytes is to lie between 4 KiB and 1 TiB");
         }
         if !(1..=1 << 30).contains(&self.buffer_bytes) {
@@ -428,6 +431,14 @@ impl Log {
         self.shared.trim(before)?;
         self.commits.wake();
         Ok(())
+    }
+
+    /// Makes later segments no longer than `bytes`, within the range of
+    /// [`LogConfig::segment_bytes`] and at most the configured size. A log that is trimmed often
+    /// takes less space in shorter segments.
+    pub fn limit_segments(&self, bytes: u64) {
+        let bytes = bytes.clamp(SEGMENT_BYTES_MIN, self.shared.config.segment_bytes);
+        self.shared.segment_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Returns a reader that starts at `from`, or at the end of the log for `None`. While the

@@ -42,6 +42,8 @@ pub(super) struct LogState {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) history: History,
     pub(super) store: Arc<Store>,
+    /// The size that segments grow to: the configured one, or a lower limit.
+    pub(super) segment_bytes: AtomicU64,
     buffer: Mutex<Buffer>,
     segments: Mutex<Segments>,
     pub(super) handover: Handover,
@@ -125,6 +127,7 @@ impl LogState {
             clock,
             history: recovered.history,
             store: Arc::clone(&recovered.store),
+            segment_bytes: AtomicU64::new(config.segment_bytes),
             buffer: Mutex::new(Buffer::new(recovered)),
             segments: Mutex::new(Segments {
                 list: recovered.segments.clone(),
@@ -256,7 +259,12 @@ impl LogState {
 
     /// The usual size of the next segment.
     pub(super) fn next_file_bytes(&self) -> u64 {
-        self.buffer().next_file_bytes(self.store.segment_bytes)
+        self.buffer().next_file_bytes(self.full_file_bytes())
+    }
+
+    /// The size that segments grow to.
+    pub(super) fn full_file_bytes(&self) -> u64 {
+        self.segment_bytes.load(Ordering::Relaxed)
     }
 
     /// Writes the synced position into the segment if the log is idle. Normally a mark before the
@@ -480,7 +488,7 @@ impl LogState {
 
     /// Makes the first planned segment the current one.
     pub(super) fn add_segment(&self, segment: Segment) {
-        self.reserve.raise_goal(segment.file_bytes.min(self.store.segment_bytes) / RESERVED_PART);
+        self.reserve.raise_goal(segment.file_bytes.min(self.full_file_bytes()) / RESERVED_PART);
         let before = {
             let mut buffer = self.buffer();
             buffer.planned.pop_front();

@@ -71,7 +71,7 @@ impl LogState {
         let store = &self.store;
         let path = store.segment_path(segment.start);
         let recycles = self.segments().spares.len() < self.config.recycle_segments
-            && segment.file_bytes == store.segment_bytes
+            && segment.file_bytes == self.full_file_bytes()
             && self.fullness().is_none();
         if !recycles {
             is_done(store.fs.remove_file(&path))?;
