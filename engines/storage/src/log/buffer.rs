@@ -26,8 +26,12 @@ const MEAN_WRITES: usize = 16;
 /// Segments grow by this factor up to their full size, so that a small store has a small log.
 const SEGMENT_GROWTH: u64 = 4;
 
-/// The end of the log.
+/// The end of the log. The fields that every append writes come first, so that they take two cache
+/// lines together with the lock.
+#[repr(C)]
 pub(super) struct Buffer {
+    /// The records of this opening.
+    pub(super) records: u64,
     /// Records that are not written yet.
     pub(super) frames: FrameWriter,
     /// The segment being written.
@@ -49,8 +53,6 @@ pub(super) struct Buffer {
     pub(super) last_synced_end: u64,
     /// Where the closing frame starts; nothing follows it.
     pub(super) closing: Option<u64>,
-    /// The records of this opening.
-    pub(super) records: u64,
     /// The buffer of an earlier commit, empty.
     unused: Vec<u8>,
     mean_write_bytes: usize,

@@ -44,7 +44,7 @@ pub(super) struct LogState {
     pub(super) store: Arc<Store>,
     /// The size that segments grow to: the configured one, or a lower limit.
     pub(super) segment_bytes: AtomicU64,
-    buffer: Mutex<Buffer>,
+    buffer: Apart<Mutex<Buffer>>,
     segments: Mutex<Segments>,
     pub(super) handover: Handover,
     /// Held during a trim, so that files are removed in order, oldest first.
@@ -72,6 +72,11 @@ pub(super) struct LogState {
     is_abandoned: AtomicBool,
     pub(super) counters: Counters,
 }
+
+/// A value on its own cache lines. Every append writes the buffer's lock, which would take the
+/// fields beside it from the caches of all other threads.
+#[repr(align(128))]
+struct Apart<T>(T);
 
 /// A temporary error that can be checked without a lock while it is not set.
 #[derive(Default)]
@@ -128,7 +133,7 @@ impl LogState {
             history: recovered.history,
             store: Arc::clone(&recovered.store),
             segment_bytes: AtomicU64::new(config.segment_bytes),
-            buffer: Mutex::new(Buffer::new(recovered)),
+            buffer: Apart(Mutex::new(Buffer::new(recovered))),
             segments: Mutex::new(Segments {
                 list: recovered.segments.clone(),
                 spares: recovered.spares.clone(),
@@ -164,7 +169,7 @@ impl LogState {
     }
 
     pub(super) fn buffer(&self) -> MutexGuard<'_, Buffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn segments(&self) -> MutexGuard<'_, Segments> {
