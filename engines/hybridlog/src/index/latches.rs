@@ -13,16 +13,16 @@ use crate::primitive::Backoff;
 /// How often a latch is tried before all are given back.
 const TRIES: u32 = 64;
 
-/// Bucket latches of one table, taken in ascending order, and the entries held under them; all
-/// given back when dropped.
+/// Bucket latches of one table, and the entries held under them; all given back when dropped. A
+/// thread waits for a latch only while it takes them in ascending order.
 ///
 /// Single-key operations take no bucket latch. They only check it when they begin, and wait if it
 /// is taken. An operation that began before the batch latched its keys continues. It cannot change
 /// a held entry, and it reads the state either before or after the batch.
 pub(crate) struct Latches<'t> {
     table: &'t Table,
-    /// Ascending. The first `latched` of them are latched.
-    buckets: SmallVec<[u64; 8]>,
+    /// The first `latched` of them are latched.
+    buckets: SmallVec<[u64; 16]>,
     latched: usize,
     held: SmallVec<[Slot<'t>; 4]>,
     changed: bool,
@@ -39,6 +39,13 @@ impl<'t> Latches<'t> {
         let buckets = hashes.map(|hash| table.bucket_of(hash.low())).collect();
         let mut latches =
             Self { table, buckets, latched: 0, held: SmallVec::new(), changed: false };
+        // Sorting costs more than the latches, and nearly always all are free and differ.
+        let is_taken = |bucket: &&u64| table.latch(**bucket).is_ok();
+        latches.latched = latches.buckets.iter().take_while(is_taken).count();
+        if latches.latched == latches.buckets.len() {
+            return Ok(latches);
+        }
+        latches.unlatch();
         latches.buckets.sort_unstable();
         latches.buckets.dedup();
         while let Some(&bucket) = latches.buckets.get(latches.latched) {
@@ -67,6 +74,12 @@ impl<'t> Latches<'t> {
     pub(crate) fn mark_changed(&mut self) {
         self.changed = true;
     }
+
+    fn unlatch(&mut self) {
+        for &bucket in &self.buckets[..std::mem::take(&mut self.latched)] {
+            self.table.unlatch(bucket, self.changed);
+        }
+    }
 }
 
 impl Drop for Latches<'_> {
@@ -77,8 +90,6 @@ impl Drop for Latches<'_> {
             let empty = entry.address() == crate::address::LogicalAddress::NULL;
             slot.store_held(if empty { Entry::FREE } else { entry });
         }
-        for &bucket in &self.buckets[..self.latched] {
-            self.table.unlatch(bucket, self.changed);
-        }
+        self.unlatch();
     }
 }

@@ -1,6 +1,6 @@
 //! Batches: writes that become visible together.
 //!
-//! 1. The batch latches the buckets of its keys in ascending order.
+//! 1. The batch latches the buckets of its keys.
 //! 2. If a put fits its key's record, the batch latches that record. For any other write it *holds*
 //!    the index entry, so that operations already under way cannot change it, writes a new record to
 //!    the tail, and latches the old one.
@@ -538,7 +538,18 @@ fn hold<'t>((slot, seen): (Slot<'t>, Entry), latches: &mut Latches<'t>) -> Optio
 }
 
 /// Whether a key may occur twice. Hashes are much cheaper to sort than keys.
-pub(super) fn has_equal_hashes<'k>(names: impl Iterator<Item = Name<'k>>) -> bool {
+pub(super) fn has_equal_hashes<'k>(names: impl Iterator<Item = Name<'k>> + Clone) -> bool {
+    // In a short batch, three bits for each hash nearly always show that all differ.
+    let mut seen = [0_u64; 64];
+    let is_new = |name: Name<'_>| {
+        let hash = name.hash.0;
+        let word = &mut seen[hash as usize % 64];
+        let bits = 1 << (hash >> 8 & 63) | 1 << (hash >> 16 & 63) | 1 << (hash >> 24 & 63);
+        std::mem::replace(word, *word | bits) & bits != bits
+    };
+    if names.clone().all(is_new) {
+        return false;
+    }
     let mut hashes: SmallVec<[u64; 16]> = names.map(|name| name.hash.0).collect();
     hashes.sort_unstable();
     hashes.windows(2).any(|pair| pair[0] == pair[1])

@@ -56,7 +56,7 @@ impl Store {
         guard: &'g Guard<'_>,
         answers: &'g ColdAnswers,
         (batch, limits): (&'g EditBatch, &Capabilities),
-        written: impl Iterator<Item = Name<'g>>,
+        written: impl Iterator<Item = Name<'g>> + Clone,
         logging: Logging,
     ) -> Attempt<PreparedEdits<'g>> {
         let keyspaces = self.keyspaces.load(guard)?;
