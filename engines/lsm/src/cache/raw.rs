@@ -95,6 +95,16 @@ impl Slot {
         }
     }
 
+    /// Prefetches the beginning of the block, and a short record at about `offset`.
+    #[inline]
+    pub(crate) fn prefetch_with_record(&self, offset: usize) {
+        let header = self.0.load(Ordering::Relaxed).cast::<u8>();
+        for line in 0..SEARCHED_LINES {
+            prefetch(header.wrapping_add(line * ALIGN));
+            prefetch(header.wrapping_add(offset + line * ALIGN));
+        }
+    }
+
     /// When its block was evicted, if it is empty; 0 if it never had one.
     pub(super) fn empty_since(&self) -> Option<usize> {
         let address = self.0.load(Ordering::Relaxed).addr();

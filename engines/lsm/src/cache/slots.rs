@@ -26,6 +26,11 @@ impl BlockPosition {
     pub(crate) fn below(partition: usize, index: usize) -> Self {
         Self { partition: partition as u32, index: index as u32 }
     }
+
+    /// The partition, unless the top of the index points to the block, and the record in it.
+    pub(crate) fn partition_and_index(self) -> (Option<u32>, u32) {
+        ((self.partition != Self::TOP).then_some(self.partition), self.index)
+    }
 }
 
 /// The slots of a table. They exist while the table is open or has cached blocks, also below an
@@ -61,7 +66,8 @@ impl Slots {
         self.below.get(partition).map_or(&[], |below| below.get_or_init(|| row(len)))
     }
 
-    pub(super) fn slot(&self, position: BlockPosition) -> Option<&Slot> {
+    #[inline]
+    pub(crate) fn slot(&self, position: BlockPosition) -> Option<&Slot> {
         let row = match position.partition {
             BlockPosition::TOP => &self.top,
             partition => self.below.get(partition as usize)?.get()?,

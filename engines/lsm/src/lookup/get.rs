@@ -37,6 +37,7 @@ pub(crate) fn get_from_tables<R>(
     let mut newest = None;
     // Newer versions are found first: level 0 from newest to oldest, then level by level.
     for table in table_set.tables_with(&key.key) {
+        table.prefetch_place(key.hash);
         if table.may_contain(key.hash)
             && let Some(found) = table.find(key, sequence, &blocks)?
         {

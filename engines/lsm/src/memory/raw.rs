@@ -8,13 +8,14 @@
 
 use std::alloc::Layout;
 use std::ptr::NonNull;
+use std::sync::atomic::AtomicU32;
 
 use super::budget::Charge;
 
 /// The size of a huge page. Allocations of this size and more are aligned to it.
 pub(crate) const HUGE_BYTES: usize = 2 << 20;
 /// The size of a cache line. Smaller allocations are aligned to it.
-const LINE_BYTES: usize = 64;
+pub(crate) const LINE_BYTES: usize = 64;
 /// Allocations of this size and more are mapped directly. An allocator would retain them when they
 /// are freed, and fragment.
 #[cfg(all(target_os = "linux", not(miri)))]
@@ -85,6 +86,32 @@ impl Drop for Pages {
         // SAFETY: `allocate` returned this memory for this layout, and it is freed once. With
         // another layout the system or the allocator would free the wrong range.
         unsafe { free(self.memory, self.layout) };
+    }
+}
+
+/// An array of atomic words in [`Pages`], so that a large one lies on huge pages.
+pub(crate) struct AtomicWords(Pages);
+
+impl AtomicWords {
+    pub(crate) fn zeroed(len: usize, charge: Charge) -> Self {
+        let pages = Pages::new(len * size_of::<AtomicU32>(), charge);
+        if !pages.are_zeroed() {
+            // SAFETY: the pages own so many bytes, and nothing refers to them yet.
+            unsafe { pages.start().write_bytes(0, pages.len()) };
+        }
+        Self(pages)
+    }
+}
+
+impl std::ops::Deref for AtomicWords {
+    type Target = [AtomicU32];
+
+    #[inline]
+    fn deref(&self) -> &[AtomicU32] {
+        let len = self.0.len() / size_of::<AtomicU32>();
+        // SAFETY: the pages are aligned, were zeroed, and live as long as the slice. They are only
+        // accessed through it; a plain access beside the atomic ones would be a data race.
+        unsafe { std::slice::from_raw_parts(self.0.start().cast().as_ptr(), len) }
     }
 }
 

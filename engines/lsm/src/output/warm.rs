@@ -17,6 +17,7 @@ pub(crate) fn warm(tree: &Tree, table: &Arc<Table>, hot: &[HotBlock]) -> Result<
     let mut blocks = LoadedBlocks::default();
     let mut fetch = |block_ref: &BlockRef<'_>| -> Result<Block<Vec<u8>>> {
         let block = expect_loaded(blocks.block(block_ref))?;
+        table.locate_records(block_ref.position(), block.lend().bytes());
         tree.cache.insert_used(table.slots(), block_ref.position(), block.lend().bytes());
         Ok(block)
     };

@@ -13,7 +13,7 @@ use super::sst::block::Block;
 use super::sst::hole::{BlockBounds, Hole};
 use super::sst::{BlockHandle, BlockRef, PAGE_BYTES, ReadMode, Table};
 use super::value_log::ValueFile;
-use crate::cache::{BlockCache, BlockPosition};
+use crate::cache::{BlockCache, BlockPosition, Slot};
 
 /// Files are read in pieces of this size when a table is read from beginning to end, unless a block
 /// is larger.
@@ -296,11 +296,10 @@ impl HeldBlocks {
 
     fn hold(&mut self, cache: Option<&BlockCache>, fetched: Fetched) {
         if let Some(cache) = cache.filter(|_| !fetched.is_substitute) {
-            let slots = fetched.table.slots();
-            fetched
-                .blocks
-                .iter()
-                .for_each(|(position, block)| cache.insert(slots, *position, block));
+            for (position, block) in &fetched.blocks {
+                fetched.table.locate_records(*position, block);
+                cache.insert(fetched.table.slots(), *position, block);
+            }
         }
         self.fetched.push(fetched);
     }
@@ -433,6 +432,16 @@ pub(crate) struct CachedBlocks<'b> {
 impl<'b> CachedBlocks<'b> {
     pub(crate) fn new(pinned: &'b Guard, held: &'b HeldBlocks) -> Self {
         Self { pinned, held }
+    }
+
+    /// The block of a slot, if it is cached. An operation that has fetched blocks gets none, since
+    /// those must not count as used again.
+    #[inline]
+    pub(crate) fn in_slot(&self, slot: &Slot) -> Option<Block<&'b [u8]>> {
+        if !self.held.fetched.is_empty() {
+            return None;
+        }
+        Block::parse(slot.get(self.pinned)?).ok()
     }
 
     #[inline]

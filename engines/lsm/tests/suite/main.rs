@@ -13,6 +13,7 @@ mod full_disk;
 mod ingest;
 mod inventory;
 mod keyspaces;
+mod locator;
 mod option_limits;
 mod options;
 mod rooms;

@@ -26,7 +26,7 @@ use crate::config::MAX_KEY_BYTES;
 use crate::memory::raw::{prefetch, prefetch_slice};
 use crate::records::Kind;
 use crate::records::encoding::{Malformed, Reader};
-use crate::records::key::{HashedKey, KEYSPACE_BYTES, compare_versions, key_hash};
+use crate::records::key::{HashedKey, KEYSPACE_BYTES, StoredKey, compare_versions, key_hash};
 
 bitflags::bitflags! {
     /// The first byte of a record.
@@ -590,6 +590,32 @@ impl<'b> Block<&'b [u8]> {
             from = at + 1;
         }
         Ok(None)
+    }
+
+    /// The first version of `key` in the block, unless that is before the record `from`.
+    #[inline]
+    pub(super) fn find_first(self, key: &HashedKey, mut from: usize) -> Option<Record> {
+        let suffix = key.key.strip_prefix(self.prefix())?;
+        loop {
+            let at = self.candidate(key.hash, from).ok()??;
+            let record = self.record(at).ok()?;
+            if self.suffix(&record) == suffix {
+                return Some(record).filter(|record| !record.repeats);
+            }
+            from = at + 1;
+        }
+    }
+
+    /// The hashes of the keys that [`find_first`](Self::find_first) finds, and the offsets of
+    /// their records.
+    pub(super) fn first_records(self, from: usize) -> impl Iterator<Item = (u64, usize)> {
+        let mut key = StoredKey::from_slice(self.prefix());
+        (from..self.len()).filter_map(move |index| {
+            let record = self.record(index).ok().filter(|record| !record.repeats)?;
+            key.truncate(self.prefix().len());
+            key.extend_from_slice(self.suffix(&record));
+            Some((key_hash(&key), self.layout.records_at + self.offset(index).ok()?))
+        })
     }
 
     /// Prefetches the record that a lookup of `key` will read first.

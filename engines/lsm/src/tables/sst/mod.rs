@@ -7,6 +7,7 @@
 //! | `format` | footer, handles, properties |
 //! | `builder` | writes a table |
 //! | `table` | an open table |
+//! | `locator` | finds the records of cached blocks by the hash of their keys |
 //! | `iter` | iterates over a table |
 //! | `hole`, `search` | a damaged data block; finding blocks without their index |
 //! | `ingested` | tables whose sequence is not known while they are written |
@@ -23,6 +24,7 @@ pub(crate) mod hole;
 pub(crate) mod ingested;
 pub(crate) mod iter;
 mod key_buffer;
+mod locator;
 pub(crate) mod search;
 mod table;
 pub(crate) mod v1;

@@ -7,11 +7,13 @@ use std::task::Waker;
 
 use ferrokit_engine::{Error, ErrorKind, Op, Result};
 use ferrokit_storage::{BlockCodec, BlockContext, Compression, DamageLog, File};
+use smallvec::SmallVec;
 
 use super::block::Block;
 use super::filter::Filter;
 use super::format::{BadFooter, BlockHandle, FOOTER_BYTES, Footer, Properties};
 use super::hole::BlockBounds;
+use super::locator::{Locator, Place};
 use super::{ingested, search, v1, v2};
 use crate::cache::{BlockPosition, Slot, Slots};
 use crate::memory::budget::{Budget, Charge, Use};
@@ -52,6 +54,8 @@ pub(crate) struct TableContext {
     budget: Arc<Budget>,
     pub(crate) reads: Reads,
     pub(crate) damage: DamageLog,
+    /// The sum of [`Table::cached_bytes`] over the open tables.
+    cached_bytes: AtomicU64,
     tables: Mutex<Vec<(u64, Arc<Slots>)>>,
     value_files: Mutex<Vec<u64>>,
     /// Wakes the job that removes the files.
@@ -71,6 +75,7 @@ impl TableContext {
             budget,
             reads: Reads::default(),
             damage: DamageLog::default(),
+            cached_bytes: AtomicU64::new(0),
             tables,
             value_files,
             remover,
@@ -122,6 +127,9 @@ pub(crate) struct Table {
     index: Block<Vec<u8>>,
     pub(crate) two_level_index: bool,
     slots: Arc<Slots>,
+    locator: OnceLock<Locator>,
+    /// About the memory for all its blocks and its locator, but no more than twice the budget.
+    cached_bytes: u64,
     filter: Option<Filter>,
     filter_handle: Option<BlockHandle>,
     /// Why the table is read without its filter.
@@ -139,6 +147,7 @@ pub(crate) struct Table {
 
 impl Drop for Table {
     fn drop(&mut self) {
+        self.table_context.cached_bytes.fetch_sub(self.cached_bytes, Ordering::Relaxed);
         if *self.obsolete.get_mut() {
             self.table_context.add(self);
         }
@@ -268,13 +277,20 @@ impl Table {
             usize::try_from(properties.block_bytes_max).unwrap_or(usize::MAX).min(META_BYTES_MAX);
         let pinned = index.lend().bytes().len() + filter.as_ref().map_or(0, Filter::bytes);
         let pinned = pinned as u64 + footer_at / FILE_BYTES_PER_SLOT_BYTE;
+        let codec = BlockCodec::new(Compression::None, block_bytes_max)?;
+        let cached_bytes = Locator::bytes_for(properties.versions)
+            .saturating_add(properties.raw_bytes)
+            .min(table_context.budget.bytes().saturating_mul(2));
+        table_context.cached_bytes.fetch_add(cached_bytes, Ordering::Relaxed);
         Ok(Arc::new(Self {
             id,
-            codec: BlockCodec::new(Compression::None, block_bytes_max)?,
+            codec,
             convert,
             file,
             file_bytes: footer_at,
             slots: Arc::new(Slots::new(index.len(), footer.two_level_index)),
+            locator: OnceLock::new(),
+            cached_bytes,
             index,
             two_level_index: footer.two_level_index,
             filter,
@@ -362,6 +378,53 @@ impl Table {
         }
     }
 
+    /// Adds the records of a data block that is about to be cached to the locator. That pays only
+    /// if blocks stay cached, so it is done while all tables together fit the memory.
+    pub(crate) fn locate_records(&self, position: BlockPosition, block: &[u8]) {
+        let TableContext { budget, cached_bytes, .. } = &*self.table_context;
+        if cached_bytes.load(Ordering::Relaxed) > budget.bytes() {
+            return;
+        }
+        let Some(block) = Block::parse(block).ok().filter(Block::is_data) else {
+            return;
+        };
+        let new = || Locator::new(self.properties.versions, self.two_level_index, budget);
+        let locator = self.locator.get_or_init(new);
+        let records: SmallVec<[_; 64]> = block
+            .first_records(self.first_located())
+            .inspect(|(hash, _)| locator.prefetch(*hash))
+            .collect();
+        for (hash, offset) in records {
+            locator.insert(hash, Place { block: position, offset });
+        }
+    }
+
+    /// The first record of a block that the locator may lead to. If a key may have several
+    /// versions, those of a block's first key may begin in the previous block.
+    #[inline]
+    fn first_located(&self) -> usize {
+        let Properties { hints, versions, .. } = &self.properties;
+        usize::from(hints.as_ref().is_none_or(|hints| hints.keys != *versions))
+    }
+
+    /// Prefetches the part of the locator that covers a key.
+    #[inline]
+    pub(crate) fn prefetch_place(&self, hash: u64) {
+        if let Some(locator) = self.locator.get() {
+            locator.prefetch(hash);
+        }
+    }
+
+    /// The newest version of `key`, if the locator leads to it in a cached block.
+    #[inline]
+    fn find_located<'b>(&'b self, key: &HashedKey, blocks: &CachedBlocks<'b>) -> Option<Found<'b>> {
+        let place = self.locator.get()?.get(key.hash)?;
+        let slot = self.slots.slot(place.block)?;
+        slot.prefetch_with_record(place.offset);
+        let block = blocks.in_slot(slot)?;
+        Some(Found::in_block(block, &block.find_first(key, self.first_located())?, &self.values))
+    }
+
     /// Whether a key with this hash may be in the table.
     #[inline]
     pub(crate) fn may_contain(&self, hash: u64) -> bool {
@@ -415,6 +478,12 @@ impl Table {
         sequence: u64,
         blocks: &CachedBlocks<'b>,
     ) -> std::result::Result<Option<Found<'b>>, Fault> {
+        if let Some(found) = self.find_located(key, blocks)
+            && found.sequence <= sequence
+        {
+            self.reads().hits.count();
+            return Ok(Some(found));
+        }
         match self.find_block(&key.key, sequence, blocks)? {
             Some(block_ref) => self.find_in(blocks.get(&block_ref)?, key, sequence),
             None => Ok(None),
