@@ -9,7 +9,10 @@
 #![allow(clippy::disallowed_methods, reason = "it reads the times of its threads")]
 
 use std::hint::black_box;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use ferrokit_engine::{
     CommitTicket, Durability, Edit, EditBatch, EditBatches, Entry, KeyspaceId, KvEngine, KvRead,
@@ -38,6 +41,14 @@ fn cpu_time() -> u64 {
         text.split(' ').next().unwrap().parse::<u64>().unwrap()
     };
     std::fs::read_dir("/proc/self/task").unwrap().map(of_thread).sum()
+}
+
+/// Returns the allocated bytes of a file or a directory. Files may vanish meanwhile.
+fn disk_bytes(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
+    }
 }
 
 struct Bench {
@@ -125,6 +136,43 @@ impl Bench {
         }
     }
 
+    /// Overwrites 16 MB of keys and values at random, and samples the size of the directory.
+    fn disk(&self, checkpoint_bytes: u64, per_second_max: u64) {
+        const RECORDS: u64 = 138_000;
+        const WRITES: u64 = 4_500_000;
+        let directory = self.directory.clone();
+        let config = HybridLogConfig { directory, checkpoint_bytes, ..HybridLogConfig::default() };
+        let engine = HybridLogEngine::open(&self.host, config).unwrap();
+        let mut sizes = Vec::new();
+        let mut batch = WriteBatch::new();
+        let time_before = cpu_time();
+        let start = Instant::now();
+        for turn in 0..WRITES {
+            let number = xxhash_rust::xxh3::xxh3_64(&turn.to_le_bytes()) % RECORDS;
+            batch.put(KEYSPACE, &u128::from(number).to_be_bytes(), &[turn as u8; 100], None);
+            if batch.len() == 16 {
+                engine.write(&batch, &AWAITED).wait().unwrap();
+                batch.clear();
+            }
+            if turn > 0 && turn % 5000 == 0 {
+                let due = Duration::from_micros(turn * 1_000_000 / per_second_max);
+                std::thread::sleep(due.saturating_sub(start.elapsed()));
+                sizes.push(disk_bytes(Path::new(&self.directory)) / 1_000_000);
+            }
+        }
+        let nanos = (cpu_time() - time_before) / WRITES;
+        let mean = sizes.iter().sum::<u64>() / sizes.len() as u64;
+        let peak = sizes.iter().max().unwrap();
+        let rate = WRITES / start.elapsed().as_millis() as u64;
+        println!(
+            "overwrites of 16 MB, checkpoint={}MiB, {rate} k/s: {nanos} ns for each key; \
+             disk {mean} MB, at most {peak} MB",
+            checkpoint_bytes >> 20
+        );
+        drop(engine);
+        self.host.fs.remove_dir_all(&self.directory).unwrap();
+    }
+
     /// Inserts a million members of 24 bytes into values that are split when they reach 2 KiB.
     fn growth(&self) {
         const MEMBER: [u8; 24] = [4; 24];
@@ -163,4 +211,10 @@ fn main() {
     bench.puts();
     bench.pages();
     bench.growth();
+    let checkpoint_bytes = HybridLogConfig::default().checkpoint_bytes;
+    for per_second in [400_000, u64::MAX] {
+        bench.disk(checkpoint_bytes, per_second);
+        // With this, even a small store takes a checkpoint only for each 256 MiB.
+        bench.disk(10 * checkpoint_bytes, per_second);
+    }
 }

@@ -67,13 +67,14 @@ pub const URL_OPTIONS: &[UrlOption] = &[
         values: "size, 4KiB to 64TiB",
         default: "`256MiB`",
         meaning: "The bytes of journal between checkpoints, and about the most that a recovery \
-                  replays. Needs a directory.",
+                  replays. A small store takes them earlier, down to a tenth of this or 16MiB. \
+                  Needs a directory.",
     },
     UrlOption {
         name: "log_segment",
         values: "size, 4KiB to 1TiB",
         default: "`64MiB`",
-        meaning: "The size of a file of the journal. Needs a directory.",
+        meaning: "The largest size of a file of the journal. Needs a directory.",
     },
     UrlOption {
         name: "mapped",

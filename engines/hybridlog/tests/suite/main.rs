@@ -23,6 +23,7 @@ mod model;
 mod object_tier;
 mod recovery;
 mod resident;
+mod small_store;
 mod space;
 mod stress;
 mod tiers;

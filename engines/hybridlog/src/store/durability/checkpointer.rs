@@ -1,8 +1,8 @@
 //! [`Checkpointer`]: the task that decides when a [checkpoint](super::checkpoint) is taken, runs
 //! it, and removes the files that it makes obsolete.
 //!
-//! A checkpoint is taken when the log has grown by the configured bytes, or on request: for a
-//! backup, at closing, after compaction has emptied a segment, and when space is short.
+//! A checkpoint is taken when the log has grown by its [interval](interval_bytes), or on request:
+//! for a backup, at closing, after compaction has emptied a segment, and when space is short.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,12 +24,24 @@ use crate::store::upkeep::{DiskStore, more_if};
 /// A checkpoint that has failed is tried again after this time.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// A store of up to this size has the shortest interval.
+const SMALL_STORE_BYTES: u64 = 20 << 20;
+/// That interval is one part in so many of the configured one, but at least so many bytes.
+const SHORT_INTERVAL_PARTS: u64 = 10;
+const SHORT_INTERVAL_BYTES_MIN: u64 = 16 << 20;
+/// Each further byte of a store lengthens its interval by so many bytes.
+const INTERVAL_GROWTH: u64 = 4;
+/// A shortened interval has at least so many log segments, since only whole ones are trimmed.
+const SEGMENTS_PER_INTERVAL: u64 = 4;
+
 /// The current checkpoint, and the one that is being taken.
 #[derive(Default)]
 pub(crate) struct Checkpointer {
     /// The checkpoint that `CURRENT` names.
     current: Option<Arc<Checkpoint>>,
     running: Option<RunningCheckpoint>,
+    /// The log position from which the interval counts.
+    interval_start: LogPosition,
     /// The newest request for which a checkpoint has begun.
     begun_request: u64,
     /// How many checkpoints have completed or failed.
@@ -44,7 +56,30 @@ pub(crate) struct Checkpointer {
 
 impl Checkpointer {
     pub(super) fn new(current: Option<Checkpoint>) -> Self {
-        Self { current: current.map(Arc::new), ..Self::default() }
+        // Not the end of the log, or a store that is often killed would never take a checkpoint.
+        let interval_start = current.as_ref().map(|it| it.facts.replay_from).unwrap_or_default();
+        Self { current: current.map(Arc::new), interval_start, ..Self::default() }
+    }
+
+    /// Sets the log position at which the next checkpoint is due, and the size of the log's
+    /// segments, for the present size of the store.
+    pub(crate) fn schedule(&self, disk: DiskStore<'_>) {
+        let configured = disk.tiers.config.checkpoint_bytes;
+        let interval = interval_bytes(configured, disk.live_bytes_max());
+        // A power of two rarely changes, and only files of the present size are recycled.
+        disk.journal.log().limit_segments(match interval < configured {
+            true => 1 << (interval / SEGMENTS_PER_INTERVAL).ilog2(),
+            false => u64::MAX,
+        });
+        // If each checkpoint writes the index, the log has to grow by at least as much.
+        let rewritten = rewritten_index_bytes(disk.store) + disk.store.key_list_bytes();
+        let due = self.interval_start.0 + interval.max(rewritten);
+        disk.journal.set_checkpoint_due(LogPosition(due));
+    }
+
+    fn begin_interval(&mut self, disk: DiskStore<'_>) {
+        self.interval_start = disk.journal.log().end();
+        self.schedule(disk);
     }
 
     /// The pages of the current checkpoint.
@@ -110,13 +145,17 @@ impl Checkpointer {
     }
 
     fn advance(&mut self, disk: DiskStore<'_>) -> Result<Progress> {
+        if disk.journal.is_checkpoint_due() {
+            // A store that has grown meanwhile has a longer interval.
+            self.schedule(disk);
+        }
         let mut running = match self.running.take() {
             Some(running) => running,
             None if !self.is_due(disk) => return Ok(Progress::Idle),
             None => {
                 let Some(index) = disk.store.try_pause_growth() else { return Ok(Progress::More) };
                 self.begun_request = disk.tiers.job.checkpoints.last();
-                schedule_next(disk);
+                self.begin_interval(disk);
                 match RunningCheckpoint::begin(disk, self.current.as_deref(), index) {
                     Ok(running) => running,
                     Err(error) => return self.fail(disk, error),
@@ -179,7 +218,7 @@ impl Checkpointer {
     /// Ends a checkpoint that has failed. On a full device it begins again with space from the
     /// reserve, as long as there is any.
     fn fail(&mut self, disk: DiskStore<'_>, error: Error) -> Result<Progress> {
-        schedule_next(disk);
+        self.begin_interval(disk);
         // After a failure that poisons the engine, `CURRENT` may name the files.
         if disk.journal.core().check_healthy().is_ok() {
             discard(disk.tiers, Checkpoint::number_after(self.current.as_deref()));
@@ -230,12 +269,14 @@ impl Store {
     }
 }
 
-/// Sets the log position at which the next checkpoint is due. If each one writes the index, the log
-/// has to grow by at least as much.
-fn schedule_next(disk: DiskStore<'_>) {
-    let rewritten = rewritten_index_bytes(disk.store) + disk.store.key_list_bytes();
-    let bytes = disk.tiers.config.checkpoint_bytes.max(rewritten);
-    disk.journal.set_checkpoint_due(LogPosition(disk.journal.log().end().0 + bytes));
+/// The bytes of log between two checkpoints of a store with so many live bytes.
+///
+/// The log would be most of a small store's files, so its interval is shorter than the configured
+/// one. But each checkpoint writes all changed records again, so the interval grows faster than the
+/// store. A load of new keys never reaches a shortened interval.
+fn interval_bytes(configured: u64, live_bytes: u64) -> u64 {
+    let shortest = SHORT_INTERVAL_BYTES_MIN.max(configured / SHORT_INTERVAL_PARTS);
+    configured.min(shortest + INTERVAL_GROWTH * live_bytes.saturating_sub(SMALL_STORE_BYTES))
 }
 
 /// The size of the index if every checkpoint writes it, because it has shared buckets; otherwise 0.

@@ -149,10 +149,6 @@ impl Store {
         }
         store.remove_orphaned_files(current.map(|(number, index)| (number, index.number)))?;
         let journal = Journal::new(DurableCore::new(log, directory_lock), facts.replay_from);
-        // Counted from the last checkpoint, not from the end of the log. Otherwise a store that is
-        // often killed would never take a checkpoint.
-        let due = facts.replay_from.0 + config.checkpoint_bytes;
-        journal.set_checkpoint_due(LogPosition(due));
         if let Some(tiers) = &store.tiers {
             // Cannot fail: no other thread has the store yet.
             let _ = tiers.journal.set(journal);

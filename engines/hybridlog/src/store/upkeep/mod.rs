@@ -89,6 +89,7 @@ impl Upkeep {
     pub(crate) fn on_disk(store: &Store, checkpointer: Checkpointer) -> Self {
         let mut space = DeviceSpace::default();
         if let Some(disk) = store.on_disk() {
+            checkpointer.schedule(disk);
             space.resize_reserve(disk);
         }
         let tasks = DiskTasks {
