@@ -7,15 +7,17 @@
 //! | [`tcp`], [`tls`], [`unix`] | the three transports |
 //! | [`input`] | bytes that have arrived and are not parsed yet |
 //! | [`incoming`], [`outgoing`], [`socket`], [`socket_ring`] | reads and writes of many connections together |
-//! | [`polled_ring`] | the io_uring of files in a worker's runtime |
+//! | [`reactor`] | the io_uring in which a worker waits, where it can |
+//! | [`polled`] | listening sockets and the ring of files, in the reactor or in tokio |
 
 pub(crate) mod incoming;
 pub(crate) mod input;
 pub(crate) mod listening;
 pub(crate) mod outbound;
 pub(crate) mod outgoing;
-#[expect(unsafe_code, reason = "the descriptor of a ring is polled by the runtime")]
-pub(crate) mod polled_ring;
+#[expect(unsafe_code, reason = "a descriptor is registered with the runtime")]
+pub(crate) mod polled;
+pub(crate) mod reactor;
 pub(crate) mod socket;
 pub(crate) mod socket_ring;
 pub(crate) mod tcp;

@@ -2,7 +2,8 @@
 //!
 //! A connection that has answered all its requests copies a short reply here and goes idle. The
 //! worker sends the replies at the end of its round, before it polls the sockets again. With
-//! io_uring that takes one system call for all of them.
+//! io_uring that takes one system call for all of them. With a [`Reactor`], the same call polls the
+//! sockets or sleeps.
 //!
 //! # Invariants
 //! - Only replies whose ticket is durable are queued.
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use ferrokit_engine::Clock;
 
+use super::reactor::{Reactor, Then};
 use super::socket::Socket;
 use super::socket_ring::{SocketRing, TRANSFERS_MAX};
 use crate::statistics::counters::WorkerStats;
@@ -27,6 +29,9 @@ use crate::statistics::counters::WorkerStats;
 pub(crate) const REPLY_BYTES_MAX: usize = 4 << 10;
 /// A reply that has waited for this long leaves after the batch that is running.
 const DELAY_MAX: Duration = Duration::from_micros(100);
+/// A reactor's cost is kept for many rounds. So a call in which the thread has lost its processor
+/// counts as no more than this for each reply.
+const KEPT_COST_MAX: Duration = Duration::from_micros(20);
 
 /// What became of the last queued reply.
 #[derive(Default)]
@@ -48,6 +53,8 @@ pub(crate) struct Outgoing {
     /// When the oldest reply must leave.
     due_at: Cell<Option<Duration>>,
     ring: Rc<SocketRing>,
+    /// If there is one, it sends instead of `ring`.
+    reactor: Option<Rc<Reactor>>,
 }
 
 impl Outgoing {
@@ -59,6 +66,7 @@ impl Outgoing {
             bytes: RefCell::default(),
             due_at: Cell::new(None),
             ring,
+            reactor: Reactor::current(),
         }
     }
 
@@ -107,28 +115,73 @@ impl Outgoing {
         }
     }
 
+    /// Sends the replies of a round, unless they can leave with the reactor's sleep. Returns the
+    /// time that they will probably take there, where it cannot be told from the sleep.
+    #[inline]
+    pub(crate) fn end_round(&self, stats: &WorkerStats) -> Duration {
+        match &self.reactor {
+            Some(reactor) if reactor.has_work() => self.send(Then::Poll, stats),
+            Some(_) => return self.cost.get() * self.replies.borrow().len() as u32,
+            None => self.flush(stats),
+        }
+        Duration::ZERO
+    }
+
+    /// Sends the remaining replies, and sleeps in the reactor until there is work.
+    #[inline]
+    pub(crate) fn sleep(&self, stats: &WorkerStats) {
+        let is_woken = self.reactor.as_ref().is_some_and(|reactor| reactor.is_woken());
+        if !is_woken || self.due_at.get().is_some() {
+            self.send(Then::Sleep, stats);
+        }
+    }
+
     /// Sends all replies.
     pub(crate) fn flush(&self, stats: &WorkerStats) {
-        if self.due_at.take().is_none() {
-            return;
+        if self.due_at.get().is_some() {
+            self.send(Then::Return, stats);
         }
+    }
+
+    fn send(&self, then: Then, stats: &WorkerStats) {
+        self.due_at.set(None);
         let mut replies = self.replies.borrow_mut();
         let mut bytes = self.bytes.borrow_mut();
+        // They are counted first, since a client may ask another worker while this one sleeps.
+        stats.writes.add(replies.len() as u64);
+        stats.output_bytes.add(bytes.len() as u64);
         let sends = replies.iter().map(|(socket, at)| (&**socket, &bytes[at.clone()]));
         let sent = &mut [0; TRANSFERS_MAX][..replies.len()];
-        let began = self.clock.monotonic();
-        self.ring.send(sends, sent);
-        self.cost.set(self.clock.monotonic().saturating_sub(began) / replies.len() as u32);
-        stats.writes.add(sent.iter().filter(|bytes| **bytes > 0).count() as u64);
-        stats.output_bytes.add(sent.iter().sum::<usize>() as u64);
+        let began = (then != Then::Sleep && !sent.is_empty()).then(|| self.clock.monotonic());
+        let cost_max = if let Some(reactor) = &self.reactor {
+            let sends = sends.map(|(socket, bytes)| (socket.plain().descriptor(), bytes));
+            reactor.run(sends, sent, then);
+            KEPT_COST_MAX
+        } else {
+            self.ring.send(sends, sent);
+            Duration::MAX
+        };
+        if let Some(began) = began {
+            let cost = self.clock.monotonic().saturating_sub(began) / replies.len() as u32;
+            self.cost.set(cost.min(cost_max));
+        }
         for ((socket, at), &mut sent) in replies.drain(..).zip(sent) {
             if sent == at.len() {
                 socket.delivery.replace(Delivery::Sent);
             } else {
-                socket.delivery.replace(Delivery::Returned(bytes[at][sent..].to_vec()));
-                socket.client.wake();
+                return_rest(&socket, &bytes[at], sent, stats);
             }
         }
         bytes.clear();
     }
+}
+
+/// Gives a connection the part of its reply that was not sent, and takes it out of the counts.
+#[cold]
+fn return_rest(socket: &Socket, reply: &[u8], sent: usize, stats: &WorkerStats) {
+    let rest = &reply[sent..];
+    stats.writes.set(stats.writes.get().saturating_sub(u64::from(sent == 0)));
+    stats.output_bytes.set(stats.output_bytes.get().saturating_sub(rest.len() as u64));
+    socket.delivery.replace(Delivery::Returned(rest.to_vec()));
+    socket.client.wake();
 }

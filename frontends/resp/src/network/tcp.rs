@@ -1,6 +1,7 @@
 //! TCP as a [`Transport`].
 
 use std::io;
+use std::net::TcpStream as StdStream;
 use std::os::fd::{AsRawFd, RawFd};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -9,6 +10,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
+use super::reactor::{Reactor, RingStream};
 use super::transport::{Detached, PlainSocket, Transport};
 use crate::clients::address::Address;
 use crate::clients::client::Endpoints;
@@ -18,7 +20,8 @@ use crate::configuration::settings::Settings;
 const KEEPALIVE_PROBES: u32 = 3;
 
 /// Sets the options of a connection that was just accepted, and returns its addresses.
-pub(crate) fn prepare(stream: &TcpStream, settings: &Settings) -> io::Result<Endpoints> {
+pub(crate) fn prepare(stream: &StdStream, settings: &Settings) -> io::Result<Endpoints> {
+    stream.set_nonblocking(true)?;
     let peer = Address::Tcp(stream.peer_addr()?);
     let local = Address::Tcp(stream.local_addr()?);
     if let Err(error) = stream.set_nodelay(true) {
@@ -34,7 +37,7 @@ pub(crate) fn prepare(stream: &TcpStream, settings: &Settings) -> io::Result<End
 }
 
 /// Makes the system probe a silent connection three times before it is given up.
-fn keep_alive(stream: &TcpStream, after: Duration) -> io::Result<()> {
+fn keep_alive(stream: &StdStream, after: Duration) -> io::Result<()> {
     let interval = (after / KEEPALIVE_PROBES).max(Duration::from_secs(1));
     let probes = TcpKeepalive::new().with_time(after).with_interval(interval);
     SockRef::from(stream).set_tcp_keepalive(&probes.with_retries(KEEPALIVE_PROBES))
@@ -54,9 +57,12 @@ impl Transport for TcpStream {
     }
 }
 
-impl Detached for std::net::TcpStream {
+impl Detached for StdStream {
     fn attach(self: Box<Self>) -> io::Result<Box<dyn Transport>> {
-        Ok(Box::new(TcpStream::from_std(*self)?))
+        Ok(match Reactor::current() {
+            Some(reactor) => Box::new(RingStream::new(reactor, *self)),
+            None => Box::new(TcpStream::from_std(*self)?),
+        })
     }
 }
 

@@ -9,13 +9,19 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A stream of bytes that is bound to the runtime of one worker.
+/// A stream of bytes that is bound to the reactor or the runtime of one worker.
 ///
 /// A connection never flushes. So a write may count only the bytes that the socket has taken. After
 /// a write that has to wait, the next one begins with the same bytes.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {
     /// Waits, without a buffer, until a read may yield something.
     fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+
+    /// Like `poll_read_ready`, but the wait may already take bytes from the socket. So the transport
+    /// cannot be detached until a read has yielded them.
+    fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_read_ready(cx)
+    }
 
     /// The socket, if its bytes are the client's own. Then the worker may read and write it
     /// together with others. Without it, all bytes pass through the transport.
@@ -33,7 +39,6 @@ pub(crate) trait Detached: Send {
 
 /// A socket that never waits.
 pub(crate) trait PlainSocket {
-    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only io_uring needs it"))]
     fn descriptor(&self) -> RawFd;
 
     /// Reads what has arrived.

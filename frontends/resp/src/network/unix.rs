@@ -15,6 +15,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
+use super::reactor::{Reactor, RingStream};
 use super::transport::{Detached, PlainSocket, Transport};
 use crate::clients::address::Address;
 use crate::clients::client::Endpoints;
@@ -97,10 +98,11 @@ fn remove_stale(path: &str) -> io::Result<()> {
     }
 }
 
-/// The addresses of a connection to the socket at `path`.
-pub(crate) fn endpoints(stream: &UnixStream, path: &Arc<str>) -> Endpoints {
+/// Sets the options of a connection that was just accepted at `path`, and returns its addresses.
+pub(crate) fn prepare(stream: &StdStream, path: &Arc<str>) -> io::Result<Endpoints> {
+    stream.set_nonblocking(true)?;
     let address = Address::Unix(Arc::clone(path));
-    Endpoints { peer: address.clone(), local: address, descriptor: stream.as_raw_fd() }
+    Ok(Endpoints { peer: address.clone(), local: address, descriptor: stream.as_raw_fd() })
 }
 
 impl Transport for UnixStream {
@@ -119,7 +121,10 @@ impl Transport for UnixStream {
 
 impl Detached for StdStream {
     fn attach(self: Box<Self>) -> io::Result<Box<dyn Transport>> {
-        Ok(Box::new(UnixStream::from_std(*self)?))
+        Ok(match Reactor::current() {
+            Some(reactor) => Box::new(RingStream::new(reactor, *self)),
+            None => Box::new(UnixStream::from_std(*self)?),
+        })
     }
 }
 

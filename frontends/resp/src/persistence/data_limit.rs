@@ -144,7 +144,7 @@ impl Persistence {
         let clock = &self.host.env.clock;
         let end = clock.monotonic() + COUNTING_TIME_MAX;
         while !inventory.count().await? && clock.monotonic() < end {
-            tokio::task::yield_now().await;
+            crate::system::rounds::next_round().await;
         }
         Ok(())
     }
@@ -220,7 +220,7 @@ impl Persistence {
             if self.is_exhausted() && round >= SEARCHES_AT_ONCE_MAX {
                 return;
             }
-            tokio::task::yield_now().await;
+            crate::system::rounds::next_round().await;
         }
     }
 
@@ -312,6 +312,6 @@ impl Cache for Databases<'_> {
     }
 
     fn pause(&mut self) -> impl Future<Output = ()> {
-        tokio::task::yield_now()
+        crate::system::rounds::next_round()
     }
 }

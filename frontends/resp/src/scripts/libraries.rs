@@ -196,7 +196,7 @@ impl Host for Loader<'_> {
         if paused_at > *deadline {
             return Err(Stop("FUNCTION LOAD timeout"));
         }
-        tokio::task::yield_now().await;
+        crate::system::rounds::next_round().await;
         // The time of other clients does not count.
         *deadline += clock.monotonic().saturating_sub(paused_at);
         Ok(())

@@ -198,7 +198,7 @@ impl<'s> Watchdog<'s> {
             script.is_busy.store(true, Ordering::Relaxed);
             self.all.has_busy.store(true, Ordering::SeqCst);
         }
-        tokio::task::yield_now().await;
+        crate::system::rounds::next_round().await;
         self.resumed_at = Some(self.clock.monotonic());
         if script.is_busy() && self.all.is_shutting_down.load(Ordering::Relaxed) {
             return Err(SHUTDOWN);

@@ -10,6 +10,7 @@ pub(crate) mod lazy_free;
 mod micros_clock;
 pub(crate) mod process;
 mod quiet;
+pub(crate) mod rounds;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

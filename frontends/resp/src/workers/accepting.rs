@@ -1,12 +1,13 @@
 //! How a worker accepts connections, and which ones it refuses.
 
 use std::io;
+use std::net::TcpListener;
+use std::os::unix::net::UnixListener;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, UnixListener};
 use tokio::task::{JoinHandle, spawn_local};
 
 use super::Worker;
@@ -17,8 +18,10 @@ use crate::clients::address::Address;
 use crate::clients::client::Endpoints;
 use crate::commands::Services;
 use crate::network::listening::Listener;
-use crate::network::transport::Transport;
+use crate::network::polled::Polled;
+use crate::network::transport::{Detached, Transport};
 use crate::network::{tcp, unix};
+use crate::system::rounds::next_round;
 
 /// The answer to a client beyond `maxclients`.
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
@@ -37,19 +40,19 @@ const ACCEPTS_PER_TURN: u64 = 4;
 /// How long a refused client may take for the handshake of TLS, and to get the reason.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
 
-/// A [`Listener`] in the runtime of its worker.
+/// A [`Listener`] for which its worker waits.
 enum Acceptor {
-    Tcp(TcpListener),
-    Tls(TcpListener),
-    Unix(UnixListener, Arc<str>),
+    Tcp(Polled<TcpListener>),
+    Tls(Polled<TcpListener>),
+    Unix(Polled<UnixListener>, Arc<str>),
 }
 
 impl Acceptor {
     fn of(listener: Listener) -> io::Result<Self> {
         Ok(match listener {
-            Listener::Tcp(socket) => Self::Tcp(TcpListener::from_std(socket)?),
-            Listener::Tls(socket) => Self::Tls(TcpListener::from_std(socket)?),
-            Listener::Unix(socket, path) => Self::Unix(UnixListener::from_std(socket)?, path),
+            Listener::Tcp(socket) => Self::Tcp(Polled::new(socket)?),
+            Listener::Tls(socket) => Self::Tls(Polled::new(socket)?),
+            Listener::Unix(socket, path) => Self::Unix(Polled::new(socket)?, path),
         })
     }
 
@@ -60,20 +63,20 @@ impl Acceptor {
     ) -> io::Result<Option<(Box<dyn Transport>, Endpoints)>> {
         match self {
             Self::Tcp(listener) | Self::Tls(listener) => {
-                let (stream, _) = listener.accept().await?;
+                let (stream, _) = listener.retry(TcpListener::accept).await?;
                 let Ok(ends) = tcp::prepare(&stream, &services.settings) else { return Ok(None) };
-                let transport = match self {
-                    Self::Tls(_) => {
-                        services.listening.tls.accept(stream, &services.access.audit)?
-                    }
-                    _ => Box::new(stream),
-                };
+                let mut transport = Box::new(stream).attach()?;
+                if matches!(self, Self::Tls(_)) {
+                    let audit = &services.access.audit;
+                    transport =
+                        services.listening.tls.accept(transport, ends.peer.clone(), audit)?;
+                }
                 Ok(Some((transport, ends)))
             }
             Self::Unix(listener, path) => {
-                let (stream, _) = listener.accept().await?;
-                let ends = unix::endpoints(&stream, path);
-                Ok(Some((Box::new(stream), ends)))
+                let (stream, _) = listener.retry(UnixListener::accept).await?;
+                let Ok(ends) = unix::prepare(&stream, path) else { return Ok(None) };
+                Ok(Some((Box::new(stream).attach()?, ends)))
             }
         }
     }
@@ -99,7 +102,7 @@ async fn accept(acceptor: Acceptor, worker: Rc<Worker>) {
     let mut turn = Turn::default();
     for count in 1_u64.. {
         if count.is_multiple_of(ACCEPTS_PER_TURN) {
-            tokio::task::yield_now().await;
+            next_round().await;
         }
         match acceptor.next(&worker.services).await {
             Ok(accepted) => {

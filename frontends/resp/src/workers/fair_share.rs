@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use ferrokit_engine::Clock;
 use tokio::sync::{Notify, oneshot};
-use tokio::task::yield_now;
+
+use crate::system::rounds::next_round;
 
 /// How long a connection may run before it lets others go on.
 const TURN_TIME: Duration = Duration::from_micros(100);
@@ -219,8 +220,8 @@ impl FairShare {
             if self.queue.borrow().is_empty() {
                 self.queued.notified().await;
             }
-            // The runtime polls the sockets before this task continues.
-            yield_now().await;
+            // The worker polls the sockets before this task continues.
+            next_round().await;
             let mut given = Duration::ZERO;
             while given < TURN_TIME
                 && let Some(QueuedTurn { cost, admitted }) = self.next()
@@ -260,7 +261,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use ferrokit_engine::{Env, UnixMillis};
-    use tokio::task::{LocalSet, spawn_local};
+    use tokio::task::{LocalSet, spawn_local, yield_now};
 
     use super::*;
 

@@ -47,6 +47,12 @@ impl LoadMeter {
         Self { since: now, busy: Duration::ZERO, waited: None }
     }
 
+    /// Counts work that follows a round.
+    #[inline]
+    pub(crate) fn add(&mut self, busy: Duration) {
+        self.busy += busy;
+    }
+
     /// Counts a round. Returns the load if the round ends a window.
     ///
     /// Waits for a processor take system calls to measure. They matter only if the connections are

@@ -2,8 +2,10 @@
 //!
 //! Each worker has its own listening sockets on the shared port; the kernel spreads connections
 //! over them. It has its own runtime. Where files are accessed through io_uring, it also has its
-//! own ring, which the runtime polls. So a read that misses the cache is begun, completed and
-//! answered on one thread.
+//! own ring for them. So a read that misses the cache is begun, completed and answered on one
+//! thread.
+//!
+//! A worker sleeps in its [`Reactor`] if it has one, and otherwise in its runtime.
 //!
 //! A worker runs in *rounds*: it polls the sockets, runs the tasks that are ready, and sends their
 //! [replies](crate::network::outgoing). Busy connections [move](crate::workers::placement) between
@@ -28,14 +30,16 @@ pub(crate) mod placement;
 mod scaling;
 mod workspace;
 
-use std::future::poll_fn;
-use std::pin::pin;
+use std::future::{pending, poll_fn};
+use std::io;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ferrokit_storage::ThreadIo;
-use tokio::sync::Notify;
+use tokio::runtime::Runtime;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
 use self::accepting::accept_from;
@@ -49,7 +53,8 @@ use crate::clients::client::{Client, Ending};
 use crate::commands::Services;
 use crate::network::incoming::Incoming;
 use crate::network::outgoing::Outgoing;
-use crate::network::polled_ring;
+use crate::network::polled::{FileRing, Polled};
+use crate::network::reactor::Reactor;
 use crate::network::socket_ring::SocketRing;
 use crate::statistics::counters::WorkerStats;
 use crate::system::allocator::Recycling;
@@ -62,6 +67,8 @@ pub(crate) struct Worker {
     pub(crate) fair_share: FairShare,
     hot_keys: HotKeys,
     pub(crate) work: Work,
+    /// Whether its sockets wait in a [`Reactor`], and not in the runtime.
+    has_reactor: bool,
     socket_ring: Rc<SocketRing>,
     pub(crate) incoming: Incoming,
     pub(crate) outgoing: Outgoing,
@@ -81,6 +88,7 @@ impl Worker {
             work: Work::default(),
             incoming: Incoming::new(Arc::clone(clock), Rc::clone(&socket_ring)),
             outgoing: Outgoing::new(Arc::clone(clock), Rc::clone(&socket_ring)),
+            has_reactor: Reactor::current().is_some(),
             socket_ring,
             placement,
         })
@@ -109,7 +117,7 @@ impl Worker {
         self.placement.begin_round(self.index, began);
         self.hot_keys.begin_round();
         let outcome = tasks();
-        self.outgoing.flush(self.stats());
+        meter.add(self.outgoing.end_round(self.stats()));
         self.placement.end_round(self.index);
         let now = clock.monotonic();
         if let Some(load) = meter.count(began, now, &self.work, self.placement.is_spread()) {
@@ -131,34 +139,82 @@ pub(crate) fn run(
     // Blocking threads only free memory, for which one is enough.
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = match builder.enable_all().max_blocking_threads(1).build() {
-        Ok(runtime) => runtime,
+        Ok(runtime) => Arc::new(runtime),
         Err(error) => {
             tracing::error!(%error, "a worker has no runtime; stopping");
             return services.instance.request_shutdown();
         }
     };
+    let files = services.host.fs.register_thread().unwrap_or_else(|error| {
+        tracing::warn!(%error, "a worker goes without a ring of its own");
+        None
+    });
+    // The links that forward requests are tokio's, and would pass through the thread of the timers.
+    let may_have_reactor = files.is_some() && services.cluster.is_none();
+    let reactor = may_have_reactor.then(Reactor::open).and_then(|opened| {
+        opened.inspect_err(|error| tracing::debug!(%error, "a worker waits in epoll")).ok()
+    });
     let worker = Worker::new(&services, placement, index);
     let local = LocalSet::new();
+    if let Some(files) = files {
+        local.spawn_local(complete_file_io(FileRing(files)));
+        if reactor.is_none() {
+            worker.socket_ring.enable();
+        }
+    }
     // As a task, `serve` is polled when it is woken, and not in every round.
-    let serving = local.spawn_local(serve(Rc::clone(&worker), arrivals, stop));
-    let mut tasks = pin!(local.run_until(serving));
+    let mut serving = local.spawn_local(serve(Rc::clone(&worker), arrivals, stop));
+    let mut tasks = pin!(local.run_until(pending::<()>()));
     let mut meter = LoadMeter::new(services.monotonic());
-    let rounds = poll_fn(|cx| worker.run_round(&mut meter, || tasks.as_mut().poll(cx)));
-    if let Err(error) = runtime.block_on(rounds) {
+    let round = |cx: &mut Context<'_>| {
+        let _ = worker.run_round(&mut meter, || tasks.as_mut().poll(cx));
+        if !serving.is_finished() {
+            return Poll::Pending;
+        }
+        Pin::new(&mut serving).poll(cx).map_err(io::Error::from)
+    };
+    let outcome = match &reactor {
+        Some(reactor) => run_in_reactor(&worker, reactor, &runtime, round),
+        None => runtime.block_on(poll_fn(round)),
+    };
+    if let Err(error) = outcome {
         tracing::error!(%error, "a worker has failed; stopping");
         services.instance.request_shutdown();
     }
 }
 
-async fn serve(worker: Rc<Worker>, arrivals: Arrivals, stop: Arc<Notify>) {
-    match worker.services.host.fs.register_thread() {
-        Ok(Some(ring)) => {
-            spawn_local(complete_file_io(ring));
-            worker.socket_ring.enable();
+/// Runs rounds until one is ready, and sleeps in the reactor between them.
+///
+/// tokio cannot share a wait with a ring. So a second thread waits in the runtime, and wakes the
+/// tasks whose timers are due.
+fn run_in_reactor(
+    worker: &Worker,
+    reactor: &Reactor,
+    runtime: &Arc<Runtime>,
+    mut round: impl FnMut(&mut Context<'_>) -> Poll<io::Result<()>>,
+) -> io::Result<()> {
+    let (is_running, has_ended) = oneshot::channel::<()>();
+    let shared = Arc::clone(runtime);
+    let body = Box::new(move || _ = shared.block_on(has_ended));
+    let name = format!("ferrokit-timers-{}", worker.index);
+    let timers = worker.services.host.env.spawner.spawn(&name, body)?;
+    let _context = runtime.enter();
+    let waker = reactor.waker();
+    let mut cx = Context::from_waker(&waker);
+    let outcome = loop {
+        reactor.begin_round();
+        if let Poll::Ready(outcome) = round(&mut cx) {
+            break outcome;
         }
-        Ok(None) => {}
-        Err(error) => tracing::warn!(%error, "a worker goes without a ring of its own"),
-    }
+        worker.outgoing.sleep(worker.stats());
+    };
+    worker.outgoing.flush(worker.stats());
+    drop(is_running);
+    timers.join().map_err(|_| io::Error::other("the thread of its timers panicked"))?;
+    outcome
+}
+
+async fn serve(worker: Rc<Worker>, arrivals: Arrivals, stop: Arc<Notify>) {
     spawn_local(adopt(arrivals, Rc::clone(&worker)));
     let housekeeping = spawn_local(run_housekeeping(Rc::clone(&worker)));
     let expiring = spawn_local(run_expiry(Rc::clone(&worker)));
@@ -198,8 +254,8 @@ async fn adopt(mut arrivals: Arrivals, worker: Rc<Worker>) {
 }
 
 /// Completes the file operations that the worker started on its ring.
-async fn complete_file_io(ring: Box<dyn ThreadIo>) {
-    let ring = match polled_ring::poll_ring(ring) {
+async fn complete_file_io(ring: FileRing) {
+    let ring = match Polled::new(ring) {
         Ok(ring) => ring,
         Err(error) => {
             tracing::warn!(%error, "a worker goes without a ring of its own");
@@ -207,18 +263,11 @@ async fn complete_file_io(ring: Box<dyn ThreadIo>) {
         }
     };
     loop {
-        match ring.readable().await {
-            Ok(mut ready) => {
-                // The readiness is cleared first: an operation that completes in between is
-                // announced again.
-                ready.clear_ready();
-                ring.get_ref().drive();
-            }
-            Err(error) => {
-                tracing::error!(%error, "a worker's ring is no longer polled");
-                return;
-            }
+        if let Err(error) = ring.readable().await {
+            tracing::error!(%error, "a worker's ring is no longer polled");
+            return;
         }
+        ring.get().0.drive();
     }
 }
 

@@ -19,6 +19,7 @@ use super::load_meter::WINDOW;
 use super::*;
 use crate::configuration::config::Config;
 use crate::network::listening::Listening;
+use crate::network::reactor::Then;
 use crate::network::tcp;
 use crate::network::transport::{Detached, PlainSocket, Transport};
 use crate::persistence::opening::Opening;
@@ -51,6 +52,8 @@ struct Rig {
     runtime: Runtime,
     machine: SimMachine,
     clock: Arc<TickingClock>,
+    /// Both workers wait in it, if the thread has one.
+    reactor: Option<Rc<Reactor>>,
 }
 
 impl Rig {
@@ -83,7 +86,10 @@ impl Rig {
             tasks.spawn_local(async move { worker.fair_share.admit_queued().await });
         }
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        Self { tasks, workers, runtime, machine, clock }
+        let reactor = Reactor::current();
+        // No round begins, so the reactor stays woken, and polls at the end of each.
+        reactor.iter().for_each(|reactor| reactor.waker().wake());
+        Self { tasks, workers, runtime, machine, clock, reactor }
     }
 
     /// A client that `worker` has accepted and answered. Its socket has little room.
@@ -93,7 +99,7 @@ impl Rig {
         peer
     }
 
-    fn connect(&self, worker: usize, transport: fn(TcpStream) -> Box<dyn Transport>) -> Peer {
+    fn connect(&self, worker: usize, transport: fn(Peer) -> Box<dyn Detached>) -> Peer {
         let listener = StdListener::bind("127.0.0.1:0").unwrap();
         let peer = Peer::connect(listener.local_addr().unwrap()).unwrap();
         let stream = listener.accept().unwrap().0;
@@ -104,9 +110,8 @@ impl Rig {
         }
         self.tasks.block_on(&self.runtime, async {
             let worker = &self.workers[worker];
-            let stream = TcpStream::from_std(stream).unwrap();
             let ends = tcp::prepare(&stream, &worker.services.settings).unwrap();
-            connect(transport(stream), ends, worker);
+            connect(transport(stream).attach().unwrap(), ends, worker);
         });
         peer
     }
@@ -115,6 +120,9 @@ impl Rig {
     fn run_tasks(&self) {
         self.tasks.block_on(&self.runtime, async {
             for _ in 0..3 {
+                if let Some(reactor) = &self.reactor {
+                    reactor.run(std::iter::empty(), &mut [], Then::Poll);
+                }
                 yield_now().await;
             }
         });
@@ -162,13 +170,18 @@ fn send(mut peer: &Peer, input: &str) {
     peer.write_all(input.as_bytes()).unwrap();
 }
 
-/// Runs a test with two clients of the serving worker, without and with io_uring.
+/// Runs a test with two clients of the serving worker, without io_uring, with a ring for groups,
+/// and with a reactor.
 fn with_each_io(test: impl Fn(&Rig, &[Peer; 2])) {
     for has_ring in [false, true] {
         let rig = Rig::new(&[]);
         if has_ring {
             rig.workers[1].socket_ring.enable();
         }
+        test(&rig, &[rig.client(1), rig.client(1)]);
+    }
+    if let Ok(_reactor) = Reactor::open() {
+        let rig = Rig::new(&[]);
         test(&rig, &[rig.client(1), rig.client(1)]);
     }
 }
@@ -201,6 +214,13 @@ fn no_connection_moves_to_a_blocked_worker() {
 
 #[test]
 fn protocol_subscription_transaction_and_partial_request_survive_a_move() {
+    move_with_state();
+    if let Ok(_reactor) = Reactor::open() {
+        move_with_state();
+    }
+}
+
+fn move_with_state() {
     let rig = Rig::new(&[]);
     let peer = rig.client(0);
     let publisher = rig.client(0);
@@ -241,6 +261,34 @@ fn replies_leave_at_the_end_of_the_round() {
         rig.check(&peers[0], "", "$1\r\na\r\n");
         rig.check(&peers[1], "", "$1\r\nb\r\n");
     });
+}
+
+#[test]
+fn the_reply_to_a_lone_client_leaves_with_the_sleep_of_the_reactor() {
+    let Ok(reactor) = Reactor::open() else { return };
+    let rig = Rig::new(&[]);
+    let mut peer = rig.client(1);
+    let worker = &rig.workers[1];
+    send(&peer, "PING\r\n");
+    rig.run_tasks();
+    reactor.begin_round();
+    rig.round(1, Duration::ZERO, Duration::ZERO);
+    assert_eq!(peer.peek(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    send(&peer, "PING\r\n");
+    worker.outgoing.sleep(worker.stats());
+    assert_eq!(peer.read(&mut [0; 16]).unwrap(), 7);
+}
+
+#[test]
+fn a_connection_that_is_cut_with_a_queued_reply_closes_before_the_sleep() {
+    let Ok(_reactor) = Reactor::open() else { return };
+    let rig = Rig::new(&[]);
+    let mut peer = rig.client(1);
+    send(&peer, "PING\r\n");
+    rig.run_tasks();
+    rig.workers[1].services.clients.table.for_each_of(1, |client| client.end(Ending::Cut));
+    rig.run_tasks();
+    assert_eq!(peer.read_to_end(&mut Vec::new()).unwrap(), 7);
 }
 
 #[test]

@@ -161,7 +161,7 @@ async fn restore(cx: &mut Context<'_>) -> Outcome {
     let mut restored = Libraries::default();
     for text in payload::read(cx.args.at(2), 2 * LIBRARIES_BYTES_MAX)? {
         restored.load(&text, Existing::Refuse, Loader::new(&*cx.services.host.env.clock)).await?;
-        tokio::task::yield_now().await;
+        crate::system::rounds::next_round().await;
     }
     let join = async |all: &mut Libraries| {
         if policy == b"flush" {

@@ -24,6 +24,7 @@ use tokio::net::TcpStream;
 use self::stream::TlsStream;
 use super::transport::Transport;
 use crate::access::audit::AuditLog;
+use crate::clients::address::Address;
 use crate::configuration::settings::Settings;
 use crate::configuration::settings::choices::ClientAuth;
 
@@ -51,12 +52,13 @@ impl Tls {
     /// Begins TLS on a new connection. The handshake takes place as the transport is used.
     pub(crate) fn accept(
         &self,
-        socket: TcpStream,
+        socket: Box<dyn Transport>,
+        client: Address,
         audit: &Arc<AuditLog>,
     ) -> io::Result<Box<dyn Transport>> {
         let config = self.0.load_full().ok_or(io::ErrorKind::NotConnected)?;
         let connection = ServerConnection::new(config).map_err(io::Error::other)?;
-        Ok(Box::new(TlsStream::new(socket, connection, Arc::clone(audit))))
+        Ok(Box::new(TlsStream::new(socket, client, connection, Arc::clone(audit))))
     }
 }
 

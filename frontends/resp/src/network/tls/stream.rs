@@ -12,10 +12,10 @@ use std::time::Duration;
 use ferrokit_tls::with_advice;
 use rustls::ServerConnection;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
 use crate::access::audit::{Actor, AuditLog, Event};
+use crate::clients::address::Address;
 use crate::network::transport::{Detached, PlainSocket, Transport};
 
 /// The most reads of the socket for one read of the stream, so that records without data cannot
@@ -24,8 +24,9 @@ const RECEIVES_MAX: usize = 32;
 /// How long a handshake may take. Until then a stranger holds one of `maxclients`.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 
-pub(super) struct TlsStream<S = TcpStream> {
+pub(super) struct TlsStream<S = Box<dyn Transport>> {
     socket: S,
+    client: Address,
     connection: ServerConnection,
     /// Bytes of the current write that are encrypted, but may not have left.
     uncounted: usize,
@@ -36,12 +37,13 @@ pub(super) struct TlsStream<S = TcpStream> {
 
 impl TlsStream {
     pub(super) fn new(
-        socket: TcpStream,
+        socket: Box<dyn Transport>,
+        client: Address,
         connection: ServerConnection,
         audit: Arc<AuditLog>,
     ) -> Self {
         let deadline = Some(Box::pin(sleep(HANDSHAKE_TIME)));
-        Self { socket, connection, uncounted: 0, audit, deadline }
+        Self { socket, client, connection, uncounted: 0, audit, deadline }
     }
 
     /// Fails if the handshake has taken too long. Otherwise the task is woken when it has.
@@ -92,9 +94,9 @@ impl TlsStream {
 
     #[cold]
     fn report(&self, error: &str) {
-        let Ok(client) = self.socket.peer_addr() else { return };
+        let client = &self.client;
         tracing::info!(%client, error, "disconnected: TLS has failed");
-        let actor = Actor { address: &client, id: None, user: None };
+        let actor = Actor { address: client, id: None, user: None };
         self.audit.write(&actor, || Event::refusal("tls", error));
     }
 
@@ -185,23 +187,23 @@ impl Transport for TlsStream {
     }
 
     fn detach(self: Box<Self>) -> io::Result<Box<dyn Detached>> {
-        let Self { socket, connection, uncounted, audit, deadline: _ } = *self;
-        let socket = socket.into_std()?;
-        Ok(Box::new(TlsStream { socket, connection, uncounted, audit, deadline: None }))
+        let Self { socket, client, connection, uncounted, audit, deadline: _ } = *self;
+        let socket = socket.detach()?;
+        Ok(Box::new(TlsStream { socket, client, connection, uncounted, audit, deadline: None }))
     }
 }
 
-impl Detached for TlsStream<std::net::TcpStream> {
+impl Detached for TlsStream<Box<dyn Detached>> {
     fn attach(self: Box<Self>) -> io::Result<Box<dyn Transport>> {
-        let Self { socket, connection, uncounted, audit, deadline: _ } = *self;
-        let socket = TcpStream::from_std(socket)?;
-        Ok(Box::new(TlsStream { socket, connection, uncounted, audit, deadline: None }))
+        let Self { socket, client, connection, uncounted, audit, deadline: _ } = *self;
+        let socket = socket.attach()?;
+        Ok(Box::new(TlsStream { socket, client, connection, uncounted, audit, deadline: None }))
     }
 }
 
 /// The socket as rustls uses it: a wait is the error `WouldBlock`.
 struct Polled<'s, 'c> {
-    socket: &'s mut TcpStream,
+    socket: &'s mut Box<dyn Transport>,
     cx: &'s mut Context<'c>,
 }
 

@@ -123,6 +123,8 @@ pub(crate) fn spawn(
             },
             Exit::Move(destination) => return connection.move_to(destination),
         }
+        // A queued reply would keep the socket open while the worker sleeps.
+        connection.worker.outgoing.settle(&connection.socket, connection.worker.stats());
         connection.note_end();
         if let Some(workspace) = connection.workspace.take() {
             let bytes = workspace.input.unread().len() + workspace.reply.capacity();
@@ -186,14 +188,18 @@ impl Connection {
         }
     }
 
-    /// Whether sharing system calls with other connections is worth a copy of the bytes.
+    /// Whether sharing system calls with other connections, or with the worker's sleep, is worth a
+    /// copy of the bytes.
     fn gains_from_group(&self) -> bool {
-        self.socket.is_plain && self.reads_little && self.worker.fair_share.active() > 1
+        self.socket.is_plain
+            && self.reads_little
+            && (self.worker.has_reactor || self.worker.fair_share.active() > 1)
     }
 
     /// Whether the connection was woken for what is probably a short request that may run at once.
     fn may_read_in_group(&self) -> bool {
-        self.gains_from_group()
+        !self.worker.has_reactor
+            && self.gains_from_group()
             && !self.state.session.client.has_pushes()
             && !self.turn.is_in_debt()
     }
@@ -302,7 +308,7 @@ impl Connection {
             Ending::Open if client.has_pushes() || socket.has_returned_bytes() => {
                 Poll::Ready(Ok(()))
             }
-            Ending::Open => socket.transport.borrow_mut().poll_read_ready(cx),
+            Ending::Open => socket.transport.borrow_mut().poll_request(cx),
             Ending::Finish if !socket.is_settled() => Poll::Ready(Ok(())),
             _ => Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into())),
         })

@@ -142,7 +142,7 @@ async fn populate(cx: &mut Context<'_>) -> Outcome {
         }
         cx.db.set(&key, &value, None).await?;
         if number % 1024 == 1023 {
-            tokio::task::yield_now().await;
+            crate::system::rounds::next_round().await;
         }
     }
     Ok(())
