@@ -352,6 +352,8 @@ impl Draft {
                     resident.offer(number, &mut page.bytes);
                 }
             }
+            // A long command pauses, and others must not take the same part of the budget.
+            self.resident.iter_mut().for_each(|resident| resident.count());
         }
     }
 

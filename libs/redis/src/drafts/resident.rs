@@ -55,7 +55,7 @@ pub(crate) struct ResidentPages {
     pub(crate) is_in_use: bool,
     pages: HashMap<PageNumber, Vec<u8>, BuildHasherDefault<NameHasher>>,
     bytes: usize,
-    /// The part of the budget that these pages have. It follows `bytes` between two commands.
+    /// The part of the budget that these pages have; see [`count`](Self::count).
     counted_bytes: usize,
     budget: Arc<Budget>,
 }
@@ -103,7 +103,7 @@ impl ResidentPages {
         }
     }
 
-    /// Brings the budget up to date.
+    /// Brings the budget up to date. This must follow offers before the command pauses or ends.
     #[inline]
     pub(crate) fn count(&mut self) {
         let more = self.bytes.wrapping_sub(self.counted_bytes);

@@ -82,6 +82,10 @@ impl Residence {
         let is_current = |place: &&Place| place.commits.load(Ordering::SeqCst) == pages.commits;
         let Some(place) = self.place(pages.id).filter(is_current) else { return };
         pages.count();
+        // Other threads may have taken the same room meanwhile.
+        if self.budget.used_bytes() > self.budget.bytes_max() {
+            return;
+        }
         let replaced = place.state().pages.replace(pages);
         // Freed outside the lock.
         drop(replaced);

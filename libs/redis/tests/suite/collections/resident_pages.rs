@@ -60,6 +60,25 @@ fn all_collections_together_stay_within_the_budget() {
 }
 
 #[test]
+fn the_pages_of_running_commands_count_against_the_budget() {
+    let budget = 100 << 10;
+    let case = Case::with_resident_pages(LSM, SimMachine::new(1), budget);
+    let present = elements(0..400);
+    let absent = elements(400..800);
+    let mut writes = Vec::new();
+    for key in (0..12).map(|key| [key]) {
+        case.run(async |db| db.set_add(&key, &slices(&present)).await).unwrap();
+        case.run(async |db| db.set_remove(&key, &[b"absent"]).await).unwrap();
+        let mut write = CombinedWrite::default();
+        case.combine(&mut write, async |db| db.set_remove(&key, &slices(&absent)).await).unwrap();
+        assert!(write.is_open());
+        writes.push(write);
+    }
+    let bytes = case.store.resident_bytes();
+    assert!((budget / 2..=budget).contains(&bytes), "{bytes} bytes");
+}
+
+#[test]
 fn a_collection_that_does_not_fit_is_not_resident() {
     let case = with_set(BUDGET);
     case.store.set_resident_bytes_max(case.store.resident_bytes());
