@@ -149,7 +149,8 @@ fn a_socket_that_is_dropped_while_it_waits_is_closed() {
 fn another_thread_ends_the_sleep_each_time() {
     let Ok(reactor) = Reactor::open() else { return };
     for _ in 0..3 {
-        let (waker, has_woken) = (reactor.waker(), AtomicBool::new(false));
+        let waker = reactor.waker();
+        let has_woken = AtomicBool::new(false);
         reactor.begin_round();
         std::thread::scope(|scope| {
             scope.spawn(|| {
