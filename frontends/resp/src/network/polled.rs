@@ -49,6 +49,15 @@ impl<T: OwnsDescriptor> Polled<T> {
         if let Some(reactor) = Reactor::current() {
             return Ok(Self::Reactor(Registration::new(reactor, owner.as_raw_fd()), owner));
         }
+        Self::in_runtime(owner)
+    }
+
+    /// For a descriptor that must close with its process. A ring keeps those that it waits for open
+    /// for some time after a crash, and then a restarted server would find its port taken.
+    ///
+    /// # Errors
+    /// Those of the runtime.
+    pub(crate) fn in_runtime(owner: T) -> io::Result<Self> {
         // SAFETY: the descriptor must stay the same and open while it is registered. The `AsyncFd`
         // takes it off the poll before it drops its owner, and gives no mutable access here.
         Ok(Self::Runtime(unsafe { AsyncFd::register_with_interest(owner, Interest::READABLE) }?))

@@ -50,9 +50,9 @@ enum Acceptor {
 impl Acceptor {
     fn of(listener: Listener) -> io::Result<Self> {
         Ok(match listener {
-            Listener::Tcp(socket) => Self::Tcp(Polled::new(socket)?),
-            Listener::Tls(socket) => Self::Tls(Polled::new(socket)?),
-            Listener::Unix(socket, path) => Self::Unix(Polled::new(socket)?, path),
+            Listener::Tcp(socket) => Self::Tcp(Polled::in_runtime(socket)?),
+            Listener::Tls(socket) => Self::Tls(Polled::in_runtime(socket)?),
+            Listener::Unix(socket, path) => Self::Unix(Polled::in_runtime(socket)?, path),
         })
     }
 

@@ -169,3 +169,16 @@ fn a_worker_sleeps_in_its_reactor_where_linux_has_one() {
         assert_eq!(has_reactor, server.log.contains("io=\"uring\"") && version[..] >= [6, 15][..]);
     }
 }
+
+#[test]
+fn the_port_of_a_killed_server_is_free_at_once() {
+    for _ in 0..5 {
+        let server = crate::support::ChildServer::start(&["--engine", "memory:"]);
+        let port = server.port;
+        let mut client = server.client();
+        client.check("PING", "+PONG\r\n");
+        server.kill();
+        let has_listener = std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+        assert!(!has_listener, "port {port}");
+    }
+}
