@@ -433,7 +433,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes later segments no longer than `bytes`, within the range of
+    /// Limits the size of later segments to `bytes`, within the range of
     /// [`LogConfig::segment_bytes`] and at most the configured size. A log that is trimmed often
     /// takes less space in shorter segments.
     pub fn limit_segments(&self, bytes: u64) {

@@ -126,7 +126,7 @@ impl Run {
 }
 
 /// Whether the next request begins as this one does, up to the end of its name. A write that stays
-/// alone is faster outside a run.
+/// alone needs no batch, and outside a run it prefetches for the requests after it.
 #[inline]
 fn is_repeated(request: &Arguments, input: &[u8], bytes: &Range<usize>) -> bool {
     let name_end = request.place(0).map_or(0, |(start, len)| start + len);

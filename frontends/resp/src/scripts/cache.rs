@@ -2,13 +2,12 @@
 
 use std::borrow::Borrow;
 use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use ferrokit_lua::{Flags, digest};
 use ferrokit_redis::{Refusal, Result};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::source::{Source, script_flags};
 
@@ -65,42 +64,11 @@ impl PartialEq for ByText {
 
 impl Eq for ByText {}
 
-/// A quick hash. Its seed is random, so that clients cannot choose texts that collide.
-#[derive(Clone, Copy)]
-struct Seeded(u64);
-
-impl Default for Seeded {
-    fn default() -> Self {
-        Self(RandomState::new().hash_one(()))
-    }
-}
-
-impl BuildHasher for Seeded {
-    type Hasher = Self;
-
-    fn build_hasher(&self) -> Self {
-        *self
-    }
-}
-
-impl Hasher for Seeded {
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = xxh3_64_with_seed(bytes, self.0);
-    }
-
-    /// The length of a slice. The hash of its bytes covers that too.
-    fn write_usize(&mut self, _: usize) {}
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
-
 #[derive(Default)]
 struct Table {
-    scripts: HashMap<[u8; 40], Arc<Script>, Seeded>,
+    scripts: HashMap<[u8; 40], Arc<Script>>,
     /// The same scripts. SHA-1 would cost an EVAL ten times as much as this table's hash.
-    texts: HashSet<ByText, Seeded>,
+    texts: HashSet<ByText>,
     bytes: usize,
 }
 

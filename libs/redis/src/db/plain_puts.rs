@@ -10,7 +10,6 @@ use ferrokit_protocol::refusal::Result;
 use smallvec::SmallVec;
 
 use super::Db;
-use crate::concurrency::key_name::KeyHash;
 use crate::concurrency::pace::note_bytes;
 use crate::concurrency::stripes::KeyWrite;
 use crate::layout::paged_strings::INLINE_BYTES_MAX;
@@ -102,9 +101,9 @@ impl<'s> Db<'s> {
             return None;
         }
         let store = self.store;
-        let hashes: SmallVec<[KeyHash; PLAIN_PUTS_MAX]> =
-            puts.iter().map(|put| KeyHash::of(self.keyspace, put.key)).collect();
-        store.prefetch_hashed(&hashes);
+        let keys: SmallVec<[_; PLAIN_PUTS_MAX]> = puts.iter().map(|put| put.key).collect();
+        let hashes = store.prefetch_accesses(self.keyspace, &keys);
+        store.stripes().prefetch(&hashes);
         let mut writes = KeyWrites::with_capacity(puts.len());
         for (put, hash) in puts.iter().zip(&hashes) {
             match store.stripes().try_write(self.keyspace, put.key, *hash) {

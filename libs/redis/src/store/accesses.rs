@@ -50,14 +50,6 @@ impl Store {
         self.stripes().prefetch(&hashes);
     }
 
-    /// Like [`prefetch`](Self::prefetch), by the hashes of the keys.
-    pub(crate) fn prefetch_hashed(&self, hashes: &[KeyHash]) {
-        if let Some(accesses) = &self.accesses.table {
-            accesses.prefetch(hashes.iter().map(|hash| hash.0));
-        }
-        self.stripes().prefetch(hashes);
-    }
-
     /// Loads the last accesses of these keys into the processor's cache. Returns their hashes.
     pub(crate) fn prefetch_accesses(
         &self,

@@ -1,6 +1,6 @@
 //! [`Residence`]: where the [resident pages](ResidentPages) of collections lie between two writes.
 //!
-//! Each latch has a place for one collection. Whoever changes pages that a command can reach takes
+//! Each latch has a place for one collection. Every writer of pages that a command can reach takes
 //! their latch, which counts these commits. So pages are valid while the count is the one that they
 //! have seen, whether the other writer was a transaction or a primary.
 
