@@ -12,6 +12,8 @@ use crate::wait::locked;
 
 /// Less free space is not worth a compaction, unless it is a quarter of the capacity.
 const WASTE_BYTES_MIN: u64 = 16 << 20;
+/// A sparse pool is compacted again when one part in so many was freed.
+const FREED_SHARE: u64 = 8;
 
 /// The space that a pass of a compaction empties.
 pub(crate) enum Victims {
@@ -41,7 +43,7 @@ impl Space {
         let capacity_bytes = self.region.len_bytes();
         let waste_bytes_min = WASTE_BYTES_MIN.min(capacity_bytes / 4);
         let is_sparse = self.free_bytes() >= waste_bytes_min.max(len_bytes / 3)
-            && self.freed_bytes >= len_bytes / 8;
+            && self.freed_bytes >= len_bytes / FREED_SHARE;
         // Near the capacity, the free cells of one size must become usable for others.
         let usable_bytes = capacity_bytes - len_bytes + self.extents.free_bytes();
         let is_fragmented = usable_bytes < capacity_bytes / 32
@@ -64,6 +66,13 @@ impl Allocator {
             let share_bytes = space.len_bytes / 64;
             space.is_compaction_due |=
                 space.freed_bytes >= share_bytes && space.free_bytes() >= kept_bytes + share_bytes;
+        });
+    }
+
+    /// Makes a compaction due if the pool is sparse, however little was freed since the last one.
+    pub(crate) fn allow_compaction(&self) {
+        self.change(|space| {
+            space.freed_bytes = space.freed_bytes.max(space.len_bytes / FREED_SHARE);
         });
     }
 

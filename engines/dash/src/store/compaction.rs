@@ -155,7 +155,12 @@ impl Store {
     /// Shrinks the pool by a step, or begins the next pass. Returns whether the compaction goes on.
     fn end_pass(&self, compaction: &mut Compaction) -> Step<bool> {
         let allocator = &self.heap.space.allocator;
-        self.drain_lanes(&mut self.stop_writes()?);
+        let mut stopped = self.stop_writes()?;
+        self.drain_lanes(&mut stopped);
+        if let Some(Victims::From(ceiling)) = compaction.victims {
+            self.heap.space.note_loans_above(ceiling);
+        }
+        drop(stopped);
         let used_bytes = allocator.used_bytes();
         let headroom_bytes =
             (used_bytes / 16).max(HEADROOM_BYTES_MIN).min(allocator.free_bytes() / 4);

@@ -43,6 +43,8 @@ pub(crate) struct Space {
     /// Long records that were removed while a reader borrowed them.
     lent: Mutex<Vec<Record>>,
     lent_count: AtomicUsize,
+    /// A lent record from this address on has kept a compaction from shrinking the pool.
+    pinned_from: AtomicU64,
     /// Removed records whose erasure has failed.
     unerased: Mutex<Vec<Record>>,
     /// Held while the spill area is in use.
@@ -58,8 +60,17 @@ impl Space {
             growing: Mutex::new(()),
             lent: Mutex::default(),
             lent_count: AtomicUsize::new(0),
+            pinned_from: AtomicU64::new(u64::MAX),
             unerased: Mutex::default(),
             spilling: Mutex::new(()),
+        }
+    }
+
+    /// If lent records lie above a compaction's ceiling, another compaction follows their return.
+    /// The caller has stopped the writes.
+    pub(crate) fn note_loans_above(&self, ceiling: u64) {
+        if spin_locked(&self.lent).iter().any(|record| record.at() >= ceiling) {
+            self.pinned_from.fetch_min(ceiling, Ordering::Relaxed);
         }
     }
 }
@@ -227,8 +238,16 @@ impl Writer<'_, '_> {
         let mut lent = spin_locked(&heap.space.lent);
         let returned: Vec<_> = lent.extract_if(.., |it| heap.loans.are_returned(it.at())).collect();
         heap.space.lent_count.store(lent.len(), Ordering::Relaxed);
+        let pinned_from = heap.space.pinned_from.load(Ordering::Relaxed);
+        let is_unpinned = pinned_from != u64::MAX && lent.iter().all(|it| it.at() < pinned_from);
+        if is_unpinned {
+            heap.space.pinned_from.store(u64::MAX, Ordering::Relaxed);
+        }
         drop(lent);
         returned.into_iter().for_each(|record| self.free_record(record));
+        if is_unpinned {
+            heap.space.allocator.allow_compaction();
+        }
     }
 
     /// Frees a record that no thread can read.

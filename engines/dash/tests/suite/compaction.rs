@@ -10,6 +10,7 @@ use ferrokit_engine::{Durability, Entry, KvEngine, KvRead, ReadOptions, SweepCur
 use ferrokit_storage::Host;
 use ferrokit_storage::pmem::ShadowFileProvider;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_testing::Deadline;
 
 use crate::common::{Db, Directory, KEYSPACE, assert_sound, key, value};
 
@@ -56,6 +57,26 @@ fn scattered_deletes_shrink_the_pool_and_its_file() {
         db.close();
         assert_sound(&host, "data");
     }
+}
+
+#[test]
+fn a_record_that_a_reader_borrows_only_delays_the_shrinking() {
+    const COUNT: u32 = 3000;
+    const LEN: usize = 400;
+    let db = Db::open(&SimMachine::new(1).host(), "dash:data?capacity=2MiB");
+    fill(&db, COUNT, LEN);
+    let full_bytes = db.stat("region_taken_bytes");
+    thin_out(&db, COUNT);
+    let last = key(COUNT - KEPT_SHARE);
+    let mut compact_meanwhile = |_: Entry<'_>| db.host.settle();
+    let read = db.engine.get_with(KEYSPACE, &last, &ReadOptions::APPLIED, &mut compact_meanwhile);
+    read.wait().unwrap();
+    assert!(db.stat("region_taken_bytes") > full_bytes / 2);
+
+    db.put(0, &value(0, LEN));
+    db.host.settle();
+    assert!(db.stat("region_taken_bytes") < full_bytes / 2);
+    assert_survivors(&db, COUNT, LEN);
 }
 
 #[test]
@@ -203,7 +224,9 @@ fn readers_writers_and_checkpoints_run_beside_compactions() {
             thin_out(&db, COUNT);
             let copy = format!("{}/copy-{round}", directory.path);
             let checkpoint = db.engine.as_checkpoint().unwrap().checkpoint(&copy);
+            let deadline = Deadline::start();
             while stored_bytes() > 3 << 19 {
+                assert!(deadline.next_pause().is_some(), "{backend}: the pool does not shrink");
                 assert_survivors(&db, COUNT, 500);
                 (0..COUNT)
                     .step_by(5 * KEPT_SHARE as usize)
