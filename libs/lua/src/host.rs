@@ -1,5 +1,7 @@
 //! [`Host`]: what a running script asks of its server.
 
+use crate::ffi::Waiter;
+
 /// A version of the Redis protocol.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Protocol {
@@ -27,7 +29,7 @@ pub enum LogLevel {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stop(pub &'static str);
 
-/// The server of a script. The script is suspended while a method runs, and ends if one fails.
+/// The server of a script. Its methods run on the script's stack, and the script ends if one fails.
 /// Requests and replies are encoded in RESP.
 pub trait Host {
     /// Runs a command, and returns its reply.
@@ -47,10 +49,41 @@ pub trait Host {
     fn pause(&mut self) -> impl Future<Output = Result<(), Stop>>;
 }
 
-/// Why a script is suspended: one variant for each method of [`Host`].
-pub(crate) enum Suspension {
-    Call,
-    Permits,
-    Log(LogLevel, String),
-    Pause,
+/// A [`Host`] for Lua's functions, which are not async. Its methods return when they are done.
+pub(crate) trait BlockingHost {
+    fn call(
+        &mut self,
+        request: &[u8],
+        protocol: Protocol,
+        waiter: Waiter<'_>,
+    ) -> Result<&[u8], Stop>;
+
+    fn permits(&mut self, request: &[u8]) -> Option<bool>;
+
+    fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop>;
+
+    fn pause(&mut self, waiter: Waiter<'_>) -> Result<(), Stop>;
+}
+
+impl<H: Host> BlockingHost for H {
+    fn call(
+        &mut self,
+        request: &[u8],
+        protocol: Protocol,
+        waiter: Waiter<'_>,
+    ) -> Result<&[u8], Stop> {
+        waiter.wait(Host::call(self, request, protocol))
+    }
+
+    fn permits(&mut self, request: &[u8]) -> Option<bool> {
+        Host::permits(self, request)
+    }
+
+    fn log(&mut self, level: LogLevel, message: String) -> Result<(), Stop> {
+        Host::log(self, level, message)
+    }
+
+    fn pause(&mut self, waiter: Waiter<'_>) -> Result<(), Stop> {
+        waiter.wait(Host::pause(self))
+    }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use crate::ffi::{Reference, Stack, State, Step, Value};
-use crate::host::Suspension;
+use crate::ffi::{Reference, Stack, State, Value};
 use crate::run_state::RunState;
 use crate::sandbox::Sandbox;
 use crate::to_resp::Origin;
@@ -12,7 +11,7 @@ use crate::{Answer, Function, Host, Protocol};
 
 /// Below this limit no table reaches the size at which Lua raises an error of its own.
 const MEMORY_BYTES_MAX: usize = 1 << 30;
-/// The most of the message buffer that is kept between runs.
+/// The most of the request buffer that is kept between runs.
 const KEPT_BYTES: usize = 16 << 10;
 
 /// The settings of an interpreter.
@@ -114,7 +113,7 @@ impl Interpreter {
             return Err(format!("ERR Error compiling function: {}", pop_message(&mut stack)));
         }
         stack.run().registered = Some(BTreeMap::new());
-        let has_returned = self.drive(host).await;
+        let has_returned = self.state.begin(Some(host)).await;
         let mut stack = self.state.stack();
         if !has_returned {
             let text = error_text(&mut stack);
@@ -165,7 +164,7 @@ impl Interpreter {
         }
         stack.truncate(if is_script { 2 } else { 4 });
 
-        let has_returned = self.drive(host).await;
+        let has_returned = self.state.begin(Some(host)).await;
         let mut stack = self.state.stack();
         let answer = if has_returned {
             Answer::of(&mut stack, call.protocol, call.reply_bytes_max)
@@ -173,9 +172,9 @@ impl Interpreter {
             failure(&mut stack, call.name)
         };
         stack.truncate(0);
-        let message = &mut stack.run().message;
-        message.clear();
-        message.shrink_to(KEPT_BYTES);
+        let request = &mut stack.run().request;
+        request.clear();
+        request.shrink_to(KEPT_BYTES);
         answer
     }
 
@@ -208,38 +207,9 @@ impl Interpreter {
     fn reset(&mut self) {
         let stack = self.state.stack();
         let previous = take(&mut *stack.run());
-        *stack.run() = RunState { message: previous.message, ..RunState::default() };
+        *stack.run() = RunState { request: previous.request, ..RunState::default() };
         if previous.has_used_collector {
             self.state.reset_collector();
-        }
-    }
-
-    /// Runs the call on the stack to its end. Returns false if it has failed.
-    async fn drive(&mut self, host: &mut impl Host) -> bool {
-        let mut fiber = self.state.begin();
-        loop {
-            let outcome = match fiber.resume() {
-                Step::Returned => return true,
-                Step::Failed => return false,
-                Step::Suspended(Suspension::Pause) => host.pause().await,
-                Step::Suspended(Suspension::Log(level, message)) => host.log(level, message),
-                Step::Suspended(Suspension::Permits) => {
-                    let mut run = fiber.run();
-                    run.is_permitted = host.permits(&run.message);
-                    Ok(())
-                }
-                Step::Suspended(Suspension::Call) => {
-                    let mut message = take(&mut fiber.run().message);
-                    let protocol = fiber.run().protocol;
-                    let reply = host.call(&message, protocol).await;
-                    let outcome = reply.map(|reply| reply.clone_into(&mut message));
-                    fiber.run().message = message;
-                    outcome
-                }
-            };
-            if let Err(stop) = outcome {
-                fiber.stop(stop);
-            }
         }
     }
 }

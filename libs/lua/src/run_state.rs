@@ -9,10 +9,8 @@ use crate::{Function, Protocol};
 /// Every run begins with a new state, so that no script can configure the next one.
 #[derive(Default)]
 pub(crate) struct RunState {
-    /// The request that goes to the host, and then its reply.
-    pub(crate) message: Vec<u8>,
-    /// The answer of [`Host::permits`](crate::Host::permits).
-    pub(crate) is_permitted: Option<bool>,
+    /// The buffer of the requests that go to the host.
+    pub(crate) request: Vec<u8>,
     /// Set by `redis.setresp`.
     pub(crate) protocol: Protocol,
     pub(crate) json: cjson::Settings,

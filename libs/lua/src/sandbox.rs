@@ -5,8 +5,10 @@
 //! or that trust their arguments too much, get guards here.
 
 use std::ffi::{CStr, CString};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 
-use crate::ffi::{Native, Raise, Reference, Returned, Stack, State, Step, Value};
+use crate::ffi::{Native, Raise, Reference, Returned, Stack, State, Value};
 use crate::libraries;
 
 const SOURCE_NAME: &CStr = c"=sandbox";
@@ -63,7 +65,8 @@ impl Sandbox {
         stack.push_handler(note_position);
         stack.compile(include_bytes!("sandbox.lua"), SOURCE_NAME).then_some(())?;
         stack.push_bytes(version.as_bytes());
-        matches!(state.begin().resume(), Step::Returned).then_some(())?;
+        let has_returned = pin!(state.begin(None)).poll(&mut Context::from_waker(Waker::noop()));
+        (has_returned == Poll::Ready(true)).then_some(())?;
 
         let mut stack = state.stack();
         stack.field(2, "environment");

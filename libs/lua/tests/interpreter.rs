@@ -1,12 +1,14 @@
-//! The sandbox and the libraries, with a host that answers every command later.
+//! The sandbox and the libraries, with a host that answers most commands later.
 
 use std::future::poll_fn;
+use std::hint::black_box;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use ferrokit_lua::{Call, Chunk, Entry, Host, Interpreter, LogLevel, Options, Protocol, Stop};
 
-/// Answers a request with itself, and stops a script that pauses too often.
+/// Answers a request with itself, and `address` with a place on its stack. It stops a script that
+/// pauses too often.
 #[derive(Default)]
 struct Echo {
     reply: Vec<u8>,
@@ -15,6 +17,12 @@ struct Echo {
 
 impl Host for Echo {
     async fn call(&mut self, request: &[u8], _: Protocol) -> Result<&[u8], Stop> {
+        assert!(!request.ends_with(b"panic\r\n"), "a fault of the host");
+        if request.ends_with(b"address\r\n") {
+            let local = black_box(0_u8);
+            self.reply = format!(":{}\r\n", (&raw const local).addr()).into_bytes();
+            return Ok(&self.reply);
+        }
         let mut answers = [Poll::Pending].into_iter();
         poll_fn(|_| answers.next().unwrap_or(Poll::Ready(()))).await;
         self.reply = request.to_vec();
@@ -36,7 +44,7 @@ impl Host for Echo {
 }
 
 /// Runs scripts in one interpreter. Each reply must contain the text beside its script. A script
-/// is dropped at its tenth command.
+/// is dropped when it waits for the tenth time.
 #[expect(clippy::unwrap_used, reason = "a helper of tests")]
 fn check(cases: &[(&str, &str)]) {
     let options = Options { memory_bytes_max: 16 << 20, redis_version: "7.2.0" };
@@ -71,6 +79,18 @@ fn a_script_can_wait_or_be_dropped_at_any_depth() {
         ("coroutine.wrap(function() while true do pcall(redis.call, 1) end end)()", "dropped"),
         ("return #redis.call('x', ('x'):rep(7990):byte(1, -1))", ":7991"),
     ]);
+}
+
+#[test]
+fn a_command_runs_on_the_stack_of_its_script() {
+    let deeper = "select(2, pcall(redis.call, 'address'))";
+    check(&[(&format!("return {deeper} < redis.call('address') and 'below'"), "below")]);
+}
+
+#[test]
+#[should_panic(expected = "a fault of the host")]
+fn a_script_cannot_catch_a_panic_of_its_host() {
+    check(&[("pcall(redis.call, 'panic') return 7", "")]);
 }
 
 #[test]

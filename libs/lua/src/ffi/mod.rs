@@ -10,10 +10,12 @@
 //!
 //! A [`Native`] returns its error, which is raised after its frame is gone.
 
+mod fiber;
 mod native;
 mod stack;
 mod state;
 
+pub(crate) use fiber::Waiter;
 pub(crate) use native::{Native, Raise, Returned};
 pub(crate) use stack::{Reference, Stack, Value};
-pub(crate) use state::{State, Step};
+pub(crate) use state::State;

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use mlua_sys::{self as sys, lua_Debug, lua_State};
 
 use super::Stack;
-use crate::host::Suspension;
+use crate::host::Stop;
 
 /// How many values on top of the stack a function returns, or its error.
 pub(crate) type Returned = Result<i32, Raise>;
@@ -71,22 +71,17 @@ impl Stack<'_> {
         self.replace(original);
     }
 
-    /// Leaves the script until the host has answered. Fails if the host stops the script.
-    pub(crate) fn suspend(&mut self, why: Suspension) -> Result<(), Raise> {
-        if let Some(yielder) = self.shared.yielder.get() {
-            // SAFETY: The yielder is set only while its fiber borrows the state. So this stack
-            // belongs to a function that runs on that fiber.
-            unsafe { yielder.as_ref() }.suspend(why);
-        }
-        self.check_stop()
-    }
-
-    fn check_stop(&self) -> Result<(), Raise> {
-        let Some(stop) = self.shared.stop.get() else { return Ok(()) };
+    /// Ends the script with the returned error, which it cannot catch.
+    pub(super) fn stop(&self, stop: Stop) -> Raise {
+        self.shared.fiber.stop.set(Some(stop));
         // The next instruction fails again, so `pcall` cannot keep the script alive.
         // SAFETY: A hook may be set at any time.
         unsafe { sys::lua_sethook(self.lua, Some(hook), sys::LUA_MASKCOUNT, 1) };
-        Err(Raise::Reply(stop.0))
+        Raise::Reply(stop.0)
+    }
+
+    fn check_stop(&self) -> Result<(), Raise> {
+        self.shared.fiber.stop.get().map_or(Ok(()), |stop| Err(self.stop(stop)))
     }
 
     /// The source and line of the innermost Lua function whose source is not `skipped`.
@@ -208,7 +203,7 @@ pub(super) unsafe extern "C-unwind" fn hook(lua: *mut lua_State, _: *mut lua_Deb
     unsafe {
         enter(lua, |stack| {
             stack.check_stop()?;
-            stack.suspend(Suspension::Pause).map(|()| 0)
+            stack.pause().map(|()| 0)
         });
     }
 }

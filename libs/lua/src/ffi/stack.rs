@@ -65,7 +65,12 @@ impl Stack<'_> {
     /// Whether `bytes` more are within the memory limit, and a few more values fit on the stack.
     /// Code that recurses or pushes in a loop must ask.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        self.shared.bytes.get().saturating_add(bytes) <= self.shared.bytes_max && self.has_slots(8)
+        self.has_memory(bytes) && self.has_slots(8)
+    }
+
+    /// Whether `bytes` more are within the memory limit.
+    pub(crate) fn has_memory(&self, bytes: usize) -> bool {
+        self.shared.bytes.get().saturating_add(bytes) <= self.shared.bytes_max
     }
 
     fn has_slots(&self, slots: i32) -> bool {
@@ -97,6 +102,20 @@ impl Stack<'_> {
         if index == 0 || index.abs() > self.top() {
             return Value::Nil;
         }
+        // SAFETY: The index is checked.
+        unsafe { self.value_at(index) }
+    }
+
+    /// All values, from the bottom up.
+    pub(crate) fn values(&self) -> impl ExactSizeIterator<Item = Value<'_>> {
+        // SAFETY: The indices are those of the stack, which cannot shrink while it is borrowed.
+        (1..self.top() + 1).map(|index| unsafe { self.value_at(index) })
+    }
+
+    /// # Safety
+    /// The stack has a value at `index`.
+    #[inline]
+    unsafe fn value_at(&self, index: i32) -> Value<'_> {
         // SAFETY: The index is valid. A string does not move, and stays on the stack while `self`
         // is borrowed.
         unsafe {

@@ -1,25 +1,20 @@
-//! [`State`]: a Lua state with its allocator, and [`Fiber`]: a call that can be suspended.
-//!
-//! Lua 5.1 cannot yield across `pcall` or from a hook. So a call runs on a machine stack of its
-//! own, which can be left at any depth.
+//! [`State`]: a Lua state with its allocator.
 
 use std::alloc::{self, Layout};
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{Cell, RefCell};
 use std::ffi::c_void;
 use std::ptr::{self, NonNull};
 
 use corosensei::stack::DefaultStack;
-use corosensei::{Coroutine, CoroutineResult, Yielder};
 use mlua_sys::{self as sys, lua_State};
 
-use super::{Stack, native};
-use crate::host::{Stop, Suspension};
+use super::Stack;
+use super::fiber::FiberState;
 use crate::run_state::RunState;
 
-/// Lua nests at most 225 C calls, the largest with a buffer of 8 KiB. Only pages that are used
-/// take memory.
+/// Lua nests at most 225 C calls, the largest with a buffer of 8 KiB. That leaves the host's
+/// commands more than the stack of a thread. Only pages that are used take memory.
 const MACHINE_STACK_BYTES: usize = 8 << 20;
-const INSTRUCTIONS_PER_PAUSE: i32 = 5000;
 /// Lua's objects hold nothing wider than pointers and doubles.
 const ALIGNMENT: usize = 8;
 
@@ -30,17 +25,16 @@ pub(super) struct GlobalState {
     pub(super) bytes_max: usize,
     /// Whether an allocation may fail, because Lua's own code is running.
     pub(super) may_fail: Cell<bool>,
-    /// Set while a fiber exists.
-    pub(super) yielder: Cell<Option<NonNull<Yielder<(), Suspension>>>>,
-    pub(super) stop: Cell<Option<Stop>>,
+    pub(super) fiber: FiberState,
     pub(super) run: RefCell<RunState>,
 }
 
 /// A Lua state with the base, table, string and math libraries.
 pub(crate) struct State {
-    lua: *mut lua_State,
-    shared: NonNull<GlobalState>,
-    machine_stack: Option<DefaultStack>,
+    pub(super) lua: *mut lua_State,
+    pub(super) shared: NonNull<GlobalState>,
+    /// A fiber takes it along.
+    pub(super) machine_stack: Option<DefaultStack>,
 }
 
 // SAFETY: The state owns all that its pointers reach, and Lua has no thread-local data. A fiber
@@ -71,7 +65,7 @@ impl State {
         Ok(Self { lua, shared, machine_stack })
     }
 
-    fn shared(&self) -> &GlobalState {
+    pub(super) fn shared(&self) -> &GlobalState {
         // SAFETY: It lives as long as the state, and is never borrowed mutably.
         unsafe { self.shared.as_ref() }
     }
@@ -95,37 +89,6 @@ impl State {
             unsafe { sys::lua_gc(self.lua, what, value) };
         }
     }
-
-    /// Prepares a call. The stack holds an error handler, a function and its arguments. Afterwards
-    /// it holds the handler, and the result or the error.
-    pub(crate) fn begin(&mut self) -> Fiber<'_> {
-        let arguments = self.stack().top() - 2;
-        assert!(arguments >= 0, "a call needs a handler and a function");
-        self.shared().stop.set(None);
-        let lua = self.lua;
-        let shared = self.shared;
-        let body = move |yielder: &Yielder<(), Suspension>, ()| {
-            // SAFETY: Only the fiber runs this, while it borrows the state. The stack was checked
-            // above, and `lua_pcall` catches every error.
-            unsafe {
-                let shared = shared.as_ref();
-                shared.yielder.set(Some(yielder.into()));
-                sys::lua_sethook(
-                    lua,
-                    Some(native::hook),
-                    sys::LUA_MASKCOUNT,
-                    INSTRUCTIONS_PER_PAUSE,
-                );
-                shared.may_fail.set(true);
-                let status = sys::lua_pcall(lua, arguments, 1, 1);
-                shared.may_fail.set(false);
-                shared.yielder.set(None);
-                status == 0
-            }
-        };
-        let coroutine = self.machine_stack.take().map(|stack| Coroutine::with_stack(stack, body));
-        Fiber { state: self, coroutine }
-    }
 }
 
 impl Drop for State {
@@ -135,47 +98,6 @@ impl Drop for State {
             sys::lua_close(self.lua);
             drop(Box::from_raw(self.shared.as_ptr()));
         }
-    }
-}
-
-/// How far a call has come.
-pub(crate) enum Step {
-    Suspended(Suspension),
-    Returned,
-    Failed,
-}
-
-/// A call in progress. Dropping it stops the script.
-pub(crate) struct Fiber<'s> {
-    state: &'s mut State,
-    coroutine: Option<Coroutine<(), Suspension, bool, DefaultStack>>,
-}
-
-impl Fiber<'_> {
-    pub(crate) fn resume(&mut self) -> Step {
-        match self.coroutine.as_mut().filter(|it| !it.done()).map(|it| it.resume(())) {
-            Some(CoroutineResult::Yield(why)) => Step::Suspended(why),
-            Some(CoroutineResult::Return(true)) => Step::Returned,
-            Some(CoroutineResult::Return(false)) | None => Step::Failed,
-        }
-    }
-
-    /// Makes the script fail when it is resumed.
-    pub(crate) fn stop(&self, stop: Stop) {
-        self.state.shared().stop.set(Some(stop));
-    }
-
-    pub(crate) fn run(&self) -> RefMut<'_, RunState> {
-        self.state.shared().run.borrow_mut()
-    }
-}
-
-impl Drop for Fiber<'_> {
-    fn drop(&mut self) {
-        // C frames cannot be unwound from outside, so the script has to end by an error.
-        self.stop(Stop("the script was cancelled"));
-        while let Step::Suspended(_) = self.resume() {}
-        self.state.machine_stack = self.coroutine.take().map(Coroutine::into_stack);
     }
 }
 

@@ -4,7 +4,6 @@ use std::mem::take;
 
 use super::{Functions, register};
 use crate::ffi::{Raise, Returned, Stack, Value};
-use crate::host::Suspension;
 use crate::numbers::{push_bulk, push_bulk_number, push_header};
 use crate::{LogLevel, Protocol, digest, from_resp};
 
@@ -32,24 +31,27 @@ fn call(stack: &mut Stack<'_>) -> Result<bool, Raise> {
         return Ok(false);
     }
     stack.truncate(0);
-    stack.suspend(Suspension::Call)?;
-    let reply = take(&mut stack.run().message);
-    from_resp::push(stack, &mut reply.as_slice())?;
-    let is_error = reply.starts_with(b"-");
-    stack.run().message = reply;
-    Ok(!is_error)
+    stack.with_host(|stack, host, waiter| {
+        let request = take(&mut stack.run().request);
+        let protocol = stack.run().protocol;
+        let mut reply = host.call(&request, protocol, waiter)?;
+        stack.run().request = request;
+        let is_error = reply.starts_with(b"-");
+        Ok(from_resp::push(stack, &mut reply).map(|()| !is_error))
+    })?
 }
 
 fn encode_request(stack: &Stack<'_>) -> Result<(), &'static str> {
-    if stack.top() == 0 {
+    let arguments = stack.values();
+    if arguments.len() == 0 {
         return Err("Please specify at least one argument for this redis lib call");
     }
-    let request = &mut stack.run().message;
+    let request = &mut stack.run().request;
     request.clear();
-    push_header(request, b'*', stack.top().into());
-    for index in 1..=stack.top() {
-        match stack.value(index) {
-            Value::String(bytes) if !stack.has_room(request.len() + bytes.len()) => {
+    push_header(request, b'*', arguments.len() as i64);
+    for argument in arguments {
+        match argument {
+            Value::String(bytes) if !stack.has_memory(request.len() + bytes.len()) => {
                 return Err("not enough memory");
             }
             Value::String(bytes) => push_bulk(request, b'$', bytes),
@@ -62,9 +64,9 @@ fn encode_request(stack: &Stack<'_>) -> Result<(), &'static str> {
 
 fn check_permission(stack: &mut Stack<'_>) -> Returned {
     encode_request(stack).map_err(Raise::Reply)?;
-    stack.suspend(Suspension::Permits)?;
+    let is_permitted = stack.with_host(|stack, host, _| Ok(host.permits(&stack.run().request)))?;
     let unknown = Raise::Reply("Invalid command passed to redis.acl_check_cmd()");
-    stack.push_boolean(stack.run().is_permitted.ok_or(unknown)?);
+    stack.push_boolean(is_permitted.ok_or(unknown)?);
     Ok(1)
 }
 
@@ -95,7 +97,7 @@ fn log(stack: &mut Stack<'_>) -> Returned {
     let words: Vec<_> = (2..=stack.top()).filter_map(|index| stack.text(index)).collect();
     stack.require_room(words.iter().map(|word| word.len()).sum())?;
     let message = String::from_utf8_lossy(&words.join(&b' ')).into_owned();
-    stack.suspend(Suspension::Log(level, message)).map(|()| 0)
+    stack.with_host(|_, host, _| host.log(level, message)).map(|()| 0)
 }
 
 /// Scripts use this to keep temporary keys out of the log. An engine's log is its data, so every

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 
 use crate::ffi::{Raise, Returned, Stack, Value};
-use crate::host::Suspension;
 use crate::numbers;
 
 /// What the keys of a table look like.
@@ -86,7 +85,7 @@ impl Stack<'_> {
     /// Counts a step of long work, and lets the host pause or stop it now and then.
     pub(crate) fn pace(&mut self) -> Result<(), Raise> {
         self.run().steps += 1;
-        if self.run().steps.is_multiple_of(4096) { self.suspend(Suspension::Pause) } else { Ok(()) }
+        if self.run().steps.is_multiple_of(4096) { self.pause() } else { Ok(()) }
     }
 
     /// Pushes a table with one field.

@@ -47,7 +47,8 @@ impl KeyName {
 
     #[inline]
     pub(crate) fn is(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
-        self.keyspace == keyspace && *self.key == *key
+        // The keys of a transaction often differ only at their ends.
+        self.keyspace == keyspace && self.key.last() == key.last() && *self.key == *key
     }
 }
 
