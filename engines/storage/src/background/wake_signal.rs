@@ -5,13 +5,15 @@
 //! orders the waker's earlier writes before the next step, which a plain load would not.
 //!
 //! Deferred wakes (`SOON`) are coalesced: the thread sleeps briefly, then runs one step for all of
-//! them.
+//! them. After such a step it sleeps briefly again (`LINGERING`), so a steady stream of deferred
+//! wakes costs the wakers no system call, and the thread one sleep for each step.
 
 use super::primitive::{AtomicU8, Ordering, Thread, park, park_a_little};
 
 const AWAKE: u8 = 1;
 const STOPPED: u8 = 2;
 const SOON: u8 = 4;
+const LINGERING: u8 = 8;
 
 /// Why the sleeping thread was woken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +41,7 @@ impl WakeSignal {
 
     /// Makes the sleeping `thread` run a step within a few milliseconds.
     pub(crate) fn wake_soon(&self, thread: &Thread) {
-        if self.0.fetch_or(SOON, Ordering::AcqRel) & (AWAKE | SOON) == 0 {
+        if self.0.fetch_or(SOON, Ordering::AcqRel) & (AWAKE | SOON | LINGERING) == 0 {
             thread.unpark();
         }
     }
@@ -74,15 +76,22 @@ impl WakeSignal {
                 return Call::Stop;
             }
             if flags & AWAKE != 0 || flags & SOON != 0 && has_slept_a_little {
+                if flags & SOON != 0 {
+                    self.0.fetch_or(LINGERING, Ordering::AcqRel);
+                }
                 // The next step serves both kinds of wake.
                 self.0.fetch_and(!(AWAKE | SOON), Ordering::AcqRel);
                 return Call::Run;
             }
-            if flags & SOON != 0 {
+            if flags & (SOON | LINGERING) == 0 {
+                park();
+            } else if has_slept_a_little {
+                // A deferred wake just before this has not unparked the thread; the next look finds it.
+                self.0.fetch_and(!LINGERING, Ordering::AcqRel);
+                has_slept_a_little = false;
+            } else {
                 has_slept_a_little = true;
                 park_a_little();
-            } else {
-                park();
             }
         }
     }
