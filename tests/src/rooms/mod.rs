@@ -40,6 +40,19 @@ pub fn check_with_fixtures(crate_directory: impl AsRef<Path>, rooms: &[&str], fi
     assert!(violations.is_empty(), "in {}:\n{}", source.display(), violations.join("\n"));
 }
 
+/// Returns the files below `src/` whose code has `word`, outside their comments and unit tests.
+pub fn files_with(crate_directory: impl AsRef<Path>, word: &str) -> Vec<PathBuf> {
+    let mut sources = Sources::new();
+    read_sources(&crate_directory.as_ref().join("src"), Path::new(""), &mut sources);
+    sources.sort();
+    let has_word = |(file, text): &(PathBuf, String)| {
+        let mut lines = text.lines().map(str::trim).take_while(|line| *line != "mod tests {");
+        !module_of(file).contains(&"tests")
+            && lines.any(|line| !line.starts_with("//") && line.contains(word))
+    };
+    sources.into_iter().filter(has_word).map(|(file, _)| file).collect()
+}
+
 fn read_sources(source: &Path, folder: &Path, sources: &mut Sources) {
     for entry in std::fs::read_dir(source.join(folder)).unwrap() {
         let entry = entry.unwrap();

@@ -14,6 +14,8 @@ use ferrokit_slots::wire::{Holdings, decode};
 use ferrokit_slots::{Precision, SLOTS, Slot, SlotSet, Volume, slot_of};
 use tokio::sync::Mutex;
 
+use crate::system::rounds::next_round;
+
 const DATABASE: KeyspaceId = KeyspaceId::DEFAULT;
 const NOTES_BYTES_MAX: usize = 64 << 20;
 /// The memory of a note without its key.
@@ -153,7 +155,7 @@ async fn sweep(
     cursor: &SweepCursor,
     visit: &mut (dyn FnMut(&[u8], Entry<'_>) + Send),
 ) -> Result<Option<SweepCursor>> {
-    tokio::task::yield_now().await;
+    next_round().await;
     let options = ReadOptions::APPLIED;
     Ok(store.own_engine().sweep_keys(DATABASE, cursor, SWEPT_AT_ONCE, &options, visit).await?.next)
 }
@@ -182,6 +184,10 @@ impl SlotKeys {
 
     /// Lists the keys that the slots have from now until the listing ends, and perhaps others.
     pub(crate) async fn list(&self, store: &Store, slots: SlotSet) -> Result<Listing> {
+        // Copying the notes of so many slots would keep the other clients waiting.
+        if slots.len() > NOTED_SLOTS_MAX {
+            return Ok(Listing::by_sweep(slots));
+        }
         let noted = self.noted(store, &slots).await?;
         let cursor = noted.is_none().then(SweepCursor::start);
         Ok(Listing { slots, noted: noted.unwrap_or_default(), cursor })
@@ -222,13 +228,16 @@ impl Listing {
                     volume.bytes += step * bytes_of(store, &key).await?.unwrap_or(0);
                 }
             }
-            tokio::task::yield_now().await;
+            next_round().await;
         }
         Ok(volume)
     }
 
-    /// The next keys. `None` at the end.
+    /// The next keys. `None` at the end. Other clients are served between the portions.
     pub(crate) async fn next(&mut self, store: &Store) -> Result<Option<Vec<Key>>> {
+        if self.noted.len() > SWEPT_AT_ONCE {
+            next_round().await;
+        }
         while self.noted.is_empty()
             && let Some(cursor) = self.cursor.take()
         {
@@ -244,7 +253,24 @@ impl Listing {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use ferrokit_storage::sim::SimMachine;
+
     use super::*;
+
+    #[test]
+    fn a_long_listing_of_noted_keys_gives_way() {
+        let host = SimMachine::new(1).host();
+        let store = Store::new(ferrokit_engines::open(&host, "memory:").unwrap(), &host.env);
+        for (count, gives_way) in [(SWEPT_AT_ONCE, false), (2 * SWEPT_AT_ONCE, true)] {
+            let noted = vec![Key::default(); count];
+            let mut listing = Listing { slots: SlotSet::default(), noted, cursor: None };
+            let polled = pin!(listing.next(&store)).poll(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(polled.is_pending(), gives_way, "{count} keys");
+        }
+    }
 
     #[test]
     fn full_notes_keep_all_keys_of_the_nearest_slots() {

@@ -19,6 +19,7 @@ use super::{OPERATION, clustering, room};
 use crate::cluster::slot_keys::{Listing, holdings_of, selection};
 use crate::commands::Services;
 use crate::replication::stream::changes_of;
+use crate::system::rounds::next_round;
 
 /// An arrival syncs after so many bytes. A long sync would stall the writes of clients.
 const SYNC_BYTES: usize = 2 << 20;
@@ -113,7 +114,7 @@ pub(super) async fn purge(services: &Services, slots: &SlotSet) -> Result<()> {
         services.statistics.of_applier().changes.add(tally.changes);
         services.clients.tracking.flush();
         store.committed(tally.ticket).await?;
-        tokio::task::yield_now().await;
+        next_round().await;
     }
     change(services, |record| record.release(slots)).await.map(drop)
 }
@@ -158,7 +159,7 @@ struct Departing {
 impl Departure for Departing {
     async fn next(&mut self) -> Result<(Bytes, Backlog)> {
         // A move that reads only memory would keep this thread from all other tasks.
-        tokio::task::yield_now().await;
+        next_round().await;
         let (chunk, unread) = self.export.next(self.services.store()).await.map_err(error_of)?;
         let backlog = match unread {
             Unread::Round => Backlog::Round,

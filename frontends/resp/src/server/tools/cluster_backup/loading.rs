@@ -18,6 +18,7 @@ use super::refused;
 use super::sources::Source;
 use crate::cluster::slot_keys::{Listing, selection};
 use crate::commands::importing::error_of;
+use crate::system::rounds::next_round;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Below the lowest `proto-max-bulk-len`.
@@ -250,7 +251,7 @@ impl Sender<'_> {
             self.await_answers(PIECES_IN_FLIGHT).await?;
         }
         // The other primaries get their turn.
-        tokio::task::yield_now().await;
+        next_round().await;
         Ok(())
     }
 
