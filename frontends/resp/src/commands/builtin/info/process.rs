@@ -7,6 +7,7 @@ use crate::clients::client::ClientFlags;
 use crate::commands::builtin::memory::{AllocatorUsage, MemoryUsage, ratio};
 use crate::commands::context::Context;
 use crate::configuration::REDIS_VERSION;
+use crate::network::reactor::Reactor;
 use crate::system::allocator;
 use crate::system::process::{ProcessMemory, ProcessTime, system_memory_bytes};
 
@@ -25,7 +26,7 @@ pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     out.field("os", format_args!("{} {}", std::env::consts::OS, std::env::consts::ARCH));
     out.field("arch_bits", usize::BITS);
     out.field("monotonic_clock", "POSIX clock_gettime");
-    out.field("multiplexing_api", if cfg!(target_os = "linux") { "epoll" } else { "kqueue" });
+    out.field("multiplexing_api", multiplexing_api());
     out.field("io_backend", services.host.fs.backend());
     out.field("worker_threads", services.listening.workers());
     out.field("process_id", std::process::id());
@@ -43,6 +44,15 @@ pub(super) fn server(cx: &Context<'_>, out: &mut Text) {
     out.field("executable", executable.display());
     out.field("config_file", services.settings.file().unwrap_or_default());
     out.field("io_threads_active", u8::from(services.listening.workers() > 1));
+}
+
+/// What this worker waits in.
+fn multiplexing_api() -> &'static str {
+    match Reactor::current() {
+        Some(_) => "io_uring",
+        None if cfg!(target_os = "linux") => "epoll",
+        None => "kqueue",
+    }
 }
 
 pub(super) fn clients(cx: &Context<'_>, out: &mut Text) {
