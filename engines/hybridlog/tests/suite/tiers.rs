@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test")]
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::support::{KS, MEMORY, OS, PAGE, config, stat};
 use ferrokit_engine::{
@@ -11,7 +12,7 @@ use ferrokit_engine::{
 };
 use ferrokit_hybridlog::{HybridLogConfig, HybridLogEngine};
 use ferrokit_storage::Host;
-use ferrokit_storage::sim::{CrashMode, SimMachine};
+use ferrokit_storage::sim::{CrashMode, FaultKind, FaultPlan, OpKind, SimMachine};
 
 fn key(n: u64) -> Vec<u8> {
     format!("key:{n:08}").into_bytes()
@@ -268,6 +269,32 @@ fn pages_make_room_for_the_index_and_the_read_cache() {
     let engine = HybridLogEngine::open(&machine.host(), config).unwrap();
     let now = taken(&engine);
     assert!(now.iter().sum::<u64>() <= budget, "{now:?} of {budget}");
+}
+
+#[test]
+fn a_page_that_leaves_memory_for_its_compaction_is_not_cached() {
+    let machine = SimMachine::new(7);
+    let host = machine.host();
+    let config = HybridLogConfig { memory_bytes: 1024 * PAGE, ..config() };
+    let engine = HybridLogEngine::open(&host, config).unwrap();
+    let soon = Some(host.env.clock.now().plus(1000));
+    for n in 0..KEYS {
+        let expire_at = soon.filter(|_| n % 10 != 0);
+        host.wait(engine.put(KS, &key(n), &value(n, 1), expire_at, &MEMORY)).unwrap();
+    }
+    host.settle();
+    // The compaction stops between the eviction and its copies.
+    machine.set_faults(FaultPlan::new().on(OpKind::Read, "segment-", FaultKind::Error, u64::MAX));
+    machine.clock().advance(Duration::from_secs(60));
+    for n in KEYS..KEYS + 100 {
+        host.wait(engine.put(KS, &key(n), &value(n, 1), None, &MEMORY)).unwrap();
+    }
+    host.settle();
+    machine.set_faults(FaultPlan::new());
+    assert_eq!(stat(&engine, "pages_on_disk_only"), 1, "{:?}", engine.stats());
+    assert_eq!(host.wait(engine.get(KS, &key(0))).unwrap(), Some(value(0, 1)));
+    assert_eq!(stat(&engine, "cold_reads"), 1);
+    assert_eq!(stat(&engine, "read_cache_bytes"), 0);
 }
 
 #[test]

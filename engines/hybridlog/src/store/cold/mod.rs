@@ -155,6 +155,7 @@ impl Tiers {
             self.read_lengths.note_record(physical, bytes.len());
         }
         if (caches_pieces || owner_of(physical).is_none())
+            && self.paging.is_cacheable(address.page(self.page_words_log2))
             && self.read_cache.as_ref().is_some_and(|it| it.insert(address, bytes))
         {
             // The cache has grown, so the pages must give up memory.

@@ -153,6 +153,7 @@ impl DiskCompaction {
         let DiskStore { store, tiers, .. } = disk;
         let page = store.log.begin_page();
         if page >= store.log.head_page() {
+            tiers.paging.exclude_from_cache(page);
             // While the page is mutable, a put could revive a tombstone that compaction has passed.
             store.evict_before(tiers, page + 1, page + 1)?;
         }

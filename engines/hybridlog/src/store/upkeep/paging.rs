@@ -29,6 +29,8 @@ use crate::store::tiers::{Tiers, stalled};
 pub(crate) struct Paging {
     /// Pages before this one are in their segments.
     flushed_page: AtomicU64,
+    /// Pages before this one were evicted only to be compacted, or are gone.
+    cached_from: AtomicU64,
     /// The free frames that a writer waits for.
     wanted_frames: AtomicU64,
     /// Frames beyond the configured memory that a batch has.
@@ -41,6 +43,7 @@ impl Paging {
     pub(crate) fn new(flushed_page: u64) -> Self {
         Self {
             flushed_page: AtomicU64::new(flushed_page),
+            cached_from: AtomicU64::new(0),
             wanted_frames: AtomicU64::new(0),
             lent_frames: Arc::default(),
             is_blocked: AtomicBool::new(false),
@@ -55,6 +58,17 @@ impl Paging {
     /// Marks the pages before `page` as flushed, because they are no longer needed.
     pub(crate) fn skip_to(&self, page: u64) {
         self.flushed_page.fetch_max(page, Ordering::AcqRel);
+    }
+
+    /// Keeps the records of the oldest page out of the read cache. They would be there for a moment,
+    /// but the cache's index would take its memory for good, in a store that needs no cache.
+    pub(crate) fn exclude_from_cache(&self, page: u64) {
+        self.cached_from.store(page + 1, Ordering::Release);
+    }
+
+    /// Whether the records of a page may enter the read cache.
+    pub(crate) fn is_cacheable(&self, page: u64) -> bool {
+        page >= self.cached_from.load(Ordering::Acquire)
     }
 
     /// Asks for a frame beyond those that are kept for compaction.
