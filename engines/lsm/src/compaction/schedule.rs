@@ -277,7 +277,8 @@ impl Schedule {
     /// deletes that make room for them must not wait for a pause.
     fn is_relief_due(&self, tree: &Tree) -> bool {
         let due = lock(&self.last_write).decided_when + PICK_AFTER_WRITES;
-        tree.host.env.clock.monotonic() >= due && refuses_puts(tree)
+        tree.host.env.clock.monotonic() >= due
+            && (tree.has_refused_write.swap(false, Ordering::Relaxed) || refuses_puts(tree))
     }
 
     /// Makes the jobs do what they would if writers were idle.

@@ -175,7 +175,7 @@ impl Tree {
             if writer.record.capacity() > RECORD_BYTES_KEPT {
                 writer.record = Vec::new();
             }
-            ticket = appended?.ticket(durability);
+            ticket = appended.inspect_err(|error| self.note_refusal(error))?.ticket(durability);
         } else {
             if !self.core.log().reserve().is_whole() && effect() == SpaceEffect::Takes {
                 // The write is not logged, but the memtable could not be flushed.

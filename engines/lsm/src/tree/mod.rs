@@ -173,6 +173,8 @@ pub(crate) struct Tree {
     pub(crate) writer_holds: AtomicUsize,
     /// Whether anything was written since the compaction jobs last found the writers idle.
     pub(crate) has_new_writes: AtomicBool,
+    /// Whether the log has refused a write for lack of space since the compaction jobs last asked.
+    pub(crate) has_refused_write: AtomicBool,
     /// The size of the active memtable at which the reserve has to grow for its flush.
     reserve_at: AtomicUsize,
     /// Whether a compaction is running.
@@ -225,6 +227,7 @@ impl Tree {
             recounts: RecountQueue::default(),
             writer_holds: AtomicUsize::new(0),
             has_new_writes: AtomicBool::new(false),
+            has_refused_write: AtomicBool::new(false),
             reserve_at: AtomicUsize::new(RESERVED_STEP_MIN * 2),
             is_compacting: AtomicBool::new(false),
             restriction: Mutex::default(),
@@ -389,6 +392,16 @@ impl Tree {
         {
             self.has_new_writes.store(true, Ordering::Relaxed);
             self.retry_compactions();
+        }
+    }
+
+    /// Tells the compaction jobs of a write that found no space. The device may have room for
+    /// shorter ones, and then does not count as full.
+    #[cold]
+    fn note_refusal(&self, error: &Error) {
+        if error.kind() == ErrorKind::OutOfSpace {
+            self.has_refused_write.store(true, Ordering::Relaxed);
+            self.jobs.wake_compact();
         }
     }
 

@@ -144,6 +144,29 @@ fn a_range_delete_makes_room() {
     assert_whole(&host, &engine, count - 10..count);
 }
 
+/// The device never counts as full, and the writers never seem idle.
+#[test]
+fn a_range_delete_makes_room_for_long_puts_while_short_ones_go_on() {
+    let machine = SimMachine::new(4);
+    let host = machine.host();
+    let config = LsmConfig { memory_bytes: 8 << 20, memtable_bytes: 1 << 20, ..config() };
+    let engine = LsmEngine::open(&host, config).unwrap();
+    let put = |number, len| host.wait(engine.put(KS, &key(number), &noise(1, len), None, &SYNCED));
+    (0..500).for_each(|number| _ = put(number, 6000).unwrap());
+    rest(&machine, &host, &engine);
+    machine.set_capacity_bytes(machine.used_bytes() + (150 << 10));
+    host.wait(engine.delete_range(KS, &KeyRange::half_open(&key(0), &key(500)), &SYNCED)).unwrap();
+    let is_long_put_taken = || {
+        machine.clock().advance(Duration::from_secs(1));
+        put(500, 1).unwrap();
+        let is_taken = put(501, 300_000).is_ok();
+        host.settle();
+        is_taken
+    };
+    assert!(!is_long_put_taken());
+    assert!((0..5).any(|_| is_long_put_taken()), "{} bytes are used", machine.used_bytes());
+}
+
 #[test]
 fn the_tree_opens_on_a_full_disk() {
     let (machine, host, engine, count) = full(5);
