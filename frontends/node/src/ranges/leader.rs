@@ -38,6 +38,8 @@ pub(super) struct Leader {
     pub(super) has_written: Notify,
     /// Wakes the steward.
     pub(super) has_new_record: Notify,
+    /// Tells the steward the size of a part for which only other nodes had room.
+    pub(super) lacking_bytes: AtomicU64,
     /// The number of the last batch that has begun, and of the last that has ended.
     pub(super) begun: AtomicU64,
     pub(super) ended: watch::Sender<u64>,
@@ -112,6 +114,7 @@ impl Leader {
             load: Load::default(),
             has_written: Notify::new(),
             has_new_record: Notify::new(),
+            lacking_bytes: AtomicU64::new(0),
             begun: 0.into(),
             ended: watch::Sender::new(0),
             turn: tokio::sync::Mutex::default(),

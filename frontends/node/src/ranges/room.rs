@@ -3,6 +3,8 @@
 //! It refuses a commit before it proposes it, so the client knows that nothing was written. The
 //! parts of a commit that is decided are resolved in any case.
 
+use std::sync::atomic::Ordering;
+
 use ferrokit_cluster::NodeId;
 use ferrokit_proto::full_store;
 use prost::Message;
@@ -51,29 +53,41 @@ impl Leader {
         if bytes <= room_bytes {
             return Err(Failure::no_leader());
         }
-        if !self.successors_with_room().is_empty() {
+        if !self.successors_with_room(bytes).is_empty() {
+            self.lacking_bytes.fetch_max(bytes, Ordering::Relaxed);
             self.has_new_record.notify_one();
             return Err(Failure::no_leader());
         }
         refuse("the devices of the range are nearly full; it takes only clears")
     }
 
-    /// The nodes that should lead instead, if this one is full and a majority is not.
-    pub(super) fn successors_with_room(&self) -> Vec<NodeId> {
+    /// The nodes that should lead instead, if this one is full or has sent a long part away.
+    pub(super) fn better_leaders(&self) -> Vec<NodeId> {
+        self.successors_with_room(self.lacking_bytes.swap(0, Ordering::Relaxed).max(1))
+    }
+
+    /// Empty unless a majority has room for an entry of this size, and this node has not.
+    fn successors_with_room(&self, bytes: u64) -> Vec<NodeId> {
         let cluster = &self.context.cluster;
-        if !cluster.space().is_full() {
+        if cluster.space().room_bytes() >= bytes {
             return Vec::new();
         }
         let members = self.leadership.members();
         let mut nodes = members.nodes();
         nodes.retain(|node| {
-            *node != cluster.id() && self.has_room_on(*node) && self.leadership.can_succeed(*node)
+            *node != cluster.id()
+                && self.room_on(*node) >= bytes
+                && self.leadership.can_succeed(*node)
         });
         if members.has_majority(|node| nodes.contains(&node)) { nodes } else { Vec::new() }
     }
 
     /// Whether a follower takes growing entries.
     pub(super) fn has_room_on(&self, node: NodeId) -> bool {
-        self.leadership.room_on(node, &self.context.cluster.liveness().borrow()) > 0
+        self.room_on(node) > 0
+    }
+
+    fn room_on(&self, node: NodeId) -> u64 {
+        self.leadership.room_on(node, &self.context.cluster.liveness().borrow())
     }
 }

@@ -89,7 +89,7 @@ impl Leader {
         if *self.context.cluster.draining().borrow() {
             self.hand_over_to_any(&members.nodes()).await;
         }
-        self.hand_over_to_any(&self.successors_with_room()).await;
+        self.hand_over_to_any(&self.better_leaders()).await;
         // An entry that cannot commit would end the leader, and with it the reads.
         if !self.room().takes_entries() {
             return Ok(Some(PERIOD));

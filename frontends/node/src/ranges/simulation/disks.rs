@@ -246,6 +246,17 @@ fn a_full_leader_hands_over_and_recovers_when_keys_are_cleared_or_space_is_added
 }
 
 #[test]
+fn a_leader_that_has_room_only_for_short_commits_hands_over_for_a_long_one() {
+    let world = &mut cluster(3, 256 << 10, 8 << 20);
+    let [small, other, _] = roles(world);
+    // It is not full, but has room for less than 200 KiB.
+    world.leave_free(small, 800 << 10);
+    world.pass(SECOND / 4);
+    world.write_once(small, (0..4).map(|number| bulk(number, 90_000)).collect()).unwrap();
+    assert!(has(world, other, 0));
+}
+
+#[test]
 fn a_full_follower_skips_entries_that_its_leader_still_has() {
     let world = &mut cluster(3, 4 << 20, 8 << 20);
     let [leader, full, _] = roles(world);
