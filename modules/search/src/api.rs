@@ -8,7 +8,7 @@ use ferrokit_module::{Db, Result};
 
 use crate::catalog::Catalog;
 use crate::manage::{self, Anyone};
-use crate::{Aggregation, Definition, Field, Hits, Row, Search, Statistics};
+use crate::{Aggregation, Definition, Field, Hits, Hybrid, Row, Search, Statistics};
 
 /// FT.CREATE. The keys that exist are indexed in the background.
 ///
@@ -76,4 +76,15 @@ pub async fn aggregate(db: &mut Db<'_>, name: &str, aggregation: Aggregation) ->
     let prepared = crate::aggregate::Prepared::new(aggregation, limits, store.env())?;
     let (mut rows, mut pace) = prepared.start(db, &Anyone, name).await?;
     Ok(rows.read(db, usize::MAX, &mut pace).await?.rows)
+}
+
+/// FT.HYBRID: the best rows of a text query and a vector query together.
+///
+/// # Errors
+/// Those of [`aggregate()`], and if the vector does not fit its field.
+pub async fn hybrid(db: &mut Db<'_>, name: &str, hybrid: Hybrid) -> Result<Vec<Row>> {
+    let store = db.store();
+    let limits = Catalog::of(store)?.limits();
+    let prepared = crate::hybrid::Prepared::new(hybrid, limits, store.env())?;
+    Ok(prepared.run(db, &Anyone, name).await?.rows)
 }

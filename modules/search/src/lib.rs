@@ -9,6 +9,7 @@
 //! | folder | subject |
 //! |---|---|
 //! | `commands`, `jobs` | the handlers, and the work in the background |
+//! | `hybrid` | fuses a text query and a vector query |
 //! | `search`, `aggregate` | what is made of the matches |
 //! | `query` | finds the matches |
 //! | `catalog` | the indexes of a store |
@@ -28,6 +29,7 @@ mod expression;
 #[doc(hidden)]
 pub mod fuzzing;
 mod geo;
+mod hybrid;
 mod index;
 mod jobs;
 mod manage;
@@ -51,10 +53,11 @@ pub use ferrokit_vectors::{Algorithm, Element, Metric, Shape};
 use self::aggregate::Cursors;
 pub use self::aggregate::{Aggregation, Reducer, Reduction, Step};
 pub use self::api::{
-    add_synonyms, aggregate, alter, create, describe, drop_index, list, remove_alias, search,
-    set_alias,
+    add_synonyms, aggregate, alter, create, describe, drop_index, hybrid, list, remove_alias,
+    search, set_alias,
 };
 use self::catalog::Catalog;
+pub use self::hybrid::{Fusion, Hybrid, Neighbors, Similarity};
 pub use self::index::Statistics;
 pub use self::order::SortBy;
 pub use self::query::Query;
@@ -66,7 +69,7 @@ pub use self::value::{Row, Value};
 
 /// The module. Clients know it by this name, and choose features by this version.
 pub fn module() -> Module {
-    let mut module = Module::new("search", 21020);
+    let mut module = Module::new("search", 80800);
     commands::declare(&mut module);
     let settings = Arc::new(Settings::default());
     let configured = Arc::clone(&settings);

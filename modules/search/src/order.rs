@@ -50,6 +50,10 @@ impl SortKey {
     pub(crate) fn ascending(value: Value) -> Self {
         Self { value, is_descending: false }
     }
+
+    pub(crate) fn descending(value: Value) -> Self {
+        Self { value, is_descending: true }
+    }
 }
 
 impl Ord for SortKey {

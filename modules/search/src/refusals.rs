@@ -76,6 +76,7 @@ ferrokit_module::refusals! {
         negative_radius(radius) = "Syntax error: negative radius ({radius}) given in a range query";
         invalid_attribute_value(value, name) = "Syntax error: invalid value ({value}) for `{name}`";
         not_a_vector_field(name) = "Expected a VECTOR field near {name}";
+        MISPLACED_VECTOR = "Vector expressions are not allowed in SEARCH or FILTER of FT.HYBRID";
         NOT_A_TAG_FIELD = "Not a tag field";
         property_exists(name) = "Property `{name}` already exists in schema";
         invalid_vector(why) = "Error parsing vector similarity query: {why}";
@@ -110,6 +111,7 @@ ferrokit_module::refusals! {
         INVALID_SCORE = "Invalid score: it lies between 0 and 1";
         INVALID_COMPRESSION = "SQ8 compression is supported only for FLOAT32 and FLOAT16";
         invalid_vector_options(why) = "Bad arguments for vector similarity: {why}";
+        out_of_range(option) = "Bad arguments for {option}: out of range";
         INVALID_QUANTILE = "Percentage must be between 0.0 and 1.0";
         OFFSET_WITHOUT_COUNT = "The `offset` of the LIMIT must be 0 when `num` is 0";
         INVALID_DIALECT = "DIALECT requires a non negative integer >=1 and <= 4";

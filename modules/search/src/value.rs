@@ -51,6 +51,11 @@ impl Value {
         matches!(self, Self::Null)
     }
 
+    /// Null for no value, and a list for several.
+    pub(crate) fn of_all(mut values: Vec<Self>) -> Self {
+        if values.len() > 1 { Self::List(values) } else { values.pop().unwrap_or_default() }
+    }
+
     pub(crate) fn is_true(&self) -> bool {
         match self {
             Self::Null => false,

@@ -73,6 +73,11 @@ impl<'a> Words<'a> {
         parse_number(self.bytes()?).ok_or_else(|| self.bad("not a number"))
     }
 
+    /// Whether the next word could be a count.
+    pub(crate) fn has_count(&self) -> bool {
+        self.rest.first().is_some_and(|it| !it.is_empty() && it.iter().all(u8::is_ascii_digit))
+    }
+
     /// Takes a count, and that many words.
     pub(crate) fn counted(&mut self) -> Result<Self> {
         let count: usize = self.integer()?;

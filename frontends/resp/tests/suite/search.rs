@@ -142,6 +142,7 @@ fn a_user_needs_the_category_and_all_keys_of_an_index() {
     for words in [
         "FT.SEARCH wide *",
         "FT.AGGREGATE wide *",
+        "FT.HYBRID wide SEARCH * VSIM @v a",
         "FT.INFO wide",
         "FT.TAGVALS wide color",
         &format!("FT.CURSOR READ index {cursor}"),
@@ -236,6 +237,71 @@ fn options_are_honoured_and_faults_are_named() {
     }
 }
 
+/// The total and the rows of a hybrid query, or its error.
+pub(crate) fn fused(reply: &Value) -> String {
+    match reply {
+        Value::Array(pairs) => format!("{} {}", flat(&pairs[1]), flat(&pairs[3])),
+        error => flat(error),
+    }
+}
+
+#[test]
+fn a_hybrid_query_takes_its_options_in_any_order() {
+    let server = TestServer::on("memory:");
+    let mut client = server.client();
+    client.check(&format!("{CREATE} v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2"), OK);
+    client.ask("HSET item:1 name shoe color red price 1 v a");
+    client.ask("HSET item:2 name boot color red price 2 v b");
+    client.ask("HSET item:3 name sock color blue price 3 v d");
+    let start = "FT.HYBRID index SEARCH shoe SCORER DISMAX VSIM @v";
+    let vector =
+        ["KNN 4 EF_RUNTIME 5 K 1", "FILTER 3 @color:{$c} POLICY ADHOC", "YIELD_SCORE_AS s"];
+    let rest = [
+        "COMBINE LINEAR 6 BETA 10 YIELD_SCORE_AS all ALPHA 3",
+        "LIMIT 0 1",
+        "SORTBY 2 @twice DESC",
+        "LOAD 1 @price",
+        "APPLY @price*2 AS twice",
+        "PARAMS 4 v d c red",
+    ];
+    for turn in 0..2 * rest.len() {
+        let mut sections = [vector.to_vec(), rest.to_vec()];
+        for options in &mut sections {
+            let by = turn % options.len();
+            options.rotate_left(by);
+            if turn >= rest.len() {
+                options.reverse();
+            }
+        }
+        let words = format!("{start} $v {}", sections.concat().join(" "));
+        assert_eq!(fused(&client.ask(&words)), "2 [s 0.2 all 2 price 2 twice 4]", "{words}");
+    }
+    for (options, reply) in [
+        (
+            "d RANGE 2 RADIUS 4 COMBINE RRF 2 CONSTANT 0 LIMIT 1 2",
+            "3 [__key item:3 __score 1] [__key item:2 __score 0.5]",
+        ),
+        (
+            "d FILTER * FILTER @price>1 NOSORT LOAD 1 @vector_distance",
+            "2 [vector_distance 0 price 3] [vector_distance 4 price 2]",
+        ),
+        ("d GROUPBY 1 @color REDUCE COUNT 0 AS n", "2 [color red n 2] [color blue n 1]"),
+        ("d KNN 2 EF_RUNTIME 5", "Missing required argument K"),
+        ("d KNN 2 K 1 RANGE 2 RADIUS 1", "Unknown argument `RANGE`"),
+        ("d COMBINE RRF 2 ALPHA 1", "Unknown argument `ALPHA`"),
+        ("d NOSORT SORTBY 1 @price", "SORTBY is given more than once"),
+        ("d YIELD_SCORE_AS price", "Property `price` already exists in schema"),
+        ("$w", "No such parameter `w`"),
+    ] {
+        assert_eq!(fused(&client.ask(&format!("{start} {options}"))), reply, "{options}");
+    }
+    let cursors = client.ask(&format!("{start} d WITHCURSOR COUNT 1"));
+    let read = format!("FT.CURSOR READ index {}", cursors.array()[3].integer());
+    expect(&mut client, &read, "[3 [__key item:3 __score 1]]");
+    let profile = flat(&client.ask("FT.PROFILE index HYBRID QUERY SEARCH shoe VSIM @v d"));
+    assert!(profile.contains("Term shoe") && profile.contains("Type VECTOR"), "{profile}");
+}
+
 #[test]
 fn a_search_sees_all_of_a_transaction_or_nothing() {
     let server = ChildServer::start(&["--engine", "memory:", "--workers", "2"]);
@@ -292,7 +358,8 @@ fn a_search_sees_all_of_an_mset_or_del_or_nothing() {
 
 /// The profile of a query, without its times.
 pub(crate) fn profile_of(reply: &Value) -> String {
-    let text = flat(&reply.array()[1].array()[4].array()[1]);
+    let shard = &reply.array()[1].array()[1].array()[0];
+    let text = flat(&shard.array()[9]).replace("Number of reading operations", "Counter");
     let mut words = text.split(' ');
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
@@ -321,11 +388,11 @@ fn a_profile_has_the_matches_of_each_condition() {
     assert_eq!(
         profile_of(&reply),
         "Type INTERSECT Counter 1 Child iterators \
-         [Type UNION Query type UNION Counter 3 Child iterators \
-         [Type UNION Query type PREFIX - sho Counter 2 Child iterators \
-         [Type TEXT Term shoe] [Type TEXT Term shovel]] \
-         [Type TEXT Term boot Counter 1]] \
-         [Type NOT Counter 1 Child iterator [Type TAG Field color Counter 2]]"
+         [[Type UNION Query type UNION Counter 3 Child iterators \
+         [[Type UNION Query type PREFIX - sho Counter 2 Child iterators \
+         [[Type TEXT Term shoe] [Type TEXT Term shovel]]] \
+         [Type TEXT Term boot Counter 1]]] \
+         [Type NOT Counter 1 Child iterator [Type TAG Field color Counter 2]]]"
     );
     assert_eq!(
         profile_of(&client.ask("FT.PROFILE index AGGREGATE LIMITED QUERY sho*")),

@@ -14,7 +14,7 @@ use ferrokit_module::{Db, Frontend, Result};
 
 pub(crate) use self::cursors::{Cursor, Cursors};
 use self::documents::{Documents, Loading};
-use self::pipeline::Pipeline;
+pub(crate) use self::pipeline::Pipeline;
 pub use self::reducer::{Reducer, Reduction};
 pub(crate) use self::request::CursorOptions;
 pub use self::request::{Aggregation, Step};
@@ -217,6 +217,16 @@ async fn push_nearest(
 }
 
 impl Rows {
+    /// The rows that wait at the end of a pipeline.
+    pub(crate) fn finished(
+        pipeline: Pipeline,
+        prefixes: Vec<Vec<u8>>,
+        has_timed_out: bool,
+    ) -> Self {
+        let timeout = Duration::ZERO;
+        Self { source: None, pipeline, prefixes, timeout, fails_on_timeout: true, has_timed_out }
+    }
+
     /// The pace of a further batch.
     pub(crate) fn pace(&self, env: &Env) -> Pace {
         Pace::new(&env.clock, self.timeout)

@@ -21,11 +21,11 @@ use crate::value::{Name, Row};
 /// For the steps, and for the properties of one. So a row takes little time.
 const STEPS_MAX: usize = 256;
 
-pub(super) struct Pipeline {
+pub(crate) struct Pipeline {
     stages: Vec<Stage>,
     pub(super) output: VecDeque<Row>,
     /// The matches, or the groups, less the rows that a filter has dropped so far.
-    pub(super) total: u64,
+    pub(crate) total: u64,
     held_rows: usize,
     pub(super) held_bytes: usize,
     limits: Limits,
@@ -73,7 +73,7 @@ impl Stage {
 }
 
 impl Pipeline {
-    pub(super) fn new(
+    pub(crate) fn new(
         steps: &[Step],
         parameters: &Parameters,
         limits: Limits,
@@ -96,7 +96,7 @@ impl Pipeline {
 
     /// The properties that the rows must bring along, in the order of their first use. Refuses one
     /// that is used after a GROUPBY has dropped it.
-    pub(super) fn inputs(&self) -> Result<Vec<String>> {
+    pub(crate) fn inputs(&self) -> Result<Vec<String>> {
         let mut inputs = Vec::new();
         let mut defined: Vec<&[u8]> = Vec::new();
         let mut is_grouped = false;
@@ -133,13 +133,13 @@ impl Pipeline {
     }
 
     /// Whether a further row could change the result.
-    pub(super) fn wants_rows(&self) -> bool {
+    pub(crate) fn wants_rows(&self) -> bool {
         let mut streaming =
             self.stages.iter().take_while(|it| !matches!(it, Stage::Sort(..) | Stage::Group(_)));
         !streaming.any(|stage| matches!(stage, Stage::Limit { to_keep: 0, .. }))
     }
 
-    pub(super) fn push(&mut self, first_stage: usize, mut row: Row) -> Result<()> {
+    pub(crate) fn push(&mut self, first_stage: usize, mut row: Row) -> Result<()> {
         let mut applied_bytes = 0;
         for stage in &mut self.stages[first_stage..] {
             match stage {
@@ -198,7 +198,7 @@ impl Pipeline {
     }
 
     /// Takes up to `count` finished rows.
-    pub(super) fn take(&mut self, count: usize) -> Vec<Row> {
+    pub(crate) fn take(&mut self, count: usize) -> Vec<Row> {
         let rows: Vec<Row> = self.output.drain(..count.min(self.output.len())).collect();
         self.held_rows = self.held_rows.saturating_sub(rows.len());
         self.held_bytes = self.held_bytes.saturating_sub(rows.iter().map(Row::bytes).sum());
@@ -206,7 +206,7 @@ impl Pipeline {
     }
 
     /// Passes on what the steps hold, after the last row.
-    pub(super) async fn finish(&mut self, pace: &mut Pace) -> Result<()> {
+    pub(crate) async fn finish(&mut self, pace: &mut Pace) -> Result<()> {
         for at in 0..self.stages.len() {
             let mut rows = Vec::new();
             match &mut self.stages[at] {

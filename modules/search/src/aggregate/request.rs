@@ -84,7 +84,7 @@ impl Aggregation {
                 aggregation.steps.pop();
             }
             match &*option {
-                "WITHCURSOR" => cursor = Some(parse_cursor(&mut words, limits)?),
+                "WITHCURSOR" => cursor = Some(CursorOptions::parse(&mut words, limits)?),
                 "MAX" if matches!(aggregation.steps.last(), Some(Step::Sort(_))) => {
                     let count = Some(words.integer()?).filter(|count| *count > 0);
                     aggregation
@@ -106,20 +106,9 @@ impl Aggregation {
             "LOAD" if words.take("*") => self.loads_all = true,
             "LOAD" => self.loads.extend(words.counted()?.all(Words::renaming)?),
             "ADDSCORES" => self.adds_scores = true,
-            "APPLY" => {
-                let expression = words.string()?;
-                let name = if words.take("AS") { words.string()? } else { expression.clone() };
-                self.steps.push(Step::Apply { expression, name });
-            }
+            "APPLY" => self.steps.push(Step::parse_apply(words)?),
             "FILTER" => self.steps.push(Step::Filter(words.string()?)),
-            "GROUPBY" => {
-                let properties = words.counted()?.all(Words::property)?;
-                let mut reducers = Vec::new();
-                while words.take("REDUCE") {
-                    reducers.push(Reducer::parse(words)?);
-                }
-                self.steps.push(Step::Group(properties, reducers));
-            }
+            "GROUPBY" => self.steps.push(Step::parse_group(words)?),
             "SORTBY" => self.steps.push(Step::Sort(words.counted()?.all(SortBy::parse)?)),
             "LIMIT" => match (words.integer()?, words.integer()?) {
                 (1.., 0) => {
@@ -133,16 +122,38 @@ impl Aggregation {
     }
 }
 
-fn parse_cursor(words: &mut Words<'_>, limits: &Limits) -> Result<CursorOptions> {
-    let mut options = CursorOptions { count: CURSOR_ROWS, idle_max: limits.cursor_idle_max };
-    loop {
-        if words.take("COUNT") {
-            options.count = words.integer::<std::num::NonZero<usize>>()?.get();
-        } else if words.take("MAXIDLE") {
-            let millis = words.integer::<std::num::NonZero<u64>>()?.get();
-            options.idle_max = Duration::from_millis(millis).min(limits.cursor_idle_max);
-        } else {
-            return Ok(options);
+impl Step {
+    /// Reads what follows APPLY.
+    pub(crate) fn parse_apply(words: &mut Words<'_>) -> Result<Self> {
+        let expression = words.string()?;
+        let name = if words.take("AS") { words.string()? } else { expression.clone() };
+        Ok(Self::Apply { expression, name })
+    }
+
+    /// Reads what follows GROUPBY.
+    pub(crate) fn parse_group(words: &mut Words<'_>) -> Result<Self> {
+        let properties = words.counted()?.all(Words::property)?;
+        let mut reducers = Vec::new();
+        while words.take("REDUCE") {
+            reducers.push(Reducer::parse(words)?);
+        }
+        Ok(Self::Group(properties, reducers))
+    }
+}
+
+impl CursorOptions {
+    /// Reads what follows WITHCURSOR.
+    pub(crate) fn parse(words: &mut Words<'_>, limits: &Limits) -> Result<Self> {
+        let mut options = Self { count: CURSOR_ROWS, idle_max: limits.cursor_idle_max };
+        loop {
+            if words.take("COUNT") {
+                options.count = words.integer::<std::num::NonZero<usize>>()?.get();
+            } else if words.take("MAXIDLE") {
+                let millis = words.integer::<std::num::NonZero<u64>>()?.get();
+                options.idle_max = Duration::from_millis(millis).min(limits.cursor_idle_max);
+            } else {
+                return Ok(options);
+            }
         }
     }
 }

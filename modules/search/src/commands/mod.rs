@@ -3,6 +3,7 @@
 mod config;
 mod definitions;
 mod documents;
+mod hybrid;
 mod info;
 mod queries;
 mod report;
@@ -19,8 +20,7 @@ const PER_DEFINITION: &str = "O(N) where N is the size of all definitions";
 const PER_MATCH: &str = "O(N) where N is the number of documents that the conditions match";
 
 /// Commands of the real module that are left out.
-const LEFT_OUT: [(&str, &str); 6] = [
-    ("ft.hybrid", "FT.HYBRID"),
+const LEFT_OUT: [(&str, &str); 5] = [
     ("ft.spellcheck", "spell checking"),
     ("ft.sugadd", "auto-completion"),
     ("ft.sugdel", "auto-completion"),
@@ -189,9 +189,31 @@ fn declare_queries(module: &mut Module) {
              [params=PARAMS{count:integer parameter{name:string value:string}...}] [dialect:integer=DIALECT]",
         )
         .complexity(PER_MATCH);
+    read(module, "ft.hybrid", AtLeast(7), hybrid::hybrid)
+        .since("8.4.0")
+        .summary("Fuses the best matches of a text query and of a vector query into one ranking.")
+        .arguments(
+            "index:string search=SEARCH{query:string [scorer:string=SCORER] [name:string=YIELD_SCORE_AS]} \
+             vsim=VSIM{field:string vector:string \
+             [method(knn=KNN{count:integer k:integer=K [ef-runtime:integer=EF_RUNTIME]}|\
+             range=RANGE{count:integer radius:double=RADIUS [epsilon:double=EPSILON]})] \
+             [filter=FILTER{[count:integer] query:string [policy=POLICY(adhoc=ADHOC|batches=BATCHES)]}] \
+             [name:string=YIELD_SCORE_AS]} \
+             [combine=COMBINE{method(rrf=RRF{count:integer [constant:double=CONSTANT]}|\
+             linear=LINEAR{count:integer [alpha:double=ALPHA] [beta:double=BETA]}) \
+             [window:integer=WINDOW] [name:string=YIELD_SCORE_AS]}] \
+             [load=LOAD{count:string [property:string...]}] \
+             [step(groupby=GROUPBY{count:integer [property:string...] \
+             [reduce=REDUCE{function:string count:integer [argument:string...] [name:string=AS]}..+]}|\
+             apply=APPLY{expression:string name:string=AS}|filter:string=FILTER)...] \
+             [order(sortby=SORTBY{count:integer by{property:string [order(asc=ASC|desc=DESC)]}...}|nosort=NOSORT)] \
+             [limit=LIMIT{offset:integer count:integer}] \
+             [params=PARAMS{count:integer parameter{name:string value:string}...}] [milliseconds:integer=TIMEOUT]",
+        )
+        .complexity("That of its two queries");
     read(module, "ft.profile", AtLeast(5), queries::profile)
-        .summary("Runs a search or an aggregation, and adds what each of its conditions costs.")
-        .arguments("index:string command(search=SEARCH|aggregate=AGGREGATE) [limited=LIMITED] query:string=QUERY [option:string...]")
+        .summary("Runs a query, and adds what each of its conditions costs.")
+        .arguments("index:string command(search=SEARCH|aggregate=AGGREGATE|hybrid=HYBRID) [limited=LIMITED] query:string=QUERY [option:string...]")
         .complexity(PER_MATCH);
     for (name, as_lines, summary) in [
         ("ft.explain", false, "Shows how a query is understood."),

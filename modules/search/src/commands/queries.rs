@@ -7,6 +7,7 @@ use ferrokit_module::env::Env;
 use ferrokit_module::{Access, Call, Outcome, Reach, Reply, Result};
 
 use super::definitions::{name_at, words_from};
+use super::hybrid;
 use super::report::{Detail, Report};
 use super::results::{write_batch, write_hits};
 use super::shards::{self, Outline};
@@ -22,11 +23,15 @@ use crate::settings::Limits;
 use crate::syntax::Tree;
 use crate::words::Words;
 
-fn limits_of(call: &Call<'_>) -> Result<Limits> {
+pub(super) fn limits_of(call: &Call<'_>) -> Result<Limits> {
     Ok(Catalog::of(call.db.store())?.limits())
 }
 
-fn unhurried(env: &Env) -> Pace {
+pub(super) fn cursors_of(call: &Call<'_>) -> Result<Arc<Cursors>> {
+    call.db.store().attached::<Arc<Cursors>>().cloned().ok_or(refusals::NO_SUCH_CURSOR)
+}
+
+pub(super) fn unhurried(env: &Env) -> Pace {
     Pace::new(&env.clock, Duration::ZERO)
 }
 
@@ -43,45 +48,61 @@ pub(super) async fn aggregate(call: &mut Call<'_>) -> Outcome {
 pub(super) async fn profile(call: &mut Call<'_>) -> Outcome {
     let words = words_from(call, 2);
     let mut words = Words::new(&words);
-    let is_search = words.take("SEARCH");
-    if !is_search && !words.take("AGGREGATE") {
-        return Err(refusal!("No `SEARCH` or `AGGREGATE` provided"));
+    let command = words.keyword().unwrap_or_default();
+    if !matches!(&*command, "SEARCH" | "AGGREGATE" | "HYBRID") {
+        return Err(refusal!("No `SEARCH`, `AGGREGATE` or `HYBRID` provided"));
     }
     let detail = if words.take("LIMITED") { Detail::Limited } else { Detail::Full };
     if !words.take("QUERY") {
         return Err(refusal!("The QUERY keyword is expected"));
     }
     let profiler = Some(Profiler { detail, began: call.db.store().env().clock.monotonic() });
-    if is_search {
-        run_search(call, words, profiler).await
-    } else {
-        run_aggregation(call, words, profiler).await
+    match &*command {
+        "SEARCH" => run_search(call, words, profiler).await,
+        "AGGREGATE" => run_aggregation(call, words, profiler).await,
+        _ => hybrid::run(call, words, profiler).await,
     }
 }
 
 /// What FT.PROFILE knows before its query runs.
 #[derive(Clone, Copy)]
-struct Profiler {
-    detail: Detail,
+pub(super) struct Profiler {
+    pub(super) detail: Detail,
     began: Duration,
 }
 
-/// Call it as soon as the query has run.
+impl Profiler {
+    /// Call it as soon as the queries have run.
+    pub(super) async fn measure(
+        self,
+        call: &mut Call<'_>,
+        queries: &[(&Query, &Tree)],
+    ) -> Result<Vec<Profile>> {
+        let total = call.db.store().env().clock.monotonic().saturating_sub(self.began);
+        let name = name_at(call, 1)?;
+        let limits = limits_of(call)?;
+        let mut profiles = Vec::new();
+        for &query in queries {
+            let profile = Profile::measure(&mut call.db, call.frontend, name, query, limits, total);
+            profiles.push(Box::pin(profile).await?);
+        }
+        Ok(profiles)
+    }
+}
+
+/// The profile of a query, or none without a profiler.
 async fn profile_of(
     call: &mut Call<'_>,
     profiler: Option<Profiler>,
     query: &Query,
-) -> Result<Option<Profile>> {
-    let Some(Profiler { began, .. }) = profiler else { return Ok(None) };
-    let total = call.db.store().env().clock.monotonic().saturating_sub(began);
-    let name = name_at(call, 1)?;
-    let limits = limits_of(call)?;
-    let profile = Profile::measure(&mut call.db, call.frontend, name, query, limits, total);
-    Box::pin(profile).await.map(Some)
+    tree: &Tree,
+) -> Result<Vec<Profile>> {
+    let Some(profiler) = profiler else { return Ok(Vec::new()) };
+    profiler.measure(call, &[(query, tree)]).await
 }
 
-fn report_of(profiler: Option<Profiler>, profile: Option<Profile>, tree: &Tree) -> Option<Report> {
-    Some(Report::new(&profile?, tree, profiler?.detail))
+fn report_of(profiler: Option<Profiler>, profile: &[Profile], tree: &Tree) -> Option<Report> {
+    Some(Report::new(profile.first()?, tree, profiler?.detail))
 }
 
 async fn run_search(call: &mut Call<'_>, words: Words<'_>, profiler: Option<Profiler>) -> Outcome {
@@ -93,20 +114,23 @@ async fn run_search(call: &mut Call<'_>, words: Words<'_>, profiler: Option<Prof
     match call.reach {
         Reach::Whole => {
             let hits = prepared.run(&mut call.db, call.frontend, name).await?;
-            let profile = profile_of(call, profiler, &prepared.search.query).await?;
-            let report = report_of(profiler, profile, &prepared.tree);
+            let profile =
+                profile_of(call, profiler, &prepared.search.query, &prepared.tree).await?;
+            let report = report_of(profiler, &profile, &prepared.tree);
             write_hits(&prepared.search, &hits, report, call.reply, &mut pace).await?;
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            let profile = profile_of(call, profiler, &prepared.search.query).await?;
+            let profile =
+                profile_of(call, profiler, &prepared.search.query, &prepared.tree).await?;
             let outline = Outline::of(call, name).await?;
-            outline.send(call.reply, profile, |out| out.list(&parts, |out, hits| hits.encode(out)));
+            outline
+                .send(call.reply, &profile, |out| out.list(&parts, |out, hits| hits.encode(out)));
         }
         Reach::Scattered => call.scatter(async move |answers, reply| {
             let (parts, profile) = Outline::receive(&answers, Hits::decode)?;
             let hits = prepared.merge(parts, &mut pace).await?;
-            let report = report_of(profiler, profile, &prepared.tree);
+            let report = report_of(profiler, &profile, &prepared.tree);
             write_hits(&prepared.search, &hits, report, reply, &mut pace).await
         }),
     }
@@ -125,17 +149,13 @@ struct Delivery {
 
 impl Delivery {
     fn new(call: &Call<'_>, options: Option<CursorOptions>) -> Result<Self> {
-        let store = call.db.store();
-        let limits = limits_of(call)?;
-        let cursors = store.attached::<Arc<Cursors>>().ok_or(refusals::NO_SUCH_CURSOR)?;
-        let pace = unhurried(store.env());
         Ok(Self {
-            cursors: Arc::clone(cursors),
+            cursors: cursors_of(call)?,
             options,
             cursor_id: None,
             report: None,
-            limits,
-            pace,
+            limits: limits_of(call)?,
+            pace: unhurried(call.db.store().env()),
         })
     }
 
@@ -169,21 +189,23 @@ async fn run_aggregation(
         Reach::Whole => {
             let (mut rows, mut pace) = prepared.start(&mut call.db, call.frontend, name).await?;
             let batch = rows.read(&mut call.db, delivery.count(), &mut pace).await?;
-            let profile = profile_of(call, profiler, &prepared.aggregation.query).await?;
-            delivery.report = report_of(profiler, profile, &prepared.tree);
+            let profile =
+                profile_of(call, profiler, &prepared.aggregation.query, &prepared.tree).await?;
+            delivery.report = report_of(profiler, &profile, &prepared.tree);
             delivery.write(batch, rows, call.reply).await?;
         }
         Reach::Part => {
             let parts = Box::pin(prepared.run_part(&mut call.db, call.frontend, name)).await?;
-            let profile = profile_of(call, profiler, &prepared.aggregation.query).await?;
+            let profile =
+                profile_of(call, profiler, &prepared.aggregation.query, &prepared.tree).await?;
             let outline = Outline::of(call, name).await?;
-            outline.send(call.reply, profile, |out| out.list(parts, Encoder::bytes));
+            outline.send(call.reply, &profile, |out| out.list(parts, Encoder::bytes));
         }
         Reach::Scattered => call.scatter(async move |answers, reply| {
             let (parts, profile) = Outline::receive(&answers, |input| input.vec())?;
             let mut rows = prepared.merge(&parts).await?;
             let batch = rows.take(delivery.count());
-            delivery.report = report_of(profiler, profile, &prepared.tree);
+            delivery.report = report_of(profiler, &profile, &prepared.tree);
             delivery.write(batch, rows, reply).await
         }),
     }
@@ -196,7 +218,7 @@ async fn run_aggregation(
 
 fn take_cursor(call: &Call<'_>, id: u64) -> Result<Cursor> {
     let check = |cursor: &Cursor| check_access(call.frontend, &cursor.rows.prefixes, Access::READ);
-    Delivery::new(call, None)?.cursors.take(id, check)
+    cursors_of(call)?.take(id, check)
 }
 
 pub(super) async fn read_cursor(call: &mut Call<'_>) -> Outcome {

@@ -1,4 +1,4 @@
-//! [`Report`]: what FT.PROFILE adds to a reply, in the layout of RediSearch 2.10.
+//! [`Report`]: what FT.PROFILE adds to a reply, in the layout of Redis 8.
 
 use std::slice;
 use std::time::Duration;
@@ -11,6 +11,9 @@ use crate::refusals::{TIMEOUT, shown};
 use crate::syntax::{Node, Pattern, Term, Tree};
 
 type Pairs = Vec<(&'static str, Shape)>;
+
+/// A condition that runs alone reads each of its matches once.
+const MATCHES: &str = "Number of reading operations";
 
 /// How much FT.PROFILE says about a pattern.
 #[derive(Clone, Copy)]
@@ -33,20 +36,41 @@ impl Report {
             ("Parsing time", millis(profile.parsing)),
             ("Pipeline creation time", millis(profile.planning)),
             ("Warning", warning.as_str().into()),
-            ("Iterators profile", Shape::Siblings(root.into_iter().collect())),
+            ("Iterators profile", root.unwrap_or(Shape::Map(Vec::new()))),
         ])
     }
 
+    /// The report of a command that has several queries, each with a name.
+    pub(super) fn of_several<'q>(
+        queries: impl Iterator<Item = (&'static str, (&'q Profile, &'q Tree))>,
+        detail: Detail,
+    ) -> Self {
+        let section =
+            |(name, (profile, tree))| (name, Shape::Map(Self::new(profile, tree, detail).0));
+        Self(queries.map(section).collect())
+    }
+
+    /// Writes what comes before the reply of the query.
+    pub(super) fn write_head(reply: &mut Reply) {
+        if has_maps(reply) {
+            reply.map(2);
+            reply.status("Results");
+        } else {
+            reply.array(2);
+        }
+    }
+
+    /// Writes what comes after the reply of the query. All shards appear as one.
     pub(super) fn write(self, reply: &mut Reply) {
         if has_maps(reply) {
-            reply.status("profile");
-            return Shape::Map(self.0).write(reply);
+            reply.status("Profile");
         }
-        Shape::List(self.0.into_iter().map(|pair| Shape::Map(vec![pair])).collect()).write(reply);
+        let shards = Shape::List(vec![Shape::Map(self.0)]);
+        Shape::Map(vec![("Shards", shards), ("Coordinator", Shape::Map(Vec::new()))]).write(reply);
     }
 }
 
-fn millis(time: Duration) -> Shape {
+pub(super) fn millis(time: Duration) -> Shape {
     (time.as_secs_f64() * 1000.0).into()
 }
 
@@ -71,7 +95,7 @@ impl<'p> Walk<'p> {
             ("Type", "VECTOR".into()),
             ("Time", millis(cost.time)),
             // Each shard has found its own nearest.
-            ("Counter", cost.matches.min(nearest.count as u64).into()),
+            (MATCHES, cost.matches.min(nearest.count as u64).into()),
         ];
         pairs.extend(self.condition(&tree.filter).map(|filter| ("Child iterator", filter)));
         Some(Shape::Map(pairs))
@@ -82,12 +106,12 @@ impl<'p> Walk<'p> {
         let node = bare(node);
         let mut pairs = heading_of(node);
         pairs.push(("Time", millis(cost.time)));
-        pairs.push(("Counter", cost.matches.into()));
+        pairs.push((MATCHES, cost.matches.into()));
         let mut operands: Vec<_> =
             operands_of(node).iter().filter_map(|operand| self.condition(operand)).collect();
         match node {
             Node::And(_) | Node::Or(_) => {
-                pairs.push(("Child iterators", Shape::Siblings(operands)));
+                pairs.push(("Child iterators", Shape::List(operands)));
             }
             Node::Term(Term::Pattern(_) | Term::Fuzzy(..)) => {
                 pairs.push(("Child iterators", self.expansions(cost)));
@@ -100,7 +124,7 @@ impl<'p> Walk<'p> {
     fn expansions(&self, Cost { expansions, .. }: &Cost) -> Shape {
         let term = |word: &str| Shape::Map(vec![("Type", "TEXT".into()), ("Term", word.into())]);
         match self.detail {
-            Detail::Full => Shape::Siblings(expansions.iter().map(|word| term(word)).collect()),
+            Detail::Full => Shape::List(expansions.iter().map(|word| term(word)).collect()),
             Detail::Limited => {
                 let count = expansions.len();
                 format!("The number of iterators in the union is {count}").as_str().into()

@@ -12,8 +12,11 @@ use crate::value::{Row, Value};
 
 /// `per_result` is the number of elements that a result has in RESP2.
 fn write_head(total: u64, results: usize, per_result: usize, has_report: bool, reply: &mut Reply) {
+    if has_report {
+        Report::write_head(reply);
+    }
     if has_maps(reply) {
-        reply.map(5 + usize::from(has_report));
+        reply.map(5);
         reply.status("attributes");
         reply.array(0);
         reply.status("format");
@@ -21,9 +24,6 @@ fn write_head(total: u64, results: usize, per_result: usize, has_report: bool, r
         reply.status("results");
         reply.array(results);
     } else {
-        if has_report {
-            reply.array(2);
-        }
         reply.array(1 + results * per_result);
         reply.integer(total.cast_signed());
     }

@@ -50,16 +50,16 @@ impl Outline {
         Ok(Self([source, definition.prefixes.join(&0)].into_iter().chain(fields).collect()))
     }
 
-    /// Writes the profile and the parts of this shard.
+    /// Writes the profiles and the parts of this shard.
     pub(super) fn send(
         self,
         reply: &mut Reply,
-        profile: Option<Profile>,
+        profiles: &[Profile],
         encode: impl FnOnce(&mut Encoder),
     ) {
         send(reply, |out| {
             out.list(self.0, Encoder::bytes);
-            out.list(&profile, |out, profile| profile.encode(out));
+            out.list(profiles, |out, profile| profile.encode(out));
             encode(out);
         });
     }
@@ -68,11 +68,11 @@ impl Outline {
     pub(super) fn receive<T>(
         answers: &[Vec<u8>],
         decode: impl Fn(&mut Decoder<'_>) -> Result<T>,
-    ) -> Result<(Vec<T>, Option<Profile>)> {
+    ) -> Result<(Vec<T>, Vec<Profile>)> {
         let decode = |input: &mut Decoder<'_>| {
-            Ok((input.list(Decoder::vec)?, input.optional(Profile::decode)?, input.list(&decode)?))
+            Ok((input.list(Decoder::vec)?, input.list(Profile::decode)?, input.list(&decode)?))
         };
-        let (outlines, profiles, parts): (Vec<Vec<_>>, Vec<_>, Vec<Vec<T>>) =
+        let (outlines, profiles, parts): (Vec<Vec<_>>, Vec<Vec<_>>, Vec<Vec<T>>) =
             receive(answers, decode)?.into_iter().collect();
         let longest = outlines.iter().max_by_key(|outline| outline.len());
         if longest.is_some_and(|longest| !outlines.iter().all(|it| longest.starts_with(it))) {
@@ -80,8 +80,11 @@ impl Outline {
                 "ERR the shards have different definitions of the index: drop it, and create it again"
             ));
         }
-        let profile = profiles.into_iter().flatten().reduce(Profile::merge);
-        Ok((parts.into_iter().flatten().collect(), profile))
+        let merge = |ours: Vec<Profile>, theirs: Vec<Profile>| {
+            ours.into_iter().zip(theirs).map(|(one, other)| one.merge(other)).collect()
+        };
+        let profiles = profiles.into_iter().reduce(merge).unwrap_or_default();
+        Ok((parts.into_iter().flatten().collect(), profiles))
     }
 }
 

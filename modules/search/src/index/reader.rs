@@ -93,7 +93,7 @@ impl Inputs {
     /// The first value of an input.
     fn value(&self, input: usize) -> Value {
         match self.of_json.get(input) {
-            Some(matches) => matches.first().map_or(Value::Null, value_of_json),
+            Some(matches) => matches.first().map_or(Value::Null, |it| value_of_json(it.borrowed())),
             None => self.in_hash(input).map_or(Value::Null, Value::from),
         }
     }
@@ -136,7 +136,7 @@ impl Inputs {
 }
 
 /// An array or an object becomes its text.
-pub(crate) fn value_of_json(json: &json::Value) -> Value {
+pub(crate) fn value_of_json(json: ValueRef<'_>) -> Value {
     match json.view() {
         View::Null => Value::Null,
         View::Bool(is_true) => is_true.into(),

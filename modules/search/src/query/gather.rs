@@ -43,27 +43,46 @@ pub(super) struct Gathered {
     pub(super) distances: Vec<(Name, Distances)>,
 }
 
-pub(super) async fn gather(
+/// What a plan has taken of an index under its lock.
+pub(crate) struct Taken {
+    gathered: Gathered,
+    /// For each leaf, some sets whose union is its documents, or its candidates.
+    parts: Vec<Vec<Members>>,
+}
+
+/// All plans see the index at the same moment.
+pub(super) async fn take<const N: usize>(
     db: &mut Db<'_>,
     view: &View,
+    plans: [&Plan; N],
+    pace: &mut Pace,
+) -> Result<[Taken; N]> {
+    let index = &*view.index;
+    let mut expansions = [const { Vec::new() }; N];
+    for (plan, expansions) in plans.iter().zip(&mut expansions) {
+        for leaf in &plan.leaves {
+            expansions.push(match leaf {
+                Leaf::Tags(field, _, patterns) if !patterns.is_empty() => {
+                    let limit = plan.limits.expansions_max;
+                    Box::pin(expand(index, *field, patterns, limit, pace)).await?
+                }
+                _ => Vec::new(),
+            });
+        }
+    }
+    let mut tally = Tally::default();
+    let take = || std::array::from_fn(|at| take_bitmaps(view, plans[at], &expansions[at]));
+    let taken = index.between_commits(&mut committed(db.store(), &mut tally), take).await?;
+    db.tally().join(tally.ticket);
+    Ok(taken)
+}
+
+pub(super) async fn gather(
+    Taken { mut gathered, parts }: Taken,
+    index: &Index,
     plan: &Plan,
     pace: &mut Pace,
 ) -> Result<Gathered> {
-    let index = &*view.index;
-    let mut expansions = Vec::new();
-    for leaf in &plan.leaves {
-        expansions.push(match leaf {
-            Leaf::Tags(field, _, patterns) if !patterns.is_empty() => {
-                Box::pin(expand(index, *field, patterns, plan.limits.expansions_max, pace)).await?
-            }
-            _ => Vec::new(),
-        });
-    }
-    let mut tally = Tally::default();
-    let take = || take_bitmaps(view, plan, &expansions);
-    let (mut gathered, parts) =
-        index.between_commits(&mut committed(db.store(), &mut tally), take).await?;
-    db.tally().join(tally.ticket);
     let mut bytes = 0;
     for (leaf, parts) in plan.leaves.iter().zip(parts) {
         let mut ids = unite(parts, pace).await?;
@@ -86,12 +105,7 @@ pub(super) async fn gather(
     Ok(gathered)
 }
 
-/// Returns for each leaf some sets whose union is its documents, or its candidates.
-fn take_bitmaps(
-    view: &View,
-    plan: &Plan,
-    expansions: &[Vec<Vec<u8>>],
-) -> (Gathered, Vec<Vec<Members>>) {
+fn take_bitmaps(view: &View, plan: &Plan, expansions: &[Vec<Vec<u8>>]) -> Taken {
     let contents = view.index.read();
     let listed = plan.leaves.iter().zip(expansions);
     let mut parts: Vec<Vec<Members>> =
@@ -124,7 +138,7 @@ fn take_bitmaps(
         leaves: Vec::new(),
         distances: Vec::new(),
     };
-    (gathered, parts)
+    Taken { gathered, parts }
 }
 
 /// The sets of a leaf that lists its values.

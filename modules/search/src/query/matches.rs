@@ -7,8 +7,9 @@ use ferrokit_fulltext::{Highlighter, Hit, Options, Query as TextQuery, Scorer, S
 use ferrokit_module::{Db, Frontend, Result};
 use roaring::{MultiOps, RoaringBitmap};
 
-use super::gather::{self, Distances, Gathered};
+use super::gather::{self, Distances, Gathered, Taken};
 use super::plan::{Clause, Plan, VectorLeaf};
+use super::scaling::Scaling;
 use crate::catalog::View;
 use crate::columns::Ids;
 use crate::index::{Contents, Index, Lease};
@@ -28,6 +29,7 @@ pub(crate) struct Matches {
     is_resolved: bool,
     text: Option<Snapshot>,
     options: Options,
+    scaling: Scaling,
     distances: Vec<(Name, Distances)>,
     /// What KNN has found, nearest first.
     pub(crate) nearest: Option<Vec<u32>>,
@@ -49,7 +51,29 @@ impl Matches {
         frontend: &(impl Frontend + ?Sized),
         pace: &mut Pace,
     ) -> Result<Self> {
-        let gathered = gather::gather(db, view, plan, pace).await?;
+        let [taken] = Self::begin(db, view, [plan], pace).await?;
+        Self::finish(taken, view, schema, plan, frontend, pace).await
+    }
+
+    /// The first half of [`find`](Self::find), for plans that must see the index at the same moment.
+    pub(crate) async fn begin<const N: usize>(
+        db: &mut Db<'_>,
+        view: &View,
+        plans: [&Plan; N],
+        pace: &mut Pace,
+    ) -> Result<[Taken; N]> {
+        gather::take(db, view, plans, pace).await
+    }
+
+    pub(crate) async fn finish(
+        taken: Taken,
+        view: &View,
+        schema: &Arc<Schema>,
+        plan: &Plan,
+        frontend: &(impl Frontend + ?Sized),
+        pace: &mut Pace,
+    ) -> Result<Self> {
+        let gathered = gather::gather(taken, &view.index, plan, pace).await?;
         let mut conjunction = gathered.fold(&plan.root);
         if !gathered.hidden.is_empty() {
             let ids = conjunction.ids.as_ref().unwrap_or(&gathered.members);
@@ -69,6 +93,7 @@ impl Matches {
             conjunction,
             text: gathered.text,
             options,
+            scaling: plan.scaling,
             distances: gathered.distances,
             nearest: None,
         };
@@ -133,16 +158,31 @@ impl Matches {
         let is_ranked = text.is_some() || self.schema.score_input.is_some();
         let Some(snapshot) = self.text.as_ref().filter(|_| is_ranked) else { return Ok(None) };
         let query = text.as_ref().unwrap_or(const { &TextQuery::All });
-        pace.run(snapshot.top(query, &self.options, ids.as_deref(), count)).await.map(Some)
+        let mut top = pace.run(snapshot.top(query, &self.options, ids.as_deref(), count)).await?;
+        let highest = top.hits.first().map_or(0.0, |hit| hit.score);
+        self.scale(&mut top.hits, highest);
+        Ok(Some(top))
     }
 
     /// The scores of some matches.
     pub(crate) async fn scores(&self, ids: &RoaringBitmap, pace: &mut Pace) -> Result<Scores> {
-        let otherwise = self.schema.definition.score;
+        let own = self.schema.definition.score;
+        let otherwise = self.scaling.apply(own, own);
         let Some(snapshot) = &self.text else { return Ok(Scores { hits: Vec::new(), otherwise }) };
         let query = self.conjunction.text.as_ref().unwrap_or(const { &TextQuery::All });
-        let hits = pace.run(snapshot.scores(query, &self.options, Some(ids))).await?;
+        let mut hits = pace.run(snapshot.scores(query, &self.options, Some(ids))).await?;
+        let mut highest = 0.0;
+        if self.scaling == Scaling::ByHighest {
+            let all = self.conjunction.ids.as_deref();
+            let top = pace.run(snapshot.top(query, &self.options, all, 1)).await?;
+            highest = top.hits.first().map_or(0.0, |hit| hit.score);
+        }
+        self.scale(&mut hits, highest);
         Ok(Scores { hits, otherwise })
+    }
+
+    fn scale(&self, hits: &mut [Hit], highest: f64) {
+        hits.iter_mut().for_each(|hit| hit.score = self.scaling.apply(hit.score, highest));
     }
 
     /// The words for which the patterns and fuzzy terms stand.
@@ -167,6 +207,12 @@ impl Matches {
             distances.get(&id).into_iter().for_each(|it| row.set(name, f64::from(*it).into()));
         }
         row
+    }
+
+    /// The distance of a match of KNN.
+    pub(crate) fn nearest_distance(&self, id: u32) -> Option<f64> {
+        let (_, distances) = self.distances.last().filter(|_| self.nearest.is_some())?;
+        distances.get(&id).copied().map(f64::from)
     }
 
     /// `None` if the document has gone.

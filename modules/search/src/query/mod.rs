@@ -6,7 +6,9 @@ mod matches;
 mod plan;
 mod profile;
 mod projection;
+mod scaling;
 
+use std::num::NonZero;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -55,6 +57,8 @@ pub struct Query {
     pub in_keys: Option<Vec<Vec<u8>>>,
     /// TIMEOUT. Zero is none, and the default is `search-timeout`.
     pub timeout: Option<Duration>,
+    /// BM25STD_TANH_FACTOR.
+    tanh_factor: Option<NonZero<u32>>,
     /// FILTER and GEOFILTER.
     conditions: Vec<Node>,
 }
@@ -75,6 +79,7 @@ impl Query {
             in_fields: None,
             in_keys: None,
             timeout: None,
+            tanh_factor: None,
             conditions: Vec::new(),
         }
     }
@@ -114,7 +119,7 @@ impl Query {
         Pace::new(&db.store().env().clock, self.timeout.unwrap_or(limits.timeout))
     }
 
-    /// Reads an option that FT.SEARCH and FT.AGGREGATE share, and refuses any other.
+    /// Reads an option that all commands with a query share, and refuses any other.
     pub(crate) fn parse_option(&mut self, option: &str, words: &mut Words<'_>) -> Result<()> {
         match option {
             "PARAMS" => self.parse_parameters(words.counted()?)?,
@@ -123,6 +128,7 @@ impl Query {
             "NOSTOPWORDS" => self.keeps_stop_words = true,
             "LANGUAGE" => self.language = Some(words.string()?),
             "SCORER" => self.scorer = Some(words.string()?),
+            "BM25STD_TANH_FACTOR" => self.tanh_factor = Some(words.integer()?),
             "SLOP" => self.slop = words.integer::<i32>()?.try_into().ok(),
             "INORDER" => self.is_in_order = true,
             "INFIELDS" => self.in_fields = Some(words.counted()?.all(Words::string)?),

@@ -7,12 +7,13 @@ use ferrokit_module::Result;
 use ferrokit_vectors as vectors;
 
 use super::Query;
+use super::scaling::Scaling;
 use crate::catalog::Record;
 use crate::columns::code_of;
 use crate::geo::Circle;
 use crate::index::push_lowercase;
 use crate::refusals::{self, shown};
-use crate::schema::{Field, FieldKind, language_named};
+use crate::schema::{Field, FieldKind, VectorOptions, language_named};
 use crate::settings::Limits;
 use crate::syntax::{Node, Pattern, Range, Tag, Term, Tree, Tuning, VectorClause};
 use crate::value::Name;
@@ -26,6 +27,7 @@ pub(crate) struct Plan {
     pub(super) leaves: Vec<Leaf>,
     pub(super) nearest: Option<VectorLeaf>,
     pub(super) options: Options,
+    pub(super) scaling: Scaling,
     /// Whether the query has named its scorer.
     pub(super) has_scorer: bool,
     pub(super) limits: Limits,
@@ -64,7 +66,8 @@ pub(super) struct VectorLeaf {
 
 impl Plan {
     pub(crate) fn new(record: &Record, query: &Query, tree: &Tree, limits: Limits) -> Result<Self> {
-        let options = text_options(record, query, &limits)?;
+        let (scorer, scaling) = Scaling::of(query, &limits)?;
+        let options = text_options(record, query, scorer, &limits)?;
         let mut planner = Planner { record, query, options, limits, leaves: Vec::new(), tags: 0 };
         let fields = query.in_fields.as_deref().map(|names| planner.text_fields(names, true));
         let tuning = Tuning { weight: None, slop: query.slop, in_order: Some(query.is_in_order) };
@@ -76,12 +79,16 @@ impl Plan {
             root = Clause::And(vec![root, keys], Tuning::default());
         }
         let nearest = tree.nearest.as_ref().map(|nearest| {
-            let query = |vector| vectors::Query::nearest(vector, nearest.count);
+            let radius = nearest.radius.map(|radius| radius as f32);
+            let query = |vector| vectors::Query {
+                radius,
+                ..vectors::Query::nearest(vector, nearest.count)
+            };
             planner.vector_leaf(&nearest.clause, Some(&nearest.distance_name()), query)
         });
         let nearest = nearest.transpose()?;
         let has_scorer = query.scorer.is_some();
-        Ok(Self { root, leaves: planner.leaves, nearest, options, has_scorer, limits })
+        Ok(Self { root, leaves: planner.leaves, nearest, options, scaling, has_scorer, limits })
     }
 
     /// The properties that get distances. That of KNN is the last.
@@ -94,14 +101,17 @@ impl Plan {
     }
 }
 
-fn text_options(record: &Record, query: &Query, limits: &Limits) -> Result<Options> {
-    let named =
-        |name: &str| Scorer::named(name).ok_or_else(|| refusals::no_such_scorer(shown(name)));
+fn text_options(
+    record: &Record,
+    query: &Query,
+    scorer: Scorer,
+    limits: &Limits,
+) -> Result<Options> {
     Ok(Options {
         language: query.language.as_deref().map_or(Ok(record.schema.language), language_named)?,
         verbatim: query.is_verbatim,
         keep_stop_words: query.keeps_stop_words,
-        scorer: query.scorer.as_deref().map_or(Ok(limits.scorer), named)?,
+        scorer,
         max_expansions: limits.expansions_max,
     })
 }
@@ -313,21 +323,24 @@ impl<'p> Planner<'p> {
         if let Some(name) = distance_as.filter(|name| self.record.schema.field(name).is_some()) {
             return Err(refusals::property_exists(shown(name)));
         }
-        let expected = options.dimensions * options.element.size();
-        let given = clause.vector.len();
-        if given != expected {
-            return Err(refusals::wrong_vector_size(given, expected));
-        }
-        let vector = options.codec()?.encode_bytes(&clause.vector);
-        let vector = vector.map_err(refusals::invalid_vector)?;
         let query = vectors::Query {
             width: clause.ef_runtime.unwrap_or(options.ef_runtime).clamp(1, u32::MAX as usize),
             epsilon: clause.epsilon.unwrap_or(options.epsilon) as f32,
             exact: clause.is_exhaustive,
-            ..query_of(vector)
+            ..query_of(query_vector(clause, options)?)
         };
         Ok(VectorLeaf { field, query, distance_as: distance_as.map(|name| name.as_bytes().into()) })
     }
+}
+
+/// The vector of KNN, of VECTOR_RANGE and of the VSIM of FT.HYBRID, in the form of its field.
+fn query_vector(clause: &VectorClause, options: &VectorOptions) -> Result<vectors::Vector> {
+    let expected = options.dimensions * options.element.size();
+    let given = clause.vector.len();
+    if given != expected {
+        return Err(refusals::wrong_vector_size(given, expected));
+    }
+    options.codec()?.encode_bytes(&clause.vector).map_err(refusals::invalid_vector)
 }
 
 fn codes_of((low, high): &Range) -> RangeInclusive<u64> {

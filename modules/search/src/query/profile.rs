@@ -40,7 +40,7 @@ impl Profile {
         db: &mut Db<'_>,
         frontend: &(impl Frontend + ?Sized),
         name: &str,
-        query: &Query,
+        (query, tree): (&Query, &Tree),
         limits: Limits,
         total: Duration,
     ) -> Result<Self> {
@@ -48,9 +48,9 @@ impl Profile {
         let views = opened.views(db, false).await?;
         let clock = &db.store().env().clock;
         let began = clock.monotonic();
-        let tree = query.tree()?;
+        query.tree()?;
         let parsed = clock.monotonic();
-        Plan::new(&opened.record, query, &tree, limits)?;
+        Plan::new(&opened.record, query, tree, limits)?;
         let planning = clock.monotonic().saturating_sub(parsed);
         let parsing = parsed.saturating_sub(began);
 

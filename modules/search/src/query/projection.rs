@@ -8,7 +8,6 @@ use crate::refusals;
 use crate::schema::{FieldKind, Schema, Source};
 use crate::value::{Name, Row, Value};
 
-const PROPERTIES_MAX: usize = 4096;
 /// A query may name a long field under many names.
 const ROW_BYTES_MAX: usize = 1 << 30;
 
@@ -33,11 +32,15 @@ enum Form {
     Text,
     /// The first value, which is a number if the schema or JSON says so.
     Typed { is_numeric: bool },
+    /// All values of JSON, with the elements in place of an array. Several are a list.
+    Listed,
     /// The text of a JSON array of all values.
     Array,
 }
 
 impl Projection {
+    pub(crate) const PROPERTIES_MAX: usize = 4096;
+
     pub(crate) fn new(schema: &Schema) -> Self {
         let source = schema.definition.source;
         Self { source, all_but: None, properties: Vec::new(), paths: Vec::new() }
@@ -75,10 +78,24 @@ impl Projection {
         self.add(schema, from, name, Form::Typed { is_numeric })
     }
 
+    /// Adds a property for the steps of an aggregation. From dialect 3 on, JSON gives all its values.
+    pub(crate) fn add_operand(
+        &mut self,
+        schema: &Schema,
+        from: &str,
+        name: &str,
+        dialect: u8,
+    ) -> Result<()> {
+        if dialect >= 3 && self.source == Source::Json {
+            return self.add(schema, from, name, Form::Listed);
+        }
+        self.add_typed(schema, from, name)
+    }
+
     /// `from` is the name of a field of the index, a field of the hash, or a path.
     fn add(&mut self, schema: &Schema, from: &str, name: &str, form: Form) -> Result<()> {
-        if self.properties.len() == PROPERTIES_MAX {
-            return Err(refusals::too_many_properties(PROPERTIES_MAX));
+        if self.properties.len() == Self::PROPERTIES_MAX {
+            return Err(refusals::too_many_properties(Self::PROPERTIES_MAX));
         }
         let field = schema.field(from);
         if self.source == Source::Json {
@@ -163,8 +180,21 @@ impl Form {
                 let texts: Vec<String> = all.iter().map(json::Value::to_json).collect();
                 format!("[{}]", texts.join(",")).into()
             }
+            (Self::Listed, _) => listed(all),
             (Self::Text, View::Number(number)) => number.to_string().into(),
-            _ => value_of_json(first),
+            _ => value_of_json(first.borrowed()),
         }
     }
+}
+
+fn listed(all: &[json::Value]) -> Value {
+    let mut values = Vec::new();
+    for json in all {
+        match json.view() {
+            View::Array(elements) => values.extend(elements.map(value_of_json)),
+            _ => values.push(value_of_json(json.borrowed())),
+        }
+    }
+    values.retain(|value| !value.is_null());
+    Value::of_all(values)
 }

@@ -203,14 +203,13 @@ impl<'r> Run<'r> {
         }
         properties.fill(content);
         let payload = self.payload.load(db, &key).await?.unwrap_or_default();
-        let nearest = matches.nearest.as_ref().and(self.plan.distance_names().last());
         Ok(Some(Hit {
             key,
             score: ranked.score.unwrap_or_default(),
             properties,
             payload: payload.value(PAYLOAD).clone(),
             sort_key: ranked.key.value,
-            distance: nearest.map_or(Value::Null, |name| distances.value(name).clone()),
+            distance: matches.nearest_distance(ranked.id).map_or(Value::Null, Value::from),
         }))
     }
 }

@@ -111,7 +111,7 @@ pub(super) fn nearest(input: &mut Scanner<'_>) -> Result<Nearest> {
         input.expect("{")?;
         attributes(input, |name, value| clause.set(name, value))?;
     }
-    Ok(Nearest { count, clause })
+    Ok(Nearest { count, radius: None, clause })
 }
 
 /// Reads what follows `=>{`, and applies it to a node.

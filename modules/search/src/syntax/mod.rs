@@ -11,7 +11,7 @@ mod tests;
 use std::ops::Bound;
 
 pub(crate) use self::parser::parse;
-pub(crate) use self::scanner::value_of;
+pub(crate) use self::scanner::{argument_of, value_of};
 use crate::geo::Circle;
 
 /// The values of `$name` in a query.
@@ -81,6 +81,8 @@ pub(crate) struct Tuning {
 #[derive(Debug, Clone)]
 pub(crate) struct Nearest {
     pub(crate) count: usize,
+    /// The greatest distance. Only the RANGE of FT.HYBRID has one.
+    pub(crate) radius: Option<f64>,
     pub(crate) clause: VectorClause,
 }
 

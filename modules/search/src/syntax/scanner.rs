@@ -25,6 +25,17 @@ pub(crate) fn value_of<'p>(
     Ok(value)
 }
 
+/// An argument of a command, or the value of the parameter that it names as `$name`.
+pub(crate) fn argument_of<'a>(argument: &'a [u8], parameters: &'a Parameters) -> Result<&'a [u8]> {
+    let Some(name) = argument.strip_prefix(b"$") else { return Ok(argument) };
+    // The bytes of a vector may begin with `$` too.
+    let is_name = name.iter().all(u8::is_ascii_graphic);
+    match value_of(parameters, name, &mut 0) {
+        Err(_) if !is_name => Ok(argument),
+        found => found,
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Scanner<'q> {
     text: &'q [u8],

@@ -7,6 +7,7 @@ mod case;
 mod causes;
 mod concurrency;
 mod files;
+mod hybrid;
 mod queries;
 mod random;
 mod texts;

@@ -51,7 +51,7 @@ fn rows_of(aggregation: &Aggregation) -> String {
     outcome.unwrap_or_else(|refusal| refusal.to_string())
 }
 
-fn shown(rows: &[Row]) -> String {
+pub(crate) fn shown(rows: &[Row]) -> String {
     fn text(value: &Value) -> String {
         match value {
             Value::List(values) => values.iter().map(text).collect::<Vec<_>>().join("+"),

@@ -1,7 +1,7 @@
 //! A search covers all shards, whichever server is asked, also after slots have moved.
 
 use super::{Member, STEADY, await_whole, cluster};
-use crate::search::{CREATE, flat, profile_of};
+use crate::search::{CREATE, flat, fused, profile_of};
 use crate::support::{Value, until};
 
 fn check(member: &Member) {
@@ -13,6 +13,9 @@ fn check(member: &Member) {
     // As a float, these four letters lie between those of the documents 0 and 1.
     let nearest = "FT.SEARCH index *=>[KNN$k@vector$v] PARAMS 4 k 2 v aabA NOCONTENT DIALECT 2";
     assert_eq!(ask(nearest), "2 item:1 item:0");
+    let hybrid = "FT.HYBRID index SEARCH @price:[0] VSIM @vector aabA KNN 2 K 3 \
+                  COMBINE RRF 2 CONSTANT 0 LOAD 2 @price @__score LIMIT 0 2";
+    assert_eq!(fused(&member.ask(hybrid)), "3 [price 0 __score 1.5] [price 1 __score 1]");
     let groups = "FT.AGGREGATE index * GROUPBY 1 @color REDUCE SUM 1 @price AS sum SORTBY 1 @color";
     assert_eq!(ask(groups), "2 [color blue sum 100] [color red sum 90]");
     let profile = profile_of(&member.ask("FT.PROFILE index SEARCH QUERY @color:{red}"));
