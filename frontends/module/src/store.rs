@@ -10,9 +10,11 @@
 //! | keep definitions in the store | [`Db::records`], [`Db::set_records`] |
 //! | change several keys atomically | [`Db::key_set`], [`Db::begin`], [`Db::within`], [`Db::commit`] |
 //! | visit all keys | [`Db::sweep`], from a [`SweepCursor`] |
+//! | learn which keys have changed since a file was saved | [`Store::version`], [`Store::keep_log`], [`Store::visit_keys_changed_since`] |
 
-pub use ferrokit_engine::{CommitTicket, Entry, KeyspaceId, SweepCursor, Swept};
+pub use ferrokit_engine::{CommitTicket, Durability, Entry, KeyspaceId, SweepCursor, Swept};
 pub use ferrokit_redis::records::Records;
+pub use ferrokit_redis::transfer::KeptLog;
 pub use ferrokit_redis::{ClientId, KeySet, Scope, Store, Tally, Transaction};
 
 use crate::Db;

@@ -75,7 +75,7 @@ pub fn module() -> Module {
     let configured = Arc::clone(&settings);
     module.configure = Some(Box::new(move |parameters| configured.configure(parameters)));
     module.setup(async move |store| {
-        store.attach(Catalog::new(store, settings));
+        store.attach(Catalog::new(store, settings).await);
         store.attach(Arc::new(Cursors::new(store.env())));
         Ok(())
     });

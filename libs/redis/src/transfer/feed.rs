@@ -12,7 +12,7 @@ const FENCE_KEY: &[u8] = b"fence";
 /// A feed of deltas. Reads show each write that it has passed.
 pub struct VisibleFeed(Box<dyn DeltaFeed>);
 
-fn changes_of(store: &Store) -> Result<&dyn Changes> {
+pub(super) fn changes_of(store: &Store) -> Result<&dyn Changes> {
     let lacks_log = || Error::unsupported("transfer", "the engine has no log of its changes");
     store.own_engine().as_changes().ok_or_else(lacks_log)
 }

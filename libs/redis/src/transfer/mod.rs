@@ -11,6 +11,7 @@
 
 mod export;
 mod feed;
+mod history;
 mod import;
 
 use ferrokit_engine::{
@@ -20,6 +21,7 @@ use ferrokit_protocol::refusal::Result;
 
 pub use self::export::{Export, StillExport, Unread, records_chunk};
 pub use self::feed::VisibleFeed;
+pub use self::history::KeptLog;
 pub use self::import::Import;
 pub use crate::concurrency::reservation::Selection;
 use crate::layout::keyspaces::{SHARD, SPOOL};

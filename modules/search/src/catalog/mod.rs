@@ -4,17 +4,17 @@ pub(crate) mod record;
 mod view;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-use ferrokit_module::follow::{Follower, Version};
-use ferrokit_module::store::{ClientId, KeyspaceId, Records, Store, Tally};
+use ferrokit_module::follow::Follower;
+use ferrokit_module::store::{ClientId, KeptLog, KeyspaceId, Records, Store, Tally};
 use ferrokit_module::{Db, Refusal, Result, Site};
 use ferrokit_spill::Budget;
 
 pub(crate) use self::record::Record;
 pub(crate) use self::view::{Opened, View};
-use crate::index::{Index, Space, Start};
+use crate::index::{Index, Journal, Space, Start};
 use crate::settings::{Limits, Settings};
 
 /// Only this database has indexes.
@@ -26,11 +26,11 @@ pub(crate) struct Catalog {
     pub(crate) budget: Budget,
     /// It has a directory for each index.
     pub(crate) directory: Option<PathBuf>,
-    /// The version of the store before its first write.
-    pub(crate) opened_at: Option<Version>,
+    /// Keeps the log for the journals of saved indexes, until the job has loaded them.
+    pub(crate) early_log: Mutex<Option<KeptLog>>,
     listing: RwLock<Arc<Listing>>,
-    /// Held while the listing is renewed. Until the first time, it has the follower of all keys.
-    renewing: async_lock::Mutex<Option<Follower>>,
+    /// Held while the listing is renewed.
+    renewing: async_lock::Mutex<()>,
     announced: Mutex<Vec<Announcement>>,
 }
 
@@ -68,21 +68,27 @@ fn follow(store: &Store, record: &Record) -> Result<Follower> {
     store.follow(DATABASE, prefixes.map(|prefix| prefix[..].into()).collect())
 }
 
+async fn keep_log_for_journals(store: &Store, directory: Option<&Path>) -> Option<KeptLog> {
+    let mut indexes = std::fs::read_dir(directory?).ok()?.flatten();
+    let has_journal = indexes.any(|index| Journal::is_in(&index.path()));
+    // An import needs an empty store, and runs no job that would let go of the log.
+    let has_keys = committed(store, &mut Tally::default()).len().await.ok()?.entries > 0;
+    if has_journal && has_keys { store.keep_log(None).await.ok() } else { None }
+}
+
 impl Catalog {
-    pub(crate) fn new(store: &Store, settings: Arc<Settings>) -> Self {
+    pub(crate) async fn new(store: &Store, settings: Arc<Settings>) -> Self {
         let directory = Site::directory(store, "search");
         let budget = || Budget::new(settings.limits().memory_max, directory.clone());
         let budget = settings.budget.get_or_init(budget).clone();
-        let opened_at = store.version();
-        // A saved index must learn of the writes before its definition has been read.
-        let early = directory.as_ref().and_then(|_| store.follow(DATABASE, vec![[].into()]).ok());
+        let early_log = keep_log_for_journals(store, directory.as_deref()).await;
         Self {
             settings,
             budget,
             directory,
-            opened_at,
+            early_log: Mutex::new(early_log),
             listing: RwLock::default(),
-            renewing: async_lock::Mutex::new(early),
+            renewing: async_lock::Mutex::default(),
             announced: Mutex::default(),
         }
     }
@@ -111,8 +117,7 @@ impl Catalog {
     }
 
     async fn renew(&self, db: &mut Db<'_>) -> Result<Arc<Listing>> {
-        let mut renewing = self.renewing.lock().await;
-        let early = renewing.take();
+        let _renewing = self.renewing.lock().await;
         let before = self.last_listing();
         let version = db.records_version();
         if before.version == version {
@@ -138,7 +143,7 @@ impl Catalog {
                 None => added.push(record),
             }
         }
-        for entry in self.start(db.store(), added, early) {
+        for entry in self.start(db.store(), added) {
             entries.insert(entry.record.name.clone(), entry);
         }
         let listing = Arc::new(Listing { version, records, entries });
@@ -155,37 +160,22 @@ impl Catalog {
     }
 
     /// Makes the indexes of new records. One that this engine cannot follow is left out.
-    fn start(
-        &self,
-        store: &Store,
-        records: Vec<Arc<Record>>,
-        early: Option<Follower>,
-    ) -> Vec<Entry> {
-        let follow = |record: Arc<Record>| {
+    fn start(&self, store: &Store, records: Vec<Arc<Record>>) -> Vec<Entry> {
+        let start = |record: Arc<Record>| {
             let mut announcement = self.take_announcement(&record);
             let follower = announcement.as_mut().and_then(|it| it.follower.take());
             let follower = follower.or_else(|| follow(store, &record).ok())?;
-            Some((record, follower, announcement))
-        };
-        let followed: Vec<_> = records.into_iter().filter_map(follow).collect();
-        let early_keys =
-            early.and_then(|early| Some(early.take(usize::MAX)).filter(|_| !early.take_gap()));
-        let start =
-            |(record, follower, announcement): (Arc<Record>, Follower, Option<Announcement>)| {
-                let directory = self.directory_of(record.id);
-                let covered = |keys: &Vec<Box<[u8]>>| {
-                    keys.iter().filter(|key| follower.covers(key)).cloned().collect()
-                };
-                let start = match announcement {
-                    Some(announcement) => announcement.start(),
-                    None if directory.is_some() => Start::Load(early_keys.as_ref().map(covered)),
-                    None => Start::Compare,
-                };
-                let space = Space { directory, ..self.private_space(store) };
-                let index = Index::new(&record.schema, space, Some(follower), start).ok()?;
-                Some(Entry { record, index: Arc::new(index) })
+            let directory = self.directory_of(record.id);
+            let start = match announcement {
+                Some(announcement) => announcement.start(),
+                None if directory.is_some() => Start::Load,
+                None => Start::Compare,
             };
-        followed.into_iter().filter_map(start).collect()
+            let space = Space { directory, ..self.private_space(store) };
+            let index = Index::new(&record.schema, space, Some(follower), start).ok()?;
+            Some(Entry { record, index: Arc::new(index) })
+        };
+        records.into_iter().filter_map(start).collect()
     }
 
     pub(crate) fn directory_of(&self, id: u64) -> Option<PathBuf> {

@@ -1,7 +1,7 @@
 //! Saves and loads an index; `docs/design.md` has the format. Only the job calls this: it blocks.
 //!
 //! A save runs in steps while the index changes. So it ends with the ids that have changed meanwhile,
-//! and a load drops those. The scan after a load finds them again.
+//! and a load drops those. Their keys are in the journal, so they are read again.
 
 use std::io;
 use std::path::Path;
@@ -15,6 +15,7 @@ use ferrokit_vectors as vectors;
 
 use super::document::Document;
 use super::ids::IdPool;
+use super::journal::{Journal, Keys, changed_keys};
 use super::stream::{Input, Output};
 use super::{Contents, Index, Space};
 use crate::codec::{Decoder, Encoder};
@@ -25,8 +26,6 @@ use crate::schema::Schema;
 const MAGIC: &[u8] = b"ferrokit search index";
 const FORMAT: u64 = 1;
 const INDEX_FILE: &str = "index";
-/// Names the version of the store with which the index file agrees.
-const SEAL_FILE: &str = "seal";
 const DOCUMENTS_PER_STEP: usize = 256;
 const VECTORS_PER_STEP: usize = 64;
 
@@ -47,9 +46,48 @@ fn header(id: u64, schema: &Schema) -> Vec<u8> {
 }
 
 impl Index {
-    /// Whether there is anything to save.
-    pub(crate) fn differs_from(&self, saved: Option<Saved>) -> bool {
-        saved.is_none_or(|saved| saved.changes != self.read().changes)
+    pub(crate) fn unsaved_changes(&self, saved: Option<Saved>) -> u64 {
+        self.read().changes - saved.map_or(0, |saved| saved.changes)
+    }
+
+    pub(crate) async fn has_all_keys(&self) -> bool {
+        self.upkeep.lock().await.has_all_keys()
+    }
+
+    /// Call it before a save that gets a journal.
+    pub(crate) async fn begin_noting_keys(&self, db: &mut Db<'_>) -> Result<()> {
+        let mut upkeep = self.upkeep.lock().await;
+        upkeep.apply_changes(self, db).await?;
+        upkeep.noted_keys = upkeep.has_all_keys().then(Keys::new);
+        Ok(())
+    }
+
+    pub(crate) async fn is_noting_keys(&self) -> bool {
+        self.upkeep.lock().await.noted_keys.is_some()
+    }
+
+    pub(crate) async fn stop_noting_keys(&self) {
+        self.upkeep.lock().await.noted_keys = None;
+    }
+
+    /// The keys that writes have changed since the last call. `None` if they are not all known.
+    pub(crate) async fn take_noted_keys(&self, db: &mut Db<'_>) -> Result<Option<Keys>> {
+        let mut upkeep = self.upkeep.lock().await;
+        upkeep.apply_changes(self, db).await?;
+        Ok(upkeep.noted_keys.as_mut().map(std::mem::take))
+    }
+
+    /// Writes the journal for a file. Each write before the version `settled` has told its follower.
+    pub(crate) async fn begin_journal(
+        &self,
+        db: &mut Db<'_>,
+        saved: Saved,
+        settled: Version,
+    ) -> Result<Option<Journal>> {
+        let keys = self.take_noted_keys(db).await?;
+        let parts = self.space.directory.as_ref().zip(db.store().version()).zip(keys);
+        let Some(((directory, seen), keys)) = parts else { return Ok(None) };
+        Journal::create(directory, saved.checksum, seen, (&keys, settled)).map(Some)
     }
 
     /// Returns `None` if there is no directory, or if the schema has changed meanwhile.
@@ -126,43 +164,31 @@ impl Index {
         Ok(())
     }
 
-    /// Saves the index at a stop. If it agrees with the store, a seal says so.
+    /// Saves the index at a stop, with a journal that spares the next start the scan.
     pub(crate) async fn close(&self, db: &mut Db<'_>, id: u64, saved: Option<Saved>) -> Result<()> {
         let version = db.store().version();
-        let mut upkeep = self.upkeep.lock().await;
-        upkeep.apply_changes(self, db).await?;
-        if upkeep.is_loading() {
+        if self.upkeep.lock().await.is_loading() {
             return Ok(());
         }
-        let saved = if self.differs_from(saved) { self.save(id)? } else { saved };
-        let version = version.filter(|_| !upkeep.is_scanning());
-        let (Some(directory), Some(saved), Some(version)) = (&self.space.directory, saved, version)
-        else {
-            return Ok(());
-        };
-        // A later write changes the version, so the seal need not cover it.
-        let mut seal = Encoder::default();
-        [saved.checksum, version.history, version.position]
-            .into_iter()
-            .for_each(|it| seal.word(it));
-        let mut out = Output::create(directory.join(SEAL_FILE)).map_err(of_io)?;
-        out.frame(&seal.0).and_then(|()| out.finish()).map(drop).map_err(of_io)
+        self.begin_noting_keys(db).await?;
+        let saved = if self.unsaved_changes(saved) > 0 { self.save(id)? } else { saved };
+        let Some((saved, version)) = saved.zip(version) else { return Ok(()) };
+        self.begin_journal(db, saved, version).await.map(drop)
     }
 
     /// Takes over the file, if the index waits for one. A file that is missing, damaged or of
     /// another definition leaves the index empty.
-    pub(crate) async fn load(
-        &self,
-        id: u64,
-        store: &Store,
-        opened: Option<Version>,
-    ) -> Option<Saved> {
+    pub(crate) async fn load(&self, id: u64, store: &Store) -> Option<Saved> {
         let directory = self.space.directory.as_ref()?;
         if !self.upkeep.lock().await.is_loading() {
             return None;
         }
         let schema = Arc::clone(&self.read().schema);
         let loaded = load(directory, id, &schema, &self.space).ok();
+        let changed = match &loaded {
+            Some((_, saved)) => changed_keys(directory, saved.checksum, &schema, store).await,
+            None => None,
+        };
         let mut upkeep = self.upkeep.lock().await;
         let mut contents = self.write();
         let saved = loaded.and_then(|(mut loaded, saved)| {
@@ -177,23 +203,9 @@ impl Index {
             // A new text index needs its directory for itself.
             _ = std::fs::remove_dir_all(directory);
         }
-        let sealed = saved.and_then(|saved| sealed_version(directory, saved).ok());
-        let is_current = sealed
-            .zip(opened)
-            .is_some_and(|(sealed, opened)| store.is_unchanged_between(sealed, opened));
-        upkeep.finish_loading(self, is_current);
+        upkeep.finish_loading(self, saved.and(changed));
         saved
     }
-}
-
-fn sealed_version(directory: &Path, saved: Saved) -> Result<Version> {
-    let seal =
-        Input::open(&directory.join(SEAL_FILE)).and_then(|mut it| it.frame()).map_err(of_io)?;
-    let mut seal = Decoder(&seal);
-    if seal.word()? != saved.checksum {
-        return Err(DAMAGED);
-    }
-    Ok(Version { history: seal.word()?, position: seal.word()? })
 }
 
 fn load(

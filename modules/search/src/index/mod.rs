@@ -9,6 +9,7 @@ mod contents;
 mod document;
 mod file;
 mod ids;
+mod journal;
 mod reader;
 mod statistics;
 mod stream;
@@ -26,6 +27,7 @@ pub(crate) use self::contents::{Contents, Space};
 pub(crate) use self::document::push_lowercase;
 pub(crate) use self::file::Saved;
 pub(crate) use self::ids::Lease;
+pub(crate) use self::journal::Journal;
 pub(crate) use self::reader::value_of_json;
 pub use self::statistics::Statistics;
 pub(crate) use self::upkeep::Start;
@@ -82,6 +84,8 @@ impl Index {
     pub(crate) async fn extend(&self, schema: &Arc<Schema>, start: Start) -> Result<()> {
         let mut upkeep = self.upkeep.lock().await;
         self.write().extend(schema, &self.space)?;
+        // The file is of another definition now.
+        upkeep.noted_keys = None;
         upkeep.restart(start);
         Ok(())
     }
@@ -180,6 +184,10 @@ impl Index {
         let error = self.background_error.lock().unwrap_or_else(PoisonError::into_inner);
         statistics.background_error.clone_from(&error);
         statistics
+    }
+
+    pub(crate) fn documents(&self) -> u64 {
+        self.read().members.len()
     }
 
     /// The documents, and the bytes in memory or in files.

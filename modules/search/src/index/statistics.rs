@@ -38,6 +38,8 @@ pub struct Statistics {
     pub vector_backlog: u64,
     /// The documents that were read into the text index since the start.
     pub analyzed: u64,
+    /// The keys that scans have visited since the start, while queries had to wait for them.
+    pub awaited_keys: u64,
     /// The queries since the start.
     pub uses: u64,
     /// How often a document could not be indexed.
@@ -57,7 +59,7 @@ impl Statistics {
         of_documents + self.text_bytes + self.lookup_bytes + self.vector_bytes
     }
 
-    fn counters(&mut self) -> [&mut u64; 17] {
+    fn counters(&mut self) -> [&mut u64; 18] {
         [
             &mut self.documents,
             &mut self.ids,
@@ -76,6 +78,7 @@ impl Statistics {
             &mut self.analyzed,
             &mut self.uses,
             &mut self.failures,
+            &mut self.awaited_keys,
         ]
     }
 

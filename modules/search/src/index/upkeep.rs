@@ -15,6 +15,7 @@ use ferrokit_module::{Db, Result, pace};
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
+use super::journal::Keys;
 use super::reader::Reader;
 use super::{Index, Statistics};
 use crate::pace::{Pace, STEP};
@@ -39,9 +40,8 @@ pub(crate) enum Start {
     Build,
     /// Queries wait for a scan.
     Compare,
-    /// Queries wait for its file. These keys have changed since the store was opened; `None` if any
-    /// may have.
-    Load(Option<Vec<Box<[u8]>>>),
+    /// Queries wait for its file.
+    Load,
 }
 
 pub(super) struct Upkeep {
@@ -51,12 +51,15 @@ pub(super) struct Upkeep {
     whole_commits: u64,
     is_loading: bool,
     scan: Option<Scan>,
+    /// The keys whose documents have changed, for the journal. `None` if they would not be all.
+    pub(super) noted_keys: Option<Keys>,
     /// No document has an earlier deadline.
     next_deadline: Option<UnixMillis>,
     /// Covers all that the index has read.
     ticket: CommitTicket,
     reader: Reader,
     analyzed: u64,
+    awaited_keys: u64,
     failures: u64,
     last_failure: Option<(Vec<u8>, String)>,
 }
@@ -88,10 +91,12 @@ impl Upkeep {
             whole_commits: 0,
             is_loading: false,
             scan: None,
+            noted_keys: None,
             next_deadline: None,
             ticket: CommitTicket::NONE,
             reader: Reader::default(),
             analyzed: 0,
+            awaited_keys: 0,
             failures: 0,
             last_failure: None,
         };
@@ -104,10 +109,7 @@ impl Upkeep {
             Start::Keys(keys) => self.backlog.extend(keys),
             Start::Build => self.begin_scan(Urgency::FirstBuild),
             Start::Compare => self.begin_scan(Urgency::Awaited),
-            Start::Load(changed) => {
-                self.is_loading = true;
-                self.restart(changed.map_or(Start::Compare, Start::Keys));
-            }
+            Start::Load => self.is_loading = true,
         }
     }
 
@@ -115,17 +117,25 @@ impl Upkeep {
         let urgency = self.scan.as_ref().map_or(urgency, |running| running.urgency.max(urgency));
         let cursor = Some(SweepCursor::start());
         self.scan = Some(Scan { urgency, cursor, unseen: None, visited_keys: 0, all_keys: 0 });
+        self.noted_keys.take_if(|_| urgency != Urgency::Precaution);
     }
 
-    /// `is_current` says that the file was saved with the data that the store was opened with.
-    pub(super) fn finish_loading(&mut self, index: &Index, is_current: bool) {
+    /// The file differs from the store in the `changed` keys. Without them, it may differ in any.
+    pub(super) fn finish_loading(&mut self, index: &Index, changed: Option<Keys>) {
         self.is_loading = false;
         self.next_deadline = index.read().next_deadline();
-        self.begin_scan(if is_current { Urgency::Precaution } else { Urgency::Awaited });
+        self.noted_keys = changed.clone();
+        self.begin_scan(if changed.is_some() { Urgency::Precaution } else { Urgency::Awaited });
+        self.backlog.extend(changed.into_iter().flatten());
     }
 
     pub(super) fn is_loading(&self) -> bool {
         self.is_loading
+    }
+
+    /// Whether the index lacks only the writes that its follower names.
+    pub(super) fn has_all_keys(&self) -> bool {
+        self.is_ready(true)
     }
 
     pub(super) fn is_scanning(&self) -> bool {
@@ -159,6 +169,7 @@ impl Upkeep {
         let scan = self.scan.as_ref().filter(|scan| scan.urgency != Urgency::Precaution);
         statistics.progress = if self.is_loading { Some(0.0) } else { scan.map(share) };
         statistics.analyzed = self.analyzed;
+        statistics.awaited_keys = self.awaited_keys;
         statistics.failures = self.failures;
         statistics.last_failure.clone_from(&self.last_failure);
     }
@@ -279,6 +290,9 @@ impl Upkeep {
         let swept = db.sweep_readable_keys(cursor, KEYS_PER_SCAN_STEP, &mut keep).await?;
         scan.cursor = swept.next;
         scan.visited_keys += swept.visited as u64;
+        if scan.urgency == Urgency::Awaited {
+            self.awaited_keys += swept.visited as u64;
+        }
         pace::note_work(STEP);
         db.store().pause().await;
         self.apply_backlog(index, db).await
@@ -324,8 +338,15 @@ impl Upkeep {
         }
         self.next_deadline = self.next_deadline.into_iter().chain(document.deadline).min();
         let mut contents = index.write();
+        let changes = contents.changes;
         let id = known_id.map_or_else(|| contents.add_key(key), Ok).map_err(of_io)?;
-        contents.update(id, document, text).map_err(of_io)?;
+        let updated = contents.update(id, document, text);
+        if let Some(noted) = self.noted_keys.as_mut().filter(|_| contents.changes != changes)
+            && !noted.contains(key)
+        {
+            noted.insert(key.into());
+        }
+        updated.map_err(of_io)?;
         if let Some(unseen) = self.scan.as_mut().and_then(|scan| scan.unseen.as_mut()) {
             unseen.remove(id);
         }

@@ -1,20 +1,19 @@
 //! The job that loads and saves indexes, merges their text, and keeps their memory within the budget.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
-use ferrokit_module::store::{Store, Tally};
+use ferrokit_module::follow::Version;
+use ferrokit_module::store::{Durability, KeptLog, Store, Tally};
 use ferrokit_module::{Job, Result};
 
+use super::saves::{Saves, TICK};
 use super::{Alarm, RETRY};
 use crate::catalog::{Catalog, Entry, Listing, committed};
-use crate::index::{Index, Saved};
+use crate::index::Index;
 use crate::pace::Pace;
 
-const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(30);
-/// The pause after a save is this many times as long as the save.
-const SAVE_PAUSE_FACTOR: u32 = 20;
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// Lets the other job apply the writes that have woken both.
 const SETTLING_TIME: Duration = Duration::from_millis(20);
@@ -22,12 +21,20 @@ const SETTLING_TIME: Duration = Duration::from_millis(20);
 pub(crate) async fn keep_files(mut job: Job<'_>) {
     let store = job.store;
     let Ok(catalog) = Catalog::of(store) else { return };
-    let mut keeper =
-        Keeper { store, catalog, files: HashMap::new(), swept: Weak::new(), rebalanced: None };
+    let mut keeper = Keeper {
+        store,
+        catalog,
+        files: HashMap::new(),
+        swept: Weak::new(),
+        rebalanced: None,
+        last_tick: None,
+        kept_log: catalog.early_log.lock().unwrap_or_else(PoisonError::into_inner).take(),
+    };
     while !job.is_stopping() {
         let mut alarm = Alarm::default();
         if keeper.turn(&job, &mut alarm).await.is_err() {
             alarm.within(RETRY);
+            keeper.forget_journals();
         }
         if alarm.0 != Some(Duration::ZERO) {
             job.idle(alarm.0).await;
@@ -48,12 +55,15 @@ struct Keeper<'j> {
     swept: Weak<Listing>,
     /// When the arrays last followed the budget, and its limit then.
     rebalanced: Option<(Duration, usize)>,
+    /// When the last tick was, and the version of the store then if journals were kept.
+    last_tick: Option<(Duration, Option<Version>)>,
+    /// Has the writes that the journals lack.
+    kept_log: Option<KeptLog>,
 }
 
 struct File {
     index: Weak<Index>,
-    saved: Option<Saved>,
-    next_save: Duration,
+    saves: Saves,
 }
 
 impl Keeper<'_> {
@@ -78,7 +88,59 @@ impl Keeper<'_> {
                 alarm.within(RETRY);
             }
         }
+        self.tick(job, &listing, alarm).await;
         self.rebalance(&listing)
+    }
+
+    /// The version of the store, if its log has every write.
+    fn logged_version(&self) -> Option<Version> {
+        self.store.version().filter(|_| self.store.durability() > Durability::Memory)
+    }
+
+    /// Saves the indexes and extends their journals, as far as that is due.
+    async fn tick(&mut self, job: &Job<'_>, listing: &Listing, alarm: &mut Alarm) {
+        if self.catalog.directory.is_none() || listing.entries.is_empty() {
+            self.last_tick = None;
+            self.kept_log = None;
+            return;
+        }
+        let now = self.now();
+        let version = self.logged_version();
+        let (last, earlier) = *self.last_tick.get_or_insert((now, version));
+        if now < last + TICK {
+            return alarm.within(last + TICK - now);
+        }
+        self.last_tick = Some((now, version));
+        // A write tells its follower an instant after it is logged. A whole tick covers that.
+        let settled = version.and(earlier);
+        let mut is_at_rest = version.is_none();
+        for Entry { record, index } in listing.entries.values().take_while(|_| !job.is_stopping()) {
+            let Some(File { saves, .. }) = self.files.get_mut(&record.id) else { continue };
+            if let Err(refusal) = saves.tick(self.store, (record.id, index), settled).await {
+                index.set_background_error(Some(refusal.to_string()));
+            }
+            is_at_rest &= saves.is_at_rest(index);
+        }
+        self.keep_log(version).await;
+        if !is_at_rest {
+            alarm.within(TICK);
+        }
+    }
+
+    /// Lets go of the log that no journal needs. The next journals begin at `version`.
+    async fn keep_log(&mut self, version: Option<Version>) {
+        let journals = self.files.values().filter_map(|file| file.saves.journal.as_ref());
+        let needed = journals.map(|journal| journal.complete_until).chain(version);
+        self.kept_log = match needed.min_by_key(|version| version.position) {
+            Some(oldest) => self.store.keep_log(Some(oldest)).await.ok(),
+            None => None,
+        };
+    }
+
+    /// A job that cannot extend the journals must not keep the log from being trimmed.
+    fn forget_journals(&mut self) {
+        self.files.values_mut().for_each(|file| file.saves.journal = None);
+        self.kept_log = None;
     }
 
     async fn remove_other_directories(&self) -> Result<()> {
@@ -103,15 +165,23 @@ impl Keeper<'_> {
     async fn load(&mut self, Entry { record, index }: &Entry) {
         let index_now = Arc::downgrade(index);
         if self.files.get(&record.id).is_none_or(|file| !file.index.ptr_eq(&index_now)) {
-            let saved = index.load(record.id, self.store, self.catalog.opened_at).await;
+            let version = self.store.version();
+            let saved = index.load(record.id, self.store).await;
             // The other job compares it with the keys.
             self.store.wake_jobs();
-            let next_save = self.now() + SAVE_INTERVAL_MIN;
-            self.files.insert(record.id, File { index: index_now, saved, next_save });
+            let mut journal = None;
+            if let Some((saved, version)) = saved.zip(version) {
+                let mut tally = Tally::default();
+                let mut db = committed(self.store, &mut tally);
+                // Without a journal, the next tick saves the index.
+                journal = index.begin_journal(&mut db, saved, version).await.unwrap_or(None);
+            }
+            let saves = Saves::new(saved, journal, self.now());
+            self.files.insert(record.id, File { index: index_now, saves });
         }
     }
 
-    async fn maintain(&mut self, Entry { record, index }: &Entry, alarm: &mut Alarm) -> Result<()> {
+    async fn maintain(&self, Entry { index, .. }: &Entry, alarm: &mut Alarm) -> Result<()> {
         let clock = &self.store.env().clock;
         if index.merge_text(&mut Pace::new(clock, Duration::ZERO)).await? {
             alarm.within(Duration::ZERO);
@@ -120,22 +190,6 @@ impl Keeper<'_> {
         if index.is_busy() {
             alarm.within(SETTLING_TIME);
         }
-        let Some(file) = self.files.get_mut(&record.id) else { return Ok(()) };
-        if self.catalog.directory.is_none() || !index.differs_from(file.saved) {
-            return Ok(());
-        }
-        let began = clock.monotonic();
-        if began >= file.next_save {
-            let saved = index.save(record.id);
-            let ended = clock.monotonic();
-            file.next_save =
-                ended + SAVE_INTERVAL_MIN.max(ended.saturating_sub(began) * SAVE_PAUSE_FACTOR);
-            // No vector was linked meanwhile.
-            self.store.wake_jobs();
-            file.saved = saved?.or(file.saved);
-            index.set_background_error(None);
-        }
-        alarm.within(file.next_save.saturating_sub(clock.monotonic()));
         Ok(())
     }
 
@@ -165,7 +219,7 @@ impl Keeper<'_> {
                 .close(
                     &mut committed(self.store, &mut tally),
                     record.id,
-                    file.and_then(|it| it.saved),
+                    file.and_then(|it| it.saves.saved),
                 )
                 .await;
         }

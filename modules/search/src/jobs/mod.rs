@@ -3,6 +3,7 @@
 
 mod files;
 mod follow;
+mod saves;
 
 use std::time::Duration;
 

@@ -13,8 +13,11 @@ use ferrokit_module::store::{ClientId, KeyspaceId, Store, Tally};
 use ferrokit_module::{Db, Jobs, Result, Site};
 use ferrokit_search::{Definition, Field, Search, Source, Statistics};
 use ferrokit_storage::Host;
+use ferrokit_storage::log::holding_logs;
 use ferrokit_storage::sim::{CrashMode, SimMachine};
 pub(crate) use ferrokit_testing::until;
+
+use crate::files::copy_directory;
 
 pub(crate) const LSM: &str = "lsm:PATH?memtable=256KiB";
 pub(crate) const INDEX: &str = "index";
@@ -92,7 +95,8 @@ impl Case {
     pub(crate) fn open(&mut self) {
         let env = Env { clock: self.clock.clone(), ..Env::system() };
         let host = Host { env: env.clone(), ..self.machine.threaded_host() };
-        let engine = ferrokit_engines::open(&host, &self.url).unwrap();
+        let (engine, _held_logs) = holding_logs(|| ferrokit_engines::open(&host, &self.url));
+        let engine = engine.unwrap();
         let site = Site::of(&*engine, &EngineUrl::parse(&self.url).unwrap());
         let mut store = Store::new(engine, &env);
         site.into_iter().for_each(|site| store.attach(site));
@@ -125,6 +129,17 @@ impl Case {
         self.stop_jobs();
         self.store = None;
         self.machine = self.machine.crash(CrashMode::Random(seed));
+    }
+
+    /// A crash of the process: the indexes are not saved.
+    pub(crate) fn kill(&mut self, mode: CrashMode) {
+        let files = Directory::new();
+        self.machine.freeze();
+        copy_directory(&self.files(), &files.0);
+        self.stop_jobs();
+        self.store = None;
+        self.machine = self.machine.crash(mode);
+        copy_directory(&files.0, &self.files());
     }
 
     pub(crate) fn store(&self) -> &Store {

@@ -16,7 +16,7 @@ use rand::seq::IndexedRandom;
 
 use crate::case::{Case, Directory, INDEX, LSM, blob, until};
 
-fn files_in(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn files_in(directory: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
 }
