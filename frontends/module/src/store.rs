@@ -11,8 +11,10 @@
 //! | change several keys atomically | [`Db::key_set`], [`Db::begin`], [`Db::within`], [`Db::commit`] |
 //! | visit all keys | [`Db::sweep`], from a [`SweepCursor`] |
 //! | learn which keys have changed since a file was saved | [`Store::version`], [`Store::keep_log`], [`Store::visit_keys_changed_since`] |
+//! | take definitions from an RDB file of Redis | [`Store::add_importer`] |
 
 pub use ferrokit_engine::{CommitTicket, Durability, Entry, KeyspaceId, SweepCursor, Swept};
+pub use ferrokit_redis::rdb::{Imported, Importer, Item, ModuleData};
 pub use ferrokit_redis::records::Records;
 pub use ferrokit_redis::transfer::KeptLog;
 pub use ferrokit_redis::{ClientId, KeySet, Scope, Store, Tally, Transaction};

@@ -76,6 +76,7 @@ pub fn module() -> Module {
     module.configure = Some(Box::new(move |parameters| configured.configure(parameters)));
     module.setup(async move |store| {
         store.attach(Catalog::new(store, settings).await);
+        store.add_importer(catalog::import);
         store.attach(Arc::new(Cursors::new(store.env())));
         Ok(())
     });

@@ -1,12 +1,13 @@
-//! [`ShardFields`]: what the RDB file of a shard has beside its keys and libraries.
+//! [`ShardFields`]: what an RDB file of ferrokit has beside its keys and libraries.
 //!
 //! Both are auxiliary fields, which Redis and Valkey ignore. Their values are hexadecimal digits.
 
 use std::fmt::Write;
 
-use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
 use ferrokit_redis::rdb::Loaded;
 use ferrokit_redis::records::{self, Records};
+use ferrokit_redis::{ClientId, Store, Tally};
 use ferrokit_slots::wire::{Holdings, decode, encode};
 
 const OPERATION: &str = "backup";
@@ -21,6 +22,14 @@ pub(crate) struct ShardFields {
 }
 
 impl ShardFields {
+    /// The fields for a file of a store.
+    pub(crate) async fn of_store(store: &Store, holdings: Option<Holdings>) -> Result<Self> {
+        let mut tally = Tally::default();
+        let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
+        let records = db.records().await.map_err(|refusal| refusal.into_error(OPERATION))?;
+        Ok(Self { holdings, records })
+    }
+
     pub(crate) fn to_aux_fields(&self) -> Vec<(String, String)> {
         let mut fields = vec![(RECORDS.to_owned(), to_digits(&records::encode(&self.records)))];
         fields.extend(self.holdings.iter().map(|it| (HOLDINGS.to_owned(), to_digits(&encode(it)))));

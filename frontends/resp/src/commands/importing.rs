@@ -2,11 +2,12 @@
 
 use std::io::BufRead;
 
-use ferrokit_engine::{Error, ErrorKind, Result};
+use ferrokit_engine::{Error, ErrorKind, KeyspaceId, Result};
 use ferrokit_redis::rdb::{self, LoadOptions, Loaded, Progress, RdbError};
-use ferrokit_redis::{Refusal, Store, Tally};
+use ferrokit_redis::{ClientId, Refusal, Store, Tally};
 use ferrokit_storage::Host;
 
+use crate::cluster::shard_file::ShardFields;
 use crate::scripts::{Existing, Libraries, Loader};
 
 const OPERATION: &str = "import";
@@ -56,10 +57,7 @@ impl Import<'_> {
             let mut tally = Tally::default();
             self.host.wait(self.store.set_libraries(&sources, &mut tally)).map_err(error_of)?;
         }
-        if loaded.module_records > 0 {
-            let records = loaded.module_records;
-            tracing::warn!(records, "data that modules keep beside the keys is left out");
-        }
+        self.host.wait(store_records(self.store, &loaded)).map_err(error_of)?;
         Ok(loaded)
     }
 
@@ -95,6 +93,18 @@ impl Import<'_> {
         let advice = "ferrokit-server import --skip-unsupported leaves that out";
         Error::unsupported(OPERATION, format!("{}: {why}\n{advice}", self.name))
     }
+}
+
+/// Gives a store the definitions of indexes that a file of ferrokit or of Redis had.
+pub(crate) async fn store_records(store: &Store, loaded: &Loaded) -> Result<(), Refusal> {
+    let imported = rdb::import_module_data(store, loaded, ShardFields::of_file(loaded)?.records);
+    imported.omissions.iter().for_each(|omission| tracing::warn!("{omission}"));
+    if imported.records.is_empty() {
+        return Ok(());
+    }
+    let mut tally = Tally::default();
+    let mut db = store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally);
+    db.set_records(&imported.records).await
 }
 
 /// The error of a load or a save of the file with this name.

@@ -18,6 +18,7 @@ use super::link::{Link, TICK};
 use super::runner::{Ran, Runner};
 use super::{incumbent, promotion};
 use crate::commands::Services;
+use crate::commands::importing;
 use crate::configuration::config::AppendFsync;
 use crate::replication::lineage::Cause;
 use crate::replication::records::{Id, Progress, Record, RedisPosition};
@@ -97,6 +98,7 @@ fn sync(link: &mut Link<'_>, own: &Incumbent, source: RedisSource) -> Result<u32
             }
             let libraries: Vec<&[u8]> = loaded.libraries.iter().map(Vec::as_slice).collect();
             services.host.wait(target.set_libraries(&libraries, &mut Tally::default()))?;
+            services.host.wait(importing::store_records(target, &loaded))?;
             services
                 .host
                 .wait(own.credentials.lineage.clone().begin_epoch(target, Cause::Replacement))?;

@@ -7,9 +7,9 @@ use std::io::{Read, Seek};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ferrokit_engine::{Error, KeyspaceId, Result};
+use ferrokit_engine::{Error, Result};
+use ferrokit_redis::Store;
 use ferrokit_redis::rdb::{self, Format, RdbError, SaveOptions, SkipReason};
-use ferrokit_redis::{ClientId, Store, Tally};
 use ferrokit_slots::wire::Shard;
 use ferrokit_slots::{SlotSet, View, slot_of};
 use tokio::io::AsyncWriteExt;
@@ -107,11 +107,7 @@ impl Extent {
             slots = &slots & wanted;
             left_out = &SlotSet::all() - &slots;
         }
-        let mut tally = Tally::default();
-        let records =
-            store.db(KeyspaceId::DEFAULT, ClientId::default(), &mut tally).records().await;
-        let records = records.map_err(|it| it.into_error(OPERATION))?;
-        let fields = ShardFields { holdings: Some(holdings.within(&slots)), records };
+        let fields = ShardFields::of_store(store, Some(holdings.within(&slots))).await?;
         Ok(Self { slots, left_out, aux_fields: fields.to_aux_fields() })
     }
 
@@ -147,7 +143,10 @@ fn make_file(services: &Services, client: u64, said: &Introduction) -> Result<(F
             view_for(services, said)?;
             host.wait(Extent::of_shard(&store, &view, said.wanted_slots.as_ref()))?
         }
-        None => Extent::default(),
+        None => {
+            let aux_fields = host.wait(ShardFields::of_store(&store, None))?.to_aux_fields();
+            Extent { aux_fields, ..Extent::default() }
+        }
     };
     let source = if has_only_functions { services.store() } else { &store };
     let libraries = host.wait(source.libraries()).map_err(|it| it.into_error(OPERATION))?;

@@ -7,6 +7,7 @@ use ferrokit_engine::{KeyspaceId, UnixMillis};
 use super::file_input::FileInput;
 use super::key_writer::{KeyWriter, Target};
 use super::load_value::{Failure, Outcome, ValueLoader};
+use super::module_data::{self, ModuleData};
 use super::opcodes;
 use super::report::{LISTED_MAX, PROGRESS_BYTES, Progress, RdbError, SkipReason, Skipped, shown};
 use crate::dump::source::{STRING_BYTES_MAX, Source};
@@ -61,9 +62,10 @@ pub struct Loaded {
     pub expired_keys: u64,
     /// The keys that the store cannot hold.
     pub skipped: Skipped,
-    /// The records that were dropped because only a module can read them: its global data, and what
-    /// it has attached to keys.
+    /// The records that only a module can read: its global data, and what it has attached to keys.
     pub module_records: u64,
+    /// The global data among them, for [`import_module_data`](super::import_module_data).
+    pub module_data: Vec<ModuleData>,
 }
 
 impl Loaded {
@@ -101,6 +103,7 @@ pub async fn load(
         key: Vec::new(),
         next: KeyAttributes::default(),
         library_bytes: 0,
+        module_bytes: 0,
         key_bytes_max: store.engine().capabilities().max_key_bytes,
     };
     loader.read_records().await?;
@@ -141,6 +144,7 @@ struct Loader<'a> {
     key: Vec<u8>,
     next: KeyAttributes,
     library_bytes: usize,
+    module_bytes: usize,
     key_bytes_max: usize,
 }
 
@@ -211,8 +215,7 @@ impl Loader<'_> {
                 self.loaded.module_records += 1;
             }
             opcodes::MODULE_AUX => {
-                module::read_id(input)?;
-                module::read_items(input, None)?;
+                self.loaded.module_data.extend(module_data::read(input, &mut self.module_bytes)?);
                 self.loaded.module_records += 1;
             }
             opcodes::AUX => {

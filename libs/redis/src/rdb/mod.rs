@@ -19,6 +19,7 @@ mod load;
 mod load_stream;
 mod load_value;
 mod marker;
+mod module_data;
 mod opcodes;
 mod report;
 mod save;
@@ -32,5 +33,6 @@ pub use self::marker::{
     begin_load, discard_unfinished_load, finish_load, has_unfinished_load, is_empty, is_used,
     mark_used,
 };
+pub use self::module_data::{Imported, Importer, Item, ModuleData, import_module_data};
 pub use self::report::{Progress, RdbError, SkipReason, Skipped, SkippedKey};
 pub use self::save::{Format, SaveOptions, Saved, save, save_readable, save_selected};

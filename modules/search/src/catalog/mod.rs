@@ -1,5 +1,6 @@
 //! [`Catalog`]: the indexes of a store, which follow its records.
 
+mod import;
 pub(crate) mod record;
 mod view;
 
@@ -12,6 +13,7 @@ use ferrokit_module::store::{ClientId, KeptLog, KeyspaceId, Records, Store, Tall
 use ferrokit_module::{Db, Refusal, Result, Site};
 use ferrokit_spill::Budget;
 
+pub(crate) use self::import::import;
 pub(crate) use self::record::Record;
 pub(crate) use self::view::{Opened, View};
 use crate::index::{Index, Journal, Space, Start};

@@ -8,6 +8,7 @@ mod causes;
 mod concurrency;
 mod files;
 mod hybrid;
+mod import;
 mod journal;
 mod queries;
 mod random;

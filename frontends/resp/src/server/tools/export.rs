@@ -15,6 +15,7 @@ use ferrokit_storage::Host;
 
 use super::progress::{Ticker, tell};
 use super::{Arguments, Tool};
+use crate::cluster::shard_file::ShardFields;
 use crate::commands::importing::{error_of, file_error};
 use crate::links::append_only::HEADER_BYTES;
 use crate::links::redis_files::RedisFiles;
@@ -41,7 +42,7 @@ An RDB file of Redis or Valkey that has the name already is kept as FILE.replace
 };
 
 fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
-    let options = take_options(&mut arguments)?;
+    let mut options = take_options(&mut arguments)?;
     let path = arguments.file()?;
     if path.is_none() && std::io::stdout().is_terminal() {
         return Err(arguments.refused("standard output is a terminal"));
@@ -54,6 +55,7 @@ fn run(mut arguments: Arguments, mut modules: Vec<Module>) -> Result<ExitCode> {
             host.wait(setup(&mut store)).map_err(error_of)?;
         }
     }
+    options.aux_fields = host.wait(ShardFields::of_store(&store, None))?.to_aux_fields();
     let libraries = host.wait(store.libraries()).map_err(error_of)?;
     let libraries: Vec<&[u8]> = libraries.iter().map(Vec::as_slice).collect();
     let name = path.as_ref().map_or("standard output".into(), |path| path.display().to_string());

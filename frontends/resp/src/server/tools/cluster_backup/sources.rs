@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ferrokit_archive::{Archive, Target, time};
 use ferrokit_engine::{EngineUrl, KeyspaceId, KvEngine, Result, UnixMillis};
-use ferrokit_redis::rdb::{self, LoadOptions};
+use ferrokit_redis::rdb::{self, Imported, LoadOptions};
 use ferrokit_redis::records::Records;
 use ferrokit_redis::{ClientId, Store, Tally};
 use ferrokit_slots::SlotSet;
@@ -102,10 +102,10 @@ impl<'u> Unpacker<'u> {
         if loaded.skipped.count > 0 {
             return Err(refused(format!("{path}: a cluster cannot take {}", loaded.skipped)));
         }
-        if loaded.module_records > 0 {
-            tell(&format!("{path}: what modules of Redis keep beside the keys is left out"));
-        }
         let ShardFields { holdings, records } = ShardFields::of_file(&loaded)?;
+        let Imported { records, omissions, .. } =
+            rdb::import_module_data(self.template, &loaded, records);
+        omissions.iter().for_each(|omission| tell(&format!("{path}: {omission}")));
         let secs: u64 = loaded.aux("ctime").and_then(|it| it.parse().ok()).unwrap_or(0);
         let time = UnixMillis(secs.saturating_mul(1000));
         let claim = holdings.map(|holdings| Claim { holdings, is_replica: false, time });
