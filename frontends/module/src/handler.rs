@@ -6,6 +6,7 @@ use ferrokit_protocol::{Command, Reply};
 use ferrokit_redis::{Db, Refusal};
 
 use crate::frontend::{Frontend, Gather, NoFrontend, Reach};
+use crate::wait::{Wait, WaitState};
 
 /// The outcome of a command: its reply is written, or it is refused. A refusal replaces whatever
 /// the handler has written.
@@ -29,18 +30,42 @@ pub struct Call<'c> {
     pub reach: Reach,
     /// What [`scatter`](Self::scatter) has left for the server.
     pub gather: Option<Gather>,
+    /// Whether the client can wait. It cannot within EXEC or a script, in a command that is
+    /// replayed, and after the timeout of [`wait_for_keys`](Self::wait_for_keys).
+    pub may_wait: bool,
+    /// What [`wait_for_keys`](Self::wait_for_keys) or [`wait_for`](Self::wait_for) has left for the
+    /// server.
+    pub wait: Option<Box<Wait>>,
+    /// What the server has left for [`take_resumed`](Self::take_resumed).
+    pub resumed: Option<WaitState>,
 }
 
 impl<'c> Call<'c> {
     /// A call, as the server or a test makes it.
     pub fn new(args: Command<'c>, db: Db<'c>, reply: &'c mut Reply) -> Self {
-        Self { args, db, reply, frontend: &NoFrontend, reach: Reach::Whole, gather: None }
+        Self {
+            args,
+            db,
+            reply,
+            frontend: &NoFrontend,
+            reach: Reach::Whole,
+            gather: None,
+            may_wait: false,
+            wait: None,
+            resumed: None,
+        }
     }
 
     /// This call, within a server.
     #[must_use]
     pub fn served_by(self, frontend: &'c dyn Frontend, reach: Reach) -> Self {
         Self { frontend, reach, ..self }
+    }
+
+    /// This call, for a client that may wait, or has waited.
+    #[must_use]
+    pub fn waiting(self, may_wait: bool, resumed: Option<WaitState>) -> Self {
+        Self { may_wait, resumed, ..self }
     }
 
     /// With [`Reach::Scattered`]: has the primary of each shard run this request as a

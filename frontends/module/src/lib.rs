@@ -12,6 +12,7 @@
 //! | declare a command | [`Module`], [`Declaration`], [`Flags`], [`Keys`], [`syntax`] |
 //! | run a command | [`Call`], [`Command`], [`Db`], [`Reply`], [`Refusal`] |
 //! | define a value type | [`types`] |
+//! | make a client wait | [`Call::wait_for_keys`], [`Call::wait_for`] |
 //! | use the types of Redis | [`builtin`], [`geo`] |
 //! | keep state, or work in the background | [`store`], [`Job`], [`Site`] |
 //! | index other keys | [`follow`], [`commit`] |
@@ -37,6 +38,7 @@ mod module;
 mod site;
 pub mod store;
 pub mod syntax;
+mod wait;
 
 pub use cause::Cause;
 pub use declaration::{Arity, Declaration, FindKeys, IsSecret};
@@ -51,6 +53,7 @@ pub use job::{Job, JobBody, Jobs};
 pub use keys::{KeyPlace, Keys};
 pub use module::{Configure, Module, Report, StoreSetup};
 pub use site::Site;
+pub use wait::{Wait, WaitState};
 
 /// The options and results of the common commands of Redis, which are methods of [`Db`].
 ///

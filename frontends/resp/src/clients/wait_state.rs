@@ -14,6 +14,8 @@ pub(crate) enum Unblocking {
     Demotion = 4,
 }
 
+pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+
 const IDLE: u8 = 0;
 const WAITING: u8 = 1;
 
@@ -39,9 +41,7 @@ impl WaitState {
     /// Clears the state. Returns the error with which the command is answered, if any.
     pub(crate) fn end(&self) -> Option<&'static str> {
         match self.0.swap(IDLE, Ordering::AcqRel) {
-            how if how == Unblocking::Error as u8 => {
-                Some("UNBLOCKED client unblocked via CLIENT UNBLOCK")
-            }
+            how if how == Unblocking::Error as u8 => Some(UNBLOCKED),
             how if how == Unblocking::Demotion as u8 => Some(
                 "UNBLOCKED force unblock from blocking operation, instance state changed (master \
                  -> replica?)",

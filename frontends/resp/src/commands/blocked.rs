@@ -12,6 +12,7 @@ use std::time::Duration;
 use ferrokit_protocol::{OwnedCommand, Reply};
 use ferrokit_redis::Waiter;
 
+use super::suspension::Suspension;
 use crate::clients::client::{Client, ClientFlags};
 use crate::cluster::forwarding::errand::Errand;
 use crate::replication::replicas::{Quorum, Replicas};
@@ -69,6 +70,8 @@ pub(crate) struct Blocked {
     pub(crate) retry: Option<Retry>,
     /// Present if other servers answer it.
     pub(crate) errand: Option<Errand>,
+    /// Present if the handler of a module answers it.
+    pub(crate) suspension: Option<Suspension>,
 }
 
 /// What a command that waits for keys needs to run again.
@@ -106,6 +109,11 @@ impl<'c> Waiting<'c> {
         }
     }
 
+    /// Ends the wait. Returns the error with which the client was unblocked, if any.
+    pub(crate) fn end(&self) -> Option<&'static str> {
+        self.0.waits.end()
+    }
+
     /// Answers the command. Returns the error, if the reply is one.
     pub(crate) fn answer(
         &self,
@@ -113,7 +121,7 @@ impl<'c> Waiting<'c> {
         replicas: &Replicas,
         reply: &mut Reply,
     ) -> Option<&'static str> {
-        let error = self.0.waits.end();
+        let error = self.end();
         if !blocked.is_answered {
             return None;
         }

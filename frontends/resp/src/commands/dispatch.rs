@@ -16,6 +16,7 @@ use super::scratch::Scratch;
 use super::services::Services;
 use super::session::{Modes, Session};
 use super::sharing::Sharing;
+use super::suspension::{Resumption, SuspendedRequest};
 use super::{admission, forwarding, invocation, routing, slot_metering};
 use crate::clients::client::ClientFlags;
 use crate::cluster::routing::CROSS_SLOT;
@@ -95,19 +96,20 @@ impl<'c> Caller<'c> {
             return false;
         }
         let cx = &mut self.into_context(request, Sharing::None);
-        if forwarding::is_on(cx.services, cx.session)
-            && !routing::is_served(cx.services, cx.session, request)
-        {
-            // The connection finds the errand in the session.
-            if forwarding::forward(cx, CROSS_SLOT).is_ok() {
-                return false;
-            }
-        }
-        invocation::admit_and_invoke(cx).await;
-        if cx.session.modes.contains(Modes::SLOT_METERING) {
-            slot_metering::end(cx);
-        }
-        cx.session.blocked.take().is_none()
+        run_again(cx).await;
+        // The connection finds an errand in the session.
+        let waits_on = cx.session.blocked.take_if(|blocked| blocked.errand.is_none()).is_some();
+        !waits_on && cx.session.blocked.is_none()
+    }
+
+    /// Runs the handler of a module after its wait. If that does not answer the command, the
+    /// session is blocked again.
+    pub(crate) async fn resume(self, request: &'c SuspendedRequest, resumption: Resumption) {
+        let request = request.get(self.services);
+        let cx = &mut self.into_context(request, Sharing::None);
+        cx.scratch.resumption = Some(resumption);
+        run_again(cx).await;
+        cx.scratch.resumption = None;
     }
 
     /// Whether this server serves the slot of a waiting command.
@@ -149,6 +151,20 @@ impl<'c> Caller<'c> {
         };
         let entry = self.services.registry.named_by(args).ok();
         reject(self.services, self.session, self.reply, entry, refusal.into());
+    }
+}
+
+/// Runs a command that has waited, or forwards it if its slot has moved meanwhile.
+async fn run_again(cx: &mut Context<'_>) {
+    if forwarding::is_on(cx.services, cx.session)
+        && !routing::is_served(cx.services, cx.session, cx.request())
+        && forwarding::forward(cx, CROSS_SLOT).is_ok()
+    {
+        return;
+    }
+    invocation::admit_and_invoke(cx).await;
+    if cx.session.modes.contains(Modes::SLOT_METERING) {
+        slot_metering::end(cx);
     }
 }
 

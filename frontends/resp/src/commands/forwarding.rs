@@ -118,8 +118,14 @@ pub(super) fn scatter(cx: &mut Context<'_>, gather: Gather) {
 fn send(cx: &mut Context<'_>, errand: Errand) {
     cx.stats().forwarded.add(1);
     let reply = DeferredReply::Nothing;
-    let blocked =
-        Blocked { timeout: None, reply, is_answered: true, retry: None, errand: Some(errand) };
+    let blocked = Blocked {
+        timeout: None,
+        reply,
+        is_answered: true,
+        retry: None,
+        errand: Some(errand),
+        suspension: None,
+    };
     cx.session.blocked = Some(Box::new(blocked));
 }
 

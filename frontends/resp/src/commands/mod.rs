@@ -19,7 +19,7 @@
 //! | `permission` | whether a user may run a request |
 //! | `routing`, `forwarding` | whether a request runs on this server of a cluster; passes it on |
 //! | [`write_stops`] | why writes are refused, for monitoring |
-//! | `module_call` | how the handler of a module runs |
+//! | `module_call`, `suspension` | how the handler of a module runs, and waits |
 //! | `reconfigure` | how CONFIG SET reaches the other rooms |
 
 mod admission;
@@ -51,6 +51,7 @@ mod sharing;
 mod slot_metering;
 #[cfg(feature = "opentelemetry")]
 mod spans;
+pub(crate) mod suspension;
 mod tracked_reads;
 mod transacting;
 pub(crate) mod write_stops;

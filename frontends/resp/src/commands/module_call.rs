@@ -3,19 +3,27 @@
 //! A mistake in a handler must not damage data or confuse a client. So the command fails if its
 //! handler does what its declaration does not say.
 
-use ferrokit_module::{Call, Flags, Gather, Handler, Outcome, Reach};
+use ferrokit_module::{Call, Flags, Gather, Handler, Outcome, Reach, Wait};
 use ferrokit_protocol::is_one_reply;
 use ferrokit_redis::{KeySet, Refusal};
 
 use super::context::Context;
 use super::entry::CommandEntry;
-use super::forwarding;
 use super::module_frontend::ModuleFrontend;
+use super::session::Modes;
+use super::{forwarding, suspension};
 use crate::cluster::forwarding::scatter;
 
 const NOT_IN_TRANSACTION: Refusal = Refusal::text(
     "ERR this command asks all shards of the cluster, so a transaction or a script cannot run it",
 );
+
+/// What remains to be done when a handler has returned.
+enum Sequel {
+    None,
+    Scatter(Gather),
+    Wait(Box<Wait>),
+}
 
 /// Runs the handler in a transaction over the declared keys, unless it needs none.
 pub(super) async fn run(cx: &mut Context<'_>, handler: &dyn Handler) -> Outcome {
@@ -23,24 +31,43 @@ pub(super) async fn run(cx: &mut Context<'_>, handler: &dyn Handler) -> Outcome 
     let keys = keys_to_lock(cx).filter(|_| reach != Reach::Scattered);
     let Context { services, entry, args, .. } = *cx;
     let frontend = ModuleFrontend { services, session: cx.session, entry, args };
+    let mark = cx.reply.mark();
     if let Some(pass) = cx.session.routing.pass.as_ref().filter(|_| reach == Reach::Part) {
         scatter::begin_answer(pass, cx.reply);
     }
-    let Some(keys) = keys else {
-        let call = Call::new(args, cx.db.at(cx.session.keyspace), cx.reply);
-        if let Some(gather) = run_checked(entry, handler, call.served_by(&frontend, reach)).await? {
-            forwarding::scatter(cx, gather);
+    let resumption = cx.scratch.resumption.take();
+    let may_wait = !cx.origin.is_in_transaction()
+        && !cx.session.modes.contains(Modes::APPLIES)
+        && resumption.as_ref().is_none_or(|it| it.may_wait);
+    let resumed = resumption.map(|it| it.state);
+    let sequel = match keys {
+        None => {
+            let call = Call::new(args, cx.db.at(cx.session.keyspace), cx.reply);
+            let call = call.served_by(&frontend, reach).waiting(may_wait, resumed);
+            run_checked(entry, handler, call).await?
         }
-        return Ok(());
+        // Boxed, because each call would otherwise copy a future with room for a transaction.
+        Some(keys) => {
+            Box::pin(async {
+                let mut scope = cx.db.begin(keys).await;
+                let call = Call::new(args, cx.db.within(&mut scope), cx.reply);
+                let call = call.served_by(&frontend, reach).waiting(may_wait, resumed);
+                let sequel = run_checked(entry, handler, call).await?;
+                cx.db.commit(scope).await.map(|()| sequel)
+            })
+            .await?
+        }
     };
-    // Boxed, because each call would otherwise copy a future with room for a transaction.
-    Box::pin(async {
-        let mut scope = cx.db.begin(keys).await;
-        let call = Call::new(args, cx.db.within(&mut scope), cx.reply);
-        run_checked(entry, handler, call.served_by(&frontend, reach)).await?;
-        cx.db.commit(scope).await
-    })
-    .await
+    match sequel {
+        Sequel::None => {}
+        Sequel::Scatter(gather) => forwarding::scatter(cx, gather),
+        Sequel::Wait(wait) => {
+            // The answer of a shard begins anew in the next run.
+            cx.reply.rewind(mark);
+            suspension::suspend(cx, *wait);
+        }
+    }
+    Ok(())
 }
 
 fn reach_of(cx: &Context<'_>) -> Result<Reach, Refusal> {
@@ -74,8 +101,9 @@ async fn run_checked(
     entry: &CommandEntry,
     handler: &dyn Handler,
     mut call: Call<'_>,
-) -> Result<Option<Gather>, Refusal> {
+) -> Result<Sequel, Refusal> {
     let mark = call.reply.mark();
+    let may_wait = call.may_wait;
     let changes = call.db.tally().changes;
     call.db.check_locks_at_commit();
     let outcome = handler.start(&mut call).await;
@@ -85,15 +113,29 @@ async fn run_checked(
         return Err(mistake);
     }
     outcome?;
+    if let Some(wait) = call.wait.take() {
+        let what = if !may_wait {
+            "waited where it may not"
+        } else if call.db.tally().changes > changes || call.reply.mark() != mark {
+            "waited after it had written data or a reply"
+        } else if matches!(*wait, Wait::Keys { .. }) && !entry.flags.contains(Flags::BLOCKING) {
+            "waited for keys without Flags::BLOCKING"
+        } else {
+            return Ok(Sequel::Wait(wait));
+        };
+        return Err(mistake(entry, what));
+    }
     match (call.reach, call.gather.take()) {
-        (Reach::Scattered, Some(gather)) if call.reply.mark() == mark => return Ok(Some(gather)),
+        (Reach::Scattered, Some(gather)) if call.reply.mark() == mark => {
+            return Ok(Sequel::Scatter(gather));
+        }
         (_, Some(_)) => return Err(mistake(entry, "scattered a request that it answers")),
         (_, None) => {}
     }
     if !call.reply.has_overflowed() && !is_one_reply(call.reply.since(mark)) {
         return Err(mistake(entry, "did not write exactly one reply"));
     }
-    Ok(None)
+    Ok(Sequel::None)
 }
 
 #[cold]

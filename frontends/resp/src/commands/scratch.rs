@@ -4,6 +4,8 @@ use ferrokit_protocol::{Arguments, Reply, ReplySegment};
 
 use super::effects::Effects;
 
+use super::suspension::Resumption;
+
 /// How many keys and replies it keeps room for.
 const KEPT_ENTRIES: usize = 1024;
 /// The same for the commands of a script, and for the bytes of their replies.
@@ -17,6 +19,8 @@ pub(crate) struct Scratch {
     pub(super) metered_from: Option<(std::time::Duration, usize)>,
     /// The handler of a run has done nothing, so that each request must run by itself.
     pub(super) is_run_declined: bool,
+    /// For the handler of a module that runs again after a wait.
+    pub(super) resumption: Option<Resumption>,
     keys: Vec<&'static [u8]>,
     pub(super) segments: Vec<ReplySegment>,
     pub(super) script: ScriptBuffers,

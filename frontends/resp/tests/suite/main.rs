@@ -26,6 +26,7 @@ mod key_specs;
 mod lifecycle;
 mod linearizability;
 mod loading;
+mod module_waits;
 mod modules;
 mod monitoring;
 mod moving;

@@ -89,5 +89,6 @@ pub(super) fn wait_as(
         is_answered: true,
         retry,
         errand: None,
+        suspension: None,
     }));
 }

@@ -17,6 +17,7 @@
 //! any reply.
 
 mod exchange;
+mod module_waits;
 mod state;
 mod waits;
 

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferrokit_engine::CommitTicket;
 use ferrokit_protocol::Reply;
 use ferrokit_redis::{Refusal, Tally};
 
@@ -63,6 +64,9 @@ impl Connection {
         let services = Arc::clone(&self.worker.services);
         let client = Arc::clone(&self.state.session.client);
         let waiting = Waiting::begin(&client, &blocked);
+        if let Some(suspension) = blocked.suspension.take() {
+            return Box::pin(self.wait_for_module(suspension, waiting, blocked.is_answered)).await;
+        }
         let mut over = pin!(waiting.over(blocked.timeout));
         let replicas = &services.replication.replicas;
         let quorum = blocked.reply.quorum();
@@ -114,16 +118,21 @@ impl Connection {
         if let Some(workspace) = &mut self.workspace
             && let Some(error) = waiting.answer(&blocked, replicas, &mut workspace.reply)
         {
-            self.worker.stats().count_errors(error, 1);
-            if let Some(number) = client.last_command() {
-                self.worker.stats().of(number).failed.add(1);
-            }
+            self.count_failure(error);
         }
         Exchanged::Sent
     }
 
+    /// Counts the error with which a wait has ended.
+    pub(super) fn count_failure(&self, error: &str) {
+        self.worker.stats().count_errors(error, 1);
+        if let Some(number) = self.state.session.client.last_command() {
+            self.worker.stats().of(number).failed.add(1);
+        }
+    }
+
     /// Has other servers answer the last command.
-    async fn forward(&mut self, errand: &Errand, is_answered: bool) -> Exchanged {
+    pub(super) async fn forward(&mut self, errand: &Errand, is_answered: bool) -> Exchanged {
         let services = Arc::clone(&self.worker.services);
         let (Some(cluster), Some(workspace)) = (&services.cluster, &self.workspace) else {
             return Exchanged::Cut;
@@ -174,7 +183,7 @@ impl Connection {
         }
     }
 
-    async fn confirm(&mut self) -> bool {
+    pub(super) async fn confirm(&mut self) -> bool {
         let services = &self.worker.services;
         let Some(cluster) = &services.cluster else { return true };
         self.state.session.routing.confirm(cluster, || services.monotonic()).await
@@ -201,22 +210,38 @@ impl Connection {
             session.routing.forget_served();
             return false;
         }
-        session.client.remove_flags(ClientFlags::BLOCKED | ClientFlags::TIMED);
-        session.client.last_active_at.store(services.instance.uptime(), Ordering::Relaxed);
         // The next waiter need not wait for the device.
         blocked.retry = None;
-        if let Err(refusal) =
-            turn.and(services.persistence.committed(tally.ticket).await.map_err(Refusal::from))
-        {
+        self.finish_answer(turn.map(|()| tally.ticket), mark, blocked.is_answered).await;
+        true
+    }
+
+    /// Waits until the reply behind `mark` is durable, or replaces it by an error.
+    pub(super) async fn finish_answer(
+        &mut self,
+        ticket: Result<CommitTicket, Refusal>,
+        mark: usize,
+        is_answered: bool,
+    ) {
+        let Some(workspace) = &mut self.workspace else { return };
+        let services = &self.worker.services;
+        let client = &self.state.session.client;
+        let reply = &mut workspace.reply;
+        client.remove_flags(ClientFlags::BLOCKED | ClientFlags::TIMED);
+        client.last_active_at.store(services.instance.uptime(), Ordering::Relaxed);
+        let outcome = match ticket {
+            Ok(ticket) => services.persistence.committed(ticket).await.map_err(Refusal::from),
+            Err(refusal) => Err(refusal),
+        };
+        if let Err(refusal) = outcome {
             services.persistence.note_refusal(&refusal);
             let text = refusal.into_text();
             self.worker.stats().count_errors(&text, 1);
             reply.rewind(mark);
             reply.error(&text);
         }
-        if !blocked.is_answered {
+        if !is_answered {
             reply.rewind(mark);
         }
-        true
     }
 }

@@ -89,6 +89,12 @@ fn answer_or_block(cx: &mut Context<'_>, timeout: Option<Duration>, reply: Defer
     if is_reached || !waiting::may_wait(cx) {
         return reply.write(replicas, cx.reply);
     }
-    cx.session.blocked =
-        Some(Box::new(Blocked { timeout, reply, is_answered: true, retry: None, errand: None }));
+    cx.session.blocked = Some(Box::new(Blocked {
+        timeout,
+        reply,
+        is_answered: true,
+        retry: None,
+        errand: None,
+        suspension: None,
+    }));
 }
