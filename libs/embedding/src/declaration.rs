@@ -76,10 +76,10 @@ impl FromStr for Declaration {
         }
         let (place, options) = rest.split_once('?').unwrap_or((rest, ""));
         let mut options = Options::parse(options)?;
-        let (kind, batch_texts) = match kind {
-            "openai" => (Kind::Endpoint(endpoint::Settings::parse(place, &mut options)?), 128),
+        let (kind, batch_texts, concurrency) = match kind {
+            "openai" => (Kind::Endpoint(endpoint::Settings::parse(place, &mut options)?), 128, 32),
             #[cfg(feature = "local")]
-            "local" => (Kind::Local(crate::local::Settings::parse(place, &mut options)?), 64),
+            "local" => (Kind::Local(crate::local::Settings::parse(place, &mut options)?), 64, 4),
             #[cfg(not(feature = "local"))]
             "local" => {
                 let why = "this build runs no models; build it with --features local-embeddings";
@@ -92,7 +92,7 @@ impl FromStr for Declaration {
             batch_texts: options.number("batch", 1..=TEXTS_MAX)?.unwrap_or(batch_texts),
             batch_bytes: REQUEST_TOKENS_MAX,
             text_bytes: options.number("text_bytes", 4..=1 << 20)?.unwrap_or(TEXT_TOKENS_MAX),
-            concurrency: options.number("concurrency", 1..=256)?.unwrap_or(4),
+            concurrency: options.number("concurrency", 1..=256)?.unwrap_or(concurrency),
             timeout: Duration::from_millis(timeout_ms as u64),
         };
         match options.0.keys().next() {
