@@ -16,12 +16,16 @@ use ferrokit_redis::Store;
 pub type JobBody =
     Box<dyn for<'j> FnOnce(Job<'j>) -> Pin<Box<dyn Future<Output = ()> + 'j>> + Send>;
 
+/// Says whether a job may write now: a key, or with `None` any at all.
+pub type WriteGate = Arc<dyn Fn(Option<&[u8]>) -> bool + Send + Sync>;
+
 /// What a job gets. It has a thread of its own, so it may block.
 pub struct Job<'j> {
     /// The store. It is closed after the job has returned.
     pub store: &'j Store,
     is_stopping: &'j AtomicBool,
     on_stop: &'j Mutex<Waker>,
+    gate: &'j WriteGate,
     wake_ups: u64,
 }
 
@@ -29,6 +33,12 @@ impl Job<'_> {
     /// Whether the job should save its state and return.
     pub fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::SeqCst)
+    }
+
+    /// Whether the server would take a client's write of this key, or with `None` of any key. It
+    /// does not on a replica, during a pause or at `maxmemory`. Ask within the key's transaction.
+    pub fn may_write(&self, key: Option<&[u8]>) -> bool {
+        !self.store.is_replica() && (self.gate)(key)
     }
 
     /// Waits for a [wake-up](Store::wake_jobs) since the last call, for the stop, or for a timeout.
@@ -78,15 +88,29 @@ impl Jobs {
         owner: Arc<dyn AsRef<Store> + Send + Sync>,
         bodies: Vec<(&'static str, JobBody)>,
     ) -> ferrokit_engine::Result<Self> {
+        Self::start_behind(Arc::new(|_| true), owner, bodies)
+    }
+
+    /// Like [`start`](Self::start), for a program that does not always take writes.
+    ///
+    /// # Errors
+    /// `Io` if a thread cannot be started.
+    pub fn start_behind(
+        gate: WriteGate,
+        owner: Arc<dyn AsRef<Store> + Send + Sync>,
+        bodies: Vec<(&'static str, JobBody)>,
+    ) -> ferrokit_engine::Result<Self> {
         let mut jobs = Self { owner, is_stopping: Arc::default(), threads: Vec::new() };
         for (name, body) in bodies {
             let owner = Arc::clone(&jobs.owner);
             let is_stopping = Arc::clone(&jobs.is_stopping);
             let waker = Arc::new(Mutex::new(Waker::noop().clone()));
             let on_stop = Arc::clone(&waker);
+            let gate = Arc::clone(&gate);
             let run = move || {
                 let store = (*owner).as_ref();
-                let job = Job { store, is_stopping: &is_stopping, on_stop: &on_stop, wake_ups: 0 };
+                let is_stopping = &*is_stopping;
+                let job = Job { store, is_stopping, on_stop: &on_stop, gate: &gate, wake_ups: 0 };
                 block_on(body(job));
             };
             match jobs.store().env().spawner.spawn(name, Box::new(run)) {

@@ -49,7 +49,7 @@ pub use ferrokit_redis::{Db, End, Refusal, RefusalKind, Result, VisitBytes, comm
 pub use flags::{Access, Categories, Flags};
 pub use frontend::{Frontend, Gather, Reach};
 pub use handler::{Call, Handler, Outcome, Running};
-pub use job::{Job, JobBody, Jobs};
+pub use job::{Job, JobBody, Jobs, WriteGate};
 pub use keys::{KeyPlace, Keys};
 pub use module::{Configure, Module, Report, StoreSetup};
 pub use site::Site;

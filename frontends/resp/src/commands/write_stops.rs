@@ -1,6 +1,9 @@
 //! [`WriteStop`]: why the server refuses writes. `/health`, INFO and the metrics all ask here.
 
+use ferrokit_slots::{Intent, Route, slot_of};
+
 use super::services::Services;
+use crate::cluster::Clustering;
 use crate::persistence::engine_health::EngineTrouble;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,6 +83,18 @@ impl WriteStop {
 }
 
 impl Services {
+    /// Whether a client's write of a key would run now. `None` stands for any key.
+    pub(crate) fn takes_write_of(&self, key: Option<&[u8]>) -> bool {
+        let now = self.monotonic();
+        let is_served = |(cluster, key): (&Clustering, &[u8])| {
+            let view = cluster.gate.view();
+            matches!(cluster.gate.route(&view, slot_of(key), Intent::Primary, now), Route::Here)
+        };
+        self.clients.pause.check(now).is_none()
+            && self.write_stops().is_empty()
+            && self.cluster.as_ref().zip(key).is_none_or(is_served)
+    }
+
     /// All causes that hold now, the gravest first.
     pub(crate) fn write_stops(&self) -> Vec<WriteStop> {
         let Self { persistence, replication, cluster, settings, .. } = self;

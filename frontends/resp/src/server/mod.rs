@@ -348,9 +348,11 @@ fn begin_opening(
     let services = Arc::clone(services);
     let body = Box::new(move || {
         let hold = links::seed(&services);
+        let asked = Arc::clone(&services);
+        let gate = Arc::new(move |key: Option<&[u8]>| asked.takes_write_of(key));
         let started = services
             .open(opening, |store| links::first_load::run(&services, store))
-            .and_then(|()| Jobs::start(Arc::clone(&services) as _, jobs));
+            .and_then(|()| Jobs::start_behind(gate, Arc::clone(&services) as _, jobs));
         // They run until this thread ends, which the closing of the engine waits for.
         let (opened, jobs) = match started {
             Ok(jobs) => (Ok(()), Some(jobs)),
