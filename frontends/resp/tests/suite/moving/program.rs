@@ -89,6 +89,18 @@ fn what_is_imported_is_served_and_exported() {
     assert_equal(expected.server.port(), place.serve("./import").port);
 }
 
+#[cfg(feature = "search")]
+#[test]
+fn indexes_come_from_redis_and_survive_an_export() {
+    let file = include_bytes!("../../../../../modules/search/tests/fixtures/redis-stack-7.4.rdb");
+    let place = Place::with(&[("in.rdb", file)]);
+    place.expect("import in.rdb", 0, "imported 2 keys");
+    place.expect("export out.rdb --keep-module-values", 0, "exported 2 keys");
+    place.expect("import out.rdb --engine lsm:second", 0, "imported 2 keys");
+    let server = place.serve("--engine lsm:second");
+    server.client().check("FT.SEARCH library junge NOCONTENT", "*2\r\n:1\r\n$6\r\nbook:1\r\n");
+}
+
 #[test]
 fn a_failed_import_leaves_an_empty_store() {
     let mut damaged = fixture("redis-7.2");
