@@ -19,6 +19,8 @@ pub enum Cause {
     Damaged,
     /// The operation has run out of time.
     Timeout,
+    /// No embedder has made the vector of a text.
+    EmbedderFailed,
     /// The operation needs a key that does not exist.
     NoSuchKey,
     /// The operation would create a key that exists.

@@ -6,9 +6,11 @@
 
 use ferrokit_module::{Db, Result};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, unembedded_texts};
+use crate::embedding::{QueryVectors, embed_texts};
 use crate::manage::{self, Anyone};
-use crate::{Aggregation, Definition, Field, Hits, Hybrid, Row, Search, Statistics};
+use crate::syntax::Tree;
+use crate::{Aggregation, Definition, Field, Hits, Hybrid, Row, Search, Statistics, refusals};
 
 /// FT.CREATE. The keys that exist are indexed in the background.
 ///
@@ -63,7 +65,9 @@ pub async fn add_synonyms(db: &mut Db<'_>, name: &str, group: &str, words: &[&st
 /// If the query is wrong, at its timeout, or if the index takes too long to load.
 pub async fn search(db: &mut Db<'_>, name: &str, search: Search) -> Result<Hits> {
     let limits = Catalog::of(db.store())?.limits();
-    crate::search::Prepared::new(search, limits)?.run(db, &Anyone, name).await
+    let mut prepared = crate::search::Prepared::new(search, limits)?;
+    embed(db, name, &mut prepared.tree).await?;
+    prepared.run(db, &Anyone, name).await
 }
 
 /// FT.AGGREGATE.
@@ -73,7 +77,8 @@ pub async fn search(db: &mut Db<'_>, name: &str, search: Search) -> Result<Hits>
 pub async fn aggregate(db: &mut Db<'_>, name: &str, aggregation: Aggregation) -> Result<Vec<Row>> {
     let store = db.store();
     let limits = Catalog::of(store)?.limits();
-    let prepared = crate::aggregate::Prepared::new(aggregation, limits, store.env())?;
+    let mut prepared = crate::aggregate::Prepared::new(aggregation, limits, store.env())?;
+    embed(db, name, &mut prepared.tree).await?;
     let (mut rows, mut pace) = prepared.start(db, &Anyone, name).await?;
     Ok(rows.read(db, usize::MAX, &mut pace).await?.rows)
 }
@@ -85,6 +90,22 @@ pub async fn aggregate(db: &mut Db<'_>, name: &str, aggregation: Aggregation) ->
 pub async fn hybrid(db: &mut Db<'_>, name: &str, hybrid: Hybrid) -> Result<Vec<Row>> {
     let store = db.store();
     let limits = Catalog::of(store)?.limits();
-    let prepared = crate::hybrid::Prepared::new(hybrid, limits, store.env())?;
+    let mut prepared = crate::hybrid::Prepared::new(hybrid, limits, store.env())?;
+    embed(db, name, &mut prepared.vector_tree).await?;
     Ok(prepared.run(db, &Anyone, name).await?.rows)
+}
+
+/// Puts vectors in the place of a query's texts.
+async fn embed(db: &mut Db<'_>, name: &str, tree: &mut Tree) -> Result<()> {
+    let mut known = QueryVectors::default();
+    loop {
+        let questions = unembedded_texts(db, &Anyone, name, tree, &known).await?;
+        if questions.is_empty() {
+            return Ok(());
+        }
+        if db.is_in_transaction() {
+            return Err(refusals::TEXT_IN_TRANSACTION);
+        }
+        known = Box::pin(embed_texts(questions, known)).await?;
+    }
 }

@@ -13,6 +13,7 @@
 //! | `search`, `aggregate` | what is made of the matches |
 //! | `query` | finds the matches |
 //! | `catalog` | the indexes of a store |
+//! | `embedding` | the embedders, and the texts of queries |
 //! | `index` | one index: its contents, its upkeep and its file |
 //! | `schema`, `syntax`, `expression` | definitions, and the languages of queries and formulas |
 //! | `columns` | values by id, and ids by value |
@@ -25,6 +26,7 @@ mod catalog;
 mod codec;
 mod columns;
 mod commands;
+mod embedding;
 mod expression;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -62,7 +64,7 @@ pub use self::index::Statistics;
 pub use self::order::SortBy;
 pub use self::query::Query;
 pub use self::refusals::cause_of;
-pub use self::schema::{Definition, Field, FieldKind, Source, VectorOptions};
+pub use self::schema::{Definition, Embedding, Field, FieldKind, Source, VectorOptions};
 pub use self::search::{Content, Hit, Hits, Search};
 use self::settings::Settings;
 pub use self::value::{Row, Value};
@@ -75,13 +77,14 @@ pub fn module() -> Module {
     let configured = Arc::clone(&settings);
     module.configure = Some(Box::new(move |parameters| configured.configure(parameters)));
     module.setup(async move |store| {
-        store.attach(Catalog::new(store, settings).await);
+        store.attach(Catalog::new(store, settings).await?);
         store.add_importer(catalog::import);
         store.attach(Arc::new(Cursors::new(store.env())));
         Ok(())
     });
     module.job("search-keys", jobs::follow_keys);
     module.job("search-files", jobs::keep_files);
+    module.job("search-embed", jobs::embed_documents);
     module.report = Some(report);
     module
 }
@@ -93,11 +96,13 @@ fn report(store: &Store) -> Vec<(&'static str, u64)> {
     let (cursors, cursor_bytes) = store.attached::<Arc<Cursors>>().map_or((0, 0), |it| it.size());
     vec![
         ("search_number_of_indexes", sizes.len() as u64),
-        ("search_total_num_docs_in_indexes", sizes.iter().map(|(documents, _)| documents).sum()),
-        ("search_total_index_bytes", sizes.iter().map(|(_, bytes)| bytes).sum()),
+        ("search_total_num_docs_in_indexes", sizes.iter().map(|it| it.documents).sum()),
+        ("search_total_index_bytes", sizes.iter().map(Statistics::total_bytes).sum()),
         ("search_used_memory_indexes", catalog.budget.in_memory() as u64),
         ("search_spilled_bytes", catalog.budget.in_files() as u64),
         ("search_cursors", cursors as u64),
         ("search_cursor_bytes", cursor_bytes as u64),
+        ("search_embedding_backlog", sizes.iter().map(|it| it.embedding_backlog).sum()),
+        ("search_embedder_failures", catalog.embedders.failures()),
     ]
 }

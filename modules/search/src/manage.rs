@@ -53,11 +53,34 @@ fn is_left_behind(records: &Records, frontend: &(impl Frontend + ?Sized), name: 
     frontend.is_replaying() && record::resolve(records, name).is_err()
 }
 
+/// An embedded field writes to the documents, which other indexes may cover too.
+fn check_embeddings(
+    records: &Records,
+    frontend: &(impl Frontend + ?Sized),
+    record: &Record,
+) -> Result<()> {
+    let own = &record.schema.definition;
+    if !record.schema.embedded.is_empty() {
+        check_access(frontend, &own.prefixes, Access::CHANGED)?;
+    }
+    // A record names its options in plain text, which spares the others their decoding.
+    let may_collide = |(name, bytes): &(&str, &[u8])| {
+        let embeds = || bytes.windows(b"EMBEDDER".len()).any(|it| it == b"EMBEDDER");
+        *name != record.name && (!record.schema.embedded.is_empty() || embeds())
+    };
+    for (name, bytes) in record::all(records, INDEX).filter(may_collide) {
+        let Ok(other) = Record::decode(name, bytes) else { continue };
+        own.check_embeddings_beside(&other.schema.definition)?;
+        other.schema.definition.check_embeddings_beside(own)?;
+    }
+    Ok(())
+}
+
 pub(crate) async fn create(
     db: &mut Db<'_>,
     frontend: &(impl Frontend + ?Sized),
     name: &str,
-    definition: Definition,
+    mut definition: Definition,
 ) -> Result<()> {
     if db.keyspace() != DATABASE {
         return Err(refusals::OTHER_DATABASE);
@@ -65,6 +88,7 @@ pub(crate) async fn create(
     let access = if definition.temporary_seconds.is_some() { Access::TAKEN } else { Access::READ };
     check_access(frontend, &definition.prefixes, access)?;
     let store = db.store();
+    Catalog::of(store)?.embedders.bind(&mut definition.fields)?;
     let skips_scan = definition.skips_initial_scan;
     let schema = Arc::new(Schema::new(definition)?);
     let id = store.env().random.next_u64();
@@ -73,6 +97,7 @@ pub(crate) async fn create(
         if record::resolve(records, name).is_ok() {
             return frontend.is_replaying().then_some(()).ok_or(refusals::INDEX_EXISTS);
         }
+        check_embeddings(records, frontend, &record)?;
         record.store(records)?;
         Catalog::of(store)?.announce(store, &record, true, skips_scan)
     };
@@ -83,10 +108,11 @@ pub(crate) async fn alter(
     db: &mut Db<'_>,
     frontend: &(impl Frontend + ?Sized),
     name: &str,
-    fields: Vec<Field>,
+    mut fields: Vec<Field>,
     skips_scan: bool,
 ) -> Result<()> {
     let store = db.store();
+    Catalog::of(store)?.embedders.bind(&mut fields)?;
     let extend = |records: &mut Records| {
         if is_left_behind(records, frontend, name) {
             return Ok(());
@@ -100,6 +126,7 @@ pub(crate) async fn alter(
         let had_text_index = record.schema.has_text_index();
         record.schema = Arc::new(Schema::new(definition)?);
         let skips_scan = skips_scan && had_text_index == record.schema.has_text_index();
+        check_embeddings(records, frontend, &record)?;
         record.store(records)?;
         Catalog::of(store)?.announce(store, &record, false, skips_scan)
     };

@@ -36,13 +36,23 @@ ferrokit_module::refusals! {
         not_in_pipeline(name) = "Property `{name}` not loaded nor in pipeline";
     }
     DimensionMismatch {
+        other_dimensions(made, wanted) =
+            "ERR the model makes vectors of {made} dimensions, but the field has DIM {wanted}";
         wrong_vector_size(given, expected) =
             "Error parsing vector similarity query: query vector blob size ({given}) does not match index's expected size ({expected}).";
+    }
+    EmbedderFailed {
+        not_embedded(model, why) = "ERR the model {model} has made no vector: {why}";
+        unknown_embedder(name) = "ERR search-embedders does not declare the embedder `{name}`";
+        other_model(wanted, found) =
+            "ERR the field has vectors of the model {wanted}, but its embedder has the model {found}";
+        VECTOR_NOT_KEPT = "ERR the document or the field cannot keep the vector";
     }
     Timeout {
         TIMEOUT = "Timeout limit was reached";
     }
     LimitExceeded {
+        too_many_texts(max) = "ERR a query may have {max} texts in place of vectors";
         TOO_LARGE = "ERR the query needs more than half of search-max-memory";
         too_many_text_fields(max) = "Schema is limited to {max} TEXT fields: use MAXTEXTFIELDS";
         too_many_fields(max) = "Schema is limited to {max} fields";
@@ -105,6 +115,11 @@ ferrokit_module::refusals! {
     InvalidArgument {
         NO_FIELDS = "Fields arguments are missing";
         duplicate_field(name) = "Duplicate field in schema - {name}";
+        colliding_fields(embedded, other) =
+            "ERR the embedded field `{embedded}` would write where the field `{other}` has other values";
+        EMPTY_QUERY_TEXT = "ERR the text in place of a vector is empty";
+        TEXT_IN_TRANSACTION =
+            "ERR a transaction or a script cannot wait for an embedder; give a vector, not a text";
         invalid_field(name, fault) = "Field `{name}` has {fault}";
         invalid_prefixes(max) = "An index has between 1 and {max} prefixes";
         invalid_language(name) = "Invalid language `{name}`";

@@ -64,6 +64,8 @@ pub(crate) struct Settings {
     limits: RwLock<Limits>,
     /// The setup provides it, because only the store knows the directory.
     pub(crate) budget: OnceLock<Budget>,
+    /// The parameter `search-embedders`, which only the start reads.
+    pub(crate) embedders: OnceLock<String>,
 }
 
 impl Settings {
@@ -72,6 +74,7 @@ impl Settings {
     }
 
     pub(crate) fn configure(&self, parameters: Parameters<'_>) {
+        self.embedders.get_or_init(|| parameters("search-embedders").unwrap_or_default());
         let limits = Limits::of(parameters);
         *self.limits.write().unwrap_or_else(PoisonError::into_inner) = limits;
         if let Some(budget) = self.budget.get() {

@@ -42,6 +42,8 @@ mod saves;
 mod scripts;
 #[cfg(feature = "search")]
 mod search;
+#[cfg(feature = "search")]
+mod search_embeddings;
 mod settings;
 mod strings_as_structures;
 #[cfg(feature = "timeseries")]

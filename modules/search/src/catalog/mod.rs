@@ -15,7 +15,8 @@ use ferrokit_spill::Budget;
 
 pub(crate) use self::import::import;
 pub(crate) use self::record::Record;
-pub(crate) use self::view::{Opened, View};
+pub(crate) use self::view::{Opened, View, unembedded_texts};
+use crate::embedding::Embedders;
 use crate::index::{Index, Journal, Space, Start};
 use crate::settings::{Limits, Settings};
 
@@ -25,6 +26,7 @@ const NOT_SET_UP: Refusal = Refusal::text("ERR the search module is not set up f
 
 pub(crate) struct Catalog {
     settings: Arc<Settings>,
+    pub(crate) embedders: Embedders,
     pub(crate) budget: Budget,
     /// It has a directory for each index.
     pub(crate) directory: Option<PathBuf>,
@@ -79,20 +81,23 @@ async fn keep_log_for_journals(store: &Store, directory: Option<&Path>) -> Optio
 }
 
 impl Catalog {
-    pub(crate) async fn new(store: &Store, settings: Arc<Settings>) -> Self {
+    pub(crate) async fn new(store: &Store, settings: Arc<Settings>) -> Result<Self> {
+        let declarations = settings.embedders.get().map_or("", String::as_str);
+        let embedders = Embedders::open(declarations, store.env())?;
         let directory = Site::directory(store, "search");
         let budget = || Budget::new(settings.limits().memory_max, directory.clone());
         let budget = settings.budget.get_or_init(budget).clone();
         let early_log = keep_log_for_journals(store, directory.as_deref()).await;
-        Self {
+        Ok(Self {
             settings,
+            embedders,
             budget,
             directory,
             early_log: Mutex::new(early_log),
             listing: RwLock::default(),
             renewing: async_lock::Mutex::default(),
             announced: Mutex::default(),
-        }
+        })
     }
 
     pub(crate) fn of(store: &Store) -> Result<&Self> {

@@ -10,9 +10,11 @@ use ferrokit_module::store::Tally;
 use ferrokit_module::{Access, Db, Frontend, Result};
 
 use super::{Catalog, DATABASE, Record, committed, record};
+use crate::embedding::{QueryVectors, Question, replace_texts};
 use crate::index::{Index, Start};
 use crate::refusals::NOT_FOLLOWED;
 use crate::schema::check_access;
+use crate::syntax::Tree;
 
 pub(crate) struct Opened {
     pub(crate) record: Arc<Record>,
@@ -32,6 +34,21 @@ impl View {
         let is_member = contents.id_of(key).is_some_and(|id| contents.members.contains(id));
         is_member && !self.hidden_keys.iter().any(|hidden| **hidden == *key)
     }
+}
+
+/// Puts the known vectors in the place of a query's texts, and returns the texts that remain.
+pub(crate) async fn unembedded_texts(
+    db: &mut Db<'_>,
+    frontend: &(impl Frontend + ?Sized),
+    name: &str,
+    tree: &mut Tree,
+    known: &QueryVectors,
+) -> Result<Vec<Question>> {
+    if tree.vector_clauses().iter().all(|clause| clause.text().is_none()) {
+        return Ok(Vec::new());
+    }
+    let record = Box::pin(Opened::find(db, frontend, name)).await?.record;
+    replace_texts(tree, &record.schema, &Catalog::of(db.store())?.embedders, known)
 }
 
 impl Opened {

@@ -12,6 +12,7 @@ use super::report::{Report, millis};
 use super::results::write_row;
 use super::shape::Shape;
 use super::shards::Outline;
+use super::texts;
 use crate::aggregate::{Cursor, CursorOptions, Cursors};
 use crate::hybrid::{FusedRows, Hybrid, Part, Prepared};
 use crate::query::Profile;
@@ -41,7 +42,10 @@ pub(super) async fn run(
     if profiler.is_some() && cursor.is_some() {
         return Err(refusal!("FT.PROFILE does not support cursor"));
     }
-    let prepared = Prepared::new(hybrid, limits, &env)?;
+    let mut prepared = Prepared::new(hybrid, limits, &env)?;
+    if !texts::embed(call, &mut prepared.vector_tree).await? {
+        return Ok(());
+    }
     let cursors = cursors_of(call)?;
     let answer = Answer { prepared, profiler, cursors, limits, env, began };
     match (call.reach, cursor) {

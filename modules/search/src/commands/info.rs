@@ -63,6 +63,11 @@ fn write(Description { record, statistics }: Description, reply: &mut Reply) {
     ];
     pairs.extend(sizes(&statistics));
     pairs.extend(state(&statistics));
+    if !record.schema.embedded.is_empty() {
+        pairs.push(("embedding_backlog", statistics.embedding_backlog.into()));
+        pairs.push(("texts_embedded", statistics.embedded.into()));
+        pairs.push(("texts_rejected", statistics.rejected_texts.into()));
+    }
     pairs.extend(
         definition.stop_words.as_ref().map(|words| ("stopwords_list", Shape::texts(words))),
     );
@@ -131,6 +136,11 @@ fn vector_attributes(options: &VectorOptions) -> Pairs {
     if options.is_quantized {
         pairs.push(("compression", "SQ8".into()));
         pairs.push(("training_threshold", options.training_threshold.into()));
+    }
+    if let Some(embedding) = &options.embedding {
+        pairs.push(("embedder", embedding.embedder.as_str().into()));
+        pairs.push(("source", embedding.source.as_str().into()));
+        pairs.push(("model", embedding.model.as_str().into()));
     }
     pairs
 }

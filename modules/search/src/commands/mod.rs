@@ -10,6 +10,7 @@ mod report;
 mod results;
 mod shape;
 mod shards;
+mod texts;
 
 use ferrokit_module::Arity::{self, AtLeast, Exactly};
 use ferrokit_module::{Access, Call, Categories, Declaration, Flags, Keys, Module, Outcome};

@@ -7,13 +7,14 @@ use ferrokit_module::env::Env;
 use ferrokit_module::{Access, Call, Outcome, Reach, Reply, Result};
 
 use super::definitions::{name_at, words_from};
-use super::hybrid;
 use super::report::{Detail, Report};
 use super::results::{write_batch, write_hits};
 use super::shards::{self, Outline};
+use super::{hybrid, texts};
 use crate::aggregate::{self, Aggregation, Batch, Cursor, CursorOptions, Cursors, Rows};
 use crate::catalog::{Catalog, Opened};
 use crate::codec::Encoder;
+use crate::embedding::stand_in_for_texts;
 use crate::pace::Pace;
 use crate::query::{self, Plan, Profile, Query};
 use crate::refusals::{self, refusal};
@@ -109,7 +110,10 @@ async fn run_search(call: &mut Call<'_>, words: Words<'_>, profiler: Option<Prof
     let name = name_at(call, 1)?;
     let env = call.db.store().env();
     let limits = limits_of(call)?;
-    let prepared = search::Prepared::new(Search::parse(words, &limits)?, limits)?;
+    let mut prepared = search::Prepared::new(Search::parse(words, &limits)?, limits)?;
+    if !texts::embed(call, &mut prepared.tree).await? {
+        return Ok(());
+    }
     let mut pace = unhurried(env);
     match call.reach {
         Reach::Whole => {
@@ -180,9 +184,12 @@ async fn run_aggregation(
     let store = call.db.store();
     let limits = limits_of(call)?;
     let (aggregation, options) = Aggregation::parse(words, &limits)?;
-    let prepared = aggregate::Prepared::new(aggregation, limits, store.env())?;
+    let mut prepared = aggregate::Prepared::new(aggregation, limits, store.env())?;
     if profiler.is_some() && options.is_some() {
         return Err(refusal!("FT.PROFILE does not support cursor"));
+    }
+    if !texts::embed(call, &mut prepared.tree).await? {
+        return Ok(());
     }
     let mut delivery = Delivery::new(call, options)?;
     match call.reach {
@@ -247,7 +254,8 @@ pub(super) async fn explain(call: &mut Call<'_>, as_lines: bool) -> Outcome {
     let query = Search::parse(Words::new(&words_from(call, 2)), &limits)?.query;
     let ask = async |call: &mut Call<'_>| {
         let record = Opened::find(&mut call.db, call.frontend, name).await?.record;
-        let tree = query.tree()?;
+        let mut tree = query.tree()?;
+        stand_in_for_texts(&mut tree, &record.schema);
         Ok(query::explain(&tree, &Plan::new(&record, &query, &tree, limits)?, &record.schema))
     };
     let write = move |text: String, reply: &mut Reply| {

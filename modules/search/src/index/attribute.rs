@@ -7,7 +7,8 @@ use ferrokit_module::Result;
 use ferrokit_spill::Budget;
 use ferrokit_vectors as vectors;
 
-use super::document::Values;
+use super::backlog::Backlog;
+use super::document::{IS_PRESENT, IS_UNEMBEDDED, Values};
 use crate::codec::Encoder;
 use crate::columns::{Column, Ids, Ranges, Strings, Tags, number_of};
 use crate::schema::{Field, FieldKind};
@@ -21,6 +22,7 @@ pub(crate) struct Attribute {
     sort_keys: Strings,
     /// The members that lack the field, if it has INDEXMISSING.
     missing: Option<Ids>,
+    pub(super) backlog: Backlog,
 }
 
 enum Lookup {
@@ -49,7 +51,7 @@ impl Attribute {
             }
         };
         let missing = field.indexes_missing.then(Ids::default);
-        Ok(Self { lookup, sort_keys: Strings::new(budget), missing })
+        Ok(Self { lookup, sort_keys: Strings::new(budget), missing, backlog: Backlog::default() })
     }
 
     pub(crate) fn tags(&self) -> Option<&Tags> {
@@ -113,6 +115,7 @@ impl Attribute {
             }
         };
         has_changed |= self.sort_keys.set(id, values.sort_key.get(0))?;
+        has_changed |= self.backlog.set(id, values.unembedded);
         if let Some(missing) = &mut self.missing {
             has_changed |= set_member(missing, id, is_member && !values.is_present);
         }
@@ -120,7 +123,9 @@ impl Attribute {
     }
 
     pub(super) fn export(&self, id: u32, out: &mut Encoder) {
-        out.flag(self.missing.as_ref().is_none_or(|missing| !missing.contains(id)));
+        let is_present = self.missing.as_ref().is_none_or(|missing| !missing.contains(id));
+        let bit = |bit, is_set| if is_set { bit } else { 0 };
+        out.integer(bit(IS_PRESENT, is_present) | bit(IS_UNEMBEDDED, self.backlog.has(id)));
         // Tags are saved by their names.
         let column = self.column().filter(|_| self.tags().is_none());
         let codes = column.into_iter().flat_map(|column| column.get(id));

@@ -4,6 +4,7 @@ use ferrokit_module::env::UnixMillis;
 use ferrokit_module::{Db, Result};
 
 use super::Index;
+use super::upkeep::Upkeep;
 use crate::pace::Pace;
 use crate::refusals::of_io;
 
@@ -26,6 +27,14 @@ impl Index {
     /// Whether it has changes or a scan to get through.
     pub(crate) fn is_busy(&self) -> bool {
         self.upkeep.try_lock().is_none_or(|upkeep| upkeep.is_busy())
+    }
+
+    /// Whether a load, a scan or an expiry may change it while no write wakes the jobs.
+    pub(crate) fn may_change_unasked(&self) -> bool {
+        let may_change = |upkeep: &Upkeep| {
+            upkeep.is_loading() || upkeep.is_busy() || upkeep.next_deadline().is_some()
+        };
+        self.upkeep.try_lock().is_none_or(|upkeep| may_change(&upkeep))
     }
 
     /// Links or unlinks one vector in each graph. Returns whether there was any.

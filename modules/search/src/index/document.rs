@@ -11,6 +11,10 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::codec::Decoder;
 use crate::schema::Schema;
 
+/// The flags of a field in the file of an index.
+pub(super) const IS_PRESENT: u64 = 1;
+pub(super) const IS_UNEMBEDDED: u64 = 2;
+
 #[derive(Default)]
 pub(super) struct Document {
     /// `false` for a key that is absent, or that the index does not accept.
@@ -35,12 +39,25 @@ pub(super) struct Values {
     /// At most one.
     pub(super) sort_key: StringList,
     pub(super) vectors: Vec<Vector>,
+    /// The fingerprint of the text, if the stored vector does not fit it.
+    pub(super) unembedded: Option<u64>,
 }
 
 #[derive(Default)]
 pub(super) struct StringList {
     bytes: Vec<u8>,
     ends: Vec<usize>,
+}
+
+impl Values {
+    pub(super) fn clear(&mut self) {
+        self.is_present = false;
+        self.codes.clear();
+        self.strings.clear();
+        self.sort_key.clear();
+        self.vectors.clear();
+        self.unembedded = None;
+    }
 }
 
 impl StringList {
@@ -90,13 +107,7 @@ impl Document {
         self.is_member = false;
         self.text_fingerprint = None;
         self.fields.resize_with(schema.fields().len(), Values::default);
-        for values in &mut self.fields {
-            values.is_present = false;
-            values.codes.clear();
-            values.strings.clear();
-            values.sort_key.clear();
-            values.vectors.clear();
-        }
+        self.fields.iter_mut().for_each(Values::clear);
     }
 
     fn texts<'d>(
@@ -137,7 +148,9 @@ impl Document {
         self.deadline = Some(input.integer()?).filter(|at| *at > 0).map(UnixMillis);
         self.text_fingerprint = Some(input.integer()?).filter(|code| *code > 0);
         for values in &mut self.fields {
-            values.is_present = input.flag()?;
+            let flags = input.integer()?;
+            values.is_present = flags & IS_PRESENT != 0;
+            values.unembedded = (flags & IS_UNEMBEDDED != 0).then_some(0);
             input.list::<_, ()>(|input| input.word().map(|code| values.codes.push(code)))?;
             input.list::<_, ()>(|input| input.bytes().map(|tag| values.strings.push(tag)))?;
             input.list::<_, ()>(|input| input.bytes().map(|key| values.sort_key.push(key)))?;

@@ -4,6 +4,7 @@
 //! may wait meanwhile. The *contents* are locked only for short steps, without any wait inside.
 
 mod attribute;
+mod backlog;
 mod chores;
 mod contents;
 mod document;
@@ -15,6 +16,7 @@ mod statistics;
 mod stream;
 mod upkeep;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -23,6 +25,7 @@ use ferrokit_module::follow::Follower;
 use ferrokit_module::{Db, Result};
 
 pub(crate) use self::attribute::Attribute;
+pub(crate) use self::backlog::unembedded_text;
 pub(crate) use self::contents::{Contents, Space};
 pub(crate) use self::document::push_lowercase;
 pub(crate) use self::file::Saved;
@@ -51,6 +54,9 @@ pub(crate) struct Index {
     /// The count that was seen last, and when it was first seen. So no query has to read the clock.
     seen_activity: Mutex<Option<(u64, Duration)>>,
     background_error: Mutex<Option<String>>,
+    /// By the number of the field.
+    embedding_errors: Mutex<BTreeMap<usize, String>>,
+    embedded: AtomicU64,
 }
 
 impl Index {
@@ -69,6 +75,8 @@ impl Index {
             activity: AtomicU64::new(0),
             seen_activity: Mutex::default(),
             background_error: Mutex::default(),
+            embedding_errors: Mutex::default(),
+            embedded: AtomicU64::new(0),
         })
     }
 
@@ -116,6 +124,16 @@ impl Index {
 
     pub(crate) fn set_background_error(&self, error: Option<String>) {
         *self.background_error.lock().unwrap_or_else(PoisonError::into_inner) = error;
+    }
+
+    pub(crate) fn set_embedding_error(&self, field: usize, error: Option<String>) {
+        let mut errors = self.embedding_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        errors.remove(&field);
+        errors.extend(error.map(|error| (field, error)));
+    }
+
+    pub(crate) fn note_embedded(&self, has_vector: bool) {
+        self.embedded.fetch_add(has_vector.into(), Ordering::Relaxed);
     }
 
     /// Makes the index agree with all writes and expiries so far. Only an index that is built for
@@ -182,7 +200,9 @@ impl Index {
         upkeep.report(&mut statistics);
         statistics.uses = self.uses.load(Ordering::Relaxed);
         let error = self.background_error.lock().unwrap_or_else(PoisonError::into_inner);
-        statistics.background_error.clone_from(&error);
+        let errors = self.embedding_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        statistics.background_error = errors.values().chain(&*error).next().cloned();
+        statistics.embedded = self.embedded.load(Ordering::Relaxed);
         statistics
     }
 
@@ -190,9 +210,8 @@ impl Index {
         self.read().members.len()
     }
 
-    /// The documents, and the bytes in memory or in files.
-    pub(crate) fn size(&self) -> (u64, u64) {
-        let statistics = self.read().statistics();
-        (statistics.documents, statistics.total_bytes())
+    /// The statistics of the contents, which need no wait.
+    pub(crate) fn size(&self) -> Statistics {
+        self.read().statistics()
     }
 }

@@ -1,5 +1,7 @@
 //! [`Reader`]: makes a [`Document`] of a hash or of JSON.
 
+use std::borrow::Cow;
+
 use ferrokit_fulltext::Language;
 use ferrokit_json::{self as json, ValueRef, View};
 use ferrokit_module::failure::ErrorKind;
@@ -12,7 +14,7 @@ use super::document::{Document, StringList, Values, fingerprint};
 use crate::columns::code_of;
 use crate::geo::parse_position;
 use crate::refusals::shown;
-use crate::schema::{Field, FieldKind, Schema, Source};
+use crate::schema::{Embedded, Field, FieldKind, Schema, Source, fingerprint_of, is_stamp};
 use crate::value::{Row, Value};
 use crate::words::parse_number;
 
@@ -37,6 +39,11 @@ struct Inputs {
 }
 
 impl Reader {
+    /// The text for an embedded field in the last document.
+    pub(super) fn text_of(&self, embedded: &Embedded) -> String {
+        self.inputs.text_of(embedded)
+    }
+
     /// Reads a key into the document. One with a fault is no member.
     pub(super) async fn read(
         &mut self,
@@ -109,6 +116,10 @@ impl Inputs {
                 Some(matches) => matches.iter().try_for_each(|it| filling.add_json(it.borrowed())),
                 None => self.in_hash(input).map_or(Ok(()), |bytes| filling.add_bytes(bytes)),
             };
+            if let Some(embedded) = schema.embedded(input) {
+                self.check_stamp(embedded, values, filled.is_ok());
+                continue;
+            }
             filled.map_err(|fault| format!("{fault} (field `{}`)", shown(&field.name)))?;
         }
         document.is_member = true;
@@ -122,6 +133,39 @@ impl Inputs {
             document.fingerprint_text(schema);
         }
         Ok(())
+    }
+
+    /// Leaves out a vector that was not made of the document's text, by the field's model.
+    fn check_stamp(&self, embedded: &Embedded, values: &mut Values, is_valid: bool) {
+        let text = self.text_of(embedded);
+        let fingerprint = fingerprint_of(&text);
+        let stamp = self.strings(embedded.stamp).pop();
+        let has_vector = is_valid && values.vectors.len() == 1 && !text.is_empty();
+        if !has_vector || stamp.as_deref() != Some(&embedded.embedding.stamp(fingerprint)) {
+            values.clear();
+            let has_own_stamp = stamp.is_some_and(|it| is_stamp(&it, &embedded.embedding.model));
+            values.unembedded = (!text.is_empty() || has_own_stamp).then_some(fingerprint);
+        }
+    }
+
+    /// Each value of the source is a line.
+    fn text_of(&self, embedded: &Embedded) -> String {
+        let mut lines = self.strings(embedded.source);
+        lines.retain(|line| !is_stamp(line, &embedded.embedding.model));
+        lines.join("\n").trim().to_owned()
+    }
+
+    /// The strings among the values of an input, and among their elements.
+    fn strings(&self, input: usize) -> Vec<Cow<'_, str>> {
+        let Some(matches) = self.of_json.get(input) else {
+            return Vec::from_iter(self.in_hash(input).map(String::from_utf8_lossy));
+        };
+        let values = matches.iter().flat_map(|value| match value.view() {
+            View::Array(elements) => elements.map(ValueRef::view).collect(),
+            view => vec![view],
+        });
+        let string = |view| if let View::String(text) = view { Some(text.into()) } else { None };
+        values.filter_map(string).collect()
     }
 
     fn passes_filter(&self, schema: &Schema, key: &[u8]) -> bool {

@@ -40,6 +40,12 @@ pub struct Statistics {
     pub analyzed: u64,
     /// The keys that scans have visited since the start, while queries had to wait for them.
     pub awaited_keys: u64,
+    /// The texts that an embedder has yet to get. A document counts once for each embedded field.
+    pub embedding_backlog: u64,
+    /// The texts that an embedder has rejected.
+    pub rejected_texts: u64,
+    /// The vectors of texts that were stored since the start.
+    pub embedded: u64,
     /// The queries since the start.
     pub uses: u64,
     /// How often a document could not be indexed.
@@ -59,7 +65,7 @@ impl Statistics {
         of_documents + self.text_bytes + self.lookup_bytes + self.vector_bytes
     }
 
-    fn counters(&mut self) -> [&mut u64; 18] {
+    fn counters(&mut self) -> [&mut u64; 21] {
         [
             &mut self.documents,
             &mut self.ids,
@@ -79,6 +85,9 @@ impl Statistics {
             &mut self.uses,
             &mut self.failures,
             &mut self.awaited_keys,
+            &mut self.embedding_backlog,
+            &mut self.rejected_texts,
+            &mut self.embedded,
         ]
     }
 

@@ -174,6 +174,11 @@ impl Upkeep {
         statistics.last_failure.clone_from(&self.last_failure);
     }
 
+    pub(super) fn note_failure(&mut self, key: &[u8], fault: String) {
+        self.failures += 1;
+        self.last_failure = Some((key.to_vec(), fault));
+    }
+
     /// Applies the writes and the expiries so far.
     pub(super) async fn apply_changes(&mut self, index: &Index, db: &mut Db<'_>) -> Result<()> {
         if let Some(follower) = self.follower.as_ref().filter(|follower| !follower.is_idle()) {
@@ -309,8 +314,7 @@ impl Upkeep {
         let fault = self.reader.read(db, schema, key).await?;
         self.ticket = self.ticket.join(db.tally().ticket);
         if let Some(fault) = fault {
-            self.failures += 1;
-            self.last_failure = Some((key.to_vec(), fault));
+            self.note_failure(key, fault);
         }
         if self.store_document(index, schema, key)? {
             // The job does not keep up with merging.

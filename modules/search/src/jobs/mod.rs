@@ -1,6 +1,7 @@
-//! The two jobs of the module. One follows the keys, and one writes files, so that neither waits
-//! for the other. No query depends on them, except for loading a saved index.
+//! The jobs of the module. One follows the keys, one writes files, and one embeds texts, so that none
+//! waits for another. No query depends on them, except for loading a saved index.
 
+mod embed;
 mod files;
 mod follow;
 mod saves;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use ferrokit_module::Job;
 
+pub(crate) use self::embed::embed_documents;
 pub(crate) use self::files::keep_files;
 pub(crate) use self::follow::follow_keys;
 
@@ -25,6 +27,10 @@ async fn rest(job: &mut Job<'_>, time: Duration) {
 struct Alarm(Option<Duration>);
 
 impl Alarm {
+    fn within_if(&mut self, time: Option<Duration>) {
+        time.into_iter().for_each(|time| self.within(time));
+    }
+
     fn within(&mut self, time: Duration) {
         self.0 = Some(self.0.map_or(time, |earlier| earlier.min(time)));
     }

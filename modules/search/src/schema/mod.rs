@@ -2,6 +2,7 @@
 
 mod arguments;
 mod definition;
+mod embedding;
 mod vector;
 
 use ferrokit_fulltext::{self as fulltext, FieldId, Language, StopWords};
@@ -10,6 +11,8 @@ use ferrokit_module::{Access, Frontend, Result};
 
 pub(crate) use self::arguments::parse_fields;
 pub use self::definition::{Definition, Field, FieldKind, Source};
+pub use self::embedding::Embedding;
+pub(crate) use self::embedding::{Embedded, fingerprint_of, is_stamp};
 pub use self::vector::VectorOptions;
 use crate::expression::Expression;
 use crate::refusals::{self, refusal, shown};
@@ -29,6 +32,7 @@ pub(crate) struct Schema {
     pub(crate) score_input: Option<usize>,
     /// With the input of each property.
     pub(crate) filter: Option<(Expression, Vec<usize>)>,
+    pub(crate) embedded: Vec<Embedded>,
     pub(crate) language: Language,
     pub(crate) text: fulltext::Schema,
     /// For each field, its number in the text index.
@@ -52,6 +56,7 @@ impl Schema {
             let inputs = expression.properties().into_iter().map(input_of).collect();
             (expression, inputs)
         });
+        let embedded = embedding::prepare(&definition, &mut inputs)?;
         let paths = match definition.source {
             Source::Hash => Vec::new(),
             Source::Json => {
@@ -67,6 +72,7 @@ impl Schema {
             language_input,
             score_input,
             filter,
+            embedded,
             language,
             text,
             text_ids,
@@ -80,6 +86,10 @@ impl Schema {
     /// The field that queries know by a name, with its number.
     pub(crate) fn field(&self, name: &str) -> Option<(usize, &Field)> {
         self.fields().iter().enumerate().find(|(_, field)| field.name == name)
+    }
+
+    pub(crate) fn embedded(&self, field: usize) -> Option<&Embedded> {
+        self.embedded.iter().find(|embedded| embedded.field == field)
     }
 
     /// The text index also keeps the scores of documents.

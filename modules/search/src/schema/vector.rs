@@ -3,6 +3,7 @@
 use ferrokit_module::Result;
 use ferrokit_vectors::{Algorithm, Codec, Element, Metric, Quantization, Shape};
 
+use super::Embedding;
 use crate::refusals::{self, refusal, unsupported};
 use crate::words::Words;
 
@@ -39,6 +40,8 @@ pub struct VectorOptions {
     pub ef_runtime: usize,
     /// EPSILON: how far a range query looks beyond its radius.
     pub epsilon: f64,
+    /// EMBEDDER and SOURCE: the server makes the vectors.
+    pub embedding: Option<Embedding>,
     /// It is only reported. Each vector has a scale of its own, so nothing is trained.
     pub(crate) training_threshold: usize,
 }
@@ -54,6 +57,7 @@ impl VectorOptions {
             is_quantized: false,
             ef_runtime: 10,
             epsilon: 0.01,
+            embedding: None,
             training_threshold: 10_240,
         }
     }
@@ -62,6 +66,12 @@ impl VectorOptions {
     pub fn hnsw(dimensions: usize, metric: Metric) -> Self {
         let algorithm = Algorithm::Hnsw(Shape::new(DEFAULT_DEGREE, DEFAULT_BUILD_WIDTH));
         Self { algorithm, ..Self::flat(dimensions, metric) }
+    }
+
+    /// These options, for vectors that the server makes.
+    #[must_use]
+    pub fn embedded(self, embedding: Embedding) -> Self {
+        Self { embedding: Some(embedding), ..self }
     }
 
     pub(crate) fn codec(&self) -> Result<Codec> {
@@ -105,6 +115,11 @@ impl VectorOptions {
                 "DISTANCE_METRIC" => options.metric = choice(&METRICS, &mut words)?,
                 "COMPRESSION" => options.is_quantized = choice(&[("SQ8", true)], &mut words)?,
                 "TRAINING_THRESHOLD" => options.training_threshold = words.integer()?,
+                "EMBEDDER" => {
+                    options.embedding.get_or_insert_default().embedder = words.string()?
+                }
+                "SOURCE" => options.embedding.get_or_insert_default().source = words.string()?,
+                "MODEL" => options.embedding.get_or_insert_default().model = words.string()?,
                 // The arrays grow as needed.
                 "INITIAL_CAP" | "BLOCK_SIZE" => _ = words.integer::<usize>()?,
                 "M" if is_graph => degree = up_to(Shape::MAX_DEGREE, &mut words)?,
@@ -118,6 +133,9 @@ impl VectorOptions {
         let is_given = |attribute: &str| given.iter().any(|it| it == attribute);
         if let Some(lack) = ["TYPE", "DIM", "DISTANCE_METRIC"].iter().find(|it| !is_given(it)) {
             return Err(refusal!("Missing mandatory parameter: a vector index needs {lack}"));
+        }
+        if options.embedding.is_some() && !(is_given("EMBEDDER") && is_given("SOURCE")) {
+            return Err(refusal!("Missing mandatory parameter: EMBEDDER and SOURCE go together"));
         }
         if is_given("TRAINING_THRESHOLD") && !options.is_quantized {
             return Err(refusal!(
@@ -146,6 +164,9 @@ impl VectorOptions {
         if self.is_quantized {
             attributes.push(("COMPRESSION", "SQ8".to_owned()));
             attributes.push(("TRAINING_THRESHOLD", self.training_threshold.to_string()));
+        }
+        if let Some(Embedding { embedder, source, model }) = self.embedding.clone() {
+            attributes.extend([("EMBEDDER", embedder), ("SOURCE", source), ("MODEL", model)]);
         }
         attributes
     }

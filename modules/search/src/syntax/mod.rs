@@ -98,6 +98,32 @@ pub(crate) struct VectorClause {
     pub(crate) is_exhaustive: bool,
 }
 
+impl Tree {
+    pub(crate) fn vector_clauses(&mut self) -> Vec<&mut VectorClause> {
+        let mut clauses = Vec::from_iter(self.nearest.as_mut().map(|it| &mut it.clause));
+        self.filter.collect_vector_clauses(&mut clauses);
+        clauses
+    }
+}
+
+impl Node {
+    fn collect_vector_clauses<'n>(&'n mut self, clauses: &mut Vec<&'n mut VectorClause>) {
+        match self {
+            Self::Near(clause, _) => clauses.push(clause),
+            Self::And(nodes) | Self::Or(nodes) => {
+                nodes.iter_mut().for_each(|node| node.collect_vector_clauses(clauses));
+            }
+            Self::InFields(_, node)
+            | Self::Tuned(_, node)
+            | Self::Not(node)
+            | Self::Optional(node) => {
+                node.collect_vector_clauses(clauses);
+            }
+            _ => {}
+        }
+    }
+}
+
 impl Nearest {
     pub(crate) fn distance_name(&self) -> String {
         let clause = &self.clause;

@@ -283,8 +283,10 @@ impl Settings {
 
     /// The value of a parameter that modules may know.
     pub(crate) fn of_modules(&self, name: &str) -> Option<String> {
-        let row =
-            row(name.as_bytes()).filter(|it| it.change == Change::Applied(Subsystem::Modules))?;
+        let is_of_modules = |row: &&Row| {
+            row.change == Change::Applied(Subsystem::Modules) || row.name == "search-embedders"
+        };
+        let row = row(name.as_bytes()).filter(is_of_modules)?;
         String::from_utf8(self.show(row)).ok()
     }
 

@@ -1,6 +1,29 @@
 //! Checks the parameters of search.
 
+use super::list::ListValue;
 use super::value::Problem;
+
+/// `search-embedders`. The module checks the declarations when it opens them.
+#[derive(Default)]
+pub(crate) struct Embedders(Vec<String>);
+
+impl ListValue for Embedders {
+    const HINT: &'static str = "EMBEDDER";
+
+    fn parse(words: &[&[u8]]) -> Result<Self, Problem> {
+        let words = words.iter().filter(|word| !word.is_empty());
+        let words: Result<Vec<_>, _> = words.map(|word| String::from_utf8(word.to_vec())).collect();
+        match words {
+            Ok(words) if words.is_empty() || cfg!(feature = "search") => Ok(Self(words)),
+            Ok(_) => Err("this build has no search; build it with --features search".into()),
+            Err(_) => Err("argument must be UTF-8".into()),
+        }
+    }
+
+    fn show(&self) -> String {
+        self.0.join(" ")
+    }
+}
 
 pub(super) fn check_on_timeout(value: &[u8]) -> Result<(), Problem> {
     let is_known = value.eq_ignore_ascii_case(b"fail") || value.eq_ignore_ascii_case(b"return");
