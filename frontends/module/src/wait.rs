@@ -28,8 +28,8 @@ pub enum Wait {
 
 impl Call<'_> {
     /// Makes the client wait until a key of the request is written or removed, as BLPOP does. The
-    /// handler then runs again, and finds `state` in [`take_resumed`](Self::take_resumed). It may
-    /// also run when nothing has changed.
+    /// handler then runs again, and finds `state` in [`take_resumed`](Self::take_resumed). It also
+    /// runs once a second, so that it notices an expiry.
     ///
     /// The timeout of the request's first such wait holds for all. When it is over, or at CLIENT
     /// UNBLOCK, the handler runs a last time, with [`may_wait`](Self::may_wait) false.

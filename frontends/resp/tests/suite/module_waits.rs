@@ -74,8 +74,7 @@ fn start() -> Fixture {
     module.command("wrong", Exactly(3), wrong);
     module.command("take", Exactly(3), take).flags(Flags::BLOCKING);
     for (declaration, _) in &mut module.commands {
-        let flags = declaration.flags | Flags::WRITE;
-        declaration.flags(flags).keys(Keys::at(1, Access::TAKEN)).summary("Waits.");
+        declaration.flags(Flags::WRITE).keys(Keys::at(1, Access::TAKEN)).summary("Waits.");
     }
     let mut config = Config::default();
     for (name, value) in [("port", "0"), ("engine", "memory:"), ("workers", "1")] {

@@ -5,6 +5,7 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferrokit_module::Wait;
 use ferrokit_redis::{Tally, Waiter};
@@ -17,6 +18,9 @@ use crate::clients::wait_state::UNBLOCKED;
 use crate::commands::Caller;
 use crate::commands::blocked::{Blocked, Waiting};
 use crate::commands::suspension::{Delay, Resumption, SuspendedRequest, Suspension};
+
+/// The expiry of a key wakes no waiter, so a handler that waits for keys also runs this often.
+const RECHECK_PERIOD: Duration = Duration::from_secs(1);
 
 /// What lasts through all waits of one request.
 struct Suspended<'c> {
@@ -103,7 +107,7 @@ impl Connection {
         Break(Exchanged::Sent)
     }
 
-    /// Waits for a turn at a key, or for a reason to route the request again. Returns false if the
+    /// Waits for a turn at a key, or for another reason to run the request again. Returns false if the
     /// time is over, or the client is unblocked.
     async fn await_keys(
         &mut self,
@@ -127,6 +131,7 @@ impl Connection {
             () = suspended.waiting.over(left) => Continue(false),
             _ = waiter.turn(services.store()) => Continue(true),
             () = rerouting => Continue(true),
+            () = tokio::time::sleep(RECHECK_PERIOD) => Continue(true),
         }
     }
 
