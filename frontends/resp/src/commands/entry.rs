@@ -80,7 +80,7 @@ impl Deref for CommandEntry {
 bitflags! {
     /// How the server treats one of its own commands, beyond what flags can say.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub(super) struct Treatment: u16 {
+    pub(super) struct Treatment: u32 {
         /// After MULTI it runs at once.
         const NOT_QUEUED = 1;
         /// It runs the queued commands. So it has their flags, and its refusal discards them.
@@ -114,6 +114,8 @@ bitflags! {
         const DURING_SYNC = 1 << 14;
         /// It connects to another server.
         const CONNECTS = 1 << 15;
+        /// It renames its first argument, and so changes the values that are linked with that.
+        const RENAMES = 1 << 16;
     }
 }
 

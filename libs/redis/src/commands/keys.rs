@@ -210,21 +210,41 @@ impl Db<'_> {
     /// # Errors
     /// `NO_SUCH_KEY`; the engine's errors.
     pub async fn rename(&mut self, from: &[u8], to: &[u8], only_if_absent: bool) -> Result<bool> {
-        let mut scope = self.begin(self.key_set([from, to])).await;
-        let mut db = self.within(&mut scope);
-        if from == to || only_if_absent && db.has(to).await? {
-            let is_there = db.visit_key(from).await?;
-            return if is_there { Ok(!only_if_absent) } else { Err(Refusal::NO_SUCH_KEY) };
+        let is_inside = self.is_in_transaction();
+        let may_relink = self.overlay.as_deref().is_none_or(|overlay| overlay.has_all_keys);
+        let mut locked: Vec<Vec<u8>> = Vec::new();
+        loop {
+            let keys = [from, to].into_iter().chain(locked.iter().map(Vec::as_slice));
+            let keys = self.key_set(keys);
+            let mut scope = self.begin(keys).await;
+            let mut db = self.within(&mut scope);
+            if from == to || only_if_absent && db.has(to).await? {
+                let is_there = db.visit_key(from).await?;
+                return if is_there { Ok(!only_if_absent) } else { Err(Refusal::NO_SUCH_KEY) };
+            }
+            let copied = db.copy_entry(from).await?.ok_or(Refusal::NO_SUCH_KEY)?;
+            let linked = match Kind::split(&copied.value) {
+                Some((Kind::Module(_), _)) if may_relink => Box::pin(db.linked_keys(from)).await?,
+                _ => Vec::new(),
+            };
+            if !is_inside && linked != locked {
+                // To wait for more keys with these locked could end in a deadlock.
+                locked = linked;
+                continue;
+            }
+            db.put_as_new(to, &copied.value, copied.expire_at).await?;
+            hand_pages_over(&mut db, &copied.value, to);
+            let removed = db.remove_value(from).await;
+            db.all_or_nothing(removed)?;
+            if !linked.is_empty() {
+                let relinked = Box::pin(db.relink(&linked, from, to)).await;
+                db.all_or_nothing(relinked)?;
+            }
+            db.happened(Event::generic("rename_from"), from);
+            db.happened(Event::generic("rename_to"), to);
+            self.commit(scope).await?;
+            return Ok(true);
         }
-        let copied = db.copy_entry(from).await?.ok_or(Refusal::NO_SUCH_KEY)?;
-        db.put_as_new(to, &copied.value, copied.expire_at).await?;
-        hand_pages_over(&mut db, &copied.value, to);
-        let removed = db.remove_value(from).await;
-        db.all_or_nothing(removed)?;
-        db.happened(Event::generic("rename_from"), from);
-        db.happened(Event::generic("rename_to"), to);
-        self.commit(scope).await?;
-        Ok(true)
     }
 
     /// COPY: returns whether the key was copied. An existing destination is replaced only if

@@ -152,6 +152,11 @@ impl Claim<'_> {
         self.keys.covers(keyspace, key)
     }
 
+    /// Whether the claim includes all keys.
+    pub(crate) fn is_of_all(&self) -> bool {
+        matches!(self.keys, Claimed::All)
+    }
+
     /// The keys that it names.
     pub(crate) fn keys(&self) -> &[KeyName] {
         match &self.keys {

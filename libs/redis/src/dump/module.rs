@@ -116,6 +116,19 @@ impl PayloadWriter {
     }
 }
 
+/// The kind of the next item of a payload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PayloadItem {
+    /// A signed or an unsigned integer.
+    Integer,
+    /// A number of single precision.
+    Float,
+    /// A number of double precision.
+    Double,
+    /// A string.
+    Bytes,
+}
+
 /// Reads the items of a payload, for [`ValueType::restore`](crate::types::ValueType::restore).
 ///
 /// Each method fails with [`DumpError::Format`] unless the next item is of its kind. Each takes
@@ -138,6 +151,18 @@ impl<'a> PayloadReader<'a> {
     /// The [version](crate::types::ValueType::PAYLOAD_VERSION) of the type that wrote the payload.
     pub fn version(&self) -> u16 {
         self.version
+    }
+
+    /// Shows what comes next, without taking it. `None` at the end.
+    pub fn peek(&self) -> Result<Option<PayloadItem>, DumpError> {
+        match Input(self.input.0).number()? {
+            0 => Ok(None),
+            2 => Ok(Some(PayloadItem::Integer)),
+            3 => Ok(Some(PayloadItem::Float)),
+            4 => Ok(Some(PayloadItem::Double)),
+            5 => Ok(Some(PayloadItem::Bytes)),
+            _ => Err(DumpError::Format),
+        }
     }
 
     /// Takes an unsigned integer.

@@ -72,7 +72,9 @@ impl<'s> Transaction<'s> {
     }
 
     pub(crate) fn over(store: &'s Store, locked: Claim<'s>) -> Self {
-        Self { store, overlay: Box::default(), durability: None, locked, added: HashMap::default() }
+        let mut overlay = Box::<Overlay>::default();
+        overlay.has_all_keys = locked.is_of_all();
+        Self { store, overlay, durability: None, locked, added: HashMap::default() }
     }
 
     /// This transaction, but its writes are durable at `level` instead of the store's.

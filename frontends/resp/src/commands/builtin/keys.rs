@@ -7,6 +7,7 @@ use ferrokit_redis::Refusal;
 
 use crate::commands::context::Context;
 use crate::commands::declaring::Commands;
+use crate::commands::entry::Treatment;
 use crate::commands::routing::refuse_in_cluster;
 
 pub(super) fn declare(commands: &mut Commands) {
@@ -68,6 +69,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("1.0.0");
     group
+        .treated(Treatment::RENAMES)
         .command("rename", Exactly(3), rename)
         .flags(Flags::WRITE)
         .keys(Keys::at(1, Access::TAKEN))
@@ -77,6 +79,7 @@ pub(super) fn declare(commands: &mut Commands) {
         .complexity("O(1)")
         .since("1.0.0");
     group
+        .treated(Treatment::RENAMES)
         .command("renamenx", Exactly(3), rename_nx)
         .flags(Flags::WRITE | Flags::FAST)
         .keys(Keys::at(1, Access::TAKEN))

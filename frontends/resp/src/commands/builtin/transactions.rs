@@ -127,6 +127,10 @@ async fn exec(cx: &mut Context<'_>) -> Outcome {
     }
     let keys = keys_of(cx, &queue, watched);
     let mut transaction = Transaction::begin(services.store(), keys).await;
+    if renames_linked_value(cx, &queue).await {
+        drop(transaction);
+        transaction = Transaction::begin(services.store(), KeySet::all()).await;
+    }
     let is_touched = watched.is_touched(services.store().now())
         || watched.keys().any(|(_, key)| !routing::serves(services, cx.session, key))
         || transacting.has_watched_nothing && !services.persistence.is_loading();
@@ -187,6 +191,27 @@ pub(super) async fn commit(cx: &mut Context<'_>, mut transaction: Transaction<'_
     }
     drop(transaction);
     outcome
+}
+
+/// Whether a queued command renames a value that others name. Its key must be locked, so that it
+/// gets no link afterwards.
+async fn renames_linked_value(cx: &mut Context<'_>, queue: &Queue) -> bool {
+    let mut keyspace = cx.session.keyspace;
+    for (number, request) in &queue.requests {
+        let args = request.as_command();
+        let treatment = cx.services.registry.by_number(*number).treatment;
+        if treatment.contains(Treatment::SELECTS_DATABASE) {
+            let selected = args.integer(1).and_then(|it| cx.services.store().database(it));
+            keyspace = selected.unwrap_or(keyspace);
+        } else if treatment.contains(Treatment::RENAMES) {
+            // If the key cannot be read, the command fails by itself.
+            let linked = Box::pin(cx.db.at(keyspace).linked_keys(args.at(1))).await;
+            if linked.is_ok_and(|keys| !keys.is_empty()) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// The keys that the queued commands may use, and the watched keys.

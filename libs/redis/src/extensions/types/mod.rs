@@ -38,6 +38,7 @@
 //! expiry, eviction or a flush, even if that type is not registered.
 
 mod commands;
+mod links;
 mod reader;
 mod registry;
 mod state_edit;
@@ -54,7 +55,7 @@ pub(crate) use self::structure::export;
 pub use self::structure::{AnyContents, ModuleContents};
 pub use self::writer::ValueWriter;
 pub use crate::dump::DumpError;
-pub use crate::dump::module::{PayloadReader, PayloadWriter};
+pub use crate::dump::module::{PayloadItem, PayloadReader, PayloadWriter};
 pub use crate::layout::type_name::{KeyType, TypeName};
 
 /// A type of value. [Register](crate::Store::register_type) it before the store serves.
@@ -102,6 +103,17 @@ pub trait ValueType: Send + Sync + 'static {
     /// transaction that the command is in.
     fn copy(&self, _copy: &mut ValueWriter<'_>) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
+    }
+
+    /// RENAME: the keys of the other values of this type whose states name the key of this one.
+    fn linked_keys(&self, _state: &[u8]) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
+    /// RENAME: the new state of a [linked](Self::linked_keys) value, which commits with the new
+    /// name. `None` keeps the state.
+    fn relink(&self, _state: &[u8], _from: &[u8], _to: &[u8]) -> Option<Vec<u8>> {
+        None
     }
 
     /// MEMORY USAGE: the bytes that a value takes.

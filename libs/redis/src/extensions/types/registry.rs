@@ -142,6 +142,10 @@ pub(super) trait Methods: Send + Sync {
 
     fn copy<'a>(&'a self, copy: &'a mut ValueWriter<'_>) -> Boxed<'a, ()>;
 
+    fn linked_keys(&self, state: &[u8]) -> Vec<Vec<u8>>;
+
+    fn relink(&self, state: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>>;
+
     fn size<'a>(&'a self, value: &'a mut ValueReader<'_>) -> Boxed<'a, usize>;
 }
 
@@ -164,6 +168,14 @@ impl<T: ValueType> Methods for T {
 
     fn copy<'a>(&'a self, copy: &'a mut ValueWriter<'_>) -> Boxed<'a, ()> {
         Box::pin(ValueType::copy(self, copy))
+    }
+
+    fn linked_keys(&self, state: &[u8]) -> Vec<Vec<u8>> {
+        ValueType::linked_keys(self, state)
+    }
+
+    fn relink(&self, state: &[u8], from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
+        ValueType::relink(self, state, from, to)
     }
 
     fn size<'a>(&'a self, value: &'a mut ValueReader<'_>) -> Boxed<'a, usize> {

@@ -117,6 +117,8 @@ pub struct Overlay {
     flushes: BTreeSet<Option<KeyspaceId>>,
     places: Places,
     defers_databases: bool,
+    /// Whether its transaction has locked all keys.
+    pub(crate) has_all_keys: bool,
     pub(crate) committed: Committed,
     /// Whether the caller tells of the written keys, so that the commit sends only their events.
     pub(crate) is_told_by_caller: bool,

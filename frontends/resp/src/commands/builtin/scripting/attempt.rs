@@ -149,6 +149,12 @@ impl<'a, 'c, 's> Attempt<'a, 'c, 's> {
                 }
             }
         }
+        if entry.treatment.contains(Treatment::RENAMES) {
+            let mut db = self.cx.db.at(keyspace).inside(transaction.overlay());
+            if Box::pin(db.linked_keys(args.at(1))).await.is_ok_and(|keys| !keys.is_empty()) {
+                return Err(NEEDS_ALL_KEYS);
+            }
+        }
         Ok(())
     }
 
