@@ -2,7 +2,7 @@
 //! `scripts/redis-module-clients` the usual replies.
 
 use crate::support::{
-    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, until,
+    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, orders, until,
 };
 
 const OK: &str = "+OK\r\n";
@@ -160,5 +160,45 @@ fn faults_have_the_texts_of_redis() {
         ("VRANGE a + -", "ERR '-' can only be used as first argument"),
     ] {
         expect_error(&mut client, words, error);
+    }
+}
+
+#[test]
+fn options_apply_in_every_order() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    for order in orders(&["NOQUANT CAS", "M 5", "EF 9", r#"SETATTR {"n":1}"#]) {
+        client.ask("DEL k");
+        client.check(&format!("VADD k VALUES 2 1 0 a {order}"), ":1\r\n");
+        let info = client.ask("VINFO k");
+        assert_eq!(info.array()[1].text(), "f32");
+        assert_eq!(info.array()[3].integer(), 5);
+        assert_eq!(client.ask("VGETATTR k a").text(), r#"{"n":1}"#);
+    }
+    for (name, vector) in [("b", "1 0"), ("c", "1 1"), ("d", "-1 0")] {
+        client.check(
+            &format!(r#"VADD k VALUES 2 {vector} {name} NOQUANT M 5 SETATTR {{"n":2}}"#),
+            ":1\r\n",
+        );
+    }
+    for limit in ["COUNT 1", "EPSILON 0.1"] {
+        for order in
+            orders(&[limit, "FILTER .n==2 FILTER-EF 9", "WITHSCORES TRUTH", "WITHATTRIBS EF 9"])
+        {
+            let found = client.ask(&format!("VSIM k ELE a {order}"));
+            let found = Vec::from_iter(found.array().iter().map(Value::text));
+            assert_eq!(found, ["b", "1", r#"{"n":2}"#], "{order}");
+        }
+    }
+}
+
+#[test]
+fn a_write_needs_the_permission_to_read_too() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    client.check("ACL SETUSER writer on nopass %W~k +@all", OK);
+    client.check("AUTH writer any", OK);
+    for words in ["VADD k VALUES 1 1 a", "VREM k a", "VSETATTR k a {}"] {
+        expect_error(client, words, "NOPERM");
     }
 }

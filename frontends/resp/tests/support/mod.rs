@@ -450,3 +450,16 @@ pub(crate) fn command(options: &[&str]) -> Command {
     command.env_remove("NO_COLOR");
     command
 }
+
+/// Every order of some options, each joined by spaces.
+pub(crate) fn orders(options: &[&str]) -> Vec<String> {
+    if let [only] = options {
+        return vec![(*only).to_owned()];
+    }
+    let with_first = |first: usize| {
+        let mut rest = options.to_vec();
+        let first = rest.remove(first);
+        orders(&rest).into_iter().map(move |rest| format!("{first} {rest}"))
+    };
+    (0..options.len()).flat_map(with_first).collect()
+}

@@ -6,6 +6,9 @@ mod request;
 use ferrokit_module::Arity::{AtLeast, Exactly};
 use ferrokit_module::{Access, Categories, Flags, Keys, Module};
 
+/// As in Redis, a write needs the permission to read too. Its reply shows which elements exist.
+const CHANGED: Access = Access::CHANGED.union(Access::ACCESS);
+
 pub(crate) fn declare(module: &mut Module) {
     declare_writes(module);
     declare_searches(module);
@@ -16,7 +19,7 @@ pub(crate) fn declare(module: &mut Module) {
             .group("vector_set")
             .categories(Categories::VECTORSET)
             .flags(Flags::LOCKS_ITSELF)
-            .keys(Keys::at(1, if writes { Access::CHANGED } else { Access::READ }));
+            .keys(Keys::at(1, if writes { CHANGED } else { Access::READ }));
     }
 }
 
