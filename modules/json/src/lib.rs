@@ -41,7 +41,7 @@ pub use self::value::{
 
 /// The module. Clients know it by this name, and choose features by this version.
 pub fn module() -> Module {
-    let mut module = Module::new("ReJSON", 20808);
+    let mut module = Module::new("ReJSON", 80800);
     module.value_type(Json);
     commands::declare(&mut module);
     module

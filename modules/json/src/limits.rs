@@ -11,8 +11,11 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 512 << 20;
 
 pub(crate) const PATH_BYTES_MAX: usize = 64 << 10;
 
-/// The most filters, parentheses and negations that may lie within each other.
+/// The most filters, parentheses, negations and signs that may lie within each other.
 pub(crate) const FILTER_DEPTH_MAX: usize = 32;
+
+/// The most calls of the form `.name()` in a path. Each may lie a level above all others.
+pub(crate) const METHODS_MAX: usize = 32;
 
 pub(crate) const PATTERNS_MAX: usize = 16;
 /// The most memory of a compiled regular expression, and again of its cache.

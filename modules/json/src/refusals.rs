@@ -12,6 +12,7 @@ ferrokit_module::refusals! {
         path_syntax(position, path, fault) =
             "ERR Error occurred at position {position} of '{path}': {fault}";
         invalid_pattern(why) = "ERR invalid regular expression: {why}";
+        COMPUTED = "ERR the path computes a value, so it names nothing to change";
         NOT_DEFINITE = "Err wrong static path";
     }
     InvalidJson {
@@ -34,6 +35,7 @@ ferrokit_module::refusals! {
         ANSWER_TOO_LARGE = "ERR the answer exceeds 512 MiB";
         PATH_TOO_LONG = "ERR a path has at most 64 KiB";
         FILTER_TOO_DEEP = "ERR the filters of a path have at most 32 levels";
+        TOO_MANY_METHODS = "ERR a path has at most 32 calls of methods";
         TOO_MANY_PATTERNS = "ERR a path has at most 16 regular expressions";
         TOO_MANY_MATCHES = "ERR the path selects more than 4194304 values";
         TOO_MUCH_WORK = "ERR the path visits the same values too often";

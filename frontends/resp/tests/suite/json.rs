@@ -2,7 +2,8 @@
 //! `scripts/redis-module-clients` the usual replies.
 
 use crate::support::{
-    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, request, until,
+    ChildServer, Client, Directory, TestServer, Value, info_field, on_each_engine, orders, request,
+    until,
 };
 
 const OK: &str = "+OK\r\n";
@@ -220,5 +221,56 @@ fn options_are_honoured_and_faults_are_named() {
         ),
     ] {
         expect_error(&mut client, words, error);
+    }
+}
+
+#[test]
+fn options_apply_in_every_order() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    set(client, "k", r#"{"a":{"b":1},"format":2}"#);
+    for order in orders(&["INDENT >", "NEWLINE /", "SPACE _ NOESCAPE", "FORMAT STRING", "$.a"]) {
+        assert_eq!(client.ask(&format!("JSON.GET k {order}")).text(), r#"[/>{/>>"b":_1/>}/]"#);
+    }
+    assert_eq!(client.ask("JSON.GET k format a.b").text(), r#"{"format":2,"a.b":1}"#);
+    for order in orders(&["NX", "FPHA FP16", "FORMAT JSON"]) {
+        client.ask("DEL new");
+        client.check(&format!("JSON.SET new $ [0.5001] {order}"), OK);
+        client.check(&format!("JSON.SET new $ [7] {order}"), "$-1\r\n");
+        assert_eq!(client.ask("JSON.GET new").text(), "[0.5]");
+    }
+    client.check("JSON.MERGE k $.a 3 FORMAT JSON", OK);
+    expect_error(client, "JSON.MERGE k $.a 3 NX", "ERR wrong number");
+    expect_error(client, "JSON.SET k $.a 3 FORMAT BSON", "ERR wrong format");
+    expect_error(client, "JSON.GET k FORMAT BSON $", "ERR wrong reply format");
+    expect_error(client, "JSON.GET k FORMAT EXPAND $", "ERR FORMAT argument is not supported");
+}
+
+#[test]
+fn format_gives_values_in_the_types_of_resp3() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    set(client, "k", r#"[{"a":true},1.5,[null]]"#);
+    client.send(b"CLIENT REPLY SKIP\r\nHELLO 3\r\n");
+    for (words, reply) in [
+        ("JSON.GET k FORMAT EXPAND $[0] .x", "*2\r\n*1\r\n%1\r\n$1\r\na\r\n#t\r\n*0\r\n"),
+        ("JSON.GET k $[1:] FORMAT EXPAND1", "*1\r\n*2\r\n,1.5\r\n$6\r\n[null]\r\n"),
+        ("JSON.GET absent FORMAT EXPAND", "_\r\n"),
+        ("JSON.ARRPOP k FORMAT EXPAND $", "*1\r\n*1\r\n_\r\n"),
+        ("JSON.ARRPOP k FORMAT STRINGS $ 1", "*1\r\n$3\r\n1.5\r\n"),
+    ] {
+        client.send(format!("{words}\r\n").as_bytes());
+        client.expect(reply.as_bytes());
+    }
+}
+
+#[test]
+fn a_write_needs_the_permission_to_read_because_its_path_can_probe_the_document() {
+    let server = TestServer::on("memory:");
+    let client = &mut server.client();
+    client.check("ACL SETUSER writer on nopass %W~k +@all", OK);
+    client.check("AUTH writer any", OK);
+    for words in ["JSON.SET k $ 1", "JSON.MSET k $ 1", "JSON.MERGE k $ 1", "JSON.DEL k"] {
+        expect_error(client, words, "NOPERM");
     }
 }

@@ -10,7 +10,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::limits::DEPTH_MAX;
 use crate::path::Step;
-use crate::refusals::TOO_DEEP;
+use crate::refusals::{COMPUTED, TOO_DEEP};
 use crate::select::Selection;
 use crate::stored::Editor;
 use crate::value::packed;
@@ -30,6 +30,9 @@ pub(super) type Locations<'p> = SmallVec<[Location<'p>; 1]>;
 pub(super) async fn all<'p>(editor: &mut Editor<'_, '_>, path: &'p Path) -> Result<Locations<'p>> {
     if path.is_definite() {
         return Ok(smallvec![Location { steps: path.query.steps[..].into(), number: 0 }]);
+    }
+    if path.projection.is_some() {
+        return Err(COMPUTED);
     }
     let Some(root) = editor.root().cloned() else { return Ok(Locations::new()) };
     let document_bytes = editor.document_bytes();

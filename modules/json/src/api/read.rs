@@ -35,7 +35,7 @@ async fn open<'c>(
 ) -> Result<Option<(ValueReader<'c>, Vec<Bytes>)>> {
     let mut reader = db.read_value::<Json>(key).await?;
     let Some(mut selection) = selection(&mut reader)? else { return Ok(None) };
-    let values = selection.values(&path.query).await?;
+    let values = selection.values(path).await?;
     Ok(Some((reader, values)))
 }
 
@@ -66,7 +66,7 @@ pub async fn select(
     let mut selected = Vec::with_capacity(paths.len());
     for path in paths {
         let mut values = Vec::new();
-        for stored in selection.values(&path.borrow().query).await? {
+        for stored in selection.values(path.borrow()).await? {
             let value = stored::load(selection.reader, &stored).await?;
             answer.add(value.0.len()).await?;
             values.push(value);

@@ -83,7 +83,7 @@ async fn collect(
     is_legacy: bool,
     answer: &mut Vec<u8>,
 ) -> Result<()> {
-    let values = selection.values(&path.query).await?;
+    let values = selection.values(path).await?;
     if is_legacy {
         let first = values.first().ok_or_else(|| no_such_path(path, ""))?;
         return stored::load_into(selection.reader, first, answer).await;

@@ -163,8 +163,13 @@ pub async fn merge(db: &mut Db<'_>, key: &[u8], path: &Path, patch: &Value) -> R
         }
         editor.set_root(EMPTY_OBJECT).await?;
     }
+    // Any patch but an object replaces its target, with all matches inside.
+    let locations = match Kind::of(&patch.0) {
+        Kind::Object => locations::all(&mut editor, path).await?,
+        _ => locations::outermost(&mut editor, path).await?,
+    };
     let mut is_merged = false;
-    for location in &locations::outermost(&mut editor, path).await? {
+    for location in &locations {
         let Some(spot) = editor.find(&location.steps).await? else { continue };
         check_depth(spot.steps.len(), patch)?;
         if patch.0 == [tag::NULL] && matches!(spot.steps.last(), Some(Step::Name(_))) {

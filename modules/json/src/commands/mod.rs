@@ -1,5 +1,6 @@
 //! The declarations of the commands.
 
+mod formats;
 mod reads;
 mod replies;
 mod writes;
@@ -14,6 +15,9 @@ use crate::{Arithmetic, Kind, Path};
 
 /// RedisJSON has its own words for WRONGTYPE.
 const WRONG_KEY_TYPE: Refusal = Refusal::text("Existing key has wrong Redis type");
+
+/// The filters of a path read the document, and the reply shows whether they hold.
+const CHANGED: Access = Access::CHANGED.union(Access::ACCESS);
 
 const PER_VALUE: &str = "O(1) for each value that the path visits";
 const PER_BYTE: &str = "O(N) for N bytes of the values that the path selects";
@@ -56,7 +60,7 @@ fn write<'m>(
     arity: Arity,
     handler: impl AsyncFn(&mut Call<'_>) -> Outcome + Send + Sync + 'static,
 ) -> &'m mut Declaration {
-    let key = Keys::at(1, Access::CHANGED.union(Access::ACCESS));
+    let key = Keys::at(1, CHANGED);
     on_one_key(module, name, arity, handler).flags(Flags::WRITE).keys(key)
 }
 
@@ -73,10 +77,10 @@ fn declare_documents(module: &mut Module) {
         .summary("Reads values of a document as JSON text.")
         .arguments(
             "key:key [indent:string=INDENT] [newline:string=NEWLINE] [space:string=SPACE] \
-             [path:string...]",
+             [format=FORMAT(string=STRING|expand1=EXPAND1|expand=EXPAND)] [path:string...]",
         )
         .complexity(PER_BYTE);
-    write(module, "json.merge", Exactly(4), writes::merge)
+    write(module, "json.merge", AtLeast(4), writes::merge)
         .flags(Flags::DENYOOM)
         .summary("Applies a merge patch to values of a document.")
         .arguments("key:key path:string value:string")
@@ -104,7 +108,7 @@ fn declare_several_keys(module: &mut Module) {
         .arguments("key:key... path:string")
         .complexity(PER_BYTE)
         .since("1.0.0");
-    let mut first_of_three = Keys::rest(1, Access::CHANGED);
+    let mut first_of_three = Keys::rest(1, CHANGED);
     first_of_three.place = KeyPlace::Range { first: 1, last: -1, step: 3 };
     module
         .command("json.mset", AtLeast(4), async |call| {
@@ -156,7 +160,10 @@ fn declare_arrays(module: &mut Module) {
         .complexity(PER_ELEMENT);
     write(module, "json.arrpop", AtLeast(2), writes::pop)
         .summary("Removes and returns an element of each array.")
-        .arguments("key:key [place{path:string [index:integer]}]")
+        .arguments(
+            "key:key [format=FORMAT(strings=STRINGS|expand1=EXPAND1|expand=EXPAND)] \
+             [place{path:string [index:integer]}]",
+        )
         .complexity(PER_ELEMENT);
     write(module, "json.arrtrim", Exactly(5), writes::trim)
         .summary("Keeps only a range of each array.")

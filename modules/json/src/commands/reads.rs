@@ -3,17 +3,22 @@
 use ferrokit_module::{Call, Outcome, Protocol, Refusal, RefusalKind, Reply};
 use smallvec::SmallVec;
 
+use super::formats::{Format, is_format_option};
 use super::{at_most, last_path, replies};
 use crate::api::{self, NO_DOCUMENT, no_such_path};
 use crate::pacer::Pacer;
 use crate::value::print_paced;
-use crate::{Elements, Kind, Layout, Members, Outcomes, Path, Value, ValueRef, View};
+use crate::{Kind, Layout, Outcomes, Path, Value};
 
-/// `JSON.GET key [INDENT text] [NEWLINE text] [SPACE text] [path ...]`, in any order.
+const LAYOUT_WITHOUT_TEXT: Refusal =
+    Refusal::text("ERR INDENT, NEWLINE and SPACE apply only to FORMAT STRING");
+
+/// `JSON.GET key [INDENT text] [NEWLINE text] [SPACE text] [FORMAT format] [path ...]`, in any order.
 pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
     let mut layout = Layout::default();
+    let mut format = Format::Text;
     let mut paths = SmallVec::<[Path; 1]>::new();
-    let mut args = call.args.from(2);
+    let mut args = call.args.from(2).peekable();
     while let Some(arg) = args.next() {
         if arg.eq_ignore_ascii_case(b"INDENT") {
             layout.indent = args.next().ok_or(Refusal::SYNTAX)?;
@@ -21,6 +26,8 @@ pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
             layout.newline = args.next().ok_or(Refusal::SYNTAX)?;
         } else if arg.eq_ignore_ascii_case(b"SPACE") {
             layout.space = args.next().ok_or(Refusal::SYNTAX)?;
+        } else if is_format_option(arg, args.peek().copied()) {
+            format = Format::parse(call, args.next().ok_or(Refusal::SYNTAX)?, "STRING")?;
         } else if !arg.eq_ignore_ascii_case(b"NOESCAPE") {
             // NOESCAPE asks for what is always so: characters beyond ASCII stay as they are.
             paths.push(Path::parse(arg)?);
@@ -30,8 +37,32 @@ pub(super) async fn get(call: &mut Call<'_>) -> Outcome {
     if paths.is_empty() {
         paths.push(Path::parse(".")?);
     }
+    if format != Format::Text {
+        return if layout.is_compact() {
+            Box::pin(get_expanded(call, &paths, format)).await
+        } else {
+            Err(LAYOUT_WITHOUT_TEXT)
+        };
+    }
     let text = api::get(&mut call.db, call.args.at(1), &paths, layout).await?;
     call.reply.bulk_or_null(text.as_deref());
+    Ok(())
+}
+
+/// Each path gets an array of its values, even a legacy path.
+async fn get_expanded(call: &mut Call<'_>, paths: &[Path], format: Format) -> Outcome {
+    let Some(selected) = api::select(&mut call.db, call.args.at(1), paths).await? else {
+        call.reply.null();
+        return Ok(());
+    };
+    let mut pacer = Pacer::default();
+    call.reply.array(selected.len());
+    for values in selected {
+        call.reply.array(values.len());
+        for value in values {
+            format.write(call.reply, value.borrowed(), &mut pacer).await?;
+        }
+    }
     Ok(())
 }
 
@@ -166,57 +197,11 @@ pub(super) async fn as_resp(call: &mut Call<'_>) -> Outcome {
     let mut pacer = Pacer::default();
     if path.is_legacy() {
         let first = values.first().ok_or_else(|| no_such_path(&path, ""))?;
-        write_nested(call.reply, first.borrowed(), &mut pacer).await;
-        return Ok(());
+        return Format::Bracketed.write(call.reply, first.borrowed(), &mut pacer).await;
     }
     call.reply.array(values.len());
     for value in &values {
-        write_nested(call.reply, value.borrowed(), &mut pacer).await;
+        Format::Bracketed.write(call.reply, value.borrowed(), &mut pacer).await?;
     }
     Ok(())
-}
-
-/// The children of an array or an object that are yet to be written.
-enum Rest<'a> {
-    Elements(Elements<'a>),
-    Members(Members<'a>),
-}
-
-async fn write_nested(reply: &mut Reply, value: ValueRef<'_>, pacer: &mut Pacer) {
-    let mut containers = Vec::from_iter(begin_nested(reply, value));
-    while let Some(rest) = containers.last_mut() {
-        let child = match rest {
-            Rest::Elements(elements) => elements.next(),
-            Rest::Members(members) => members.next().map(|(name, value)| {
-                reply.bulk(name.as_bytes());
-                value
-            }),
-        };
-        match child {
-            Some(child) => containers.extend(begin_nested(reply, child)),
-            None => _ = containers.pop(),
-        }
-        pacer.spend(0).await;
-    }
-}
-
-/// Writes a scalar, or the start of an array or an object.
-fn begin_nested<'a>(reply: &mut Reply, value: ValueRef<'a>) -> Option<Rest<'a>> {
-    match value.view() {
-        View::Null => reply.null(),
-        View::Bool(is_true) => reply.status(if is_true { "true" } else { "false" }),
-        View::Number(number) => replies::number(reply, number),
-        View::String(text) => reply.bulk(text.as_bytes()),
-        View::Array(elements) => {
-            reply.array(1 + elements.clone().count());
-            reply.status("[");
-            return Some(Rest::Elements(elements));
-        }
-        View::Object(members) => {
-            reply.array(1 + 2 * members.clone().count());
-            reply.status("{");
-            return Some(Rest::Members(members));
-        }
-    }
-    None
 }

@@ -3,15 +3,17 @@
 use ferrokit_module::builtin::Condition;
 use ferrokit_module::{Call, Command, Outcome, Refusal, Reply, Result};
 
+use super::formats::{Format, is_format_option};
 use super::{at_most, last_path, replies, wrong_arity};
 use crate::pacer::Pacer;
 use crate::value::print_paced;
 use crate::{Arithmetic, Kind, Layout, Path, Precision, Value, View, api};
 
 const UNKNOWN_PRECISION: Refusal = Refusal::text("ERR FPHA takes BF16, FP16, FP32 or FP64");
+const UNKNOWN_INPUT_FORMAT: Refusal = Refusal::text("ERR wrong format");
 const NOT_A_NUMBER: Refusal = Refusal::text("ERR bad input number");
 
-/// `JSON.SET key path value [NX|XX] [FPHA type]`.
+/// `JSON.SET key path value [NX|XX] [FPHA type] [FORMAT JSON|STRING]`.
 pub(super) async fn set(call: &mut Call<'_>) -> Outcome {
     let args = call.args;
     let (condition, precision) = set_options(args)?;
@@ -35,12 +37,21 @@ fn set_options(args: Command<'_>) -> Result<(Condition, Option<Precision>)> {
             index += 1;
             let named = Precision::ALL.into_iter().find(|it| args.is(index, it.name()));
             precision = Some(named.ok_or(UNKNOWN_PRECISION)?);
+        } else if args.is(index, "FORMAT") {
+            index += 1;
+            check_input_format(args, index)?;
         } else {
             return Err(Refusal::SYNTAX);
         }
         index += 1;
     }
     Ok((condition, precision))
+}
+
+/// Both names stand for JSON text, which is the only form of a value in a request.
+fn check_input_format(args: Command<'_>, index: usize) -> Result<()> {
+    let is_text = args.is(index, "JSON") || args.is(index, "STRING");
+    if is_text { Ok(()) } else { Err(UNKNOWN_INPUT_FORMAT) }
 }
 
 /// `JSON.MSET key path value [key path value ...]`.
@@ -62,11 +73,23 @@ pub(super) async fn set_many(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-/// `JSON.MERGE key path value`.
+/// `JSON.MERGE key path value [FORMAT JSON|STRING]`.
 pub(super) async fn merge(call: &mut Call<'_>) -> Outcome {
+    let has_format = call.args.is(4, "FORMAT");
+    at_most(call.args, if has_format { 6 } else { 4 })?;
+    if has_format {
+        check_input_format(call.args, 5)?;
+    }
     let path = Path::parse(call.args.at(2))?;
     let patch = Value::parse_paced(call.args.at(3), None).await?;
-    let is_merged = api::merge(&mut call.db, call.args.at(1), &path, &patch).await?;
+    let key = call.args.at(1);
+    let is_merged = match patch.view() {
+        // RedisJSON has stored the null, and a follower must have the same document.
+        View::Null if call.frontend.is_replaying() => {
+            api::set(&mut call.db, key, &path, &patch, Condition::Always).await?
+        }
+        _ => api::merge(&mut call.db, key, &path, &patch).await?,
+    };
     replies::ok_or_null(call.reply, is_merged);
     Ok(())
 }
@@ -148,14 +171,30 @@ async fn values_from(args: Command<'_>, first: usize) -> Result<Vec<Value>> {
     Ok(values)
 }
 
-/// `JSON.ARRPOP key [path [index]]`.
+/// `JSON.ARRPOP key [FORMAT format] [path [index]]`.
 pub(super) async fn pop(call: &mut Call<'_>) -> Outcome {
     let args = call.args;
-    at_most(args, 4)?;
-    let path = Path::parse(args.get(2).unwrap_or(b"."))?;
-    let index = if args.len() > 3 { args.integer(3)? } else { -1 };
+    let has_format = args.get(2).is_some_and(|word| is_format_option(word, args.get(3)));
+    let format =
+        if has_format { Format::parse(call, args.at(3), "STRINGS")? } else { Format::Text };
+    let first = if has_format { 4 } else { 2 };
+    at_most(args, first + 2)?;
+    let path = Path::parse(args.get(first).unwrap_or(b"."))?;
+    let index = if args.len() > first + 1 { args.integer(first + 1)? } else { -1 };
+    let outcomes = api::pop(&mut call.db, args.at(1), &path, index).await?;
+    if format != Format::Text {
+        let mut pacer = Pacer::default();
+        call.reply.array(outcomes.len());
+        for outcome in outcomes {
+            match outcome {
+                Ok(Some(value)) => format.write(call.reply, value.borrowed(), &mut pacer).await?,
+                _ => call.reply.null(),
+            }
+        }
+        return Ok(());
+    }
     let mut texts = Vec::new();
-    for outcome in api::pop(&mut call.db, args.at(1), &path, index).await? {
+    for outcome in outcomes {
         texts.push(match outcome {
             Ok(Some(value)) => Ok(Some(print_paced(&value.0, Layout::default()).await?)),
             other => other.map(|_| None),

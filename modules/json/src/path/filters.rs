@@ -3,19 +3,20 @@
 //! ```text
 //! filter  = all ("||" all)*
 //! all     = test ("&&" test)*
-//! test    = "!" test | "(" filter ")" | operand [("==" | "!=" | "<" | "<=" | ">" | ">=" | "=~") operand]
-//! operand = ("@" | "$") segment* | string | json
+//! test    = "!" test | "(" filter ")" | sum [(symbol | word) sum]
+//! symbol  = "==" | "!=" | "<" | "<=" | ">" | ">=" | "=~"
+//! word    = "in" | "nin" | "subsetof" | "anyof" | "noneof" | "size" | "sizeof" | "empty"
 //! ```
 
 use ferrokit_module::Result;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::parser::PathParser;
-use super::{Comparison, Filter, Operand, Query};
+use super::{Comparison, Filter, Operand, Relation};
 use crate::limits::{FILTER_DEPTH_MAX, PATH_BYTES_MAX, PATTERN_BYTES_MAX, PATTERNS_MAX};
 use crate::refusals::{self, FILTER_TOO_DEEP, TOO_MANY_PATTERNS};
+use crate::value::as_text;
 use crate::value::packed::{self, tag};
-use crate::value::{Parser, as_text};
 
 /// An operator stands before those that it begins with.
 const COMPARISONS: [(&[u8], Comparison); 5] = [
@@ -26,16 +27,26 @@ const COMPARISONS: [(&[u8], Comparison); 5] = [
     (b">", Comparison::Greater),
 ];
 
+const RELATIONS: [(&[u8], Relation); 7] = [
+    (b"in", Relation::In),
+    (b"subsetof", Relation::SubsetOf),
+    (b"anyof", Relation::AnyOf),
+    (b"noneof", Relation::NoneOf),
+    (b"sizeof", Relation::Size),
+    (b"size", Relation::Size),
+    (b"empty", Relation::Empty),
+];
+
 impl PathParser<'_> {
     /// Parses one level deeper. All recursion passes here.
-    pub(super) fn nested(&mut self, parse: fn(&mut Self) -> Result<Filter>) -> Result<Filter> {
+    pub(super) fn nested<T>(&mut self, parse: fn(&mut Self) -> Result<T>) -> Result<T> {
         if self.depth == FILTER_DEPTH_MAX {
             return Err(FILTER_TOO_DEEP);
         }
         self.depth += 1;
-        let filter = parse(self);
+        let parsed = parse(self);
         self.depth -= 1;
-        filter
+        parsed
     }
 
     pub(super) fn filter(&mut self) -> Result<Filter> {
@@ -59,15 +70,22 @@ impl PathParser<'_> {
         if self.take_token(b"!") {
             return Ok(Filter::Not(Box::new(self.nested(Self::test)?)));
         }
-        if self.take_token(b"(") {
+        let left = if self.take_token(b"(") {
             let filter = self.nested(Self::filter)?;
-            return if self.take_token(b")") {
-                Ok(filter)
-            } else {
-                Err(self.refusal("expected `)`"))
-            };
+            self.close()?;
+            // Only what follows tells `(@.a + 1) * 2 == 4` from `(@.a) && @.b`.
+            let Filter::Holds(operand) = filter else { return Ok(filter) };
+            self.operand_from(operand)?
+        } else {
+            self.operand()?
+        };
+        if self.take_token(b"nin") {
+            let is_in = Filter::Relate(left, Relation::In, self.operand()?);
+            return Ok(Filter::Not(Box::new(is_in)));
         }
-        let left = self.operand()?;
+        if let Some((_, relation)) = RELATIONS.into_iter().find(|(word, _)| self.take_token(word)) {
+            return Ok(Filter::Relate(left, relation, self.operand()?));
+        }
         if self.take_token(b"=~") {
             return self.pattern_test(left);
         }
@@ -80,7 +98,7 @@ impl PathParser<'_> {
             None if matches!(left, Operand::Literal(_)) => {
                 Err(self.refusal("expected a comparison"))
             }
-            None => Ok(Filter::Exists(left)),
+            None => Ok(Filter::Holds(left)),
         }
     }
 
@@ -95,27 +113,6 @@ impl PathParser<'_> {
             }
             pattern => Ok(Filter::MatchesOperand(subject, pattern)),
         }
-    }
-
-    fn operand(&mut self) -> Result<Operand> {
-        let mut query = Query::default();
-        if self.take_token(b"@") {
-            self.segments(&mut query)?;
-            return Ok(Operand::Relative(query));
-        }
-        if self.take_token(b"$") {
-            self.segments(&mut query)?;
-            self.absolute_operands += 1;
-            return Ok(Operand::Absolute(self.absolute_operands, query));
-        }
-        if let Some(string) = self.string()? {
-            return Ok(Operand::Literal(packed::assemble(tag::STRING, &[&string]).into()));
-        }
-        let mut parser = Parser::new(self.scanner.rest(), None);
-        parser.advance(usize::MAX).map_err(|_| self.refusal("expected a path or a value"))?;
-        let (value, len) = parser.finish_prefix();
-        self.scanner.position += len;
-        Ok(Operand::literal(&value))
     }
 }
 

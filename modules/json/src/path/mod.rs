@@ -1,5 +1,6 @@
 //! [`Path`]: says which values of a document are meant.
 
+mod expressions;
 mod filters;
 mod parser;
 
@@ -15,7 +16,10 @@ use crate::value::Value;
 pub struct Path {
     text: Box<str>,
     is_legacy: bool,
+    /// Empty if there is a projection.
     pub(crate) query: Query,
+    /// Present if the path computes values, as `$.a + 1` does.
+    pub(crate) projection: Option<Box<Operand>>,
 }
 
 /// The way from one value to those that are selected.
@@ -54,8 +58,10 @@ pub(crate) enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
     Not(Box<Filter>),
-    Exists(Operand),
+    /// A path selects something, or anything else has a value other than `false`.
+    Holds(Operand),
     Compare(Operand, Comparison, Operand),
+    Relate(Operand, Relation, Operand),
     Matches(Operand, Regex),
     /// The pattern comes from the document.
     MatchesOperand(Operand, Operand),
@@ -68,6 +74,56 @@ pub(crate) enum Operand {
     Relative(Query),
     /// Begins with `$`. The number tells it from the others of its path.
     Absolute(usize, Query),
+    /// Operators of one precedence, from left to right.
+    Arithmetic(Box<Operand>, Vec<(Operator, Operand)>),
+    /// The receiver of a method is its first argument.
+    Call(Function, Vec<Operand>),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Operator {
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+    Remainder,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Function {
+    Abs,
+    Append,
+    Average,
+    Ceiling,
+    Concat,
+    Count,
+    Deviation,
+    First,
+    Floor,
+    Index,
+    Keys,
+    Last,
+    Length,
+    Match,
+    Max,
+    Min,
+    /// The sign before an operand, as is `Plus`.
+    Minus,
+    Plus,
+    Search,
+    Sum,
+    Value,
+}
+
+/// A test whose operator is a word.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Relation {
+    In,
+    SubsetOf,
+    AnyOf,
+    NoneOf,
+    Size,
+    Empty,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +146,7 @@ impl Path {
 
     /// `$`.
     pub fn root() -> Self {
-        Self { text: "$".into(), is_legacy: false, query: Query::default() }
+        Self { text: "$".into(), is_legacy: false, query: Query::default(), projection: None }
     }
 
     /// The path as it was written.
@@ -105,7 +161,7 @@ impl Path {
 
     /// Whether it has only names and indexes, so that it selects at most one value.
     pub fn is_definite(&self) -> bool {
-        self.query.segments.is_empty()
+        self.query.segments.is_empty() && self.projection.is_none()
     }
 
     /// Whether it is `$` or `.`.
@@ -115,6 +171,24 @@ impl Path {
 }
 
 impl Operand {
+    /// Present if it only selects values.
+    pub(crate) fn query(&self) -> Option<&Query> {
+        match self {
+            Self::Relative(query) | Self::Absolute(_, query) => Some(query),
+            _ => None,
+        }
+    }
+
+    /// Whether its values are the elements of one computed list.
+    pub(crate) fn is_list(&self) -> bool {
+        matches!(self, Self::Call(Function::Keys | Function::Append, _))
+    }
+
+    /// Whether it can have several values.
+    pub(crate) fn is_plural(&self) -> bool {
+        self.is_list() || self.query().is_some_and(|query| !query.segments.is_empty())
+    }
+
     fn literal(value: &Value) -> Self {
         Self::Literal(Bytes::copy_from_slice(&value.0))
     }

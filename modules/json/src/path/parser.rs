@@ -1,7 +1,7 @@
 //! The parser of paths.
 //!
 //! ```text
-//! path     = "$" segment* | "." | [name | "*"] segment*
+//! path     = "$" segment* | "." | [name | "*"] segment* | sum
 //! segment  = ("." | "..") (name | "*") | ["." | ".."] "[" selector ("," selector)* "]"
 //! selector = string | "*" | integer | [integer] ":" [integer] [":" [integer]] | "?" filter
 //! ```
@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use ferrokit_module::{Refusal, Result, shown};
 
-use super::{Path, Query, Segment, Selector, Step};
+use super::{Operand, Path, Query, Segment, Selector, Step};
 use crate::limits::PATH_BYTES_MAX;
 use crate::refusals::{self, PATH_TOO_LONG};
 use crate::value::{Fault, Scanner};
@@ -18,7 +18,11 @@ pub(super) struct PathParser<'t> {
     pub(super) scanner: Scanner<'t>,
     /// The filters, parentheses and negations around the position.
     pub(super) depth: usize,
+    pub(super) is_in_filter: bool,
+    /// A legacy path has no functions, so its names may end with a tilde.
+    is_legacy: bool,
     pub(super) patterns: usize,
+    pub(super) methods: usize,
     pub(super) absolute_operands: usize,
 }
 
@@ -26,22 +30,35 @@ pub(super) fn parse(text: &[u8]) -> Result<Path> {
     if text.len() > PATH_BYTES_MAX {
         return Err(PATH_TOO_LONG);
     }
-    let scanner = Scanner::new(text);
-    let mut parser = PathParser { scanner, depth: 0, patterns: 0, absolute_operands: 0 };
-    let text = str::from_utf8(text).map_err(|_| parser.refusal("expected UTF-8"))?;
     // A legacy name may begin with a dollar sign.
-    let is_legacy = !matches!(text.as_bytes(), [b'$'] | [b'$', b'.' | b'[', ..]);
-    let mut query = Query::default();
-    if !is_legacy || text == "." {
-        parser.scanner.position = 1;
-    } else if !text.starts_with(['.', '[']) {
-        query.push(false, parser.shorthand()?);
+    let is_legacy = !matches!(text, [b'$'] | [b'$', b'.' | b'[' | b'~', ..]);
+    let mut parser = PathParser::new(text, is_legacy);
+    let text = str::from_utf8(text).map_err(|_| parser.refusal("expected UTF-8"))?;
+    if matches!(text.as_bytes(), [b'-' | b'+', b'$', b'.' | b'[', ..]) {
+        return parse_expression(text);
     }
-    parser.segments(&mut query)?;
+    let query = parser.query();
+    match query {
+        Ok(query) if parser.scanner.peek().is_none() => {
+            Ok(Path { text: text.into(), is_legacy, query, projection: None })
+        }
+        _ if text.contains('$') && !text.starts_with(['.', '[']) => parse_expression(text),
+        _ => query.and(Err(parser.refusal("expected `.` or `[`"))),
+    }
+}
+
+/// Parses a path that is not just a way to values, or has parentheses around it.
+fn parse_expression(text: &str) -> Result<Path> {
+    let mut parser = PathParser::new(text.as_bytes(), false);
+    let operand = parser.operand()?;
     if parser.scanner.peek().is_some() {
-        return Err(parser.refusal("expected `.` or `[`"));
+        return Err(parser.refusal("expected `.`, `[` or an operator"));
     }
-    Ok(Path { text: text.into(), is_legacy, query })
+    let (query, projection) = match operand {
+        Operand::Absolute(_, query) => (query, None),
+        computed => (Query::default(), Some(Box::new(computed))),
+    };
+    Ok(Path { text: text.into(), is_legacy: false, query, projection })
 }
 
 impl Query {
@@ -53,9 +70,36 @@ impl Query {
     }
 }
 
-impl PathParser<'_> {
+impl<'t> PathParser<'t> {
+    fn new(text: &'t [u8], is_legacy: bool) -> Self {
+        Self {
+            scanner: Scanner::new(text),
+            depth: 0,
+            is_in_filter: false,
+            is_legacy,
+            patterns: 0,
+            methods: 0,
+            absolute_operands: 0,
+        }
+    }
+
+    /// Reads a path from its start, as far as it only selects.
+    fn query(&mut self) -> Result<Query> {
+        let mut query = Query::default();
+        if !self.is_legacy || self.scanner.text == b"." {
+            self.scanner.position = 1;
+        } else if !matches!(self.scanner.peek(), Some(b'.' | b'[')) {
+            query.push(false, self.shorthand()?);
+        }
+        self.segments(&mut query)?;
+        Ok(query)
+    }
+
     pub(super) fn segments(&mut self, query: &mut Query) -> Result<()> {
         loop {
+            if self.scanner.peek() == Some(b'.') && self.is_at_call(1) {
+                return Ok(());
+            }
             let descends = self.scanner.take(b"..");
             let has_dot = descends || self.scanner.take(b".");
             if self.scanner.take(b"[") {
@@ -70,12 +114,19 @@ impl PathParser<'_> {
 
     /// Reads what follows a dot.
     fn shorthand(&mut self) -> Result<Selector> {
-        let is_in_filter = self.depth > 0;
-        let name = self.scanner.take_while(|byte| match byte {
+        let is_nested = self.depth > 0;
+        let mut name = self.scanner.take_while(|byte| match byte {
             ..=b' ' | b'.' | b'[' | b']' | b'(' | b')' => false,
-            b'=' | b'!' | b'<' | b'>' | b'&' | b'|' | b',' => !is_in_filter,
+            b'=' | b'!' | b'<' | b'>' | b'&' | b'|' | b',' => !is_nested,
             _ => true,
         });
+        // A tilde at the end is an operator.
+        while let [start @ .., b'~'] = name
+            && (is_nested || !self.is_legacy)
+        {
+            name = start;
+            self.scanner.position -= 1;
+        }
         match name {
             b"" => Err(self.refusal("expected a name")),
             b"*" => Ok(Selector::Wildcard),
@@ -105,7 +156,10 @@ impl PathParser<'_> {
             return Ok(Selector::Wildcard);
         }
         if self.take_token(b"?") {
-            return self.nested(Self::filter).map(Selector::Filter);
+            let was_in_filter = std::mem::replace(&mut self.is_in_filter, true);
+            let filter = self.nested(Self::filter);
+            self.is_in_filter = was_in_filter;
+            return filter.map(Selector::Filter);
         }
         if let Some(name) = self.string()? {
             return Ok(Selector::Child(Step::Name(name.into())));

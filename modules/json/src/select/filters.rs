@@ -4,6 +4,7 @@
 
 use std::cmp::Ordering;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use ferrokit_module::Result;
@@ -11,27 +12,37 @@ use ferrokit_module::pace::give_way;
 use regex::bytes::Regex;
 
 use super::Selection;
-use crate::path::{Comparison, Filter, Operand, compile_pattern};
+use crate::limits::PATTERNS_MAX;
+use crate::path::{Comparison, Filter, Operand, Relation, compile_pattern};
 use crate::stored::{self, is_self_contained};
-use crate::value::packed;
+use crate::value::packed::{self, tag};
 use crate::value::{Kind, Number, ValueRef};
 
 /// Compiling a pattern counts as much as searching so many bytes.
 const COMPILE_BYTES: usize = 2048;
+
+/// The future of a function that calls itself.
+type Recursive<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
 impl Selection<'_, '_> {
     pub(super) fn holds<'a>(
         &'a mut self,
         filter: &'a Filter,
         current: &'a Bytes,
-    ) -> Pin<Box<dyn Future<Output = Result<bool>> + Send + 'a>> {
+    ) -> Recursive<'a, bool> {
         Box::pin(async move {
             self.spend(0).await?;
             match filter {
                 Filter::Any(filters) => self.has_any(filters, true, current).await,
                 Filter::All(filters) => Ok(!self.has_any(filters, false, current).await?),
                 Filter::Not(filter) => Ok(!self.holds(filter, current).await?),
-                Filter::Exists(operand) => Ok(!self.operand(operand, current).await?.is_empty()),
+                Filter::Holds(operand) => {
+                    let values = self.operand(operand, current).await?;
+                    Ok(values.iter().any(|it| operand.query().is_some() || **it != [tag::FALSE]))
+                }
+                Filter::Relate(left, relation, right) => {
+                    Box::pin(self.relates(left, *relation, right, current)).await
+                }
                 Filter::Compare(left, comparison, right) => {
                     let left = self.operand(left, current).await?;
                     let right = self.operand(right, current).await?;
@@ -44,7 +55,7 @@ impl Selection<'_, '_> {
                 Filter::MatchesOperand(subject, pattern) => {
                     let subjects = self.operand(subject, current).await?;
                     let patterns = self.operand(pattern, current).await?;
-                    self.matches_any_pattern(&subjects, &patterns).await
+                    self.matches_any_pattern(&subjects, &patterns, false).await
                 }
             }
         })
@@ -66,7 +77,11 @@ impl Selection<'_, '_> {
     }
 
     /// Returns the stored values of an operand.
-    async fn operand(&mut self, operand: &Operand, current: &Bytes) -> Result<Vec<Bytes>> {
+    pub(super) async fn operand(
+        &mut self,
+        operand: &Operand,
+        current: &Bytes,
+    ) -> Result<Vec<Bytes>> {
         match operand {
             Operand::Literal(value) => Ok(vec![value.clone()]),
             Operand::Relative(query) => self.values_from(current.clone(), query).await,
@@ -79,7 +94,78 @@ impl Selection<'_, '_> {
                 self.spend(values.len()).await?;
                 Ok(values)
             }
+            Operand::Arithmetic(..) | Operand::Call(..) => self.compute(operand, current).await,
         }
+    }
+
+    fn compute<'a>(
+        &'a mut self,
+        operand: &'a Operand,
+        current: &'a Bytes,
+    ) -> Recursive<'a, Vec<Bytes>> {
+        Box::pin(async move {
+            self.spend(0).await?;
+            match operand {
+                Operand::Arithmetic(first, rest) => self.calculate(first, rest, current).await,
+                Operand::Call(function, arguments) => {
+                    self.call(*function, arguments, current).await
+                }
+                _ => self.operand(operand, current).await,
+            }
+        })
+    }
+
+    async fn relates(
+        &mut self,
+        left: &Operand,
+        relation: Relation,
+        right: &Operand,
+        current: &Bytes,
+    ) -> Result<bool> {
+        if matches!(relation, Relation::Size | Relation::Empty) {
+            let Some(wanted) = self.single(right, current).await? else { return Ok(false) };
+            return self.has_size(left, relation, &wanted, current).await;
+        }
+        let Some(members) = self.sequence(right, current).await? else { return Ok(false) };
+        let values = match relation {
+            Relation::In => Some(self.operand(left, current).await?),
+            _ => self.sequence(left, current).await?,
+        };
+        let Some(values) = values else { return Ok(false) };
+        if relation != Relation::SubsetOf {
+            let have_any_in_common = self.compare_any(&values, Comparison::Equal, &members).await?;
+            return Ok(have_any_in_common != (relation == Relation::NoneOf));
+        }
+        for value in values {
+            if !self.compare_any(&[value], Comparison::Equal, &members).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// `wanted` is the number behind `size`, or the boolean behind `empty`.
+    async fn has_size(
+        &mut self,
+        subject: &Operand,
+        relation: Relation,
+        wanted: &[u8],
+        current: &Bytes,
+    ) -> Result<bool> {
+        let is_wanted = |size: usize| match relation {
+            Relation::Empty => wanted == [if size == 0 { tag::TRUE } else { tag::FALSE }],
+            _ => Number::unpack(wanted).is_some_and(|it| it.as_f64() as i64 == size as i64),
+        };
+        let values = self.operand(subject, current).await?;
+        if subject.is_list() {
+            return Ok(is_wanted(values.len()));
+        }
+        for value in &values {
+            if self.size(value).await?.is_some_and(is_wanted) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn compare_any(
@@ -137,36 +223,46 @@ impl Selection<'_, '_> {
     }
 
     /// A pattern that is invalid matches nothing.
-    async fn matches_any_pattern(
+    pub(super) async fn matches_any_pattern(
         &mut self,
         subjects: &[Bytes],
         patterns: &[Bytes],
+        is_whole: bool,
     ) -> Result<bool> {
         for text in patterns.iter().filter(is_string) {
             let text = self.load(text).await?;
-            let pattern = match self.pattern.take() {
-                Some((last, pattern)) if last == text => pattern,
-                _ => {
-                    self.spend(COMPILE_BYTES).await?;
-                    // One compilation can take a whole turn.
-                    give_way().await;
-                    compile_pattern(packed::contents(&text)).ok()
-                }
-            };
-            let is_match = match &pattern {
-                Some(pattern) => self.matches_any(subjects, pattern).await?,
-                None => false,
-            };
-            self.pattern = Some((text, pattern));
-            if is_match {
+            if let Some(pattern) = self.compiled(text, is_whole).await?
+                && self.matches_any(subjects, &pattern).await?
+            {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
+    async fn compiled(&mut self, text: Bytes, is_whole: bool) -> Result<Option<Arc<Regex>>> {
+        let key = (text, is_whole);
+        if let Some(pattern) = self.patterns.get(&key) {
+            return Ok(pattern.clone());
+        }
+        self.spend(COMPILE_BYTES).await?;
+        // One compilation can take a whole turn.
+        give_way().await;
+        let text = packed::contents(&key.0);
+        let pattern = match is_whole {
+            true => compile_pattern(&[br"\A(?:", text, br")\z"].concat()),
+            false => compile_pattern(text),
+        };
+        let pattern = pattern.ok().map(Arc::new);
+        if self.patterns.len() == PATTERNS_MAX {
+            self.patterns.clear();
+        }
+        self.patterns.insert(key, pattern.clone());
+        Ok(pattern)
+    }
+
     /// Returns the packed form of a stored value.
-    async fn load(&mut self, value: &Bytes) -> Result<Bytes> {
+    pub(super) async fn load(&mut self, value: &Bytes) -> Result<Bytes> {
         let packed = match is_self_contained(value) {
             true => value.clone(),
             false => stored::load(self.reader, value).await?.0.into(),

@@ -1,8 +1,10 @@
 //! [`Selection`]: finds the values of a stored document that a path selects.
 //!
-//! It reads only the long values that the path enters. It recurses only into filters.
+//! It reads only the long values that the path enters. It recurses only into filters and functions.
 
 mod filters;
+mod functions;
+mod numbers;
 mod slices;
 
 use std::borrow::Cow;
@@ -18,7 +20,7 @@ use regex::bytes::Regex;
 use self::slices::Slice;
 use crate::limits::{MATCHES_MAX, work_max};
 use crate::pacer::Pacer;
-use crate::path::{Query, Segment, Selector, Step, from_start};
+use crate::path::{Path, Query, Segment, Selector, Step, from_start};
 use crate::refusals::{TOO_MANY_MATCHES, TOO_MUCH_WORK};
 use crate::stored::{self, arrays, objects};
 use crate::value::Kind;
@@ -35,8 +37,9 @@ pub(crate) struct Selection<'s, 'c> {
     pacer: Pacer,
     /// The values of the path's operands that begin with `$`, by their numbers.
     absolute_operands: HashMap<usize, Vec<Bytes>>,
-    /// The last pattern that came from the document. `None` within if it is invalid.
-    pattern: Option<(Bytes, Option<Regex>)>,
+    /// The patterns that were compiled during the evaluation, and whether they must match a whole
+    /// string. `None` for one that is invalid.
+    patterns: HashMap<(Bytes, bool), Option<Arc<Regex>>>,
 }
 
 /// A stored value that a path has reached.
@@ -79,14 +82,18 @@ impl<'s, 'c> Selection<'s, 'c> {
             work_left: work_max(document_bytes),
             pacer: Pacer::default(),
             absolute_operands: HashMap::new(),
-            pattern: None,
+            patterns: HashMap::new(),
         }
     }
 
-    /// Returns the stored values that a path selects.
-    pub(crate) async fn values(&mut self, path: &Query) -> Result<Vec<Bytes>> {
+    /// Returns the stored values that a path selects, or the packed ones that it computes.
+    pub(crate) async fn values(&mut self, path: &Path) -> Result<Vec<Bytes>> {
         self.absolute_operands.clear();
-        self.values_from(self.root.clone(), path).await
+        let root = self.root.clone();
+        match &path.projection {
+            None => self.values_from(root, &path.query).await,
+            Some(projection) => Box::pin(self.operand(projection, &root)).await,
+        }
     }
 
     /// Returns the steps to each value that a path selects. No index is negative.

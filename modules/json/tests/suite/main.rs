@@ -5,6 +5,7 @@
 mod causes;
 mod costs;
 mod format;
+mod functions;
 mod model;
 mod paths;
 mod random;

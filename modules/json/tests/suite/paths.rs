@@ -78,7 +78,6 @@ fn faulty_paths_are_refused() {
         "$['a]",
         "$.a]",
         "$.a b",
-        "$.a.length()",
         "$[?(@.a]",
         "$[?(1)]",
         "$[?(@.a = 1)]",
@@ -134,8 +133,7 @@ fn no_write_makes_a_document_too_deep() {
 #[test]
 fn no_path_causes_a_panic() {
     let case = Case::with(SHOP);
-    let tokens =
-        r#"\.|\.\.|\[|\]|\[\?|\*|@|\$|,|:|-|1|9{20}|items|digits|'a'|"|\\|\(|\)|!|==|<|=~|&&| |é"#;
+    let tokens = r#"\.|\.\.|\[|\]|\[\?|\*|@|\$|,|:|-|1|9{20}|items|digits|'a'|"|\\|\(|\)|!|==|<|=~|&&| |é|~| \+ | in |\.sum\(\)|\.append\(|count\("#;
     let paths = prop::string::string_regex(&format!(r"\$?({tokens}){{0,12}}")).unwrap();
     proptest!(ProptestConfig::with_cases(2000), |(path in paths)| {
         fuzz_path(path.as_bytes());

@@ -139,7 +139,7 @@ fn next_command(dice: &mut Dice, model: &mut Tree) -> (Path, Vec<Place>, Action)
 
 fn apply_to_model(model: &mut Tree, mut places: Vec<Place>, action: &Action) {
     places.sort();
-    if matches!(action, Action::Set(_) | Action::Merge(_) | Action::Delete | Action::Clear) {
+    if matches!(action, Action::Set(_) | Action::Delete | Action::Clear) {
         places.dedup_by(|later, kept| later.starts_with(kept));
     }
     for place in places.iter().rev() {
